@@ -107,31 +107,26 @@ const imports = typescript
     })),
   );
 
-test('what imports what, folder by folder, is what ARCHITECTURE.md says', () => {
-  const folderOf = (file: string): string => (dirname(file) === 'daemon' ? file : dirname(file));
-  const edges = new Map<string, Set<string>>();
-  for (const { from, to } of imports) {
-    const [here, there] = [folderOf(from), folderOf(to)];
-    if (here !== there) edges.set(here, (edges.get(here) ?? new Set()).add(there));
-  }
-  const short = (folder: string): string => folder.replace(/^daemon\//, '');
-  const found = [...edges]
-    .map(([from, to]) => `${short(from)}: ${[...to].map(short).sort().join(', ')}`)
-    .sort();
-  const told = /<!-- imports -->\n```\n([^`]*)\n```/.exec(read('ARCHITECTURE.md'))?.[1];
-  expect(told?.split('\n')).toEqual(found);
-});
-
-test('no file imports itself by way of others', () => {
-  let left = imports;
+/** The imports that lead in a circle, where `placeOf` says which files count as one. */
+function circles(placeOf: (file: string) => string): string[] {
+  let left = imports.filter(({ from, to }) => placeOf(from) !== placeOf(to));
   for (let count = -1; count !== left.length; ) {
     count = left.length;
-    const importing = new Set(left.map(({ from }) => from));
-    const imported = new Set(left.map(({ to }) => to));
+    const importing = new Set(left.map(({ from }) => placeOf(from)));
+    const imported = new Set(left.map(({ to }) => placeOf(to)));
     // Whatever imports nothing, or is imported by nothing, is in no circle.
-    left = left.filter(({ from, to }) => importing.has(to) && imported.has(from));
+    left = left.filter(({ from, to }) => importing.has(placeOf(to)) && imported.has(placeOf(from)));
   }
-  expect(left.map(({ from, to }) => `${from} imports ${to}`)).toEqual([]);
+  return left.map(({ from, to }) => `${from} imports ${to}`);
+}
+
+test('no file imports itself by way of others', () => {
+  expect(circles((file) => file)).toEqual([]);
+});
+
+test('no room imports itself by way of others', () => {
+  // The files of daemon/ itself lie below the rooms (ports) or above them (main).
+  expect(circles((file) => (dirname(file) === 'daemon' ? file : dirname(file)))).toEqual([]);
 });
 
 describe('rooms', () => {

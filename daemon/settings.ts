@@ -7,12 +7,12 @@
 import { availableParallelism, hostname, totalmem } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import type { Build } from '../proto/build.ts';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../proto/fault.ts';
 import { accessOfEnvironment } from '../proto/hub-access.ts';
 import type { HubAccess } from '../proto/requests.ts';
-import type { SelfTests } from '../proto/self-tests.ts';
 import { LISTEN_MAX, parseAnnounced, parseListen } from './cluster/listen-addresses.ts';
+import type { MachineSettings } from './cluster/open-cluster.ts';
+import type { Peering } from './cluster/reach.ts';
 
 const settingsFaults = {
   badArgument: {
@@ -23,17 +23,9 @@ const settingsFaults = {
   },
 } as const satisfies Record<string, FaultKind>;
 
-export interface Settings extends Build {
-  readonly dataDirectory: string;
-  readonly name: string;
+export interface Settings extends MachineSettings {
   /** The name from the command line, if it gives one. */
   readonly nameGiven: string | undefined;
-  /** Memory for running tasks. */
-  readonly ramBytes: number;
-  /** Disk that peers may use here; undefined for no limit but the disk. */
-  readonly diskBytes: number | undefined;
-  /** With 0 it computes nothing for others, and makes its own runs with one thread. */
-  readonly threads: number;
   /** How the daemon connects with other machines; undefined if it does not, and opens no port. */
   readonly peering: Peering | undefined;
   /** The share of tasks that a second machine repeats, 0 to 1. */
@@ -52,35 +44,14 @@ export interface Settings extends Build {
   readonly resumes: boolean;
   /** A digest of options and environment, which the next command compares. */
   readonly manner: string | undefined;
-  /** The directory of the bundled program. */
-  readonly buildDirectory: string;
   /** The native kernels; the command that starts the daemon has found them. */
   readonly addonPath: string;
   /** The path of the calibration text that comes with quantd. */
   readonly defaultText: string;
-  /** The results that the self-tests of the built kernels must have. */
-  readonly selfTests: SelfTests;
 }
 
 // The option has two names on the command line.
 const RAM_OPTION = '--ram (or --max-buffer-size)';
-export interface Peering {
-  /** up: begins a cluster if there is none; join: waits until a command says which one to join. */
-  readonly begins: 'up' | 'join';
-  readonly lan: boolean;
-  /** Whether the data directory is a copy: then key and cluster belong to another machine. */
-  readonly hasNewIdentity: boolean;
-  /** Multiaddrs. */
-  readonly listen: readonly string[];
-  /** Further addresses for others: ports that a container, a router or WSL forwards. */
-  readonly announce: readonly string[];
-  /** How to find machines whose addresses do not lead anywhere. */
-  readonly internet: {
-    readonly isWanted: boolean;
-    readonly nodes: readonly string[];
-    readonly isPublicForbidden: boolean;
-  };
-}
 
 // Enough for two tasks of every kind of tensor; above a gigabyte one machine gains nothing.
 const RAM_BYTES_MIN = 64 * 1024 * 1024;

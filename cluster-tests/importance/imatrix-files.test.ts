@@ -10,8 +10,8 @@ import { importanceKeys } from '../../daemon/core/importance/importance-keys.ts'
 import type { ImportanceMatrix } from '../../daemon/core/importance/importance-matrix.ts';
 import { mergeMatrices } from '../../daemon/core/importance/merge-files.ts';
 import { countsOffset, sumsBytes } from '../../daemon/core/importance/statistics.ts';
+import { categoryOf } from '../../daemon/core/models/categories.ts';
 import type { Statistic } from '../../daemon/core/models/forward.ts';
-import { categoryOf } from '../../daemon/core/recipe/categories.ts';
 import { openImatrix, useMatrix } from '../../daemon/roles/inputs/open-imatrix.ts';
 import type { OpenFile } from '../../daemon/roles/inputs/read-given-file.ts';
 import { readMatrix } from '../../daemon/roles/inputs/read-imatrix.ts';

@@ -2,7 +2,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import process from 'node:process';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { categoryOf } from '../../daemon/core/recipe/categories.ts';
+import { categoryOf } from '../../daemon/core/models/categories.ts';
 import { type Ftype, ftypes } from '../../daemon/core/recipe/ftypes.ts';
 import { requirementsOf } from '../../daemon/core/recipe/requirements.ts';
 import { writeCheckpoint } from '../checkpoints/generate.ts';

@@ -6,8 +6,8 @@
  * Written apart from the project's own writer, so that a mistake there is no mistake here.
  */
 
+import type { RecipeTensor } from '../../daemon/core/models/categories.ts';
 import type { ModelShape } from '../../daemon/core/models/family.ts';
-import type { RecipeTensor } from '../../daemon/core/recipe/type-rules.ts';
 
 const ALIGNMENT_BYTES = 32;
 const valueTypes = { u32: 4, f32: 6, string: 8 } as const;

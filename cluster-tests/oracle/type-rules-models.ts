@@ -6,13 +6,10 @@
 
 import fc from 'fast-check';
 import { type BlockTypeName, blockTypes } from '../../daemon/core/gguf/block-types.ts';
+import type { RecipeTensor } from '../../daemon/core/models/categories.ts';
 import type { ModelShape } from '../../daemon/core/models/family.ts';
 import { ftypes } from '../../daemon/core/recipe/ftypes.ts';
-import {
-  defaultOptions,
-  type RecipeTensor,
-  type TypeRequest,
-} from '../../daemon/core/recipe/type-rules.ts';
+import { defaultOptions, type TypeRequest } from '../../daemon/core/recipe/type-rules.ts';
 
 export function tensor(name: string, ...shape: readonly number[]): RecipeTensor {
   const plain = shape.length < 2 || /norm|ffn_gate_inp|scale/.test(name);

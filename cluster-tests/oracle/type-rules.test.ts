@@ -16,6 +16,7 @@ import {
   blockTypeById,
   blockTypes,
 } from '../../daemon/core/gguf/block-types.ts';
+import type { RecipeTensor } from '../../daemon/core/models/categories.ts';
 import type { ModelShape } from '../../daemon/core/models/family.ts';
 import { type Ftype, ftypes, parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import { parseTensorTypeOption } from '../../daemon/core/recipe/overrides.ts';
@@ -23,7 +24,6 @@ import { requirementsOf } from '../../daemon/core/recipe/requirements.ts';
 import {
   assignTypes,
   defaultOptions,
-  type RecipeTensor,
   type TypeRequest,
 } from '../../daemon/core/recipe/type-rules.ts';
 import { FaultError } from '../../proto/fault.ts';

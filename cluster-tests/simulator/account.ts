@@ -6,8 +6,8 @@
 
 import { blockTypes, rowBytes } from '../../daemon/core/gguf/block-types.ts';
 import type { ModelTensor } from '../../daemon/core/models/family.ts';
+import { tensorRows } from '../../daemon/core/models/row-groups.ts';
 import type { OutputRequest } from '../../daemon/core/plan/plan.ts';
-import { tensorRows } from '../../daemon/core/plan/row-groups.ts';
 import type { BlobName } from '../../proto/peer-messages.ts';
 import type { DiskWitness } from './false-disk.ts';
 import { falseBlocks } from './false-kernels.ts';

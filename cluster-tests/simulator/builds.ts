@@ -4,7 +4,7 @@
  *   scenario.older ──▶ WorldBuild of each process: the older one until its machine starts again
  */
 
-import { releasedOperations } from '../../daemon/core/release/earlier-kernels.ts';
+import { releasedOperations } from '../../daemon/core/plan/earlier-kernels.ts';
 import type { Digests } from '../../proto/self-tests.ts';
 
 export interface WorldBuild {

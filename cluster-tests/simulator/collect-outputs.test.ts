@@ -4,9 +4,9 @@
  */
 
 import { expect, test } from 'vitest';
+import { hex, outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
 import type { MappedOutput } from '../../daemon/core/plan/assembly-map.ts';
 import { outputExtents } from '../../daemon/core/plan/extent-list.ts';
-import { hex, outputId, type UnitId } from '../../daemon/core/plan/unit-id.ts';
 import { type CollectParts, collectOutput } from '../../daemon/roles/outputs/collect-outputs.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { BlobName } from '../../proto/peer-messages.ts';

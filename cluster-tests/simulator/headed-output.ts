@@ -5,9 +5,9 @@
  */
 
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
+import { hex, outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
 import type { MappedOutput } from '../../daemon/core/plan/assembly-map.ts';
 import { outputExtents } from '../../daemon/core/plan/extent-list.ts';
-import { hex, outputId, type UnitId } from '../../daemon/core/plan/unit-id.ts';
 import { sha256 } from './sha256.ts';
 
 const ROWS = 3;

@@ -4,10 +4,10 @@
  */
 
 import { beforeEach, expect, test } from 'vitest';
+import { hex, outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
 import { assemblyMap, type MappedOutput } from '../../daemon/core/plan/assembly-map.ts';
 import { journalHead } from '../../daemon/core/plan/extent-journal.ts';
 import { type OutputExtentIndex, outputExtents } from '../../daemon/core/plan/extent-list.ts';
-import { hex, outputId, type UnitId } from '../../daemon/core/plan/unit-id.ts';
 import type { HeldOutputs, Network } from '../../daemon/ports.ts';
 import { RemoteAssemblers } from '../../daemon/roles/outputs/remote-assemblers.ts';
 import { AssemblyHolder } from '../../daemon/roles/worker/assembly-holder.ts';

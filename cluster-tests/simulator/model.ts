@@ -13,8 +13,8 @@ import { layoutGguf, quantizedOrder } from '../../daemon/core/gguf/layout.ts';
 import type { TensorImportance } from '../../daemon/core/importance/importance.ts';
 import { numberBytes } from '../../daemon/core/importance/weights.ts';
 import type { ModelTensor } from '../../daemon/core/models/family.ts';
+import { tensorRows } from '../../daemon/core/models/row-groups.ts';
 import { type OutputRequest, type Plan, planRun } from '../../daemon/core/plan/plan.ts';
-import { tensorRows } from '../../daemon/core/plan/row-groups.ts';
 import type { Dice } from './dice.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 

@@ -7,7 +7,7 @@
  */
 
 import type { PeerNode } from '../adapters/network/peer-node.ts';
-import type { Sha256 } from '../core/plan/unit-id.ts';
+import type { Sha256 } from '../core/ids/unit-id.ts';
 import {
   DOORBELL_PHRASE,
   DOORBELL_SERVICE,

@@ -5,8 +5,10 @@
  */
 
 import { statfs } from 'node:fs/promises';
+import type { Build } from '../../proto/build.ts';
 import { buildOf } from '../../proto/build.ts';
 import type { Hello } from '../../proto/peer-messages.ts';
+import type { SelfTests } from '../../proto/self-tests.ts';
 import { printable } from '../../proto/written-text.ts';
 import {
   loadIdentity,
@@ -15,20 +17,36 @@ import {
 } from '../adapters/disk/cluster-store.ts';
 import { cryptography } from '../adapters/disk/cryptography.ts';
 import { Internet } from '../adapters/wan/internet.ts';
+import { CONTRACT, type Sha256 } from '../core/ids/unit-id.ts';
 import { cleanName } from '../core/membership/names.ts';
-import { CONTRACT, type Sha256 } from '../core/plan/unit-id.ts';
 import { programDigest } from '../core/plan/used-kernels.ts';
 import type { Clock, Kernels, Log } from '../ports.ts';
 import { Membership } from '../roles/membership/membership.ts';
 import { benchmarkSpeed } from '../roles/shared/benchmark-speed.ts';
-import type { Peering, Settings } from '../settings.ts';
 import { Cluster } from './cluster.ts';
 import type { StartNode } from './cluster-node.ts';
 import { PackageOffer } from './package-offer.ts';
+import type { Peering } from './reach.ts';
 import { Reach } from './reach.ts';
 
+/** The settings of a daemon that concern its cluster. */
+export interface MachineSettings extends Build {
+  readonly dataDirectory: string;
+  readonly name: string;
+  /** Memory for running tasks. */
+  readonly ramBytes: number;
+  /** Disk that peers may use here; undefined for no limit but the disk. */
+  readonly diskBytes: number | undefined;
+  /** With 0 it computes nothing for others, and makes its own runs with one thread. */
+  readonly threads: number;
+  /** The directory of the bundled program. */
+  readonly buildDirectory: string;
+  /** The results that the self-tests of the built kernels must have. */
+  readonly selfTests: SelfTests;
+}
+
 export interface OpenClusterOptions {
-  readonly settings: Settings;
+  readonly settings: MachineSettings;
   readonly peering: Peering;
   readonly kernels: Kernels;
   readonly sha256: Sha256;

@@ -12,9 +12,26 @@ import { readPeerPort, writePeerPort } from '../adapters/disk/cluster-store.ts';
 import type { PeerNode } from '../adapters/network/peer-node.ts';
 import { isPlace, plainAddress } from '../core/membership/address.ts';
 import { TOKEN_ADDRESSES_MAX } from '../core/membership/token.ts';
-import type { Peering } from '../settings.ts';
 import type { OpenPort } from './cluster-node.ts';
 import { hostOf, isLoopback, likeliestFirst, listenAddresses } from './listen-addresses.ts';
+
+export interface Peering {
+  /** up: begins a cluster if there is none; join: waits until a command says which one to join. */
+  readonly begins: 'up' | 'join';
+  readonly lan: boolean;
+  /** Whether the data directory is a copy: then key and cluster belong to another machine. */
+  readonly hasNewIdentity: boolean;
+  /** Multiaddrs. */
+  readonly listen: readonly string[];
+  /** Further addresses for others: ports that a container, a router or WSL forwards. */
+  readonly announce: readonly string[];
+  /** How to find machines whose addresses do not lead anywhere. */
+  readonly internet: {
+    readonly isWanted: boolean;
+    readonly nodes: readonly string[];
+    readonly isPublicForbidden: boolean;
+  };
+}
 
 /** With the same port on every machine, one firewall rule is enough. */
 export const DEFAULT_PORT = 7421;

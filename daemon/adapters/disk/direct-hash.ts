@@ -16,10 +16,21 @@ interface WantedPieces {
   readonly chain?: Uint8Array;
 }
 
+export interface FilePieces extends WantedPieces {
+  readonly path: string;
+  readonly offset: number;
+}
+
 interface PiecesStep extends WantedPieces {
   readonly bytes: Uint8Array;
   /** From the last step, whose last piece may be unfinished. */
   readonly progress?: Uint8Array;
+}
+
+/** More than the port, for adapters. */
+export interface FileHasher extends Partial<StepHasher> {
+  /** The addon's own threads read the file; rejects as node:fs would, with ENODATA if it ends early. */
+  sha256Pieces(pieces: FilePieces, signal?: AbortSignal): Promise<PieceDigests>;
 }
 
 export interface StepHasher {

@@ -20,8 +20,8 @@ import type {
   OutputFile,
   PieceDigests,
 } from '../../ports.ts';
-import type { FileHasher } from '../native/kernels.ts';
 import { DirectFile, type PageMemory } from './direct-file.ts';
+import type { FileHasher } from './direct-hash.ts';
 import { hashDirect } from './direct-hash.ts';
 import { fill, freeBytes, ifThere } from './file-access.ts';
 import { isAt, type Lock, type LockDescriptor, takeLock } from './lock-file.ts';

@@ -13,7 +13,7 @@ import { basename, dirname, join, sep } from 'node:path';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../release-ports.ts';
-import type { FileHasher } from '../native/kernels.ts';
+import type { FileHasher } from './direct-hash.ts';
 import { fill } from './file-access.ts';
 import { folderFaults } from './release-folder-faults.ts';
 

@@ -21,7 +21,7 @@ import type {
   QuantizeResult,
 } from '../../ports.ts';
 import type { PageMemory } from '../disk/direct-file.ts';
-import type { StepHasher } from '../disk/direct-hash.ts';
+import type { FileHasher, FilePieces, StepHasher } from '../disk/direct-hash.ts';
 import type { LockDescriptor } from '../disk/lock-file.ts';
 import { kernelFaults } from './kernel-faults.ts';
 
@@ -34,15 +34,6 @@ export interface KernelOptions {
   readonly isa?: string;
 }
 
-/** A file and the pieces to digest; see `OutputFile.hash`. */
-interface FilePieces {
-  readonly path: string;
-  readonly offset: number;
-  readonly pieces: readonly number[];
-  readonly sums?: readonly boolean[];
-  readonly chain?: Uint8Array;
-}
-
 /** CPU seconds of the addon's threads, for all jobs that have ended. */
 interface ThreadSeconds {
   readonly compute: number;
@@ -51,12 +42,6 @@ interface ThreadSeconds {
   readonly digest: number;
   /** Seconds that threads have waited for the bytes of files that they hash. */
   readonly wait: number;
-}
-
-/** More than the port, for adapters. */
-export interface FileHasher extends Partial<StepHasher> {
-  /** The addon's own threads read the file; rejects as node:fs would, with ENODATA if it ends early. */
-  sha256Pieces(pieces: FilePieces, signal?: AbortSignal): Promise<PieceDigests>;
 }
 
 export interface Addon extends Kernels, FileHasher, PageMemory {

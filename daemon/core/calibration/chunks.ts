@@ -10,7 +10,7 @@
 
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { digestFields, type Sha256 } from '../plan/unit-id.ts';
+import { digestFields, type Sha256 } from '../ids/unit-id.ts';
 import { calibrationFaults as faults } from './faults.ts';
 
 /** Chunks of a group; the last group may have fewer. */

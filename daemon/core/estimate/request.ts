@@ -5,9 +5,9 @@
  */
 
 import type { BlockTypeName } from '../gguf/block-types.ts';
+import { sourceType } from '../models/row-groups.ts';
 import { taskExtents } from '../plan/extent-list.ts';
 import { isMadeWithImportance, type Plan, type Task } from '../plan/plan.ts';
-import { sourceType } from '../plan/row-groups.ts';
 import type { PeerOffer } from '../schedule/schedule.ts';
 import type { LayerCost } from '../schedule/stages.ts';
 import type { LinkSpeed } from '../schedule/travel.ts';

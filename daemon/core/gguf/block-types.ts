@@ -2,7 +2,7 @@
  * Block types: one row for each format that a tensor's elements can have in a GGUF.
  *
  * The ids, block sizes and byte counts are those of the GGUF format (`ggml_type`); the layouts
- * are in docs/quantization.md. A new type needs its kernels too: ARCHITECTURE.md, "Where do I change it?".
+ * are in docs/formats/quantization.md. A new type needs its kernels too: ARCHITECTURE.md, "Where do I change it?".
  */
 
 import { assert } from '../../../proto/assert.ts';

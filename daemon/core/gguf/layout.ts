@@ -4,7 +4,7 @@
  *   metadata + names, shapes, types ──▶ layoutGguf ──▶ header bytes + offsets + file size
  *
  * Sizes follow from shapes and types alone, so blocks can be written straight to their final
- * place, in any order and by any machine. The reader is reader.ts; the format is docs/gguf.md.
+ * place, in any order and by any machine. The reader is reader.ts; the format is docs/formats/gguf.md.
  */
 
 import { assert } from '../../../proto/assert.ts';

@@ -2,7 +2,7 @@
  * Limits of a GGUF's header, for the reader and the writer.
  *
  * Every number here limits how much memory or time a stranger's file can cost.
- * Format: docs/gguf.md.
+ * Format: docs/formats/gguf.md.
  */
 
 // The header's fixed part: magic, version, number of tensors, number of keys.

@@ -2,7 +2,7 @@
  * Split: a GGUF in several files, each of which is a GGUF by itself.
  *
  * Only the first part has the model's metadata; in every part, three keys say which one it
- * is and how many tensors there are in all. Format: docs/gguf.md.
+ * is and how many tensors there are in all. Format: docs/formats/gguf.md.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

@@ -10,10 +10,10 @@
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
+import type { TypeAssignment } from '../models/categories.ts';
+import { categoryOf } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
-import { sourceType } from '../plan/row-groups.ts';
-import { categoryOf } from '../recipe/categories.ts';
-import type { TypeAssignment } from '../recipe/type-rules.ts';
+import { sourceType } from '../models/row-groups.ts';
 import { importanceFaults } from './faults.ts';
 
 /** The weights of one tensor. */

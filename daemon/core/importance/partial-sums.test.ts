@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { FaultError } from '../../../proto/fault.ts';
+import { hex } from '../ids/unit-id.ts';
 import type { Statistic } from '../models/forward.ts';
-import { hex } from '../plan/unit-id.ts';
 import { writeFixed } from './fixed-point.ts';
 import {
   areDisjoint,

@@ -9,8 +9,8 @@
 
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { CONTRACT, digestFields, type Sha256 } from '../ids/unit-id.ts';
 import type { Statistic } from '../models/forward.ts';
-import { CONTRACT, digestFields, type Sha256 } from '../plan/unit-id.ts';
 import { importanceFaults } from './faults.ts';
 import { addFixed } from './fixed-point.ts';
 import { areDisjoint, encodeGroups, type GroupSet, unionOf } from './group-set.ts';

@@ -12,7 +12,7 @@ import {
 } from '../../../proto/cluster-file.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
-import { hex } from '../plan/unit-id.ts';
+import { hex } from '../ids/unit-id.ts';
 import { recordFaults } from './faults.ts';
 import type { Invite } from './ledger.ts';
 import { publicKeyOf } from './peer-id.ts';

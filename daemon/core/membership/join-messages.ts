@@ -4,13 +4,13 @@
  *   joiner ── invite id, nonce, proof, name ──▶ coordinator
  *   joiner ◀── records, network key, or the code of a fault ──
  *
- * The handshake has proven both peer ids by then. The layout is in docs/membership-format.md.
+ * The handshake has proven both peer ids by then. The layout is in docs/formats/membership-format.md.
  */
 
 import { fromHex } from '../../../proto/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
-import { hex } from '../plan/unit-id.ts';
+import { hex } from '../ids/unit-id.ts';
 import { ByteReader, ByteWriter } from './byte-cursor.ts';
 import type { NetworkKey } from './cluster-state.ts';
 import { joinFaults } from './faults.ts';

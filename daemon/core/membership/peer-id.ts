@@ -9,7 +9,7 @@
 
 import { assert } from '../../../proto/assert.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
-import type { Sha256 } from '../plan/unit-id.ts';
+import type { Sha256 } from '../ids/unit-id.ts';
 import { encodeBase32 } from './base32.ts';
 
 export const PUBLIC_KEY_BYTES = 32;

@@ -4,14 +4,14 @@
  *   MemberRecord ──▶ sealRecord ──▶ bytes ──▶ openRecord ──▶ MemberRecord   (read next: roster.ts)
  *
  * The cluster's name is its owner's peer id, which contains a public key: whoever knows the name can
- * check every record, wherever it comes from. The layout is in docs/membership-format.md.
+ * check every record, wherever it comes from. The layout is in docs/formats/membership-format.md.
  */
 
 import { assert } from '../../../proto/assert.ts';
 import { fromHex, joinBytes } from '../../../proto/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { MemberRole, PeerId } from '../../../proto/peer-messages.ts';
-import { hex } from '../plan/unit-id.ts';
+import { hex } from '../ids/unit-id.ts';
 import { ByteReader, ByteWriter } from './byte-cursor.ts';
 import { recordFaults } from './faults.ts';
 import { cleanName, NAME_BYTES_MAX } from './names.ts';

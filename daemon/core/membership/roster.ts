@@ -8,7 +8,7 @@
  */
 
 import type { MemberRole, PeerId } from '../../../proto/peer-messages.ts';
-import { hex } from '../plan/unit-id.ts';
+import { hex } from '../ids/unit-id.ts';
 
 import { type AdmitRecord, type MemberRecord, openRecord, type Verify } from './records.ts';
 

@@ -5,14 +5,14 @@
  *
  * It names the coordinator by its key, so the joiner knows whom it talks to before it sends
  * anything. Its secret is never sent: the joiner proves that it has it (join-messages.ts).
- * The layout is in docs/membership-format.md.
+ * The layout is in docs/formats/membership-format.md.
  */
 
 import { assert } from '../../../proto/assert.ts';
 import { joinBytes } from '../../../proto/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { MemberRole, PeerId } from '../../../proto/peer-messages.ts';
-import type { Sha256 } from '../plan/unit-id.ts';
+import type { Sha256 } from '../ids/unit-id.ts';
 import { readAddress, writeAddress } from './address.ts';
 import { decodeBase32, encodeBase32, foreignCharacter } from './base32.ts';
 import { ByteReader, ByteWriter } from './byte-cursor.ts';

@@ -3,7 +3,7 @@
  *
  *   Gemma4Config + the model's tensors ──▶ gemma4Forward ──▶ Forward
  *
- * The steps and their order are those of docs/gemma4.md, section "Forward pass"; the numbers follow
+ * The steps and their order are those of docs/formats/gemma4.md, section "Forward pass"; the numbers follow
  * kernels/DET-1.md. The entries of an importance matrix are the ones that llama-imatrix collects.
  * Read next: layer-writer.ts.
  */

@@ -4,7 +4,7 @@
  *
  *   Checkpoint ──▶ readGemma4Config ──▶ tensorTable + parameters + vocabulary ──▶ Model
  *
- * Source of every fact: docs/gemma4.md. No weight is changed on the way: norms get no +1 (unlike
+ * Source of every fact: docs/formats/gemma4.md. No weight is changed on the way: norms get no +1 (unlike
  * Gemma 1 to 3), q and k are not permuted. Read next: gemma4-config.ts, the
  * values of config.json; gemma4-forward.ts, its layers as operations; tensor-table.ts, which
  * matches the table against a checkpoint, and tokenizer.ts.

@@ -4,7 +4,7 @@
  *   headers of all its files ──▶ describeGguf ──▶ Model  (read next: plan/outputs.ts)
  *
  * Nothing is converted: every key and tensor comes through under its own name, and what the recipe
- * asks about the model stands in the keys `<architecture>.*`. Format: docs/gguf.md.
+ * asks about the model stands in the keys `<architecture>.*`. Format: docs/formats/gguf.md.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -13,7 +13,7 @@ import { ALIGNMENT_DEFAULT } from '../gguf/limits.ts';
 import type { KeyValue, MetadataValue } from '../gguf/metadata.ts';
 import type { GgufPart } from '../gguf/reader.ts';
 import { byKey, checkParts } from '../gguf/split.ts';
-import { layerOf } from '../recipe/categories.ts';
+import { layerOf } from './categories.ts';
 import type { Model, ModelShape, ModelTensor } from './family.ts';
 import { ggufModelFaults } from './gguf-faults.ts';
 import { fileStemOf } from './model-name.ts';

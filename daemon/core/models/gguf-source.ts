@@ -7,8 +7,8 @@
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
-import { isOfExperts } from '../recipe/categories.ts';
-import type { RecipeTensor, TypeAssignment } from '../recipe/type-rules.ts';
+import type { RecipeTensor, TypeAssignment } from './categories.ts';
+import { isOfExperts } from './categories.ts';
 import { ggufModelFaults } from './gguf-faults.ts';
 
 // Integers are no weights, doubles stand in no model, and Q8_1 and Q8_K are what activations become

@@ -9,7 +9,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { layerOf } from '../recipe/categories.ts';
+import { layerOf } from './categories.ts';
 import type { Model, ModelTensor } from './family.ts';
 import { ggufModelFaults } from './gguf-faults.ts';
 import { u32 } from './key-values.ts';

@@ -7,8 +7,8 @@ import { readCheckpoint } from '../../../cluster-tests/damage/checkpoint-directo
 import { forwardOf } from '../models/families.ts';
 import type { Forward } from '../models/forward.ts';
 import { measuredModel } from '../models/measured-model.ts';
-import { releasedOperations } from '../release/earlier-kernels.ts';
 import { arithmeticOf, isAsReleased } from './arithmetic.ts';
+import { releasedOperations } from './earlier-kernels.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 const head = { perplexity: false, output: false };

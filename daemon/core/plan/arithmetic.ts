@@ -8,12 +8,12 @@
  */
 
 import type { Digests } from '../../../proto/self-tests.ts';
+import { canonicalJson } from '../ids/canonical.ts';
+import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import type { Forward, Layer } from '../models/forward.ts';
 import type { MeasuredModel } from '../models/measured-model.ts';
 import { rotationsOf } from '../models/rotation.ts';
-import { canonicalJson } from '../release/canonical.ts';
-import { releasedOperations } from '../release/earlier-kernels.ts';
-import { digestFields, hex, type Sha256 } from './unit-id.ts';
+import { releasedOperations } from './earlier-kernels.ts';
 import { digestOver, digestsOf, usedOperations } from './used-kernels.ts';
 
 // Sixteen bytes, as of a run's name.

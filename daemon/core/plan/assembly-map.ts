@@ -14,9 +14,9 @@
 import { fromHex } from '../../../proto/bytes.ts';
 import type { Assemble } from '../../../proto/peer-messages.ts';
 import type { GgufLayout } from '../gguf/layout.ts';
+import { hex, outputId, type Sha256, type UnitId } from '../ids/unit-id.ts';
 import { type OutputExtents, outputExtents } from './extent-list.ts';
 import type { OutputExtent } from './plan.ts';
-import { hex, outputId, type Sha256, type UnitId } from './unit-id.ts';
 
 /** Everything that an assembler needs to know about an output. */
 export interface MappedOutput {

@@ -7,7 +7,7 @@
  */
 
 import type { MadeUnit, PeerId } from '../../../proto/peer-messages.ts';
-import { hex } from './unit-id.ts';
+import { hex } from '../ids/unit-id.ts';
 
 // So that no signature of another purpose can be taken for one of these.
 const DOMAIN = 'quantd attestation 1\n';

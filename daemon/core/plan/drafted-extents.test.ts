@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
+import type { UnitId } from '../ids/unit-id.ts';
 import { adoptedExtents, type DraftedExtent } from './drafted-extents.ts';
 import { outputExtents } from './extent-list.ts';
-import type { UnitId } from './unit-id.ts';
 
 test('an output begins with the extents at its places whose units it asks for', () => {
   const made = (unit: string, offset: number, bytes = 10): DraftedExtent => {

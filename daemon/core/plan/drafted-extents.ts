@@ -4,9 +4,9 @@
  *   extents in drafts of the outputs + the plan ──▶ draftedExtents ──▶ what the outputs begin with
  */
 
+import type { UnitId } from '../ids/unit-id.ts';
 import type { StoredExtent } from './extent-journal.ts';
 import type { PlannedOutput } from './plan.ts';
-import type { UnitId } from './unit-id.ts';
 
 /** An extent in the draft of an output. */
 export interface DraftedExtent {

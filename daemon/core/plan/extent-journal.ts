@@ -16,8 +16,8 @@
  */
 
 import { fromHex, joinBytes } from '../../../proto/bytes.ts';
+import { hex, type Sha256 } from '../ids/unit-id.ts';
 import { type OutputExtentIndex, outputExtentIndex } from './extent-list.ts';
-import { hex, type Sha256 } from './unit-id.ts';
 
 const MAGIC = new TextEncoder().encode('QDRUNS1\n');
 const HEAD_BYTES = 8 + 32 + 4 + 4;

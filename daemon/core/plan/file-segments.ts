@@ -9,8 +9,8 @@
  */
 
 import type { ModelTensor } from '../models/family.ts';
+import { cutRowGroups, type RowGroup } from '../models/row-groups.ts';
 import { digestOf, type Plan } from './plan.ts';
-import { cutRowGroups, type RowGroup } from './row-groups.ts';
 
 /** Bytes of a source file that one row group reads. */
 export interface FilePiece {

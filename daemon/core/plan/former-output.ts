@@ -12,11 +12,11 @@ import { assert } from '../../../proto/assert.ts';
 import type { PlacedTensor } from '../gguf/layout.ts';
 import { type GgufFile, parseGguf } from '../gguf/reader.ts';
 import { withoutLastOnes } from '../gguf/tensor-size.ts';
+import type { Sha256 } from '../ids/unit-id.ts';
+import { outputId } from '../ids/unit-id.ts';
 import type { MappedOutput } from './assembly-map.ts';
 import { readExtentJournal } from './extent-journal.ts';
 import { type OutputExtentIndex, outputExtents } from './extent-list.ts';
-import type { Sha256 } from './unit-id.ts';
-import { outputId } from './unit-id.ts';
 
 /** A file that an earlier run has begun or finished. */
 interface FoundOutput {

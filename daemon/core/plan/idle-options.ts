@@ -9,8 +9,8 @@
 import type { ModelRequest, QuantizeRequest } from '../../../proto/requests.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import { usesImportance } from '../importance/importance.ts';
+import { outputTensor } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
-import { outputTensor } from '../recipe/categories.ts';
 import { idlePatterns } from '../recipe/pattern-uses.ts';
 import type { Recipe, RecipeOutput } from '../recipe/recipe.ts';
 

@@ -11,8 +11,8 @@ import { assert } from '../../../proto/assert.ts';
 import { LEAF_BYTES } from '../../../proto/peer-messages.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { TensorName, Weight } from '../models/forward.ts';
+import { cutRowGroups, scalingOf, sourceRowBytes, tensorRows } from '../models/row-groups.ts';
 import { digestOf } from './plan.ts';
-import { cutRowGroups, scalingOf, sourceRowBytes, tensorRows } from './row-groups.ts';
 
 /** Rows of one tensor that are neighbours in one file, or the factors of the matrix before them. */
 export interface LayerPiece {

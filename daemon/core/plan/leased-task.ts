@@ -18,7 +18,16 @@ import {
 } from '../../../proto/peer-messages.ts';
 import type { SourceDtype } from '../checkpoint/checkpoint.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
+import type { Sha256, UnitId } from '../ids/unit-id.ts';
 import type { ModelTensor } from '../models/family.ts';
+import {
+  factorBytes,
+  type RowGroup,
+  scalingOf,
+  sourceRowBytes,
+  sourceType,
+  tensorRows,
+} from '../models/row-groups.ts';
 import { type TaskExtentIndex, taskExtents } from './extent-list.ts';
 import {
   digestOf,
@@ -28,15 +37,6 @@ import {
   sourceFields,
   type Task,
 } from './plan.ts';
-import {
-  factorBytes,
-  type RowGroup,
-  scalingOf,
-  sourceRowBytes,
-  sourceType,
-  tensorRows,
-} from './row-groups.ts';
-import type { Sha256, UnitId } from './unit-id.ts';
 
 /** Everything of a lease that does not follow from the plan. */
 interface LeaseTerms {

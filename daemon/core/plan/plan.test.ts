@@ -5,9 +5,9 @@ import { sourceDtypes } from '../checkpoint/checkpoint.ts';
 import { type BlockTypeName, rowBytes } from '../gguf/block-types.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { ModelTensor } from '../models/family.ts';
-import { releasedTypes } from '../release/earlier-kernels.ts';
+import { cutRowGroups, ROW_GROUP_BYTES_MAX, tensorRows } from '../models/row-groups.ts';
+import { releasedTypes } from './earlier-kernels.ts';
 import { type Plan, planRun, type TaskOrder } from './plan.ts';
-import { cutRowGroups, ROW_GROUP_BYTES_MAX, tensorRows } from './row-groups.ts';
 import { FAR_VALUES } from './used-kernels.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();

@@ -11,10 +11,18 @@ import { assert } from '../../../proto/assert.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { GgufLayout } from '../gguf/layout.ts';
+import { type Field, outputId, type Sha256, type UnitId, unitId } from '../ids/unit-id.ts';
 import { sliceOf, type TensorImportance, usesImportance } from '../importance/importance.ts';
 import { numberBytes } from '../importance/weights.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { Scaling } from '../models/forward.ts';
+import {
+  cutRowGroups,
+  type RowGroup,
+  scalingOf,
+  sourceType,
+  tensorRows,
+} from '../models/row-groups.ts';
 import {
   type OutputExtentIndex,
   type OutputExtents,
@@ -22,8 +30,6 @@ import {
   type TaskExtents,
   taskExtents,
 } from './extent-list.ts';
-import { cutRowGroups, type RowGroup, scalingOf, sourceType, tensorRows } from './row-groups.ts';
-import { type Field, outputId, type Sha256, type UnitId, unitId } from './unit-id.ts';
 import { blocksArithmetic, FAR_VALUES, mayHaveFarValues } from './used-kernels.ts';
 
 /** One output's choice of types for the model's tensors. */

@@ -9,9 +9,9 @@
 
 import { joinBytes } from '../../../proto/bytes.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
+import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
-import { releasedTypes } from '../release/earlier-kernels.ts';
-import { digestFields, hex, type Sha256 } from './unit-id.ts';
+import { releasedTypes } from './earlier-kernels.ts';
 
 /** The digests of `names`, sorted by name; types that are only copied have none. */
 export function digestsOf(all: Digests, names: Iterable<string>): Digests {

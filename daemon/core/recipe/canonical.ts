@@ -15,8 +15,8 @@ import {
   type RecipeFileCalibration,
   type RecipeFileOutput,
 } from '../../../proto/recipe-file.ts';
-import { hex, type Sha256 } from '../plan/unit-id.ts';
-import { canonicalJson } from '../release/canonical.ts';
+import { canonicalJson } from '../ids/canonical.ts';
+import { hex, type Sha256 } from '../ids/unit-id.ts';
 import { lowerCase } from './overrides.ts';
 import {
   calibrationFields,

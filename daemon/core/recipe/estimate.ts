@@ -6,7 +6,7 @@
 
 import { assert } from '../../../proto/assert.ts';
 import { rowBytes } from '../gguf/block-types.ts';
-import type { TypeAssignment } from './type-rules.ts';
+import type { TypeAssignment } from '../models/categories.ts';
 
 // Every tensor of a GGUF without `general.alignment` begins at a multiple of this.
 const ALIGNMENT_BYTES = 32;

@@ -8,8 +8,9 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
+import type { RecipeTensor } from '../models/categories.ts';
 import { parseBlockType, parseFtype } from './ftypes.ts';
-import { assignTypes, defaultOptions, type RecipeTensor } from './type-rules.ts';
+import { assignTypes, defaultOptions } from './type-rules.ts';
 
 const golden = z.record(
   z.string(),

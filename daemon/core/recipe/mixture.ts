@@ -10,8 +10,8 @@
 import { FaultError } from '../../../proto/fault.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { blockTypes } from '../gguf/block-types.ts';
+import { type Category, isOfExperts, isValueLike, layerOf } from '../models/categories.ts';
 import type { ModelShape } from '../models/family.ts';
-import { type Category, isOfExperts, isValueLike, layerOf } from './categories.ts';
 import { recipeFaults } from './faults.ts';
 import type { Ftype, FtypeName } from './ftypes.ts';
 

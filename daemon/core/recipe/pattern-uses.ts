@@ -5,8 +5,8 @@
  */
 
 import { blockTypes } from '../gguf/block-types.ts';
+import { mayBeQuantized, outputTensor, tokenEmbedding } from '../models/categories.ts';
 import type { ModelShape } from '../models/family.ts';
-import { mayBeQuantized, outputTensor, tokenEmbedding } from './categories.ts';
 import { nearestNames } from './nearest-names.ts';
 import { compileOverrides } from './overrides.ts';
 import type { RecipeOutput } from './recipe.ts';

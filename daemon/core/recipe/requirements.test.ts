@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { blockTypes } from '../gguf/block-types.ts';
+import type { TypeAssignment } from '../models/categories.ts';
 import { ftypes, parseFtype } from './ftypes.ts';
 import { checkImportance, checkMakeable, needsImportance, requirementsOf } from './requirements.ts';
-import type { TypeAssignment } from './type-rules.ts';
 
 const q4 = parseFtype('Q4_K_M');
 const unmakeable = (Object.keys(blockTypes) as (keyof typeof blockTypes)[]).filter(

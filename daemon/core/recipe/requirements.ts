@@ -8,16 +8,11 @@
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
+import { categoryOf, type RecipeTensor, type TypeAssignment } from '../models/categories.ts';
 import type { ModelShape } from '../models/family.ts';
-import { categoryOf } from './categories.ts';
 import { recipeFaults } from './faults.ts';
 import type { Ftype } from './ftypes.ts';
-import {
-  assignTypes,
-  defaultOptions,
-  type RecipeTensor,
-  type TypeAssignment,
-} from './type-rules.ts';
+import { assignTypes, defaultOptions } from './type-rules.ts';
 
 /** Types so coarse that without weights they make noise, wherever they stand. */
 const coarseTypes: readonly BlockTypeName[] = [

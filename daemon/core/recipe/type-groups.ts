@@ -6,7 +6,7 @@
 
 import type { TensorGroup } from '../../../proto/recipe-report.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
-import { layerOf } from './categories.ts';
+import { layerOf } from '../models/categories.ts';
 
 interface TypedTensor {
   readonly name: string;

@@ -7,9 +7,10 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
+import type { RecipeTensor } from '../models/categories.ts';
 import type { ModelShape } from '../models/family.ts';
 import { ftypes, parseFtype } from './ftypes.ts';
-import { assignTypes, defaultOptions, type RecipeTensor, type TypeRequest } from './type-rules.ts';
+import { assignTypes, defaultOptions, type TypeRequest } from './type-rules.ts';
 
 const names = [
   ...['output.weight', 'token_embd.weight', 'per_layer_token_embd.weight', 'output_norm.weight'],

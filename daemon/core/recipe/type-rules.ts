@@ -11,15 +11,17 @@
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
-import type { ModelShape } from '../models/family.ts';
 import {
   type Category,
   categoryOf,
   isValueLike,
   mayBeQuantized,
   outputTensor,
+  type RecipeTensor,
+  type TypeAssignment,
   tokenEmbedding,
-} from './categories.ts';
+} from '../models/categories.ts';
+import type { ModelShape } from '../models/family.ts';
 import { recipeFaults } from './faults.ts';
 import type { Ftype } from './ftypes.ts';
 import { Mixture } from './mixture.ts';
@@ -49,14 +51,6 @@ export const defaultOptions: RecipeOptions = {
   pure: false,
 };
 
-export interface RecipeTensor {
-  readonly name: string;
-  /** Elements per dimension, fastest first. */
-  readonly shape: readonly number[];
-  /** The tensor's type in a converted, unquantized file. */
-  readonly sourceType: BlockTypeName;
-}
-
 export interface TypeRequest {
   readonly shape: ModelShape;
   /** In output order, which the counting rules depend on. */
@@ -65,14 +59,6 @@ export interface TypeRequest {
   readonly options: RecipeOptions;
   /** Whether there is an importance matrix; with one, some rules spend fewer bits. */
   readonly hasImportance: boolean;
-}
-
-export interface TypeAssignment {
-  readonly type: BlockTypeName;
-  /** `kept`: quantizing must not touch the tensor. `fallback`: its rows are not whole blocks. */
-  readonly reason: 'kept' | 'default' | 'mixture' | 'override' | 'fallback';
-  /** The type that the rules chose before the fallback. */
-  readonly fallbackFrom?: BlockTypeName;
 }
 
 interface Rules {

@@ -9,8 +9,8 @@
 
 import { base64 } from '../../../proto/bytes.ts';
 import { type AttestationLine, attestationLine } from '../../../proto/lockfile.ts';
+import { hex } from '../ids/unit-id.ts';
 import type { Attestation } from '../plan/attestation.ts';
-import { hex } from '../plan/unit-id.ts';
 
 export const ATTESTATIONS_FILE = 'attestations.ndjson';
 

@@ -7,7 +7,7 @@
  */
 
 import { LOCK_FILE, type LockedOutput, type PureLock } from '../../../proto/lockfile.ts';
-import { canonicalJson } from './canonical.ts';
+import { canonicalJson } from '../ids/canonical.ts';
 import { releaseFaults } from './faults.ts';
 import { type Finding, faulty, warning } from './findings.ts';
 import { headerRulesOf, otherHeaders } from './header-rules.ts';

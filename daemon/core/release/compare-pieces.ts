@@ -9,7 +9,7 @@
 import type { LockedOutput } from '../../../proto/lockfile.ts';
 import type { PlacedTensor } from '../gguf/layout.ts';
 import type { GgufFile } from '../gguf/reader.ts';
-import { hex, type Sha256 } from '../plan/unit-id.ts';
+import { hex, type Sha256 } from '../ids/unit-id.ts';
 import { releaseFaults } from './faults.ts';
 import { type Finding, faulty } from './findings.ts';
 import { type Piece, piecesOf } from './pieces.ts';

@@ -5,8 +5,8 @@
  */
 
 import type { LockedOutput, PureLock } from '../../../proto/lockfile.ts';
+import { hex, type Sha256 } from '../ids/unit-id.ts';
 import type { OutputPlan } from '../plan/outputs.ts';
-import { hex, type Sha256 } from '../plan/unit-id.ts';
 import { releaseFaults } from './faults.ts';
 import { type Finding, faulty } from './findings.ts';
 import { HEADER_RULES, headerRulesOf } from './header-rules.ts';

@@ -12,8 +12,8 @@ import { readSelfTests } from '../../../kernels/self-tests.mjs';
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockFile, PureLock } from '../../../proto/lockfile.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
+import { earlierKernels } from '../plan/earlier-kernels.ts';
 import { checkContracts } from './contracts.ts';
-import { earlierKernels } from './earlier-kernels.ts';
 import { RULES } from './lock.ts';
 
 const directory = fileURLToPath(

@@ -16,12 +16,12 @@ import {
 import type { CalibrationRequest, CalledModel, QuantizeRequest } from '../../../proto/requests.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
+import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import { forwardOf } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { measuredModel } from '../models/measured-model.ts';
+import { sourceType } from '../models/row-groups.ts';
 import { elementsOf } from '../models/size-label.ts';
-import { sourceType } from '../plan/row-groups.ts';
-import { CONTRACT, digestFields, hex, type Sha256 } from '../plan/unit-id.ts';
 import { digestOver, digestsOf, usedOperations } from '../plan/used-kernels.ts';
 import { HEADER_RULES } from './header-rules.ts';
 

@@ -2,7 +2,7 @@
 
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import type { Model } from '../../core/models/family.ts';
-import { cutRowGroups } from '../../core/plan/row-groups.ts';
+import { cutRowGroups } from '../../core/models/row-groups.ts';
 import type { Source } from '../../ports.ts';
 import type { Progress } from '../shared/progress.ts';
 

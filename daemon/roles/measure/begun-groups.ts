@@ -8,8 +8,8 @@
 
 import { joinBytes } from '../../../proto/bytes.ts';
 import { DIGEST_BYTES, type RunId } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { MeasuredModel } from '../../core/models/measured-model.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { Kernels, LeafStore } from '../../ports.ts';
 import { gather, scatter, stateBytes } from './stage-io.ts';
 import type { StageIo, StageResult, StageRunner, StageTask } from './stage-runner.ts';

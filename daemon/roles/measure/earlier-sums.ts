@@ -8,7 +8,7 @@
  */
 
 import type { RunEvent } from '../../../proto/api.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { DurableFolders } from '../../ports.ts';
 
 interface MeasurementNames {

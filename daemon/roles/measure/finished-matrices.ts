@@ -9,13 +9,13 @@
 
 import type { RunEvent } from '../../../proto/api.ts';
 import { joinBytes } from '../../../proto/bytes.ts';
+import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   decodeFinished,
   encodeFinished,
   type FinishedMatrix,
   type ToldOfMatrix,
 } from '../../core/importance/finished-matrix.ts';
-import { hex, runId, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { FinishedFiles, Kernels } from '../../ports.ts';
 
 interface FinishedPorts {

@@ -7,7 +7,7 @@
  */
 
 import type { RunId } from '../../../proto/peer-messages.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, LeafStore } from '../../ports.ts';
 import { Turns } from '../shared/turns.ts';
 

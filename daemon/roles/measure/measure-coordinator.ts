@@ -11,9 +11,9 @@
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId, StageAnswer } from '../../../proto/peer-messages.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import type { MeasuredModel } from '../../core/models/measured-model.ts';
-import type { Sha256 } from '../../core/plan/unit-id.ts';
 import { Measurement } from '../../core/schedule/measurement.ts';
 import type {
   MeasurementEffect,

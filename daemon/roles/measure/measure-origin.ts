@@ -10,8 +10,8 @@
  */
 
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
+import { type Field, hex, runId } from '../../core/ids/unit-id.ts';
 import { type FilePiece, pieceKey, piecesByFile } from '../../core/plan/file-segments.ts';
-import { type Field, hex, runId } from '../../core/plan/unit-id.ts';
 import type { DurableFiles, Network, Source } from '../../ports.ts';
 import { FileChains } from '../proof/file-chains.ts';
 import { LeafDigests } from '../proof/leaf-digests.ts';

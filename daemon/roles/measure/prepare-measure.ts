@@ -13,6 +13,7 @@ import type { CalibrationRequest } from '../../../proto/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
+import { CONTRACT, type Field, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { encodeDescription } from '../../core/models/description.ts';
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
 import type { ModelTensor } from '../../core/models/family.ts';
@@ -21,7 +22,6 @@ import { type MeasuredModel, measuredModel } from '../../core/models/measured-mo
 import { arithmeticOf, isAsReleased } from '../../core/plan/arithmetic.ts';
 import { tensorPieces } from '../../core/plan/file-segments.ts';
 import { type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
-import { CONTRACT, type Field, runId, type Sha256 } from '../../core/plan/unit-id.ts';
 import type {
   Clock,
   DurableFiles,

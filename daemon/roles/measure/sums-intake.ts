@@ -10,11 +10,11 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { HeldSums, PeerId, RunId } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
 import type { MeasuredModel } from '../../core/models/measured-model.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { Kernels, Network } from '../../ports.ts';
 import { Credit } from '../shared/credit.ts';
 import { measureFaults } from './measure-faults.ts';

@@ -13,11 +13,11 @@ import { Mutex } from '../../../proto/mutex.ts';
 import { DIGEST_BYTES } from '../../../proto/peer-messages.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { type GroupSet, groupCount, groupSet, groupsOf } from '../../core/importance/group-set.ts';
 import { type LayerSums, mergeSums } from '../../core/importance/partial-sums.ts';
 import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { DurableFiles } from '../../ports.ts';
 
 interface Stored {

@@ -9,6 +9,7 @@
 import { isOlder, UPGRADE } from '../../../proto/build.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { MemberRole, PeerId } from '../../../proto/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import type { ClusterState } from '../../core/membership/cluster-state.ts';
 import { clusterFaults, joinFaults } from '../../core/membership/faults.ts';
 import {
@@ -34,7 +35,6 @@ import {
   NETWORK_KEY_BYTES,
   SECRET_BYTES,
 } from '../../core/membership/token.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import { AttemptLimit } from './attempt-limit.ts';
 import { type Membership, newestKey, withKey } from './membership.ts';
 

@@ -9,10 +9,10 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { clusterFaults } from '../../core/membership/faults.ts';
 import { decodeOfferRequest, encodeOfferAnswer } from '../../core/membership/offer-messages.ts';
 import { fingerprintOf } from '../../core/membership/peer-id.ts';
-import type { Sha256 } from '../../core/plan/unit-id.ts';
 
 /** The protocol, and the service name in mDNS while this machine waits. */
 export const OFFER_PROTOCOL = '/quantd/offer/1';

@@ -8,6 +8,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import type { NetworkKey } from '../../core/membership/cluster-state.ts';
 import { clusterFaults, joinFaults } from '../../core/membership/faults.ts';
 import {
@@ -20,7 +21,6 @@ import { cleanName } from '../../core/membership/names.ts';
 import type { AdmitRecord } from '../../core/membership/records.ts';
 import { Roster } from '../../core/membership/roster.ts';
 import type { InviteToken } from '../../core/membership/token.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import { answerFaults, VERIFIER_PURPOSE } from './admission.ts';
 import type { Membership } from './membership.ts';
 

@@ -9,6 +9,7 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import {
   decodeOfferAnswer,
   encodeOfferRequest,
@@ -16,7 +17,6 @@ import {
   type OfferRequest,
 } from '../../core/membership/offer-messages.ts';
 import { fingerprintOf, publicKeyOf } from '../../core/membership/peer-id.ts';
-import type { Sha256 } from '../../core/plan/unit-id.ts';
 import type { Clock } from '../../ports.ts';
 import { chooseByName } from './doorbell.ts';
 

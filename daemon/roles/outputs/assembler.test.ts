@@ -12,6 +12,7 @@ import { afterAll, expect, test } from 'vitest';
 import { addonPath } from '../../../cluster-tests/built.ts';
 import { openOutputDirectory } from '../../adapters/disk/output-files.ts';
 import { loadKernels } from '../../adapters/native/kernels.ts';
+import type { UnitId } from '../../core/ids/unit-id.ts';
 import { adoptedExtents, type DraftedExtent } from '../../core/plan/drafted-extents.ts';
 import type { StoredExtent } from '../../core/plan/extent-journal.ts';
 import {
@@ -20,7 +21,6 @@ import {
   outputExtents,
 } from '../../core/plan/extent-list.ts';
 import type { OutputExtent, PlannedOutput } from '../../core/plan/plan.ts';
-import type { UnitId } from '../../core/plan/unit-id.ts';
 import type { OutputDirectory, OutputFile } from '../../ports.ts';
 import { outputFaults } from '../shared/faults.ts';
 import { Assembler } from './assembler.ts';

@@ -10,6 +10,7 @@
 import { joinBytes } from '../../../proto/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { Mutex } from '../../../proto/mutex.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   journalHead,
   journalRecords,
@@ -18,7 +19,6 @@ import {
   type StoredExtent,
 } from '../../core/plan/extent-journal.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { OutputDirectory, OutputFile } from '../../ports.ts';
 import { outputFaults } from '../shared/faults.ts';
 import type {

@@ -9,7 +9,7 @@
 
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { RunId } from '../../../proto/peer-messages.ts';
-import type { Sha256 } from '../../core/plan/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, Kernels, Network, OutputDirectory } from '../../ports.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';

@@ -6,9 +6,9 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { type GgufFile, parseGrowingGguf } from '../../core/gguf/reader.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import { type FormerOutput, formerOutput, hasTensorsOf } from '../../core/plan/former-output.ts';
-import type { Sha256 } from '../../core/plan/unit-id.ts';
 import type { OutputDirectory, OutputFile } from '../../ports.ts';
 
 /** A file that may have blocks of an output. */

@@ -8,8 +8,8 @@
 
 import type { PlacedElsewhere } from '../../../proto/held-data.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import type { DurableFiles, DurableFolders } from '../../ports.ts';
 
 export interface PlacedOn {

@@ -18,9 +18,9 @@ import type {
   PeerId,
   TakenExtent,
 } from '../../../proto/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import { type OutputExtentIndex, outputExtentIndex } from '../../core/plan/extent-list.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import type { Clock, Network } from '../../ports.ts';
 import { Answer } from '../shared/answer.ts';
 import { runFaults } from '../shared/faults.ts';

@@ -9,8 +9,8 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { Assemble, BlobName, PeerId, RunId } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { assemblyMap, assemblyMapBytes, type MappedOutput } from '../../core/plan/assembly-map.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { BlobProvider, Clock, ConnectedPeer, Network } from '../../ports.ts';
 import { every } from '../shared/every.ts';
 import { introduce } from '../shared/introduce.ts';

@@ -10,9 +10,9 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { FormerExtent } from '../../core/plan/former-output.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { OutputDirectory, OutputFile } from '../../ports.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';

@@ -6,13 +6,13 @@
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { finish, goOn } from '../../../cluster-tests/hub/chain-hash.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import {
   type FilePiece,
   fileSegments,
   firstState,
   pieceKey,
 } from '../../core/plan/file-segments.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import type { DurableFiles, LeafStore } from '../../ports.ts';
 import { FileChains } from './file-chains.ts';
 import { OriginPieces, type OriginReader, type PieceHasher } from './origin-pieces.ts';

@@ -21,6 +21,7 @@ import {
   SHA256_STATE_BYTES,
   type SourceOrigin,
 } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   type FilePiece,
   type FileSegment,
@@ -28,7 +29,6 @@ import {
   pieceKey,
 } from '../../core/plan/file-segments.ts';
 import { digestOf } from '../../core/plan/plan.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { LeafStore, Network, PieceDigests } from '../../ports.ts';
 import { Credit } from '../shared/credit.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';

@@ -6,8 +6,8 @@
 
 import { Mutex } from '../../../proto/mutex.ts';
 import { LEAF_BYTES } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { type FilePiece, pieceKey } from '../../core/plan/file-segments.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { Kernels, Source } from '../../ports.ts';
 
 export class LeafDigests {

@@ -10,6 +10,8 @@
 import { assert } from '../../../proto/assert.ts';
 import type { RunId, SourceOrigin } from '../../../proto/peer-messages.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import { ROW_GROUP_BYTES_MAX } from '../../core/models/row-groups.ts';
 import {
   type FilePiece,
   type FileSegment,
@@ -18,8 +20,6 @@ import {
   taskPieces,
 } from '../../core/plan/file-segments.ts';
 import type { Plan } from '../../core/plan/plan.ts';
-import { ROW_GROUP_BYTES_MAX } from '../../core/plan/row-groups.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type {
   Clock,
   DurableFiles,

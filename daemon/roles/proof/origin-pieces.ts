@@ -16,8 +16,8 @@ import {
   type RunId,
   type SourceOrigin,
 } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { FilePiece } from '../../core/plan/file-segments.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { Clock, LeafStore, PieceDigests } from '../../ports.ts';
 import { leafKey } from './leaf-digests.ts';
 

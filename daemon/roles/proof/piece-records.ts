@@ -9,8 +9,8 @@
 
 import { Mutex } from '../../../proto/mutex.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { Clock, DurableFiles } from '../../ports.ts';
 import { isSameLeaves, type PiecePlace } from './origin-pieces.ts';
 

@@ -15,12 +15,12 @@ import type {
   PeerMessage,
   SourceOrigin,
 } from '../../../proto/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
 import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import { type FilePiece, pieceKey } from '../../core/plan/file-segments.ts';
 import { leaseOf } from '../../core/plan/leased-task.ts';
 import { digestOf, type Plan, type Weights } from '../../core/plan/plan.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import type { ConnectedPeer, Source } from '../../ports.ts';
 import type { LeafDigests } from '../proof/leaf-digests.ts';
 import { type RunParts, type RunWorker, RunWorkers, type Share } from '../shared/run-workers.ts';

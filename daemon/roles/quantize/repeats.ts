@@ -10,10 +10,10 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { LeaseAnswer, MadeUnit, PeerId } from '../../../proto/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { type Attestation, attestedBytes } from '../../core/plan/attestation.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Plan, Task } from '../../core/plan/plan.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import type { Clock } from '../../ports.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import { runFaults } from '../shared/faults.ts';

@@ -11,10 +11,10 @@
  */
 
 import type { LeaseAnswer, PeerId } from '../../../proto/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { type Attestation, attestedBytes } from '../../core/plan/attestation.ts';
 import type { OutputExtentIndex, TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Extent, Plan, Task } from '../../core/plan/plan.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import type { Kernels, Network } from '../../ports.ts';
 import type { MadeBlocks, OutputAssembler } from '../outputs/output-assembler.ts';
 import { Credit } from '../shared/credit.ts';

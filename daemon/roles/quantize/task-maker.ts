@@ -10,9 +10,9 @@ import { FaultError } from '../../../proto/fault.ts';
 import { firstBadBlock } from '../../core/gguf/block-scales.ts';
 import { type BlockTypeName, blockTypes } from '../../core/gguf/block-types.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
+import { scalingOf, sourceType, tensorRows } from '../../core/models/row-groups.ts';
 import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Extent, Plan, Task } from '../../core/plan/plan.ts';
-import { scalingOf, sourceType, tensorRows } from '../../core/plan/row-groups.ts';
 import type { Kernels, QuantizeJob, QuantizeResult, Source } from '../../ports.ts';
 import { numberFaults } from '../shared/faults.ts';
 

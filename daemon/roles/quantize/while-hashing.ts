@@ -10,6 +10,7 @@
  * after. Read next: outputs/draft-output.ts.
  */
 
+import { hex, type Sha256, type UnitId } from '../../core/ids/unit-id.ts';
 import type { TensorImportance } from '../../core/importance/importance.ts';
 import type { ModelTensor } from '../../core/models/family.ts';
 import type { DraftedExtent } from '../../core/plan/drafted-extents.ts';
@@ -19,7 +20,6 @@ import {
   type PlannedOutput,
   planRun,
 } from '../../core/plan/plan.ts';
-import { hex, type Sha256, type UnitId } from '../../core/plan/unit-id.ts';
 import type { Clock, Kernels, OutputDirectory, Source } from '../../ports.ts';
 import { DraftOutput, type OpenDrafts, openDrafts } from '../outputs/draft-output.ts';
 import { LOCAL_PEER, type Offer } from '../shared/offers.ts';

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { identityOf } from '../../adapters/disk/cryptography.ts';
+import type { UnitId } from '../../core/ids/unit-id.ts';
 import type { Plan } from '../../core/plan/plan.ts';
-import type { UnitId } from '../../core/plan/unit-id.ts';
 import { AttestationLog } from './attestation-log.ts';
 
 const unit = (index: number): UnitId => index.toString(16).padStart(64, '0') as UnitId;

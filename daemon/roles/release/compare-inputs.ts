@@ -6,7 +6,7 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { PureLock } from '../../../proto/lockfile.ts';
-import { hex } from '../../core/plan/unit-id.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type RebuildPaths, textsOf } from '../../core/release/rebuild.ts';
 import type { Kernels, Source } from '../../ports.ts';

@@ -9,8 +9,8 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedOutput } from '../../../proto/lockfile.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import { type Piece, piecesOf } from '../../core/release/pieces.ts';
 import type { OutputDirectory, RunningDigest } from '../../ports.ts';

@@ -5,7 +5,7 @@
  */
 
 import type { PureLock } from '../../../proto/lockfile.ts';
-import { hex } from '../../core/plan/unit-id.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import type { FolderFiles, Kernels } from '../../ports.ts';
 
 type Digested = PureLock['files'][number];

@@ -6,10 +6,10 @@
 
 import type { LockFile, PureLock } from '../../../proto/lockfile.ts';
 import type { QuantizeRequest } from '../../../proto/requests.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
 import { type Plan, planRun } from '../../core/plan/plan.ts';
-import type { Sha256 } from '../../core/plan/unit-id.ts';
 import {
   comparePlan,
   compareSource,

@@ -20,7 +20,7 @@ import { LOCK_FILE, type LockedOutput } from '../../../proto/lockfile.ts';
 import type { BlobName } from '../../../proto/peer-messages.ts';
 import { openPublishTarget } from '../../adapters/hub/hub-publish.ts';
 import { parseYaml } from '../../adapters/text/yaml.ts';
-import { hex } from '../../core/plan/unit-id.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { encodeLeft } from '../../core/release/left-record.ts';
 import { encodeLock } from '../../core/release/lock.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';

@@ -17,8 +17,8 @@ import {
 } from '../../../proto/lockfile.ts';
 import type { ReproduceRequest } from '../../../proto/release-requests.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
-import { hex } from '../../core/plan/unit-id.ts';
-import { canonicalJson } from '../../core/release/canonical.ts';
+import { canonicalJson } from '../../core/ids/canonical.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { signClaim, statementOf } from '../../core/release/claims.ts';
 import { compareLocks } from '../../core/release/compare-locks.ts';
 import { checkContracts } from '../../core/release/contracts.ts';

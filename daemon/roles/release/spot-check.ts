@@ -7,9 +7,9 @@
 import type { SpotReport } from '../../../proto/verify.ts';
 import { rowBytes } from '../../core/gguf/block-types.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Placement, Plan, Task } from '../../core/plan/plan.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
 import { drawDistinct } from '../../core/release/draw.ts';
 import { releaseFaults } from '../../core/release/faults.ts';

@@ -7,7 +7,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
 import type { GgufFile } from '../../core/gguf/reader.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   comparePieces,
   compareTable,

@@ -13,13 +13,13 @@ import { FaultError } from '../../../proto/fault.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import { COPY_BYTES_MAX, type CopiedFile } from '../../core/gguf/copy-plan.ts';
 import { rewriteFaults } from '../../core/gguf/rewrite-faults.ts';
+import { digestFields, type Sha256 } from '../../core/ids/unit-id.ts';
 import { readExtentJournal } from '../../core/plan/extent-journal.ts';
 import {
   type OutputExtentIndex,
   type OutputExtents,
   outputExtents,
 } from '../../core/plan/extent-list.ts';
-import { digestFields, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { Clock, Kernels, OutputDirectory, OutputFile, Source } from '../../ports.ts';
 import { Assembler, COMMIT_BYTES } from '../outputs/assembler.ts';
 import type { AssembledOutput } from '../outputs/output-assembler.ts';

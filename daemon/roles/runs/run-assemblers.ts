@@ -7,8 +7,8 @@
 import type { RunEvent } from '../../../proto/api.ts';
 import type { LeftRecord } from '../../../proto/left-record.ts';
 import type { ModelRequest } from '../../../proto/requests.ts';
+import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { Plan } from '../../core/plan/plan.ts';
-import { hex, runId, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { Clock, DurableFolders, Network, OutputDirectory } from '../../ports.ts';
 import {
   type OpenedAssemblers,

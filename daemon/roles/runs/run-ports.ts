@@ -4,7 +4,7 @@ import type { Report } from '../../../proto/api.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
 import type { HubAccess } from '../../../proto/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
-import type { Sha256 } from '../../core/plan/unit-id.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, DurableFolders, Kernels, Source } from '../../ports.ts';
 import type { DescribePorts } from '../inputs/describe-source.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';

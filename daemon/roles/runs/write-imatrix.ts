@@ -7,11 +7,11 @@
 import type { RunEvent } from '../../../proto/api.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { encodeDat, encodeGguf } from '../../core/importance/encode-imatrix.ts';
 import type { ImportanceIndex } from '../../core/importance/entries.ts';
 import type { ImportanceMatrix } from '../../core/importance/importance-matrix.ts';
 import { isHidden } from '../../core/importance/text-names.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import type { Kernels, OutputDirectory } from '../../ports.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import { withMatrix } from '../inputs/read-imatrix.ts';

@@ -10,9 +10,9 @@
 
 import { joinBytes } from '../../../proto/bytes.ts';
 import type { PeerId, RunId, SourceOrigin } from '../../../proto/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import type { WeightPiece } from '../../ports.ts';
 import type { OriginPieces } from '../proof/origin-pieces.ts';
 import { tryAgain } from '../shared/try-again.ts';

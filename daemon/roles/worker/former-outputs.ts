@@ -9,8 +9,8 @@
  */
 
 import type { FormerPlace } from '../../../proto/peer-messages.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
-import type { Sha256 } from '../../core/plan/unit-id.ts';
 import type { OutputDirectory } from '../../ports.ts';
 import { findFormer } from '../outputs/find-former.ts';
 import { takeOver } from '../outputs/take-over.ts';

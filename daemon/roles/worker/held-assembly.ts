@@ -22,13 +22,13 @@ import type {
   RunId,
   TakenExtent,
 } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   assemblyMapBytes,
   type MappedOutput,
   readAssemblyMap,
 } from '../../core/plan/assembly-map.ts';
 import { type OutputExtentIndex, outputExtentIndex } from '../../core/plan/extent-list.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { Clock, Kernels, Network } from '../../ports.ts';
 import { Assembler, COMMIT_BYTES } from '../outputs/assembler.ts';
 import { extentBits } from '../outputs/extent-bits.ts';

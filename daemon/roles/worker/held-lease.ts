@@ -12,9 +12,9 @@ import type {
   SourceOrigin,
   SourcePiece,
 } from '../../../proto/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import type { Task } from '../../core/plan/plan.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import type { Source } from '../../ports.ts';
 import { leafKey } from '../proof/leaf-digests.ts';
 import type { Fetched, OriginPieces } from '../proof/origin-pieces.ts';

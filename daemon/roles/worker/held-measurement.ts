@@ -17,13 +17,13 @@ import type {
   StageAnswer,
   StageLease,
 } from '../../../proto/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { decodeDescription } from '../../core/models/description.ts';
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
 import type { MeasuredModel } from '../../core/models/measured-model.ts';
 import { measuredModel } from '../../core/models/measured-model.ts';
 import { rotationsOf } from '../../core/models/rotation.ts';
 import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
-import { hex } from '../../core/plan/unit-id.ts';
 import type { Clock, ForwardKernels, Network } from '../../ports.ts';
 import { BegunGroups } from '../measure/begun-groups.ts';
 import { KeptStates } from '../measure/kept-states.ts';

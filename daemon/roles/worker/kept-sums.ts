@@ -5,9 +5,9 @@
  */
 
 import type { HeldSums, RunId } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { Kernels, LeafStore } from '../../ports.ts';
 import { Turns } from '../shared/turns.ts';
 

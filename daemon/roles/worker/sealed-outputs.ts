@@ -8,8 +8,8 @@
  */
 
 import type { BlobName } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { journalOutput } from '../../core/plan/extent-journal.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { Clock, HeldOutputs, OutputDirectory, OutputFile } from '../../ports.ts';
 import type { ReleaseFolders } from './release-folders.ts';
 

@@ -13,8 +13,8 @@ import {
   type RunId,
   type SourcePiece,
 } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
-import { hex, type Sha256 } from '../../core/plan/unit-id.ts';
 import type { Clock, Kernels, LeafStore, Network, WeightPiece } from '../../ports.ts';
 import { leafKey } from '../proof/leaf-digests.ts';
 import { tryAgain } from '../shared/try-again.ts';

@@ -7,6 +7,8 @@
  * the rule, since `ffn_gate_up_exps` is a gate because it is looked for after `ffn_up`.
  */
 
+import type { BlockTypeName } from '../gguf/block-types.ts';
+
 export type Category =
   | 'output'
   | 'embedding'
@@ -129,4 +131,20 @@ export function layerOf(name: string): number | undefined {
   // Nine digits are far more layers than any model has, and still an exact number.
   const digits = /^blk\.(\d{1,9})\./.exec(name)?.[1];
   return digits === undefined ? undefined : Number(digits);
+}
+
+export interface RecipeTensor {
+  readonly name: string;
+  /** Elements per dimension, fastest first. */
+  readonly shape: readonly number[];
+  /** The tensor's type in a converted, unquantized file. */
+  readonly sourceType: BlockTypeName;
+}
+
+export interface TypeAssignment {
+  readonly type: BlockTypeName;
+  /** `kept`: quantizing must not touch the tensor. `fallback`: its rows are not whole blocks. */
+  readonly reason: 'kept' | 'default' | 'mixture' | 'override' | 'fallback';
+  /** The type that the rules chose before the fallback. */
+  readonly fallbackFrom?: BlockTypeName;
 }

@@ -10,8 +10,8 @@
 import { assert } from '../../../proto/assert.ts';
 import type { SourceRange } from '../checkpoint/checkpoint.ts';
 import { type BlockTypeName, rowBytes } from '../gguf/block-types.ts';
-import type { ModelTensor } from '../models/family.ts';
-import type { Scaling } from '../models/forward.ts';
+import type { ModelTensor } from './family.ts';
+import type { Scaling } from './forward.ts';
 
 /** Large enough that a read costs little beside its bytes, small enough that a few fit anywhere. */
 export const ROW_GROUP_BYTES_MAX: number = 8 * 1024 * 1024;
