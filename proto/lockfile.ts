@@ -10,6 +10,7 @@ import * as z from 'zod';
 import { COMMIT } from './build.ts';
 import { recipeFile } from './recipe-file.ts';
 import { calibrationRequest, quantizeRequest } from './requests.ts';
+import { fileScore } from './score.ts';
 
 export const LOCK_FILE = 'quantd.lock.json';
 export const SIGNATURE_FILE = 'quantd.lock.json.sig';
@@ -91,6 +92,8 @@ const lockedCalibration = z.strictObject({
 const lockedOutput = digestedFile.extend({
   ftype: z.string(),
   bitsPerWeight: z.number(),
+  /** Absent if the release was not scored; of a split output the first part has it. */
+  score: fileScore.optional(),
   /** SHA-256 of everything in front of the tensor data, padding included. */
   header: sha256,
   /** In the order of the file: name, type and SHA-256 of each tensor. */

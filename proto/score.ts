@@ -1,0 +1,33 @@
+/** Score: how far a file is from its model. docs/quality.md explains the figures. */
+
+import * as z from 'zod';
+
+/** The kinds of the texts that come with quantd; `prose` is English, `languages` is prose of others. */
+export const textKinds = ['chat', 'code', 'prose', 'tools', 'languages', 'technical'] as const;
+
+/** A value with its standard error. */
+const figure = z.strictObject({ value: z.number(), error: z.number().min(0) });
+
+const figures = z.strictObject({
+  tokens: z.number().int().min(1),
+  /** KL divergence of the file's next token from the source's, in nats: mean, median, 99th percentile. */
+  kld: figure,
+  kldMedian: figure,
+  kld99: figure,
+  /** The share of tokens, 0 to 1, at which both find the same next token most likely. */
+  sameTop: figure,
+  /** ln of the file's perplexity over the source's. */
+  lnPplRatio: figure,
+});
+
+export const fileScore = z.strictObject({
+  /** Over all texts. */
+  all: figures,
+  /** `kind` is one of `textKinds`, or the base name of a text of the user. */
+  kinds: z.array(figures.extend({ kind: z.string().min(1).max(255) })).max(256),
+});
+
+export type TextKind = (typeof textKinds)[number];
+export type Figure = z.infer<typeof figure>;
+export type Figures = z.infer<typeof figures>;
+export type FileScore = z.infer<typeof fileScore>;
