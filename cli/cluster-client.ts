@@ -16,6 +16,7 @@ export function clusterClient(client: Client): ClusterClient {
     client.ask('POST', `/v1/cluster/${path}`, body) as Promise<Answer>;
   return {
     view: () => get('/v1/cluster'),
+    checkup: () => get('/v1/cluster/checkup'),
     invites: () => get('/v1/cluster/invites'),
     invite: (request) => post('invites', request),
     revoke: (which) => post('revoke', { which }),

@@ -58,6 +58,7 @@ const ownPaths = await import('env-paths').then(
   () => undefined,
 );
 const ownDirectory = ownPaths?.data;
+export const cacheDirectory: string | undefined = ownPaths?.cache;
 
 /** @throws FaultError where none is named and the user has no home directory */
 export function dataDirectory(option: string | undefined): string {
@@ -182,7 +183,7 @@ export function bundledDaemon(): string {
 const HEAP_OPTIONS = ['--heap-growing-percent=200'];
 
 function nodeWords(script: string, args: readonly string[]): string[] {
-  const addon = provideKernels(dirname(script), ownPaths?.cache);
+  const addon = provideKernels(dirname(script), cacheDirectory);
   return [...HEAP_OPTIONS, script, '--addon', addon, ...args];
 }
 

@@ -51,4 +51,10 @@ export const commandFaults = {
     what: 'the data directory has been deleted or moved, and its daemon has ended',
     hint: 'run the same command again; unfinished outputs in --out are continued',
   },
+  noReport: {
+    code: 'QD-1020',
+    exit: exitCodes.environment,
+    what: 'the report cannot be written',
+    hint: 'name a new file in a folder of yours: quantd bugreport --out FILE',
+  },
 } as const satisfies Record<string, FaultKind>;

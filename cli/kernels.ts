@@ -18,6 +18,13 @@ const ADDON = 'quantd.node';
 
 /** @param cache a folder of the user's; undefined for a user without a home. @throws FaultError `noKernels` */
 export function provideKernels(buildDirectory: string, cache: string | undefined): string {
+  const addon = kernelsPath(buildDirectory, cache);
+  if (!existsSync(addon)) build(join(buildDirectory, '../kernels/build.mjs'), dirname(addon));
+  return addon;
+}
+
+/** Where the addon is, or is to be built. */
+export function kernelsPath(buildDirectory: string, cache: string | undefined): string {
   const own = join(buildDirectory, 'kernels');
   if (existsSync(join(own, ADDON))) return join(own, ADDON);
   const home = dirname(buildDirectory);
@@ -27,9 +34,7 @@ export function provideKernels(buildDirectory: string, cache: string | undefined
   const { version, commit = '' } = QUANTD_BUILD;
   const users = ['kernels', version, commit, platform].join('-');
   const into = cache === undefined || canWrite(home) ? own : join(cache, users);
-  const addon = join(into, ADDON);
-  if (!existsSync(addon)) build(join(home, 'kernels/build.mjs'), into);
-  return addon;
+  return join(into, ADDON);
 }
 
 function canLoad(addon: string): boolean {

@@ -8,10 +8,14 @@ import { EVENT_VERSION } from '../proto/api.ts';
 import { type Build, buildText } from '../proto/build.ts';
 import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../proto/fault.ts';
 import type { GivenMetadata, RunRequest } from '../proto/requests.ts';
+import { addBugreportCommand } from './bugreport-command.ts';
 import { addCleanCommand } from './clean-command.ts';
 import { ReportedFault } from './client.ts';
 import { addClusterCommands } from './cluster-commands.ts';
+import { addCompletionsCommand } from './completions.ts';
 import { type ConnectOptions, connect, connectOwn, dataDirectory, findDaemon } from './daemon.ts';
+import { explainFault } from './doctor.ts';
+import { addDoctorCommand } from './doctor-command.ts';
 import { renderFault } from './fault-view.ts';
 import { commandFaults } from './faults.ts';
 import { writeLines } from './format.ts';
@@ -221,6 +225,9 @@ addRecipeCommands(basis);
 addClusterCommands(basis);
 addLogsCommand(basis);
 addCleanCommand(basis);
+addDoctorCommand(basis);
+addBugreportCommand(basis);
+addCompletionsCommand(basis);
 
 async function runRequest(
   options: Shared,
@@ -242,6 +249,7 @@ async function runRequest(
     err: process.stderr,
     json,
     machine: status.name,
+    explain: (fault: FaultMessage) => explainFault(fault, status.dataDirectory, stripped(request)),
   };
   try {
     const wanted = stripped(request);

@@ -77,10 +77,10 @@ test('only a long run or a large one is asked about, and the question says why',
 });
 
 test('a short run begins without a word, and so does one that is refused', async () => {
-  for (const events of [[estimateOf(600)], []]) {
+  for (const events of [[estimateOf(600)], [estimateOf(null)], []]) {
     const short = await ask({ events });
     expect(short).toMatchObject({ mayGoOn: true, shown: '' });
-    expect(short.said).not.toContain('go on');
+    expect(short.said).not.toContain('continue?');
   }
 });
 

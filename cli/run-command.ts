@@ -6,9 +6,9 @@
 
 import type { createLogUpdate } from 'log-update';
 import type { EventOf, Report, RunEvent } from '../proto/api.ts';
-import { exitCodes } from '../proto/fault.ts';
+import { exitCodes, type FaultMessage } from '../proto/fault.ts';
 import type { RunSubmission } from '../proto/requests.ts';
-import type { Client } from './client.ts';
+import { type Client, ReportedFault } from './client.ts';
 import { renderEstimate } from './estimate-view.ts';
 import { renderFault } from './fault-view.ts';
 import { writeLines } from './format.ts';
@@ -51,6 +51,8 @@ export interface Screen {
   readonly json: boolean;
   /** The name of the daemon's machine. */
   readonly machine: string;
+  /** Called after the fault that ends a run is shown as text. */
+  readonly explain?: (fault: FaultMessage) => Promise<void>;
 }
 
 /**
@@ -125,8 +127,15 @@ async function showAll(
       if (event.type === 'fault') code = event.exit;
       note(event);
       view.show(event);
+      if (event.type === 'fault' && !screen.json) await screen.explain?.(event);
     }
     return code;
+  } catch (error) {
+    // A daemon that is killed sends no fault itself.
+    if (screen.json || !(error instanceof ReportedFault)) throw error;
+    view.show({ type: 'fault', ...error.fault });
+    await screen.explain?.(error.fault);
+    return error.fault.exit;
   } finally {
     view.end();
     process.off('SIGINT', onSignal).off('SIGTERM', onSignal);

@@ -78,14 +78,10 @@ export function parseSettings(
       ? Math.min(RAM_BYTES_DEFAULT_MAX, Math.max(RAM_BYTES_MIN, Math.floor(memoryBytes() / 4)))
       : parseBytes(RAM_OPTION, values.ram);
   if (ramBytes < RAM_BYTES_MIN) throw bad(RAM_OPTION, 'is below 64MiB');
-  const dataDirectory = resolve(values.data);
-  if (Buffer.byteLength(socketPath(dataDirectory)) > SOCKET_PATH_BYTES_MAX) {
-    throw bad('--data', 'is too long a path for a socket; choose a shorter one');
-  }
   return {
     ...installed,
     addonPath: values.addon ?? installed.addonPath,
-    dataDirectory,
+    dataDirectory: parseData(values.data),
     name: values.name ?? hostname(),
     nameGiven: values.name,
     ramBytes,
@@ -103,6 +99,16 @@ export function parseSettings(
   };
 }
 
+/** The absolute path of a data directory. */
+export function parseData(text: string): string {
+  const directory = resolve(text);
+  if (Buffer.byteLength(socketPath(directory)) <= SOCKET_PATH_BYTES_MAX) return directory;
+  throw new FaultError(settingsFaults.badArgument, {
+    why: '--data is too long a path for a socket',
+    hint: 'choose a shorter one: --data DIR, or QUANTD_DATA',
+  });
+}
+
 function parseHub(environment: NodeJS.ProcessEnv): HubAccess {
   const { HF_ENDPOINT = '', HF_TOKEN = '', HF_TOKEN_PATH = '' } = environment;
   const token = HF_TOKEN.trim();
@@ -114,7 +120,8 @@ function parseHub(environment: NodeJS.ProcessEnv): HubAccess {
   };
 }
 
-function parseLog(wanted = ''): boolean {
+/** Whether QUANTD_LOG asks for every message. */
+export function parseLog(wanted = ''): boolean {
   if (wanted === '' || wanted === 'peers') return wanted === 'peers';
   throw new FaultError(settingsFaults.badArgument, {
     why: `QUANTD_LOG is ${wanted}`,
@@ -167,7 +174,7 @@ function readArguments(argv: readonly string[]): { values: Values } {
 }
 
 /** The machine's memory, or the control group's limit if that is less. */
-function memoryBytes(): number {
+export function memoryBytes(): number {
   const constrained = process.constrainedMemory();
   return constrained > 0 ? Math.min(constrained, totalmem()) : totalmem();
 }

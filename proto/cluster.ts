@@ -2,6 +2,7 @@
  * Cluster: the answers of the local API about the cluster.
  *
  *   GET  /v1/cluster           ClusterView
+ *   GET  /v1/cluster/checkup   Checkup
  *   GET  /v1/cluster/invites   InviteView[]
  *   POST /v1/cluster/invites   InviteRequest ──▶ InviteMade
  *   POST /v1/cluster/revoke    WhichRequest ──▶ Revoked
@@ -81,6 +82,29 @@ export interface ClusterView {
   readonly package?: PackageView;
   /** Why the last attempt to join, or a member's connection, has failed. */
   readonly trouble?: FaultMessage;
+}
+
+/** Whether a new connection can be made; untried if the machine takes no calls by TCP. */
+type Way = 'open' | 'blocked' | 'untried';
+
+/** The way to a member. What is optional is known of connected members only. */
+export interface LinkCheck {
+  readonly peer: PeerId;
+  /** Those that this machine has called. */
+  readonly addresses: readonly string[];
+  readonly there: Way;
+  readonly back?: Way;
+  /** Which questions get there and back on the connection. */
+  readonly passes?: 'nothing' | 'small' | 'all';
+  /** How far its clock is ahead of ours. */
+  readonly aheadSeconds?: number;
+  /** Whether it answers by multicast; absent if it is not expected to. */
+  readonly isHeard?: boolean;
+}
+
+export interface Checkup {
+  readonly view: ClusterView;
+  readonly links: readonly LinkCheck[];
 }
 
 export interface InviteView {

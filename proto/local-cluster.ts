@@ -6,6 +6,7 @@
 
 import type {
   Approved,
+  Checkup,
   ClusterView,
   InviteMade,
   InviteView,
@@ -19,6 +20,8 @@ import type { InviteRequest } from './cluster-requests.ts';
 /** Every method may throw a FaultError. */
 export interface LocalCluster {
   view(): ClusterView;
+  /** Tries the way to each member and back, within five seconds. */
+  checkup(): Promise<Checkup>;
   invites(): InviteView[];
   invite(request: InviteRequest): Promise<InviteMade>;
   /** Removes a member, or revokes an invite. */

@@ -110,7 +110,7 @@ export async function bundle(
   const { build } = await import('esbuild');
   const { metafile } = await build({
     absWorkingDir: root,
-    entryPoints: { cli: 'cli/main.ts', daemon: 'daemon/main.ts' },
+    entryPoints: { cli: 'cli/main.ts', daemon: 'daemon/main.ts', doctor: 'daemon/doctor/main.ts' },
     outdir: into,
     outExtension: { '.js': '.mjs' },
     bundle: true,

@@ -14,6 +14,7 @@ await part('set-up', () => setup({ dev: true, isas: 'all' }));
 // Hosts in network namespaces with firewalls, and an image built without Docker.
 await part('packages', () => {
   provide(['ip'], ['iproute2']);
+  if (long) provide(['tmux', 'zsh', 'fish'], ['tmux', 'zsh', 'fish']);
   // A drive that knows no sockets.
   if (long) provide(['mount.exfat-fuse', 'mkfs.exfat'], ['exfat-fuse', 'exfatprogs']);
   if (long) provide(['debootstrap', 'nft'], ['debootstrap', 'nftables']);

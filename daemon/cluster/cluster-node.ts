@@ -12,6 +12,7 @@ import type { ClusterState, NetworkKey } from '../core/membership/cluster-state.
 import type { Admission } from '../roles/membership/admission.ts';
 import { type Membership, newestKey } from '../roles/membership/membership.ts';
 import type { StableNetwork } from '../roles/membership/stable-network.ts';
+import { answerCheckups } from './checkup.ts';
 
 export const JOIN_PROTOCOL = '/quantd/join/1';
 export const LEAVE_PROTOCOL = '/quantd/leave/1';
@@ -141,6 +142,7 @@ export class ClusterNode {
       if (membership.isOwner) await admission.release(from);
       return new Uint8Array();
     });
+    answerCheckups(node, membership);
     network.use(node.network);
   }
 

@@ -10,6 +10,7 @@
 import { isOlder } from '../../proto/build.ts';
 import type {
   Approved,
+  Checkup,
   ClusterView,
   InviteMade,
   InviteView,
@@ -36,7 +37,8 @@ import type { Membership } from '../roles/membership/membership.ts';
 import { StableNetwork } from '../roles/membership/stable-network.ts';
 import { Absences, twinText } from './absences.ts';
 import { askedAddresses } from './asked-addresses.ts';
-import { ClusterNode, type NodeBasis, type StartNode } from './cluster-node.ts';
+import { checkLinks } from './checkup.ts';
+import { ClusterNode, type NodeBasis, type StartNode, serviceTag } from './cluster-node.ts';
 import { viewCluster, viewInvite, viewMembers, viewNearby } from './cluster-view.ts';
 import { attemptJoin } from './join-attempt.ts';
 import { Meeting } from './meeting.ts';
@@ -190,6 +192,14 @@ export class Cluster implements LocalCluster {
       ...(offer?.view && { package: offer.view }),
       ...(this.#trouble === undefined ? {} : { trouble: this.#trouble }),
     };
+  }
+
+  async checkup(): Promise<Checkup> {
+    const view = this.view();
+    const { node } = this.#clusterNode;
+    if (node === undefined) return { view, links: [] };
+    const tag = serviceTag(this.#membership, this.#membership.require().state.cluster);
+    return { view, links: await checkLinks(view.members, node, this.#membership, tag) };
   }
 
   invites(): InviteView[] {

@@ -33,7 +33,7 @@ export const apiFaults = {
     code: 'QD-7002',
     exit: exitCodes.failed,
     what: 'the daemon met an unexpected error',
-    hint: 'this is a bug of quantd; report it with the cause above',
+    hint: 'this is a bug of quantd; report it with the file that quantd bugreport writes',
   },
 } as const satisfies Record<string, FaultKind>;
 

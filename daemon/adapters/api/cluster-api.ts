@@ -40,6 +40,7 @@ export function clusterRoutes(
   };
 
   app.get('/', (c) => answer(c, (held) => held.view()));
+  app.get('/checkup', (c) => answer(c, (held) => held.checkup()));
   app.get('/invites', (c) => answer(c, (held) => held.invites()));
   app.post('/revoke-away', (c) => answer(c, (held) => held.revokeAway()));
   app.post('/words', (c) => answer(c, (held) => held.makeWords()));

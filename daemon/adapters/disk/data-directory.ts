@@ -81,6 +81,20 @@ export async function openDataDirectory(
   }
 }
 
+/** Throws what opening it would throw for its owner or its format, and changes nothing. */
+export async function checkDataDirectory(path: string): Promise<void> {
+  try {
+    await demandOwn(path, await readdir(path));
+    await hasFormat(path);
+  } catch (error) {
+    throw dataFault(error, path);
+  }
+}
+
+export function isOpenToOthers(mode: number): boolean {
+  return (mode & OTHERS_MAY) !== 0 && (mode & STICKY) === 0;
+}
+
 /** As diskFault, for users who may not have chosen the directory: they can always name another. */
 function dataFault(error: unknown, path: string): FaultError {
   const fault = diskFault(error, path);
@@ -114,8 +128,7 @@ async function closeToOthers(path: string, names: readonly string[]): Promise<st
   if (process.getuid === undefined || ((await mode()) & OTHERS_MAY) === 0) return undefined;
   // A directory with other files too is more than a data directory, and keeps its permissions.
   if (names.every(isOurs)) await chmod(path, 0o700).catch(() => undefined);
-  const now = await mode();
-  if ((now & OTHERS_MAY) === 0 || (now & STICKY) !== 0) return undefined;
+  if (!isOpenToOthers(await mode())) return undefined;
   return `other users of this machine may open ${path}, where its key lies: chmod 700 ${path}; where the file system knows no permissions, choose another --data`;
 }
 
@@ -135,16 +148,19 @@ async function lockOf(path: string, lockDescriptor: LockDescriptor): Promise<Loc
 }
 
 async function checkFormat(path: string): Promise<void> {
+  if (await hasFormat(path)) return;
   const file = join(path, 'version');
-  const text = await ifThere(readFile(file, 'latin1'));
-  if (text === undefined) {
-    await replaceFile(file, `${FORMAT}\n`, { mode: 0o600 }).catch((error: unknown) => {
-      // A full disk must still be usable for cleaning; the next daemon writes the number.
-      if (diskFault(error, file).kind !== diskFaults.diskFull) throw error;
-    });
-    return;
-  }
-  if (text.trim() === String(FORMAT)) return;
+  await replaceFile(file, `${FORMAT}\n`, { mode: 0o600 }).catch((error: unknown) => {
+    // A full disk must still be usable for cleaning; the next daemon writes the number.
+    if (diskFault(error, file).kind !== diskFaults.diskFull) throw error;
+  });
+}
+
+/** False if no number is written yet. @throws FaultError for another format than ours */
+async function hasFormat(path: string): Promise<boolean> {
+  const text = await ifThere(readFile(join(path, 'version'), 'latin1'));
+  if (text === undefined) return false;
+  if (text.trim() === String(FORMAT)) return true;
   const why = `it is of format ${JSON.stringify(text.trim().slice(0, 20))}, this one knows ${FORMAT}`;
   throw new FaultError(dataFaults.otherFormat, { file: path, why });
 }

@@ -27,6 +27,7 @@ import {
   logFileName,
   logNumbers,
 } from '../../../proto/log-entry.ts';
+import { withoutSecrets } from '../../../proto/secrets.ts';
 import { jsonLine } from '../../../proto/written-text.ts';
 import type { Log } from '../../ports.ts';
 
@@ -35,18 +36,6 @@ const FILE_BYTES_MAX: number = 8 * 1024 * 1024;
 const FILES_MAX = 5;
 /** Stacks and texts of other programs may be long. */
 const TEXT_CHARACTERS_MAX = 8000;
-/** A shorter text is no secret, and masking it would damage other words. */
-const SECRET_CHARACTERS_MIN = 6;
-
-const secretPatterns: readonly (readonly [RegExp, string])[] = [
-  // An invite, even if line breaks have split it.
-  [/\bqd1(\s*[0-9a-z]{16,})+/gi, 'qd1…'],
-  [/\bhf_[0-9a-zA-Z]{6,}/g, 'hf_…'],
-  // If Node cannot send a header, its error quotes the whole text.
-  [/\bBearer\s+[^\s"']+/gi, 'Bearer …'],
-  // User and password in a URL.
-  [/:\/\/[^\s/@]+@/g, '://…@'],
-];
 
 export interface LogFileOptions {
   /** The first line makes it. */
@@ -76,7 +65,7 @@ export class LogFile implements Log {
 
   /** Masks this text in every later line. */
   hide(secret: string | undefined): void {
-    if (secret !== undefined && secret.length >= SECRET_CHARACTERS_MIN) this.#secrets.add(secret);
+    if (secret !== undefined) this.#secrets.add(secret);
   }
 
   write(level: LogLevel, text: string, about: LogSubject = {}): void {
@@ -111,20 +100,13 @@ export class LogFile implements Log {
 
   #line(level: LogLevel, text: string, about: LogSubject = {}): string {
     const { machine } = this.#options;
-    const shown = this.#masked(text).slice(0, TEXT_CHARACTERS_MAX);
+    const shown = withoutSecrets(text, this.#secrets).slice(0, TEXT_CHARACTERS_MAX);
     const entry: LogEntry = {
       ...{ time: new Date().toISOString(), level, machine },
       ...about,
       text: shown,
     };
     return jsonLine(entry);
-  }
-
-  #masked(text: string): string {
-    let masked = text;
-    for (const secret of this.#secrets) masked = masked.replaceAll(secret, '…');
-    for (const [pattern, shown] of secretPatterns) masked = masked.replace(pattern, shown);
-    return masked;
   }
 
   #append(line: string): void {

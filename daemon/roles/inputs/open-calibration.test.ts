@@ -199,6 +199,19 @@ test('conversations are recognized where nobody has said what a file is', async 
   ]);
 });
 
+test('an export is measured like the conversations in it', async () => {
+  const said = [
+    { sender: 'human', text: 'What is a whale?' },
+    { sender: 'assistant', text: whale },
+  ];
+  const messages = said.map(({ text }, at) => ({ role: ['user', 'assistant'][at], content: text }));
+  const exported = write('export.json', JSON.stringify([{ uuid: 'a', chat_messages: said }]));
+  const { calibration } = await open([write('said.jsonl', JSON.stringify({ messages }))], {
+    chat: true,
+  });
+  expect((await open([exported], { chat: true })).calibration.chunks).toEqual(calibration.chunks);
+});
+
 test('a model without a template measures what was said', async () => {
   const file = write('c.jsonl', lines);
   const said = `${question.content}\n\nSo it was.`;

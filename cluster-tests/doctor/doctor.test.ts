@@ -1,0 +1,93 @@
+/** Goal: a healthy machine has five lines, a failed run says what the checks find, a report has no secret. */
+
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { problems } from '../../proto/doctor.ts';
+import { root } from '../built.ts';
+import { type LoopbackHub, startHub, TOKEN } from '../hub/loopback-hub.ts';
+import { Patient } from './patient.ts';
+
+async function withHub(): Promise<[Patient, LoopbackHub]> {
+  const [patient, hub] = await Promise.all([Patient.make(), startHub()]);
+  onTestFinished(() => hub.close());
+  patient.profile = `export HF_HUB_OFFLINE=0 HF_ENDPOINT=${hub.url}`;
+  return [patient, hub];
+}
+
+test('each problem has a test that makes it, and a line in the manual', () => {
+  const read = (...path: string[]): string => readFileSync(join(root, ...path), 'utf8');
+  const folder = 'cluster-tests/doctor';
+  const tests = readdirSync(join(root, folder)).map((name) => read(folder, name));
+  for (const problem of Object.keys(problems)) {
+    expect(new RegExp(`[ ']${problem}'?:\\s`).test(tests.join()), problem).toBe(true);
+    expect(read('docs/doctor.md').includes(`\`${problem}\``), problem).toBe(true);
+  }
+});
+
+test('a healthy machine has five lines, and is not changed', async () => {
+  const [patient, hub] = await withHub();
+  hub.rule({ at: 'hub', path: 'whoami', trouble: { kind: 'text', text: '{}' } });
+  patient.write('bin/llama-cli', '#!/bin/sh\necho "version: 7 (abc)" >&2');
+  // Not among temporary files, which may be in memory.
+  const data = `/var/tmp/quantd-doctor-${process.pid}`;
+  const line = `HF_TOKEN=${TOKEN} quantd doctor --data ${data} && test ! -e ${data}`;
+  const { code, stdout } = await patient.type(line);
+  const lines = [
+    /machine .*self-test passed/,
+    /disk .* free/,
+    /cluster .*alone/,
+    /hub .*accepts the token/,
+    /llama.cpp +version 7/,
+  ];
+  expect(stdout.trimEnd().split('\n')).toEqual(
+    lines.map(({ source }) => expect.stringMatching(`^ok +${source}`)),
+  );
+  expect(code).toBe(0);
+  expect(hub.asked).toMatchObject([{ authorization: `Bearer ${TOKEN}` }]);
+  expect(readdirSync(patient.home)).toEqual(['bin']);
+});
+
+test('hub, token and clock', async () => {
+  const [patient, hub] = await withHub();
+  await patient.finds('hub', { 'token-refused': /create a new token/ }, 'export HF_TOKEN=hf_old');
+  patient.write('.cache/huggingface/token', 'hf_old');
+  const headers = { date: new Date(Date.now() + 3_600_000).toUTCString() };
+  hub.rule({ at: 'hub', path: 'whoami', trouble: { kind: 'status', status: 401, headers } });
+  await patient.finds('hub', {
+    'login-expired': /hf auth login/,
+    clock: /60 minutes behind.*set-ntp/,
+  });
+  await hub.close();
+  await patient.finds('hub', { 'hub-unreachable': /ECONNREFUSED.*HF_ENDPOINT/ });
+});
+
+test('a run that fails says what the checks find, and its report has no secret', async () => {
+  const [patient, hub] = await withHub();
+  const secrets = [
+    'token-of-a-mirror',
+    'my-diary',
+    'web-hook',
+    'p4ssw0rd',
+    'qd1abcdefghij0123456789',
+  ];
+  const [token, text, hook, password, invite] = secrets;
+  patient.profile += ` HF_TOKEN=${token}`;
+  const make = `--type Q4_K_M --out out --notify 'true ${hook}'`;
+  const refused = await patient.type(`quantd quantize org/model ${make}`);
+  expect(refused.stderr).toMatch(/^error\[QD-2506.*quantd doctor finds:\nfault +hub .*token/s);
+  expect(hub.asked.at(-1)?.url).toContain('whoami');
+  patient.write(`${text}.txt`, 'Dear diary');
+  const source = join(root, 'fixtures/tiny-gemma4-k');
+  const short = await patient.type(`quantd quantize ${source} ${make} --calibration ${text}.txt`);
+  expect(short.stderr).toContain(text);
+  expect(short.stderr).not.toContain('doctor');
+  const crash = `crash \u001b[2J ${token} http://me:x@${password}@proxy ${patient.home}/a ${invite}`;
+  patient.write("it's data/daemon.err", crash);
+
+  const { stdout } = await patient.type('quantd bugreport --out report.txt');
+  expect(stdout).toMatch(/^The report has:.*the end of the log +\d+ lines.*\nwrote /s);
+  const report = readFileSync(join(patient.home, 'report.txt'), 'utf8');
+  expect(report).toMatch(/fault +hub.*Q4_K_M failed QD-2506.*has ended: QD-84.*crash .* ~\/a/s);
+  for (const secret of [...secrets, patient.home, '\u001b']) expect(report).not.toContain(secret);
+});

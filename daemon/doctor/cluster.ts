@@ -1,0 +1,146 @@
+/** Cluster: this machine's membership and port, and the way to each member and back. */
+
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Checkup, LinkCheck, MemberView } from '../../proto/cluster.ts';
+import { type DoctorRequest, type Finding, fine, found } from '../../proto/doctor.ts';
+import { loadIdentity, openClusterStore, readPeerPort } from '../adapters/disk/cluster-store.ts';
+import { cryptography } from '../adapters/disk/cryptography.ts';
+import { isLoopback } from '../cluster/listen-addresses.ts';
+import { DEFAULT_PORT } from '../cluster/reach.ts';
+import { Membership } from '../roles/membership/membership.ts';
+import { checkClock, ofFault } from './findings.ts';
+import { askDaemon, portHolder } from './holders.ts';
+
+export async function* checkCluster(request: DoctorRequest): AsyncIterable<Finding> {
+  const checkup = await askDaemon<Checkup>(request.dataDirectory, '/v1/cluster/checkup');
+  yield* checkup === undefined || checkup.view.state === 'revoked'
+    ? checkStored(request)
+    : checkRunning(checkup);
+}
+
+async function* checkStored({ dataDirectory, dataOption }: DoctorRequest): AsyncIterable<Finding> {
+  let membership: Membership | undefined;
+  try {
+    // Loading would make a key where there is none.
+    if (existsSync(join(dataDirectory, 'identity'))) {
+      const identity = await loadIdentity(dataDirectory);
+      const store = openClusterStore(dataDirectory);
+      membership = await Membership.open({ identity, cryptography, store, wallClock: Date.now });
+    }
+  } catch (error) {
+    yield ofFault('cluster-damaged', error);
+    return;
+  }
+  if (
+    membership?.state === undefined ||
+    membership
+      .require()
+      .roster.members()
+      .every(({ peer }) => peer === membership.self)
+  ) {
+    yield fine('this machine works alone; quantd up --lan invites others');
+    return;
+  }
+  if (membership.roleOf(membership.self) === undefined) {
+    yield found('removed', 'the cluster owner has removed this machine', {
+      hint: `ask its user for a new invite, then: quantd join -${dataOption}; or work alone: quantd leave${dataOption}`,
+    });
+    return;
+  }
+  const start = `quantd ${membership.isOwner ? 'up --lan' : 'join'}${dataOption}`;
+  yield found('not-started', 'this machine belongs to a cluster, but no daemon answers for it', {
+    hint: `start one in a terminal of its own, with the options that it had: ${start}`,
+  });
+  const port = await readPeerPort(dataDirectory);
+  const holder = await portHolder(port);
+  if (holder === undefined) return;
+  yield found('port-taken', `${holder} has port ${port}, at which members call this machine`, {
+    hint: 'end that program first; otherwise quantd takes another port, which firewalls must allow',
+  });
+}
+
+function* checkRunning({ view, links }: Checkup): Iterable<Finding> {
+  const port = portOf(view.listens);
+  const isClosed = view.listens.every(isLoopback);
+  yield fine(`${view.name} ${isClosed ? 'takes no calls from other machines' : 'takes calls'}`);
+  for (const member of view.members) {
+    const link = links.find(({ peer }) => peer === member.peer);
+    if (link === undefined) continue;
+    if (member.isConnected) yield* checkLink(member, link, port);
+    // Workers that take no calls have no connection with each other, and need none.
+    else if (view.state === 'coordinator' || member.role === 'coordinator') {
+      yield checkAbsence(member, link, isClosed && view.state === 'coordinator');
+    }
+  }
+  const unheard = view.members.filter(({ peer }) =>
+    links.some((link) => link.peer === peer && link.isHeard === false),
+  );
+  if (unheard.length === 0) return;
+  const names = unheard.map(({ name }) => name).join(', ');
+  const text = `multicast does not reach ${names}: join --nearby fails, and so does finding a new address`;
+  yield found('no-multicast', text, {
+    hint: 'allow it on both machines (sudo ufw allow 5353/udp) and in the router, or give the coordinator a fixed address',
+  });
+}
+
+function checkAbsence(
+  member: MemberView,
+  { there, addresses }: LinkCheck,
+  isClosed: boolean,
+): Finding {
+  const { name, why, version, role } = member;
+  if (version !== undefined) return refusal(member);
+  if (isClosed && !addresses.some(isLoopback)) {
+    return found('closed-to-others', `${name} cannot call this machine`, {
+      hint: 'end quantd up, and start it with --lan or --internet',
+    });
+  }
+  const start = `its user must start quantd ${role === 'coordinator' ? 'up --lan' : 'join'} there`;
+  const text = `${name} is away${why === undefined ? '' : `: ${why}`}`;
+  const otherwise =
+    there === 'blocked' ? openPort(name, portOf(addresses)) : 'quantd doctor there says more';
+  return found('member-away', text, { hint: `${start}; if that runs, ${otherwise}` });
+}
+
+/** The daemon's reason has the remedy. */
+function refusal({ name, why = '' }: MemberView): Finding {
+  const [, reason = why, hint = `quantd doctor on ${name} says more`] =
+    /^(.*?)[;:] (.*)$/.exec(why) ?? [];
+  return found('member-refused', `${name}: ${reason}`, { hint });
+}
+
+function* checkLink(member: MemberView, link: LinkCheck, ownPort: number): Iterable<Finding> {
+  const { name } = member;
+  if (member.why !== undefined) yield refusal(member);
+  if (link.passes === 'nothing') {
+    yield found('member-silent', `${name} is connected, but does not answer`, {
+      hint: 'a run may fill a slow link, or the link loses jumbo frames; otherwise its user must run quantd doctor there',
+    });
+    return;
+  }
+  if (link.passes === 'small') {
+    yield found('large-packets', `small packets pass to ${name} and back, but large ones do not`, {
+      hint: 'turn jumbo frames off on both machines: sudo ip link set INTERFACE mtu 1500',
+    });
+  }
+  if (link.there === 'blocked') {
+    const hint = openPort(name, portOf(link.addresses));
+    yield found('one-way', `${name} is connected, but this machine cannot call it`, { hint });
+  }
+  if (link.back === 'blocked') {
+    const hint = openPort('this machine', ownPort);
+    yield found('one-way', `${name} is connected, but cannot call this machine`, { hint });
+  }
+  yield* checkClock(name, link.aheadSeconds ?? 0);
+  const isMutual = link.there === 'open' && link.back === 'open';
+  yield fine(`${name} ${isMutual ? 'is reached both ways' : 'answers'}`);
+}
+
+function openPort(machine: string, port: number): string {
+  return `an administrator of ${machine} must open its firewall: sudo ufw allow ${port}/tcp, or: sudo firewall-cmd --add-port=${port}/tcp`;
+}
+
+function portOf(addresses: readonly string[]): number {
+  return Number(/\/tcp\/(\d+)/.exec(addresses.join())?.[1] ?? DEFAULT_PORT);
+}

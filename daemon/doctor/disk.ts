@@ -1,0 +1,148 @@
+/** Disk: the data directory and the folder for outputs, their file systems, and what runs have left there. */
+
+import { existsSync } from 'node:fs';
+import { access, constants, stat, statfs } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { type DoctorRequest, type Finding, fine, found } from '../../proto/doctor.ts';
+import { type CleanReport, cleanRequest } from '../../proto/held-data.ts';
+import { hasEnded } from '../../proto/run-record.ts';
+import { systemWords } from '../../proto/system-faults.ts';
+import { shellWord } from '../../proto/written-text.ts';
+import { checkDataDirectory, isOpenToOthers } from '../adapters/disk/data-directory.ts';
+import { openDurableFolders } from '../adapters/disk/durable-files.ts';
+import { namesIn } from '../adapters/disk/file-access.ts';
+import { openHeldData } from '../adapters/disk/held-data.ts';
+import { nameOf } from '../adapters/disk/lock-owner.ts';
+import { sizeText } from '../core/estimate/size-text.ts';
+import { clean } from '../roles/runs/clean.ts';
+import { ofFault } from './findings.ts';
+import { askDaemon, lockHolder } from './holders.ts';
+
+// Less than any model takes, and less than a model of a billion weights takes.
+const FULL_BYTES = 64 * 1024 ** 2;
+const LITTLE_BYTES = 2 * 1024 ** 3;
+
+// Results of `statfs` on Linux.
+const TMPFS = 0x01021994;
+const FAT = 0x4d44;
+const WITHOUT_SOCKETS: ReadonlyMap<number, string> = new Map([
+  [FAT, 'FAT'],
+  [0x2011bab0, 'exFAT'],
+  [0xff534d42, 'SMB'],
+  [0xfe534d42, 'SMB'],
+  [0x01021997, '9P'],
+  [0x65735546, 'FUSE'],
+]);
+
+export async function* checkDisk(request: DoctorRequest): AsyncIterable<Finding> {
+  const { dataDirectory, out } = request;
+  yield* checkPlace(dataDirectory, '--data');
+  if (existsSync(join(dataDirectory, '/'))) yield* checkData(request);
+  if (out === undefined) return;
+  yield* checkPlace(out, '--out');
+  // A release has a folder of its own there.
+  const releases = (await namesIn(out)).filter((name) => name.endsWith('-GGUF'));
+  for (const name of ['.', ...releases]) yield* checkOutputs(join(out, name), request);
+}
+
+async function* checkPlace(path: string, option: '--data' | '--out'): AsyncIterable<Finding> {
+  const other = `choose another folder with ${option}`;
+  let nearest = path;
+  while (!existsSync(nearest)) nearest = dirname(nearest);
+  try {
+    await access(join(nearest, '/'), constants.W_OK | constants.X_OK);
+  } catch (error) {
+    yield found('not-writable', `quantd cannot write in ${nearest}: ${systemWords(error)}`, {
+      hint: `${other}, or ask the owner of this one to let you write`,
+    });
+    return;
+  }
+  const { type, bavail, bsize } = await statfs(nearest);
+  const free = bavail * bsize;
+  const room = `${sizeText(free)} free for ${path}`;
+  const hint = `delete files on that disk, or ${other}`;
+  if (free >= LITTLE_BYTES) yield fine(room);
+  else yield found(free < FULL_BYTES ? 'disk-full' : 'little-disk', `only ${room}`, { hint });
+  if (type === TMPFS) {
+    const text = `${path} is on a tmpfs: its files take memory, and a restart deletes them`;
+    yield found('disk-in-memory', text, { hint: other });
+  }
+  if (option === '--out' && type === FAT) {
+    yield found('small-files', `${path} is on FAT, whose files end at 4 GiB`, {
+      hint: `give runs --split-max-size 3G, or ${other}`,
+    });
+  }
+  const system = WITHOUT_SOCKETS.get(type);
+  // Only writing would tell for certain.
+  if (option === '--data' && system !== undefined && !existsSync(join(path, 'api.sock'))) {
+    const text = `${path} is on ${system}, which may not take the socket that the daemon needs`;
+    yield found('no-sockets', text, { hint: `if commands end with QD-7003, ${other}` });
+  }
+}
+
+async function* checkData(request: DoctorRequest): AsyncIterable<Finding> {
+  const { dataDirectory: path, dataOption, runs } = request;
+  try {
+    await checkDataDirectory(path);
+  } catch (error) {
+    yield ofFault('data-refused', error);
+    return;
+  }
+  if (existsSync(join(path, 'identity')) && isOpenToOthers((await stat(path)).mode)) {
+    yield found('data-open', `other users may open ${path}, where this machine's key lies`, {
+      hint: 'close it',
+      command: `chmod 700 ${shellWord(path)}`,
+    });
+  }
+  // Only the daemon knows what its runs are using.
+  const trial = cleanRequest.parse({ dryRun: true });
+  const told = await askDaemon<CleanReport>(path, '/v1/clean', trial);
+  const holder = told === undefined ? await lockHolder(path) : undefined;
+  if (holder !== undefined) {
+    if (!holder.isHere) yield heldBy(nameOf(holder), path, '--data');
+    return;
+  }
+  const awaited = runs.filter((run) => !hasEnded(run) && run.state !== 'stopped');
+  const { freed, elsewhere } =
+    told ??
+    (await clean(trial, {
+      held: openHeldData(path),
+      placements: openDurableFolders(join(path, 'placements')),
+      awaited: awaited.map((run) => run.request),
+    }));
+  for (const { machine, directory } of elsewhere) {
+    yield fine(`${machine} holds outputs for ${directory || 'this machine'}`);
+  }
+  if (freed.length === 0) return;
+  const bytes = freed.reduce((sum, item) => sum + item.bytes, 0);
+  yield found('left-overs', `interrupted runs have left ${sizeText(bytes)} in ${path}`, {
+    hint: 'delete that, unless you want to continue them',
+    command: `quantd clean${dataOption}`,
+  });
+}
+
+async function* checkOutputs(folder: string, request: DoctorRequest): AsyncIterable<Finding> {
+  const holder = await lockHolder(join(folder, '.quantd'));
+  if (holder !== undefined) {
+    const own = await lockHolder(request.dataDirectory);
+    const isOwn = own !== undefined && nameOf(own) === nameOf(holder);
+    yield isOwn ? fine(`a run writes to ${folder}`) : heldBy(nameOf(holder), folder, '--out');
+    return;
+  }
+  // Parts without a journal are those of other programs.
+  const parts = (await namesIn(join(folder, '.quantd')))
+    .filter((name) => name.endsWith('.runs'))
+    .map((name) => join(folder, name.replace(/runs$/, 'part')))
+    .filter((part) => existsSync(part));
+  if (parts.length === 0) return;
+  yield found('unfinished-outputs', `an interrupted run has left unfinished files in ${folder}`, {
+    hint: 'the same command continues them; delete them if you do not want that',
+    command: `rm ${parts.map(shellWord).join(' ')}`,
+  });
+}
+
+function heldBy(holder: string, folder: string, option: string): Finding {
+  return found('folder-held', `${holder} has locked ${folder}`, {
+    hint: `if it still runs, wait for it, end it there, or choose another folder with ${option}`,
+  });
+}

@@ -1,0 +1,23 @@
+/** Findings that several areas make. */
+
+import { type Finding, found, type Problem } from '../../proto/doctor.ts';
+import { FaultError } from '../../proto/fault.ts';
+
+// Invites may be good for minutes only, and logs of several machines are sorted by their times.
+const CLOCKS_APART_SECONDS_MAX = 120;
+
+/** What a run would end with, in its own words. @throws `error` if it is no fault */
+export function ofFault(problem: Problem, error: unknown, command?: string): Finding {
+  if (!(error instanceof FaultError)) throw error;
+  return found(problem, error.message, { hint: error.toMessage().hint, command });
+}
+
+/** @param aheadSeconds how far the clock of `other` is ahead of ours */
+export function* checkClock(other: string, aheadSeconds: number): Iterable<Finding> {
+  if (!(Math.abs(aheadSeconds) > CLOCKS_APART_SECONDS_MAX)) return;
+  const minutes = Math.round(Math.abs(aheadSeconds) / 60);
+  const where = aheadSeconds > 0 ? 'behind' : 'ahead of';
+  yield found('clock', `this machine's clock is ${minutes} minutes ${where} that of ${other}`, {
+    hint: 'invites expire by the clock; on the machine whose time is wrong: sudo timedatectl set-ntp true',
+  });
+}

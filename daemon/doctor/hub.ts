@@ -1,0 +1,43 @@
+/** Hub: whether it answers, whether it takes the token, and what time it has. */
+
+import { type DoctorRequest, type Finding, fine, found } from '../../proto/doctor.ts';
+import type { HubAccess } from '../../proto/requests.ts';
+import { type Greeting, greetHub } from '../adapters/hub/greet-hub.ts';
+import { checkClock, ofFault } from './findings.ts';
+
+export async function* checkHub({ hub }: DoctorRequest): AsyncIterable<Finding> {
+  if (hub.offline === true) {
+    yield fine('not asked: HF_HUB_OFFLINE is set');
+    return;
+  }
+  try {
+    const greeting = await greetHub(hub);
+    if ('why' in greeting) {
+      yield found('hub-unreachable', `${greeting.url} cannot be reached: ${greeting.why}`, {
+        hint: /certificate/i.test(greeting.why)
+          ? "check this machine's date; if a proxy opens connections, name its certificate in NODE_EXTRA_CA_CERTS"
+          : 'check the connection and HTTPS_PROXY, or name a mirror in HF_ENDPOINT; to work without a hub, set HF_HUB_OFFLINE=1',
+      });
+      return;
+    }
+    yield fine(`${greeting.url} answers`);
+    yield checkToken(hub, greeting);
+    yield* checkClock('the hub', greeting.aheadSeconds);
+  } catch (error) {
+    yield ofFault('bad-setting', error);
+  }
+}
+
+function checkToken({ token, login }: HubAccess, { status }: Greeting): Finding {
+  if (token === undefined) return fine('no token, which public models do not need');
+  if (status === 200) return fine('it accepts the token');
+  if (status !== 401) return fine('it does not say whether the token is valid');
+  if (login !== undefined) {
+    return found('login-expired', `the hub no longer accepts the login in ${login}`, {
+      hint: 'for gated and private models, log in again: hf auth login',
+    });
+  }
+  return found('token-refused', 'the hub rejects the token, and with it even public models', {
+    hint: 'create a new token in your account settings, or leave out HF_TOKEN and --hub-token-file',
+  });
+}

@@ -1,0 +1,125 @@
+/** Machine: settings, processor and kernels, memory, open files, and the daemon that runs. */
+
+import { existsSync } from 'node:fs';
+import { availableParallelism, freemem } from 'node:os';
+import type { Status } from '../../proto/api.ts';
+import { type Build, buildText } from '../../proto/build.ts';
+import { type DoctorRequest, type Finding, fine, found } from '../../proto/doctor.ts';
+import { FaultError } from '../../proto/fault.ts';
+import { shellWord } from '../../proto/written-text.ts';
+import { loadForward } from '../adapters/native/forward.ts';
+import { kernelFaults } from '../adapters/native/kernel-faults.ts';
+import { loadKernels } from '../adapters/native/kernels.ts';
+import { sizeText } from '../core/estimate/size-text.ts';
+import { planRegisters } from '../core/models/registers.ts';
+import { memoryBytes, parseData, parseLog } from '../settings.ts';
+import { ofFault } from './findings.ts';
+import { askDaemon, lockHolder, textOf } from './holders.ts';
+
+declare const QUANTD_BUILD: Build;
+
+// The daemon itself, a vocabulary and the smallest tasks.
+const MEMORY_BYTES_MIN = 512 * 1024 ** 2;
+// Large checkpoints have some hundred shards.
+const OPEN_FILES_MIN = 1024;
+
+export async function* checkMachine(request: DoctorRequest): AsyncIterable<Finding> {
+  const { dataDirectory, addonPath } = request;
+  try {
+    parseData(dataDirectory);
+    parseLog(process.env['QUANTD_LOG']);
+  } catch (error) {
+    yield ofFault('bad-setting', error);
+  }
+  yield fine(`quantd ${buildText(QUANTD_BUILD)}`);
+  yield existsSync(addonPath) ? checkKernels(addonPath) : await checkCompiler(request);
+  yield checkMemory();
+  const files = Number(/^Max open files +(\d+)/m.exec(await textOf('/proc/self/limits'))?.[1]);
+  if (files < OPEN_FILES_MIN) {
+    yield found('few-files', `a process may open only ${files} files`, {
+      hint: 'an administrator must raise nofile to 4096 in /etc/security/limits.conf; for a container: --ulimit nofile=4096',
+    });
+  }
+  yield* checkDaemon(request);
+}
+
+function checkKernels(addonPath: string): Finding {
+  try {
+    // Loading runs the self-tests.
+    const { isa, isas } = loadKernels({ addonPath, threads: 1 }).info;
+    loadForward({ addonPath, threads: 1, planRegisters }).close();
+    if (isa !== 'scalar' || isas.length === 1) {
+      return fine(`${availableParallelism()} threads, ${isa}, self-test passed`);
+    }
+    return found('isa-slow', `QUANTD_ISA chooses the slowest kernels of ${isas.join(', ')}`, {
+      hint: 'remove it, unless the others fail their self-test',
+      command: 'unset QUANTD_ISA',
+    });
+  } catch (error) {
+    switch (error instanceof FaultError && error.kind) {
+      case kernelFaults.isaUnavailable:
+        return ofFault('isa-unavailable', error, 'unset QUANTD_ISA');
+      case kernelFaults.addonBroken:
+        return ofFault('kernels-broken', error, `rm ${shellWord(addonPath)}`);
+      default:
+        return ofFault('kernels-wrong', error, 'export QUANTD_ISA=scalar');
+    }
+  }
+}
+
+/** Of kernels/toolchain.mjs, which lies beside the bundles in a package too. */
+interface Toolchain {
+  findCompiler(environment: NodeJS.ProcessEnv): object | undefined;
+  compilerCommand(): string;
+}
+
+async function checkCompiler({ dataOption }: DoctorRequest): Promise<Finding> {
+  const file = new URL('../kernels/toolchain.mjs', import.meta.url);
+  const { findCompiler, compilerCommand } = (await import(file.href)) as Toolchain;
+  const text = 'the kernels are not compiled for this machine yet';
+  if (findCompiler(process.env) === undefined) {
+    const hint = `an administrator must install one: ${compilerCommand()}`;
+    return found('no-compiler', `${text}, and there is no C++ compiler`, { hint });
+  }
+  return found('kernels-missing', text, {
+    hint: 'the first command that starts a daemon compiles them, in some minutes',
+    command: `quantd recipe list${dataOption}`,
+  });
+}
+
+function checkMemory(): Finding {
+  const total = memoryBytes();
+  // Only Linux counts the cache of files as free.
+  const free = process.platform === 'linux' ? Math.min(freemem(), total) : total;
+  if (free >= MEMORY_BYTES_MIN) return fine(`${sizeText(total)} of memory`);
+  return found('little-memory', `quantd can have only ${sizeText(free)} of memory`, {
+    hint: "end other programs or raise the container's limit; until then give runs --ram 64MiB --threads 1",
+  });
+}
+
+async function* checkDaemon({ dataDirectory }: DoctorRequest): AsyncIterable<Finding> {
+  const status = await askDaemon<Status>(dataDirectory, '/v1/status');
+  if (status === undefined) {
+    const holder = await lockHolder(dataDirectory);
+    if (holder?.isHere !== true) return;
+    const { pid, isSuspended } = holder;
+    yield found('daemon-silent', `the daemon (process ${pid}) does not answer`, {
+      hint: isSuspended
+        ? 'it is suspended: let it go on'
+        : 'unless it is just starting or stopping, end it: the next one continues its runs',
+      command: `kill -${isSuspended ? 'CONT' : 'KILL'} ${pid}`,
+    });
+    return;
+  }
+  const command = `kill ${status.pid}`;
+  if (buildText(status) !== buildText(QUANTD_BUILD)) {
+    yield found('daemon-other-version', `the running daemon is quantd ${buildText(status)}`, {
+      hint: 'end it, and start it as before: it continues its runs',
+      command,
+    });
+  }
+  if (status.ramBytes > memoryBytes()) {
+    const text = `the daemon may use ${sizeText(status.ramBytes)} of memory, more than there is`;
+    yield found('ram-too-large', text, { hint: 'end it, and start it without --ram', command });
+  }
+}
