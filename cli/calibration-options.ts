@@ -125,8 +125,8 @@ function requestOf(
     processOutput: options.processOutput ?? false,
     ppl: options.ppl ?? false,
     replicas: options.replicas ?? 1,
-    ...(chunks === undefined ? {} : { chunks }),
-    ...(minExpertTokens === undefined ? {} : { minExpertTokens }),
-    ...(wave === undefined ? {} : { waveChunks: wave }),
+    chunks,
+    minExpertTokens,
+    waveChunks: wave,
   };
 }

@@ -34,7 +34,8 @@ export class ReportedFault extends Error {
 class LostDaemon extends ReportedFault {
   constructor(run?: number) {
     super({
-      ...{ code: 'QD-7105', exit: exitCodes.environment },
+      code: 'QD-7105',
+      exit: exitCodes.environment,
       what:
         run === undefined
           ? 'the daemon was killed before it answered'

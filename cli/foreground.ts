@@ -98,7 +98,12 @@ export async function startForeground(
   const client = new Client(join(directory, 'api.sock'));
   const isWorker = begins === 'join';
   return {
-    ...{ directory, status, client, cluster: clusterClient(client), ended, isWorker },
+    directory,
+    status,
+    client,
+    cluster: clusterClient(client),
+    ended,
+    isWorker,
     isEnding: () => isEnding,
     stop: () => child.kill('SIGTERM'),
   };

@@ -57,7 +57,9 @@ export function releaseRequest(
   const { kind, dryRun: isTrial, file, ...wishes } = quantizeRequest(source, options, command);
   const files = (options.addRebuilt ?? []).map(givenFile);
   return {
-    ...{ ...wishes, kind: 'release', out: resolve(options.out) },
+    ...wishes,
+    kind: 'release',
+    out: resolve(options.out),
     ...(files.length === 0 ? {} : { addRebuilt: files }),
     ...(isTrial === true ? { dryRun: true } : {}),
   };

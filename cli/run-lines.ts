@@ -44,12 +44,16 @@ export function linesOf(
     const here = live?.find((one) => one.run === run);
     const state = record.state === 'runs' && here === undefined ? 'cut off' : record.state;
     return {
-      ...{ run, state, kind: request.kind, source: placeOf(request) },
+      run,
+      state,
+      kind: request.kind,
+      source: placeOf(request),
       ...madeBy(request),
-      ...{ since: sinceOf(record), seconds: secondsOf(record, state, now) },
+      since: sinceOf(record),
+      seconds: secondsOf(record, state, now),
       ...progressOf(state, here?.bytesTotal || here?.stage === 'stopping' ? here : record.progress),
       why: whyOf(record, state, live === undefined ? undefined : records),
-      ...(fault === undefined ? {} : { fault }),
+      fault,
     };
   });
 }

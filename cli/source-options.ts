@@ -55,7 +55,10 @@ export function sourceOf(given: string): string {
   if (mounted !== undefined && !existsSync(path)) {
     const what = 'SOURCE is a Windows path, which WSL does not know';
     throw new ReportedFault({
-      ...{ code: 'QD-6201', exit: exitCodes.input, file: text, what },
+      code: 'QD-6201',
+      exit: exitCodes.input,
+      file: text,
+      what,
       hint: `in WSL it is ${mounted}`,
     });
   }

@@ -43,11 +43,11 @@ export interface QueuePorts {
 /** How a run waits and ends, whatever it makes. */
 export interface Wishes {
   /** The command has a daemon of its own: nothing is recorded, and the run ends with the command. */
-  readonly isSolo?: boolean | undefined;
+  readonly isSolo?: boolean;
   /** Whether it runs beside others, without waiting. */
-  readonly isBeside?: boolean | undefined;
+  readonly isBeside?: boolean;
   /** The command to call when it ends. */
-  readonly notify?: NotifyCommand | undefined;
+  readonly notify?: NotifyCommand;
 }
 
 export type Listener = Report;

@@ -64,7 +64,11 @@ export const wishes = quantizeRequest
   });
 
 const lockedText = z.strictObject({
-  ...{ name: text, bytes, sha256, tokens: count, chunks: count },
+  name: text,
+  bytes,
+  sha256,
+  tokens: count,
+  chunks: count,
   /** Where only some of the texts are conversations: whether this one is. */
   chat: z.boolean().optional(),
 });

@@ -55,7 +55,7 @@ export class Absences {
     const before = this.of(peer);
     const isNews = before.why !== why;
     if (isNews) {
-      this.#known.set(peer, { ...before, why, ...(version === undefined ? {} : { version }) });
+      this.#known.set(peer, { ...before, why, version: version ?? before.version });
     }
     return isNews;
   }

@@ -80,7 +80,10 @@ export class Meeting {
     if (words === undefined && !reach.isOpen) throw new FaultError(listenFaults.notOpen);
     const { sha256 } = membership.ports.cryptography;
     const joining = new ApprovedJoin({
-      ...{ membership, hello, clock, call: this.#options.join },
+      membership,
+      hello,
+      clock,
+      call: this.#options.join,
       joined: async () => {
         await this.close();
         await this.#options.joined();
@@ -88,7 +91,9 @@ export class Meeting {
       failed: (error) => void this.#ringAgain(error, words),
     });
     const doorbell = new Doorbell({
-      ...{ name: hello.name, sha256, now: () => clock.now() },
+      name: hello.name,
+      sha256,
+      now: () => clock.now(),
       join: (token, coordinator) => joining.ask(token, coordinator),
       answered: (answer) => joining.answered(answer),
     });
@@ -106,7 +111,9 @@ export class Meeting {
         .find((each) => each && isPlace(each)) ?? '';
     const endMeeting = key && internet.meet(key, { self: node.self, place });
     this.#bell = {
-      ...{ words, doorbell, node },
+      words,
+      doorbell,
+      node,
       close: async () => {
         await endMeeting?.();
         await node.stop();
@@ -164,7 +171,10 @@ export class Meeting {
       { startNode, basis, sha256, key },
       (ask) =>
         new Nearby({
-          ...{ name: hello.name, sha256, clock, ask },
+          name: hello.name,
+          sha256,
+          clock,
+          ask,
           makeToken: (peer) => this.#tokenFor(peer),
           admit: async (peer, request, addresses) => {
             const answer = await admission.answerJoin(peer, request);
@@ -182,7 +192,10 @@ export class Meeting {
   async #tokenFor(peer: string): Promise<string> {
     const { admission, addresses } = this.#options;
     const { token } = await admission.invite({
-      ...{ role: 'worker', uses: 1, ttlMs: APPROVAL_TTL_MS, boundTo: peer },
+      role: 'worker',
+      uses: 1,
+      ttlMs: APPROVAL_TTL_MS,
+      boundTo: peer,
       addresses: addresses(),
     });
     return token;

@@ -22,7 +22,7 @@ interface BellOptions {
   readonly basis: NodeBasis;
   readonly sha256: Sha256;
   /** Derived from words that both owners know; undefined in a local network, where anyone may offer. */
-  readonly key?: Uint8Array | undefined;
+  readonly key?: Uint8Array;
 }
 
 /** Announces this machine, and answers everybody who calls. */

@@ -94,12 +94,19 @@ export async function openCluster(
   // An announced address leads to one port only, so the package cannot be served there.
   const isOffering = peering.begins === 'up' && peering.lan && peering.announce.length === 0;
   const cluster = new Cluster({
-    ...{ membership, startNode, hello, clock, reach, internet, mdns },
+    membership,
+    startNode,
+    hello,
+    clock,
+    reach,
+    internet,
+    mdns,
     offer: isOffering
       ? new PackageOffer(settings.buildDirectory, buildOf(settings), log)
       : undefined,
     sha256: (bytes) => kernels.sha256(bytes),
-    ...{ log, complain },
+    log,
+    complain,
   });
   return { cluster, hello };
 }

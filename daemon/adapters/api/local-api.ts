@@ -134,7 +134,7 @@ function streamRun(
       gone.abort();
       if (isFleeting) runs.stop(run).catch(() => undefined);
     });
-    tell({ type: 'accepted', run, ...(since === undefined ? {} : { since }) });
+    tell({ type: 'accepted', run, since });
     await follow(tell, gone.signal);
     await written;
   });

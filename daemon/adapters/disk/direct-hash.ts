@@ -96,7 +96,8 @@ async function* readSteps(
 function present(step: { [Key in keyof PiecesStep]: PiecesStep[Key] | undefined }): PiecesStep {
   const { bytes = new Uint8Array(0), pieces = [], sums, chain, progress } = step;
   return {
-    ...{ bytes, pieces },
+    bytes,
+    pieces,
     ...(sums && { sums }),
     ...(chain && { chain }),
     ...(progress && { progress }),

@@ -244,11 +244,7 @@ class DiskOutput implements OutputFile {
     signal?: AbortSignal,
     sums?: readonly boolean[],
   ): Promise<PieceDigests> {
-    const wanted = {
-      pieces,
-      ...(chain === undefined ? {} : { chain }),
-      ...(sums === undefined ? {} : { sums }),
-    };
+    const wanted = { pieces, chain, sums };
     const { sha256Step } = this.#hasher;
     return await this.#guard(async () => {
       try {

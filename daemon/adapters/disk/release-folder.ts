@@ -33,7 +33,7 @@ export async function openReleaseFolder(path: string, hasher: FileHasher): Promi
   const root = await faultsOf(path, () => realpath(named === undefined ? path : dirname(path)));
   return {
     path: root,
-    ...(named === undefined ? {} : { named }),
+    named,
     list: () => listFolder(root),
     open: (file) => openInside(root, file, { hasher, mayLead: file === named }),
   };
@@ -111,7 +111,7 @@ async function openInside(
       }),
     hash: (offset, pieces, chain, signal) =>
       faultsOf(file, () => {
-        const part = { path, offset, pieces, ...(chain === undefined ? {} : { chain }) };
+        const part = { path, offset, pieces, chain };
         return hasher.sha256Pieces(part, signal);
       }),
     close: () => handle.close(),

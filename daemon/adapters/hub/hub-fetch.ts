@@ -20,7 +20,7 @@ const RANGE_BYTES_MAX: number = 32 * LEAF_BYTES;
 export interface FetchOptions {
   /** Called with the number of new bytes on the disk. */
   readonly onBytes: (bytes: number) => void;
-  readonly signal?: AbortSignal | undefined;
+  readonly signal?: AbortSignal;
 }
 
 /**

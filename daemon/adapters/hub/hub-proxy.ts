@@ -53,7 +53,8 @@ async function openAgent({ href }: URL, except: string): Promise<Dispatcher> {
   // In the bundle the package has no other names.
   const { default: undici } = await import('undici');
   return new undici.EnvHttpProxyAgent({
-    ...{ httpProxy: href, httpsProxy: href },
+    httpProxy: href,
+    httpsProxy: href,
     noProxy: except === '*' ? except : [except, ...HERE].join(),
     // For pages without encryption, many proxies refuse a tunnel and send the request themselves.
     proxyTunnel: false,

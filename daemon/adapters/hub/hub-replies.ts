@@ -36,7 +36,7 @@ interface Asked {
   readonly isHub: boolean;
   readonly hasToken: boolean;
   /** The file of a login that the hub no longer accepts. */
-  readonly expired?: string | undefined;
+  readonly expired?: string;
   /** The page of the repository, on which users accept its licence. */
   readonly page: string;
   readonly repository: string;
@@ -68,7 +68,7 @@ export function faultOfReply(response: Response, text: string, asked: Asked): Er
   const hint = hintOf(kind, asked);
   const why = `status ${status}${sentenceOf(response, text)}`;
   const place = kind === hubFaults.fileMissing ? file : asked.repository;
-  return new FaultError(kind, { file: place, why, ...(hint === undefined ? {} : { hint }) });
+  return new FaultError(kind, { file: place, why, hint });
 }
 
 /** The kind where the status and the sentence count more than the code. */

@@ -39,7 +39,7 @@ interface HubSourceOptions extends SourceDirectoryOptions {
   /** Whether downloaded files stay for the next run. */
   readonly keep: boolean;
   /** The cache of Hugging Face's own programs, whose files are used in place. */
-  readonly cache?: HubCache | undefined;
+  readonly cache?: HubCache;
 }
 
 /**

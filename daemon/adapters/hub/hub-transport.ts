@@ -18,9 +18,9 @@ import { faultOfReply, isPassing, Passing, passingOf } from './hub-replies.ts';
 interface HubTransportOptions {
   /** The hub's address, checked by `parseHubUrl`. */
   readonly url: URL;
-  readonly token?: string | undefined;
+  readonly token?: string;
   /** The file that the token is from, if nobody named one: then it is left out once the hub refuses it. */
-  readonly login?: string | undefined;
+  readonly login?: string;
   /** `org/name`, for faults. */
   readonly repository: string;
   /** Sends requests through a proxy, or refuses them; without it they are sent directly. */
@@ -35,7 +35,7 @@ interface HubRequest {
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: HubBody;
-  readonly signal?: AbortSignal | undefined;
+  readonly signal?: AbortSignal;
   /** The file of the request, for faults. */
   readonly file?: string;
   /** Whether a redirect to another host is itself the answer, and is not followed. */
@@ -314,7 +314,7 @@ export class HubTransport {
       expired: this.#token === undefined ? this.#login : undefined,
       page: `${this.hubUrl}/${this.#repository}`,
       repository: this.#repository,
-      ...(file === undefined ? {} : { file }),
+      file,
     });
   }
 }

@@ -29,7 +29,7 @@ interface OpenHubOptions extends SourceDirectoryOptions {
   /** Whether downloaded files stay for the next run. */
   readonly keep: boolean;
   /** Ends the requests. */
-  readonly signal?: AbortSignal | undefined;
+  readonly signal?: AbortSignal;
 }
 
 /** Whether SOURCE names a repository. Paths in requests are absolute, so none begins like this. */
@@ -101,7 +101,8 @@ export function transportOf(
   return new HubTransport({
     url: parseHubUrl(url, token !== undefined),
     repository,
-    ...{ token, login },
+    token,
+    login,
     ...(proxy === undefined ? {} : { send: sendThrough(proxy) }),
     ...(offline === true ? { send: sendNothing } : {}),
   });

@@ -17,9 +17,9 @@ import type { HubTransport } from './hub-transport.ts';
 
 interface WantedRepository {
   /** Branch, tag or commit; undefined means `main`. */
-  readonly revision?: string | undefined;
+  readonly revision?: string;
   /** The only file that is needed, if there is one. */
-  readonly file?: string | undefined;
+  readonly file?: string;
 }
 
 interface CachedOptions {

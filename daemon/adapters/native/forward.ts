@@ -228,7 +228,12 @@ function weightSpec({ weight, pieces }: PlacedWeight): object {
   if (more.length > 0) throw new TypeError(`${weight.tensor} has more than three dimensions`);
   const { type, isKeptF32, scaling } = weight;
   return {
-    ...{ type, isKeptF32, columns, rows, matrices, pieces: pieces.filter(hasRows) },
+    type,
+    isKeptF32,
+    columns,
+    rows,
+    matrices,
+    pieces: pieces.filter(hasRows),
     ...(scaling !== undefined && { scaling: { ...scaling, factors: factorsOf(pieces) } }),
   };
 }

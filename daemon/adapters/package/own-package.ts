@@ -48,7 +48,11 @@ async function pack(folder: string): Promise<Uint8Array> {
   const isLent = !existsSync(join(folder, prebuilt));
   const lent = /(^|\/)build\/kernels\/quantd\.node$/;
   const options = {
-    ...{ cwd: folder, prefix: 'package', gzip: true, portable: true, noMtime: true },
+    cwd: folder,
+    prefix: 'package',
+    gzip: true,
+    portable: true,
+    noMtime: true,
     filter: (path: string) => !/(^|\/)build\/kernels\/./.test(path) || (isLent && lent.test(path)),
     onWriteEntry: (entry: { path: string }) => {
       entry.path = entry.path.replace(lent, `$1${prebuilt}`);

@@ -57,7 +57,12 @@ function environment(
   { namedTexts }: ChatTemplateOptions,
 ): InstanceType<typeof Environment> {
   const values = {
-    ...{ true: true, True: true, false: false, False: false, none: null, None: null },
+    true: true,
+    True: true,
+    false: false,
+    False: false,
+    none: null,
+    None: null,
     range,
     raise_exception: (why: unknown) => {
       throw new Error(String(why));

@@ -106,7 +106,8 @@ export class Internet {
       known,
       connect: (key, reusableSocket, onBegun) =>
         directory.connect(Buffer.from(key, 'hex'), {
-          ...{ keyPair: callers[0] as KeyPair, reusableSocket },
+          keyPair: callers[0] as KeyPair,
+          reusableSocket,
           holepunch: () => {
             onBegun();
             return true;
@@ -121,7 +122,9 @@ export class Internet {
         ({ logger }) =>
           new HoleTransport(
             {
-              ...{ directory, punches, own },
+              directory,
+              punches,
+              own,
               callers: callers.map(({ publicKey }) => publicKey),
               onHeard: (isHeard) =>
                 this.#options.say(

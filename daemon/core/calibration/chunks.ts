@@ -114,7 +114,7 @@ export function cutCalibration(
     reserve,
     datasets: files.map(({ name }) => name),
     digest: digestOf(sha256, chunkTokens, chunks, reserve),
-    ...(bos === undefined ? {} : { bos }),
+    bos,
   };
   let first = 0;
   const chunksOfFiles = cut.map(({ length }) => {

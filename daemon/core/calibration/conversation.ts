@@ -31,8 +31,12 @@ const ROLE_LENGTH_MAX = 64;
 
 /** ShareGPT's names for the speakers. */
 const speakers: Readonly<Record<string, string>> = {
-  ...{ human: 'user', gpt: 'assistant', chatgpt: 'assistant', bing: 'assistant' },
-  ...{ function_call: 'assistant', observation: 'tool' },
+  human: 'user',
+  gpt: 'assistant',
+  chatgpt: 'assistant',
+  bing: 'assistant',
+  function_call: 'assistant',
+  observation: 'tool',
 };
 
 const questions = ['instruction', 'prompt', 'question', 'query'];

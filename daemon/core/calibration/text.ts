@@ -50,7 +50,8 @@ export function calibrationText(file: string, bytes: Uint8Array): string {
   if (text === undefined) {
     const encoding = bytes.some((byte) => UNUSED_IN_1252.includes(byte)) ? undefined : 'CP1252';
     throw new FaultError(faults.notUtf8, {
-      ...{ file, byte: firstWrong(bytes) },
+      file,
+      byte: firstWrong(bytes),
       ...(encoding === undefined ? {} : asEncoding(encoding, file)),
     });
   }

@@ -54,7 +54,7 @@ export interface Checkpoint {
   readonly tokenizer: JsonObject;
   readonly tokenizerConfig: JsonObject;
   /** The bytes of tokenizer.model, which only some families read. */
-  readonly pieceModel?: Uint8Array | undefined;
+  readonly pieceModel?: Uint8Array;
   /** Those of modules.json, if there is one. */
   readonly modules?: readonly SentenceModule[];
   /** By name; programs use the one called default. */

@@ -64,7 +64,9 @@ function estimatedPeer(
   const all = plan.tasks.reduce((sum, { group }) => sum + group.sourceBytes, 0);
   const { name, isLocal, memoryBytes } = offer;
   return {
-    ...{ name, isLocal, share: all === 0 ? 0 : own / all },
+    name,
+    isLocal,
+    share: all === 0 ? 0 : own / all,
     ...(stage === undefined ? {} : { layers: { from: stage.from, to: stage.to } }),
     fetchBytes: heldBytes,
     diskBytes: heldBytes + grownBytes,

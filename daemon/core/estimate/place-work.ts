@@ -102,13 +102,11 @@ function stagesOf(
   if (measuring === undefined) return { stages: [], whole: [], unplaced: undefined };
   const { layers, mayCut, replicas, chunks, positions } = measuring;
   const peers = strong(workers, 'layer').map(({ peer, diskBytes, isLocal, ...offer }) => ({
-    ...{
-      peer,
-      speed: offer.multiplicationsPerSecond,
-      isLocal,
-      holds: () => false,
-      link: offer.link,
-    },
+    peer,
+    speed: offer.multiplicationsPerSecond,
+    isLocal,
+    holds: () => false,
+    link: offer.link,
     roomBytes: isLocal ? Number.MAX_SAFE_INTEGER : diskBytes,
   }));
   const left = { groups: Math.ceil(chunks / GROUP_CHUNKS), tokens: chunks * positions };
@@ -149,7 +147,9 @@ function workOf(
   const stageRam =
     stage === undefined ? 0 : (measuring?.stageRam(stage.from, stage.to, threadsOf(offer)) ?? 0);
   return {
-    ...{ offer, tasks, stage },
+    offer,
+    tasks,
+    stage,
     heldBytes: heldBytes(request, offer, new Set(tasks), stage),
     ramBytes: Math.max(largest, stageRam),
   };

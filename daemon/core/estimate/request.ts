@@ -19,7 +19,7 @@ export interface EstimateOffer extends PeerOffer {
   /** As Hello.multiplicationsPerSecond. */
   readonly multiplicationsPerSecond: number;
   /** Set for a machine in another home. */
-  readonly link?: LinkSpeed | undefined;
+  readonly link?: LinkSpeed;
 }
 
 /** A pair of types: the source's, and that of the blocks. */

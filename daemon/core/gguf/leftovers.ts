@@ -18,7 +18,7 @@ const LEGACY_MAGICS: readonly string[] = ['lmgg', 'tjgg', 'fmgg', 'algg', 'GGML'
 export function refuseOther(file: string, beginning: string): never {
   const fail = (why: string, hint?: string): never => {
     const place = beginning === '' ? {} : { byte: 0 };
-    const detail = { file, ...place, why, ...(hint === undefined ? {} : { hint }) };
+    const detail = { file, ...place, why, hint };
     throw new FaultError(ggufFaults.notGguf, detail);
   };
   if (beginning === LFS_POINTER) throw new FaultError(ggufFaults.lfsPointer, { file });

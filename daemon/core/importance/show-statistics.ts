@@ -77,12 +77,7 @@ function statisticsOfTensor(
   const own = means.get(name);
   const before = layer === undefined ? undefined : means.get(`blk.${layer - 1}.${rest}`);
   const similarity = own && before && cosine(own.all, before.all);
-  return {
-    tensor: name,
-    ...(layer === undefined ? {} : { layer }),
-    ...spread(own?.reached ?? new Float64Array()),
-    ...(similarity === undefined ? {} : { similarity }),
-  };
+  return { tensor: name, layer, ...spread(own?.reached ?? new Float64Array()), similarity };
 }
 
 function spread(values: Float64Array): Omit<TensorStatistics, 'tensor' | 'layer' | 'similarity'> {

@@ -64,7 +64,7 @@ export function stateFromFile(value: unknown): ClusterState {
     invites: invites.map(({ boundTo, ...invite }) => ({
       ...invite,
       verifier: fromHex(invite.verifier),
-      ...(boundTo === undefined ? {} : { boundTo }),
+      boundTo,
     })),
     addresses,
   };

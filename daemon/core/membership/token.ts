@@ -132,7 +132,15 @@ function parseFields(fields: Uint8Array): InviteToken {
   const role = readRole(reader);
   reader.end();
   return {
-    ...{ cluster, networkKey, epoch, coordinator, addresses },
-    ...{ invite, secret, expiresMs, uses, role },
+    cluster,
+    networkKey,
+    epoch,
+    coordinator,
+    addresses,
+    invite,
+    secret,
+    expiresMs,
+    uses,
+    role,
   };
 }

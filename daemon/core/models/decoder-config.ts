@@ -132,7 +132,9 @@ function readRotating(file: ConfigReader, layers: number): boolean[] {
   const interval = file.integer('no_rope_layer_interval', { ...range, default: 4 });
   // In spite of its name 1 is a layer that rotates.
   const stated = file.integers(key, {
-    ...{ min: 0, max: 1, lengthMax: LAYERS_MAX },
+    min: 0,
+    max: 1,
+    lengthMax: LAYERS_MAX,
     default: withoutEvery(interval),
   });
   if (usual.some((rotates, n) => rotates !== stated[n])) {

@@ -102,7 +102,9 @@ const norm = (source: string, name: string, shape = hidden): Row => {
 };
 const bias = (source: string, name: string, shape: Shape, optional = true): Row => {
   return {
-    ...{ source: `${source}.bias`, name: `${name}.bias`, keepF32: true },
+    source: `${source}.bias`,
+    name: `${name}.bias`,
+    keepF32: true,
     shape: (c, n) => shape(c, n)?.slice(0, 1),
     optional: () => optional,
   };

@@ -34,7 +34,7 @@ interface ModelOptions extends DescribeOptions {
   readonly from?: CalledModel['from'];
   /** The head of the model card, as parsed YAML. */
   readonly card?: unknown;
-  readonly metadata?: GivenMetadata | undefined;
+  readonly metadata?: GivenMetadata;
 }
 
 /**
@@ -55,12 +55,14 @@ export function describeModel(
   const { shape, tensors } = described;
   const { generationConfig } = checkpoint;
   const general = generalKeys({
-    ...{ architecture: shape.architecture, name, isTyped: from === 'option', card, metadata },
-    ...{
-      generationConfig,
-      elements: countElements(tensors),
-      counted: sizeLabel(tensors, shape.experts),
-    },
+    architecture: shape.architecture,
+    name,
+    isTyped: from === 'option',
+    card,
+    metadata,
+    generationConfig,
+    elements: countElements(tensors),
+    counted: sizeLabel(tensors, shape.experts),
   });
   return { ...described, general };
 }

@@ -90,7 +90,7 @@ export interface Model {
 
 export interface DescribeOptions {
   /** `tokenizer.ggml.pre`, if the user gives it. */
-  readonly preTokenizer?: string | undefined;
+  readonly preTokenizer?: string;
 }
 
 /** The description of a family; the keys `general.*` are the same for all. */

@@ -23,7 +23,7 @@ export interface Identity {
   /** The head of the model card, as parsed YAML. */
   readonly card: unknown;
   /** Values that a person gives by their keys. */
-  readonly metadata?: GivenMetadata | undefined;
+  readonly metadata?: GivenMetadata;
   readonly generationConfig: JsonObject | undefined;
   readonly elements: number;
   /** The size as it was counted, where the name has none. */
@@ -144,7 +144,7 @@ function fieldsOf(entry: unknown): Fields {
   return {
     name: titleOf(name),
     organization: titleOf(organization),
-    ...(version === undefined ? {} : { version }),
+    version,
     repo_url: `${HUB}/${text}`,
   };
 }

@@ -35,7 +35,7 @@ export function describeGguf(files: readonly GgufPart[]): Model {
   );
   const fileType = first.gguf.metadata.find(({ key }) => key === 'general.file_type');
   return {
-    ...(fileType === undefined ? {} : { fileType }),
+    fileType,
     shape: shapeOf(first, tensors),
     tensors,
     general: metadataOf(first),
@@ -67,7 +67,7 @@ function metadataOf({ gguf }: GgufPart): KeyValue[] {
   return gguf.metadata.flatMap(({ key, value }, index) => {
     const encoded = gguf.encoded[index];
     if (ownKeys.includes(key) || isTooNarrow(key, value)) return [];
-    return [{ key, value, ...(encoded === undefined ? {} : { encoded }) }];
+    return [{ key, value, encoded }];
   });
 }
 

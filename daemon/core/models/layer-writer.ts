@@ -29,10 +29,7 @@ export function weightsOf(tensors: readonly ModelTensor[]): Weights {
     if (source.kind !== 'checkpoint') continue;
     const { dtype: type, scaling: found } = source;
     const scaling = found && { type: found.type, rows: found.rows, columns: found.columns };
-    weights.set(name, {
-      ...{ tensor: name, type, isKeptF32: keepF32, shape },
-      ...(scaling !== undefined && { scaling }),
-    });
+    weights.set(name, { tensor: name, type, isKeptF32: keepF32, shape, scaling });
   }
   return weights;
 }
@@ -202,10 +199,7 @@ export class LayerWriter {
     const weight =
       scales === undefined ? undefined : this.#weight(scales, [this.#width(logits)]).tensor;
     this.#holds(into, 2 * used);
-    this.#operations.push({
-      ...{ kind: 'route', into, logits, used },
-      ...(weight !== undefined && { scales: weight }),
-    });
+    this.#operations.push({ kind: 'route', into, logits, used, scales: weight });
   }
 
   /** Products of the chosen experts, with what they collect. */

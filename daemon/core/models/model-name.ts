@@ -25,7 +25,7 @@ export interface NameSources {
   readonly card: unknown;
   readonly folder: string | undefined;
   /** The folder around that one. */
-  readonly parent?: string | undefined;
+  readonly parent?: string;
   readonly config: JsonObject;
 }
 

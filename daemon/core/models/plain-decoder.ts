@@ -120,7 +120,11 @@ function mixture(layer: LayerWriter, used: number): void {
   layer.product('router', NORMED, 'ffn_gate_inp.weight');
   layer.route('routing', 'router', used);
   layer.experts({
-    ...{ into: BRANCH, from: NORMED, routing: 'routing', used, activation: 'silu' },
+    into: BRANCH,
+    from: NORMED,
+    routing: 'routing',
+    used,
+    activation: 'silu',
     gateUp: ['ffn_gate_exps.weight', 'ffn_up_exps.weight'],
     down: 'ffn_down_exps.weight',
   });
@@ -141,10 +145,6 @@ function headOf(c: DecoderConfig, weights: Weights): Layer {
 /** One for keys, and for queries one of their own where they grow. */
 function tablesOf({ headDim: width, rope }: DecoderConfig): RotationTable[] {
   const { base, factors, magnitude, growth } = rope;
-  const table = {
-    ...{ width, base },
-    ...(factors !== undefined && { factors }),
-    ...(magnitude !== undefined && { magnitude }),
-  };
+  const table = { width, base, factors, magnitude };
   return growth === undefined ? [table] : [table, { ...table, growth }];
 }

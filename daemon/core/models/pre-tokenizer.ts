@@ -17,7 +17,7 @@ interface Rule {
   /** What `tokenizer.ggml.pre` says of it. */
   readonly type: string;
   /** The expression that words are split by; undefined is the built-in one of ByteLevel. */
-  readonly expression?: string | undefined;
+  readonly expression?: string;
   /** Digits are taken out first, each for itself. */
   readonly digits?: boolean;
   readonly nfc?: boolean;
@@ -121,9 +121,9 @@ export function stepsOfRule(wanted: string): JsonObject {
 
 interface Types {
   /** Of the rule in the file. */
-  readonly written?: string | undefined;
+  readonly written?: string;
   /** Of the rule that the vocabulary was made with, where its tokens contradict the file. */
-  readonly own?: string | undefined;
+  readonly own?: string;
 }
 
 function typesOf(tokenizer: ConfigReader): Types {

@@ -203,7 +203,11 @@ function yarn(scaling: ConfigReader, { base, width, positions }: Trained): Omit<
   return {
     factors,
     scaling: {
-      ...{ type: 'yarn', factor, positions, betaFast, betaSlow },
+      type: 'yarn',
+      factor,
+      positions,
+      betaFast,
+      betaSlow,
       rounds: scaling.boolean('truncate', { default: true }),
       ...(logMultiplier > 0 && { logMultiplier }),
     },

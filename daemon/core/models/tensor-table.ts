@@ -255,10 +255,7 @@ function modelTensor(
   unused: Map<string, Held>,
 ): ModelTensor {
   const { name, shape, keepF32, headRows } = wanted;
-  const plain = {
-    ...{ name, shape: ggufShape(shape), keepF32 },
-    ...(headRows === undefined ? {} : { headRows }),
-  };
+  const plain = { name, shape: ggufShape(shape), keepF32, headRows };
   const eightBit = eightBitSource(wanted, held, unused);
   if (eightBit !== undefined) return { ...plain, source: eightBit };
   const parts = held.map(({ tensor }) => usable(tensor));

@@ -42,7 +42,7 @@ export function readFrame(tokenizer: ConfigReader): Frame | undefined {
   return {
     before: single[0] === 'SpecialToken',
     after,
-    ...(last !== undefined && { last }),
+    last,
     between: pair.indexOf('Sequence') + 1 < pair.lastIndexOf('Sequence'),
   };
 }

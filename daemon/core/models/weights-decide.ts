@@ -13,8 +13,8 @@ import { plainName } from './tensor-table.ts';
 
 /** The matrices between tokens and numbers, where the checkpoint has them. */
 export interface Ends {
-  readonly embedding?: SourceTensor | UnusableTensor | undefined;
-  readonly head?: SourceTensor | UnusableTensor | undefined;
+  readonly embedding?: SourceTensor | UnusableTensor;
+  readonly head?: SourceTensor | UnusableTensor;
 }
 
 export function endsOf({ tensors, unusable }: Pick<Checkpoint, 'tensors' | 'unusable'>): Ends {
@@ -60,7 +60,8 @@ export function correctConfig(
   if (Object.keys(changes).length === 0) return { config, notices: [] };
   return {
     config: {
-      ...{ ...config, ...changes },
+      ...config,
+      ...changes,
       ...(text !== config && { text_config: { ...text, ...changes } }),
     },
     notices: [

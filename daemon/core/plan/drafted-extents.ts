@@ -28,6 +28,6 @@ export function adoptedExtents(
     const found = at.get(offset);
     if (found?.unit !== unit || found.bytes !== bytes) return [];
     const { digest, sum } = found;
-    return [{ extent, digest, ...(sum === undefined ? {} : { sum }) }];
+    return [{ extent, digest, sum }];
   });
 }

@@ -47,7 +47,7 @@ interface LeaseTerms {
   /** For each range of the task's row group the digests of its leaves. */
   readonly leaves: readonly (readonly Uint8Array[])[];
   /** The hub from which the peer downloads the ranges: then nobody knows their leaves yet. */
-  readonly origin?: SourceOrigin | undefined;
+  readonly origin?: SourceOrigin;
 }
 
 /** The lease that asks for the extents `wanted` (by index in the task) of a task of `plan`. */
@@ -77,8 +77,8 @@ export function leaseOf(
     shape: tensor.shape,
     rowStart: group.rowStart,
     rows: group.rows,
-    ...(tensor.headRows === undefined ? {} : { headRows: tensor.headRows }),
-    ...(scaling === undefined ? {} : { scaling }),
+    headRows: tensor.headRows,
+    scaling,
     pieces: group.ranges.map(({ file, offset, bytes }, at) => ({
       file,
       fileDigest: digestOf(plan.fileDigests, file),
@@ -90,7 +90,7 @@ export function leaseOf(
     extents: leased,
     // The others get it from the coordinator.
     assemblers: assemblers.slice(0, mostOf('Lease', 'assemblers')),
-    ...(origin === undefined ? {} : { origin }),
+    origin,
     ...(importance === undefined || !isWeighted ? {} : { importance: importance.digest }),
   };
 }
@@ -120,8 +120,10 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
   demand(columns % blockTypes[element].blockElements === 0, 'rows that are no whole blocks');
   const { headRows } = lease;
   const tensor: ModelTensor = {
-    ...{ name: lease.tensor, shape: lease.shape, keepF32: false },
-    ...(headRows === undefined ? {} : { headRows }),
+    name: lease.tensor,
+    shape: lease.shape,
+    keepF32: false,
+    headRows,
     source: sourceOf(element, lease.scaling),
   };
   const scaling = scalingOf(tensor);

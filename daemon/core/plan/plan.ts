@@ -111,7 +111,7 @@ interface PlanRequest {
   /** SHA-256 of each source file, lower-case hex. */
   readonly fileDigests: ReadonlyMap<string, string>;
   /** By tensor name; tensors without an entry have no importance. */
-  readonly importance?: ReadonlyMap<string, TensorImportance> | undefined;
+  readonly importance?: ReadonlyMap<string, TensorImportance>;
   readonly sha256: Sha256;
   /** Of this program; needed to continue outputs. */
   readonly selfTests?: Pick<SelfTests, 'types'>;
@@ -181,14 +181,7 @@ function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): 
     slice !== undefined && [...types].some(isWeighted)
       ? { values: slice.weights, digest: slice.digest }
       : undefined;
-  return {
-    tensor,
-    group,
-    columns,
-    extents: taskExtents(extents),
-    memoryBytes,
-    ...(importance === undefined ? {} : { importance }),
-  };
+  return { tensor, group, columns, extents: taskExtents(extents), memoryBytes, importance };
 }
 
 /** Whether the weights of a tensor's columns change the blocks of `type` made of `source`. */
@@ -237,7 +230,7 @@ export function quantizeUnit(
     readonly columns: number;
     readonly type: BlockTypeName;
     readonly inputs: readonly Field[];
-    readonly headRows?: number | undefined;
+    readonly headRows?: number;
     /** Digest of the weights, where the blocks depend on them. */
     readonly importance?: Uint8Array;
   },
@@ -295,10 +288,7 @@ function placeExtents(
     ...tasks.map(({ tensor }) => sourceType(tensor)),
     ...(hasFarValues ? [FAR_VALUES] : []),
   ]);
-  return {
-    ...{ file, formerFiles, layout, extents: outputExtents(extents), id },
-    ...(arithmetic === undefined ? {} : { arithmetic }),
-  };
+  return { file, formerFiles, layout, extents: outputExtents(extents), id, arithmetic };
 }
 
 type TaskPlace = Pick<Task, 'tensor' | 'group'>;

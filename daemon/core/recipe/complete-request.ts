@@ -48,7 +48,7 @@ export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined
     request: { ...request, calibration, ...(file === undefined ? {} : { recipe: inline(file) }) },
     recipe: {
       outputs,
-      ...(file?.name === undefined ? {} : { name: file.name }),
+      name: file?.name,
       ...(calibration === undefined ? {} : { calibration: recipeCalibration(calibration) }),
     },
   };

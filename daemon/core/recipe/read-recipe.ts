@@ -75,7 +75,7 @@ class Reader {
     const outputs = output.flatMap((one, index) => this.#output(one, ['output', index]));
     return {
       outputs,
-      ...(name === undefined ? {} : { name }),
+      name,
       ...(calibration === undefined ? {} : { calibration: calibrationOf(calibration) }),
     };
   }
@@ -95,7 +95,7 @@ class Reader {
       const cause = [key === undefined ? undefined : quoted(key), why]
         .filter((part) => part !== undefined)
         .join(': ');
-      const detail = { ...this.#place.of(path), ...(hint === undefined ? {} : { hint }) };
+      const detail = { ...this.#place.of(path), hint };
       this.faults.push(
         new FaultError(
           error.kind,
@@ -146,11 +146,13 @@ class Reader {
     this.#checkName(name, path);
     const options = {
       ...defaultOptions,
-      ...{ tensorTypes, leaveOutputTensor, pure },
-      ...(outputTensorType === undefined ? {} : { outputTensorType }),
-      ...(tokenEmbeddingType === undefined ? {} : { tokenEmbeddingType }),
+      tensorTypes,
+      leaveOutputTensor,
+      pure,
+      outputTensorType,
+      tokenEmbeddingType,
     };
-    return [{ name, ftype, options, ...(note === undefined ? {} : { note }) }];
+    return [{ name, ftype, options, note }];
   }
 
   #type(output: RecipeFileOutput, key: 'output-tensor' | 'token-embedding', path: Path) {

@@ -36,11 +36,7 @@ export function placeIn(file: string | undefined, text?: string): Place {
       // Only of a text in which something is wrong are the lines looked for.
       lineOf ??= linesOf(text ?? '');
       const line = lineOf(path);
-      return {
-        ...(file === undefined ? {} : { file }),
-        ...(path.length === 0 ? {} : { key: keyText(path) }),
-        ...(line === undefined ? {} : { line }),
-      };
+      return { file, ...(path.length === 0 ? {} : { key: keyText(path) }), line };
     },
   };
 }

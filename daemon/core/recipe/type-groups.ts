@@ -26,7 +26,9 @@ export function typeGroups(tensors: readonly TypedTensor[]): TensorGroup[] {
   }
   return [...byName].flatMap(([name, types]) =>
     [...types].map(([type, layers]) => ({
-      ...{ name, type, tensors: layers.length },
+      name,
+      type,
+      tensors: layers.length,
       ...(layers[0] === -1 ? {} : { layers: rangesText(layers) }),
     })),
   );

@@ -43,7 +43,7 @@ export function statementOf(lock: Omit<PureLock, 'files'>, { version, commit }: 
     subject: lock.outputs.map(({ file, sha256 }) => ({ name: file, digest: { sha256 } })),
     predicateType: PREDICATE_TYPE,
     predicate: {
-      quantd: { version, ...(commit === undefined ? {} : { commit }) },
+      quantd: { version, commit },
       inputs: { source, tokenizer, wishes, calibration, imatrix },
     },
   });

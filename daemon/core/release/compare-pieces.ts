@@ -39,7 +39,7 @@ export function comparePieces(
     const { offset: byte, bytes, tensor } = piece;
     const why = `bytes ${byte} to ${byte + bytes - 1}`;
     const kind = kinds[piece.kind];
-    return [faulty(kind, { file, ...(tensor === undefined ? {} : { tensor }), byte, why })];
+    return [faulty(kind, { file, tensor, byte, why })];
   });
 }
 

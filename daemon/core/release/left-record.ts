@@ -28,11 +28,7 @@ export function encodeLeft(record: Omit<LeftRecord, 'schema'>): Uint8Array {
 /** @throws FaultError badLeft where it is malformed, or tells of other outputs than the lockfile */
 export function readLeft(bytes: Uint8Array, lock: LockFile | undefined): LeftRecord {
   const fail = (why: string, byte?: number): FaultError =>
-    new FaultError(releaseFaults.badLeft, {
-      file: LEFT_FILE,
-      ...(byte === undefined ? {} : { byte }),
-      why,
-    });
+    new FaultError(releaseFaults.badLeft, { file: LEFT_FILE, byte, why });
   if (bytes.length > LEFT_BYTES_MAX) throw fail(`more than ${LEFT_BYTES_MAX} bytes`);
   const record = parseStrictly(bytes, leftRecord, fail);
   if (lock === undefined) throw fail('without a lockfile nobody knows what they should be');

@@ -87,5 +87,5 @@ export function lintCard(head: unknown, text: string = ''): CardFinding[] {
 }
 
 function fault(key: string | undefined, text: string): CardFinding {
-  return { severity: 'fault', text, ...(key === undefined ? {} : { key }) };
+  return { severity: 'fault', text, key };
 }

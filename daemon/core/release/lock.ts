@@ -67,8 +67,8 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
       ? {}
       : { tokenizer: hex(digestFields(facts.sha256, ['tokenizer', ...fields])) }),
     wishes: facts.wishes,
-    ...(calibration === undefined ? {} : { calibration }),
-    ...(imatrix === undefined ? {} : { imatrix }),
+    calibration,
+    imatrix,
     ...(facts.rebuilt === 0 ? {} : { rebuilt: facts.rebuilt }),
     outputs: [...facts.outputs],
   };

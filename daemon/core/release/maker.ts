@@ -14,7 +14,7 @@ const commits: ReadonlyMap<string, string> = new Map([['0.1.0', '3ed4e69']]);
 
 export function makerOf({ lock, run }: Pick<LockFile, 'lock' | 'run'>): Build {
   const commit = run.commit ?? commits.get(lock.quantd);
-  return { version: lock.quantd, ...(commit === undefined ? {} : { commit }) };
+  return { version: lock.quantd, commit };
 }
 
 export function compareMaker(file: LockFile, own: Build): Finding[] {

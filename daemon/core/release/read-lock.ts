@@ -87,11 +87,7 @@ function checked<Value>(value: Json, schema: Schema<Value>, fail: Fail): Value {
 }
 
 function badLock(why: string, byte?: number): FaultError {
-  return new FaultError(releaseFaults.badLock, {
-    file: LOCK_FILE,
-    ...(byte === undefined ? {} : { byte }),
-    why,
-  });
+  return new FaultError(releaseFaults.badLock, { file: LOCK_FILE, byte, why });
 }
 
 /** A file and what it should be. */

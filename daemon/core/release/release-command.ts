@@ -16,7 +16,7 @@ export interface Places {
   readonly at: (file: string) => string;
   readonly out: string;
   /** `general.name`, which anybody must give whose SOURCE lies in another folder. */
-  readonly title?: string | undefined;
+  readonly title?: string;
   /** Whether outputs and matrix contain the names of texts. */
   readonly isNamed: boolean;
 }

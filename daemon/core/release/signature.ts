@@ -86,9 +86,5 @@ export function decodeBase64(text: string, bytes: number | undefined): Uint8Arra
 }
 
 function bad(why: string, byte?: number): FaultError {
-  return new FaultError(releaseFaults.badSignature, {
-    file: SIGNATURE_FILE,
-    ...(byte === undefined ? {} : { byte }),
-    why,
-  });
+  return new FaultError(releaseFaults.badSignature, { file: SIGNATURE_FILE, byte, why });
 }

@@ -102,7 +102,9 @@ async function describeDirectory(
   const { id, from, stem, isGuess } = nameOf(source, request, checkpoint, card.head);
   const called = { id, from };
   const model = describeModel(checkpoint, id, {
-    ...{ from, card: card.head, metadata: request.metadata },
+    from,
+    card: card.head,
+    metadata: request.metadata,
     preTokenizer: statedPreTokenizer(request),
   });
   const leftOut = model.leftOut.map(({ count, reason }) => `${count} tensors left out: ${reason}`);

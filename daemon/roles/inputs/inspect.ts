@@ -92,7 +92,7 @@ function reportGguf(file: string, gguf: GgufFile): InspectReport {
     file,
     bytes: gguf.fileBytes,
     version: gguf.version,
-    ...(gguf.split === undefined ? {} : { split: gguf.split }),
+    split: gguf.split,
     metadata: gguf.metadata.map(shortenEntry),
     tensors,
     totals: totalsOf(tensors),

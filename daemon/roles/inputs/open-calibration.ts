@@ -82,7 +82,7 @@ export async function openCalibration(
     chunkTokens: ctx,
     fromChunk: request.fromChunk,
     keepReserve: minExpertTokens !== undefined,
-    ...(request.chunks === undefined ? {} : { chunksMax: request.chunks }),
+    chunksMax: request.chunks,
   };
   const { calibration, chunksOfFiles } = cutCalibration(
     read,
@@ -91,7 +91,10 @@ export async function openCalibration(
     ports.sha256,
   );
   const files = read.map(({ name, sha256, bytes, chat, ids }, index) => ({
-    ...{ name, sha256, bytes, chat },
+    name,
+    sha256,
+    bytes,
+    chat,
     tokens: ids.length,
     chunks: chunksOfFiles[index] ?? 0,
   }));
@@ -185,7 +188,11 @@ class Reading {
       const { ids, isCut } = await this.#idsOf(samples, given, most);
       const isBare = chat && this.#template === undefined;
       return {
-        ...{ name, given, ids, chat, bytes: reader.bytes },
+        name,
+        given,
+        ids,
+        chat,
+        bytes: reader.bytes,
         sha256: hex(await this.#ports.kernels.sha256File(path, this.#signal)),
         notices: noticesOf(given, { ...found, isCut, isBare }),
       };

@@ -25,7 +25,7 @@ export function optionsOf(request: QuantizeRequest): Wishes {
   const limit = partLimit(request);
   const stem = request.file?.replace(/\.gguf$/, '');
   return {
-    ...(stem === undefined ? {} : { stem }),
+    stem,
     allowRequantize: request.allowRequantize,
     keepSplit: request.keepSplit,
     ...(limit === undefined ? {} : { parts: { limit, above: request.splitAboveBytes ?? 0 } }),

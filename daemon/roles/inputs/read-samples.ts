@@ -35,7 +35,7 @@ export async function* samplesIn(
 export interface FirstSample {
   readonly sample?: Sample;
   /** Why the file has none, where it is a text that can be measured. */
-  readonly whyNot?: string | undefined;
+  readonly whyNot?: string;
 }
 
 export async function firstSample(

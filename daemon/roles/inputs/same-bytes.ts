@@ -16,7 +16,7 @@ const SAMPLES = 3;
 const SAMPLE_BYTES = 1 << 16;
 
 export interface Comparison {
-  readonly signal?: AbortSignal | undefined;
+  readonly signal?: AbortSignal;
   /** Whether some places are enough, as for a plan that nobody carries out. */
   readonly isSampled: boolean;
   /** Called before all of both is read, with its bytes. */

@@ -31,7 +31,7 @@ export interface LayerLeavesParts {
   readonly model: MeasuredModel;
   readonly leaves: LeafDigests;
   /** Records the digests that machines report, if they download weights themselves. */
-  readonly chains?: FileChains | undefined;
+  readonly chains?: FileChains;
   /** The pieces of a layer's weights. */
   readonly weightsOf: (layer: number) => readonly WeightSource[];
   readonly onFailure: (error: unknown) => void;

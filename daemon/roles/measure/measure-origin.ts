@@ -65,7 +65,11 @@ export async function openMeasuredChains(
   const ofLayers = new Set(layers.flat().map(pieceKey));
   const others = all.map(pieceKey).filter((key) => !ofLayers.has(key));
   return new FileChains({
-    ...{ segments, fileDigests, sha256, hasher: kernels, ...shared },
+    segments,
+    fileDigests,
+    sha256,
+    hasher: kernels,
+    ...shared,
     run: runId(sha256, [...wanted.fields, recorded.name]),
     records: recorded.records,
     pieces: ownPieces(shared, { sha256, clock, kernels }),

@@ -32,8 +32,8 @@ export async function measureSource(
   request: {
     readonly calibration: CalibrationRequest;
     readonly kind: string;
-    readonly keepSource?: boolean | undefined;
-    readonly shareCalibration?: boolean | undefined;
+    readonly keepSource?: boolean;
+    readonly shareCalibration?: boolean;
   },
   described: DescribedSource,
   fileDigests: ReadonlyMap<string, string>,

@@ -199,7 +199,11 @@ export async function openFetching(
   const { source, described, fileDigests, keepSource } = request;
   const store = await SumsStore.open(files, model.statistics, ports.sha256);
   const wanted = {
-    ...{ id, fields, source, fileDigests, keepSource },
+    id,
+    fields,
+    source,
+    fileDigests,
+    keepSource,
     files: described.files,
     layers: weights.map((layer) => layer.flatMap(({ pieces }) => pieces)),
     front: front.flatMap(({ pieces }) => pieces),

@@ -105,7 +105,7 @@ export class Admission {
       verifier: cryptography.deriveKey(secret, id, VERIFIER_PURPOSE),
       epoch,
       spentBy: [],
-      ...(options.boundTo === undefined ? {} : { boundTo: options.boundTo }),
+      boundTo: options.boundTo,
     };
     await this.#change((held) => {
       const context = this.#membership.inviteContext();
@@ -115,9 +115,16 @@ export class Admission {
     });
     const token = encodeToken(
       {
-        ...{ cluster: state.cluster, coordinator: this.#membership.self, epoch, networkKey: key },
-        ...{ addresses: options.addresses, invite: id, secret },
-        ...{ expiresMs: invite.expiresMs, uses: invite.uses, role: invite.role },
+        cluster: state.cluster,
+        coordinator: this.#membership.self,
+        epoch,
+        networkKey: key,
+        addresses: options.addresses,
+        invite: id,
+        secret,
+        expiresMs: invite.expiresMs,
+        uses: invite.uses,
+        role: invite.role,
       },
       cryptography.sha256,
     );
@@ -151,8 +158,11 @@ export class Admission {
       if (spent === invite && roster.member(joiner)?.invite === invite.id) return state;
       if (roster.members().length >= MEMBERS_MAX) throw new FaultError(clusterFaults.membersMax);
       const record = this.#sealed(roster, {
-        ...{ kind: 'admit', peer: joiner, name: request.name },
-        ...{ role: invite.role, invite: invite.id },
+        kind: 'admit',
+        peer: joiner,
+        name: request.name,
+        role: invite.role,
+        invite: invite.id,
       });
       roster.merge(record);
       const invites = state.invites.map((other) => (other === invite ? spent : other));

@@ -94,7 +94,10 @@ export class Doorbell {
     // After the approval, the coordinator cannot change its name.
     const shown = before?.agreed === true ? before.name : name;
     this.#offers.set(peer, {
-      ...{ peer, name: shown, fingerprint, heardMs },
+      peer,
+      name: shown,
+      fingerprint,
+      heardMs,
       agreed: before?.agreed ?? false,
     });
   }

@@ -67,7 +67,7 @@ export interface ProvenRun {
   /** Whether every extent exists. */
   readonly isMade: boolean;
   /** The closed chains of a measurement whose machines have downloaded the weights themselves. */
-  readonly chains?: FileChains | undefined;
+  readonly chains?: FileChains;
 }
 
 /**
@@ -124,7 +124,13 @@ async function openProof(proven: ProvenRun, ports: ProofPorts): Promise<SourcePr
   const records = await PieceRecords.open(await openFiles(release, ports), sha256, clock);
   await records.begin();
   return SourceProof.begin({
-    ...{ run, plan, segments, records, sha256, hasher: kernels, ...shared },
+    run,
+    plan,
+    segments,
+    records,
+    sha256,
+    hasher: kernels,
+    ...shared,
     pieces: ownPieces(shared, { sha256, clock, kernels }),
   });
 }

@@ -113,7 +113,7 @@ export class OriginPieces {
     const why = await this.#fetch(origin, piece, into, signal, detour !== undefined);
     if (why !== undefined) await detour?.(signal);
     const leaves = await this.#leavesOf(into);
-    const fetched = { leaves, ...(why === undefined ? {} : { detour: why }) };
+    const fetched = { leaves, detour: why };
     try {
       await this.#keep(run, piece, into, leaves);
       return fetched;

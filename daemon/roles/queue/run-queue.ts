@@ -135,10 +135,16 @@ export class RunQueue implements LocalRuns {
   ): RunRecord {
     const begun = earlier && continued(earlier);
     return {
-      ...{ v: 1, run: begun?.run ?? ++this.#last, secondsBefore: 0 },
-      ...{ asked: this.#ports.date().toISOString(), ...begun },
-      ...{ state: 'waits', request, isBeside, crashes: 0 },
-      ...(notify === undefined ? {} : { notify }),
+      v: 1,
+      run: begun?.run ?? ++this.#last,
+      secondsBefore: 0,
+      asked: this.#ports.date().toISOString(),
+      ...begun,
+      state: 'waits',
+      request,
+      isBeside,
+      crashes: 0,
+      notify,
     };
   }
 
@@ -339,10 +345,13 @@ function endedRecord(
   const { began, secondsBefore } = record;
   const seconds = began === undefined ? 0 : (now.getTime() - Date.parse(began)) / 1000;
   return {
-    ...{ ...record, state, ended: now.toISOString(), crashes: 0 },
+    ...record,
+    state,
+    ended: now.toISOString(),
+    crashes: 0,
     // Its secrets are needed to continue a paused run.
     ...(state === 'paused' ? {} : { request: withoutSecrets(record.request) }),
-    ...(fault === undefined ? {} : { fault }),
+    fault,
     // Ended runs have two dates instead.
     ...(hasEnded({ state }) ? {} : { secondsBefore: secondsBefore + Math.max(0, seconds) }),
   };
@@ -350,14 +359,21 @@ function endedRecord(
 
 function hold(record: RunRecord, isRecorded: boolean): Held {
   return {
-    ...{ record, isRecorded, story: new RunStory(), drain: new AbortController() },
-    ...{ ending: undefined, behind: '', writtenMs: 0, written: Promise.resolve() },
+    record,
+    isRecorded,
+    story: new RunStory(),
+    drain: new AbortController(),
+    ending: undefined,
+    behind: '',
+    writtenMs: 0,
+    written: Promise.resolve(),
   };
 }
 
 function submitted({ record, isRecorded, story }: Held, since?: string): Submitted {
   return {
-    ...{ run: record.run, since },
+    run: record.run,
+    since,
     isFleeting: !isRecorded,
     follow: (listener, signal) => story.follow(listener, signal),
   };

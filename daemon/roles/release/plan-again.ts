@@ -56,7 +56,7 @@ export async function planAgain(
     outputs,
     fileDigests,
     sha256: ports.sha256,
-    ...(importance === undefined ? {} : { importance: importance.tensors }),
+    importance: importance?.tensors,
   });
   const findings = [
     ...compareSource(lock, await source.list()),
@@ -93,8 +93,14 @@ export async function checkRules(
 }
 
 const noImportance: Importance = {
-  ...{ file: '', given: '', entries: 0, dataset: undefined, chunks: 0, notices: [] },
-  ...{ tensors: new Map(), misfits: new Map() },
+  file: '',
+  given: '',
+  entries: 0,
+  dataset: undefined,
+  chunks: 0,
+  notices: [],
+  tensors: new Map(),
+  misfits: new Map(),
 };
 
 /** The options of a release as a request, with the paths of this machine. */

@@ -123,7 +123,11 @@ class Publication {
     this.#report({
       type: 'done',
       seconds: (clock.now() - startMs) / 1000,
-      ...{ sourceBytes: 0, sourceBytesRead: 0, unitsMade: 0, outputs: 0, peers: [] },
+      sourceBytes: 0,
+      sourceBytesRead: 0,
+      unitsMade: 0,
+      outputs: 0,
+      peers: [],
     });
   }
 

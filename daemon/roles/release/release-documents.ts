@@ -40,7 +40,7 @@ export async function readDocuments(
   const lockBytes = await readWhole(folder, LOCK_FILE, LOCK_BYTES_MAX, findings);
   const sumsBytes = await readWhole(folder, SUMS_FILE, SUMS_BYTES_MAX, findings);
   const sums = sumsBytes && (await asFinding(findings, () => readSums(sumsBytes)));
-  if (lockBytes === undefined) return { findings, ...(sums === undefined ? {} : { sums }) };
+  if (lockBytes === undefined) return { findings, sums };
   const signature = await readWhole(folder, SIGNATURE_FILE, SIGNATURE_BYTES_MAX, findings);
   const checked = checkSignature(lockBytes, signature, verify, signer);
   findings.push(...checked.findings);
@@ -51,12 +51,7 @@ export async function readDocuments(
   if (lock !== undefined && sums !== undefined) {
     findings.push(...compareSums(sums, pureFiles(lock.lock)));
   }
-  return {
-    findings,
-    ...(lock === undefined ? {} : { lock }),
-    ...(checked.signer === undefined ? {} : { signer: checked.signer }),
-    ...(sums === undefined ? {} : { sums }),
-  };
+  return { findings, lock, signer: checked.signer, sums };
 }
 
 /** A small file; undefined if it is missing, which is no finding, or unreadable. */

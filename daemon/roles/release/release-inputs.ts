@@ -52,10 +52,7 @@ export function checkNames(
     const name = splitPath(file.path).file;
     const why = names.has(name) ? `there are two of the name ${name}` : undefined;
     if (why !== undefined || !PLAIN_NAME.test(name)) {
-      throw new FaultError(makeFaults.fileName, {
-        file: file.given,
-        ...(why === undefined ? {} : { why }),
-      });
+      throw new FaultError(makeFaults.fileName, { file: file.given, why });
     }
     names.add(name);
   }

@@ -198,7 +198,12 @@ class ReleaseMaker {
     if (wishes.recipe !== undefined)
       await folder.put(RECIPE_FILE, renderRecipe(wishes.recipe.plain));
     const lock = pureLockOf({
-      ...{ version: build.version, selfTests, sha256, calibration, imatrix, outputs },
+      version: build.version,
+      selfTests,
+      sha256,
+      calibration,
+      imatrix,
+      outputs,
       rebuilt: rebuilt.keys,
       model: described.model,
       checkpoint: calibration === undefined ? undefined : described.measured?.(),
@@ -261,13 +266,17 @@ class ReleaseMaker {
     await folder.write(SUMS_FILE, encoded(encodeSums(pureFiles(lock))));
     const { commit } = build;
     const run = {
-      ...(commit === undefined ? {} : { commit }),
+      commit,
       seconds: (clock.now() - this.#startMs) / 1000,
       isa: kernels.info.isa,
       threads: offer.bytesPerSecond > 0 ? kernels.info.threads : 0,
       sourceBytes: lock.source.files.reduce((sum, { bytes }) => sum + bytes, 0),
       peers: made.peers.map(({ name, tasks, units, sourceBytes, resultBytes }) => ({
-        ...{ name, tasks, units, sourceBytes, resultBytes },
+        name,
+        tasks,
+        units,
+        sourceBytes,
+        resultBytes,
       })),
       diskBytes: await folder.allocatedBytes(),
     };

@@ -117,9 +117,9 @@ function notReproduced(faults: readonly Finding[]): FaultError {
   const [first] = faults;
   const { file, tensor, key } = first?.detail ?? {};
   return new FaultError(releaseFaults.notReproduced, {
-    ...(file === undefined ? {} : { file }),
-    ...(tensor === undefined ? {} : { tensor }),
-    ...(key === undefined ? {} : { key }),
+    file,
+    tensor,
+    key,
     why: faults.length === 1 ? 'one difference' : `${faults.length} differences, this is the first`,
   });
 }

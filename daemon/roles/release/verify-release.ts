@@ -107,7 +107,11 @@ class Verification {
     this.#report({
       type: 'done',
       seconds: (clock.now() - startMs) / 1000,
-      ...{ sourceBytes: 0, sourceBytesRead: 0, unitsMade: 0, outputs: 0, peers: [] },
+      sourceBytes: 0,
+      sourceBytesRead: 0,
+      unitsMade: 0,
+      outputs: 0,
+      peers: [],
     });
   }
 
@@ -139,16 +143,17 @@ class Verification {
     const whole = named === undefined ? undefined : checked[0]?.sha256;
     this.#report({
       type: 'verified',
-      ...(lock === undefined ? {} : { model: lock.lock.model.name, madeBy: lock.lock.quantd }),
-      ...(signer === undefined ? {} : { signer }),
+      model: lock?.lock.model.name,
+      madeBy: lock?.lock.quantd,
+      signer,
       files: checked.length,
       bytes: sum(checked, ({ bytes }) => bytes),
       tensors: sum(checked, ({ tensors }) => tensors.length),
-      ...(whole === undefined ? {} : { sha256: whole }),
+      sha256: whole,
       attestedUnits: attested.size,
       ...(rebuilt === 0 ? {} : { rebuilt }),
       types: planned !== undefined ? 'source' : lock !== undefined ? 'lockfile' : 'nothing',
-      ...(spot === undefined ? {} : { spot }),
+      spot,
       ...(left.size === 0 ? {} : { left: left.size }),
       faults: this.#faults,
       warnings: this.#warnings,
@@ -322,9 +327,7 @@ function unlisted(known: readonly ExpectedFile[], entries: readonly FolderEntry[
   const names = new Set([...known.map(({ file }) => file), ...own]);
   return entries
     .filter(({ file }) => !names.has(file))
-    .map(({ file, refused }) =>
-      warning(releaseFaults.unlisted, { file, ...(refused === undefined ? {} : { why: refused }) }),
-    );
+    .map(({ file, refused }) => warning(releaseFaults.unlisted, { file, why: refused }));
 }
 
 function sum<Item>(items: readonly Item[], of: (item: Item) => number): number {

@@ -155,7 +155,9 @@ async function measuringOf(
     multiplicationsPerSecond:
       (await productsPerSecond(forward, place, ports)) ?? LAYER_SHARE * speed,
     speed,
-    ...{ replicas, positions, chunks: calibration.chunks },
+    replicas,
+    positions,
+    chunks: calibration.chunks,
   };
 }
 

@@ -79,13 +79,7 @@ export async function checkRecipe(
     source === undefined
       ? recipe.outputs.map((output) => outputReport(output))
       : await planAll(recipe, { path: source, hub }, ports, told, signal);
-  return {
-    ...told,
-    outputs,
-    digest: recipeDigest(recipe, ports.sha256),
-    ...(name === undefined ? {} : { name }),
-    ...(calibration === undefined ? {} : { calibration }),
-  };
+  return { ...told, outputs, digest: recipeDigest(recipe, ports.sha256), name, calibration };
 }
 
 /** Collects the findings for the report. */
@@ -159,14 +153,12 @@ function plannedOutput(
 ): PlannedOutput {
   for (const text of idlePatterns(model, output)) warnings.push(`output ${output.name}: ${text}`);
   const plans = planOutputs(model, name, [output], {
-    ...{
-      allowRequantize: true,
-      leavesPackedExperts: true,
-      keepSplit: false,
-      overrides: [],
-      importance,
-      dryRun: true,
-    },
+    allowRequantize: true,
+    leavesPackedExperts: true,
+    keepSplit: false,
+    overrides: [],
+    importance,
+    dryRun: true,
     compat: parseCompat(undefined),
   });
   for (const text of plans.flatMap(({ notices }) => notices)) {
@@ -189,11 +181,15 @@ function outputReport(
 ): RecipeOutputReport {
   const { pure, leaveOutputTensor, outputTensorType, tokenEmbeddingType, tensorTypes } = options;
   return {
-    ...{ name, ftype: ftype.name, pure, leaveOutputTensor, tensors: tensorTypes },
-    ...(note === undefined ? {} : { note }),
-    ...(outputTensorType === undefined ? {} : { outputTensor: outputTensorType }),
-    ...(tokenEmbeddingType === undefined ? {} : { tokenEmbedding: tokenEmbeddingType }),
-    ...(planned === undefined ? {} : { planned }),
+    name,
+    ftype: ftype.name,
+    pure,
+    leaveOutputTensor,
+    tensors: tensorTypes,
+    note,
+    outputTensor: outputTensorType,
+    tokenEmbedding: tokenEmbeddingType,
+    planned,
   };
 }
 

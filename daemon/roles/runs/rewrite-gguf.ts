@@ -164,7 +164,9 @@ async function retouchOf(
   const isIdle = inPlace && changes.length === 0;
   return {
     ...rewriteOf(part.file, directory, [copied]),
-    ...{ changes, inPlace, isIdle },
+    changes,
+    inPlace,
+    isIdle,
     notices: retouchNotices(part, inPlace, isIdle),
   };
 }

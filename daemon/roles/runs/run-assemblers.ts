@@ -87,7 +87,11 @@ async function openIn(
   return await openAssemblers({
     ...own,
     spread: {
-      ...{ network, clock, run, release, offer },
+      network,
+      clock,
+      run,
+      release,
+      offer,
       firstOpening: ports.drawFirstLease(),
       record: new PlacementRecord(await ports.placements.open(release), planned.place),
       placedBefore: await placedBefore(ports.placements, release, planned.place),

@@ -90,7 +90,9 @@ export async function importanceOf(
   };
   const fileDigests = await place.digests();
   const measured = await measureSource(calibrated, described, fileDigests, source, {
-    ...{ ports, telling: goesOn, onBegin },
+    ports,
+    telling: goesOn,
+    onBegin,
   });
   const { matrix, measuredAt } = measured;
   try {

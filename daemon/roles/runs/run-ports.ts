@@ -26,8 +26,8 @@ export interface Telling {
 
 /** Options of a request about reaching its source. */
 export interface SourceOptions {
-  readonly hub?: HubAccess | undefined;
-  readonly keepSource?: boolean | undefined;
+  readonly hub?: HubAccess;
+  readonly keepSource?: boolean;
   /** Ends a request to a hub that does not answer. */
   readonly signal?: AbortSignal;
 }

@@ -69,8 +69,13 @@ export async function writeImatrix(
   const { entries, chunkCount: chunks } = matrix;
   const path = `${place}/${name}`;
   return {
-    ...{ type: 'imatrix', path, sha256, entries: entries.length, chunks, bytes },
-    ...(measuredAt === undefined ? {} : { measuredAt: measuredAt.toISOString() }),
+    type: 'imatrix',
+    path,
+    sha256,
+    entries: entries.length,
+    chunks,
+    bytes,
+    measuredAt: measuredAt?.toISOString(),
   };
 }
 

@@ -87,7 +87,8 @@ async function perSecond(
   const prepared = await kernels.prepareLayer(writer.finish(), [placed], []);
   try {
     const job = {
-      ...{ chunks: 1, positions: tokens },
+      chunks: 1,
+      positions: tokens,
       state: new Map([
         ['from', new Float32Array(tokens * columns).fill(1)],
         ['into', new Float32Array(tokens * rows)],

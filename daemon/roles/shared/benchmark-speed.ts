@@ -37,7 +37,10 @@ async function timed(kernels: Kernels, source: Uint8Array, clock: Clock): Promis
   const { type, into } = target();
   const startMs = clock.now();
   await kernels.quantize({
-    ...{ source, element: 'BF16', rows: ROWS, columns: COLUMNS },
+    source,
+    element: 'BF16',
+    rows: ROWS,
+    columns: COLUMNS,
     targets: [{ type, into }],
   });
   return Math.max(clock.now() - startMs, 1e-3);

@@ -149,11 +149,14 @@ function jobOf(
   importance: Float32Array | undefined,
 ): QuantizeJob {
   return {
-    ...{ source, element, rows: ROWS, columns: COLUMNS },
+    source,
+    element,
+    rows: ROWS,
+    columns: COLUMNS,
     targets: types.map((type) => {
       return { type: blockTypes[type].id, into: new Uint8Array(ROWS * rowBytes(type, COLUMNS)) };
     }),
-    ...(importance === undefined ? {} : { importance }),
+    importance,
   };
 }
 
