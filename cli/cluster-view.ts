@@ -16,7 +16,6 @@ import type {
   Revoked,
 } from '../proto/cluster.ts';
 import { bytesText, secondsText, tableText } from './format.ts';
-import { installLine } from './install-line.ts';
 
 const states = {
   none: 'in no cluster',
@@ -213,4 +212,13 @@ function connection(member: MemberView): string {
   return member.isConnected
     ? `connected · ${member.isa} · ${member.threads} threads · ${bytesText(member.bytesPerSecond ?? 0)}/s`
     : 'away';
+}
+
+// Install line: the command that installs this quantd on a machine with none or another version.
+
+/** Downloads, checks and installs quantd, then runs `next`. */
+function installLine({ url, sha256 }: PackageView, next: string): string {
+  const name = new URL(url).pathname.slice(1);
+  const check = `echo '${sha256}  ${name}' | sha256sum -c`;
+  return `curl -fO '${url}' && ${check} && npm install -g ./${name} && ${next}`;
 }

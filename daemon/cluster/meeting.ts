@@ -9,19 +9,19 @@
 
 import type { Approved } from '../../proto/cluster.ts';
 import { FaultError } from '../../proto/fault.ts';
-import type { Hello } from '../../proto/peer-messages.ts';
+import type { Hello, PeerId } from '../../proto/peer-messages.ts';
 import type { PeerNode } from '../adapters/network/peer-node.ts';
 import type { Internet } from '../adapters/wan/internet.ts';
 import { drawWords, keyOfWords } from '../adapters/wan/words.ts';
 import { isPlace, plainAddress } from '../core/membership/address.ts';
 import { clusterFaults } from '../core/membership/faults.ts';
+import { decodeToken, type InviteToken } from '../core/membership/token.ts';
 import type { Clock } from '../ports.ts';
 import type { Admission } from '../roles/membership/admission.ts';
-import { Doorbell } from '../roles/membership/doorbell.ts';
+import { chooseByName, Doorbell } from '../roles/membership/doorbell.ts';
+import { adoptAnswer, checkInvite, joinRequest } from '../roles/membership/joining.ts';
 import type { Membership } from '../roles/membership/membership.ts';
 import { APPROVAL_TTL_MS, Nearby } from '../roles/membership/nearby.ts';
-import { ApprovedJoin } from './approved-join.ts';
-import { type Browser, Browsers } from './browsers.ts';
 import type { NodeBasis, StartNode } from './cluster-node.ts';
 import { listenFaults } from './listen-faults.ts';
 import { openBrowser, openDoorbell } from './nearby-nodes.ts';
@@ -206,5 +206,110 @@ export class Meeting {
     this.#options.onTrouble(error);
     await this.close();
     await this.wait(words).catch(this.#options.onTrouble);
+  }
+}
+
+// Approved join: makes this machine a member over the connection that its coordinator has opened.
+// A firewall that blocks incoming connections at the coordinator lets answers to its own calls through.
+
+// A coordinator of 0.1.0 does not know this request, and waits for a call.
+const ANSWER_MS_MAX = 4000;
+
+interface ApprovedJoinOptions {
+  readonly membership: Membership;
+  readonly hello: Hello;
+  readonly clock: Clock;
+  /** Joins by calling the coordinator, as with a token that the user has typed. */
+  readonly call: (token: string) => Promise<unknown>;
+  /** Called when this machine is a member. */
+  readonly joined: () => Promise<void>;
+  readonly failed: (error: unknown) => void;
+}
+
+class ApprovedJoin {
+  readonly #options: ApprovedJoinOptions;
+  #token: InviteToken | undefined;
+  #giveUp: () => void = () => undefined;
+
+  constructor(options: ApprovedJoinOptions) {
+    this.#options = options;
+  }
+
+  /** Undefined if the token cannot be used; `failed` gets the reason. */
+  ask(text: string, coordinator: PeerId): Uint8Array | undefined {
+    const { membership, hello, clock, call, failed } = this.#options;
+    this.#giveUp();
+    try {
+      const { sha256 } = membership.ports.cryptography;
+      const token = decodeToken(text, sha256, membership.ports.wallClock());
+      if (token.coordinator !== coordinator) throw new FaultError(clusterFaults.notApproved);
+      checkInvite(membership, token);
+      this.#token = token;
+      this.#giveUp = clock.after(ANSWER_MS_MAX, () => {
+        this.#token = undefined;
+        call(text).catch(failed);
+      });
+      return joinRequest(membership, token, hello);
+    } catch (error) {
+      failed(error);
+      return undefined;
+    }
+  }
+
+  answered(answer: Uint8Array): void {
+    const { membership, joined, failed } = this.#options;
+    const token = this.#token;
+    // The answer comes too late, or nobody has asked for it.
+    if (token === undefined) return;
+    this.#token = undefined;
+    this.#giveUp();
+    adoptAnswer(membership, token, answer).then(joined).catch(failed);
+  }
+}
+
+// Browsers: look for machines that wait for a coordinator: in the local network, and with its words.
+
+interface Browser {
+  readonly nearby: Nearby;
+  close(): Promise<void>;
+}
+
+type Machine = ReturnType<Nearby['machines']>[number];
+
+class Browsers {
+  readonly #open = new Map<'network' | 'words', Browser>();
+
+  has(where: 'network' | 'words'): boolean {
+    return this.#open.has(where);
+  }
+
+  add(where: 'network' | 'words', browser: Browser): void {
+    this.#open.set(where, browser);
+  }
+
+  machines(): Machine[] {
+    return [...this.#open.values()].flatMap(({ nearby }) => nearby.machines());
+  }
+
+  /** @throws FaultError `nobodyWaits`, `ambiguousName` */
+  approve(which: string): Machine {
+    if (this.#open.size === 0) {
+      throw new FaultError(clusterFaults.nobodyWaits, {
+        why: 'this daemon does not look for machines nearby',
+        hint: 'start it with quantd up --lan, and quantd join --nearby on the other machine',
+      });
+    }
+    const { peer, fingerprint } = chooseByName(this.machines(), which);
+    const isThere = ({ nearby }: Browser): boolean =>
+      nearby.machines().some((machine) => machine.peer === peer);
+    const browser = [...this.#open.values()].find(isThere);
+    if (browser === undefined) throw new FaultError(clusterFaults.nobodyWaits, { why: which });
+    return browser.nearby.approve(fingerprint);
+  }
+
+  async close(): Promise<void> {
+    const browsers = [...this.#open.values()];
+    this.#open.clear();
+    for (const browser of browsers) await browser.close();
   }
 }

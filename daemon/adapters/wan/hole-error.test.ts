@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { expect, test } from 'vitest';
-import { holeError } from './hole-error.ts';
+import { holeError } from './hole-transport.ts';
 
 // Of the errors that hyperdht's calls end with, those about the way to the other machine.
 const connect = readFileSync(createRequire(import.meta.url).resolve('hyperdht/lib/connect.js'));

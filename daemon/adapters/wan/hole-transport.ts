@@ -13,13 +13,14 @@ import {
   type Listener,
   type ListenerEvents,
   type Logger,
+  type MessageStreamDirection,
   type Transport,
   TypedEventEmitter,
   transportSymbol,
 } from '@libp2p/interface';
+import { AbstractMultiaddrConnection } from '@libp2p/utils';
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr';
-import { HoleConnection } from './hole-connection.ts';
-import { holeError } from './hole-error.ts';
+import { WayError } from '../network/dial-error.ts';
 import type { Directory, HoleServer, HoleSocket, KeyPair } from './hyperdht.ts';
 import { keyIn } from './place.ts';
 import type { Punches } from './punches.ts';
@@ -30,7 +31,7 @@ const SILENCE_MS_MAX = 30_000;
 const ANNOUNCE_MS_MAX = 5000;
 /** How often a machine that is not listed tries again, as after an outage. hyperdht tries every five minutes. */
 const LOOK_MS = 5000;
-/** For withdrawing an announcement; without that it expires after some minutes. */
+/** For the last bytes of a stream, and for withdrawing an announcement, which else expires. */
 const CLOSE_MS_MAX = 1000;
 
 interface HoleOptions {
@@ -176,4 +177,99 @@ function later<T>(milliseconds: number, value: T): Promise<T> {
   return new Promise((resolve) => {
     setTimeout(() => resolve(value), milliseconds).unref();
   });
+}
+
+// Hole connection: gives a stream through routers the interface of a libp2p connection.
+
+interface HoleConnectionInit {
+  readonly socket: HoleSocket;
+  readonly remoteAddr: Multiaddr;
+  readonly direction: MessageStreamDirection;
+  readonly log: Logger;
+}
+
+class HoleConnection extends AbstractMultiaddrConnection {
+  readonly #socket: HoleSocket;
+
+  constructor({ socket, ...init }: HoleConnectionInit) {
+    super(init);
+    this.#socket = socket;
+    socket.on('data', (data: Uint8Array) => this.onData(data));
+    socket.on('drain', () => this.safeDispatchEvent('drain'));
+    socket.on('error', (error: Error) => this.abort(error));
+    socket.on('end', () => socket.end());
+    socket.on('close', () => this.onTransportClosed());
+    socket.resume();
+  }
+
+  override sendData(data: { subarray(): Uint8Array }): {
+    sentBytes: number;
+    canSendMore: boolean;
+  } {
+    const bytes = data.subarray();
+    return { sentBytes: bytes.length, canSendMore: this.#socket.write(bytes) };
+  }
+
+  override async sendClose(): Promise<void> {
+    if (this.#socket.destroying) return;
+    await new Promise<void>((resolve) => {
+      const timer = setTimeout(() => this.#socket.destroy(), CLOSE_MS_MAX);
+      this.#socket.once('close', () => {
+        clearTimeout(timer);
+        resolve();
+      });
+      this.#socket.end();
+    });
+  }
+
+  override sendReset(): void {
+    this.#socket.destroy();
+  }
+
+  override sendPause(): void {
+    this.#socket.pause();
+  }
+
+  override sendResume(): void {
+    this.#socket.resume();
+  }
+}
+
+// Hole error: says why the directory led to no connection, and what the user can do.
+
+const FORWARD = 'forward a TCP port on one of them, and use --listen and --announce there';
+const BLOCKED = ['the two routers let no packets of the other through', FORWARD] as const;
+
+const ways: Readonly<Record<string, readonly [why: string, hint: string]>> = {
+  PEER_NOT_FOUND: [
+    'the directory does not know that machine',
+    'is it online, and does quantd up --internet run there?',
+  ],
+  PEER_CONNECTION_FAILED: [
+    'that machine gives no answer, as to one without its network key',
+    'is it online? If it is, the key has changed: quantd invite makes a new invite there',
+  ],
+  HOLEPUNCH_ABORTED: BLOCKED,
+  HOLEPUNCH_PROBE_TIMEOUT: BLOCKED,
+  CANNOT_HOLEPUNCH: BLOCKED,
+  REMOTE_ABORTED: BLOCKED,
+  REMOTE_NOT_HOLEPUNCHING: BLOCKED,
+  REMOTE_NOT_HOLEPUNCHABLE: BLOCKED,
+  HOLEPUNCH_DOUBLE_RANDOMIZED_NATS: ['both routers give each call another port', FORWARD],
+};
+const unanswered = [
+  'the directory does not answer',
+  'is this machine online? Where its network lets no UDP out, forward a TCP port on the other router, and use --listen and --announce there',
+] as const;
+
+/**
+ * What hyperdht says, for people; anything else as it is.
+ * @param isHeard whether any node of the directory has ever answered
+ */
+export function holeError(cause: unknown, isHeard: boolean): unknown {
+  const code = (cause as { readonly code?: unknown } | undefined)?.code;
+  const way = typeof code === 'string' ? ways[code] : undefined;
+  if (way === undefined) return cause;
+  const [why, hint] = isHeard ? way : unanswered;
+  return new WayError(why, hint, cause);
 }

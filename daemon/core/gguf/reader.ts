@@ -10,12 +10,12 @@
 
 import { assert } from '../../../proto/assert.ts';
 import { type FaultDetail, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { shellWord } from '../../../proto/written-text.ts';
 import type { BlockTypeName } from './block-types.ts';
 import { blockTypeById } from './block-types.ts';
 import { ggufFaults } from './faults.ts';
 import { HeaderCursor, PrefixEnds } from './header-cursor.ts';
 import type { PlacedTensor } from './layout.ts';
-import { BEGINNING_BYTES, pieceFault, refuseOther } from './leftovers.ts';
 import {
   ALIGNMENT_DEFAULT,
   ALIGNMENT_MAX,
@@ -326,4 +326,48 @@ function checkEnd(cursor: HeaderCursor, { tensors, fileBytes: wanted, split }: G
     const why = `${fileBytes - wanted} bytes more than there should be`;
     fail(cursor, ggufFaults.trailingBytes, { byte: wanted, why });
   }
+}
+
+// Leftovers: recognizes files that contain a GGUF or a piece of one, but are not valid GGUFs.
+
+const LFS_POINTER = 'version https://git-lfs.github.com/spec/';
+const BEGINNING_BYTES = LFS_POINTER.length;
+
+// The formats before GGUF: their magic was a number, so its letters are reversed in the file.
+const LEGACY_MAGICS: readonly string[] = ['lmgg', 'tjgg', 'fmgg', 'algg', 'GGML', 'GGJT', 'GGMF'];
+
+/** @param beginning the first `BEGINNING_BYTES` bytes, one character each, or all that there are */
+function refuseOther(file: string, beginning: string): never {
+  const fail = (why: string, hint?: string): never => {
+    const place = beginning === '' ? {} : { byte: 0 };
+    const detail = { file, ...place, why, hint };
+    throw new FaultError(ggufFaults.notGguf, detail);
+  };
+  if (beginning === LFS_POINTER) throw new FaultError(ggufFaults.lfsPointer, { file });
+  if (beginning === '') return fail('it is empty');
+  if (/^\s*<(!doctype|html)/i.test(beginning)) {
+    return fail(
+      'it is a web page',
+      'download the file itself, not the page about it: hf download REPO FILE',
+    );
+  }
+  const magic = beginning.slice(0, 4);
+  if (LEGACY_MAGICS.includes(magic)) {
+    return fail('it is a GGML file of before 2023; only its maker can convert it');
+  }
+  return fail(`it begins with ${JSON.stringify(magic)} instead of "GGUF"`);
+}
+
+// Publishers' names for pieces that they cut for the hub's limit of 50 GB a file.
+const PIECE = /^(.+?)([.-](?:part|split-?))(\d+of\d+|[a-z]|\d+)$/i;
+
+/** The fault for an unreadable file with the name of a piece; undefined for other names. */
+function pieceFault(file: string, { kind }: FaultError): FaultError | undefined {
+  const [, whole, mark] = PIECE.exec(file) ?? [];
+  if (whole === undefined || kind === ggufFaults.lfsPointer) return undefined;
+  const name = whole.replace(/^.*[/\\]/, '');
+  const joined = name.replace(/(\.gguf)?$/, '.gguf');
+  const pieces = `${shellWord(`${name}${mark}`)}*`;
+  const hint = `join all pieces in their order: cat ${pieces} > ${shellWord(joined)}`;
+  return new FaultError(ggufFaults.cutPart, { file, hint });
 }

@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import { quantizeRequest } from '../../../proto/requests.ts';
 import type { Model } from '../models/family.ts';
-import { outputsOfOptions } from '../recipe/options-recipe.ts';
+import { outputsOfOptions } from '../recipe/complete-request.ts';
 import { idleOptions } from './idle-options.ts';
 
 const names = ['token_embd.weight', 'blk.0.attn_v.weight', 'blk.0.attn_norm.weight'];

@@ -13,16 +13,19 @@ import {
   type QuantizeRequest,
 } from '../../../proto/requests.ts';
 import { plainRecipe } from './canonical.ts';
-import { outputsOfOptions } from './options-recipe.ts';
+import { parseBlockType, parseFtype } from './ftypes.ts';
+import { parseTensorTypeOption } from './overrides.ts';
 import {
   calibrationFields,
   calibrationKeys,
   defaultCalibration,
   type Recipe,
   type RecipeCalibration,
+  type RecipeOutput,
   recipeCalibration,
 } from './recipe.ts';
 import { recipeFileFaults as faults } from './recipe-file-faults.ts';
+import type { RecipeOptions } from './type-rules.ts';
 
 export interface CompleteRequest {
   /** It has the complete calibration, and the recipe itself in place of a file. */
@@ -102,4 +105,35 @@ function isContradiction(
   if (field === 'default') return stated.default && !asked.default;
   // An option with its default value says nothing.
   return asked[field] !== defaultCalibration[field] && asked[field] !== stated[field];
+}
+
+// Options recipe: what `--type` and the options beside it ask for, as a recipe.
+
+type RecipeRequest = Pick<
+  QuantizeRequest,
+  'types' | 'tensorTypes' | 'outputTensorType' | 'tokenEmbeddingType' | 'leaveOutputTensor' | 'pure'
+>;
+
+/**
+ * One output for each type, all with the same options.
+ * @throws FaultError unknownFtype, unknownBlockType, badTensorTypeOption, badPattern
+ */
+export function outputsOfOptions(request: RecipeRequest): RecipeOutput[] {
+  const options = optionsOf(request);
+  return request.types.map(parseFtype).map((ftype) => ({ name: ftype.name, ftype, options }));
+}
+
+function optionsOf(request: RecipeRequest): RecipeOptions {
+  const { outputTensorType, tokenEmbeddingType } = request;
+  return {
+    tensorTypes: request.tensorTypes.map(parseTensorTypeOption),
+    leaveOutputTensor: request.leaveOutputTensor,
+    pure: request.pure,
+    ...(outputTensorType === undefined
+      ? {}
+      : { outputTensorType: parseBlockType(outputTensorType) }),
+    ...(tokenEmbeddingType === undefined
+      ? {}
+      : { tokenEmbeddingType: parseBlockType(tokenEmbeddingType) }),
+  };
 }

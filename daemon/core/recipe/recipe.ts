@@ -1,7 +1,7 @@
 /**
  * Recipe: everything about a release that is a choice: its outputs, and how importance is measured.
  *
- *   command line (options-recipe.ts) or file (read-recipe.ts) ──▶ Recipe ──▶ core/plan/outputs.ts
+ *   command line (complete-request.ts) or file (read-recipe.ts) ──▶ Recipe ──▶ core/plan/outputs.ts
  *                                                                  └──▶ canonical.ts, its digest
  */
 

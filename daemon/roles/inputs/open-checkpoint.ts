@@ -10,6 +10,7 @@ import { chooseTemplates, isTemplateFile } from '../../core/checkpoint/chat-temp
 import type {
   Checkpoint,
   SentenceModule,
+  SourceRange,
   SourceTensor,
   UnusableTensor,
 } from '../../core/checkpoint/checkpoint.ts';
@@ -47,7 +48,6 @@ import { withSpecialMap } from '../../core/models/special-tokens.ts';
 import { correctConfig, type Ends, endsOf, saysTied } from '../../core/models/weights-decide.ts';
 import type { Source } from '../../ports.ts';
 import { type FileReader, fileIn, readBytes, readSafetensorsHeader } from './read-file.ts';
-import { type Comparison, isSame } from './same-bytes.ts';
 
 interface OpenedCheckpoint {
   readonly checkpoint: Checkpoint;
@@ -286,4 +286,54 @@ class TopFiles {
   #reader(file: string): FileReader {
     return fileIn(this.#source, file, this.size(file), this.#signal);
   }
+}
+
+// Same bytes: whether two tensors of a source are the same, as an output head that repeats the embedding.
+// Most heads differ in their first rows. Of a hub's files the bytes stay here, and are not downloaded again.
+
+// Few requests to a hub, and little memory.
+const STEP_BYTES = 16 << 20;
+// In each of these places two numbers in three differ if one of the tensors was trained.
+const SAMPLES = 3;
+const SAMPLE_BYTES = 1 << 16;
+
+interface Comparison {
+  readonly signal?: AbortSignal;
+  /** Whether some places are enough, as for a plan that nobody carries out. */
+  readonly isSampled: boolean;
+  /** Called before all of both is read, with its bytes. */
+  readonly onBegin?: (bytes: number) => void;
+  /** Called when so many of them have been read. */
+  readonly onBytes?: (bytes: number) => void;
+}
+
+async function isSame(
+  source: Pick<Source, 'read'>,
+  one: SourceRange,
+  other: SourceRange,
+  { signal, isSampled, onBegin, onBytes }: Comparison,
+): Promise<boolean> {
+  if (one.bytes !== other.bytes) return false;
+  const read = async ({ file, offset }: SourceRange, at: number, bytes: number) => {
+    const into = new Uint8Array(bytes);
+    await source.read(file, offset + at, into, signal);
+    return into;
+  };
+  const isSameAt = async (at: number, wanted: number): Promise<boolean> => {
+    const bytes = Math.min(wanted, one.bytes - at);
+    const [first, second] = await Promise.all([read(one, at, bytes), read(other, at, bytes)]);
+    return Buffer.compare(first, second) === 0;
+  };
+  for (let sample = 0; sample < SAMPLES; sample++) {
+    const last = Math.max(0, one.bytes - SAMPLE_BYTES);
+    const at = Math.floor((sample * last) / (SAMPLES - 1));
+    if (!(await isSameAt(at, SAMPLE_BYTES))) return false;
+  }
+  if (isSampled) return true;
+  onBegin?.(2 * one.bytes);
+  for (let at = 0; at < one.bytes; at += STEP_BYTES) {
+    if (!(await isSameAt(at, STEP_BYTES))) return false;
+    onBytes?.(2 * Math.min(STEP_BYTES, one.bytes - at));
+  }
+  return true;
 }

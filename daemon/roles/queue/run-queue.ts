@@ -19,10 +19,9 @@ import {
   type RunState,
   takesTurns,
 } from '../../../proto/run-record.ts';
-import type { LocalRuns, QueuePorts, Submitted, Wishes } from '../../queue-port.ts';
+import type { Listener, LocalRuns, QueuePorts, Submitted, Wishes } from '../../queue-port.ts';
 import { runFaults } from '../shared/faults.ts';
 import { queueFaults } from './queue-faults.ts';
-import { RunStory } from './run-story.ts';
 
 /** After so many crashes, the run itself probably kills the daemon. */
 const CRASHES_MAX = 3;
@@ -144,7 +143,7 @@ export class RunQueue implements LocalRuns {
       request,
       isBeside,
       crashes: 0,
-      notify,
+      notify: notify ?? begun?.notify,
     };
   }
 
@@ -398,4 +397,44 @@ function withoutSecrets(request: RunRequest): RunRequest {
 
 function wordsFor({ request }: RunRecord): string {
   return `${request.kind} ${placeOf(request)}`;
+}
+
+// Run story: the events of a run, for listeners from the beginning and for later ones.
+
+// Later events are not stored: a run with so many repeats itself.
+const EVENTS_MAX = 5000;
+
+class RunStory {
+  readonly #events: RunEvent[] = [];
+  readonly #listeners = new Map<Listener, () => void>();
+  #progress: RunEvent | undefined;
+  #isOver = false;
+
+  /** All events but progress. */
+  get events(): readonly RunEvent[] {
+    return this.#events;
+  }
+
+  tell(event: RunEvent): void {
+    if (event.type === 'progress') this.#progress = event;
+    else if (this.#events.length < EVENTS_MAX) this.#events.push(event);
+    for (const listener of this.#listeners.keys()) listener(event);
+  }
+
+  /** Resolves when the run has ended, or the listener has left. */
+  async follow(listener: Listener, signal: AbortSignal): Promise<void> {
+    for (const event of this.#events) listener(event);
+    if (this.#isOver || signal.aborted) return;
+    if (this.#progress !== undefined) listener(this.#progress);
+    await new Promise<void>((resolve) => {
+      this.#listeners.set(listener, resolve);
+      signal.addEventListener('abort', () => resolve(), { once: true });
+    });
+    this.#listeners.delete(listener);
+  }
+
+  end(): void {
+    this.#isOver = true;
+    for (const resolve of this.#listeners.values()) resolve();
+  }
 }
