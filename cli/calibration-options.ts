@@ -43,11 +43,12 @@ const CHUNK_TOKENS_MIN = 16;
 const CHUNK_TOKENS_MAX = 2 ** 20;
 const REPLICAS_MAX = 256;
 const DEFAULT_TEXT = 'default';
+const OWN_TEXTS = [DEFAULT_TEXT, 'default-1'];
 
 export function withCalibrationOptions(command: Command): Command {
   const calibration = new Option(
     '--calibration <files>',
-    'texts to measure an importance matrix with, or default (repeatable)',
+    'texts to measure an importance matrix with, or default; default-1 is the default of 0.2.0 (repeatable)',
   );
   return command
     .addOption(calibration.argParser(list).default([], 'none'))
@@ -102,11 +103,12 @@ export function calibrationOf(
     return undefined;
   }
   const texts = options.calibration.length > 0 ? options.calibration : [DEFAULT_TEXT];
-  const files = texts.filter((text) => text !== DEFAULT_TEXT).map(givenFile);
-  if (files.length > 0 && files.length < texts.length) {
+  const files = texts.filter((text) => !OWN_TEXTS.includes(text)).map(givenFile);
+  if (files.length < texts.length && new Set(texts).size > 1) {
     command.error('error: --calibration default cannot be mixed with other texts');
   }
-  return requestOf(files, options);
+  const request = requestOf(files, options);
+  return texts.includes(DEFAULT_TEXT) ? { ...request, mixed: true } : request;
 }
 
 function requestOf(

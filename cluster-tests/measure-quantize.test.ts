@@ -133,7 +133,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
         })),
         overrides: [
           { key: 'quantize.imatrix.file', type: 'str', value: 'm-imatrix.gguf' },
-          { key: 'quantize.imatrix.dataset', type: 'str', value: 'quantd-default.txt' },
+          { key: 'quantize.imatrix.dataset', type: 'str', value: 'quantd-default-2.jsonl' },
           { key: 'quantize.imatrix.entries_count', type: 'int', value: entries.length },
           { key: 'quantize.imatrix.chunks_count', type: 'int', value: CHUNKS },
         ],

@@ -68,7 +68,7 @@ async function main(): Promise<void> {
   const given = parseSettings(process.argv.slice(2), process.env, {
     buildDirectory,
     addonPath: join(buildDirectory, 'kernels', 'quantd.node'),
-    defaultText: join(buildDirectory, 'texts', 'calibration.txt'),
+    textDirectory: join(buildDirectory, 'texts'),
     ...QUANTD_BUILD,
     selfTests: QUANTD_SELF_TESTS,
   });

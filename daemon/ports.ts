@@ -227,7 +227,10 @@ export interface TextTokenizer {
 /** Formats conversations as the model was trained on them. */
 export interface ChatTemplate {
   /** @throws FaultError if the template refuses the messages, or takes too much time or memory */
-  render(messages: readonly { readonly role: string; readonly content: string }[]): string;
+  render(
+    messages: readonly { readonly role: string; readonly content: string }[],
+    tools?: unknown,
+  ): string;
 }
 
 /** The daemon's log. Writing to it neither throws nor waits. */

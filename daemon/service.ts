@@ -111,7 +111,7 @@ export class Service implements LocalService {
       openTokenizer: openTextTokenizer,
       openTemplate: openChatTemplate,
       parseToml,
-      defaultText: settings.defaultText,
+      textDirectory: settings.textDirectory,
       roomOf: outputRoom,
       dataDirectory: settings.dataDirectory,
       machine: settings.name,

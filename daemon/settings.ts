@@ -46,8 +46,8 @@ export interface Settings extends MachineSettings {
   readonly manner: string | undefined;
   /** The native kernels; the command that starts the daemon has found them. */
   readonly addonPath: string;
-  /** The path of the calibration text that comes with quantd. */
-  readonly defaultText: string;
+  /** The folder of the texts that come with quantd. */
+  readonly textDirectory: string;
 }
 
 // The option has two names on the command line.
@@ -68,7 +68,7 @@ export function parseSettings(
   environment: NodeJS.ProcessEnv,
   installed: Pick<
     Settings,
-    'buildDirectory' | 'addonPath' | 'defaultText' | 'version' | 'commit' | 'selfTests'
+    'buildDirectory' | 'addonPath' | 'textDirectory' | 'version' | 'commit' | 'selfTests'
   >,
 ): Settings {
   const { values } = readArguments(argv);

@@ -66,6 +66,7 @@ const ways = calibrationRequest.shape;
 /** How importance is measured; texts are named on the command line. */
 export const recipeFileCalibration = z.strictObject({
   default: z.boolean().optional(),
+  mixed: ways.mixed,
   chat: z.boolean().optional(),
   'parse-special': z.boolean().optional(),
   ctx: ways.ctx.unwrap().optional(),

@@ -84,6 +84,8 @@ export const calibrationRequest = z.strictObject({
   files: z.array(calibrationFile).max(FILES_MAX).default([]),
   /** Whether to use the text that comes with quantd. */
   default: z.boolean().default(false),
+  /** Whether samples name their kinds, which take turns. With `default` it chooses the text that does. */
+  mixed: z.literal(true).optional(),
   /** Whether to format samples with the model's own chat template. */
   chat: z.boolean().default(false),
   /** Whether to do so where a file turns out to have conversations: nobody has said what it is. */

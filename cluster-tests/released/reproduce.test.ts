@@ -47,7 +47,7 @@ const onLoss = (why: string): never => expect.unreachable(why);
 /** What a daemon says whose kernels give `selfTests`. */
 async function reproduce(selfTests: SelfTests): Promise<RunEvent[]> {
   const data = join(scratch.path, 'data');
-  const installed = { buildDirectory: '', addonPath, defaultText: '', version: '99.0.0' };
+  const installed = { buildDirectory: '', addonPath, textDirectory: '', version: '99.0.0' };
   const service = new Service({
     settings: parseSettings(['--data', data, '--threads', '1'], {}, { ...installed, selfTests }),
     kernels,

@@ -197,7 +197,7 @@ export class Measuring {
       splitPath: (path) => ({ file: path }),
       openTokenizer: () => ({ encode: async () => calibrationIds(chunks + 1).slice(1) }),
       openTemplate: () => ({ render: () => '' }),
-      defaultText: 'text',
+      textDirectory: 'text',
       // Only the text is digested as a file.
       kernels: { ...kernels, sha256File: async () => sha256(Uint8Array.of(0x61)) },
       ...{ clock: process.clock, sha256, selfTests: build },

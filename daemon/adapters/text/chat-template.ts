@@ -35,9 +35,9 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
     textFaults.badTemplate,
   );
   return {
-    render(messages) {
+    render(messages, tools) {
       const { value }: { readonly value: unknown } = bounded(
-        () => new Interpreter(environment(messages, options)).run(program),
+        () => new Interpreter(environment(messages, tools, options)).run(program),
         textFaults.refusedMessages,
       );
       if (typeof value !== 'string') throw new FaultError(textFaults.badTemplate);
@@ -54,6 +54,7 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
 /** The functions that a template may use. Without `strftime_now`, templates use a fixed date. */
 function environment(
   messages: readonly object[],
+  tools: unknown,
   { namedTexts }: ChatTemplateOptions,
 ): InstanceType<typeof Environment> {
   const values = {
@@ -69,6 +70,7 @@ function environment(
     },
     ...namedTexts,
     messages,
+    ...(tools !== undefined && { tools }),
     add_generation_prompt: false,
   };
   const made = new Environment();

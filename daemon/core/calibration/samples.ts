@@ -12,12 +12,14 @@ import { type Json, parseJson } from '../checkpoint/json.ts';
 import { type Content, conversationsOf, isMessage } from './conversation.ts';
 import { calibrationFaults as faults } from './faults.ts';
 import { type Fail, JsonParts } from './json-parts.ts';
+import { type Label, labelOf } from './mix.ts';
 
 export interface Sample {
   /** For messages: `line 3`, or `sample 3` of a list; undefined for a whole file. */
   readonly place?: string;
   /** At least one message, or a text. */
   readonly content: Content;
+  readonly label?: Label | undefined;
 }
 
 /** Whether a file that begins with these bytes may have conversations in JSON. */
@@ -44,9 +46,10 @@ export class SampleReader {
   *push(block: Uint8Array): Generator<Sample> {
     for (const { text, place } of this.#parts.push(block)) {
       const fail: Fail = (why) => this.#refuse(`${place}: ${why}`);
-      for (const content of conversationsOf(parse(text, fail), fail)) {
+      const value = parse(text, fail);
+      for (const content of conversationsOf(value, fail)) {
         this.#count++;
-        yield { place, content };
+        yield { place, content, label: labelOf(value) };
       }
     }
   }

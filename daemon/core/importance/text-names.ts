@@ -10,9 +10,13 @@
 import type { KeyValue } from '../gguf/metadata.ts';
 
 const DIGITS = 8;
-/** The text that comes with quantd. */
-export const DEFAULT_DATASET = 'quantd-default.txt';
+
 const HIDDEN = /^(private(-[0-9a-f]{8})?|)$/;
+
+/** The name of a text that comes with quantd: `default` is mixed, `default-1` is not. */
+export function defaultDataset({ mixed }: { readonly mixed?: boolean | undefined }): string {
+  return mixed === true ? 'quantd-default-2.jsonl' : 'quantd-default.txt';
+}
 
 interface Text {
   readonly name: string;
@@ -30,12 +34,13 @@ export function hideNames(datasets: readonly string[]): string[] {
 }
 
 export function isHidden(name: string): boolean {
-  return name === DEFAULT_DATASET || HIDDEN.test(name);
+  return [true, false].some((mixed) => name === defaultDataset({ mixed })) || HIDDEN.test(name);
 }
 
 // SHA-256 of the texts that have come with quantd.
 const OWN_TEXTS: ReadonlySet<string> = new Set([
   '37b8a0f963e89b939b60bf9a6c8d2bc31947ff2ef6c232f904d8cd40ca2bc4a6',
+  'f13a5439b6d63471d292fb03b04a4da7bf2fc2b12a03332e8940b5c34be4422f',
 ]);
 const TEXT_FILE = /^calibration\/(?!MANIFEST\.json$)/;
 

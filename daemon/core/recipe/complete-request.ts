@@ -88,7 +88,7 @@ function joinCalibrations(
   }
   for (const field of calibrationFields) {
     if (isContradiction(field, asked, stated)) {
-      const why = `the recipe says ${stated[field] ?? 'nothing'}, the option ${asked[field]}`;
+      const why = `the recipe says ${stated[field] ?? 'nothing'}, the option ${asked[field] ?? 'nothing'}`;
       throw new FaultError(faults.calibrationTwice, { key: calibrationKeys[field], why });
     }
   }
@@ -103,6 +103,7 @@ function isContradiction(
 ): boolean {
   // Which text it is, is said on the command line, unless the recipe says it.
   if (field === 'default') return stated.default && !asked.default;
+  if (field === 'mixed') return stated.mixed === true && asked.mixed !== true;
   // An option with its default value says nothing.
   return asked[field] !== defaultCalibration[field] && asked[field] !== stated[field];
 }

@@ -42,6 +42,7 @@ export interface Recipe {
 /** How a recipe's file calls the fields of a calibration. */
 export const calibrationKeys = {
   default: 'default',
+  mixed: 'mixed',
   chat: 'chat',
   parseSpecial: 'parse-special',
   ctx: 'ctx',

@@ -6,7 +6,7 @@
 
 import type { PureLock } from '../../../proto/lockfile.ts';
 import { shellWord } from '../../../proto/written-text.ts';
-import { DEFAULT_DATASET } from '../importance/text-names.ts';
+import { defaultDataset } from '../importance/text-names.ts';
 import { REBUILT_FILE } from './claims.ts';
 import { textsOf } from './rebuild.ts';
 import { RECIPE_FILE, sourceWord } from './shell.ts';
@@ -79,18 +79,17 @@ function splitSize({ splitMaxBytes, splitAboveBytes }: PureLock['wishes']): stri
   return splitMaxBytes % 1e9 === 0 ? `${splitMaxBytes / 1e9}G` : `${splitMaxBytes / 1e6}M`;
 }
 
-const OWN_TEXT = `calibration/${DEFAULT_DATASET}`;
-
 function matrixWords({ calibration, imatrix }: PureLock, { at, isNamed }: Places): string[] {
   if (imatrix === undefined) return [];
   const share = flag('--share-calibration', isNamed);
   if (calibration === undefined) return ['--imatrix', at(imatrix.file), ...share];
   const { options, texts } = calibration;
-  const isOwn = !isNamed && texts[0]?.file === OWN_TEXT;
-  // Without it, conversations would be recognized; the text of quantd has none.
+  const isOwn = options.mixed === true || (!isNamed && texts[0]?.name === defaultDataset(options));
+  const own = options.mixed === true ? 'default' : 'default-1';
+  // Without it, conversations would be recognized in a text of the user.
   const isPlain =
     !isOwn && !options.chat && textsOf({ calibration }).every(({ chat }) => chat !== true);
-  const files = isOwn ? 'default' : texts.map(({ file }) => at(file)).join(',');
+  const files = isOwn ? own : texts.map(({ file }) => at(file)).join(',');
   return [
     ...one('--calibration', files || undefined),
     ...share,
@@ -98,7 +97,7 @@ function matrixWords({ calibration, imatrix }: PureLock, { at, isNamed }: Places
     ...one('--chunks', options.chunks),
     ...one('--from-chunk', options.fromChunk || undefined),
     ...one('--min-expert-tokens', options.minExpertTokens),
-    ...flag('--chat', options.chat),
+    ...flag('--chat', options.chat && options.mixed !== true),
     ...flag('--no-chat', isPlain),
     ...flag('--parse-special', options.parseSpecial),
     ...flag('--process-output', options.processOutput),

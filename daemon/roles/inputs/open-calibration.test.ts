@@ -17,8 +17,10 @@ import { openChatTemplate } from '../../adapters/text/chat-template.ts';
 import { openTextTokenizer } from '../../adapters/text/text-tokenizer.ts';
 import { CALIBRATION_BYTES_MAX } from '../../core/calibration/text.ts';
 import { vocabularyOf } from '../../core/calibration/vocabulary.ts';
+import { isUsersText } from '../../core/importance/text-names.ts';
 import { describeModel } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
+import { framed } from './mixed-text.ts';
 import { type OpenedCalibration, openCalibration } from './open-calibration.ts';
 import { openCheckpoint } from './open-checkpoint.ts';
 
@@ -31,7 +33,7 @@ const ports = {
   sha256,
   openTokenizer: openTextTokenizer,
   openTemplate: openChatTemplate,
-  defaultText: join(root, 'daemon/texts/calibration.txt'),
+  textDirectory: join(root, 'daemon/texts'),
 };
 
 const directory = mkdtempSync(join(tmpdir(), 'quantd-calibration-'));
@@ -261,7 +263,43 @@ test('other work has its turn while many short conversations are read', async ()
   expect(turns).toBeGreaterThan(10);
 });
 
-test('the default text has chunks enough, and a name that says where it is from', async () => {
+test('any beginning of the default text has each kind in its share', async () => {
+  const { kinds, files, notices } = await open([], { default: true, mixed: true, ctx: 512 });
+  expect(isUsersText({ file: 'calibration/a', sha256: files[0]?.sha256 ?? '' })).toBe(false);
+  expect(kinds.length).toBeGreaterThan(60);
+  expect(notices).toEqual([]);
+  const shares = { chat: 0.3, tools: 0.1, code: 0.2, prose: 0.2, languages: 0.1, technical: 0.1 };
+  for (const [kind, share] of Object.entries(shares)) {
+    let count = 0;
+    for (const [at, each] of kinds.entries()) {
+      if (each === kind) count++;
+      expect(Math.abs(count - share * (at + 1))).toBeLessThan(1);
+    }
+  }
+  const more = await open([], { default: true, mixed: true, ctx: 512, chunks: kinds.length + 5 });
+  expect(more.kinds).toHaveLength(kinds.length + 5);
+  expect(more.notices.join()).toContain(`for ${kinds.length} chunks`);
+});
+
+test.each([
+  ['knows tools', '{{ tools[0] if tools }}: {{ messages[1].tool_calls[0] }}', 'add: call'],
+  [
+    'prints no tools',
+    '{% for m in messages %}{{ m.role }}: {{ m.content }};{% endfor %}',
+    'user: ["add"]\n\nsum?;assistant: ["call"];user: 3;',
+  ],
+  ['refuses all', '{{ raise_exception("no") }}', undefined],
+])('calls of tools in a template that %s', (_, template, text) => {
+  const messages = [
+    { role: 'user', content: 'sum?' },
+    { role: 'assistant', content: '', tool_calls: ['call'] },
+    { role: 'tool', content: '3' },
+  ];
+  const opened = openChatTemplate(template, { namedTexts: {} });
+  expect(framed(opened, messages, { kind: 'tools', tools: ['add'] })).toBe(text);
+});
+
+test('default-1 has chunks enough, and a name that says where it is from', async () => {
   const { calibration, files } = await openCalibration(
     calibrationRequest.parse({ default: true }),
     model,

@@ -18,13 +18,15 @@ import {
 } from '../../core/calibration/chunks.ts';
 import { type Content, plainText } from '../../core/calibration/conversation.ts';
 import { calibrationFaults as faults } from '../../core/calibration/faults.ts';
+import { type Label, plainTurns } from '../../core/calibration/mix.ts';
 import { beginsAsJson, paragraphsOf, type Sample } from '../../core/calibration/samples.ts';
 import { CALIBRATION_BYTES_MAX, calibrationText, checkHead } from '../../core/calibration/text.ts';
 import { type Vocabulary, vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
-import { DEFAULT_DATASET } from '../../core/importance/text-names.ts';
+import { defaultDataset } from '../../core/importance/text-names.ts';
 import type { Model } from '../../core/models/family.ts';
 import type { ChatTemplate, Kernels, TextTokenizer, TextVocabulary } from '../../ports.ts';
+import { framed, mixChunks } from './mixed-text.ts';
 import { readBytes } from './read-file.ts';
 import { type OpenFile, openGiven, readGivenFile } from './read-given-file.ts';
 import { type FirstSample, firstSample, samplesIn } from './read-samples.ts';
@@ -42,14 +44,16 @@ export interface CalibrationPorts {
     template: string,
     options: { readonly namedTexts: Readonly<Record<string, string>> },
   ) => ChatTemplate;
-  /** Absolute path of the text that comes with quantd. */
-  readonly defaultText: string;
+  /** Absolute path of the folder of the texts that come with quantd. */
+  readonly textDirectory: string;
 }
 
 export interface OpenedCalibration {
   readonly calibration: Calibration;
   /** All texts, in the order of the request. */
   readonly files: readonly CalibrationFile[];
+  /** Of each chunk: its kind in a mixed text, else the name of its text. */
+  readonly kinds: readonly string[];
   /** What was done otherwise than the user may think. */
   readonly notices: readonly string[];
 }
@@ -74,7 +78,7 @@ export async function openCalibration(
   // One after the other, since a text and its ids may take some hundred megabytes meanwhile.
   for (const file of textsOf(request, ports)) {
     const { tokens = ctx * Math.max(CHUNKS_MIN, chunksLeft ?? Number.POSITIVE_INFINITY) } = file;
-    const found = await reading.read(file, tokens);
+    const found = await (request.mixed ? reading.mix(file, tokens) : reading.read(file, tokens));
     read.push(found);
     if (chunksLeft !== undefined) chunksLeft -= Math.floor(found.ids.length / ctx);
   }
@@ -99,7 +103,10 @@ export async function openCalibration(
     chunks: chunksOfFiles[index] ?? 0,
   }));
   const notices = [...read.flatMap((file) => file.notices), ...manyNotices(request, calibration)];
-  return { calibration, files, notices };
+  const kinds = read
+    .flatMap((file) => file.kinds ?? Array.from({ length: file.ids.length / ctx }, () => file.name))
+    .slice(request.fromChunk);
+  return { calibration, files, kinds, notices };
 }
 
 // Published matrices have some 300.
@@ -133,12 +140,15 @@ type TextFile = CalibrationRequest['files'][number] & {
 
 function textsOf(request: CalibrationRequest, ports: CalibrationPorts): readonly TextFile[] {
   if (request.default) {
-    return [{ path: ports.defaultText, given: 'default', name: DEFAULT_DATASET }];
+    const name = defaultDataset(request);
+    return [{ path: `${ports.textDirectory}/${name}`, given: 'default', name }];
   }
   return request.files.map((file) => ({ ...file, name: ports.splitPath(file.path).file }));
 }
 
 interface ReadFile extends FileTokens, Pick<CalibrationFile, 'sha256' | 'bytes' | 'chat'> {
+  /** Of each chunk of a mixed text. */
+  readonly kinds?: readonly string[];
   readonly notices: readonly string[];
 }
 
@@ -201,6 +211,37 @@ class Reading {
     }
   }
 
+  /** The same for a text whose kinds take turns. */
+  async mix({ path, given, name }: TextFile, idsMax: number): Promise<ReadFile> {
+    const { ctx, chunks, fromChunk } = this.#request;
+    const reader = await openGiven({ path, given, faults }, this.#ports.openFile);
+    try {
+      const { bytes } = reader;
+      if (bytes > CALIBRATION_BYTES_MAX) throw new FaultError(faults.fileTooLarge, { file: given });
+      const { ids, kinds, inProportion } = await mixChunks(samplesIn(given, reader, this.#signal), {
+        encode: async ({ content, label }) => (await this.#encode(content, idsMax, label)).ids,
+        chunkTokens: ctx,
+        chunksMax: idsMax / ctx,
+        goesOn: chunks !== undefined,
+      });
+      const isUneven = inProportion < Math.min(kinds.length, fromChunk + (chunks ?? 0));
+      const uneven = `the text has all its kinds for ${inProportion} chunks: later ones lack some`;
+      const sha256 = hex(await this.#ports.kernels.sha256File(path, this.#signal));
+      return {
+        name,
+        given,
+        ids,
+        kinds,
+        chat: true,
+        bytes,
+        sha256,
+        notices: isUneven ? [uneven] : [],
+      };
+    } finally {
+      await reader.close();
+    }
+  }
+
   /** A file that would be too large as a text is read as far as the user wants, or as makes sense. */
   #charactersMax(bytes: number, { tokens }: TextFile): number {
     if (bytes <= CALIBRATION_BYTES_MAX || tokens !== undefined) return Number.POSITIVE_INFINITY;
@@ -241,18 +282,27 @@ class Reading {
   }
 
   /** The ids with one BOS in front, if the vocabulary adds it and a template has not. */
-  async #encode(content: Content, idsMax: number): Promise<{ text: string; ids: Int32Array }> {
+  async #encode(
+    content: Content,
+    idsMax: number,
+    label?: Label,
+  ): Promise<{ text: string; ids: Int32Array }> {
     const { bos } = this.#vocabulary;
-    const isFramed = typeof content !== 'string' && this.#template !== undefined;
-    const text =
-      typeof content === 'string'
-        ? content
-        : (this.#template?.render(content) ?? plainText(content));
+    const { text, isFramed } = this.#format(content, label);
     // Names of special tokens that a template prints stand for those tokens.
     const tokenizer = this.#tokenizer(this.#request.parseSpecial || isFramed);
     const ids = await tokenizer.encode(text, this.#signal, idsMax);
     const isThere = bos === undefined || (isFramed && ids[0] === bos);
     return { text, ids: isThere ? ids : joinNumbers([Int32Array.of(bos), ids]) };
+  }
+
+  /** @param label of a sample of a mixed text, which has to suit every model */
+  #format(content: Content, label?: Label): { text: string; isFramed: boolean } {
+    if (typeof content === 'string') return { text: content, isFramed: false };
+    const template = this.#template;
+    const text = template && (label ? framed(template, content, label) : template.render(content));
+    if (text !== undefined) return { text, isFramed: true };
+    return { text: plainText(label ? plainTurns(content, label.tools) : content), isFramed: false };
   }
 
   #tokenizer(parseSpecial: boolean): TextTokenizer {

@@ -105,11 +105,11 @@ export class RunQueue implements LocalRuns {
     return submitted(held, earlier?.asked);
   }
 
-  /** 0.2.0 took conversations for plain text: what it has begun goes on so. */
+  /** 0.2.0 took conversations for plain text, and had another default text: what it has begun goes on so. */
   #asBegun(request: RunRequest): RunRequest {
     if (!('calibration' in request) || Array.isArray(request.calibration)) return request;
-    const { recognize, ...calibration } = request.calibration ?? {};
-    if (recognize !== true) return request;
+    const { recognize, mixed, ...calibration } = request.calibration ?? {};
+    if (recognize !== true && mixed !== true) return request;
     const plain = runRequest.parse({ ...request, calibration });
     const records = [...this.#resting.values(), ...this.records];
     return records.some((record) => isSame(record.request, plain)) ? plain : request;

@@ -10,7 +10,7 @@ import { LOCK_FILE, type LockedCalibration, type PureLock } from '../../../proto
 import type { ReleaseRequest } from '../../../proto/requests.ts';
 import { CONTRACT, hex } from '../../core/ids/unit-id.ts';
 import { withoutNames } from '../../core/importance/hide-names.ts';
-import { DEFAULT_DATASET, datasetsOf, matrixName } from '../../core/importance/text-names.ts';
+import { datasetsOf, defaultDataset, matrixName } from '../../core/importance/text-names.ts';
 import { calibrationOptions } from '../../core/release/lock.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import { readLock } from '../../core/release/read-lock.ts';
@@ -24,7 +24,7 @@ import type { DigestedFolder } from './digested-folder.ts';
 import { asFinding } from './release-documents.ts';
 
 export interface InputPorts
-  extends Pick<RunPorts, 'openFile' | 'splitPath' | 'defaultText' | 'kernels'> {
+  extends Pick<RunPorts, 'openFile' | 'splitPath' | 'textDirectory' | 'kernels'> {
   readonly openFolder: (directory: string) => FolderFiles;
 }
 
@@ -112,7 +112,7 @@ export class ReleaseInputs {
     const { calibration: request } = this.#request;
     if (request === undefined || told === undefined) return undefined;
     const paths = request.default
-      ? [this.#ports.defaultText]
+      ? [`${this.#ports.textDirectory}/${defaultDataset(request)}`]
       : request.files.map(({ path }) => path);
     const isPrivate = !this.#isNamed && !request.default;
     const names = datasetsOf(told.files, !isPrivate);
@@ -125,7 +125,7 @@ export class ReleaseInputs {
     const texts: LockedCalibration['texts'] = [];
     for (const [index, text] of isPrivate ? [] : told.files.entries()) {
       const { name, sha256, bytes, tokens, chunks } = text;
-      const file = `calibration/${request.default ? DEFAULT_DATASET : name}`;
+      const file = `calibration/${name}`;
       const found = await this.#givenFile(paths[index] ?? '');
       const digest = await folder.put(file, found);
       if (digest !== sha256) {

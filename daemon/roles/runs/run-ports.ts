@@ -34,7 +34,7 @@ export interface SourceOptions {
 
 export interface RunPorts
   extends MeasureTools,
-    Pick<CalibrationPorts, 'openTokenizer' | 'openTemplate' | 'defaultText'>,
+    Pick<CalibrationPorts, 'openTokenizer' | 'openTemplate' | 'textDirectory'>,
     Pick<RecipePorts, 'parseToml'>,
     FirstPorts,
     DescribePorts {
