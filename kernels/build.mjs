@@ -63,10 +63,14 @@ const digestOf = (...parts) => {
 };
 const readKernelFile = (name) => readFileSync(path.join(kernelsDirectory, name));
 
-/** One digest over every header: a changed header rebuilds everything, which takes seconds. */
-function digestHeaders() {
-  const names = readdirSync(kernelsDirectory).filter((name) => /\.(h|inc)$/.test(name));
-  return digestOf(...names.sort().flatMap((name) => [name, readKernelFile(name)]));
+/** One digest over a source and all that it includes of this folder, under any condition. */
+function digestSource(source) {
+  const names = new Set([`${source}.cpp`]);
+  for (const name of names) {
+    const includes = String(readKernelFile(name)).matchAll(/^\s*#\s*include\s*"([^"]+)"/gm);
+    for (const [, included] of includes) names.add(included);
+  }
+  return digestOf(...[...names].flatMap((name) => [name, readKernelFile(name)]));
 }
 
 function run(command, args) {
@@ -92,17 +96,12 @@ async function inParallel(items, work) {
 
 /** Gives each object a file whose name holds the digest of all it is made from. */
 function nameObjects(objects, { compiler, architecture, sanitize, fuzz }) {
-  const shared = [compiler.command, compiler.version, digestHeaders()];
+  const shared = [compiler.command, compiler.version];
   const versions = toolchain.packageVersions().join();
   return objects.map((object) => {
     // Include paths are this machine's; versions say the same.
     const flags = object.flags.filter((flag) => !path.isAbsolute(flag)).join(' ');
-    const digest = digestOf(
-      ...shared,
-      versions,
-      flags,
-      readKernelFile(`${object.source}.cpp`),
-    ).slice(0, 16);
+    const digest = digestOf(...shared, versions, flags, digestSource(object.source)).slice(0, 16);
     const checked = fuzz ? '-fuzz' : '-sanitize';
     const kind = `${architecture}${sanitize ? checked : ''}`;
     return {
