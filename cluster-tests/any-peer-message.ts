@@ -76,6 +76,10 @@ export const anyLease = fc
           headRows: fc.integer({ min: 1, max: 2 ** 40 }),
         },
         scaling: fc.constant({ type: 'BF16', rows: 128, columns: 2 ** 40 }),
+        form: fc.constantFrom(
+          { alternating: 'rows', isOdd: false, hasScalesApart: true },
+          { groups: 16, run: 1, change: 'negative-exp' },
+        ),
       },
       maybe,
     ),

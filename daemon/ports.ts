@@ -17,7 +17,7 @@ import type {
 } from '../proto/peer-messages.ts';
 import type { HubAccess } from '../proto/requests.ts';
 import type { TextRule } from './core/calibration/text-rules.ts';
-import type { Layer, Scaling, Weight } from './core/models/forward.ts';
+import type { Layer, Scaling, StoredForm, Weight } from './core/models/forward.ts';
 import type { RegisterPlan } from './core/models/registers.ts';
 import type { LinkSpeed } from './core/schedule/travel.ts';
 import type { OutputDirectory } from './output-port.ts';
@@ -48,6 +48,8 @@ export interface QuantizeJob {
    * of which the first is its row `firstRow`. Without it they have none.
    */
   readonly scaling?: Scaling & { readonly firstRow: number };
+  /** Scales that it has apart lie behind the rows. Not together with `headRows`. */
+  readonly form?: StoredForm;
   /** As that of a ModelTensor: an even number that divides `rows`. */
   readonly headRows?: number;
   /**

@@ -200,7 +200,8 @@ class EmbedTask : public ForwardTask {
     const std::string wrong = CheckLayer(layer);
     if (!wrong.empty()) return wrong;
     request_.factor = fields.Real("factor");
-    if (!fields.fits || request_.table.matrices != 1 || request_.table.IsEightBit()) {
+    if (!fields.fits || request_.table.matrices != 1 || request_.table.IsEightBit() ||
+        !request_.table.form.IsPlain() || request_.table.joined != kNone) {
       return "table or factor does not fit";
     }
     const std::string lost = ReadTokens(fields.Get("tokens"));

@@ -9,6 +9,8 @@
 
 #include <math.h>
 
+#include <algorithm>
+
 #include "addon-promises.h"
 #include "layer.h"
 
@@ -54,10 +56,17 @@ class Fields {
     fits = fits && value.IsString();
     return fits ? value.As<Napi::String>().Utf8Value() : std::string();
   }
+  bool Flag(const char* name) { return Has(name) && Truth(name); }
+  // `texts` are in the order of the enumeration; "" stands for a field that is left out.
+  template <typename Enumeration>
+  Enumeration OneOf(const char* name, std::initializer_list<const char*> texts) {
+    const std::string text = Has(name) ? Text(name) : "";
+    const auto found = std::find(texts.begin(), texts.end(), text);
+    fits = fits && found != texts.end();
+    return static_cast<Enumeration>(fits ? found - texts.begin() : 0);
+  }
   Activation Gate() {
-    const std::string name = Text("activation");
-    fits = fits && (name == "gelu" || name == "silu");
-    return name == "silu" ? Activation::kSilu : Activation::kGelu;
+    return OneOf<Activation>("activation", {"gelu", "silu", "sigmoid", "clamped"});
   }
 
   bool fits;
@@ -91,6 +100,32 @@ bool ReadItems(const Napi::Value& value, bool (*read)(const Napi::Value&, Item&)
   });
 }
 
+// The format that a source has, by name.
+bool ReadElement(const Napi::Value& value, uint32_t& format) {
+  if (!value.IsString()) return false;
+  const std::string name = value.As<Napi::String>();
+  for (format = 0; format < kFormatCount; ++format) {
+    if (name == kFormats[format].name) return true;
+  }
+  return false;
+}
+
+// Undefined is the plain form.
+bool ReadForm(const Napi::Value& value, StoredForm& form) {
+  if (value.IsUndefined()) return true;
+  Fields fields(value);
+  form.alternating = fields.OneOf<Alternating>("alternating", {"", "rows", "columns"});
+  form.is_odd = fields.Flag("isOdd");
+  form.is_transposed = fields.Flag("isTransposed");
+  form.has_scales_apart = fields.Flag("hasScalesApart");
+  form.change = fields.OneOf<Change>("change", {"", "plus-one", "negative-exp"});
+  if (fields.Has("groups")) {
+    form.groups = fields.Whole("groups", kWidthMax);
+    form.run = fields.Whole("run", kWidthMax);
+  }
+  return fields.fits;
+}
+
 bool ReadPiece(const Napi::Value& value, PieceSpec& piece) {
   Fields fields(value);
   piece = {fields.Text("path"), fields.Whole("offset"), fields.Whole("rows", kRowsMax)};
@@ -116,7 +151,7 @@ bool ReadScaling(const Napi::Value& value, WeightSpec& spec) {
   if (!ReadWeightType(fields.Text("type"), spec.factor_type)) return false;
   spec.block_rows = fields.Whole("rows", kRowsMax);
   spec.block_columns = fields.Whole("columns", kWidthMax);
-  return fields.fits && ReadItems(fields.Get("factors"), ReadFactors, spec.factors);
+  return fields.fits && spec.block_rows > 0;
 }
 
 bool ReadWeight(const Napi::Value& value, WeightSpec& spec) {
@@ -127,12 +162,11 @@ bool ReadWeight(const Napi::Value& value, WeightSpec& spec) {
   spec.rows = fields.Whole("rows", kRowsMax);
   spec.matrices = fields.Whole("matrices", kWidthMax);
   if (fields.Has("scaling") && !ReadScaling(fields.Get("scaling"), spec)) return false;
-  return fields.fits && ReadList(fields.Get("pieces"), [&](const Napi::Value& entry) {
-    PieceSpec piece;
-    if (!ReadPiece(entry, piece)) return false;
-    spec.pieces.push_back(std::move(piece));
-    return true;
-  });
+  if (fields.Has("blocks") && !ReadElement(fields.Get("blocks"), spec.blocks)) return false;
+  if (fields.Has("form") && !ReadForm(fields.Get("form"), spec.form)) return false;
+  if (fields.Has("joined") && !ReadElement(fields.Get("joined"), spec.joined)) return false;
+  return fields.fits && ReadItems(fields.Get("pieces"), ReadPiece, spec.pieces) &&
+         (!fields.Has("factors") || ReadItems(fields.Get("factors"), ReadFactors, spec.factors));
 }
 
 bool ReadAngles(const Napi::Value& value, std::vector<float>& angles) {
@@ -161,6 +195,9 @@ bool ReadExperts(Fields& fields, ExpertsStep& step) {
   step.gate_up = fields.At("gateUp");
   step.down = fields.At("down");
   step.activation = fields.Gate();
+  step.gate_bias = fields.AtOrNone("gateBias");
+  step.up_bias = fields.AtOrNone("upBias");
+  step.down_bias = fields.AtOrNone("downBias");
   size_t count = 0;
   return ReadList(fields.Get("statistics"), [&](const Napi::Value& entry) {
            size_t index = 0;
@@ -195,7 +232,16 @@ bool ReadStep(const Napi::Value& value, Step& step) {
   } else if (kind == "attention") {
     step = AttentionStep{f.At("into"), f.At("queries"), f.At("keys"), f.At("values"),
                          f.Whole("heads", kWidthMax), f.Whole("keyHeads", kWidthMax),
-                         f.Whole("width", kWidthMax), f.Whole("window"), f.Real("scale")};
+                         f.Whole("width", kWidthMax), f.Whole("window"), f.Real("scale"),
+                         f.AtOrNone("sinks")};
+  } else if (kind == "take") {
+    step = TakeStep{f.At("into"), f.At("from"), f.Whole("run", kWidthMax),
+                    f.Whole("first", kWidthMax), f.Whole("width", kWidthMax)};
+  } else if (kind == "convolve") {
+    step = ConvolveStep{f.At("into"), f.At("weight")};
+  } else if (kind == "delta") {
+    step = DeltaStep{f.At("into"), f.At("queries"), f.At("keys"), f.At("decays"),
+                     f.At("strengths"), f.At("weight"), f.Whole("width", kWidthMax)};
   } else if (kind == "gate") {
     step = GateStep{f.At("into"), f.At("gate"), f.At("up"), f.Gate()};
   } else if (kind == "route") {

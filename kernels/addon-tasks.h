@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "addon-layer.h"
 #include "addon-promises.h"
 #include "job.h"
 #include "stopwatch.h"
@@ -29,16 +30,6 @@ bool AreImportance(const float* values, size_t count) {
     if (!(values[i] >= 0.0f && values[i] <= FLT_MAX)) return false;
   }
   return true;
-}
-
-// The format that a source has, by name.
-bool ReadElement(const Napi::Value& value, uint32_t& format) {
-  if (!value.IsString()) return false;
-  const std::string name = value.As<Napi::String>();
-  for (format = 0; format < kFormatCount; ++format) {
-    if (name == kFormats[format].name) return true;
-  }
-  return false;
 }
 
 bool FindFormat(size_t id, uint32_t& format) {
@@ -87,9 +78,12 @@ class QuantizeTask : public Promised {
     }
     const Format& format = kFormats[request_.format];
     if (request_.columns % format.block_elements != 0) return "element does not divide the columns";
-    const size_t blocks = request_.rows * (request_.columns / format.block_elements);
-    const bool fits = is_eight_bit ? ReadScaling(job.Get("scaling"), source)
-                                   : source.size == blocks * format.block_bytes;
+    if (!ReadForm(job.Get("form"), request_.form)) return "form is unknown";
+    const RowCoding coding = {request_.format, is_eight_bit, request_.columns, request_.form};
+    const bool may_have_form = request_.head_rows == 0 && request_.columns <= kWeightedColumnsMax;
+    if (!coding.IsSound() || !(may_have_form || coding.form.IsPlain())) return "form does not fit";
+    const size_t bytes = request_.rows * (coding.RowBytes() + coding.ScaleBytes());
+    const bool fits = is_eight_bit ? ReadScaling(job.Get("scaling"), source) : source.size == bytes;
     if (!fits) return "source has not rows * columns elements";
     request_.source = source.data;
     Keep(array, source);

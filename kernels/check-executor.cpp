@@ -35,10 +35,11 @@ constexpr size_t kChunks = 11;
 
 enum Register : Index {
   kState, kTargets, kLoss, kNormed, kQueries, kKeys, kValues, kBranch, kGate, kUp, kLogits,
-  kRouting, kMixture, kRegisters
+  kRouting, kMixture, kDecays, kOne, kRegisters
 };
 enum Tensor : Index {
-  kNorm, kQ, kK, kV, kO, kGateUp, kDown, kRouter, kGateUpExperts, kDownExperts, kOutput
+  kNorm, kQ, kK, kV, kO, kGateUp, kDown, kRouter, kGateUpExperts, kDownExperts, kOutput,
+  kRates, kTaps, kInnerBias, kDownBias
 };
 
 [[noreturn]] void Fail(const char* what) {
@@ -54,11 +55,12 @@ float Next(uint32_t& state) {
 
 // Adds a weight behind the others in the file, its rows in two pieces that meet.
 void AddWeight(LayerSpec& layer, FILE* file, const std::string& path, WeightType type,
-               size_t columns, size_t rows, size_t matrices = 1) {
+               size_t columns, size_t rows, size_t matrices = 1, const StoredForm& form = {}) {
+  const size_t stored = form.alternating == Alternating::kNothing ? columns : 2 * columns;
   const size_t all = rows * matrices;
   uint32_t seed = static_cast<uint32_t>(layer.weights.size());
   const auto start = static_cast<uint64_t>(ftell(file));
-  for (size_t i = 0; i < all * columns; ++i) {
+  for (size_t i = 0; i < all * stored; ++i) {
     // Some that mode B takes for zero.
     const float value = i % 1013 == 7 ? 0x1p-70f : Next(seed);
     uint32_t bits;
@@ -70,9 +72,10 @@ void AddWeight(LayerSpec& layer, FILE* file, const std::string& path, WeightType
       fwrite(&half, sizeof half, 1, file);
     }
   }
-  const size_t row_bytes = columns * (type == WeightType::kF32 ? 4 : 2);
+  const size_t row_bytes = stored * (type == WeightType::kF32 ? 4 : 2);
   const size_t first = all / 3;
   WeightSpec spec = {type, false, columns, rows, matrices, {}};
+  spec.form = form;
   if (first > 0) spec.pieces.push_back({path, start, first});
   spec.pieces.push_back({path, start + first * row_bytes, all - first});
   layer.weights.push_back(std::move(spec));
@@ -90,7 +93,12 @@ void AddSteps(LayerSpec& layer) {
       ProductStep{kQueries, kNormed, kQ},
       ProductStep{kKeys, kNormed, kK},
       ProductStep{kValues, kNormed, kV},
-      AttentionStep{kQueries, kQueries, kKeys, kValues, kHeads, kKeyHeads, kHead, 50, 0.5f},
+      AttentionStep{kQueries, kQueries, kKeys, kValues, kHeads, kKeyHeads, kHead, 50, 0.5f, kRates},
+      ConvolveStep{kQueries, kTaps},
+      TakeStep{kDecays, kQueries, kHead, kHead - 1, 1},
+      NormStep{kKeys, kKeys, kHead, kNone, 1e-6f},
+      ScaleStep{kKeys, 0.4f},
+      DeltaStep{kQueries, kValues, kKeys, kDecays, kDecays, kRates, kHead},
       ProductStep{kBranch, kQueries, kO},
       AddStep{kState, kState, kBranch},
       ProductStep{kGate, kState, kGateUp},
@@ -101,8 +109,10 @@ void AddSteps(LayerSpec& layer) {
       ProductStep{kLogits, kBranch, kRouter},
       RouteStep{kRouting, kLogits, kUsed, kNone},
       ExpertsStep{kMixture, kBranch, kRouting, kUsed, kGateUpExperts, kDownExperts,
-                  Activation::kSilu, {1, 2}},
-      AddStep{kState, kState, kMixture},
+                  Activation::kClamped, {1, 2}, kInnerBias, kInnerBias, kDownBias},
+      TakeStep{kOne, kBranch, kHidden, 0, 1},
+      GateStep{kNormed, kOne, kMixture, Activation::kSigmoid},
+      AddStep{kState, kState, kNormed},
       LossStep{kLoss, kBranch, kOutput, kTargets, 30.0f},
   };
 }
@@ -113,7 +123,7 @@ LayerSpec MakeLayer(const std::string& path) {
   AddRegister(layer, 1, true);
   AddRegister(layer, 3, true);
   for (const size_t width : {kHidden, kHeads * kHead, kKeyHeads * kHead, kKeyHeads * kHead, kHidden,
-                             kWide, kWide, kExperts, 2 * kUsed, kHidden}) {
+                             kWide, kWide, kExperts, 2 * kUsed, kHidden, kHeads, size_t{1}}) {
     AddRegister(layer, width);
   }
   layer.leaves = {kState, kLoss};
@@ -126,13 +136,18 @@ LayerSpec MakeLayer(const std::string& path) {
   AddWeight(layer, file, path, kB, kHidden, kHeads * kHead);
   AddWeight(layer, file, path, WeightType::kF32, kHidden, kKeyHeads * kHead);
   AddWeight(layer, file, path, kB, kHidden, kKeyHeads * kHead);
-  AddWeight(layer, file, path, kB, kHeads * kHead, kHidden);
+  AddWeight(layer, file, path, kB, kHeads * kHead, kHidden, 1, {.groups = 2, .run = kHead});
   AddWeight(layer, file, path, kB, kHidden, kWide);
   AddWeight(layer, file, path, kB, kWide, kHidden);
   AddWeight(layer, file, path, WeightType::kF32, kHidden, kExperts);
   AddWeight(layer, file, path, kB, kHidden, 2 * kInner, kExperts);
-  AddWeight(layer, file, path, kB, kInner, kHidden, kExperts);
+  AddWeight(layer, file, path, kB, kInner, kHidden, kExperts,
+            {.alternating = Alternating::kRows, .is_odd = true, .is_transposed = true});
   AddWeight(layer, file, path, kB, kHidden, kRowsOfOutput);
+  AddWeight(layer, file, path, kB, kHeads, 1, 1, {.change = Change::kNegativeExp});
+  AddWeight(layer, file, path, kB, 4, kHeads * kHead);
+  AddWeight(layer, file, path, kB, kInner, kExperts, 1, {.alternating = Alternating::kColumns});
+  AddWeight(layer, file, path, kB, kHidden, kExperts);
   fclose(file);
   AddSteps(layer);
   const std::string wrong = CheckLayer(layer);

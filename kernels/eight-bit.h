@@ -36,17 +36,17 @@ namespace {
   return static_cast<uint16_t>(is_number ? rounded : 0x7FC0u);
 }
 
-// `count` numbers that begin at this row and column of the matrix: Convert::From(bfloat16) of each.
-template <typename Convert, typename Into>
-inline void WidenRow(const FactorGrid& grid, size_t row, size_t column, size_t count,
-                     const uint8_t* __restrict from, Into* __restrict into) {
+// `count` numbers that begin at this row and column of the matrix.
+[[maybe_unused]] inline void WidenRow(const FactorGrid& grid, size_t row, size_t column,
+                                      size_t count, const uint8_t* __restrict from,
+                                      float* __restrict into) {
   const float* const factors = grid.factors.data() + row / grid.rows * grid.across;
   for (size_t i = 0; i < count;) {
     const size_t block = (column + i) / grid.columns;
     const size_t left = (block + 1) * grid.columns - column;
     const size_t end = left < count ? left : count;
     const float factor = factors[block];
-    for (; i < end; ++i) into[i] = Convert::From(WidenEightBit(from[i], factor));
+    for (; i < end; ++i) into[i] = FloatOf(uint32_t{WidenEightBit(from[i], factor)} << 16);
   }
 }
 

@@ -16,6 +16,12 @@ constexpr size_t kShortPanels = 64;
 size_t Least(size_t a, size_t b) { return a < b ? a : b; }
 void Raise(size_t& value, size_t other) { value = value < other ? other : value; }
 
+void AddBias(const Wave& wave, Index bias, size_t expert, float* row) {
+  if (bias == kNone) return;
+  const LoadedWeight& weight = wave.Weight(bias);
+  wave.forward.add(row, weight.Values() + expert * weight.columns, weight.columns, row);
+}
+
 }  // namespace
 
 ExpertSteps::Shape ExpertSteps::ShapeOf(const Wave& wave, const ExpertsStep& step) {
@@ -208,6 +214,12 @@ void ExpertSteps::RunBatch(RunningWave& wave, const ExpertsStep& step, const Sha
   Collect(wave, step.statistics[1], shape.inner,
           [&](size_t row) { return gated_ + row * shape.inner; });
   Multiply(wave, wave.Weight(step.down), shape.hidden, &Span::down, out_);
+  wave.ForEach(step.down_bias == kNone ? 0 : span_count_, [&](size_t index, size_t) {
+    const Span& span = spans_[index];
+    for (size_t row = span.first; row < span.first + span.count; ++row) {
+      AddBias(wave, step.down_bias, span.segment->expert, out_ + row * shape.hidden);
+    }
+  });
   Combine(wave, step, shape);
 }
 
@@ -229,7 +241,9 @@ void ExpertSteps::GateAndPack(RunningWave& wave, const ExpertsStep& step, const 
     const float** const rows = rows_ + member * sizes_.span_tokens;
     for (size_t t = 0; t < span.count; ++t) {
       const size_t row = span.first + t;
-      const float* const gate = both_ + row * 2 * inner;
+      float* const gate = both_ + row * 2 * inner;
+      AddBias(wave, step.gate_bias, span.segment->expert, gate);
+      AddBias(wave, step.up_bias, span.segment->expert, gate + inner);
       wave.forward.gate(step.activation, gate, gate + inner, inner, gated_ + row * inner);
       rows[t] = gated_ + row * inner;
     }

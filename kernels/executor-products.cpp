@@ -38,23 +38,9 @@ size_t RowsOfTurn(const Products& products, size_t columns, size_t rows, size_t 
 
 void MultiplyRows(const Products& products, const LoadedWeight& weight, size_t first, size_t count,
                   const uint8_t* packed, size_t tokens, float* into, size_t stride) {
-  const auto multiply = [&](const uint8_t* rows, size_t row_bytes, size_t at, size_t run) {
-    products.multiply(packed, tokens, weight.columns, rows, row_bytes, run, into + (at - first),
-                      stride);
-  };
   weight.VisitRows(first, count, [&](const uint8_t* rows, size_t at, size_t run) {
-    if (!weight.IsEightBit()) return multiply(rows, weight.row_bytes, at, run);
-    // So few that they stay in the cache until they are multiplied.
-    thread_local std::vector<uint16_t> widened;
-    if (widened.size() < kTurnRowsMin * weight.columns) {
-      widened.resize(kTurnRowsMin * weight.columns);
-    }
-    for (size_t done = 0; done < run; done += kTurnRowsMin) {
-      const size_t some = Least(kTurnRowsMin, run - done);
-      weight.Widen(at + done, some, rows + done * weight.row_bytes, widened.data());
-      multiply(reinterpret_cast<const uint8_t*>(widened.data()), weight.columns * sizeof(uint16_t),
-               at + done, some);
-    }
+    products.multiply(packed, tokens, weight.columns, rows, weight.row_bytes, run,
+                      into + (at - first), stride);
   });
 }
 

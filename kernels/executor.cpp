@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include <algorithm>
+
 #include "executor-experts.h"
 #include "executor-products.h"
 #include "fixed-point.h"
@@ -127,8 +129,10 @@ class LayerRun {
     wave_.ForTokens(width, [&](size_t first, size_t count) {
       for (size_t t = first; t < first + count; ++t) {
         const size_t at = t % wave_.positions * table.pairs;
-        wave_.forward.rotate(into + t * width, width / step.width, step.width,
-                             table.cosine.data() + at, table.sine.data() + at);
+        for (size_t head = t * width; head < (t + 1) * width; head += step.width) {
+          wave_.forward.rotate(into + head, 1, 2 * table.pairs, table.cosine.data() + at,
+                               table.sine.data() + at);
+        }
       }
     });
     Written(step.into);
@@ -165,6 +169,57 @@ class LayerRun {
     Written(step.into);
   }
 
+  void operator()(const TakeStep& step) {
+    const size_t runs = wave_.Width(step.from) / step.run;
+    const float* const from = wave_.Rows(step.from) + step.first;
+    float* const into = wave_.Rows(step.into);
+    wave_.ForTokens(wave_.Width(step.into), [&](size_t first, size_t count) {
+      for (size_t run = first * runs; run < (first + count) * runs; ++run) {
+        std::copy_n(from + run * step.run, step.width, into + run * step.width);
+      }
+    });
+    Written(step.into);
+  }
+
+  void operator()(const ConvolveStep& step) {
+    const LoadedWeight& weight = wave_.Weight(step.weight);
+    const size_t taps = weight.columns;
+    const size_t width = wave_.Width(step.into);
+    const size_t blocks = CeilDivide(width, kConvolvedColumns);
+    wave_.ForEach(wave_.chunks * blocks, [&](size_t index, size_t) {
+      const size_t column = index % blocks * kConvolvedColumns;
+      float* const chunk = wave_.Rows(step.into) + index / blocks * wave_.positions * width;
+      wave_.forward.convolve(weight.Values() + column * taps, taps, wave_.positions,
+                             std::min(kConvolvedColumns, width - column), chunk + column, width);
+    });
+    Written(step.into);
+  }
+
+  void operator()(const DeltaStep& step) {
+    const size_t heads = wave_.Width(step.decays);
+    const size_t key_stride = wave_.Width(step.keys);
+    wave_.ForEach(wave_.chunks * heads, [&](size_t index, size_t) {
+      const size_t head = index % heads;
+      const size_t token = index / heads * wave_.positions;
+      const size_t key_at = token * key_stride + head * step.width % key_stride;
+      const size_t at = token * heads + head;
+      wave_.forward.delta({
+          .queries = wave_.Rows(step.queries) + key_at,
+          .keys = wave_.Rows(step.keys) + key_at,
+          .key_stride = key_stride,
+          .values = wave_.Rows(step.into) + at * step.width,
+          .value_stride = heads * step.width,
+          .decays = wave_.Rows(step.decays) + at,
+          .strengths = wave_.Rows(step.strengths) + at,
+          .gate_stride = heads,
+          .positions = wave_.positions,
+          .width = step.width,
+          .rate = wave_.Weight(step.weight).Values()[head],
+      });
+    });
+    Written(step.into);
+  }
+
   void operator()(const GateStep& step) {
     const size_t width = wave_.Width(step.into);
     const float* const gate = wave_.Rows(step.gate);
@@ -172,7 +227,12 @@ class LayerRun {
     float* const into = wave_.Rows(step.into);
     wave_.ForTokens(width, [&](size_t first, size_t count) {
       const size_t at = first * width;
-      wave_.forward.gate(step.activation, gate + at, up + at, count * width, into + at);
+      const float* gates = gate;
+      if (wave_.Width(step.gate) != width) {
+        for (size_t t = first; t < first + count; ++t) std::fill_n(into + t * width, width, gate[t]);
+        gates = into;
+      }
+      wave_.forward.gate(step.activation, gates + at, up + at, count * width, into + at);
     });
     Written(step.into);
   }
@@ -247,6 +307,7 @@ class LayerRun {
         .width = step.width,
         .window = step.window,
         .scale = step.scale,
+        .sink = step.sinks == kNone ? -__builtin_inff() : wave_.Weight(step.sinks).Values()[head],
     };
   }
 

@@ -179,7 +179,8 @@ QUANTD_LANE void SoftmaxLanes(const Block& block, size_t start, float* sums) {
   const auto at = [&](size_t key) { return scores + (key - block.keys.start) * kScoreStride; };
   const Float<W> zero = Float<W>::Set(0.0f);
   const Float<W> scale = Float<W>::Set(head.scale);
-  Float<W> most = Float<W>::Set(-__builtin_inff());
+  const Float<W> sink = Float<W>::Set(head.sink);
+  Float<W> most = sink;
   for (size_t key = keys.start; key < keys.end; ++key) {
     Float<W> score = Float<W>::Load(at(key));
     if (head.scale != 1.0f) {
@@ -200,7 +201,7 @@ QUANTD_LANE void SoftmaxLanes(const Block& block, size_t start, float* sums) {
   for (int half = kSumLanes / 2; half > 0; half /= 2) {
     for (int l = 0; l < half; ++l) lanes[l] = lanes[l] + lanes[l + half];
   }
-  lanes[0].Store(sums + start);
+  (lanes[0] + Exp(sink - most)).Store(sums + start);
 }
 
 // The columns [column, column + count) of the values of some keys; what is behind them is not read.

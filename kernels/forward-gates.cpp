@@ -14,8 +14,13 @@ QUANTD_LANE Float<W> Gelu(Float<W> x) {
 }
 
 template <int W>
-QUANTD_LANE Float<W> Silu(Float<W> x) {
-  return x / (Float<W>::Set(1.0f) + Exp(Negate(x)));
+QUANTD_LANE Float<W> Clamped(Float<W> gate, Float<W> up) {
+  using F = Float<W>;
+  const F one = F::Set(1.0f);
+  const F limit = F::Set(7.0f);
+  const F g = Select(gate > limit, limit, gate);
+  const F u = Select(up > limit, limit, Select(up < Negate(limit), Negate(limit), up));
+  return g / (one + Exp(F::Set(-1.702f) * g)) * (u + one);
 }
 
 // values become exp(value - largest); returns their sum.
@@ -54,14 +59,20 @@ QUANTD_LANE void Insert(uint32_t expert, float weight, size_t count, uint32_t* c
 }  // namespace
 
 void Gate(Activation activation, const float* gate, const float* up, size_t count, float* into) {
-  if (activation == Activation::kGelu) {
+  const auto each = [=](auto gated) {
     ForColumns(count, [=]<int W>(Width<W>, size_t i) {
-      (Gelu(Float<W>::Load(gate + i)) * Float<W>::Load(up + i)).Store(into + i);
+      gated(Float<W>::Load(gate + i), Float<W>::Load(up + i)).Store(into + i);
     });
-  } else {
-    ForColumns(count, [=]<int W>(Width<W>, size_t i) {
-      (Silu(Float<W>::Load(gate + i)) * Float<W>::Load(up + i)).Store(into + i);
-    });
+  };
+  switch (activation) {
+    case Activation::kGelu:
+      return each([](auto g, auto u) { return Gelu(g) * u; });
+    case Activation::kSilu:
+      return each([](auto g, auto u) { return Silu(g) * u; });
+    case Activation::kSigmoid:
+      return each([](auto g, auto u) { return Sigmoid(g) * u; });
+    case Activation::kClamped:
+      return each([](auto g, auto u) { return Clamped(g, u); });
   }
 }
 

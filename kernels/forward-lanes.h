@@ -56,6 +56,17 @@ QUANTD_LANE Float<W> Exp(Float<W> x) {
   return Select(vanishes, F::Set(0.0f), p * FromBits(power));
 }
 
+// §3.
+template <int W>
+QUANTD_LANE Float<W> Silu(Float<W> x) {
+  return x / (Float<W>::Set(1.0f) + Exp(Negate(x)));
+}
+
+template <int W>
+QUANTD_LANE Float<W> Sigmoid(Float<W> x) {
+  return Float<W>::Set(1.0f) / (Float<W>::Set(1.0f) + Exp(Negate(x)));
+}
+
 constexpr int kSumLanes = 16;
 
 #ifdef QUANTD_ISA

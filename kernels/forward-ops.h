@@ -24,6 +24,11 @@ void Route(float* logits, size_t experts, size_t used, const float* scales, uint
 void LogSumBlock(float* logits, size_t count, float softcap, float* largest, float* sum);
 float ExpOne(float x);
 
+// forward-recurrence.cpp
+void Convolve(const float* weights, size_t taps, size_t positions, size_t columns, float* rows,
+              size_t stride);
+void Delta(const DeltaHead& head);
+
 // forward-attention.cpp
 size_t AttentionScratch(size_t positions, size_t width);
 void Attention(const AttentionHead& head, size_t first, size_t count, float* scratch);

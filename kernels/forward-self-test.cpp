@@ -80,8 +80,8 @@ void HashExp(const ForwardKernels& kernels, ForwardSamples& samples, Digest& dig
   }
 }
 
-void HashGate(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest,
-              Activation activation) {
+template <Activation activation>
+void HashGate(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
   for (const Spread& spread : {kUsual, kAroundOne, kFinite}) {
     for (const size_t count : kCounts) {
       Floats gate = samples.Numbers(count, spread);
@@ -90,14 +90,6 @@ void HashGate(const ForwardKernels& kernels, ForwardSamples& samples, Digest& di
       digest.Add(gate);
     }
   }
-}
-
-void HashGelu(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
-  HashGate(kernels, samples, digest, Activation::kGelu);
-}
-
-void HashSilu(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
-  HashGate(kernels, samples, digest, Activation::kSilu);
 }
 
 void HashNorm(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
@@ -134,6 +126,7 @@ struct Shape {
   size_t width;
   size_t window;
   float scale;
+  float sink = -__builtin_inff();
 };
 
 // Of queries and keys: scores of about the same size, of which many count; or one counts alone.
@@ -144,7 +137,7 @@ void HashHead(const ForwardKernels& kernels, ForwardSamples& samples, Digest& di
               const Shape& shape, const Spread& spread, const Spread& of_values) {
   // Jobs of attention begin at multiples of this.
   constexpr size_t kQueries = 64;
-  const auto [positions, width, window, scale] = shape;
+  const auto [positions, width, window, scale, sink] = shape;
   const size_t stride = width + 3;
   // The output takes the place of the queries.
   Floats queries = samples.Numbers(positions * stride, spread);
@@ -153,7 +146,7 @@ void HashHead(const ForwardKernels& kernels, ForwardSamples& samples, Digest& di
   Floats scratch(kernels.attention_scratch(positions, width));
   const AttentionHead head = {queries.data(), stride, keys.data(), values.data(), stride,
                               queries.data(), stride, positions,   width,         window,
-                              scale};
+                              scale,          sink};
   for (size_t first = 0; first < positions; first += kQueries) {
     const size_t left = positions - first;
     kernels.attention(head, first, left < kQueries ? left : kQueries, scratch.data());
@@ -177,6 +170,41 @@ void HashAttention(const ForwardKernels& kernels, ForwardSamples& samples, Diges
   hash({67, 141, 0, 0.125f}, kBlunt, kUsual);
   hash({150, 8, 0, 0.5f}, kBlunt, kUsual);
   hash({150, 8, 75, 0.5f}, kBlunt, kUsual);
+}
+
+void HashSinks(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  for (const float sink : {-100.0f, -1.5f, 0.25f, 3.0f, 100.0f}) {
+    HashHead(kernels, samples, digest, {19, 6, 0, 0.5f, sink}, kBlunt, kUsual);
+    HashHead(kernels, samples, digest, {67, 6, 3, 0.5f, sink}, kSharp, kUsual);
+  }
+}
+
+void HashConvolve(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  constexpr size_t kPositions = 6;
+  for (const size_t taps : {1, 4, 8}) {
+    for (const size_t columns : kCounts) {
+      Floats rows = samples.Numbers(kPositions * (columns + 2), kUsual);
+      const Floats weights = samples.Numbers(columns * taps, kUsual);
+      kernels.convolve(weights.data(), taps, kPositions, columns, rows.data(), columns + 2);
+      digest.Add(rows);
+    }
+  }
+}
+
+void HashDelta(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  for (const float rate : {-0.03125f, -1.5f}) {
+    // The widest has whole tiles, a vector and single columns in every instruction set.
+    for (const size_t width : {1, 7, 37, 85}) {
+      const size_t positions = width < 8 ? 100 : 4;
+      const Floats queries = samples.Numbers(positions * (width + 1), kBlunt);
+      const Floats keys = samples.Numbers(positions * (width + 1), {120, 6});
+      Floats values = samples.Numbers(positions * (width + 3), kUsual);
+      const Floats gates = samples.Numbers(positions * 2, kAroundOne);
+      kernels.delta({queries.data(), keys.data(), width + 1, values.data(), width + 3, gates.data(),
+                     gates.data() + 1, 2, positions, width, rate});
+      digest.Add(values);
+    }
+  }
 }
 
 void HashRoute(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
@@ -308,8 +336,8 @@ struct Operation {
 // Each one's samples depend on its place: new ones come last.
 const Operation kOperations[] = {
     {"exp", HashExp},
-    {"gelu", HashGelu},
-    {"silu", HashSilu},
+    {"gelu", HashGate<Activation::kGelu>},
+    {"silu", HashGate<Activation::kSilu>},
     {"norm", HashNorm},
     {"rotate", HashRotate},
     {"attention", HashAttention},
@@ -320,6 +348,11 @@ const Operation kOperations[] = {
     {"product F32", HashProductF32},
     {"product F16", HashProductF16},
     {"product BF16", HashProductBF16},
+    {"sigmoid", HashGate<Activation::kSigmoid>},
+    {"clamped", HashGate<Activation::kClamped>},
+    {"sinks", HashSinks},
+    {"convolve", HashConvolve},
+    {"delta", HashDelta},
 };
 
 constexpr uint32_t kOperationCount = sizeof kOperations / sizeof kOperations[0];

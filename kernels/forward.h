@@ -33,7 +33,7 @@ struct Products {
                    size_t row_bytes, size_t count, float* into, size_t stride);
 };
 
-enum class Activation : uint32_t { kGelu, kSilu };
+enum class Activation : uint32_t { kGelu, kSilu, kSigmoid, kClamped };
 
 // What attention over one head of one chunk needs, §8.
 struct AttentionHead {
@@ -48,6 +48,27 @@ struct AttentionHead {
   size_t width;
   size_t window;  // 0: none.
   float scale;
+  float sink = -__builtin_inff();  // This one changes no bit.
+};
+
+// Taps, and a tile of the state, are put on the stack. Models have 4 taps and heads of 128.
+inline constexpr size_t kTapsMax = 8;
+inline constexpr size_t kConvolvedColumns = 512;
+inline constexpr size_t kDeltaWidthMax = 256;
+
+// What the recurrence over one head of one chunk needs, §13.
+struct DeltaHead {
+  const float* queries;
+  const float* keys;
+  size_t key_stride;  // Of both.
+  float* values;      // They become the outputs.
+  size_t value_stride;
+  const float* decays;  // One number a position.
+  const float* strengths;
+  size_t gate_stride;  // Of both.
+  size_t positions;
+  size_t width;
+  float rate;
 };
 
 struct ForwardKernels {
@@ -74,6 +95,10 @@ struct ForwardKernels {
   size_t (*attention_scratch)(size_t positions, size_t width);
   // §8, queries [first, first + count) of one head; first is a multiple of 64.
   void (*attention)(const AttentionHead& head, size_t first, size_t count, float* scratch);
+  // §13, in place on at most kConvolvedColumns columns of one chunk; weights (columns, taps).
+  void (*convolve)(const float* weights, size_t taps, size_t positions, size_t columns, float* rows,
+                   size_t stride);
+  void (*delta)(const DeltaHead& head);
   // §3, element by element; into may be either.
   void (*gate)(Activation activation, const float* gate, const float* up, size_t count,
                float* into);

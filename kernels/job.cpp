@@ -37,6 +37,13 @@ struct Failure {
   size_t target;
 };
 
+StoredRows StoredOf(const QuantizeRequest& request) {
+  const RowCoding coding = {request.format, !request.grid.factors.empty(), request.columns,
+                            request.form};
+  const uint8_t* const scales = request.source + request.rows * coding.RowBytes();
+  return {coding, request.rows, request.source, scales, &request.grid, request.grid_row};
+}
+
 // Makes a span's blocks in every format, and finds the first element that one could not store.
 // Returns false when there is one.
 bool MakeSpan(const Kernels& kernels, const QuantizeRequest& request, const Span& span,
@@ -48,7 +55,12 @@ bool MakeSpan(const Kernels& kernels, const QuantizeRequest& request, const Span
     const Format& format = kFormats[target.format];
     uint8_t* into = target.into + span.start / format.block_elements * format.block_bytes;
     const QuantizeRows make = FindQuantizer(kernels, target.format, request.importance != nullptr);
-    const size_t made = make(values, span.rows, span.columns, request.importance, into);
+    size_t made = count;
+    if (request.form.has_scales_apart && target.format == request.format) {
+      JoinBlocks(StoredOf(request), span.start / request.columns, span.rows, into);
+    } else {
+      made = make(values, span.rows, span.columns, request.importance, into);
+    }
     const size_t bad =
         FindBadBlock(kernels, target.format, into, made / format.block_elements) *
         format.block_elements;
@@ -120,11 +132,11 @@ void HashSpan(const Sha256Code& sha256, const QuantizeRequest& request, const Sp
 }
 
 // The next span from `start`: as many whole rows as fit, or a piece of a row that does not. With
-// importance a row is never cut.
+// importance or a form a row is never cut.
 Span NextSpan(const QuantizeRequest& request, size_t start) {
   const size_t left = request.rows * request.columns - start;
   if (request.columns > kSpanElements) {
-    if (request.importance != nullptr) return {start, 1, request.columns};
+    if (request.importance != nullptr || !request.form.IsPlain()) return {start, 1, request.columns};
     const size_t in_row = request.columns - start % request.columns;
     return {start, 1, in_row < kSpanElements ? in_row : kSpanElements};
   }
@@ -133,18 +145,14 @@ Span NextSpan(const QuantizeRequest& request, size_t start) {
   return {start, rows < rows_left ? rows : rows_left, request.columns};
 }
 
-struct ToFloat {
-  static float From(uint16_t number) { return FloatOf(static_cast<uint32_t>(number) << 16); }
-};
-
 // Whole rows, or a piece of one.
 void ReadEightBit(const QuantizeRequest& request, size_t element, size_t count, float* into) {
   for (const size_t end = element + count; element < end;) {
     const size_t column = element % request.columns;
     const size_t in_row = request.columns - column;
     const size_t some = in_row < end - element ? in_row : end - element;
-    WidenRow<ToFloat>(request.grid, request.grid_row + element / request.columns, column, some,
-                      request.source + element, into);
+    WidenRow(request.grid, request.grid_row + element / request.columns, column, some,
+             request.source + element, into);
     element += some;
     into += some;
   }
@@ -153,6 +161,9 @@ void ReadEightBit(const QuantizeRequest& request, size_t element, size_t count, 
 // The elements of a span as they are wanted, whatever the order in which their rows lie.
 void ReadSpan(const Kernels& kernels, const QuantizeRequest& request, const Span& span,
               float* values) {
+  if (!request.form.IsPlain()) {
+    return ReadRows(kernels, StoredOf(request), span.start / request.columns, span.rows, values);
+  }
   const Format& format = kFormats[request.format];
   const auto read = [&](size_t element, size_t count, float* into) {
     if (!request.grid.factors.empty()) return ReadEightBit(request, element, count, into);

@@ -12,9 +12,9 @@
 #include <vector>
 
 #include "checksum.h"
-#include "eight-bit.h"
 #include "kernels.h"
 #include "sha256.h"
+#include "stored-rows.h"
 
 namespace quantd {
 
@@ -23,7 +23,7 @@ namespace quantd {
 inline constexpr size_t kSpanElements = 32768;
 static_assert(kSpanElements % kBlockElementsMax == 0);
 
-// Rows with importance go through the kernels whole; this bounds the floats of one, 4 MiB.
+// Rows with importance or a form go through the kernels whole; this bounds the floats of one, 4 MiB.
 inline constexpr size_t kWeightedColumnsMax = 1 << 20;
 
 struct Target {
@@ -47,6 +47,8 @@ struct QuantizeRequest {
   // `grid_row` of the matrix that they belong to.
   FactorGrid grid = {};
   size_t grid_row = 0;
+  // Not together with head_rows. Scales that lie apart follow the rows.
+  StoredForm form = {};
 };
 
 struct Digest {

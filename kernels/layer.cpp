@@ -49,7 +49,7 @@ class StepCheck {
     if (step.width < 2 || step.width % 2 != 0) return kBadWidth;
     if (Width(step.into) % step.width != 0) return kBadWidth;
     if (step.table >= layer_.tables.size()) return kBadTable;
-    return layer_.tables[step.table].pairs == step.width / 2 ? nullptr : kBadTable;
+    return layer_.tables[step.table].pairs <= step.width / 2 ? nullptr : kBadTable;
   }
   const char* operator()(const UnpairStep& step) const {
     if (!HasRegisters({step.into, step.from})) return kBadRegister;
@@ -68,11 +68,41 @@ class StepCheck {
     const size_t keys = step.key_heads * step.width;
     const bool fits = Width(step.into) == queries && Width(step.queries) == queries &&
                       Width(step.keys) == keys && Width(step.values) == keys;
+    if (!fits) return kBadWidth;
+    return step.sinks == kNone ? nullptr : CheckVector(step.sinks, step.heads);
+  }
+  const char* operator()(const TakeStep& step) const {
+    if (!HasRegisters({step.into, step.from})) return kBadRegister;
+    if (step.into == step.from) return kInPlace;
+    if (!IsCount(step.run) || step.first >= step.run || step.width > step.run - step.first) {
+      return kBadCount;
+    }
+    const size_t runs = Width(step.from) / step.run;
+    const bool fits = Width(step.from) == runs * step.run && Width(step.into) == runs * step.width;
     return fits ? nullptr : kBadWidth;
+  }
+  const char* operator()(const ConvolveStep& step) const {
+    if (!HasRegisters({step.into})) return kBadRegister;
+    if (step.weight >= layer_.weights.size()) return kBadWeight;
+    const size_t taps = layer_.weights[step.weight].columns;
+    return taps > kTapsMax ? kBadShape : CheckMatrix(step.weight, taps, Width(step.into), 1);
+  }
+  const char* operator()(const DeltaStep& step) const {
+    for (const Index read : {step.queries, step.keys, step.decays, step.strengths}) {
+      if (!HasRegisters({step.into, read})) return kBadRegister;
+      if (read == step.into) return kInPlace;
+    }
+    if (step.width < 1 || step.width > kDeltaWidthMax) return kBadCount;
+    const size_t heads = Width(step.decays);
+    const bool fits = Width(step.into) == heads * step.width && Width(step.strengths) == heads &&
+                      AreAlike({step.queries, step.keys}) && Width(step.keys) % step.width == 0;
+    return fits ? CheckVector(step.weight, heads) : kBadWidth;
   }
   const char* operator()(const GateStep& step) const {
     if (!HasRegisters({step.into, step.gate, step.up})) return kBadRegister;
-    return AreAlike({step.into, step.gate, step.up}) ? nullptr : kBadWidth;
+    if (AreAlike({step.into, step.gate, step.up})) return nullptr;
+    if (Width(step.gate) != 1 || !AreAlike({step.into, step.up})) return kBadWidth;
+    return step.into == step.up ? kInPlace : nullptr;
   }
   const char* operator()(const RouteStep& step) const {
     if (!HasRegisters({step.into, step.logits})) return kBadRegister;
@@ -95,7 +125,11 @@ class StepCheck {
     if (Width(step.routing) != 2 * step.used || Width(step.into) != hidden) return kBadWidth;
     const char* const wrong = CheckMatrix(step.gate_up, hidden, 2 * inner, experts);
     if (wrong != nullptr) return wrong;
-    if (down.rows != hidden) return kBadShape;
+    const auto fits = [&](Index bias, size_t columns) {
+      return bias == kNone || CheckMatrix(bias, columns, experts, 1) == nullptr;
+    };
+    if (!fits(step.gate_bias, inner) || !fits(step.up_bias, inner)) return kBadShape;
+    if (down.rows != hidden || !fits(step.down_bias, hidden)) return kBadShape;
     if (step.statistics[0] == step.statistics[1]) return kBadStatistic;
     const char* const first = CheckStatistic(step.statistics[0], experts, hidden);
     return first != nullptr ? first : CheckStatistic(step.statistics[1], experts, inner);
@@ -163,15 +197,21 @@ bool IsSoundRegister(const LayerSpec& layer, const RegisterSpec& spec) {
 }
 
 bool HasSoundFactors(const WeightSpec& spec) {
-  if (spec.type != WeightType::kBF16 || spec.is_kept_f32) return false;
-  if (!IsBetween(spec.block_rows, 1, kRowsMax)) return false;
-  if (!IsBetween(spec.block_columns, 1, kWidthMax)) return false;
+  if (spec.IsEightBit()) {
+    if (spec.Coding().format != kBF16 || spec.is_kept_f32) return false;
+    if (spec.block_rows > kRowsMax || !IsBetween(spec.block_columns, 1, kWidthMax)) return false;
+  } else if (!spec.form.has_scales_apart) {
+    return spec.factors.empty();
+  }
+  // Each has the rows of whole pieces.
   size_t end = 0;
+  auto piece = spec.pieces.begin();
   for (const FactorsSpec& factors : spec.factors) {
     if (factors.first != end || !IsBetween(factors.rows, 1, kRowsMax)) return false;
-    end += factors.rows;
+    while (piece != spec.pieces.end() && end < factors.first + factors.rows) end += piece++->rows;
+    if (end != factors.first + factors.rows) return false;
   }
-  return end == spec.rows * spec.matrices;
+  return piece == spec.pieces.end();
 }
 
 bool IsSoundWeight(const WeightSpec& spec) {
@@ -182,7 +222,8 @@ bool IsSoundWeight(const WeightSpec& spec) {
     if (!IsBetween(piece.rows, 1, left)) return false;
     left -= piece.rows;
   }
-  return left == 0 && (!spec.IsEightBit() || HasSoundFactors(spec));
+  return left == 0 && spec.Coding().IsSound() && spec.Coding(spec.rows - 1).IsSound() &&
+         HasSoundFactors(spec);
 }
 
 std::string CheckParts(const LayerSpec& layer) {
@@ -218,6 +259,12 @@ struct VectorRead {
   bool operator()(const MultiplyStep& step) const { return step.weight == weight; }
   bool operator()(const BiasStep& step) const { return step.weight == weight; }
   bool operator()(const RouteStep& step) const { return step.scales == weight; }
+  bool operator()(const AttentionStep& step) const { return step.sinks == weight; }
+  bool operator()(const ConvolveStep& step) const { return step.weight == weight; }
+  bool operator()(const DeltaStep& step) const { return step.weight == weight; }
+  bool operator()(const ExpertsStep& step) const {
+    return step.gate_bias == weight || step.up_bias == weight || step.down_bias == weight;
+  }
   template <typename Other>
   bool operator()(const Other&) const {
     return false;

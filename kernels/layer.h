@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "forward.h"
+#include "stored-rows.h"
 
 namespace quantd {
 
@@ -46,13 +47,17 @@ struct PieceSpec {
   size_t rows;
 };
 
-// Rows [first, first + rows) of a weight have blocks of their own, whose factors lie there.
+// Rows [first, first + rows) of a weight have blocks of their own, whose factors or scales lie there.
 struct FactorsSpec {
   std::string path;
   uint64_t offset;
   size_t first;
   size_t rows;
 };
+
+constexpr uint32_t FormatOf(WeightType type) {
+  return type == WeightType::kF32 ? kF32 : type == WeightType::kF16 ? kF16 : kBF16;
+}
 
 struct WeightSpec {
   WeightType type;
@@ -61,13 +66,29 @@ struct WeightSpec {
   size_t rows;  // Of one matrix.
   size_t matrices;
   std::vector<PieceSpec> pieces;
-  // Where it has factors, its numbers are of eight bits and count as bfloat16 (eight-bit.h).
+  // With block_rows its numbers are of eight bits and count as bfloat16 (eight-bit.h).
   WeightType factor_type = WeightType::kF32;
   size_t block_rows = 0;
   size_t block_columns = 0;
   std::vector<FactorsSpec> factors = {};
+  // The format of its rows where they are blocks; `type` then says how they are multiplied.
+  uint32_t blocks = kNone;
+  StoredForm form = {};
+  // The format of another tensor that is the second half of each matrix; of alternating rows it has
+  // the odd ones.
+  uint32_t joined = kNone;
 
-  bool IsEightBit() const { return !factors.empty(); }
+  bool IsEightBit() const { return block_rows != 0; }
+  // Whether its rows must be decoded before they are multiplied.
+  bool IsCoded() const { return IsEightBit() || blocks != kNone || !form.IsPlain(); }
+  // Of the piece that begins at this row.
+  RowCoding Coding(size_t row = 0) const {
+    RowCoding coding = {blocks != kNone ? blocks : FormatOf(type), IsEightBit(), columns, form};
+    if (joined == kNone || !IsCoded() || 2 * (row % rows) < rows) return coding;
+    coding.format = joined;
+    coding.form.is_odd = form.alternating == Alternating::kRows;
+    return coding;
+  }
 };
 
 struct StatisticSpec {
@@ -110,6 +131,7 @@ struct CollectStep {
   Index from;
   Index statistic;
 };
+// Of each head as many pairs as the table has.
 struct RotateStep {
   Index into;
   size_t width;
@@ -131,7 +153,31 @@ struct AttentionStep {
   size_t width;
   size_t window;
   float scale;
+  Index sinks = kNone;
 };
+// Of each `run` numbers those from `first` on, `width` of them.
+struct TakeStep {
+  Index into;
+  Index from;
+  size_t run;
+  size_t first;
+  size_t width;
+};
+struct ConvolveStep {
+  Index into;
+  Index weight;
+};
+// `into` holds the values before.
+struct DeltaStep {
+  Index into;
+  Index queries;
+  Index keys;
+  Index decays;
+  Index strengths;
+  Index weight;
+  size_t width;
+};
+// `gate` may have one number for a whole token.
 struct GateStep {
   Index into;
   Index gate;
@@ -155,6 +201,10 @@ struct ExpertsStep {
   Index down;
   Activation activation;
   Index statistics[2];
+  // A row for each expert.
+  Index gate_bias = kNone;
+  Index up_bias = kNone;
+  Index down_bias = kNone;
 };
 struct AddStep {
   Index into;
@@ -171,7 +221,7 @@ struct LossStep {
 
 using Step = std::variant<NormStep, ScaleStep, MultiplyStep, BiasStep, ProductStep, CollectStep,
                           RotateStep, UnpairStep, AttentionStep, GateStep, RouteStep, ExpertsStep,
-                          AddStep, LossStep>;
+                          TakeStep, ConvolveStep, DeltaStep, AddStep, LossStep>;
 
 struct LayerSpec {
   std::vector<RegisterSpec> registers;

@@ -34,11 +34,12 @@ const kernelSources = [
 /** The forward pass: likewise, and for the sets that differ in it alone. */
 const forwardSources = [
   ...['products', 'forward-rows', 'forward-gates', 'forward-attention', 'forward-table'],
+  'forward-recurrence',
 ];
 /** Compiled once, for every CPU of the architecture. */
 const commonSources = [
   ...['codebooks', 'sha256', 'checksum', 'dispatch', 'samples', 'self-test', 'job'],
-  ...['forward-dispatch', 'products-self-test', 'fixed-point', 'forward-self-test'],
+  ...['forward-dispatch', 'products-self-test', 'fixed-point', 'forward-self-test', 'stored-rows'],
 ];
 /** The forward pass over a layer, for the addon and whatever measures it. */
 const executorSources = [

@@ -13,27 +13,30 @@ namespace {
 // is seen soon.
 constexpr size_t kTurnBytes = 1 << 20;
 
-// Indexed by WeightType.
-constexpr uint32_t kFormatOf[kWeightTypes] = {kF32, kF16, kBF16};
-
-uint32_t FormatOf(WeightType type) { return kFormatOf[static_cast<uint32_t>(type)]; }
-
-size_t RowBytes(const WeightSpec& spec) {
-  return spec.IsEightBit() ? spec.columns : spec.columns * kFormats[FormatOf(spec.type)].block_bytes;
-}
-
 size_t CeilDivide(size_t a, size_t b) { return (a + b - 1) / b; }
 
-// Below 2^-55 it is taken for 0.
-struct ToModeB {
-  static uint16_t From(uint16_t number) {
-    return (number & 0x7FFF) < (127 - 55) << 7 ? 0 : number;
+// A fixed count lets the compiler use vectors.
+constexpr size_t kNarrowed = 32;
+
+// To bfloat16 as mode B takes it: nearest even, and 0 below 2^-55. What is not finite stays so.
+void Narrow(const float* __restrict from, uint16_t* __restrict into) {
+  for (size_t i = 0; i < kNarrowed; ++i) {
+    const uint32_t bits = BitsOf(from[i]);
+    const auto size = static_cast<int32_t>(bits & 0x7FFFFFFF);
+    const uint32_t half = size < 0x7F800000 ? 0x7FFF + (bits >> 16 & 1) : 0;
+    const uint32_t kept = size < (127 - 55) << 23 ? 0 : UINT32_MAX;
+    into[i] = static_cast<uint16_t>(((bits + half) & kept) >> 16);
   }
-};
+}
 
 // How many factors the rows have.
 size_t CountFactors(const WeightSpec& spec, const FactorsSpec& factors) {
   return CeilDivide(factors.rows, spec.block_rows) * CeilDivide(spec.columns, spec.block_columns);
+}
+
+size_t FactorBytes(const WeightSpec& spec, const FactorsSpec& factors) {
+  if (!spec.IsEightBit()) return factors.rows * spec.Coding().ScaleBytes();
+  return CountFactors(spec, factors) * kFormats[FormatOf(spec.factor_type)].block_bytes;
 }
 
 // A part of a piece.
@@ -41,7 +44,11 @@ struct Turn {
   size_t weight;
   size_t first;  // Row of the weight.
   size_t rows;
-  const uint8_t* bytes;
+  StoredRows piece;
+  size_t row;  // Of the piece.
+
+  // Unless it is coded.
+  const uint8_t* Bytes() const { return piece.bytes + row * piece.coding.RowBytes(); }
 };
 
 struct Range {
@@ -62,12 +69,13 @@ class Files {
       if (offset + bytes > range.end) range.end = offset + bytes;
     };
     for (const WeightSpec& spec : weights) {
+      size_t row = 0;
       for (const PieceSpec& wanted : spec.pieces) {
-        want(wanted.path, wanted.offset, wanted.rows * RowBytes(spec));
+        want(wanted.path, wanted.offset, wanted.rows * spec.Coding(row).RowBytes());
+        row += wanted.rows;
       }
       for (const FactorsSpec& wanted : spec.factors) {
-        want(wanted.path, wanted.offset,
-             CountFactors(spec, wanted) * kFormats[FormatOf(spec.factor_type)].block_bytes);
+        want(wanted.path, wanted.offset, FactorBytes(spec, wanted));
       }
     }
     for (weight = 0; weight < weights.size(); ++weight) {
@@ -111,13 +119,18 @@ size_t LoadedWeight::FindRun(size_t row) const {
   return low;
 }
 
-void LoadedWeight::Widen(size_t first, size_t count, const uint8_t* rows, uint16_t* into) const {
-  const auto is_before = [](size_t row, const Grid& grid) { return row < grid.first; };
-  auto grid = std::upper_bound(grids_.begin(), grids_.end(), first, is_before) - 1;
-  for (size_t row = first; row < first + count; ++row, rows += columns, into += columns) {
-    if (grid + 1 != grids_.end() && row == (grid + 1)->first) ++grid;
-    WidenRow<ToModeB>(grid->factors, row - grid->first, 0, columns, rows, into);
-  }
+const uint8_t* LoadedWeight::Decode(const StoredRows& stored, size_t first, size_t count) const {
+  thread_local std::vector<float> wide;
+  thread_local std::vector<uint16_t> narrow;
+  const size_t numbers = CeilDivide(count * columns, kNarrowed) * kNarrowed;
+  if (wide.size() < numbers) wide.resize(numbers);
+  ReadRows(*kernels_, stored, first, count, wide.data());
+  const float* const from = wide.data();
+  if (type == WeightType::kF32) return reinterpret_cast<const uint8_t*>(from);
+  if (narrow.size() < numbers) narrow.resize(numbers);
+  uint16_t* const into = narrow.data();
+  for (size_t i = 0; i < numbers; i += kNarrowed) Narrow(from + i, into + i);
+  return reinterpret_cast<const uint8_t*>(into);
 }
 
 class WeightLoader {
@@ -169,72 +182,80 @@ class WeightLoader {
     const WeightSpec& spec = layer_.weights[index];
     LoadedWeight& loaded = into_.weights[index];
     const bool widens = IsWidened(layer_, static_cast<Index>(index));
-    loaded.type = widens ? WeightType::kF32 : spec.type;
+    const bool is_f32 = widens || (spec.IsCoded() && spec.type != WeightType::kBF16);
+    loaded.type = is_f32 ? WeightType::kF32 : spec.type;
     loaded.columns = spec.columns;
-    loaded.row_bytes = widens ? spec.columns * sizeof(float) : RowBytes(spec);
+    loaded.row_bytes = spec.columns * kFormats[FormatOf(loaded.type)].block_bytes;
+    loaded.kernels_ = &kernels_;
     if (widens) loaded.values_.resize(spec.rows * spec.matrices * spec.columns);
-    for (const FactorsSpec& factors : spec.factors) AddGrid(index, factors);
-    const size_t row_bytes = RowBytes(spec);
-    const size_t rows_a_turn = row_bytes < kTurnBytes ? kTurnBytes / row_bytes : 1;
+    if (spec.IsEightBit()) {
+      for (const FactorsSpec& factors : spec.factors) loaded.grids_.push_back(GridOf(spec, factors));
+    }
+    const size_t rows_a_turn = std::max<size_t>(1, kTurnBytes / loaded.row_bytes);
     size_t row = 0;
     for (const PieceSpec& piece : spec.pieces) {
-      const MappedFile& file = files_.Of(piece.path);
-      file.Announce(piece.offset, piece.rows * row_bytes);
-      for (size_t done = 0; done < piece.rows;) {
-        const size_t left = piece.rows - done;
-        const size_t rows = left < rows_a_turn ? left : rows_a_turn;
-        turns_.push_back({index, row + done, rows, file.At(piece.offset + done * row_bytes)});
-        done += rows;
+      const StoredRows stored = StoredOf(index, piece, row);
+      files_.Of(piece.path).Announce(piece.offset, piece.rows * stored.coding.RowBytes());
+      for (size_t done = 0; done < piece.rows; done += rows_a_turn) {
+        turns_.push_back({index, row + done, std::min(rows_a_turn, piece.rows - done), stored, done});
+      }
+      if (spec.IsCoded() && !widens) {
+        loaded.runs_.push_back({row, nullptr});
+        loaded.coded_.push_back(stored);
       }
       row += piece.rows;
     }
   }
 
-  void AddGrid(size_t index, const FactorsSpec& spec) {
-    const WeightSpec& weight = layer_.weights[index];
+  FactorGrid GridOf(const WeightSpec& weight, const FactorsSpec& spec) const {
     const size_t across = CeilDivide(weight.columns, weight.block_columns);
     FactorGrid grid = {weight.block_rows, weight.block_columns, across, {}};
     grid.factors.resize(CountFactors(weight, spec));
     const uint8_t* const bytes = files_.Of(spec.path).At(spec.offset);
     kernels_.dequantize[FormatOf(weight.factor_type)](bytes, grid.factors.size(), grid.factors.data());
-    for (size_t i = 0; i < grid.factors.size(); ++i) {
-      // The largest number of eight bits is 448, the largest weight below 2^96.
-      if (Magnitude(grid.factors[i]) < 0x1p87f) continue;
-      const size_t row = spec.first + i / across * weight.block_rows;
-      TellBad(index, row * weight.columns + i % across * weight.block_columns);
-    }
-    into_.weights[index].grids_.push_back({spec.first, std::move(grid)});
+    return grid;
   }
 
-  // The first that is no number; `count` when there is none.
-  static size_t FindNoNumber(const uint8_t* bytes, size_t count) {
-    for (size_t i = 0; i < count; ++i) {
-      if ((bytes[i] & 0x7F) == 0x7F) return i;
+  // The piece that begins at this row of the weight.
+  StoredRows StoredOf(size_t index, const PieceSpec& piece, size_t row) const {
+    const WeightSpec& spec = layer_.weights[index];
+    const uint8_t* const bytes = files_.Of(piece.path).At(piece.offset);
+    StoredRows stored = {spec.Coding(row), piece.rows, bytes, nullptr, nullptr, 0};
+    if (spec.factors.empty()) return stored;
+    const auto is_before = [](size_t at, const FactorsSpec& other) { return at < other.first; };
+    const auto own = std::upper_bound(spec.factors.begin(), spec.factors.end(), row, is_before) - 1;
+    if (spec.IsEightBit()) {
+      stored.grid = into_.weights[index].grids_.data() + (own - spec.factors.begin());
+      stored.grid_row = row - own->first;
+    } else {
+      const size_t before = (row - own->first) * stored.coding.ScaleBytes();
+      stored.scales = files_.Of(own->path).At(own->offset + before);
     }
-    return count;
+    return stored;
+  }
+
+  // The rows of a turn as they will be multiplied; a weight that is widened keeps them.
+  const uint8_t* ReadTurn(const Turn& turn) {
+    LoadedWeight& loaded = into_.weights[turn.weight];
+    if (!loaded.coded_.empty()) return loaded.Decode(turn.piece, turn.row, turn.rows);
+    if (loaded.values_.empty()) return turn.Bytes();
+    float* const into = loaded.values_.data() + turn.first * loaded.columns;
+    ReadRows(kernels_, turn.piece, turn.row, turn.rows, into);
+    return reinterpret_cast<const uint8_t*>(into);
   }
 
   void TakeTurn(size_t index) {
     const Turn& turn = turns_[index];
-    const WeightSpec& spec = layer_.weights[turn.weight];
-    const uint32_t format = FormatOf(spec.type);
-    const size_t count = turn.rows * spec.columns;
-    LoadedWeight& loaded = into_.weights[turn.weight];
-    const bool is_mode_b = spec.type == WeightType::kBF16 && loaded.values_.empty();
-    const size_t bad = spec.IsEightBit() ? FindNoNumber(turn.bytes, count)
-                       : is_mode_b       ? FindTooLarge(turn.bytes, count)
-                                         : kernels_.find_non_finite[format](turn.bytes, count);
-    if (bad < count) {
-      TellBad(turn.weight, turn.first * spec.columns + bad);
-      return;
-    }
-    if (spec.IsEightBit()) return;
-    if (!loaded.values_.empty()) {
-      float* const into = loaded.values_.data() + turn.first * spec.columns;
-      kernels_.dequantize[format](turn.bytes, count, into);
-    } else if (spec.type == WeightType::kBF16 && forward_.needs_flush(turn.bytes, count)) {
+    const LoadedWeight& loaded = into_.weights[turn.weight];
+    const size_t count = turn.rows * loaded.columns;
+    const uint8_t* const bytes = ReadTurn(turn);
+    const bool is_mode_b = loaded.type == WeightType::kBF16;
+    const size_t bad = is_mode_b ? FindTooLarge(bytes, count)
+                                 : kernels_.find_non_finite[FormatOf(loaded.type)](bytes, count);
+    if (bad < count) return TellBad(turn.weight, turn.first * loaded.columns + bad);
+    if (is_mode_b && loaded.coded_.empty() && forward_.needs_flush(bytes, count)) {
       flushed_[index] = std::make_unique<uint8_t[]>(count * sizeof(uint16_t));
-      forward_.flush(turn.bytes, count, flushed_[index].get());
+      forward_.flush(bytes, count, flushed_[index].get());
     }
   }
 
@@ -256,7 +277,8 @@ class WeightLoader {
       if (loaded.runs_.empty()) loaded.runs_.push_back({0, values});
       return;
     }
-    const uint8_t* bytes = turn.bytes;
+    if (!loaded.coded_.empty()) return;
+    const uint8_t* bytes = turn.Bytes();
     if (flushed_[index] != nullptr) {
       bytes = flushed_[index].get();
       loaded.flushed_.push_back(std::move(flushed_[index]));
@@ -290,8 +312,8 @@ LoadReply Embed(const EmbedRequest& request, const Kernels& kernels, const Forwa
   constexpr size_t kTurnTokens = 64;
   const WeightSpec& table = request.table;
   const size_t columns = table.columns;
-  const size_t row_bytes = RowBytes(table);
-  const uint32_t format = FormatOf(table.type);
+  const size_t row_bytes = table.Coding().RowBytes();
+  const uint32_t format = table.Coding().format;
   LoadReply reply;
   std::vector<std::unique_ptr<MappedFile>> owned;
   Files files(owned);
@@ -311,16 +333,15 @@ LoadReply Embed(const EmbedRequest& request, const Kernels& kernels, const Forwa
   std::mutex mutex;
   const auto embed_token = [&](size_t at) {
     const uint32_t token = request.tokens[at];
-    const uint8_t* const row = row_at(token);
-    const size_t bad = kernels.find_non_finite[format](row, columns);
+    float* const into = request.into + at * columns;
+    kernels.dequantize[format](row_at(token), columns, into);
+    const size_t bad = kernels.find_non_finite[kF32](reinterpret_cast<uint8_t*>(into), columns);
     if (bad < columns) {
       const std::lock_guard<std::mutex> lock(mutex);
       const size_t element = token * columns + bad;
       if (!reply.not_finite || element < reply.element) reply.element = element;
       reply.not_finite = true;
     }
-    float* const into = request.into + at * columns;
-    kernels.dequantize[format](row, columns, into);
     forward.scale(request.factor, columns, into);
   };
   const size_t count = request.tokens.size();

@@ -5,15 +5,15 @@
 // Every weight is read once here, which finds those that are no numbers and brings the files into
 // the page cache. Copied are only vectors, weights that are multiplied in another type than they
 // are stored in, and rows of bfloat16 with numbers that mode B takes as zero (DET-1.md §6), which
-// are few. Numbers of eight bits are widened whenever rows are multiplied.
+// are few. Coded rows (blocks, eight bits, stored-rows.h) are decoded whenever they are multiplied.
 #ifndef QUANTD_WEIGHTS_H_
 #define QUANTD_WEIGHTS_H_
 
+#include <algorithm>
 #include <atomic>
 #include <memory>
 #include <vector>
 
-#include "eight-bit.h"
 #include "kernels.h"
 #include "layer.h"
 #include "mapped-file.h"
@@ -24,14 +24,10 @@ namespace quantd {
 // A matrix whose rows lie in few runs of memory; or a vector.
 class LoadedWeight {
  public:
-  // How its rows lie, and so which products multiply by them.
+  // How VisitRows gives its rows, and so which products multiply by them.
   WeightType type = WeightType::kF32;
   size_t columns = 0;
   size_t row_bytes = 0;
-
-  bool IsEightBit() const { return !grids_.empty(); }
-  // Rows [first, first + count) of eight bits, which lie at `rows`, as mode B takes them.
-  void Widen(size_t first, size_t count, const uint8_t* rows, uint16_t* into) const;
 
   // The numbers of a vector, aligned.
   const float* Values() const { return values_.data(); }
@@ -39,12 +35,14 @@ class LoadedWeight {
   // visit(rows, first, count) for each run of rows [first, first + count) that lie together.
   template <typename Visit>
   void VisitRows(size_t first, size_t count, const Visit& visit) const {
-    size_t run = FindRun(first);
-    for (const size_t end = first + count; first < end; ++run) {
-      const size_t run_end = run + 1 < runs_.size() ? runs_[run + 1].first : end;
-      const size_t stop = run_end < end ? run_end : end;
-      visit(runs_[run].rows + (first - runs_[run].first) * row_bytes, first, stop - first);
-      first = stop;
+    for (const size_t end = first + count; first < end;) {
+      const size_t run = FindRun(first);
+      const size_t left = std::min(end, run + 1 < runs_.size() ? runs_[run + 1].first : end) - first;
+      const size_t row = first - runs_[run].first;
+      const size_t some = coded_.empty() ? left : std::min(left, kDecodedRows);
+      visit(coded_.empty() ? runs_[run].rows + row * row_bytes : Decode(coded_[run], row, some),
+            first, some);
+      first += some;
     }
   }
 
@@ -54,16 +52,18 @@ class LoadedWeight {
     size_t first;
     const uint8_t* rows;
   };
-  // The factors of rows from `first` on.
-  struct Grid {
-    size_t first;
-    FactorGrid factors;
-  };
+  // So few that they stay in the cache until they are multiplied.
+  static constexpr size_t kDecodedRows = 32;
+
   size_t FindRun(size_t row) const;
+  // In memory of the thread, until its next call.
+  const uint8_t* Decode(const StoredRows& stored, size_t first, size_t count) const;
 
   std::vector<Run> runs_;      // In ascending order, the first at row 0.
   std::vector<float> values_;  // Of a weight that was widened.
-  std::vector<Grid> grids_;    // In ascending order; none where numbers have more than eight bits.
+  std::vector<StoredRows> coded_;  // One for each run, or none.
+  std::vector<FactorGrid> grids_;  // Of eight bits; coded_ points into it.
+  const Kernels* kernels_ = nullptr;
   std::vector<std::unique_ptr<uint8_t[]>> flushed_;
 };
 

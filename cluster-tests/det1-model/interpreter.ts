@@ -9,6 +9,7 @@
  */
 
 import type {
+  Activation,
   Forward,
   Layer,
   Operation,
@@ -217,6 +218,10 @@ class Run implements LayerRun {
         const count = rows.values.length / rows.columns;
         return multiplyRows(this.#numbers(operation.from), rows, 0, count);
       }
+      case 'take':
+      case 'convolve':
+      case 'delta':
+        throw new Error(`only det1/slow-layer.ts carries out ${operation.kind}`);
       case 'unpair':
         return unpaired(this.#numbers(operation.from), operation.width);
       case 'rotate':
@@ -374,7 +379,7 @@ function unpaired(from: Float32Array, width: number): Float32Array {
 }
 
 function gate(
-  activation: 'gelu' | 'silu',
+  activation: Activation,
   from: Float32Array,
   up: Float32Array,
 ): Float32Array<ArrayBuffer> {

@@ -5,7 +5,7 @@
  */
 
 import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
-import type { SourceDtype } from '../../daemon/core/checkpoint/checkpoint.ts';
+import { isSourceDtype, type SourceDtype } from '../../daemon/core/checkpoint/checkpoint.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
 import type { ModelTensor } from '../../daemon/core/models/family.ts';
 import type { Forward, TensorName } from '../../daemon/core/models/forward.ts';
@@ -61,6 +61,7 @@ function joinedValues(
 async function readTensor(source: Source, { name, source: from }: ModelTensor) {
   if (from.kind === 'generated') return from.values;
   assert(from.kind === 'checkpoint', `${name} is of a GGUF`);
+  assert(isSourceDtype(from.dtype) && from.form === undefined, `${name} is stored plainly`);
   const parts: Float32Array[] = [];
   for (const { file, offset, bytes } of from.parts) {
     const part = new Uint8Array(bytes);

@@ -40,13 +40,13 @@ const hashExp: Operation = (samples, hash) => {
 };
 
 const hashGate =
-  (activation: (x: number) => number): Operation =>
+  (gated: (g: number, u: number) => number): Operation =>
   (samples, hash) => {
     for (const spread of [usual, aroundOne, finite]) {
       for (const count of counts) {
         const gate = samples.numbers(count, spread);
         const up = samples.numbers(count, usual);
-        hash(gate.map((x, i) => multiply(activation(x), up[i] ?? 0)));
+        hash(gate.map((x, i) => gated(x, up[i] ?? 0)));
       }
     }
   };
@@ -80,6 +80,7 @@ interface Shape {
   readonly width: number;
   readonly window: number;
   readonly scale: number;
+  readonly sink?: number;
 }
 
 /** `spread`: of queries and keys. */
@@ -88,13 +89,13 @@ function headOf(
   hash: Add,
 ): (shape: Shape, spread: Spread, ofValues: Spread) => void {
   return (shape: Shape, spread: Spread, ofValues: Spread): void => {
-    const { positions, width, window, scale } = shape;
+    const { positions, width, window, scale, sink } = shape;
     const stride = width + 3;
     const numbers = samples.numbers(positions * stride, spread);
     const queries = rowsOf(numbers, stride, width);
     const keys = rowsOf(samples.numbers(positions * stride, spread), stride, width);
     const values = rowsOf(samples.numbers(positions * stride, ofValues), stride, width);
-    const head = { queries, keys, values, window, scale };
+    const head = { queries, keys, values, window, scale, sink };
     for (const [position, row] of queries.entries()) row.set(det1.attention(head, position));
     hash(numbers);
   };
@@ -113,6 +114,45 @@ const hashAttention: Operation = (samples, hash) => {
   hashHead({ positions: 67, width: 141, window: 0, scale: 0.125 }, blunt, usual);
   hashHead({ positions: 150, width: 8, window: 0, scale: 0.5 }, blunt, usual);
   hashHead({ positions: 150, width: 8, window: 75, scale: 0.5 }, blunt, usual);
+};
+
+const hashSinks: Operation = (samples, hash) => {
+  const hashHead = headOf(samples, hash);
+  for (const sink of [-100, -1.5, 0.25, 3, 100]) {
+    hashHead({ positions: 19, width: 6, window: 0, scale: 0.5, sink }, blunt, usual);
+    hashHead({ positions: 67, width: 6, window: 3, scale: 0.5, sink }, sharp, usual);
+  }
+};
+
+const hashConvolve: Operation = (samples, hash) => {
+  for (const taps of [1, 4, 8]) {
+    for (const columns of counts) {
+      const numbers = samples.numbers(6 * (columns + 2), usual);
+      det1.convolve(rowsOf(numbers, columns + 2, columns), samples.numbers(columns * taps, usual));
+      hash(numbers);
+    }
+  }
+};
+
+const hashDelta: Operation = (samples, hash) => {
+  for (const rate of [-0.03125, -1.5]) {
+    for (const width of [1, 7, 37, 85]) {
+      const positions = width < 8 ? 100 : 4;
+      const queries = samples.numbers(positions * (width + 1), blunt);
+      const keys = samples.numbers(positions * (width + 1), { lowest: 120, count: 6 });
+      const values = samples.numbers(positions * (width + 3), usual);
+      const gates = samples.numbers(positions * 2, aroundOne);
+      det1.delta({
+        queries: rowsOf(queries, width + 1, width),
+        keys: rowsOf(keys, width + 1, width),
+        values: rowsOf(values, width + 3, width),
+        decays: gates.filter((_, i) => i % 2 === 0),
+        strengths: gates.filter((_, i) => i % 2 === 1),
+        rate,
+      });
+      hash(values);
+    }
+  }
 };
 
 const hashRoute: Operation = (samples, hash) => {
@@ -219,8 +259,8 @@ function hashProducts(samples: SampleSource, hash: Add, spread: Spread, type: We
 /** In the order that gives each one its samples. */
 export const operations: ReadonlyMap<string, Operation> = new Map<string, Operation>([
   ['exp', hashExp],
-  ['gelu', hashGate(det1.gelu)],
-  ['silu', hashGate(det1.silu)],
+  ['gelu', hashGate(det1.gates.gelu)],
+  ['silu', hashGate(det1.gates.silu)],
   ['norm', hashNorm],
   ['rotate', hashRotate],
   ['attention', hashAttention],
@@ -243,6 +283,11 @@ export const operations: ReadonlyMap<string, Operation> = new Map<string, Operat
       hashProducts(samples, hash, tiny, 'BF16');
     },
   ],
+  ['sigmoid', hashGate(det1.gates.sigmoid)],
+  ['clamped', hashGate(det1.gates.clamped)],
+  ['sinks', hashSinks],
+  ['convolve', hashConvolve],
+  ['delta', hashDelta],
 ]);
 
 /** The SHA-256 of what an operation makes, in hexadecimal. */

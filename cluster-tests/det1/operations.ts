@@ -6,6 +6,7 @@
  * Written from the page, not from the kernels: two readings that agree are worth more than one.
  */
 
+import type { Activation } from '../../daemon/core/models/forward.ts';
 import {
   add,
   divide,
@@ -67,6 +68,20 @@ export function gelu(x: number): number {
 
 /** §3. */
 export const silu = (x: number): number => divide(x, add(1, exp(-x)));
+
+const sigmoid = (x: number): number => divide(1, add(1, exp(-x)));
+
+/** §3, of g and u. */
+export const gates: Readonly<Record<Activation, (g: number, u: number) => number>> = {
+  gelu: (g, u) => multiply(gelu(g), u),
+  silu: (g, u) => multiply(silu(g), u),
+  sigmoid: (g, u) => multiply(sigmoid(g), u),
+  clamped: (gate, up) => {
+    const g = Math.min(gate, 7);
+    const u = Math.max(-7, Math.min(up, 7));
+    return multiply(divide(g, add(1, exp(multiply(-round(1.702), g)))), add(u, 1));
+  },
+};
 
 /** §5, one run of numbers. */
 export function norm(
@@ -135,11 +150,12 @@ export interface Head {
   readonly values: readonly Float32Array[];
   readonly window: number;
   readonly scale: number;
+  readonly sink?: number | undefined;
 }
 
 /** §8, one position. */
 export function attention(head: Head, position: number): Float32Array {
-  const { window, scale } = head;
+  const { window, scale, sink } = head;
   const query = head.queries[position] ?? [];
   const isVisible = (j: number): boolean =>
     j <= position && (window === 0 || j > position - window);
@@ -147,9 +163,9 @@ export function attention(head: Head, position: number): Float32Array {
     const score = isVisible(j) ? productA(key, query) : Number.NEGATIVE_INFINITY;
     return scale === 1 ? score : multiply(score, scale);
   });
-  const most = largest(scores);
+  const most = largest(sink === undefined ? scores : [sink, ...scores]);
   const e = scores.map((score, j) => (isVisible(j) ? exp(subtract(score, most)) : 0));
-  const total = sum(e);
+  const total = sink === undefined ? sum(e) : add(sum(e), exp(subtract(sink, most)));
   return Float32Array.from(query, (_, c) => {
     let a = 0;
     for (const [j, value] of head.values.entries()) {
@@ -224,4 +240,50 @@ export function fixedPoint(q: number): bigint | undefined {
   const whole = mantissa / unit;
   const isUp = 2n * rest > unit || (2n * rest === unit && whole % 2n === 1n);
   return isUp ? whole + 1n : whole;
+}
+
+/** §13, one chunk in place. `weights` has the taps of one column after those of another. */
+export function convolve(rows: readonly Float32Array[], weights: Float32Array): void {
+  const before = rows.map((row) => row.slice());
+  for (const [p, row] of rows.entries()) {
+    const taps = weights.length / row.length;
+    for (const c of row.keys()) {
+      let a = 0;
+      for (let j = 0; j < taps; j++) {
+        const x = before[p - (taps - 1) + j];
+        if (x !== undefined) a = fma(at(weights, c * taps + j), at(x, c), a);
+      }
+      row[c] = silu(a);
+    }
+  }
+}
+
+function softplus(x: number): number {
+  const e = exp(x > 0 ? -x : x);
+  const s = divide(e, add(2, e));
+  let r = divide(2, 15);
+  for (const c of [13, 11, 9, 7, 5, 3, 1]) r = fma(r, multiply(s, s), divide(2, c));
+  return fma(r, s, larger(x, 0));
+}
+
+interface DeltaHead extends Pick<Head, 'queries' | 'keys' | 'values'> {
+  readonly decays: ArrayLike<number>;
+  readonly strengths: ArrayLike<number>;
+  readonly rate: number;
+}
+
+/** §13, one head of one chunk: its values become its outputs. */
+export function delta({ queries, keys, values, decays, strengths, rate }: DeltaHead): void {
+  const d = values[0]?.length ?? 0;
+  const columns = Array.from({ length: d }, () => new Float32Array(d));
+  for (const [p, v] of values.entries()) {
+    const [q = [], k = []] = [queries[p], keys[p]];
+    const gamma = exp(multiply(rate, softplus(at(decays, p))));
+    const beta = sigmoid(at(strengths, p));
+    for (const [c, state] of columns.entries()) {
+      const u = multiply(beta, fma(-gamma, productA(state, k), at(v, c)));
+      state.set(state.map((s, i) => fma(at(k, i), u, multiply(gamma, s))));
+      v[c] = productA(state, q);
+    }
+  }
 }

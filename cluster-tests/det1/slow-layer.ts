@@ -33,7 +33,10 @@ export interface SlowModel {
 }
 
 type Of<Kind extends Operation['kind']> = Extract<Operation, { kind: Kind }>;
-type OfOneToken = Exclude<Operation, Of<'collect' | 'attention' | 'experts'>>;
+type OfOneToken = Exclude<
+  Operation,
+  Of<'collect' | 'attention' | 'experts' | 'convolve' | 'delta'>
+>;
 
 const at = (numbers: ArrayLike<number>, index: number): number => numbers[index] ?? Number.NaN;
 
@@ -58,8 +61,7 @@ function inRuns(
 }
 
 function gated(activation: Activation, gate: Float32Array, up: Float32Array): Float32Array {
-  const curve = activation === 'gelu' ? det1.gelu : det1.silu;
-  return gate.map((g, i) => multiply(curve(g), at(up, i)));
+  return up.map((u, i) => det1.gates[activation](at(gate, gate.length === 1 ? 0 : i), u));
 }
 
 class SlowLayer {
@@ -94,6 +96,8 @@ class SlowLayer {
     if (operation.kind === 'collect') this.#collect(operation);
     else if (operation.kind === 'attention') this.#attend(operation);
     else if (operation.kind === 'experts') this.#experts(operation);
+    else if (operation.kind === 'convolve') this.#convolve(operation);
+    else if (operation.kind === 'delta') this.#delta(operation);
     else {
       this.#each((token) => {
         const made = this.#rowOf(operation, token);
@@ -138,6 +142,10 @@ class SlowLayer {
           return at(row, i - place + (place < half ? 2 * place : 2 * (place - half) + 1));
         });
       }
+      case 'take': {
+        const { from, run, first, width } = operation;
+        return this.#row(from, token).filter((_, i) => i % run >= first && i % run < first + width);
+      }
       case 'rotate':
         return this.#rotated(operation, token);
       case 'gate':
@@ -161,14 +169,53 @@ class SlowLayer {
     }
   }
 
-  #rotated({ into, width, table }: Of<'rotate'>, token: number): ArrayLike<number> {
-    const start = (token % this.#wave.positions) * (width / 2);
+  #rotated(
+    { into, width, table, rotated = width }: Of<'rotate'>,
+    token: number,
+  ): ArrayLike<number> {
+    const start = (token % this.#wave.positions) * (rotated / 2);
     const angles = this.#model.tables[table];
-    const of = (all: Float32Array = new Float32Array(0)) => all.subarray(start, start + width / 2);
+    const of = (all: Float32Array = new Float32Array(0)) => all.subarray(start);
     return inRuns(this.#row(into, token), width, (run) => {
-      det1.rotate(run, of(angles?.cosine), of(angles?.sine));
+      det1.rotate(run.subarray(0, rotated), of(angles?.cosine), of(angles?.sine));
       return run;
     });
+  }
+
+  /** Views of the rows of one chunk. */
+  #chunk(register: Register, chunk: number): Float32Array[] {
+    const { positions } = this.#wave;
+    return Array.from({ length: positions }, (_, p) => this.#row(register, chunk * positions + p));
+  }
+
+  #convolve({ into, weight }: Of<'convolve'>): void {
+    for (let chunk = 0; chunk < this.#wave.chunks; chunk++) {
+      det1.convolve(this.#chunk(into, chunk), this.#numbers(weight));
+    }
+  }
+
+  #delta({ into, queries, keys, decays, strengths, weight, width }: Of<'delta'>): void {
+    const keyHeads = this.#row(keys, 0).length / width;
+    for (let chunk = 0; chunk < this.#wave.chunks; chunk++) {
+      const headOf = (register: Register, head: number): Float32Array[] =>
+        this.#chunk(register, chunk).map((row) => row.subarray(head * width, (head + 1) * width));
+      for (const [head, rate] of this.#numbers(weight).entries()) {
+        det1.delta({
+          queries: headOf(queries, head % keyHeads),
+          keys: headOf(keys, head % keyHeads),
+          values: headOf(into, head),
+          decays: this.#chunk(decays, chunk).map((row) => at(row, head)),
+          strengths: this.#chunk(strengths, chunk).map((row) => at(row, head)),
+          rate,
+        });
+      }
+    }
+  }
+
+  /** With the expert's row of a bias, if there is one. */
+  #biased(numbers: Float32Array, bias: TensorName | undefined, expert: number): Float32Array {
+    if (bias === undefined) return numbers;
+    return numbers.map((x, i) => add(x, at(this.#numbers(bias), expert * numbers.length + i)));
   }
 
   #attend(operation: Of<'attention'>): void {
@@ -187,6 +234,7 @@ class SlowLayer {
           values: headOf(operation.values, keyHead),
           window,
           scale: round(scale),
+          sink: this.#numbers(operation.sinks ?? '')[head],
         };
         for (let position = 0; position < positions; position++) {
           const into = this.#row(operation.into, chunk * positions + position);
@@ -210,8 +258,10 @@ class SlowLayer {
         const expert = at(pairs, 2 * place);
         const weight = at(pairs, 2 * place + 1);
         const both = this.#product(gateUp, expert, from);
-        const x = gated(activation, both.subarray(0, inner), both.subarray(inner));
-        const y = this.#product(down, expert, x);
+        const gate = this.#biased(both.subarray(0, inner), operation.gateBias, expert);
+        const up = this.#biased(both.subarray(inner), operation.upBias, expert);
+        const x = gated(activation, gate, up);
+        const y = this.#biased(this.#product(down, expert, x), operation.downBias, expert);
         sum.set(sum.map((part, i) => fma(weight, at(y, i), part)));
         const key = `${expert} ${chunk}`;
         inputs.set(key, [...(inputs.get(key) ?? []), from]);
@@ -249,12 +299,8 @@ class SlowLayer {
   }
 
   #collect({ from, statistic }: Of<'collect'>): void {
-    const { chunks, positions } = this.#wave;
-    for (let chunk = 0; chunk < chunks; chunk++) {
-      const rows = Array.from({ length: positions }, (_, position) =>
-        this.#row(from, chunk * positions + position),
-      );
-      this.#addSquares(statistic, 0, chunk, rows);
+    for (let chunk = 0; chunk < this.#wave.chunks; chunk++) {
+      this.#addSquares(statistic, 0, chunk, this.#chunk(from, chunk));
     }
   }
 

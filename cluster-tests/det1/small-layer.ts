@@ -47,6 +47,22 @@ const operations: Operation[] = [
   {
     ...{ kind: 'attention', into: 'queries', queries: 'queries', keys: 'keys', values: 'values' },
     ...{ heads: HEADS, keyHeads: KEY_HEADS, width: HEAD, window: 70, scale: 0.5 },
+    sinks: 'rates',
+  },
+  { kind: 'convolve', into: 'queries', weight: 'taps' },
+  { kind: 'take', into: 'decays', from: 'queries', run: HEAD, first: 1, width: 1 },
+  { kind: 'take', into: 'strengths', from: 'queries', run: 2 * HEAD, first: 3, width: 2 },
+  { kind: 'rotate', into: 'keys', width: 2 * HEAD, table: 1, rotated: HEAD },
+  { kind: 'scale', into: 'keys', factor: 0.4 },
+  {
+    kind: 'delta',
+    into: 'queries',
+    queries: 'values',
+    keys: 'keys',
+    decays: 'decays',
+    strengths: 'strengths',
+    weight: 'rates',
+    width: HEAD,
   },
   { kind: 'collect', from: 'queries', statistic: 1 },
   { kind: 'product', into: 'branch', from: 'queries', weight: 'o' },
@@ -62,9 +78,14 @@ const operations: Operation[] = [
   {
     ...{ kind: 'experts', into: 'mixture', from: 'normed', routing: 'routing', used: USED },
     ...{ gateUp: 'gate_up_exps', down: 'down_exps', activation: 'gelu', statistics: [3, 2] },
+    gateBias: 'gate_bias',
+    upBias: 'up_bias',
+    downBias: 'down_bias',
   },
   { kind: 'scale', into: 'mixture', factor: 0.7 },
-  { kind: 'add', into: 'branch', left: 'mixture', right: 'branch' },
+  { kind: 'take', into: 'share', from: 'normed', run: HIDDEN, first: 2, width: 1 },
+  { kind: 'gate', into: 'normed', gate: 'share', up: 'mixture', activation: 'sigmoid' },
+  { kind: 'add', into: 'branch', left: 'normed', right: 'branch' },
   { kind: 'multiply', into: 'branch', weight: 'factor' },
   { kind: 'add', into: 'hidden', left: 'hidden', right: 'branch' },
   {
@@ -96,6 +117,11 @@ const weights: Weight[] = [
   weight('factor', 'F16', [1]),
   weight('output', 'BF16', [HIDDEN, VOCABULARY]),
   weight('q_bias', 'BF16', [HEADS * HEAD]),
+  weight('rates', 'F32', [HEADS]),
+  weight('taps', 'BF16', [4, HEADS * HEAD]),
+  weight('gate_bias', 'BF16', [INNER, EXPERTS]),
+  weight('up_bias', 'F16', [INNER, EXPERTS]),
+  weight('down_bias', 'F32', [HIDDEN, EXPERTS]),
 ];
 
 export const smallLayer: Layer = {
@@ -119,7 +145,10 @@ export const smallLayer: Layer = {
       ['logits', EXPERTS],
       ['routing', 2 * USED],
     ] as const),
-    ...([['mixture', HIDDEN]] as const),
+    ['mixture', HIDDEN],
+    ['decays', HEADS],
+    ['strengths', HEADS],
+    ['share', 1],
   ]),
   reads: [{ register: 'hidden', width: HIDDEN }],
   leaves: [
@@ -182,6 +211,8 @@ export function writeSmallLayer(directory: string): SmallModel {
     );
     // Below 2^-55, in some rows.
     if (of.tensor === 'gate') values.fill(2 ** -60, 40 * HIDDEN, 40 * HIDDEN + 5);
+    // So that the state decays.
+    if (of.tensor === 'rates') values.set(values.map((value) => -Math.abs(value)));
     const [bytes, stored] = store(of.type, values);
     numbers.set(of.tensor, stored);
     const rows = of.shape.slice(1).reduce((a, b) => a * b, 1);

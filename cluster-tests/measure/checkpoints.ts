@@ -15,6 +15,7 @@ import { writeCheckpoint } from '../checkpoints/generate.ts';
 import { seededRandom } from '../checkpoints/random.ts';
 import { addBiases } from '../published/add-biases.ts';
 import { models } from '../published/families.ts';
+import { unpackExperts } from '../published/unpack-experts.ts';
 import { connectQuantd, makeScratch, mustRunQuantd } from '../quantd.ts';
 import { measureSpecs, TOKENS } from './specs.ts';
 import { widenSafetensors } from './widen-safetensors.ts';
@@ -91,7 +92,11 @@ export async function openCheckpoints(): Promise<Checkpoints> {
   const convert = (name: string, type: 'BF16' | 'F32'): Promise<string> =>
     // Each run wants an output directory of its own.
     once(join(type, 'model.gguf'), name, async (path) => {
-      const words = ['convert', await checkpoint(name), '--type', type, '--out', path];
+      // llama.cpp would round to 8 bits what it multiplies by MXFP4.
+      const source = await (name === 'published/gpt-oss'
+        ? once('unpacked', name, (to) => unpackExperts(fixture('gpt-oss'), to))
+        : checkpoint(name));
+      const words = ['convert', source, '--type', type, '--out', path];
       await mustRunQuantd([...words, '--name', basename(name)], { data });
     });
   return {

@@ -72,7 +72,7 @@ export async function openNative(
   return { forward, kernels, places: all };
 }
 
-const placeKey = ({ tensor, type }: Pick<Weight, 'tensor' | 'type'>): string => `${tensor} ${type}`;
+const placeKey = ({ tensor, type, blocks }: Weight): string => `${tensor} ${blocks ?? type}`;
 
 async function placeWeights(
   directory: string,

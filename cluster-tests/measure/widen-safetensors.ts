@@ -6,14 +6,18 @@
 
 import { rewriteSafetensors } from '../checkpoints/rewrite-safetensors.ts';
 
-/** Tensors keep their names, shapes and order. */
+/** Tensors keep their names, shapes and order; the bytes of MXFP4 stay. */
 export function widenSafetensors(bytes: Buffer): Buffer {
   return rewriteSafetensors(bytes, (tensors) =>
-    tensors.map((tensor) => ({
-      ...tensor,
-      dtype: 'F32',
-      bytes: widen(tensor.bytes, tensor.dtype),
-    })),
+    tensors.map((tensor) =>
+      tensor.dtype === 'U8'
+        ? tensor
+        : {
+            ...tensor,
+            dtype: 'F32',
+            bytes: widen(tensor.bytes, tensor.dtype),
+          },
+    ),
   );
 }
 

@@ -33,18 +33,21 @@ const card = { 'README.md': 'README.md' };
 const byGoogle = { ...asSaved, 'config.json': 'config-5.5.json' };
 
 const forms: readonly Form[] = [
-  ...models.flatMap(({ name, hasPieceModel, isNew }) => {
-    const official = { BF16: 'official.json' };
-    const pieces = hasPieceModel && { 'tokenizer.model': 'tokenizer.model' };
-    // Its older tokenizer_config.json says more, which sentence-piece.test.ts looks at.
-    const five = { ...asSaved, 'config.json': 'config-4.json' };
-    const saved = { name, by: 'transformers 5', files: { ...asSaved, ...pieces }, official };
-    if (isNew) return [saved];
-    return [
-      saved,
-      { name, by: 'transformers 4', files: { ...(pieces ? five : byFour), ...pieces }, official },
-    ];
-  }),
+  ...models.flatMap(
+    ({ name, hasPieceModel, hasTemplateFile, isNew, listing = 'official.json' }) => {
+      const official = { BF16: listing };
+      const pieces = hasPieceModel && { 'tokenizer.model': 'tokenizer.model' };
+      // Its older tokenizer_config.json says more, which sentence-piece.test.ts looks at.
+      const five = { ...asSaved, 'config.json': 'config-4.json' };
+      const saved = { name, by: 'transformers 5', files: { ...asSaved, ...pieces }, official };
+      if (isNew) return [saved];
+      const four = hasTemplateFile ? { ...asSaved, ...byFour } : byFour;
+      return [
+        saved,
+        { name, by: 'transformers 4', files: { ...(pieces ? five : four), ...pieces }, official },
+      ];
+    },
+  ),
   ...eightBitNames.map((name) => {
     return { name, by: 'its publisher', files: asSaved, official: { BF16: 'official.json' } };
   }),

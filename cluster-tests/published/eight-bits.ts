@@ -30,7 +30,7 @@ export async function writeEightBits(
     await cp(from, to[form], { recursive: true });
     const changed = rewriteSafetensors(weights, (tensors) =>
       tensors.flatMap((tensor) =>
-        tensor.name.endsWith('_proj.weight') ? stored(tensor)[form] : [tensor],
+        /_proj(?:_qkv|_z)?\.weight$/.test(tensor.name) ? stored(tensor)[form] : [tensor],
       ),
     );
     await writeFile(join(to[form], 'model.safetensors'), changed);

@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts';
 import { vocabularyOf } from '../../daemon/core/calibration/vocabulary.ts';
+import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
 import { describeModel } from '../../daemon/core/models/families.ts';
 import { endDaemons } from '../cluster.ts';
 import { startRun } from '../cluster-run.ts';
@@ -84,7 +85,10 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama_model_quantize'
     await run(['quantize', join(published, name), ...ask]);
     for (const [type, ftype] of Object.entries(types)) {
       const output = join(scratch.path, `${name}-theirs.gguf`);
-      await oracle.quantize({ input: await ggufOf(name), output, ftype });
+      // It refuses experts in MXFP4, unless it is told to leave them.
+      const tensorTypes =
+        name === 'gpt-oss' ? [{ pattern: '_exps', type: blockTypes.MXFP4.id }] : undefined;
+      await oracle.quantize({ input: await ggufOf(name), output, ftype, tensorTypes });
       const ours = await readGguf(join(outputs, `${name}-${type}.gguf`));
       expect(compareGguf({ ours, theirs: await readGguf(output) }), type).toEqual([]);
     }

@@ -18,6 +18,10 @@ export interface PublishedModel {
   readonly name: string;
   /** transformers 4 cannot save it. */
   readonly isNew?: true;
+  /** In place of official.json, whose file has joined tensors that older readers refuse. */
+  readonly listing?: string;
+  /** transformers 4 saved its chat template in a file of its own already. */
+  readonly hasTemplateFile?: true;
   /** It has a tokenizer.model, and llama.cpp cuts text otherwise than transformers: ids-llama-cpp.json. */
   readonly hasPieceModel?: true;
 }
@@ -29,6 +33,9 @@ export const models: readonly PublishedModel[] = [
   { name: 'qwen2' },
   { name: 'qwen3' },
   { name: 'qwen3-moe' },
+  { name: 'qwen35', listing: 'official-apart.json' },
+  { name: 'qwen35-moe' },
+  { name: 'gpt-oss', hasTemplateFile: true },
   { name: 'mistral', hasPieceModel: true },
   { name: 'ministral3', isNew: true },
 ];

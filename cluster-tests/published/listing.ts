@@ -32,7 +32,16 @@ interface ListedTensor {
 const valueTypes = 'u8 i8 u16 i16 u32 i32 f32 bool str array u64 i64 f64'.split(' ');
 const tensorTypes: Readonly<Record<number, string>> = {
   ...{ 0: 'F32', 1: 'F16', 2: 'Q4_0', 3: 'Q4_1', 6: 'Q5_0', 7: 'Q5_1', 8: 'Q8_0', 10: 'Q2_K' },
-  ...{ 11: 'Q3_K', 12: 'Q4_K', 13: 'Q5_K', 14: 'Q6_K', 20: 'IQ4_NL', 23: 'IQ4_XS', 30: 'BF16' },
+  ...{
+    11: 'Q3_K',
+    12: 'Q4_K',
+    13: 'Q5_K',
+    14: 'Q6_K',
+    20: 'IQ4_NL',
+    23: 'IQ4_XS',
+    30: 'BF16',
+    39: 'MXFP4',
+  },
 };
 // Longer values are listed by their digest.
 const CHARACTERS_MAX = 20_000;

@@ -278,6 +278,7 @@ function spoiledOperations(): [string, unknown[]][] {
   const fitting = [
     ...['multiply weight factor', 'multiply into targets', 'scale into targets'],
     ...['norm epsilon -1', 'scale factor -1', 'attention scale -1', 'loss softcap -1'],
+    ...['rotate rotated undefined', 'take into targets', 'gate gate targets'],
   ];
   return smallLayer.operations.flatMap((operation, index) =>
     Object.entries(operation).flatMap(([field, value]) =>

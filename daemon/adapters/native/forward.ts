@@ -195,7 +195,7 @@ function numberTables(
     if (operation.kind !== 'rotate') return fields;
     const table = angles[operation.table];
     if (table === undefined) throw new TypeError(`there is no table ${operation.table}`);
-    const pairs = operation.width / 2;
+    const pairs = (operation.rotated ?? operation.width) / 2;
     const known = tables.findIndex(
       (other) => other.cosine === table.cosine && other.pairs === pairs,
     );
@@ -207,9 +207,18 @@ function numberTables(
 
 const registerFields = [
   ...['into', 'from', 'queries', 'keys', 'values', 'gate', 'up', 'logits', 'routing'],
-  ...['left', 'right', 'targets'],
+  ...['left', 'right', 'targets', 'decays', 'strengths'],
 ];
-const weightFields = ['weight', 'scales', 'gateUp', 'down'];
+const weightFields = [
+  'weight',
+  'scales',
+  'gateUp',
+  'down',
+  'sinks',
+  'gateBias',
+  'upBias',
+  'downBias',
+];
 
 /** The fields of an operation, with numbers in place of names. */
 function numberOperation(operation: Operation, named: Numbers): object {
@@ -226,7 +235,7 @@ function numberOperation(operation: Operation, named: Numbers): object {
 function weightSpec({ weight, pieces }: PlacedWeight): object {
   const [columns, rows = 1, matrices = 1, ...more] = weight.shape;
   if (more.length > 0) throw new TypeError(`${weight.tensor} has more than three dimensions`);
-  const { type, isKeptF32, scaling } = weight;
+  const { type, isKeptF32, scaling, blocks, joinedBlocks, form } = weight;
   return {
     type,
     isKeptF32,
@@ -234,7 +243,11 @@ function weightSpec({ weight, pieces }: PlacedWeight): object {
     rows,
     matrices,
     pieces: pieces.filter(hasRows),
-    ...(scaling !== undefined && { scaling: { ...scaling, factors: factorsOf(pieces) } }),
+    factors: factorsOf(pieces),
+    scaling,
+    blocks,
+    form,
+    joined: weight.joined && (joinedBlocks ?? blocks ?? type),
   };
 }
 

@@ -11,6 +11,10 @@ import type { JsonObject } from './json.ts';
 export const sourceDtypes = { BF16: 2, F16: 2, F32: 4 } as const;
 export type SourceDtype = keyof typeof sourceDtypes;
 
+export function isSourceDtype(name: string): name is SourceDtype {
+  return Object.hasOwn(sourceDtypes, name);
+}
+
 /** Neighbouring bytes of one source file. */
 export interface SourceRange {
   /** Path relative to SOURCE, with `/`; checked to stay inside it. */
@@ -63,6 +67,6 @@ export interface Checkpoint {
   readonly files: readonly SourceFile[];
   /** By name, in the order of the files, and inside a file in the order of their bytes. */
   readonly tensors: ReadonlyMap<string, SourceTensor>;
-  /** The tensors of dtypes that cannot be converted, in the same order. */
+  /** The tensors of dtypes that are no plain numbers, in the same order; of a GGUF those in blocks. */
   readonly unusable: ReadonlyMap<string, UnusableTensor>;
 }

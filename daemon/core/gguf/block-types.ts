@@ -77,6 +77,10 @@ const rows = {
 
 export type BlockTypeName = keyof typeof rows;
 
+export function isBlockType(name: unknown): name is BlockTypeName {
+  return typeof name === 'string' && Object.hasOwn(blockTypes, name);
+}
+
 export const blockTypes: Readonly<Record<BlockTypeName, BlockType>> = rows;
 
 const byId = new Map<number, BlockTypeName>(

@@ -18,8 +18,8 @@ import { type Rope, readRope } from './rope.ts';
 
 // The largest published models have 126 layers, a hidden size of 16384 and 128 heads of 128. The limits
 // leave room for models many times that size, and keep tables and products of a hostile config small.
-const LAYERS_MAX = 1024;
-const WIDTH_MAX = 2 ** 20;
+export const LAYERS_MAX = 1024;
+export const WIDTH_MAX: number = 2 ** 20;
 const HEADS_MAX = 2 ** 14;
 const HEAD_DIM_MAX = 2 ** 12;
 const VOCABULARY_ROWS_MAX = 2 ** 22;
@@ -64,6 +64,8 @@ interface DecoderReading {
   /** Whether transformers' own config of the family has no such value. */
   readonly lacksHeadDim?: boolean;
   readonly skipsRotation?: boolean;
+  /** The default of `partial_rotary_factor`, in a family that has it. */
+  readonly rotatedShare?: number;
 }
 
 /** The values of the text model; models that also see have a separate object for them. */
@@ -80,6 +82,7 @@ export function readDecoderConfig(
     lacksHeadDim = false,
     skipsRotation = false,
     hasExperts = false,
+    rotatedShare,
   }: DecoderReading = {},
 ): DecoderConfig {
   const file = new ConfigReader('config.json', textConfig(root));
@@ -115,7 +118,7 @@ export function readDecoderConfig(
     feedForward: file.integer('intermediate_size', { min: 1, max: WIDTH_MAX }),
     // A larger value would hide the mean square; 0 could divide by zero.
     epsilon: file.number('rms_norm_eps', { min: 1e-12, max: 0.1, default: 1e-6 }),
-    rope: readRope(file, headDim),
+    rope: readRope(file, headDim, rotatedShare),
     tied: file.boolean('tie_word_embeddings', { default: false }),
     ...(skipsRotation && { rotates: readRotating(file, layers) }),
     ...(hasExperts && { mixture: readMixture(file) }),
@@ -170,7 +173,7 @@ function readMixture(file: ConfigReader): Mixture {
   };
 }
 
-function refuse(file: ConfigReader, key: string, why: string): never {
+export function refuse(file: Pick<ConfigReader, 'file'>, key: string, why: string): never {
   throw new FaultError(modelFaults.unsupportedConfig, { file: file.file, key, why });
 }
 

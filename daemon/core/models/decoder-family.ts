@@ -11,12 +11,19 @@
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import { describeByteLevel } from './byte-level.ts';
-import { type DecoderConfig, decoderParameters, readDecoderConfig } from './decoder-config.ts';
+import {
+  type DecoderConfig,
+  decoderParameters,
+  readDecoderConfig,
+  refuse,
+} from './decoder-config.ts';
 import { decoderConfigOf } from './decoder-facts.ts';
 import { type DecoderLayout, matchDecoder } from './decoder-tensors.ts';
-import type { Described, DescribeOptions, ModelFamily } from './family.ts';
+import type { Described, DescribeOptions, ModelFamily, ModelTensor } from './family.ts';
+import type { Forward } from './forward.ts';
 import { plainForward } from './plain-decoder.ts';
 import { describeSentencePiece, isSentencePiece } from './sentence-piece.ts';
+import type { Matched } from './tensor-table.ts';
 
 interface DecoderTraits extends DecoderLayout {
   /** `general.architecture`. */
@@ -38,21 +45,60 @@ interface DecoderTraits extends DecoderLayout {
 }
 
 export function decoderFamily(traits: DecoderTraits): ModelFamily {
-  const { architecture, classes } = traits;
-  const read = ({ config }: Checkpoint): DecoderConfig => readDecoderConfig(config, traits);
+  const { architecture, classes, vocabulary } = traits;
+  return customDecoder({
+    architecture,
+    classes,
+    vocabulary,
+    read: ({ config }) => readDecoderConfig(config, traits),
+    match: (config, checkpoint) => matchDecoder(traits, config, checkpoint),
+    parameters: (config) => [
+      ...decoderParameters(architecture, config),
+      ...(traits.parameters?.(config) ?? []),
+    ],
+    forward: (config, tensors, { isGguf }) =>
+      plainForward(config, tensors, { isPaired: traits.turnsNeighbours && isGguf }),
+    configOf: (facts) => decoderConfigOf(facts, classes[0]),
+  });
+}
+
+interface DecoderSteps<Config>
+  extends Pick<DecoderTraits, 'architecture' | 'classes' | 'vocabulary'> {
+  readonly read: (checkpoint: Checkpoint) => Config;
+  readonly match: (config: Config, checkpoint: Checkpoint) => Matched;
+  /** All keys `<architecture>.*`. */
+  readonly parameters: (config: Config) => KeyValue[];
+  readonly forward: (
+    config: Config,
+    tensors: readonly ModelTensor[],
+    checkpoint: Checkpoint,
+  ) => Forward;
+  readonly configOf: ModelFamily['configOf'];
+}
+
+/** A family with values and tensors of its own, such as gpt-oss.ts. */
+export function customDecoder<Config extends DecoderConfig>(
+  steps: DecoderSteps<Config>,
+): ModelFamily {
+  const { architecture, classes, read, match, configOf } = steps;
   const describe = (checkpoint: Checkpoint, { preTokenizer }: DescribeOptions = {}): Described => {
     const config = read(checkpoint);
-    const { tensors, leftOut } = matchDecoder(traits, config, checkpoint);
-    const { layers, heads, kvHeads, mixture } = config;
+    const { tensors, leftOut } = match(config, checkpoint);
+    const { layers, heads, kvHeads, mixture, rope } = config;
+    const isSaid = rope.scaling !== undefined || tensors[0]?.source.kind === 'generated';
+    if (rope.factors !== undefined && !isSaid) {
+      refuse(
+        { file: 'config.json' },
+        'rope_type',
+        'known for this family are default, linear and yarn',
+      );
+    }
     return {
       shape: { architecture, layers, heads, kvHeads, experts: mixture?.experts ?? 0 },
       tensors,
-      parameters: [
-        ...decoderParameters(architecture, config),
-        ...(traits.parameters?.(config) ?? []),
-      ],
+      parameters: steps.parameters(config),
       vocabulary: [
-        ...(traits.vocabulary?.(checkpoint) ?? []),
+        ...(steps.vocabulary?.(checkpoint) ?? []),
         ...(isSentencePiece(checkpoint)
           ? describeSentencePiece(checkpoint, config.vocabulary)
           : describeByteLevel(checkpoint, config.vocabulary, preTokenizer)),
@@ -66,11 +112,9 @@ export function decoderFamily(traits: DecoderTraits): ModelFamily {
     describe,
     forward: (checkpoint) => {
       const config = read(checkpoint);
-      const { tensors } = matchDecoder(traits, config, checkpoint);
-      const isPaired = traits.turnsNeighbours === true && checkpoint.isGguf === true;
-      return plainForward(config, tensors, { isPaired });
+      return steps.forward(config, match(config, checkpoint).tensors, checkpoint);
     },
-    configOf: (facts) => decoderConfigOf(facts, classes[0]),
-    tensors: (checkpoint) => matchDecoder(traits, read(checkpoint), checkpoint).tensors,
+    configOf,
+    tensors: (checkpoint) => match(read(checkpoint), checkpoint).tensors,
   };
 }

@@ -25,6 +25,8 @@ import {
 export interface DecoderLayout {
   /** Whether each head of q and k has its own norm before the rotation. */
   readonly hasHeadNorms?: boolean;
+  /** Whether q has as many rows again, for a gate behind each head. */
+  readonly hasGatedHeads?: boolean;
   /**
    * Whether llama.cpp rotates neighbours, while transformers rotates the halves of a head: then
    * a GGUF has the rows of q and k in another order.
@@ -53,7 +55,7 @@ export function matchDecoder(
 const GATE_UP = 'gate_up_proj';
 
 /** Some tools store gate and up of all experts in one tensor, which is split here. */
-function withExpertsApart({ tensors, ...others }: Sources): Sources {
+export function withExpertsApart({ tensors, ...others }: Sources): Sources {
   const apart = [...tensors.values()].flatMap((tensor): SourceTensor[] => {
     const { name, shape, offset, bytes } = tensor;
     const [experts = 0, bothRows = 0, columns] = shape;
@@ -71,17 +73,16 @@ function withExpertsApart({ tensors, ...others }: Sources): Sources {
   return { tensors: new Map(apart.map((tensor) => [tensor.name, tensor])), ...others };
 }
 
-const needless = [
+export const needless = [
   // Old exports contain tensors that follow from the config.
   { pattern: /\.rotary_emb\.inv_freq$/, reason: 'rotation follows from config.json' },
   { pattern: /_proj\.activation_scale$/, reason: 'readers multiply without scales of activations' },
 ] as const;
 
-type Row = TensorRow<DecoderConfig>;
+export type Row = TensorRow<DecoderConfig>;
 type Shape = Row['shape'];
 
 const hidden: Shape = (c) => [c.hidden];
-const queries: Shape = (c) => [c.heads * c.headDim, c.hidden];
 const keys: Shape = (c) => [c.kvHeads * c.headDim, c.hidden];
 
 /** The tensors of one feed-forward part, or of the experts in its place. */
@@ -94,13 +95,13 @@ const experts =
   ({ mixture, hidden: size }) =>
     mixture === undefined ? undefined : shape(mixture, size);
 
-const matrix = (source: string, name: string, shape: Shape): Row => {
+export const matrix = (source: string, name: string, shape: Shape): Row => {
   return { source: `${source}.weight`, name: `${name}.weight`, shape, keepF32: false };
 };
-const norm = (source: string, name: string, shape = hidden): Row => {
+export const norm = (source: string, name: string, shape = hidden): Row => {
   return { source: `${source}.weight`, name: `${name}.weight`, shape, keepF32: true };
 };
-const bias = (source: string, name: string, shape: Shape, optional = true): Row => {
+export const bias = (source: string, name: string, shape: Shape, optional = true): Row => {
   return {
     source: `${source}.bias`,
     name: `${name}.bias`,
@@ -120,15 +121,50 @@ const stacked = (source: string, name: string, shape: Shape): Row => {
     perExpert,
   };
 };
-const layer = (row: Row): Row => {
+export const layer = (row: Row): Row => {
   const of = (source: string): string => `model.layers.{N}.${source}`;
   const perExpert = (row.perExpert ?? []).map(of);
   return { ...row, source: of(row.source), name: `blk.{N}.${row.name}`, perExpert };
 };
 
+/** What stands before and behind the layers. */
+export const endRows: readonly Row[] = [
+  matrix('model.embed_tokens', 'token_embd', (c) => [c.vocabulary, c.hidden]),
+  matrix('lm_head', 'output', (c) => (c.tied ? undefined : [c.vocabulary, c.hidden])),
+  norm('model.norm', 'output_norm'),
+];
+
 function tableOf(layout: DecoderLayout): readonly Row[] {
-  const { hasHeadNorms, turnsNeighbours, hasBiases, mayHaveMoreBiases } = layout;
+  const rows = [
+    norm('input_layernorm', 'attn_norm'),
+    ...attentionRows(layout),
+    norm('post_attention_layernorm', 'ffn_norm'),
+    ...feedForwardRows(layout),
+  ];
+  return [...endRows, ...rows.map(layer)];
+}
+
+export function attentionRows(layout: DecoderLayout): Row[] {
+  const { hasHeadNorms, hasGatedHeads, turnsNeighbours, hasBiases, mayHaveMoreBiases } = layout;
+  const queries: Shape = (c) => [(hasGatedHeads ? 2 : 1) * c.heads * c.headDim, c.hidden];
   const heads: Shape = (c) => (hasHeadNorms ? [c.headDim] : undefined);
+  const turned = (row: Row): Row =>
+    turnsNeighbours ? { ...row, headRows: (c) => c.headDim } : row;
+  return [
+    turned(matrix('self_attn.q_proj', 'attn_q', queries)),
+    turned(matrix('self_attn.k_proj', 'attn_k', keys)),
+    matrix('self_attn.v_proj', 'attn_v', keys),
+    turned(bias('self_attn.q_proj', 'attn_q', queries, !hasBiases)),
+    turned(bias('self_attn.k_proj', 'attn_k', keys, !hasBiases)),
+    bias('self_attn.v_proj', 'attn_v', keys, !hasBiases),
+    matrix('self_attn.o_proj', 'attn_output', (c) => [c.hidden, c.heads * c.headDim]),
+    ...(mayHaveMoreBiases ? [bias('self_attn.o_proj', 'attn_output', hidden)] : []),
+    norm('self_attn.q_norm', 'attn_q_norm', heads),
+    norm('self_attn.k_norm', 'attn_k_norm', heads),
+  ];
+}
+
+export function feedForwardRows({ mayHaveMoreBiases }: DecoderLayout): Row[] {
   const up = dense((c) => [c.feedForward, c.hidden]);
   const down = dense((c) => [c.hidden, c.feedForward]);
   const router = experts((m, size) => [m.experts, size]);
@@ -136,41 +172,23 @@ function tableOf(layout: DecoderLayout): readonly Row[] {
   const expertsDown = experts((m, size) => [m.experts, size, m.width]);
   const more = (...row: Parameters<typeof bias>): Row[] =>
     mayHaveMoreBiases ? [bias(...row)] : [];
-  const turned = (row: Row): Row =>
-    turnsNeighbours ? { ...row, headRows: (c) => c.headDim } : row;
   return [
-    matrix('model.embed_tokens', 'token_embd', (c) => [c.vocabulary, c.hidden]),
-    matrix('lm_head', 'output', (c) => (c.tied ? undefined : [c.vocabulary, c.hidden])),
-    norm('model.norm', 'output_norm'),
-    ...[
-      norm('input_layernorm', 'attn_norm'),
-      turned(matrix('self_attn.q_proj', 'attn_q', queries)),
-      turned(matrix('self_attn.k_proj', 'attn_k', keys)),
-      matrix('self_attn.v_proj', 'attn_v', keys),
-      turned(bias('self_attn.q_proj', 'attn_q', queries, !hasBiases)),
-      turned(bias('self_attn.k_proj', 'attn_k', keys, !hasBiases)),
-      bias('self_attn.v_proj', 'attn_v', keys, !hasBiases),
-      matrix('self_attn.o_proj', 'attn_output', (c) => [c.hidden, c.heads * c.headDim]),
-      ...more('self_attn.o_proj', 'attn_output', hidden),
-      norm('self_attn.q_norm', 'attn_q_norm', heads),
-      norm('self_attn.k_norm', 'attn_k_norm', heads),
-      norm('post_attention_layernorm', 'ffn_norm'),
-      matrix('mlp.gate_proj', 'ffn_gate', up),
-      matrix('mlp.up_proj', 'ffn_up', up),
-      matrix('mlp.down_proj', 'ffn_down', down),
-      ...more('mlp.gate_proj', 'ffn_gate', up),
-      ...more('mlp.up_proj', 'ffn_up', up),
-      ...more('mlp.down_proj', 'ffn_down', down),
-      { ...matrix('mlp.gate', 'ffn_gate_inp', router), keepF32: true },
-      stacked('gate_proj', 'ffn_gate_exps', expertsUp),
-      stacked('up_proj', 'ffn_up_exps', expertsUp),
-      stacked('down_proj', 'ffn_down_exps', expertsDown),
-    ].map(layer),
+    matrix('mlp.gate_proj', 'ffn_gate', up),
+    matrix('mlp.up_proj', 'ffn_up', up),
+    matrix('mlp.down_proj', 'ffn_down', down),
+    ...more('mlp.gate_proj', 'ffn_gate', up),
+    ...more('mlp.up_proj', 'ffn_up', up),
+    ...more('mlp.down_proj', 'ffn_down', down),
+    { ...matrix('mlp.gate', 'ffn_gate_inp', router), keepF32: true },
+    stacked('gate_proj', 'ffn_gate_exps', expertsUp),
+    stacked('up_proj', 'ffn_up_exps', expertsUp),
+    stacked('down_proj', 'ffn_down_exps', expertsDown),
   ];
 }
 
-function ropeFactors({ headDim, rope: { factors, scaling } }: DecoderConfig): ModelTensor[] {
+/** The tensor for a kind of rotation that no keys express. */
+function ropeFactors({ rope: { factors, scaling } }: DecoderConfig): ModelTensor[] {
   if (factors === undefined || scaling !== undefined) return [];
   const source = { kind: 'generated', values: factors } as const;
-  return [{ name: 'rope_freqs.weight', shape: [headDim / 2], keepF32: true, source }];
+  return [{ name: 'rope_freqs.weight', shape: [factors.length], keepF32: true, source }];
 }

@@ -8,16 +8,12 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type {
-  Checkpoint,
-  SourceDtype,
-  SourceFile,
-  SourceTensor,
-} from '../checkpoint/checkpoint.ts';
+import type { Checkpoint, SourceFile, UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { isJsonObject, parseJsonFile, parseTextFile } from '../checkpoint/config.ts';
 import type { JsonObject } from '../checkpoint/json.ts';
 import { parseSafetensorsHeader } from '../checkpoint/safetensors.ts';
 import { mergeShards } from '../checkpoint/shard-index.ts';
+import { blockTypes, isBlockType, rowBytes } from '../gguf/block-types.ts';
 import { modelFaults } from './faults.ts';
 import type { HeadWishes } from './measured-model.ts';
 
@@ -25,7 +21,7 @@ interface DescribedFile extends SourceFile {
   /** SHA-256 of the whole file, lower-case hex. */
   readonly digest: string;
   /** The text between its first 8 bytes and its tensors; for a GGUF the tensors themselves. */
-  readonly header: Uint8Array | readonly SourceTensor[];
+  readonly header: Uint8Array | readonly UnusableTensor[];
 }
 
 interface Description {
@@ -117,21 +113,21 @@ function readFile(entry: unknown): DescribedFile {
   return { file, bytes, digest, header: encoder.encode(header) };
 }
 
-const numberBytes: Readonly<Record<SourceDtype, number>> = { BF16: 2, F16: 2, F32: 4 };
-
 /** A tensor of a GGUF, which must be inside its file. */
-function readTensor(entry: unknown, file: string, fileBytes: number): SourceTensor {
+function readTensor(entry: unknown, file: string, fileBytes: number): UnusableTensor {
   const isCount = (value: unknown): value is number =>
     Number.isSafeInteger(value) && Number(value) >= 0;
   if (!isRecord(entry)) throw broken('files.tensors');
   const { name, dtype, shape, offset, bytes } = entry;
   if (typeof name !== 'string') throw broken('files.tensors.name');
-  if (dtype !== 'BF16' && dtype !== 'F16' && dtype !== 'F32') throw broken('files.tensors.dtype');
+  if (!isBlockType(dtype)) throw broken('files.tensors.dtype');
   if (!Array.isArray(shape) || !shape.every(isCount)) throw broken('files.tensors.shape');
   if (!isCount(offset) || !isCount(bytes) || offset + bytes > fileBytes) {
     throw broken('files.tensors.offset');
   }
-  if (shape.reduce((product, size) => product * size, numberBytes[dtype]) !== bytes) {
+  const [columns = 1, ...outer] = shape.toReversed();
+  if (columns % blockTypes[dtype].blockElements !== 0) throw broken('files.tensors.shape');
+  if (outer.reduce((product, size) => product * size, rowBytes(dtype, columns)) !== bytes) {
     throw broken('files.tensors.bytes');
   }
   return { file, name, dtype, shape, offset, bytes };

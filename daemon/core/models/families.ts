@@ -14,6 +14,7 @@ import { modelFaults } from './faults.ts';
 import type { Forward } from './forward.ts';
 import { gemma4 } from './gemma4.ts';
 import { generalKeys } from './general-keys.ts';
+import { gptOss } from './gpt-oss.ts';
 import { llama } from './llama.ts';
 import { mistral3 } from './mistral3.ts';
 import { purposeOf, withPurpose, withQuestion } from './purpose.ts';
@@ -21,12 +22,21 @@ import { quoted } from './quoted.ts';
 import { qwen2 } from './qwen2.ts';
 import { qwen3 } from './qwen3.ts';
 import { qwen3Moe } from './qwen3-moe.ts';
+import { qwen35, qwen35Moe } from './qwen35.ts';
 import { countElements, sizeLabel } from './size-label.ts';
 import { smollm3 } from './smollm3.ts';
 
 const families: readonly ModelFamily[] = [
-  ...[gemma4, llama, mistral3, smollm3],
-  ...[qwen2, qwen3, qwen3Moe],
+  gemma4,
+  gptOss,
+  llama,
+  mistral3,
+  smollm3,
+  qwen2,
+  qwen3,
+  qwen3Moe,
+  qwen35,
+  qwen35Moe,
 ];
 
 interface ModelOptions extends DescribeOptions {

@@ -9,7 +9,6 @@
 
 import type {
   Checkpoint,
-  SourceDtype,
   SourceRange,
   SourceTensor,
   UnusableTensor,
@@ -17,7 +16,7 @@ import type {
 import type { JsonObject } from '../checkpoint/json.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
-import type { Forward, Scaling } from './forward.ts';
+import type { Forward, Scaling, StoredForm } from './forward.ts';
 import type { GgufFacts } from './gguf-facts.ts';
 
 /** The source of a tensor's elements. */
@@ -25,10 +24,13 @@ type TensorSource =
   /** Parts that follow each other, all of one dtype; their bytes are copied. */
   | {
       readonly kind: 'checkpoint';
-      readonly dtype: SourceDtype;
+      readonly dtype: BlockTypeName;
       readonly parts: readonly (SourceTensor | UnusableTensor)[];
-      /** Set if the parts are F8_E4M3, which counts as BF16; each part has factors of its own. */
+      /** Set if the parts are F8_E4M3, which counts as BF16; each matrix has factors of its own. */
       readonly scaling?: Scaling & { readonly factors: readonly SourceRange[] };
+      readonly form?: StoredForm;
+      /** Of all blocks, where the form has them apart. */
+      readonly scales?: SourceRange;
     }
   /** A tensor of a GGUF, which keeps its type unless an output wants another. */
   | {
@@ -46,7 +48,7 @@ export interface ModelTensor {
   readonly name: string;
   /** The name before layers were removed, which an importance matrix uses. */
   readonly originalName?: string;
-  /** Elements per dimension, fastest first, 1 to 4 of them, without trailing ones. */
+  /** Elements per dimension, fastest first, 1 to 4 of them. */
   readonly shape: readonly number[];
   /** Whether converted files always have it as F32 (norms, router, scales). */
   readonly keepF32: boolean;

@@ -8,6 +8,8 @@
  * below). Read next: gemma4-forward.ts, which writes such lists.
  */
 
+import type { BlockTypeName } from '../gguf/block-types.ts';
+
 /** The name of a register. */
 export type Register = string;
 
@@ -45,6 +47,8 @@ export type Operation =
       readonly into: Register;
       readonly width: number;
       readonly table: number;
+      /** Set if only the first numbers of a head rotate. */
+      readonly rotated?: number;
     }
   /** Of each head the numbers that stand in pairs, i beside i + `width` / 2, in their order. §7 */
   | {
@@ -67,8 +71,35 @@ export type Operation =
       /** Keys that a query sees, itself among them; 0 sees all before it. */
       readonly window: number;
       readonly scale: number;
+      /** One for each head. */
+      readonly sinks?: TensorName;
     }
-  /** §3; `into` may be either. */
+  /** Of each `run` numbers those from `first` on, `width` of them. */
+  | {
+      readonly kind: 'take';
+      readonly into: Register;
+      readonly from: Register;
+      readonly run: number;
+      readonly first: number;
+      readonly width: number;
+    }
+  /** In place, each column along the positions by its row of the weight, then silu. §13 */
+  | { readonly kind: 'convolve'; readonly into: Register; readonly weight: TensorName }
+  /** The gated delta recurrence, in place on the values. §13 */
+  | {
+      readonly kind: 'delta';
+      readonly into: Register;
+      readonly queries: Register;
+      readonly keys: Register;
+      /** One number a head, as in `strengths`. */
+      readonly decays: Register;
+      readonly strengths: Register;
+      /** The rate of each head. */
+      readonly weight: TensorName;
+      /** Numbers a head. */
+      readonly width: number;
+    }
+  /** §3; `into` may be either, unless `gate` has only one number a token. */
   | {
       readonly kind: 'gate';
       readonly into: Register;
@@ -93,6 +124,10 @@ export type Operation =
       readonly used: number;
       readonly gateUp: TensorName;
       readonly down: TensorName;
+      /** Each has a row for every expert. */
+      readonly gateBias?: TensorName;
+      readonly upBias?: TensorName;
+      readonly downBias?: TensorName;
       readonly activation: Activation;
       /** Statistic of what enters `gateUp`, and of what enters `down`. */
       readonly statistics: readonly [number, number];
@@ -118,7 +153,7 @@ export type Operation =
       readonly softcap: number;
     };
 
-export type Activation = 'gelu' | 'silu';
+export type Activation = 'gelu' | 'silu' | 'sigmoid' | 'clamped';
 
 /** The inputs of some products, which share their columns' sums. */
 export interface Statistic {
@@ -159,14 +194,36 @@ export interface Scaling {
   readonly type: WeightType;
   readonly rows: number;
   readonly columns: number;
+  /** Set if each run of so many rows has its factors in a range of its own, as otherwise a matrix has. */
+  readonly partRows?: number;
+}
+
+/** How the rows in a checkpoint differ from those of the GGUF; see stored-form.ts. */
+export interface StoredForm {
+  /** The source has twice the rows or columns: the even ones count, or the odd ones. */
+  readonly alternating?: 'rows' | 'columns';
+  readonly isOdd?: boolean;
+  /** Each matrix lies column after column. */
+  readonly isTransposed?: boolean;
+  /** MXFP4 whose bytes hold neighbouring elements, and whose scales are a tensor of their own. */
+  readonly hasScalesApart?: boolean;
+  /** A row is so many groups, which give `run` columns each in turn. */
+  readonly groups?: number;
+  readonly run?: number;
+  /** Of each number. §14 */
+  readonly change?: 'plus-one' | 'negative-exp';
 }
 
 export interface Weight {
   readonly tensor: TensorName;
   /** A tensor whose rows follow those of `tensor` in each matrix; `shape` counts both. */
   readonly joined?: TensorName;
-  /** As it lies in the source. */
+  /** As it lies in the source; with `blocks`, what those are widened to. */
   readonly type: WeightType;
+  readonly blocks?: BlockTypeName;
+  /** Set if `joined` is stored in another type. */
+  readonly joinedBlocks?: BlockTypeName;
+  readonly form?: StoredForm;
   /** Set if it lies there in eight bits. */
   readonly scaling?: Scaling;
   /** A BF16 GGUF holds it in F32, so that it is multiplied in mode A whatever `type` is. */

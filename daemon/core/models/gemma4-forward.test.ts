@@ -51,6 +51,8 @@ function readBy(operation: Operation): Register[] {
       return [operation.left, operation.right];
     case 'loss':
       return [operation.from, operation.targets];
+    default:
+      throw new Error(`Gemma 4 has no ${operation.kind}`);
   }
 }
 

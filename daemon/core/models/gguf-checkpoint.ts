@@ -6,7 +6,15 @@
  * The sums of either are the same, to the bit.
  */
 
-import type { Checkpoint, SourceFile, SourceTensor } from '../checkpoint/checkpoint.ts';
+import {
+  type Checkpoint,
+  isSourceDtype,
+  type SourceFile,
+  type UnusableTensor,
+} from '../checkpoint/checkpoint.ts';
+import { mergeShards } from '../checkpoint/shard-index.ts';
+import { withoutLastOnes } from '../gguf/tensor-size.ts';
+import { isOfExperts } from './categories.ts';
 import { familyNamed } from './families.ts';
 import type { Model, ModelTensor } from './family.ts';
 import { GgufFacts } from './gguf-facts.ts';
@@ -17,13 +25,15 @@ export const ROPE_FACTORS = 'rope_freqs.weight';
 /** Why a GGUF cannot be measured; undefined where it can. */
 export function whyNotMeasured({ shape: { architecture }, tensors }: Model): string | undefined {
   if (familyNamed(architecture) === undefined) return `no family is called ${architecture}`;
-  const packed = tensors.find((tensor) => plainTensor(tensor) === undefined);
-  if (packed?.source.kind !== 'gguf') return undefined;
-  return `${packed.name} is ${packed.source.dtype}`;
+  const packed = tensors.flatMap(storedTensor).find(
+    // gpt-oss has no better numbers than these.
+    ({ name, dtype }) => !isSourceDtype(dtype) && !(dtype === 'MXFP4' && isOfExperts(name)),
+  );
+  return packed && `${packed.name} is ${packed.dtype}`;
 }
 
 /**
- * @param model one that can be measured
+ * @param model of a known family, quantized or not
  * @throws FaultError QD-3302 when its metadata lacks what a forward pass needs
  */
 export function ggufCheckpoint(
@@ -32,9 +42,8 @@ export function ggufCheckpoint(
   factors: Float32Array | undefined,
 ): Checkpoint {
   const config = familyNamed(model.shape.architecture)?.configOf(new GgufFacts(model, factors));
-  const tensors = model.tensors.flatMap((tensor) =>
-    tensor.name === ROPE_FACTORS ? [] : (plainTensor(tensor) ?? []),
-  );
+  const stored = model.tensors.filter(({ name }) => name !== ROPE_FACTORS).flatMap(storedTensor);
+  const { tensors, unusable } = mergeShards([stored], undefined);
   return {
     isGguf: true,
     config: config ?? {},
@@ -43,16 +52,19 @@ export function ggufCheckpoint(
     tokenizerConfig: {},
     chatTemplates: [],
     files,
-    tensors: new Map(tensors.map((tensor) => [tensor.name, tensor])),
-    unusable: new Map(),
+    tensors,
+    unusable,
   };
 }
 
-/** As a checkpoint would have it; undefined where its numbers are packed. */
-function plainTensor({ name, shape, source }: ModelTensor): SourceTensor | undefined {
-  if (source.kind !== 'gguf') return undefined;
+/** As a checkpoint would list it. */
+function storedTensor({ name, shape, source }: ModelTensor): UnusableTensor[] {
+  if (source.kind !== 'gguf') return [];
   const { dtype, parts } = source;
-  const [range] = parts;
-  if (dtype !== 'F32' && dtype !== 'F16' && dtype !== 'BF16') return undefined;
-  return range && { ...range, name, dtype, shape: shape.toReversed() };
+  return parts.map((range) => ({
+    ...range,
+    name,
+    dtype,
+    shape: withoutLastOnes(shape).toReversed(),
+  }));
 }

@@ -8,6 +8,7 @@
  */
 
 import { assert } from '../../../proto/assert.ts';
+import { isSourceDtype } from '../checkpoint/checkpoint.ts';
 import type { ModelTensor } from './family.ts';
 import type {
   Activation,
@@ -27,9 +28,13 @@ export function weightsOf(tensors: readonly ModelTensor[]): Weights {
   const weights = new Map<TensorName, Weight>();
   for (const { name, shape, keepF32, source } of tensors) {
     if (source.kind !== 'checkpoint') continue;
-    const { dtype: type, scaling: found } = source;
+    const { dtype, form, scaling: found } = source;
     const scaling = found && { type: found.type, rows: found.rows, columns: found.columns };
-    weights.set(name, { tensor: name, type, isKeptF32: keepF32, shape, scaling });
+    const blocks = isSourceDtype(dtype) ? undefined : dtype;
+    // Each holds the numbers of the blocks exactly.
+    const widened = dtype === 'MXFP4' ? 'BF16' : 'F32';
+    const type = isSourceDtype(dtype) ? dtype : widened;
+    weights.set(name, { tensor: name, type, isKeptF32: keepF32, shape, scaling, blocks, form });
   }
   return weights;
 }
@@ -52,6 +57,8 @@ interface AttentionOptions {
   /** 0 is none. */
   readonly window: number;
   readonly scale: number;
+  /** Counts where the model has such a tensor. */
+  readonly sinks?: TensorName;
 }
 
 interface ExpertsOptions {
@@ -62,6 +69,10 @@ interface ExpertsOptions {
   /** One tensor with both, or the two. */
   readonly gateUp: TensorName | readonly [gate: TensorName, up: TensorName];
   readonly down: TensorName;
+  /** These count where the model has such tensors. */
+  readonly gateBias?: TensorName;
+  readonly upBias?: TensorName;
+  readonly downBias?: TensorName;
   readonly activation: Activation;
 }
 
@@ -167,9 +178,36 @@ export class LayerWriter {
     this.#operations.push({ kind: 'collect', from, statistic });
   }
 
-  rotate(into: Register, width: number, table: number): void {
+  rotate(into: Register, width: number, table: number, rotated?: number): void {
     assert(this.#width(into) % width === 0, `${into} is no whole number of heads of ${width}`);
-    this.#operations.push({ kind: 'rotate', into, width, table });
+    this.#operations.push({ kind: 'rotate', into, width, table, rotated });
+  }
+
+  /** @param parts the widths of the registers that each run of `from` is cut into, in their order */
+  split(from: Register, parts: Readonly<Record<Register, number>>): void {
+    const run = Object.values(parts).reduce((sum, width) => sum + width, 0);
+    const runs = this.#width(from) / run;
+    assert(Number.isInteger(runs), `${from} is no whole number of runs of ${run}`);
+    let first = 0;
+    for (const [into, width] of Object.entries(parts)) {
+      this.#holds(into, runs * width);
+      this.#operations.push({ kind: 'take', into, from, run, first, width });
+      first += width;
+    }
+  }
+
+  convolve(into: Register, name: TensorName): void {
+    const weight = this.#weight(name);
+    assert(weight.shape[1] === this.#width(into), `${weight.tensor} does not fit ${into}`);
+    this.#operations.push({ kind: 'convolve', into, weight: weight.tensor });
+  }
+
+  delta(options: Omit<Extract<Operation, { kind: 'delta' }>, 'kind'>): void {
+    const { into, width } = options;
+    const weight = this.#weight(options.weight, [this.#width(into) / width]);
+    // Each number of the state is read, decays, is written and is read again.
+    this.#multiplications += 4 * width * this.#width(into);
+    this.#operations.push({ kind: 'delta', ...options, weight: weight.tensor });
   }
 
   unpair(into: Register, from: Register, width: number): void {
@@ -185,12 +223,13 @@ export class LayerWriter {
     assert(Number.isInteger(heads / keyHeads), `${queries} does not divide among ${keys}`);
     assert(this.#width(values) === this.#width(keys), `${values} does not fit ${keys}`);
     this.#holds(into, heads * width);
-    this.#operations.push({ kind: 'attention', ...options, heads, keyHeads });
+    const sinks = this.#optional(options.sinks);
+    this.#operations.push({ kind: 'attention', ...options, heads, keyHeads, sinks });
   }
 
   gate(into: Register, gate: Register, up: Register, activation: Activation): void {
-    assert(this.#width(gate) === this.#width(up), `${gate} does not fit ${up}`);
-    this.#holds(into, this.#width(gate));
+    assert([1, this.#width(up)].includes(this.#width(gate)), `${gate} does not fit ${up}`);
+    this.#holds(into, this.#width(up));
     this.#operations.push({ kind: 'gate', into, gate, up, activation });
   }
 
@@ -220,6 +259,9 @@ export class LayerWriter {
       ...options,
       gateUp: gateUp.tensor,
       down: down.tensor,
+      gateBias: this.#optional(options.gateBias),
+      upBias: this.#optional(options.upBias),
+      downBias: this.#optional(options.downBias),
       statistics: [this.#statistic(names), this.#statistic([options.down])],
     });
   }
@@ -264,14 +306,20 @@ export class LayerWriter {
     return weight;
   }
 
+  #optional(name: TensorName | undefined): TensorName | undefined {
+    return name !== undefined && this.has(name) ? this.#weight(name).tensor : undefined;
+  }
+
   /** Two tensors as one weight, which has the name of the first. */
   #joined(name: TensorName, other: TensorName): Weight {
     const first = this.#find(name);
     const second = this.#find(other, first.shape);
-    const isAlike = second.type === first.type && second.scaling?.type === first.scaling?.type;
+    const isAlike = second.scaling?.type === first.scaling?.type;
     assert(isAlike, `${second.tensor} is stored in another type than ${first.tensor}`);
     const [columns = 0, rows = 0, ...more] = first.shape;
-    const both = { ...first, joined: second.tensor, shape: [columns, 2 * rows, ...more] };
+    const [blocks, joinedBlocks] = [first, second].map((each) => each.blocks ?? each.type);
+    const mixed = blocks !== joinedBlocks && ({ type: 'F32', blocks, joinedBlocks } as const);
+    const both = { ...first, ...mixed, joined: second.tensor, shape: [columns, 2 * rows, ...more] };
     this.#used.set(first.tensor, both);
     return both;
   }

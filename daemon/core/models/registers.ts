@@ -77,6 +77,7 @@ export function registersOf(operation: Operation): readonly Register[] {
     case 'norm':
     case 'product':
     case 'unpair':
+    case 'take':
       return [operation.from, operation.into];
     case 'collect':
       return [operation.from];
@@ -84,9 +85,18 @@ export function registersOf(operation: Operation): readonly Register[] {
     case 'multiply':
     case 'bias':
     case 'rotate':
+    case 'convolve':
       return [operation.into];
     case 'attention':
       return [operation.queries, operation.keys, operation.values, operation.into];
+    case 'delta':
+      return [
+        operation.queries,
+        operation.keys,
+        operation.decays,
+        operation.strengths,
+        operation.into,
+      ];
     case 'gate':
       return [operation.gate, operation.up, operation.into];
     case 'route':

@@ -15,6 +15,8 @@ import { quoted } from './quoted.ts';
 import { frequenciesOf, ln } from './rotation.ts';
 
 export interface Rope {
+  /** Set if only the first numbers of a head rotate. */
+  readonly width?: number;
   readonly base: number;
   /** What the angle of each pair is divided by; undefined is 1. */
   readonly factors?: Float32Array;
@@ -66,21 +68,33 @@ function typeOf(part: ConfigReader | undefined): string {
   return part?.string('rope_type', { default: type }) ?? type;
 }
 
+/** The object that has a value of rotation, else config.json itself. */
+export function holderOf(config: ConfigReader, key: string): ConfigReader {
+  return partsOf(config).find((part) => part.has(key)) ?? config;
+}
+
 /**
- * @param width numbers a head
+ * @param usualShare of a head that rotates, in a family whose readers can rotate a part
  * @throws FaultError QD-2307 for a kind that no GGUF of such a model can say
  */
-export function readRope(config: ConfigReader, width: number): Rope {
+export function readRope(config: ConfigReader, headDim: number, usualShare?: number): Rope {
+  const key = 'partial_rotary_factor';
+  const share = holderOf(config, key).number(key, { default: usualShare ?? 1 });
+  if (share === 1) return readAngles(config, headDim);
+  if (usualShare === undefined) refuse(config, key, 'heads of which only a part rotates');
+  const width = Math.floor(Math.fround(share * headDim));
+  if (width < 2 || width > headDim || width % 2 !== 0) {
+    config.wrong(key, `${width} of ${headDim} numbers cannot rotate in pairs`);
+  }
+  return { ...readAngles(config, width), width };
+}
+
+function readAngles(config: ConfigReader, width: number): Rope {
   const parts = partsOf(config);
-  const holderOf = (key: string): ConfigReader => parts.find((part) => part.has(key)) ?? config;
   // As a GGUF has it: what is measured from either must be the same.
   const base = Math.fround(
-    holderOf('rope_theta').number('rope_theta', { ...BASE, default: 10_000 }),
+    holderOf(config, 'rope_theta').number('rope_theta', { ...BASE, default: 10_000 }),
   );
-  const turned = 'partial_rotary_factor';
-  if (holderOf(turned).number(turned, { default: 1 }) !== 1) {
-    return refuse(config, turned, 'heads of which only a part rotates');
-  }
   const [scaling] = parts;
   const type = typeOf(scaling);
   if (scaling === undefined || type === 'default') return { base };

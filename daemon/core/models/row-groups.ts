@@ -9,9 +9,10 @@
 
 import { assert } from '../../../proto/assert.ts';
 import type { SourceRange } from '../checkpoint/checkpoint.ts';
-import { type BlockTypeName, rowBytes } from '../gguf/block-types.ts';
+import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';
 import type { Scaling } from './forward.ts';
+import { formOf } from './stored-form.ts';
 
 /** Large enough that a read costs little beside its bytes, small enough that a few fit anywhere. */
 export const ROW_GROUP_BYTES_MAX: number = 8 * 1024 * 1024;
@@ -21,8 +22,8 @@ export interface RowGroup {
   readonly rowStart: number;
   readonly rows: number;
   /**
-   * The places of the rows in the source, in order, and last that of their factors if they are of eight
-   * bits; empty for a generated tensor.
+   * The places of the rows in the source, in order, and last that of their factors or scales if those lie
+   * apart; empty for a generated tensor.
    */
   readonly ranges: readonly SourceRange[];
   readonly sourceBytes: number;
@@ -48,9 +49,26 @@ export function scalingOf({ source }: ModelTensor): Scaling | undefined {
   return source.kind === 'checkpoint' ? source.scaling : undefined;
 }
 
-/** The bytes of a row, without the factors of eight bits. */
+/** The bytes that are read for a row, without factors and scales that lie apart. */
 export function sourceRowBytes(tensor: ModelTensor, columns: number): number {
-  return scalingOf(tensor) === undefined ? rowBytes(sourceType(tensor), columns) : columns;
+  if (scalingOf(tensor) !== undefined) return columns;
+  return rowBytes(sourceType(tensor), readColumns(tensor, columns)) - scaleBytes(tensor, columns);
+}
+
+/** The bytes of the scales that are read for a row, where they lie apart. */
+export function scaleBytes(tensor: ModelTensor, columns: number): number {
+  if (!formOf(tensor)?.hasScalesApart) return 0;
+  return readColumns(tensor, columns) / blockTypes.MXFP4.blockElements;
+}
+
+/** Two tensors that alternate both read all of their bytes, in the same pieces. */
+function readColumns(tensor: ModelTensor, columns: number): number {
+  return formOf(tensor)?.alternating === undefined ? columns : 2 * columns;
+}
+
+/** The rows of a slice, or of a part of it that has factors of its own. */
+export function matrixRows(tensor: ModelTensor): number {
+  return scalingOf(tensor)?.partRows ?? tensorRows(tensor.shape, tensor.headRows).rowsPerSlice;
 }
 
 /** The bytes of the factors of one matrix. */
@@ -61,7 +79,7 @@ export function factorBytes({ type, rows, columns }: Scaling, matrix: readonly n
 
 /**
  * Covers every row once, in order; no group crosses from one slice into the next, or holds a part of a
- * head whose rows the GGUF has in another order.
+ * head whose rows the GGUF has in another order, or of a transposed matrix.
  */
 export function cutRowGroups(tensor: ModelTensor): RowGroup[] {
   const { columns, rowsPerSlice, slices } = tensorRows(tensor.shape, tensor.headRows);
@@ -70,13 +88,13 @@ export function cutRowGroups(tensor: ModelTensor): RowGroup[] {
   const countedPerRow = Math.max(bytesPerRow, 2 * columns);
   const { headRows = 1 } = tensor;
   const headsMax = Math.max(1, Math.floor(ROW_GROUP_BYTES_MAX / (countedPerRow * headRows)));
-  const rowsMax = headsMax * headRows;
+  const rowsMax = formOf(tensor)?.isTransposed ? rowsPerSlice : headsMax * headRows;
+  const together = matrixRows(tensor);
   const groups: RowGroup[] = [];
-  for (let slice = 0; slice < slices; slice++) {
-    const factors = factorsOf(tensor, slice);
-    for (let row = 0; row < rowsPerSlice; row += rowsMax) {
-      const rows = Math.min(rowsMax, rowsPerSlice - row);
-      const rowStart = slice * rowsPerSlice + row;
+  for (let first = 0; first < slices * rowsPerSlice; first += together) {
+    for (let rowStart = first; rowStart < first + together; rowStart += rowsMax) {
+      const rows = Math.min(rowsMax, first + together - rowStart);
+      const factors = factorsOf(tensor, rowStart, rows);
       const bytes = rows * bytesPerRow;
       groups.push({
         rowStart,
@@ -89,9 +107,15 @@ export function cutRowGroups(tensor: ModelTensor): RowGroup[] {
   return groups;
 }
 
-/** All factors of a matrix go with each of its row groups: they are few, and so no range crosses another. */
-function factorsOf({ source }: ModelTensor, slice: number): readonly SourceRange[] {
-  const factors = source.kind === 'checkpoint' ? source.scaling?.factors[slice] : undefined;
+function factorsOf(tensor: ModelTensor, rowStart: number, rows: number): readonly SourceRange[] {
+  if (tensor.source.kind !== 'checkpoint') return [];
+  const { scales, scaling } = tensor.source;
+  if (scales !== undefined) {
+    const each = scaleBytes(tensor, tensorRows(tensor.shape).columns);
+    return [{ file: scales.file, offset: scales.offset + rowStart * each, bytes: rows * each }];
+  }
+  // All factors of a matrix go with each of its row groups: they are few, and so no range crosses another.
+  const factors = scaling?.factors[Math.floor(rowStart / matrixRows(tensor))];
   return factors === undefined ? [] : [factors];
 }
 

@@ -24,7 +24,9 @@ export function sizeLabel(tensors: readonly ModelTensor[], experts: number): str
   for (const { name, shape, source } of tensors) {
     if (source.kind === 'generated') continue;
     const count = elementsOf(shape);
-    elements += experts > 1 && name.includes('_exps.') ? count / experts : count;
+    // llama.cpp's converter counts the biases of all experts.
+    const isOfEach = name.includes('_exps.') && !name.endsWith('.bias');
+    elements += experts > 1 && isOfEach ? count / experts : count;
   }
   return experts > 1 ? `${experts}x${rounded(elements)}` : rounded(elements);
 }

@@ -14,6 +14,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { Checkpoint, SourceTensor, UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
 import { isUsable } from '../checkpoint/safetensors.ts';
+import { isBlockType } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';
 import { modelFaults } from './faults.ts';
 import { quoted } from './quoted.ts';
@@ -38,7 +39,11 @@ export interface TensorRow<Config> {
   readonly perExpert?: readonly string[];
   /** As in ModelTensor. */
   readonly headRows?: (config: Config) => number;
+  /** What a conversion makes of the checkpoint's tensor, if not a copy: see stored-form.ts. */
+  readonly convert?: Convert;
 }
+
+type Convert = (tensor: ModelTensor) => ModelTensor;
 
 interface Expected {
   readonly source: string;
@@ -48,6 +53,7 @@ interface Expected {
   readonly optional: boolean;
   readonly perExpert: readonly string[];
   readonly headRows: number | undefined;
+  readonly convert: Convert | undefined;
 }
 
 /** Unused tensors that an output does not need, and why. */
@@ -63,12 +69,13 @@ interface LeaveOut {
 export function plainName(name: string): string {
   const inner = name
     .replaceAll('language_model.', '')
-    .replace(/^(?:(?:_orig_mod|module|base_model\.model|pretrained_model)\.)+/, '');
+    .replace(/^(?:(?:_orig_mod|module|base_model\.model|pretrained_model)\.)+/, '')
+    .replace(/^model\.mtp\./, 'mtp.');
   return /^(?:embed_tokens|layers\.|norm\.|per_layer_)/.test(inner) ? `model.${inner}` : inner;
 }
 
 export const otherTowers: LeaveOut = {
-  pattern: /vision_|vision\.|audio_|audio\.|projector\.|patch_embed/,
+  pattern: /vision_|vision\.|visual\.|audio_|audio\.|projector\.|patch_embed/,
   reason: 'image and sound towers belong in a separate mmproj file',
 };
 
@@ -102,7 +109,7 @@ const NAMES_SHOWN_MAX = 3;
 
 /** The same rows for a GGUF, which has every tensor whole, under its own name. */
 export function inGguf<Config>(table: readonly TensorRow<Config>[]): readonly TensorRow<Config>[] {
-  return table.map(({ perExpert, headRows, ...row }) => ({ ...row, source: row.name }));
+  return table.map(({ perExpert, headRows, convert, ...row }) => ({ ...row, source: row.name }));
 }
 
 /** Every tensor that a model of this config has: the table's rows, those with `{N}` per layer. */
@@ -126,6 +133,7 @@ export function expectTensors<Config>(
         optional: row.optional?.(config, layer) ?? false,
         perExpert: (row.perExpert ?? []).map(inLayer),
         headRows: row.headRows?.(config),
+        convert: row.convert,
       });
     }
   }
@@ -147,8 +155,14 @@ export function matchTensors(
   for (const wanted of expected) {
     const parts = takeParts(wanted, unused);
     if (parts === undefined) continue;
+    const { name, shape, keepF32, headRows, convert } = wanted;
+    const packed = sources.isGguf
+      ? blocksSource(parts)
+      : (microscaleSource(wanted, parts, unused) ?? eightBitSource(wanted, parts, unused));
+    const source = packed ?? plainSource(wanted, parts);
+    const tensor = { name, shape: ggufShape(shape), keepF32, headRows, source };
     found.push({
-      tensor: modelTensor(wanted, parts, unused),
+      tensor: convert?.(tensor) ?? tensor,
       position: parts.reduce((least, { position }) => Math.min(least, position), Infinity),
     });
   }
@@ -249,15 +263,7 @@ function shapeText(shape: SourceShape): string {
   return `[${shape.join(', ')}]`;
 }
 
-function modelTensor(
-  wanted: Expected,
-  held: readonly Held[],
-  unused: Map<string, Held>,
-): ModelTensor {
-  const { name, shape, keepF32, headRows } = wanted;
-  const plain = { name, shape: ggufShape(shape), keepF32, headRows };
-  const eightBit = eightBitSource(wanted, held, unused);
-  if (eightBit !== undefined) return { ...plain, source: eightBit };
+function plainSource({ name }: Expected, held: readonly Held[]): ModelTensor['source'] {
   const parts = held.map(({ tensor }) => usable(tensor));
   const [first] = parts;
   assert(first !== undefined, `${name} has no source`);
@@ -269,7 +275,31 @@ function modelTensor(
       why: `it is ${other.dtype}, ${first.name} is ${first.dtype}`,
     });
   }
-  return { ...plain, source: { kind: 'checkpoint', dtype: first.dtype, parts } };
+  return { kind: 'checkpoint', dtype: first.dtype, parts };
+}
+
+/** A tensor of a GGUF, in whatever type. */
+function blocksSource([held]: readonly Held[]): ModelTensor['source'] | undefined {
+  if (held === undefined || !isBlockType(held.tensor.dtype)) return undefined;
+  return { kind: 'checkpoint', dtype: held.tensor.dtype, parts: [held.tensor] };
+}
+
+/** MXFP4 as transformers stores it: `…_blocks` with its `…_scales`, which are taken out of `unused` too. */
+function microscaleSource(
+  wanted: Expected,
+  [held]: readonly Held[],
+  unused: Map<string, Held>,
+): ModelTensor['source'] | undefined {
+  const source = wanted.source.replace(/_blocks$/, '_scales');
+  if (held === undefined || source === wanted.source) return undefined;
+  const [scales] = takeParts({ ...wanted, source, shape: wanted.shape.slice(0, -1) }, unused) ?? [];
+  assert(scales !== undefined, `${source} is not optional`);
+  for (const { file, name, dtype } of [held.tensor, scales.tensor]) {
+    if (dtype === 'U8') continue;
+    throw new FaultError(checkpointFaults.dtypeUnsupported, { file, tensor: name, why: dtype });
+  }
+  const form = { hasScalesApart: true };
+  return { kind: 'checkpoint', dtype: 'MXFP4', parts: [held.tensor], form, scales: scales.tensor };
 }
 
 // As Qwen publishes them; Mistral has one factor for a whole matrix.

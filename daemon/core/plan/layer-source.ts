@@ -12,9 +12,10 @@ import { LEAF_BYTES } from '../../../proto/peer-messages.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { TensorName, Weight } from '../models/forward.ts';
 import { cutRowGroups, scalingOf, sourceRowBytes, tensorRows } from '../models/row-groups.ts';
+import { formOf } from '../models/stored-form.ts';
 import { digestOf } from './plan.ts';
 
-/** Rows of one tensor that are neighbours in one file, or the factors of the matrix before them. */
+/** Rows of one tensor that are neighbours in one file, or the factors or scales of those before them. */
 export interface LayerPiece {
   readonly file: string;
   /** SHA-256 of the whole file, lower-case hex. */
@@ -41,7 +42,7 @@ export function weightSources(
     const tensor = tensors.get(name);
     assert(tensor !== undefined, `the model has a tensor ${name}`);
     const bytesPerRow = sourceRowBytes(tensor, tensorRows(tensor.shape).columns);
-    const hasFactors = scalingOf(tensor) !== undefined;
+    const hasFactors = scalingOf(tensor) !== undefined || formOf(tensor)?.hasScalesApart;
     const groups = cutRowGroups(tensor);
     return groups.flatMap(({ ranges }, at) => {
       const factors = hasFactors ? ranges.at(-1) : undefined;
@@ -92,10 +93,9 @@ export function leavesOf({ bytes }: Pick<LayerPiece, 'bytes'>): number {
   return Math.ceil(bytes / LEAF_BYTES);
 }
 
-/** Source bytes of some weights. */
+/** Source bytes of some weights; a piece that two tensors share counts once. */
 export function sourceBytesOf(sources: readonly WeightSource[]): number {
-  return sources.reduce(
-    (sum, { pieces }) => sum + pieces.reduce((bytes, piece) => bytes + piece.bytes, 0),
-    0,
-  );
+  const all = sources.flatMap(({ pieces }) => pieces);
+  const sizes = new Map(all.map(({ file, offset, bytes }) => [`${offset} ${file}`, bytes]));
+  return [...sizes.values()].reduce((sum, bytes) => sum + bytes, 0);
 }

@@ -16,18 +16,22 @@ import {
   type RunId,
   type SourceOrigin,
 } from '../../../proto/peer-messages.ts';
-import type { SourceDtype } from '../checkpoint/checkpoint.ts';
-import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
+import { isSourceDtype } from '../checkpoint/checkpoint.ts';
+import { type BlockTypeName, blockTypes, isBlockType, rowBytes } from '../gguf/block-types.ts';
 import type { Sha256, UnitId } from '../ids/unit-id.ts';
 import type { ModelTensor } from '../models/family.ts';
+import type { StoredForm } from '../models/forward.ts';
 import {
   factorBytes,
+  matrixRows,
   type RowGroup,
+  scaleBytes,
   scalingOf,
   sourceRowBytes,
   sourceType,
   tensorRows,
 } from '../models/row-groups.ts';
+import { formOf } from '../models/stored-form.ts';
 import { type TaskExtentIndex, taskExtents } from './extent-list.ts';
 import {
   digestOf,
@@ -79,6 +83,7 @@ export function leaseOf(
     rows: group.rows,
     headRows: tensor.headRows,
     scaling,
+    form: formOf(tensor),
     pieces: group.ranges.map(({ file, offset, bytes }, at) => ({
       file,
       fileDigest: digestOf(plan.fileDigests, file),
@@ -99,6 +104,8 @@ export function leaseOf(
 // some 2^18 elements, and a coordinator that asks for more than this is not believed.
 const SOURCE_BYTES_MAX = 64 * 1024 * 1024;
 const RESULT_BYTES_MAX = 256 * 1024 * 1024;
+// The kernels read a row that has a form whole.
+const FORM_COLUMNS_MAX = 2 ** 20;
 
 /** Why a lease cannot be meant seriously; its sender is broken or hostile. */
 export class BadLease extends Error {
@@ -124,11 +131,15 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
     shape: lease.shape,
     keepF32: false,
     headRows,
-    source: sourceOf(element, lease.scaling),
+    source: sourceOf(element, lease),
   };
+  const together = matrixRows(tensor);
+  demand((lease.rowStart % together) + lease.rows <= together, 'rows beyond their factors');
+  demand(hasSoundForm(lease, columns, rowsPerSlice), 'a form that does not fit its rows');
   const scaling = scalingOf(tensor);
-  const factors = scaling === undefined ? 0 : factorBytes(scaling, [columns, rowsPerSlice]);
-  const sourceBytes = lease.rows * sourceRowBytes(tensor, columns) + factors;
+  const factors = scaling === undefined ? 0 : factorBytes(scaling, [columns, together]);
+  const sourceBytes =
+    lease.rows * (sourceRowBytes(tensor, columns) + scaleBytes(tensor, columns)) + factors;
   demand(sourceBytes <= SOURCE_BYTES_MAX, 'too many source bytes');
   demand(headRows === undefined || hasWholeHeads(lease, headRows), 'rows that are no whole heads');
   for (const { offset, bytes, leaves } of lease.pieces) {
@@ -145,7 +156,7 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
     ranges: lease.pieces.map(({ file, offset, bytes }) => ({ file, offset, bytes })),
     sourceBytes,
   };
-  const inputs = sourceFields(element, lease.pieces, scaling);
+  const inputs = sourceFields(tensor, lease.pieces);
   const extents = lease.extents.map((extent) => {
     const type = blockTypeOf(extent.type);
     const isWeighted = lease.importance !== undefined && isMadeWithImportance(type, element);
@@ -178,27 +189,43 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
   };
 }
 
-function sourceOf(element: BlockTypeName, scaling: Lease['scaling']): ModelTensor['source'] {
-  if (scaling === undefined) return { kind: 'gguf', dtype: element, parts: [], shard: 0 };
+function sourceOf(element: BlockTypeName, { scaling, form: said }: Lease): ModelTensor['source'] {
+  // peer.proto lets only the known words through.
+  const form = said as StoredForm | undefined;
+  if (scaling === undefined) return { kind: 'checkpoint', dtype: element, parts: [], form };
   const type = blockTypeOf(scaling.type);
-  demand(element === 'BF16' && isPlain(type), 'numbers of eight bits that are no BF16');
+  demand(element === 'BF16' && isSourceDtype(type), 'numbers of eight bits that are no BF16');
   return {
     kind: 'checkpoint',
     dtype: element,
     parts: [],
     scaling: { ...scaling, type, factors: [] },
+    form,
   };
 }
 
 /** Only plain numbers are taken in another order than they lie. */
 function hasWholeHeads({ element, rowStart, rows }: Lease, headRows: number): boolean {
   return (
-    isPlain(element) && headRows % 2 === 0 && rowStart % headRows === 0 && rows % headRows === 0
+    isSourceDtype(element) &&
+    headRows % 2 === 0 &&
+    rowStart % headRows === 0 &&
+    rows % headRows === 0
   );
 }
 
-function isPlain(element: string): element is SourceDtype {
-  return element === 'F32' || element === 'F16' || element === 'BF16';
+/** As the kernels want it (kernels/stored-rows.cpp). */
+function hasSoundForm(lease: Lease, columns: number, rowsPerSlice: number): boolean {
+  const { form, element } = lease;
+  if (form === undefined) return true;
+  const { alternating, isOdd, isTransposed, groups, run = 0, change } = form;
+  if (lease.headRows !== undefined || columns > FORM_COLUMNS_MAX) return false;
+  if ((isOdd && !alternating) || (isTransposed && lease.rows !== rowsPerSlice)) return false;
+  if (form.hasScalesApart) {
+    return element === 'MXFP4' && alternating !== 'columns' && !isTransposed && !groups && !change;
+  }
+  if (lease.scaling !== undefined && (isTransposed || alternating)) return false;
+  return isSourceDtype(element) && (groups === undefined || columns % (groups * run) === 0);
 }
 
 function checkExtent(
@@ -214,8 +241,8 @@ function checkExtent(
 }
 
 function blockTypeOf(name: string): BlockTypeName {
-  demand(Object.hasOwn(blockTypes, name), 'an unknown block type');
-  return name as BlockTypeName;
+  demand(isBlockType(name), 'an unknown block type');
+  return name;
 }
 
 function demand(condition: boolean, why: string): asserts condition {

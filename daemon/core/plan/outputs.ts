@@ -20,7 +20,12 @@ import { checkSources, leavePackedExperts } from '../models/gguf-source.ts';
 import { estimateData } from '../recipe/estimate.ts';
 import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
-import { checkImportance, checkMakeable, missingImportance } from '../recipe/requirements.ts';
+import {
+  checkImportance,
+  checkMakeable,
+  missingImportance,
+  raiseMtpLayers,
+} from '../recipe/requirements.ts';
 import { assignTypes } from '../recipe/type-rules.ts';
 import { planFaults } from './faults.ts';
 import { formerFiles } from './former-names.ts';
@@ -98,15 +103,21 @@ export function planOutputs(
       options: choices,
       hasImportance: importance !== undefined,
     });
-    const { assignments, kept } = leavePackedExperts(wanted, recipeTensors, leavesPackedExperts);
+    const measured = new Set(importance?.tensors.keys());
+    const packed = leavePackedExperts(wanted, recipeTensors, leavesPackedExperts);
+    const { assignments, raised } = raiseMtpLayers(
+      packed.assignments,
+      recipeTensors,
+      ftype,
+      measured,
+    );
     const changes = checkSources(assignments, recipeTensors, options.allowRequantize);
     checkMakeable(changes, tensors, ftype);
     if (importance !== undefined) checkSizes(importance, recipeTensors, changes);
-    const measured = new Set(importance?.tensors.keys());
     const missing = missingImportance(changes, tensors, ftype, measured);
     if (!options.dryRun) checkImportance(changes, tensors, ftype, measured);
-    const notices =
-      missing === undefined ? kept : [`${missing.why}, which need importance`, ...kept];
+    const needs = missing === undefined ? [] : [`${missing.why}, which need importance`];
+    const notices = [...needs, ...packed.kept, ...raised];
     const metadata = mergeMetadata(
       [
         ...model.general,
@@ -146,19 +157,22 @@ function partsOf(
 
 /**
  * The output of a plain conversion: every tensor in the order of the checkpoint, of one type save
- * for those that a converted file always holds as F32.
+ * for those that a converted file always holds as F32. MXFP4 stays so, but in an F32 file.
  * @throws FaultError if `ftype` packs its elements in blocks
  */
 export function planConversion(model: Model, file: string, ftype: Ftype): OutputPlan {
   if (blockTypes[ftype.type].quantized) {
     throw new FaultError(planFaults.notPlain, { why: ftype.name });
   }
-  const assignments = model.tensors.map(({ keepF32 }): TypeAssignment => {
-    return { type: keepF32 ? 'F32' : ftype.type, reason: 'default' };
+  const isKept = (tensor: ModelTensor): boolean => isPacked(tensor) && ftype.type !== 'F32';
+  const stated = model.tensors.some(isKept) ? parseFtype('MXFP4_MOE') : ftype;
+  const assignments = model.tensors.map((tensor): TypeAssignment => {
+    if (isKept(tensor)) return { type: 'MXFP4', reason: 'kept' };
+    return { type: tensor.keepF32 ? 'F32' : ftype.type, reason: 'default' };
   });
   const metadata = [
     ...model.general,
-    ...withFileType(model.parameters, fileType(ftype)),
+    ...withFileType(model.parameters, fileType(stated)),
     quantizationVersion,
     ...model.vocabulary,
   ];
@@ -186,9 +200,14 @@ function checkNames(outputs: readonly RecipeOutput[], { stem }: OutputOptions): 
 }
 
 /** The type of a tensor in a lossless file; for a GGUF its own type. */
-function storedType({ source, keepF32 }: ModelTensor, native: BlockTypeName): BlockTypeName {
-  if (source.kind === 'gguf') return source.dtype;
-  return keepF32 ? 'F32' : native;
+function storedType(tensor: ModelTensor, native: BlockTypeName): BlockTypeName {
+  if (tensor.source.kind === 'gguf') return tensor.source.dtype;
+  if (isPacked(tensor)) return 'MXFP4';
+  return tensor.keepF32 ? 'F32' : native;
+}
+
+function isPacked({ source }: ModelTensor): boolean {
+  return source.kind === 'checkpoint' && source.dtype === 'MXFP4';
 }
 
 /** The type the model's matrices have in a conversion that loses nothing. */
@@ -198,6 +217,7 @@ function nativeType(tensors: readonly ModelTensor[]): BlockTypeName {
       keepF32 || source.kind !== 'checkpoint' ? [] : [source.dtype],
     ),
   );
+  dtypes.delete('MXFP4');
   const [only] = dtypes;
   return dtypes.size === 1 && only !== undefined ? only : 'F32';
 }
@@ -212,9 +232,14 @@ function fileType({ id }: Ftype): KeyValue {
 }
 
 /** The value in the source, if it has one; for a checkpoint that of its lossless conversion. */
-function fileTypeOfCopy({ fileType: stated, shards }: Model, native: BlockTypeName): KeyValue[] {
+function fileTypeOfCopy(
+  { fileType: stated, shards, tensors }: Model,
+  native: BlockTypeName,
+): KeyValue[] {
   if (stated !== undefined) return [stated];
-  return shards === undefined ? [fileType(parseFtype(native))] : [];
+  return shards === undefined
+    ? [fileType(parseFtype(tensors.some(isPacked) ? 'MXFP4_MOE' : native))]
+    : [];
 }
 
 /** The value of the key, which the reader has checked, else the default. */

@@ -69,7 +69,7 @@ test('row groups cover every row once, inside one slice, from the right bytes', 
       expect(byte).toBe(
         columns *
           row *
-          (tensor.source.kind === 'checkpoint' ? sourceDtypes[tensor.source.dtype] : 4),
+          (tensor.source.kind === 'checkpoint' ? rowBytes(tensor.source.dtype, 1) : 4),
       );
     }),
     { numRuns: 60 },

@@ -11,11 +11,11 @@ import { assert } from '../../../proto/assert.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { GgufLayout } from '../gguf/layout.ts';
+import { canonicalJson } from '../ids/canonical.ts';
 import { type Field, outputId, type Sha256, type UnitId, unitId } from '../ids/unit-id.ts';
 import { sliceOf, type TensorImportance, usesImportance } from '../importance/importance.ts';
 import { numberBytes } from '../importance/weights.ts';
 import type { ModelTensor } from '../models/family.ts';
-import type { Scaling } from '../models/forward.ts';
 import {
   cutRowGroups,
   type RowGroup,
@@ -23,6 +23,7 @@ import {
   sourceType,
   tensorRows,
 } from '../models/row-groups.ts';
+import { formOf } from '../models/stored-form.ts';
 import {
   type OutputExtentIndex,
   type OutputExtents,
@@ -198,7 +199,7 @@ function inputFields(tensor: ModelTensor, group: RowGroup, request: PlanRequest)
     ...range,
     fileDigest: digestOf(request.fileDigests, range.file),
   }));
-  return sourceFields(tensor.source.dtype, pieces, scalingOf(tensor));
+  return sourceFields(tensor, pieces);
 }
 
 /** The digest of a file that a plan needs. */
@@ -210,12 +211,15 @@ export function digestOf(digests: ReadonlyMap<string, string>, file: string): st
 
 /** The input fields of elements in source files. */
 export function sourceFields(
-  element: BlockTypeName,
+  tensor: ModelTensor,
   pieces: readonly { fileDigest: string; offset: number; bytes: number }[],
-  scaling: Scaling | undefined,
 ): Field[] {
+  const scaling = scalingOf(tensor);
+  const form = formOf(tensor);
   return [
-    element,
+    sourceType(tensor),
+    ...(form === undefined ? [] : ['form', canonicalJson(form)]),
+    ...(scaling?.partRows === undefined ? [] : ['part-rows', scaling.partRows]),
     ...(scaling === undefined ? [] : ['eight-bit', scaling.type, scaling.rows, scaling.columns]),
     ...pieces.flatMap(({ fileDigest, offset, bytes }) => [fileDigest, offset, bytes]),
   ];

@@ -89,9 +89,13 @@ function testsOf(operation: Operation, weights: ReadonlyMap<TensorName, Weight>)
   switch (operation.kind) {
     case 'norm':
     case 'rotate':
-    case 'attention':
     case 'route':
+    case 'convolve':
+    case 'delta':
       return [operation.kind];
+    case 'attention':
+      return operation.sinks === undefined ? ['attention'] : ['attention', 'sinks'];
+    case 'take':
     case 'scale':
     case 'multiply':
     case 'bias':

@@ -8,7 +8,12 @@
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
-import { categoryOf, type RecipeTensor, type TypeAssignment } from '../models/categories.ts';
+import {
+  categoryOf,
+  layerOf,
+  type RecipeTensor,
+  type TypeAssignment,
+} from '../models/categories.ts';
 import type { ModelShape } from '../models/family.ts';
 import { recipeFaults } from './faults.ts';
 import type { Ftype } from './ftypes.ts';
@@ -59,6 +64,32 @@ export function checkImportance(
   const missing = missingImportance(assignments, tensors, ftype, measured);
   if (missing === undefined) return;
   throw new FaultError(recipeFaults.importanceMissing, missing);
+}
+
+/**
+ * An MTP layer has no part in a forward pass, so no matrix covers it. Where `checkImportance` would
+ * refuse the rules' type for it, as llama-quantize does, it gets Q4_K.
+ * @returns `raised`: what the user should know of it
+ */
+export function raiseMtpLayers(
+  wanted: readonly TypeAssignment[],
+  tensors: readonly RecipeTensor[],
+  ftype: Ftype,
+  measured: ReadonlySet<string>,
+): { readonly assignments: readonly TypeAssignment[]; readonly raised: readonly string[] } {
+  const layers = new Set(
+    tensors.flatMap(({ name }) => (name.includes('.nextn.') ? (layerOf(name) ?? []) : [])),
+  );
+  const assignments = pairs(wanted, tensors).map(({ name, assignment }, index): TypeAssignment => {
+    if (assignment.type === tensors[index]?.sourceType) return assignment;
+    const isRuled = layers.has(layerOf(name) ?? -1) && assignment.reason !== 'override';
+    const isRaised = isRuled && needsImportance(name, assignment, ftype) && !measured.has(name);
+    return isRaised ? { type: 'Q4_K', reason: 'mixture' } : assignment;
+  });
+  const isChanged = assignments.some((assignment, index) => assignment !== wanted[index]);
+  const told =
+    'no importance matrix covers the MTP layer: it gets Q4_K in place of types that need one';
+  return { assignments, raised: isChanged ? [told] : [] };
 }
 
 /** The first tensor that `checkImportance` would refuse, and a sentence that names some more. */

@@ -1,6 +1,6 @@
 /** Read headers: the parts of a source's files that describe its tensors. */
 
-import type { Checkpoint, SourceFile, SourceTensor } from '../../core/checkpoint/checkpoint.ts';
+import type { Checkpoint, SourceFile, UnusableTensor } from '../../core/checkpoint/checkpoint.ts';
 import { CONFIG_BYTES_MAX, parseJsonFile } from '../../core/checkpoint/config.ts';
 import type { Source } from '../../ports.ts';
 import { fileIn, readSafetensorsHeader } from './read-file.ts';
@@ -11,16 +11,16 @@ interface Headers<File> {
   /** The bytes of config.json, or its values where the weights have corrected them. */
   readonly config: Uint8Array;
   /** Each file with its header, without the length; of a GGUF, whose header is not text, with its tensors. */
-  readonly files: readonly (File & { readonly header: Uint8Array | readonly SourceTensor[] })[];
+  readonly files: readonly (File & { readonly header: Uint8Array | readonly UnusableTensor[] })[];
 }
 
 export async function readHeaders<File extends SourceFile>(
   source: Source,
-  { isGguf, config: values, tensors }: Checkpoint,
+  { isGguf, config: values, tensors, unusable }: Checkpoint,
   files: readonly File[],
 ): Promise<Headers<File>> {
   if (isGguf) {
-    const listed = [...tensors.values()];
+    const listed = [...tensors.values(), ...unusable.values()];
     return {
       config: new TextEncoder().encode(JSON.stringify(values)),
       files: files.map((each) => {

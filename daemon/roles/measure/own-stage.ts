@@ -91,19 +91,11 @@ async function fetchedPlaces(
   return located;
 }
 
-/** The place of a weight in the source, with neighbouring pieces joined. */
+/** The place of a weight in the source. Neighbouring pieces stay apart: a transposed matrix is one piece. */
 function placeOf({ pieces }: WeightSource, source: Source): WeightPiece[] {
-  const placed: WeightPiece[] = [];
-  let end = -1;
-  for (const { file, offset, bytes, rows } of pieces) {
+  return pieces.map(({ file, offset, rows }) => {
     const path = source.path?.(file);
     assert(path !== undefined, 'a checkpoint lies in files');
-    const last = placed.at(-1);
-    // Factors have no rows.
-    if (last?.path === path && end === offset && last.rows > 0 && rows > 0) {
-      placed[placed.length - 1] = { ...last, rows: last.rows + rows };
-    } else placed.push({ path, offset, rows });
-    end = offset + bytes;
-  }
-  return placed;
+    return { path, offset, rows };
+  });
 }

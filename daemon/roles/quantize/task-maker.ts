@@ -10,7 +10,8 @@ import { FaultError } from '../../../proto/fault.ts';
 import { firstBadBlock } from '../../core/gguf/block-scales.ts';
 import { type BlockTypeName, blockTypes } from '../../core/gguf/block-types.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
-import { scalingOf, sourceType, tensorRows } from '../../core/models/row-groups.ts';
+import { matrixRows, scalingOf, sourceType, tensorRows } from '../../core/models/row-groups.ts';
+import { formOf } from '../../core/models/stored-form.ts';
 import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Extent, Plan, Task } from '../../core/plan/plan.ts';
 import type { Kernels, QuantizeJob, QuantizeResult, Source } from '../../ports.ts';
@@ -139,6 +140,7 @@ export class TaskMaker {
     const result = await this.#kernels.quantize({
       source,
       ...elementOf(task),
+      form: formOf(task.tensor),
       rows: task.group.rows,
       columns: task.columns,
       ...(task.tensor.headRows === undefined ? {} : { headRows: task.tensor.headRows }),
@@ -182,9 +184,8 @@ export class TaskMaker {
 function elementOf({ tensor, group }: Task): Pick<QuantizeJob, 'element' | 'scaling'> {
   const scaling = scalingOf(tensor);
   if (scaling === undefined) return { element: sourceType(tensor) };
-  const { rowsPerSlice } = tensorRows(tensor.shape, tensor.headRows);
   const { type, rows, columns } = scaling;
-  const firstRow = group.rowStart % rowsPerSlice;
+  const firstRow = group.rowStart % matrixRows(tensor);
   return { element: 'F8_E4M3', scaling: { type, rows, columns, firstRow } };
 }
 
@@ -194,7 +195,7 @@ function elementOf({ tensor, group }: Task): Pick<QuantizeJob, 'element' | 'scal
  */
 function isCopy({ tensor, extents }: Task, index: TaskExtentIndex): boolean {
   const type = sourceType(tensor);
-  return extents[index]?.type === type && !isPlainNumber(type);
+  return extents[index]?.type === type && !isPlainNumber(type) && formOf(tensor) === undefined;
 }
 
 function sumOf(sum: Uint8Array | undefined): Pick<MadeExtent, 'sum'> {

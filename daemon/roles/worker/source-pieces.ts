@@ -14,6 +14,7 @@ import {
   type SourcePiece,
 } from '../../../proto/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
 import type { Clock, Kernels, LeafStore, Network, WeightPiece } from '../../ports.ts';
 import { leafKey } from '../proof/leaf-digests.ts';
@@ -47,7 +48,8 @@ export async function provideAll<Piece extends LayerPiece>(
   pieces: readonly Piece[],
   provide: (piece: Piece, into: Uint8Array) => Promise<void>,
 ): Promise<void> {
-  const waiting = [...pieces];
+  // Gate and up of gpt-oss are the same pieces, which two lanes would fetch at once.
+  const waiting = [...new Map(pieces.map((piece) => [pieceKey(piece), piece])).values()];
   const most = waiting.reduce((bytes, piece) => Math.max(bytes, piece.bytes), 0);
   const lane = async (): Promise<void> => {
     // One buffer for all pieces: new ones would keep the garbage collector busy.

@@ -1,0 +1,191 @@
+import { createHash } from 'node:crypto';
+import { readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
+import { BadLease, leaseOf, readLease } from '../../daemon/core/plan/leased-task.ts';
+import { planConversion } from '../../daemon/core/plan/outputs.ts';
+import { planRun } from '../../daemon/core/plan/plan.ts';
+import { parseBlockType, parseFtype } from '../../daemon/core/recipe/ftypes.ts';
+import { encodeWeights } from '../checkpoints/safetensors.ts';
+import { numbersOf } from '../det1/small-layer.ts';
+import { compareGguf } from '../oracle/compare-gguf.ts';
+import { readGguf } from '../oracle/gguf-file.ts';
+import { connectQuantd, makeScratch, mustRunQuantd } from '../quantd.ts';
+import { type Edited, openPublished, type Values } from './edited.ts';
+import { writeEightBits } from './eight-bits.ts';
+import { published } from './families.ts';
+import { differences, type Listing, listGguf } from './listing.ts';
+import { unpackExperts } from './unpack-experts.ts';
+
+// Qwen3.5 and gpt-oss in the forms that their fixtures lack.
+
+async function withConfig(name: string, values: Values): Promise<Edited> {
+  const model = await openPublished(name);
+  model.edit(
+    'config.json',
+    (config) => void Object.assign(config['text_config'] ?? config, values),
+  );
+  return model;
+}
+
+test('the tensors decide whether there is an MTP layer', async () => {
+  const counts = async (model: Edited): Promise<unknown[]> => {
+    const { keys } = await model.describe();
+    return ['block_count', 'nextn_predict_layers'].map((key) => keys.get(`qwen35.${key}`));
+  };
+  expect(await counts(await withConfig('qwen35', { mtp_num_hidden_layers: 0 }))).toEqual([5, 1]);
+  const saved = await openPublished('qwen35');
+  saved.tensors.delete('mtp.layers.0.mlp.up_proj.weight');
+  await expect(counts(saved)).rejects.toThrow(/mtp\.layers\.0\.mlp\.up_proj/);
+  for (const name of saved.tensors.keys()) if (name.startsWith('mtp.')) saved.tensors.delete(name);
+  expect(await counts(saved)).toEqual([4, undefined]);
+});
+
+test.each([
+  ['qwen35', 'attn_output_gate', false],
+  ['qwen35', 'linear_num_value_heads', 5],
+  ['qwen35', 'linear_value_head_dim', 32],
+  ['qwen35', 'linear_conv_kernel_dim', 9],
+  ['qwen35-moe', 'layer_types', ['linear_attention', 'sliding_attention']],
+  ['qwen35-moe', 'norm_topk_prob', false],
+  ['gpt-oss', 'swiglu_limit', 10],
+  ['gpt-oss', 'layer_types', ['full_attention', 'sliding_attention']],
+])('%s with another %s is refused by that name', async (name, key, value) => {
+  await expect((await withConfig(name, { [key]: value })).describe()).rejects.toThrow(key);
+});
+
+test.each(['qwen35', 'gpt-oss'])(
+  'a lease of %s is believed only with its own form',
+  async (name) => {
+    const { model } = await (await openPublished(name)).describe();
+    const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
+    const plan = planRun({
+      tensors: model.tensors,
+      outputs: [planConversion(model, 'x.gguf', parseFtype('BF16'))],
+      fileDigests: new Map([['model.safetensors', '0'.repeat(64)]]),
+      sha256,
+    });
+    for (const [index, { group, extents }] of plan.tasks.entries()) {
+      const leaves = group.ranges.map(() => [new Uint8Array(32)]);
+      const wanted = extents.map((_, at) => at);
+      const lease = leaseOf(plan, index, wanted, { run: '', sources: [], assemblers: [], leaves });
+      expect(readLease(lease, sha256).group).toEqual(group);
+      const form = { ...lease.form, isOdd: !lease.form?.isOdd };
+      expect(() => readLease({ ...lease, form }, sha256)).toThrow(BadLease);
+    }
+  },
+);
+
+describe('whole runs', { tags: 'long' }, () => {
+  let scratch: Awaited<ReturnType<typeof makeScratch>>;
+  let daemon: Awaited<ReturnType<typeof connectQuantd>>;
+  const at = (name: string): string => join(scratch.path, name);
+  beforeAll(async () => {
+    scratch = await makeScratch('forms');
+    daemon = await connectQuantd(at('data'));
+  });
+  afterAll(async () => {
+    await daemon.close();
+    await scratch.remove();
+  });
+
+  let outputs = 0;
+  /** The file that a command writes. */
+  const made = async (...words: readonly string[]): Promise<string> => {
+    const out = at(`${outputs++}.gguf`);
+    await mustRunQuantd([...words, '--out', out], { data: at('data') });
+    return out;
+  };
+  const calibration = [
+    '--calibration',
+    join(published, '../evaluation.txt'),
+    '--chunks',
+    '1',
+    '--ctx',
+    '32',
+  ];
+  const matrixOf = (source: string): Promise<string> => made('imatrix', source, ...calibration);
+
+  const expectAlike = async (one: string, other: string): Promise<void> => {
+    const widened = (source: string) => made('convert', source, '--type', 'F32', '--name', 'x');
+    for (const make of [widened, matrixOf]) {
+      const [ours, theirs] = [await readGguf(await make(one)), await readGguf(await make(other))];
+      expect(compareGguf({ ours, theirs })).toEqual([]);
+    }
+  };
+
+  test('gpt-oss with transposed experts in BF16 is the model that it is in MXFP4', async () => {
+    await unpackExperts(join(published, 'gpt-oss'), at('trained'));
+    await expectAlike(at('trained'), join(published, 'gpt-oss'));
+  });
+
+  test('heads of Qwen3.5 in FP8 move with their factors', async () => {
+    const model = await withConfig('qwen35', {
+      linear_key_head_dim: 128,
+      linear_value_head_dim: 128,
+    });
+    for (const [index, [name, { dtype, shape: before }]] of [...model.tensors].entries()) {
+      if (!/linear_attn\.(?:in_proj_qkv|in_proj_z|conv1d|norm|out_proj)/.test(name)) continue;
+      const shape = before.map((size, axis) =>
+        axis === (name.includes('out_') ? 1 : 0) ? 2 * size : size,
+      );
+      const count = shape.reduce((product, size) => product * size);
+      // They grow along rows and columns, so that no two blocks have the same factor.
+      const numbers = numbersOf(index, count).map(
+        (x, i) => x * ((i + 1) / count + (i % 512) / 2048),
+      );
+      model.tensors.set(name, { dtype, shape, bytes: encodeWeights(numbers, 'BF16') });
+    }
+    await writeEightBits(await model.write(scratch.path), { eight: at('eight'), wide: at('wide') });
+    await expectAlike(at('eight'), at('wide'));
+  });
+
+  test("the joined tensors of llama.cpp's converter give the same sums", async () => {
+    const source = join(published, 'qwen35');
+    const official: Listing = JSON.parse(await readFile(join(source, 'official.json'), 'utf8'));
+    const apart = await readGguf(await made('convert', source, '--type', 'BF16'));
+    const { model } = await (await openPublished('qwen35')).describe();
+    const layout = layoutGguf({
+      metadata: [...model.general, ...model.parameters, ...model.vocabulary],
+      tensors: official.tensors.map(({ name, shape, type }) => ({
+        name,
+        shape,
+        type: parseBlockType(type),
+      })),
+    });
+    const joined = /(qkv|beta)_(gate|alpha)/;
+    const file = new Uint8Array(layout.fileBytes);
+    file.set(layout.header);
+    for (const { name, offset } of layout.tensors) {
+      const names = new Set([name.replace(joined, '$1'), name.replace(joined, '$2')]);
+      const parts = [...names].flatMap((part) =>
+        apart.tensors.filter((each) => each.name === part),
+      );
+      file.set(Buffer.concat(parts.map(({ bytes }) => bytes)), offset);
+    }
+    await writeFile(at('joined.gguf'), file);
+    expect(
+      differences({ ...(await listGguf(at('joined.gguf'))), keys: official.keys }, official),
+    ).toEqual([]);
+
+    const sumsOf = async (of: string): Promise<string[]> => {
+      const { tensors } = await listGguf(await matrixOf(of));
+      const first = tensors.filter(({ name }) => !/attn_gate|ssm_alpha/.test(name));
+      return first.map(({ name, sha256 }) => `${name.replace(joined, '$1')} ${sha256}`).sort();
+    };
+    expect(await sumsOf(at('joined.gguf'))).toEqual(await sumsOf(source));
+  });
+
+  test('the MTP layer, which nothing measures, gets Q4_K in a file of two bits', async () => {
+    const out = await made(
+      'quantize',
+      join(published, 'qwen35'),
+      '--type',
+      'Q2_K_S',
+      ...calibration,
+    );
+    const downs = (await listGguf(out)).tensors.filter(({ name }) => name.includes('ffn_down'));
+    expect(downs.map(({ type }) => type)).toEqual(['Q2_K', 'Q2_K', 'Q2_K', 'Q2_K', 'Q4_K']);
+  });
+});

@@ -1,0 +1,51 @@
+/**
+ * Stored form: how the rows of a checkpoint's tensor differ from those of the GGUF.
+ *
+ *   a family's table ──▶ StoredForm ──▶ row groups, unit ids, leases ──▶ kernels/stored-rows.h
+ *
+ * The kernels undo it whenever they read rows, for blocks and for a forward pass alike, so nothing is
+ * converted to the disk first.
+ */
+
+import { assert } from '../../../proto/assert.ts';
+import type { SourceRange } from '../checkpoint/checkpoint.ts';
+import type { ModelTensor } from './family.ts';
+import type { StoredForm } from './forward.ts';
+
+/** A task reads a transposed matrix whole. The largest, of gpt-oss in F32, has 63.3 MiB. */
+export const TRANSPOSED_BYTES_MAX: number = 64 * 1024 * 1024;
+
+export function formOf({ source }: ModelTensor): StoredForm | undefined {
+  return source.kind === 'checkpoint' ? source.form : undefined;
+}
+
+/** Adds to the form that the tensor has. */
+export function withForm(tensor: ModelTensor, form: StoredForm): ModelTensor {
+  const { source } = tensor;
+  assert(source.kind === 'checkpoint', `${tensor.name} is not of a checkpoint`);
+  return { ...tensor, source: { ...source, form: { ...source.form, ...form } } };
+}
+
+/**
+ * A matrix whose rows are cut into equal runs and taken in another order. That needs no form: each run is
+ * a part of its own.
+ * @param order for each place the run of the source
+ * @returns undefined if it has eight bits, and a block of them crosses from one run into the next
+ */
+export function withRuns(tensor: ModelTensor, order: readonly number[]): ModelTensor | undefined {
+  const { source } = tensor;
+  assert(source.kind === 'checkpoint', `${tensor.name} is not of a checkpoint`);
+  const cut = <Range extends SourceRange>(whole: Range): Range[] => {
+    const bytes = whole.bytes / order.length;
+    return order.map((run) => ({ ...whole, offset: whole.offset + run * bytes, bytes }));
+  };
+  const parts = source.parts.flatMap(cut);
+  const [, rows = 1] = tensor.shape;
+  if (source.scaling === undefined || source.scaling.rows >= rows) {
+    return { ...tensor, source: { ...source, parts } };
+  }
+  const partRows = rows / order.length;
+  if (partRows % source.scaling.rows !== 0) return undefined;
+  const scaling = { ...source.scaling, partRows, factors: source.scaling.factors.flatMap(cut) };
+  return { ...tensor, source: { ...source, parts, scaling } };
+}
