@@ -32,7 +32,12 @@ import {
   planRequest,
   showPlan,
 } from './plan-command.ts';
-import { addPublishCommand, type PublishOptions, publishRequest } from './publish-command.ts';
+import {
+  addPublishCommand,
+  type PublishOptions,
+  publishRequest,
+  showPublish,
+} from './publish-command.ts';
 import {
   addQuantizeCommand,
   type Loose,
@@ -182,7 +187,7 @@ withDaemonOptions(addVerifyCommand(program)).action(
 );
 const publish = addPublishCommand(program);
 withDaemonOptions(publish).action((folder: string, options: Shared & PublishOptions) =>
-  runRequest(options, publishRequest(folder, options)),
+  runRequest(options, publishRequest(folder, options), showPublish),
 );
 addGgufCommands(program, { withDaemonOptions, run: runRequest });
 
@@ -232,7 +237,7 @@ addCompletionsCommand(basis);
 async function runRequest(
   options: Shared,
   request: Loose<RunRequest>,
-  show: typeof showPlan = showRun,
+  show: typeof showPublish = showRun,
 ): Promise<void> {
   const ram = options.ram ?? options.maxBufferSize;
   const begin = options.solo === true ? connectOwn : connect;

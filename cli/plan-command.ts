@@ -85,7 +85,7 @@ export function whyAsked({ seconds, sourceBytes, outputBytes }: Extent): string 
 // Back to the beginning of the line, and clear it.
 const CLEAR_LINE = '\r\u001b[2K';
 
-interface Terminal extends Screen {
+export interface Terminal extends Screen {
   readonly in: NodeJS.ReadStream;
 }
 

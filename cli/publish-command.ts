@@ -6,7 +6,13 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { exitCodes } from '../proto/fault.ts';
 import type { PublishRequest } from '../proto/publish-request.ts';
+import type { RunSubmission } from '../proto/requests.ts';
+import type { Client } from './client.ts';
+import { countedText, writeLines } from './format.ts';
+import { isAnsweredYes, type Terminal } from './plan-command.ts';
+import { showRun } from './run-command.ts';
 import { type HubOptions, hubOf, withHubOptions } from './source-options.ts';
 
 export interface PublishOptions extends HubOptions {
@@ -14,6 +20,7 @@ export interface PublishOptions extends HubOptions {
   yes?: boolean;
   dryRun?: boolean;
   private?: boolean;
+  prune?: true;
   shareCalibration?: true;
 }
 
@@ -24,7 +31,8 @@ export function addPublishCommand(program: Command): Command {
     .description('send a release to a hub, in one commit')
     .argument('<folder>', 'folder of a release')
     .requiredOption('--repo <org/name>', 'repository; it is created if it does not exist')
-    .option('--yes', 'send the files')
+    .option('--yes', 'send the files without asking')
+    .option('--prune', 'delete the files of the repository that the release does not have')
     .option('--dry-run', 'list the files without sending them')
     .option('--private', 'create the repository as private')
     .option(
@@ -47,6 +55,37 @@ export function publishRequest(folder: string, options: PublishOptions): Publish
     dryRun: options.dryRun ?? false,
     private: options.private ?? false,
     ...(options.shareCalibration === undefined ? {} : { shareCalibration: true }),
+    prune: options.prune,
     hub: hubOf(options),
   };
+}
+
+/** A person at a terminal sees the list first, and is asked. @returns the exit code */
+export async function showPublish(
+  client: Client,
+  submission: RunSubmission,
+  terminal: Terminal,
+): Promise<number> {
+  const { request } = submission;
+  const isPerson = terminal.in.isTTY && terminal.err.isTTY && !terminal.json;
+  if (!isPerson || request.kind !== 'publish' || request.confirmed || request.dryRun) {
+    return await showRun(client, submission, terminal);
+  }
+  const deeds: string[] = [];
+  const preview = { ...submission, request: { ...request, dryRun: true, preview: true } };
+  const code = await showRun(client, preview, { ...terminal, hidden: ['done'] }, (event) => {
+    if (event.type !== 'publish') return;
+    const sent = event.files.filter(({ state }) => state !== 'same').length;
+    const deleted = event.stale?.prune === true ? event.stale.files.length : 0;
+    if (event.exists === false) deeds.push(`create it as ${event.private ? 'private' : 'public'}`);
+    if (sent > 0) deeds.push(`send ${countedText(sent, 'file')}`);
+    if (deleted > 0) deeds.push(`delete ${countedText(deleted, 'file')}`);
+  });
+  if (code !== 0 || deeds.length === 0) return code;
+  if (!(await isAnsweredYes(`${request.repository}: ${deeds.join(' and ')}? [y/N] `, terminal))) {
+    writeLines(terminal.err, ['nothing was sent']);
+    return exitCodes.interrupted;
+  }
+  const confirmed = { ...submission, request: { ...request, confirmed: true } };
+  return await showRun(client, confirmed, { ...terminal, hidden: ['publish', 'done'] });
 }

@@ -5,7 +5,7 @@
  */
 
 import type { EventOf } from '../proto/api.ts';
-import { bytesText, tableText } from './format.ts';
+import { bytesText, countedText, tableText } from './format.ts';
 
 const states = { new: '', changed: 'replaces another', same: 'there already' } as const;
 
@@ -22,9 +22,22 @@ export function renderPublish(plan: EventOf<'publish'>): string[] {
   return [
     `publish  ${place} · ${sent.length} of ${plan.files.length} files to send, ${bytesText(bytes)}`,
     ...tableText(rows, [1]),
-    ...plan.card.map(({ severity, key, text }) => {
-      return `card     ${severity}: ${key === undefined ? '' : `${key} `}${text}`;
-    }),
+    ...staleLines(plan),
+    ...plan.card.flatMap(({ severity, key, text, hint }) => [
+      `card     ${severity}: ${key === undefined ? '' : `${key} `}${text}`,
+      ...(hint === undefined ? [] : [`         ${hint}`]),
+    ]),
+  ];
+}
+
+function staleLines({ stale }: EventOf<'publish'>): string[] {
+  if (stale === undefined || stale.files.length === 0) return [];
+  const which = `${countedText(stale.files.length, 'file')} of the repository that the release does not have`;
+  return [
+    stale.prune
+      ? `delete   ${which}; its history keeps them`
+      : `keep     ${which}; --prune deletes them`,
+    ...stale.files.map((file) => `  ${file}`),
   ];
 }
 
@@ -34,7 +47,11 @@ function existenceText({ exists, private: isPrivate }: EventOf<'publish'>): stri
 }
 
 export function renderPublished(event: EventOf<'published'>): string[] {
-  const { files, bytes, commit, url } = event;
-  if (files === 0) return [`all of it is there already, at commit ${commit}`];
-  return [`sent     ${files} files, ${bytesText(bytes)}, as commit ${commit}`, url];
+  const { files, bytes, commit, url, deleted = 0 } = event;
+  if (files + deleted === 0) return [`all of it is there already, at commit ${commit}`];
+  const pruned = deleted === 0 ? '' : `, and deleted ${deleted}`;
+  return [
+    `sent     ${countedText(files, 'file')}, ${bytesText(bytes)}${pruned}, as commit ${commit}`,
+    url,
+  ];
 }

@@ -29,16 +29,17 @@ export function renderRecipe(report: RecipeReport): string[] {
 export function renderRecipes(recipes: readonly RecipeListing[]): string[] {
   return tableText(
     [
-      ['type', 'number', 'default', 'also called', ''],
-      ...recipes.map(({ name, id, aliases, type, needsImportance }) => [
+      ['type', 'number', 'default', 'also called', 'bits', ''],
+      ...recipes.map(({ name, id, aliases, type, needsImportance, bitsPerWeight, advice }) => [
         name,
         String(id),
         type,
         aliases.join(', '),
-        needsImportance ? 'needs an importance matrix' : '',
+        bitsPerWeight.toFixed(1),
+        needsImportance ? `${advice}; needs an importance matrix` : advice,
       ]),
     ],
-    [1],
+    [1, 4],
   );
 }
 

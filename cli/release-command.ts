@@ -18,6 +18,8 @@ import {
 
 interface ReleaseOptions extends QuantizeOptions {
   addRebuilt?: string[];
+  card?: string;
+  flatParts?: true;
 }
 
 /** The command without its action, which is the caller's. */
@@ -30,9 +32,11 @@ export function addReleaseCommand(program: Command): Command {
   return withDiskOptions(withRecipeOptions(command))
     .requiredOption(
       '-o, --out <dir>',
-      'directory for the folder <Model>-GGUF; an unfinished one is continued',
+      'directory for the folder <Model>-GGUF; an unfinished one is continued, a finished one gets more types',
     )
     .option('--overwrite', 'replace outputs of another run')
+    .option('--card <file>', 'Markdown with your own words, for the top of the model card')
+    .option('--flat-parts', 'put the parts of a split output beside the others, not into a folder')
     .option(
       '--add-rebuilt <files>',
       'add what others have signed after making it again (quantd reproduce --attest)',
@@ -61,6 +65,8 @@ export function releaseRequest(
     kind: 'release',
     out: resolve(options.out),
     ...(files.length === 0 ? {} : { addRebuilt: files }),
+    card: options.card === undefined ? undefined : givenFile(options.card),
+    partFolders: options.flatParts === true ? false : undefined,
     ...(isTrial === true ? { dryRun: true } : {}),
   };
 }

@@ -53,6 +53,8 @@ export interface Screen {
   readonly machine: string;
   /** Called after the fault that ends a run is shown as text. */
   readonly explain?: (fault: FaultMessage) => Promise<void>;
+  /** Events that are not shown as text. */
+  readonly hidden?: readonly RunEvent['type'][];
 }
 
 /**
@@ -192,6 +194,7 @@ class TextView implements View {
   }
 
   show(told: RunEvent): void {
+    if (this.#screen.hidden?.includes(told.type)) return;
     const event = withOwnName(told, this.#screen.machine);
     switch (event.type) {
       case 'plan':

@@ -184,5 +184,6 @@ export function renderRelease({ path, files, peer }: EventOf<'release'>): string
     '',
     `release  ${path} · ${files} files · signed by ${peer}`,
     `check    quantd verify ${shellWord(path)}`,
+    `publish  quantd publish ${shellWord(path)} --repo ORG/NAME`,
   ];
 }

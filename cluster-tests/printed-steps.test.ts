@@ -103,6 +103,6 @@ async function follow(what: string, given: readonly string[]): Promise<void> {
     const { stdout: told } = await run.catch((error: { stdout: string; stderr: string }) => {
       throw new Error(`${step}\n${error.stdout}\n${error.stderr}`);
     });
-    if (step.startsWith('cd')) expect(told).toContain('README.md: OK');
+    if (step.startsWith('cd')) expect(told).toContain('.gitattributes: OK');
   }
 }

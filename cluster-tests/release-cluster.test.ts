@@ -117,16 +117,17 @@ describe('every command as it is printed', () => {
       SOURCE: join(root, SOURCE),
       QUANTD_DATA: join(scratch.path, 'reader'),
     };
-    for (const command of commands.filter((each) => !run.has(each))) {
+    // Lines that name the repository need a hub: core/release/card.test.ts follows them.
+    for (const command of commands.filter((each) => !run.has(each) && !each.includes('ORG/REPO'))) {
       run.add(command);
-      if (command.startsWith('llama-cli')) await completeWithLlama(command);
+      if (command.startsWith('llama-')) await completeWithLlama(command);
       else await promisify(execFile)('bash', ['-ec', command], { cwd: folder, env });
     }
   });
 
   /** There is no llama-cli in the registry: its library loads the file and goes on with the text. */
   async function completeWithLlama(command: string): Promise<void> {
-    const [, file = '', text = ''] = /^llama-cli -m (\S+) -n \d+ -p "([^"]+)"$/.exec(command) ?? [];
+    const [, file = '', text = ''] = /^llama-\w+ -m (\S+) .* -p "([^"]+)"$/.exec(command) ?? [];
     expect(text).not.toBe('');
     if (whyNoOracle() !== undefined) return;
     const [ids = []] = await oracle.tokenize(join(folder, file), [text]);

@@ -61,7 +61,6 @@ test('sha256sum finds every file as it is listed', () => {
     [
       '.gitattributes',
       'LICENSE',
-      'README.md',
       'Tiny-1.0-IQ3_XXS.gguf',
       'Tiny-1.0-Q4_K_M.gguf',
       'Tiny-1.0-imatrix.gguf',
@@ -83,8 +82,9 @@ test('the head of the card is YAML without a warning, with what the source says'
     license_link: 'LICENSE',
     // In YAML 1.1, which some readers keep to, a plain no is a boolean.
     language: ['en', 'no'],
+    pipeline_tag: 'text-generation',
     library_name: 'gguf',
-    tags: ['gguf', 'quantized', 'imatrix', 'llama.cpp', 'reproducible'],
+    tags: ['gguf', 'quantized', 'imatrix', 'llama.cpp', 'reproducible', 'conversational'],
     quantized_by: 'quantd',
     extra_gated_prompt: 'Agree?',
   });

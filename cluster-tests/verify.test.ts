@@ -174,7 +174,7 @@ describe('made again', () => {
     const events = await reproduce(lockOf(folder));
     expect(events.at(-1)).toMatchObject({ type: 'done' });
     const reproduced = events.find(({ type }) => type === 'reproduced');
-    expect(reproduced).toMatchObject({ isSame: true, files: 7, differences: 0 });
+    expect(reproduced).toMatchObject({ isSame: true, files: 6, differences: 0 });
     expect(readdirSync(scratch.path)).toEqual(before);
   });
 
@@ -186,7 +186,7 @@ describe('made again', () => {
     const { isas } = await daemon.client.status();
     const environment = { QUANTD_ISA: isas.includes('avx2') ? 'avx2' : 'scalar' };
     const run = await mustRunQuantd(['reproduce', lockOf(folder), ...words], { environment });
-    expect(run.stdout).toContain('reproduced: Tiny is the same in all of its 7 files');
+    expect(run.stdout).toContain('reproduced: Tiny is the same in all of its 6 files');
     for (const file of ['Tiny-Q2_K.gguf', 'Tiny-imatrix.gguf', 'README.md', 'SHA256SUMS']) {
       const made = readFileSync(join(out, 'Tiny-GGUF', file));
       expect(made.equals(readFileSync(join(folder, file))), file).toBe(true);

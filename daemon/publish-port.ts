@@ -3,6 +3,8 @@
 /** A repository of a hub, which may not exist yet. */
 export interface PublishTarget {
   readonly hubUrl: string;
+  /** `org/name`, however the user wrote it. */
+  readonly repository: string;
   /** The repository's files; undefined if it does not exist, or this user may not see it. */
   list(signal: AbortSignal): Promise<PublishedState | undefined>;
   create(isPrivate: boolean): Promise<void>;
@@ -17,6 +19,8 @@ export interface PublishTarget {
     files: readonly SentFile[],
     options: {
       readonly title: string;
+      /** Files that the same commit deletes. */
+      readonly deleted: readonly string[];
       readonly onBytes: (bytes: number) => void;
       readonly signal: AbortSignal;
     },

@@ -163,6 +163,8 @@ export type RunEvent =
       readonly repository: string;
       readonly commit: string;
       readonly url: string;
+      /** The number of files that `--prune` has deleted. */
+      readonly deleted?: number;
       readonly files: number;
       readonly bytes: number;
     }

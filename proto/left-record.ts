@@ -19,11 +19,14 @@ const text = z
   .regex(/^\P{Cc}+$/u, 'is no line of text');
 
 const leftOutput = z.strictObject({
-  /** Its base name. */
+  /** Its path in the release. */
   file: z
     .string()
     .max(255)
-    .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*$/, 'is no name of an output'),
+    .regex(
+      /^[A-Za-z0-9][A-Za-z0-9._-]*(\/[A-Za-z0-9][A-Za-z0-9._-]*)?$/,
+      'is no name of an output',
+    ),
   bytes: z.number().int().min(1),
   sha256: z.string().regex(/^[0-9a-f]{64}$/, 'is no SHA-256 in lower-case hex'),
   /** The id in the plan, by which the machine knows the file. */

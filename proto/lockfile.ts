@@ -146,6 +146,8 @@ const pureLock = z.strictObject({
     .optional(),
   /** The number of other keys that had made the release again, as the card says; absent without any. */
   rebuilt: z.number().int().min(1).optional(),
+  /** SHA-256 of the section of README.md that quantd writes. Before 0.3.0 the whole card is among `files`. */
+  card: sha256.optional(),
   outputs: z.array(lockedOutput).min(1),
   /** All other files of the release that are the same in every cluster. */
   files: z.array(digestedFile),

@@ -20,6 +20,8 @@ export interface PublishPlan {
   readonly private: boolean;
   /** Sorted by name. */
   readonly files: readonly PublishFile[];
+  /** Files of the repository that the folder does not have, and whether they are deleted. */
+  readonly stale?: { readonly files: readonly string[]; readonly prune: boolean };
   /** Problems in the head of the card; with a fault nothing is sent. */
   readonly card: readonly CardFinding[];
 }
@@ -29,4 +31,6 @@ export interface CardFinding {
   /** A key of the head; absent if the finding is about all of it. */
   readonly key?: string;
   readonly text: string;
+  /** How to mend it. */
+  readonly hint?: string;
 }

@@ -16,6 +16,10 @@ export const publishRequest = z.strictObject({
   confirmed: z.boolean().default(false),
   /** Whether to list the files, and send nothing. */
   dryRun: z.boolean().default(false),
+  /** Whether the list is for a question: it trusts SHA256SUMS, since sending will read the files anyway. */
+  preview: z.boolean().optional(),
+  /** Whether to delete the repository's files that the folder does not have. */
+  prune: z.boolean().optional(),
   /** Whether a new repository is visible to its owner alone. */
   private: z.boolean().default(false),
   /** Whether calibration texts of the user may be sent, and files that name them. */

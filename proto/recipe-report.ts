@@ -17,6 +17,9 @@ export interface RecipeListing {
   /** The type of tensors that no rule matches. */
   readonly type: string;
   readonly needsImportance: boolean;
+  /** For a typical model; `quantd choose` has those of the user's. */
+  readonly bitsPerWeight: number;
+  readonly advice: string;
 }
 
 export interface ShippedRecipe {

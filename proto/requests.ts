@@ -161,6 +161,8 @@ export const quantizeRequest = z.strictObject({
   splitMaxBytes: z.number().int().min(1).max(Number.MAX_SAFE_INTEGER).optional(),
   /** Splits only outputs above this size. */
   splitAboveBytes: z.number().int().min(0).max(Number.MAX_SAFE_INTEGER).optional(),
+  /** Whether the parts of an output lie in a folder of their own; in a new release they do by default. */
+  partFolders: z.boolean().optional(),
   /** Numbers of the layers to remove, from 0. */
   pruneLayers: z.array(z.number().int().min(0)).max(PRUNED_LAYERS_MAX).default([]),
   /**
@@ -175,6 +177,8 @@ export const releaseRequest = quantizeRequest.omit({ kind: true, dryRun: true })
   kind: z.literal('release'),
   /** Whether to plan only. Absent in what earlier versions have recorded. */
   dryRun: z.boolean().optional(),
+  /** Markdown with the maker's own words for the model card. */
+  card: namedFile.optional(),
   /** Files in which others have signed that they made the release again. */
   addRebuilt: z.array(namedFile).max(FILES_MAX).optional(),
 });

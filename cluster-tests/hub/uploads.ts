@@ -150,7 +150,7 @@ function commit(name: string): Answer {
     if (made === undefined) return refuse(response, 404, 'RepoNotFound');
     for (const line of body.toString().split('\n')) {
       const { key, value } = JSON.parse(line) as CommitLine;
-      if (key === 'header') continue;
+      if (key === 'header' || (key === 'deletedFile' && made.files.delete(value.path))) continue;
       const content = contentOf(key, value, hub.uploads);
       if (content === undefined) return send(response, 400, `no ${key} of that name`);
       made.files.set(value.path, content);

@@ -206,6 +206,7 @@ class DiskOutput implements OutputFile {
     // The journal goes first: an unfinished file without a journal begins again.
     await rm(this.#journalPath, { force: true });
     await makeFolder(dirname(this.#journalPath));
+    await makeFolder(dirname(this.#final));
     if (!keeps) {
       this.allocatedBytes = 0;
       // A process that still has the old file open must not write into the new one.
@@ -379,7 +380,7 @@ async function succeed(directory: string, name: string): Promise<void> {
     if (replaced !== undefined) await chmod(next.final, replaced.mode & 0o777);
     await rename(next.final, own.final);
   }
-  await syncDirectory(directory);
+  await syncDirectory(dirname(own.final));
   await endSuccession(directory, name);
 }
 

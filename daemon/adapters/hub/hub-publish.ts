@@ -50,6 +50,10 @@ class HubTarget implements PublishTarget {
     return this.#transport.hubUrl;
   }
 
+  get repository(): string {
+    return this.#transport.repository;
+  }
+
   async list(signal: AbortSignal): Promise<PublishedState | undefined> {
     try {
       return await openPublished(this.#transport, signal);
@@ -84,17 +88,24 @@ class HubTarget implements PublishTarget {
 
   async send(
     files: readonly SentFile[],
-    { title, onBytes, signal }: SendOptions,
+    { title, deleted, onBytes, signal }: SendOptions,
   ): Promise<{ commit: string; url: string }> {
-    const { uploadFiles } = await import('@huggingface/hub');
+    const { commit } = await import('@huggingface/hub');
     const far = files.filter(({ machine }) => machine !== undefined);
     const near = files.filter(({ machine }) => machine === undefined);
     if (far.length > 0) await uploadLarge(far, { transport: this.#transport, onBytes, signal });
     const made = await this.#asked(() =>
-      uploadFiles({
+      commit({
         repo: this.#repo,
-        files: near.map((sent) => ({ path: sent.file, content: blobOf(sent, signal) })),
-        commitTitle: title,
+        operations: [
+          ...near.map((sent) => ({
+            operation: 'addOrUpdate' as const,
+            path: sent.file,
+            content: blobOf(sent, signal),
+          })),
+          ...deleted.map((path) => ({ operation: 'delete' as const, path })),
+        ],
+        title,
         hubUrl: this.hubUrl,
         fetch: (input, init) =>
           this.#transport.upload(input, this.#joined(input, init, far), onBytes),

@@ -33,15 +33,8 @@ export interface Vocabulary {
 }
 
 /** @throws FaultError QD-8411 if the keys are not those of a known kind */
-export function vocabularyOf({
-  general,
-  parameters,
-  vocabulary,
-}: Pick<Model, 'general' | 'parameters' | 'vocabulary'>): Vocabulary {
-  const keys = new Map(
-    [...general, ...parameters, ...vocabulary].map(({ key, value }: KeyValue) => [key, value]),
-  );
-  const read = new Keys(keys);
+export function vocabularyOf(model: Keyed): Vocabulary {
+  const read = keysOf(model);
   const { rule, addsBos } = ruleOf(read);
   const tokens = read.texts('tokenizer.ggml.tokens');
   const hasScores = rule === 'llama';
@@ -56,6 +49,22 @@ export function vocabularyOf({
     chatTemplate: read.text('tokenizer.chat_template'),
     namedTexts: namedTexts(tokens, read),
   };
+}
+
+/** The same of a vocabulary of any kind. @throws FaultError QD-8411 if it has no tokens */
+export function templateOf(model: Keyed): Pick<Vocabulary, 'chatTemplate' | 'namedTexts'> {
+  const read = keysOf(model);
+  return {
+    chatTemplate: read.text('tokenizer.chat_template'),
+    namedTexts: namedTexts(read.texts('tokenizer.ggml.tokens'), read),
+  };
+}
+
+type Keyed = Pick<Model, 'general' | 'parameters' | 'vocabulary'>;
+
+function keysOf({ general, parameters, vocabulary }: Keyed): Keys {
+  const all: KeyValue[] = [...general, ...parameters, ...vocabulary];
+  return new Keys(new Map(all.map(({ key, value }) => [key, value])));
 }
 
 /** The rule, and whether it puts BOS in front of a text. */

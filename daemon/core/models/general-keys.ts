@@ -41,7 +41,10 @@ export function generalKeys(identity: Identity): KeyValue[] {
     str('general.type', 'model'),
     ...samplingKeys(identity.generationConfig ?? {}, given),
     ...textKeys(identity, card, given),
-    ...relatives('base_model', first(['base_model', 'base_models', 'base_model_sources'])),
+    ...relatives(
+      'base_model',
+      given.names('base_models') ?? first(['base_model', 'base_models', 'base_model_sources']),
+    ),
     ...relatives('dataset', first(['datasets', 'dataset', 'dataset_sources'])),
     ...given.list('tags', [...card.list('tags'), ...card.list('pipeline_tag')]),
     ...given.list('languages', [...card.list('languages'), ...card.list('language')]),
@@ -164,6 +167,12 @@ class Given {
 
   number(name: string): number | undefined {
     return this.#take(name, (given) => typeof given === 'number');
+  }
+
+  /** One text or several. */
+  names(name: string): readonly string[] | undefined {
+    const one = this.#take(name, isText);
+    return one === undefined ? this.#take(name, isTexts) : [one];
   }
 
   list(name: string, found: readonly string[]): KeyValue[] {

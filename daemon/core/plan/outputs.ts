@@ -54,6 +54,8 @@ export interface OutputOptions {
   readonly keepSplit: boolean;
   /** `--split-max-size`, `--split-max-tensors`: outputs of more than `above` bytes are cut. */
   readonly parts?: { readonly limit: PartLimit; readonly above: number };
+  /** Whether parts lie in a folder that has the output's name. */
+  readonly partFolders?: boolean;
   /** `--override-kv`, in the order they were given. */
   readonly overrides: readonly KeyValue[];
   readonly importance: Importance | undefined;
@@ -135,12 +137,16 @@ export function planOutputs(
       name,
       notices,
     });
-    if (keepSplit) return cutShards(stem, tensors, metadata, model.shards).map(planOf);
+    const partOf = (shard: Shard): OutputPlan => ({
+      ...planOf(shard),
+      file: options.partFolders === true ? `${stem}/${shard.file}` : shard.file,
+    });
+    if (keepSplit) return cutShards(stem, tensors, metadata, model.shards).map(partOf);
     const [only] = cutShards(stem, tensors, metadata, undefined);
     assert(only !== undefined, 'what is not split is one file');
     const whole = planOf(only);
     const parts = partsOf(whole, metadata, options);
-    return parts.length > 1 ? cutBy(stem, tensors, metadata, parts).map(planOf) : [whole];
+    return parts.length > 1 ? cutBy(stem, tensors, metadata, parts).map(partOf) : [whole];
   });
 }
 

@@ -83,3 +83,8 @@ function splitKeys(shard: number, shards: number, tensors: number): KeyValue[] {
     { key: 'split.tensors.count', value: { type: 'i32', value: tensors } },
   ];
 }
+
+/** The name of an output on another machine, which keeps no folders for parts. */
+export function heldName(file: string): string {
+  return file.slice(file.lastIndexOf('/') + 1);
+}

@@ -1,14 +1,22 @@
+import { parseGGUFQuantLabel } from '@huggingface/gguf';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parseDocument } from 'yaml';
 import { NASTY, shapeOf } from '../../../cluster-tests/nasty-text.ts';
-import { type CardFacts, cardOf } from './card.ts';
+import { u32 } from '../models/key-values.ts';
+import { type CardFacts, sectionOf } from './card.ts';
+import { headOf, mergeHeads } from './card-head.ts';
+import { pictureOf } from './card-picture.ts';
+import { rowsOf } from './card-rows.ts';
+import { joinCard } from './card-text.ts';
 import { lintCard } from './lint-card.ts';
 import {
+  baseOf,
   cardHead,
   noSourceCard,
   type SourceCard,
   sourceCardOf,
+  statedHead,
   withoutPlaces,
 } from './source-card.ts';
 
@@ -47,39 +55,148 @@ const facts: CardFacts = {
     outputs: [
       output('M-Q4_K_M-00001-of-00002.gguf', 'Q4_K_M', 1024 ** 3),
       output('M-Q4_K_M-00002-of-00002.gguf', 'Q4_K_M', 1024 ** 3),
-      output('M-Q8_0.gguf', 'Q8_0', 3 * 1024 ** 2),
+      output('M-Q8_0.gguf', 'Q8_0', 4 * 1024 ** 3),
     ],
   },
   source: noSourceCard,
   licenseFile: undefined,
-  kvBytes: 1024 ** 3,
+  model: {
+    shape: { architecture: 'llama' },
+    // Half a MiB for each token of context.
+    parameters: [
+      u32('llama.block_count', 32),
+      u32('llama.embedding_length', 4096),
+      u32('llama.attention.head_count', 32),
+    ],
+    general: [],
+    tensors: [],
+    leftOut: [],
+  },
+  use: 'chat',
+  chatFormat: undefined,
   coverage: undefined,
   perplexity: undefined,
 };
 
-test('parts of one output stand in one row, with what they need together', () => {
-  const rows = cardOf(facts)
-    .split('\n')
-    .filter((line) => line.startsWith('| `'));
-  expect(rows).toEqual([
-    '| `M-Q4_K_M-00001-of-00002.gguf` and 1 more | Q4_K_M | 4.50 | 2.0 GiB | 3.0 GiB | a good balance of size and quality |',
-    '| `M-Q8_0.gguf` | Q8_0 | 4.50 | 3.0 MiB | 1.0 GiB | hardly to be told from the original |',
-  ]);
+function cardOf(given: CardFacts): string {
+  const head = headOf({ ...given, hasMatrix: false });
+  return joinCard({ head, above: '', section: sectionOf(given), below: '' });
+}
+
+test('a reader finds the file for 8 GB, and its parts in one row', () => {
+  const card = cardOf(facts);
+  expect(card).toMatch(
+    /\| 6 GB or less \| none.*\n\| 8 GB \| \*\*Q4_K_M.*\n\| 12 GB or more \| \*\*Q8_0/,
+  );
+  expect(card).toContain('2 parts | 2.00 GiB | 4.50 | 4.19 GiB | 18.4 GiB | the usual choice');
+});
+
+test('scores decide, and are drawn', () => {
+  const scored = (ftype: string, bytes: number, value: number) => {
+    const kld = { value, error: value / 10 };
+    const sameTop = { value: 0.9, error: 0 };
+    const all = { tokens: 9, kld, kldMedian: kld, kld99: kld, sameTop, lnPplRatio: kld };
+    return {
+      ...output(`M-${ftype}.gguf`, ftype, bytes),
+      score: { all, kinds: [{ ...all, kind: 'chat' }] },
+    };
+  };
+  const outputs = [scored('Q4_0', 3e9, 0.1), scored('IQ4_XS', 2e9, 0.03), scored('BF16', 9e9, 0)];
+  const lock = { ...facts.lock, outputs };
+  const card = cardOf({ ...facts, lock });
+  expect(card).toContain('| 8 to 12 GB | **IQ4_XS** | good: a small loss |');
+  expect(card).toContain('| 0.100 ± 0.010 | 90.0 % | usable');
+  // From 0.01 at 405 to 0.1 at 45.
+  expect(pictureOf(rowsOf(lock))?.match(/(?<=cy=")\d+/g)).toEqual(['45', '233']);
+});
+
+test('by the rules of llama.cpp and of the hub, each line leads to the file that it means', () => {
+  const names = [
+    'BF16',
+    'F16',
+    'Q2_0',
+    'TQ2_0',
+    'Q2_K',
+    'Q2_K_S',
+    'Q4_K_M',
+    'Q4_K_M-wide',
+    'small',
+  ];
+  const models = fc.constantFrom('M', 'M-BF16', 'M-q4_k_m-merged', 'M-mtp');
+  const types = fc.shuffledSubarray(names, { minLength: 1 });
+  const check = (model: string, made: string[], split: string[]): void => {
+    const filesOf = (name = '', stem = `${model}-${name}`): string[] =>
+      split.includes(name)
+        ? [1, 2].map((part) => `${stem}/${stem}-0000${part}-of-00002.gguf`)
+        : [`${stem}.gguf`];
+    const outputs = made.flatMap((name) =>
+      filesOf(name).map((file) => output(file, /[a-z]/.test(name) ? 'Q4_K_M' : name, 9)),
+    );
+    const card = cardOf({
+      ...facts,
+      lock: { ...facts.lock, model: { ...facts.lock.model, name: model }, outputs },
+    });
+    const listing = [...outputs.map(({ file }) => file), `${model}-imatrix.gguf`].sort();
+    const word = (pattern: RegExp): string | undefined => pattern.exec(card)?.[1];
+    const meant = filesOf(word(/These lines take (\S+)\./));
+    const tag = new RegExp(`${word(/-hf ORG\/REPO:(\S+)/)}[.-]`, 'i');
+    const tagged = listing.find((file) => tag.test(file) && !/imatrix|mtp-/.test(file));
+    expect(word(/REPO --hf-file (\S+)/) ?? tagged).toBe(meant[0]);
+    const wanted = word(/hf download ORG\/REPO (?:--include ")?([^ *]+)/) ?? '';
+    expect(listing.filter((file) => file.startsWith(wanted))).toEqual(meant);
+    const pulled = word(/ollama run hf.co\/ORG\/REPO:(\S+)/);
+    expect(pulled === undefined).toBe(made.every((name) => split.includes(name)));
+    if (pulled === undefined) return;
+    const found = listing.filter((file) => file === pulled || parseGGUFQuantLabel(file) === pulled);
+    expect(found).toEqual(meant.length === 1 ? meant : [expect.not.stringContaining('/')]);
+  };
+  fc.assert(fc.property(models, types, fc.subarray(names), check), { numRuns: 300, seed: 45 });
+});
+
+test.each([
+  ['chat', /llama-cli -hf .* -p "Why/],
+  ['completion', /llama-completion -hf .* -p "Once/],
+  ['embedding', /feature-extraction.*llama-server -hf .* --embeddings/s],
+] as const)('a model for %s is tried as such', (use, line) => {
+  expect(cardOf({ ...facts, use })).toMatch(line);
 });
 
 test('the note of a recipe stands instead of the usual one', () => {
   const output = [{ name: 'Q4_K_M', ftype: 'Q4_K_M', note: 'for 8 | 16 GB *at* best' }];
   const wishes = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
-  const rows = cardOf({ ...facts, lock: { ...facts.lock, wishes } })
-    .split('\n')
-    .filter((line) => line.startsWith('| `'));
-  expect(rows[0]).toMatch(/ \| for 8 \\\| 16 GB \\\*at\\\* best \|$/);
-  expect(rows[1]).toMatch(/hardly to be told from the original \|$/);
+  const card = cardOf({ ...facts, lock: { ...facts.lock, wishes } });
+  expect(card).toContain('GiB | for 8 \\| 16 GB \\*at\\* best |');
 });
 
-test('the head names the model it was made of', () => {
-  const head = parseDocument(cardHead(cardOf(facts)) ?? '').toJS();
-  expect(head).toMatchObject({ base_model: 'org/m', base_model_relation: 'quantized' });
+test.each([
+  [{ repository: 'a/b', head: { base_model: 'c/d' } }, 'a/b quantized'],
+  [{ head: { base_model: 'c/d' } }, 'c/d finetune'],
+  [{ head: { base_model: ['c/d', 'e/f'] } }, 'c/d,e/f merge'],
+  [{ adapter: { base_model_name_or_path: 'c/d' } }, 'c/d finetune'],
+  [{ adapter: { base_model_name_or_path: 'models/d' } }, undefined],
+  [{ keys: { 'general.base_models': 'org/m' }, head: { base_model: 'c/d' } }, 'org/m quantized'],
+])('the base model of %j', (known, wanted) => {
+  const base = baseOf({
+    name: 'M',
+    keys: {},
+    head: {},
+    repository: undefined,
+    adapter: undefined,
+    ...known,
+  });
+  expect(base && `${base.models} ${base.relation}`).toBe(wanted);
+});
+
+test("a licence of --metadata does not keep the link to the source's", () => {
+  const head = { license: 'other', license_link: 'https://a.b/c', tags: ['safetensors'] };
+  expect(statedHead(head, { 'general.license': 'mit' })).toEqual({ license: 'mit' });
+});
+
+test("a maker's edit of the head stays until quantd has a new value for that key", () => {
+  const edited = '# mine\na: edited\nb: edited\nc: 1\nown:\n- x';
+  expect(mergeHeads(edited, 'a: 1\nb: 1\nc: 1', 'a: 1\nb: 2\nd: 1')).toBe(
+    '# mine\na: edited\nb: 2\nown:\n- x\nd: 1',
+  );
 });
 
 test('whatever a source says of itself stays a text in the head', () => {
@@ -105,12 +222,14 @@ test.each(NASTY)(
     const cardWith = (said: string): string => {
       const source: SourceCard = {
         ...{ license: 'other', licenseName: said, licenseLink: said, languages: ['en'] },
+        author: said,
+        base: { models: [said], relation: 'quantized' },
         gating: [['extra_gated_prompt', said]],
       };
       const output = [{ name: 'Q8_0', ftype: 'Q8_0', note: said }];
       const wishes = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
       const lock = { ...facts.lock, wishes, source: { repository: said, files: [] } };
-      return cardOf({ ...facts, source, lock });
+      return cardOf({ ...facts, source, lock, chatFormat: said });
     };
     const card = cardWith(text);
     expect(card.replaceAll('\n', '')).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);

@@ -8,6 +8,8 @@
 
 import { LOCK_FILE, type LockedOutput, type PureLock } from '../../../proto/lockfile.ts';
 import { canonicalJson } from '../ids/canonical.ts';
+import { PICTURE_FILE } from './card-picture.ts';
+import { CARD_FILE } from './card-text.ts';
 import { releaseFaults } from './faults.ts';
 import { type Finding, faulty, warning } from './findings.ts';
 import { headerRulesOf, otherHeaders } from './header-rules.ts';
@@ -23,7 +25,8 @@ const PLAIN_FIELDS = [
 
 // Another version may word them otherwise; what they tell is compared where the lockfile has it.
 const WRITTEN_FILES: ReadonlySet<string> = new Set([
-  'README.md',
+  CARD_FILE,
+  PICTURE_FILE,
   '.gitattributes',
   'calibration/MANIFEST.json',
   RECIPE_FILE,
@@ -35,7 +38,8 @@ const VALUE_CHARACTERS_MAX = 120;
 type Made = Omit<PureLock, 'schema' | 'quantd' | 'contracts'>;
 
 /** Warnings are files that another version has written otherwise, and headers. */
-export function compareLocks(wanted: PureLock, again: PureLock): Finding[] {
+export function compareLocks(released: PureLock, rebuilt: PureLock): Finding[] {
+  const [wanted, again] = [withCardAsFile(released), withCardAsFile(rebuilt)];
   const headers = compareHeaders(wanted, again);
   const made = headers.length === 0 ? again : withHeadersOf(wanted, again);
   const differences = [...compareMade(madeOf(wanted, made), madeOf(made, wanted)), ...headers];
@@ -48,6 +52,12 @@ export function compareLocks(wanted: PureLock, again: PureLock): Finding[] {
     ...differences,
     ...reworded.map(({ detail }) => warning(releaseFaults.otherWords, detail)),
   ];
+}
+
+/** Versions before 0.3.0 list the whole card among the files. */
+function withCardAsFile({ card, ...lock }: PureLock): PureLock {
+  if (card === undefined) return lock;
+  return { ...lock, files: [...lock.files, { file: CARD_FILE, bytes: 0, sha256: card }] };
 }
 
 /** Reports headers of other rules once, for all outputs. */

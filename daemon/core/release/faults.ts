@@ -114,6 +114,12 @@ export const releaseFaults = {
     what: 'SHA256SUMS and the lockfile disagree',
     hint: again,
   },
+  otherCard: {
+    code: 'QD-6528',
+    exit: exitCodes.mismatch,
+    what: 'the signed section of the model card differs from the lockfile',
+    hint: 'write your own words above or below it; the same quantd release command restores it',
+  },
   unlisted: {
     code: 'QD-6520',
     exit: mismatch,

@@ -7,8 +7,9 @@
  * values of another kind than it expects; what is missing makes a model hard to find.
  */
 
+import type { PureLock } from '../../../proto/lockfile.ts';
 import type { CardFinding } from '../../../proto/publish-plan.ts';
-import { printable } from '../../../proto/written-text.ts';
+import { printable, shellWord } from '../../../proto/written-text.ts';
 
 const REPOSITORY = /^[A-Za-z0-9][\w.-]*\/[A-Za-z0-9][\w.-]*$/;
 const LANGUAGE = /^[a-z]{2,3}(-[A-Za-z]{2,8})*$|^(code|multilingual)$/;
@@ -47,6 +48,7 @@ const checks: Readonly<Record<string, Check>> = {
 
 // Without them a model is not found by those who look for it, or not used by those who must know.
 const EXPECTED = ['license', 'base_model', 'pipeline_tag', 'tags'];
+const MISSING = 'is missing';
 
 /** What is wrong with the value of a key; undefined also of keys that the hub does not read. */
 export function wrongValue(key: string, value: unknown): string | undefined {
@@ -75,7 +77,7 @@ export function lintCard(head: unknown, text: string = ''): CardFinding[] {
     return text === undefined ? [] : [fault(key, text)];
   });
   const missing = EXPECTED.filter((key) => !values.has(key)).map((key): CardFinding => {
-    return { severity: 'warning', key, text: 'is missing' };
+    return { severity: 'warning', key, text: MISSING };
   });
   const license = values.get('license');
   const isNamed = values.has('license_name') || values.has('license_link');
@@ -88,4 +90,29 @@ export function lintCard(head: unknown, text: string = ''): CardFinding[] {
 
 function fault(key: string | undefined, text: string): CardFinding {
   return { severity: 'fault', text, key };
+}
+
+/** For each key that a warning may name: a line of the head, and the same for `--metadata`. */
+const examples: Readonly<Record<string, readonly [line: string, metadata?: object]>> = {
+  license: ['license: LICENCE', { 'general.license': 'LICENCE' }],
+  license_name: ['license_name: NAME', { 'general.license.name': 'NAME' }],
+  base_model: ['base_model: ORG/NAME', { 'general.base_models': ['ORG/NAME'] }],
+  pipeline_tag: ['pipeline_tag: text-generation'],
+  tags: ['tags: [gguf]'],
+};
+
+/** A warning with the option that mends it. */
+export function withHint(finding: CardFinding, lock: PureLock | undefined): CardFinding {
+  const { severity, key = '', text } = finding;
+  if (severity === 'fault') return finding;
+  const [line, metadata] = examples[text === MISSING ? key : 'license_name'] ?? [];
+  const edit = `write "${line}" into the head of README.md`;
+  if (lock === undefined) return { ...finding, hint: edit };
+  // A GGUF as source takes no --metadata.
+  const option =
+    metadata === undefined || lock.source.files.some(({ file }) => file.endsWith('.gguf'))
+      ? `--card FILE, with "${line}" in its head`
+      : `--metadata ${shellWord(JSON.stringify({ ...lock.wishes.metadata, ...metadata }))}`;
+  const other = lock.card === undefined ? '' : `${edit}, or `;
+  return { ...finding, hint: `${other}repeat quantd release with ${option}` };
 }

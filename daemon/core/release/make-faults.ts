@@ -21,6 +21,30 @@ export const makeFaults = {
     what: 'a given file is too large for a release',
     hint: 'a release holds texts of up to 64 MiB and a matrix of up to 2 GiB',
   },
+  cardMissing: {
+    code: 'QD-6606',
+    exit: exitCodes.input,
+    what: 'the file of --card cannot be read',
+    hint: 'give a Markdown file with your own words about the model',
+  },
+  cardTooLarge: {
+    code: 'QD-6607',
+    exit: exitCodes.input,
+    what: 'a model card is larger than 4 MiB',
+    hint: 'put its pictures into files of their own',
+  },
+  cardEncoding: {
+    code: 'QD-6608',
+    exit: exitCodes.input,
+    what: 'a model card is not text in UTF-8 or UTF-16',
+    hint: 'save it as plain Markdown in UTF-8',
+  },
+  otherOptions: {
+    code: 'QD-6609',
+    exit: exitCodes.usage,
+    what: 'the folder has a release with other options',
+    hint: '--overwrite makes all its types again with your options; to add types, repeat its own',
+  },
   badCard: {
     code: 'QD-6604',
     exit: exitCodes.input,

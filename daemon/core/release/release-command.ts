@@ -7,6 +7,7 @@
 import type { PureLock } from '../../../proto/lockfile.ts';
 import { shellWord } from '../../../proto/written-text.ts';
 import { defaultDataset } from '../importance/text-names.ts';
+import { isFlatPart } from './card-rows.ts';
 import { REBUILT_FILE } from './claims.ts';
 import { textsOf } from './rebuild.ts';
 import { RECIPE_FILE, sourceWord } from './shell.ts';
@@ -35,7 +36,10 @@ const each = (option: string, values: readonly string[]): string[] =>
 const flag = (option: string, isSet: boolean | undefined): string[] =>
   isSet === true ? [option] : [];
 
-function wishWords({ wishes, source, rebuilt }: PureLock, { at, title }: Places): string[] {
+function wishWords(
+  { wishes, source, rebuilt, outputs }: PureLock,
+  { at, title }: Places,
+): string[] {
   return [
     ...(wishes.types.length > 0 ? ['--type', wishes.types.join(',')] : []),
     ...one('--recipe', wishes.recipe && at(RECIPE_FILE)),
@@ -49,6 +53,7 @@ function wishWords({ wishes, source, rebuilt }: PureLock, { at, title }: Places)
     ...flag('--keep-split', wishes.keepSplit),
     ...one('--split-max-tensors', wishes.splitMaxTensors),
     ...one('--split-max-size', splitSize(wishes)),
+    ...flag('--flat-parts', outputs.some(isFlatPart)),
     ...one('--prune-layers', wishes.pruneLayers.join(',') || undefined),
     ...each('--include-weights', wishes.includeWeights),
     ...each('--exclude-weights', wishes.excludeWeights),

@@ -19,6 +19,11 @@ export interface SourceCard {
   readonly licenseName?: string;
   readonly licenseLink?: string;
   readonly pipelineTag?: string;
+  readonly author?: string;
+  readonly quantizedBy?: string;
+  readonly tags?: readonly string[];
+  /** The models of a hub under which the release is listed. */
+  readonly base?: { readonly models: readonly string[]; readonly relation: string } | undefined;
   readonly languages: readonly string[];
   /** Keys that ask a reader to agree before a download, with their texts. */
   readonly gating: readonly (readonly [key: string, text: string])[];
@@ -116,7 +121,7 @@ export function sourceCardOf(head: unknown): SourceCard {
     const isText = typeof value === 'string' && value !== '' && value.length <= VALUE_LENGTH_MAX;
     return isText ? value : undefined;
   };
-  // What the hub would refuse in the card of a release, which nobody can correct afterwards.
+  // What the hub would refuse in the card of a release.
   const isSound = (key: string, value: unknown): boolean => wrongValue(key, value) === undefined;
   const license = text('license');
   const isNamed = license === undefined || isSound('license', license);
@@ -125,6 +130,9 @@ export function sourceCardOf(head: unknown): SourceCard {
     license: isNamed ? license : 'other',
     licenseName: text('license_name') ?? (isNamed ? undefined : license),
     licenseLink: text('license_link'),
+    author: text('author') ?? text('model_author') ?? text('model_creator'),
+    quantizedBy: text('quantized_by'),
+    tags: values.has('tags') ? textsOf(values.get('tags')) : undefined,
     pipelineTag: isSound('pipeline_tag', pipelineTag) ? pipelineTag : undefined,
   };
   const kept = Object.entries(stated).filter(([, value]) => value !== undefined);
@@ -137,4 +145,63 @@ export function sourceCardOf(head: unknown): SourceCard {
     return /^extra_gated_[a-z_]+$/.test(key) && isText ? [[key, value]] : [];
   });
   return { ...Object.fromEntries(kept), languages, gating };
+}
+
+type Values = Readonly<Record<string, unknown>>;
+
+const cardKeys = {
+  'general.license': 'license',
+  'general.license.name': 'license_name',
+  'general.license.link': 'license_link',
+  'general.author': 'author',
+  'general.quantized_by': 'quantized_by',
+  'general.languages': 'language',
+  'general.tags': 'tags',
+};
+
+/** The head of the source's card, where `keys` (of `--metadata` or of a GGUF) do not say otherwise. */
+export function statedHead(head: unknown, keys: Values): Values {
+  // The source's tags, such as `safetensors`, are about its own files.
+  const isOutdated = (key: string): boolean =>
+    ['tags', 'quantized_by'].includes(key) ||
+    (key.startsWith('license') && 'general.license' in keys);
+  return Object.fromEntries([
+    ...Object.entries(isMap(head) ? head : {}).filter(([key]) => !isOutdated(key)),
+    ...Object.entries(cardKeys).flatMap(([from, to]) => (from in keys ? [[to, keys[from]]] : [])),
+  ]);
+}
+
+interface Descent {
+  readonly name: string;
+  readonly keys: Values;
+  /** Where the source itself is from. */
+  readonly repository: string | undefined;
+  readonly head: Values;
+  /** The adapter_config.json that a merged model may still have. */
+  readonly adapter: Values | undefined;
+}
+
+/** A fine-tune that no hub has is listed under its base, but not as a quantization of it. */
+export function baseOf({ name, keys, repository, head, adapter }: Descent): SourceCard['base'] {
+  const models = [
+    keys['general.base_models'],
+    repository,
+    head['base_model'],
+    adapter?.['base_model_name_or_path'],
+    keys['general.base_model.0.repo_url'],
+  ]
+    .map((value) =>
+      textsOf(value)
+        .map((text) => text.replace('https://huggingface.co/', ''))
+        .filter((text) => isOnHub(text) && wrongValue('base_model', text) === undefined),
+    )
+    .find(({ length }) => length > 0);
+  if (models === undefined) return undefined;
+  const [first = '', second] = models;
+  const isItself = first === repository || first.toLowerCase().endsWith(`/${name.toLowerCase()}`);
+  return { models, relation: second !== undefined ? 'merge' : isItself ? 'quantized' : 'finetune' };
+}
+
+function textsOf(value: unknown): string[] {
+  return [value].flat().filter((each): each is string => typeof each === 'string' && each !== '');
 }

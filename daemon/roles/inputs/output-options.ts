@@ -27,6 +27,7 @@ export function optionsOf(request: QuantizeRequest): Wishes {
   return {
     stem,
     allowRequantize: request.allowRequantize,
+    partFolders: request.partFolders === true,
     keepSplit: request.keepSplit,
     ...(limit === undefined ? {} : { parts: { limit, above: request.splitAboveBytes ?? 0 } }),
     overrides: request.overrideKv.map(parseKeyOverride),

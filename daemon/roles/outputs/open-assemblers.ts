@@ -17,6 +17,7 @@ import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { adoptedExtents, type DraftedExtent } from '../../core/plan/drafted-extents.ts';
 import { placeOutputs } from '../../core/plan/output-placement.ts';
 import type { Plan, PlannedOutput } from '../../core/plan/plan.ts';
+import { heldName } from '../../core/plan/shards.ts';
 import { Schedule } from '../../core/schedule/schedule.ts';
 import type { Clock, Network, OutputDirectory } from '../../ports.ts';
 import { outputFaults } from '../shared/faults.ts';
@@ -274,7 +275,7 @@ class Opening {
 
   #formersOn(machine: PeerId, { file, formerFiles }: PlannedOutput): readonly FormerPlace[] {
     const on = this.#parts.spread?.placedBefore.find(({ peer }) => peer === machine);
-    const files = [file, ...formerFiles];
+    const files = [heldName(file), ...formerFiles];
     const places = on?.releases.flatMap((release) =>
       files.map((each) => ({ release, file: each })),
     );

@@ -11,6 +11,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { Assemble, BlobName, PeerId, RunId } from '../../../proto/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { assemblyMap, assemblyMapBytes, type MappedOutput } from '../../core/plan/assembly-map.ts';
+import { heldName } from '../../core/plan/shards.ts';
 import type { BlobProvider, Clock, ConnectedPeer, Network } from '../../ports.ts';
 import { every } from '../shared/every.ts';
 import { introduce } from '../shared/introduce.ts';
@@ -103,7 +104,8 @@ export class RemoteAssemblers {
     this.#claimRun();
     const map = sha256(assemblyMap(output));
     this.#outputs.set(hex(map), output);
-    const { file, id, layout, extents, arithmetic } = output;
+    const { id, layout, extents, arithmetic } = output;
+    const file = heldName(output.file);
     const claim: Assemble = {
       ...{ kind: 'assemble', run, output: index, opening: firstOpening, release, file, id, map },
       fileBytes: layout.fileBytes,

@@ -8,6 +8,7 @@
 import { createHash } from 'node:crypto';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { type LoopbackHub, startHub, TOKEN } from '../../../cluster-tests/hub/loopback-hub.ts';
+import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
 import {
   type Files,
   makeSmallRelease,
@@ -104,6 +105,7 @@ async function run(
   const all: PublishPorts = {
     openRelease: async () => memoryFolder(files),
     openPublishTarget,
+    sha256,
     parseYaml: async (text) => parseYaml(text),
     clock: {
       now: () => 0,

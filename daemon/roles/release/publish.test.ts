@@ -11,6 +11,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
 import { addonPath } from '../../../cluster-tests/built.ts';
 import { type LoopbackHub, startHub, TOKEN } from '../../../cluster-tests/hub/loopback-hub.ts';
+import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
 import type { RunEvent } from '../../../proto/api.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PublishRequest } from '../../../proto/publish-request.ts';
@@ -82,6 +83,7 @@ async function run(wishes: Wishes = {}): Promise<RunEvent[]> {
   const ports = {
     openRelease: (path: string) => openReleaseFolder(path, kernels),
     openPublishTarget,
+    sha256,
     // As the daemon has it: the package is read when it is needed.
     parseYaml: async (text: string) => parseYaml(text),
     clock: { now: () => 0, after: () => () => undefined },
@@ -191,8 +193,7 @@ test('a text that may be private is sent only if its user says so', async () => 
     rmSync(join(folder, file));
   }
   const events = await run({ shareCalibration: undefined });
-  const text = expect.stringContaining('calibration/text.txt stays');
-  expect(events).toContainEqual({ type: 'notice', text });
+  expect(only(events, 'publish').stale?.files).toContain('calibration/text.txt');
   const value = { type: 'string', value: 'chats.txt' } as const;
   const { header } = layoutGguf({
     metadata: [

@@ -7,45 +7,57 @@
  */
 
 import type { Report } from '../../../proto/api.ts';
-import { FaultError, reasonOf } from '../../../proto/fault.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import { LEFT_FILE } from '../../../proto/left-record.ts';
-import { LOCK_BYTES_MAX, LOCK_FILE } from '../../../proto/lockfile.ts';
+import { LOCK_BYTES_MAX, LOCK_FILE, type PureLock } from '../../../proto/lockfile.ts';
 import type { CardFinding, PublishFile } from '../../../proto/publish-plan.ts';
 import type { PublishRequest } from '../../../proto/publish-request.ts';
 import type { HubAccess } from '../../../proto/requests.ts';
 import { shellWord } from '../../../proto/written-text.ts';
-import { hex } from '../../core/ids/unit-id.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { isUsersText, namedTexts } from '../../core/importance/text-names.ts';
+import {
+  CARD_BYTES_MAX,
+  CARD_FILE,
+  checkSection,
+  decodeCard,
+  splitCard,
+  withRepository,
+} from '../../core/release/card-text.ts';
 import { readSums, SUMS_BYTES_MAX, SUMS_FILE } from '../../core/release/checksums.ts';
 import { largeFiles } from '../../core/release/large-files.ts';
-import { lintCard } from '../../core/release/lint-card.ts';
+import { withHint } from '../../core/release/lint-card.ts';
 import { readLock } from '../../core/release/read-lock.ts';
 import { releaseCommand } from '../../core/release/release-command.ts';
-import { cardHead } from '../../core/release/source-card.ts';
 import type { Clock, Network, PublishedState, PublishTarget, SentFile } from '../../ports.ts';
 import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../release-ports.ts';
 import { readGguf } from '../inputs/inspect.ts';
 import { runFaults } from '../shared/faults.ts';
 import { Progress } from '../shared/progress.ts';
+import { encoded } from './digested-folder.ts';
 import { evenPieces, hashPieces } from './hash-pieces.ts';
 import { type LeftFile, missingOf, readLeftOutputs } from './left-outputs.ts';
 import { publishFaults } from './publish-faults.ts';
-import { asFinding } from './release-documents.ts';
+import { lintHead, refuseFaulty } from './release-card.ts';
+import { asFinding, readSome } from './release-documents.ts';
 
 export interface PublishPorts {
   readonly openRelease: (path: string) => Promise<ReleaseFolder>;
   readonly openPublishTarget: (repository: string, access: HubAccess) => PublishTarget;
   /** @throws Error with the problem of the text */
   readonly parseYaml: (text: string) => Promise<unknown>;
+  readonly sha256: Sha256;
   readonly clock: Clock;
   /** The cluster's network; undefined if the daemon belongs to no cluster. */
   readonly network: () => Pick<Network, 'pull' | 'peers'> | undefined;
 }
 
-const CARD_FILE = 'README.md';
 const ATTRIBUTES_FILE = '.gitattributes';
-// The longest model cards have some 50 000 characters.
-const TEXT_BYTES_MAX: number = 4 * 1024 * 1024;
+// A line for each file of the largest repositories.
+const ATTRIBUTES_BYTES_MAX: number = 4 * 1024 * 1024;
+// What file managers, NAS boxes and editors leave in folders.
+const CLUTTER =
+  /(^|\/)((eh)?thumbs(_vista)?\.db|desktop\.ini|Icon\r|@eaDir|__MACOSX|\$RECYCLE\.BIN|#[^/]*|~\$[^/]*)(\/|$)|(~|\.(bak|swp|tmp|orig)|Zone\.Identifier)$/i;
 
 /** @throws FaultError QD-63xx, or a fault of the hub; files that have arrived are not sent again */
 export async function publish(
@@ -86,26 +98,34 @@ class Publication {
 
   async run(): Promise<void> {
     const { clock, openRelease } = this.#ports;
-    const { repository, confirmed, dryRun } = this.#request;
+    const { repository, confirmed, dryRun, preview, prune = false } = this.#request;
     const startMs = clock.now();
-    if (confirmed && this.#request.hub?.token === undefined) {
+    if ((confirmed || preview) && this.#request.hub?.token === undefined) {
       throw new FaultError(publishFaults.noToken);
     }
     const folder = await openRelease(this.#request.folder);
     const network = this.#ports.network();
     const left = await readLeftOutputs(folder, { network, clock });
-    const local = await this.#digested(folder, publishable(await folder.list()));
-    const files = [...local, ...left.map(sentFrom)].sort((a, b) => (a.file < b.file ? -1 : 1));
-    await this.#checkSums(files);
+    const entries = await folder.list();
+    const sums = entries.some(({ file }) => file === SUMS_FILE)
+      ? readSums(await readSome(folder, SUMS_FILE, SUMS_BYTES_MAX))
+      : new Map<string, string>();
+    const local = await this.#digested(
+      folder,
+      publishable(entries, sums),
+      preview && !confirmed ? sums : new Map(),
+    );
+    const found = [...local, ...left.map(sentFrom)].sort((a, b) => (a.file < b.file ? -1 : 1));
+    checkSums(found, sums);
+    const lockBytes = await this.#small(found, LOCK_FILE, LOCK_BYTES_MAX);
+    const lock = lockBytes && (await asFinding([], () => readLock(lockBytes)))?.lock;
+    const { files, card } = await this.#withCard(found, lock);
     const listed = await this.#listed();
     const there = listed === 'unknown' ? undefined : listed;
     const planned = await this.#planned(files, there);
-    for (const file of there?.files.keys() ?? []) {
-      if (!file.startsWith('calibration/') || files.some((sent) => sent.file === file)) continue;
-      const text = `${file} stays in the repository, where nothing is deleted: do that on its page`;
-      this.#report({ type: 'notice', text });
-    }
-    const card = await this.#lintCard(files);
+    // The hub keeps .gitattributes in every repository.
+    const own = new Set([...files.map(({ file }) => file), ATTRIBUTES_FILE]);
+    const stale = [...(there?.files.keys() ?? [])].filter((file) => !own.has(file)).sort();
     this.#report({
       type: 'publish',
       repository,
@@ -113,12 +133,13 @@ class Publication {
       private: this.#request.private,
       ...(listed === 'unknown' ? {} : { exists: listed !== undefined }),
       files: planned,
+      stale: { files: stale, prune },
       card,
     });
-    refuseFaulty(card);
-    await this.#checkTexts(files);
+    refuseFaulty(CARD_FILE, card);
+    await this.#checkTexts(files, lock);
     await this.#checkLeft(left, planned);
-    if (confirmed) await this.#send(files, planned, listed === undefined);
+    if (confirmed) await this.#send(files, planned, prune ? stale : [], listed === undefined);
     else if (!dryRun) throw new FaultError(publishFaults.notConfirmed);
     this.#report({
       type: 'done',
@@ -135,7 +156,12 @@ class Publication {
     for (const file of this.#opened) await file.close();
   }
 
-  async #digested(folder: ReleaseFolder, entries: readonly FolderEntry[]): Promise<SentFile[]> {
+  /** @param trusted digests of files that need not be read */
+  async #digested(
+    folder: ReleaseFolder,
+    entries: readonly FolderEntry[],
+    trusted: ReadonlyMap<string, string>,
+  ): Promise<SentFile[]> {
     const names = entries.map(({ file }) => file);
     if (!names.includes(LOCK_FILE)) {
       const text = `there is no ${LOCK_FILE}: nobody can make this again from it`;
@@ -147,11 +173,13 @@ class Publication {
     for (const { file } of entries) {
       const opened = await folder.open(file);
       this.#opened.push(opened);
-      const digest = await hashPieces(opened, evenPieces(opened.bytes), {
-        onBytes: (bytes) => this.#progress.add(bytes),
+      const telling = {
+        onBytes: (bytes: number) => this.#progress.add(bytes),
         signal: this.#signal,
-      });
-      files.push({ file, bytes: opened.bytes, sha256: hex(digest), read: opened.read });
+      };
+      const sha256 =
+        trusted.get(file) ?? hex(await hashPieces(opened, evenPieces(opened.bytes), telling));
+      files.push({ file, bytes: opened.bytes, sha256, read: opened.read });
     }
     return files;
   }
@@ -168,9 +196,7 @@ class Publication {
   }
 
   /** Earlier versions put the user's texts into releases, and their names into all outputs. */
-  async #checkTexts(files: readonly SentFile[]): Promise<void> {
-    const bytes = await this.#small(files, LOCK_FILE, LOCK_BYTES_MAX);
-    const lock = bytes && (await asFinding([], () => readLock(bytes)))?.lock;
+  async #checkTexts(files: readonly SentFile[], lock: PureLock | undefined): Promise<void> {
     if (this.#request.shareCalibration === true || lock?.wishes.shareCalibration === true) return;
     const file = files.find(isUsersText)?.file ?? (await this.#naming(files));
     if (file === undefined) return;
@@ -195,18 +221,6 @@ class Publication {
     return undefined;
   }
 
-  async #checkSums(files: readonly SentFile[]): Promise<void> {
-    const sums = await this.#small(files, SUMS_FILE, SUMS_BYTES_MAX);
-    if (sums === undefined) return;
-    const found = new Map(files.map(({ file, sha256 }) => [file, sha256]));
-    for (const [file, wanted] of readSums(sums)) {
-      const sha256 = found.get(file);
-      if (sha256 === wanted) continue;
-      const why = sha256 === undefined ? 'it is not there' : `${sha256}, where it says ${wanted}`;
-      throw new FaultError(publishFaults.otherSums, { file, why });
-    }
-  }
-
   /** The repository's files; `unknown` if a dry run cannot reach the hub. */
   async #listed(): Promise<PublishedState | undefined | 'unknown'> {
     try {
@@ -224,7 +238,7 @@ class Publication {
     files: readonly SentFile[],
     listed: PublishedState | undefined,
   ): Promise<PublishFile[]> {
-    const attributes = await this.#small(files, ATTRIBUTES_FILE, TEXT_BYTES_MAX);
+    const attributes = await this.#small(files, ATTRIBUTES_FILE, ATTRIBUTES_BYTES_MAX);
     const isLarge = largeFiles(new TextDecoder().decode(attributes));
     const planned: PublishFile[] = [];
     for (const sent of files) {
@@ -240,21 +254,35 @@ class Publication {
     return planned;
   }
 
-  async #lintCard(files: readonly SentFile[]): Promise<CardFinding[]> {
-    const card = await this.#small(files, CARD_FILE, TEXT_BYTES_MAX);
-    if (card === undefined) return [{ severity: 'fault', text: `there is no ${CARD_FILE}` }];
-    const head = cardHead(new TextDecoder().decode(card));
-    try {
-      return lintCard(head === undefined ? undefined : await this.#ports.parseYaml(head), head);
-    } catch (error) {
-      const text = reasonOf(error).split('\n')[0];
-      return [{ severity: 'fault', text: `its head is no YAML: ${text}` }];
+  /** Checks the card, and fills in the repository. One of an earlier version is signed as a whole, and stays. */
+  async #withCard(
+    files: readonly SentFile[],
+    lock: PureLock | undefined,
+  ): Promise<{ readonly files: readonly SentFile[]; readonly card: readonly CardFinding[] }> {
+    const found = await this.#small(files, CARD_FILE, CARD_BYTES_MAX);
+    if (found === undefined) {
+      return { files, card: [{ severity: 'fault', text: `there is no ${CARD_FILE}` }] };
     }
+    const text = decodeCard(CARD_FILE, found);
+    const findings = await lintHead(splitCard(text).head, this.#ports);
+    const card = findings.map((finding) => withHint(finding, lock));
+    if (lock?.card === undefined) return { files, card };
+    const { sha256 } = this.#ports;
+    checkSection(text, lock.card, sha256);
+    const bytes = encoded(withRepository(text, this.#target.repository));
+    const filled: SentFile = {
+      file: CARD_FILE,
+      bytes: bytes.length,
+      sha256: hex(sha256(bytes)),
+      read: async (offset, into) => into.set(bytes.subarray(offset, offset + into.length)),
+    };
+    return { files: files.map((sent) => (sent.file === CARD_FILE ? filled : sent)), card };
   }
 
   async #send(
     files: readonly SentFile[],
     planned: readonly PublishFile[],
+    deleted: readonly string[],
     isNew: boolean,
   ): Promise<void> {
     const { repository } = this.#request;
@@ -264,20 +292,29 @@ class Publication {
     const bytes = sent.reduce((sum, file) => sum + file.bytes, 0);
     this.#progress.begin('publish', bytes);
     const made =
-      sent.length === 0
+      sent.length + deleted.length === 0
         ? undefined
         : await this.#target.send(sent, {
-            title: `Upload ${sent.length} files with quantd`,
+            title: `Upload ${sent.length} files${deleted.length === 0 ? '' : ` and delete ${deleted.length}`} with quantd`,
+            deleted,
             onBytes: (part) => this.#progress.add(part),
             signal: this.#signal,
           });
-    const { commit } = await this.#received(files);
+    const { commit } = await this.#received(files, deleted);
     const url = made?.url ?? `${this.#target.hubUrl}/${repository}`;
-    this.#report({ type: 'published', repository, commit, url, files: sent.length, bytes });
+    this.#report({
+      type: 'published',
+      repository,
+      commit,
+      url,
+      files: sent.length,
+      bytes,
+      deleted: deleted.length,
+    });
   }
 
   /** The files of the repository after the commit. */
-  async #received(files: readonly SentFile[]): Promise<PublishedState> {
+  async #received(files: readonly SentFile[], deleted: readonly string[]): Promise<PublishedState> {
     const listed = await this.#target.list(this.#signal);
     if (listed === undefined) {
       throw new FaultError(publishFaults.notReceived, { why: 'the repository cannot be seen' });
@@ -291,7 +328,9 @@ class Publication {
         there === undefined ? 'it is not there' : `${there.sha256 ?? there.blob} is there`;
       throw new FaultError(publishFaults.notReceived, { file: sent.file, why });
     }
-    return listed;
+    const file = deleted.find((each) => listed.files.has(each));
+    if (file === undefined) return listed;
+    throw new FaultError(publishFaults.notReceived, { file, why: 'it was not deleted' });
   }
 
   /** Reads one byte more than the limit, which shows that a file is too large. */
@@ -327,10 +366,15 @@ function sentFrom({ output, reader }: LeftFile): SentFile {
  * The files of a finished folder. Hidden ones other than .gitattributes stay here, and so does the record
  * of outputs on other machines.
  */
-function publishable(entries: readonly FolderEntry[]): FolderEntry[] {
+function publishable(
+  entries: readonly FolderEntry[],
+  sums: ReadonlyMap<string, string>,
+): FolderEntry[] {
   const isOwn = (file: string): boolean =>
     (/(^|\/)\./.test(file) && file !== ATTRIBUTES_FILE) || file === LEFT_FILE;
-  const files = entries.filter(({ file }) => !isOwn(file));
+  const files = entries.filter(
+    ({ file }) => !isOwn(file) && (sums.has(file) || !CLUTTER.test(file)),
+  );
   for (const { file, refused } of files) {
     if (file.endsWith('.part')) throw new FaultError(publishFaults.unfinished, { file });
     if (refused !== undefined)
@@ -340,9 +384,19 @@ function publishable(entries: readonly FolderEntry[]): FolderEntry[] {
   return files;
 }
 
-function refuseFaulty(card: readonly CardFinding[]): void {
-  const faults = card.filter(({ severity }) => severity === 'fault');
-  if (faults.length === 0) return;
-  const why = faults.map(({ key, text }) => (key === undefined ? text : `${key} ${text}`));
-  throw new FaultError(publishFaults.badCard, { file: CARD_FILE, why: why.join('; ') });
+function checkSums(files: readonly SentFile[], sums: ReadonlyMap<string, string>): void {
+  const found = new Map(files.map(({ file, sha256 }) => [file, sha256]));
+  for (const [file, wanted] of sums) {
+    const sha256 = found.get(file);
+    if (sha256 === wanted) continue;
+    if (sha256 === undefined) {
+      const hint =
+        'repeat quantd release: it makes the file again, or drops a type that you no longer name';
+      throw new FaultError(publishFaults.otherSums, { file, why: 'it is not there', hint });
+    }
+    throw new FaultError(publishFaults.otherSums, {
+      file,
+      why: `${sha256}, where it says ${wanted}`,
+    });
+  }
 }

@@ -6,14 +6,13 @@
 
 import type { CalibrationFile, EventOf, Report } from '../../../proto/api.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { LOCK_FILE, type LockedCalibration, type PureLock } from '../../../proto/lockfile.ts';
+import type { LockedCalibration, PureLock } from '../../../proto/lockfile.ts';
 import type { ReleaseRequest } from '../../../proto/requests.ts';
 import { CONTRACT, hex } from '../../core/ids/unit-id.ts';
 import { withoutNames } from '../../core/importance/hide-names.ts';
 import { datasetsOf, defaultDataset, matrixName } from '../../core/importance/text-names.ts';
 import { calibrationOptions } from '../../core/release/lock.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
-import { readLock } from '../../core/release/read-lock.ts';
 import { PLAIN_NAME } from '../../core/release/rebuild.ts';
 import type { FolderFiles, Source } from '../../ports.ts';
 import { readSmall } from '../inputs/read-file.ts';
@@ -21,7 +20,6 @@ import { readGivenFile } from '../inputs/read-given-file.ts';
 import type { FinishedRun } from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import type { DigestedFolder } from './digested-folder.ts';
-import { asFinding } from './release-documents.ts';
 
 export interface InputPorts
   extends Pick<RunPorts, 'openFile' | 'splitPath' | 'textDirectory' | 'kernels'> {
@@ -170,9 +168,7 @@ export class ReleaseInputs {
   }
 
   /** Texts and matrices in the folder that an earlier run has put there, or the user. */
-  async former(place: string, folder: FolderFiles): Promise<string[]> {
-    const bytes = await folder.read(LOCK_FILE);
-    const former = bytes && (await asFinding([], () => readLock(bytes)))?.lock;
+  former(place: string, former: PureLock | undefined): string[] {
     const { calibration, imatrix } = this.#request;
     const given = [...(calibration?.files ?? []), ...(imatrix ? [imatrix] : [])]
       .filter(({ path }) => path.startsWith(`${place}/`))

@@ -20,17 +20,15 @@ import { peerIdOf } from '../../core/membership/peer-id.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
-import { type CardFacts, cardOf } from '../../core/release/card.ts';
+import type { CardParts } from '../../core/release/card-text.ts';
 import { SUMS_FILE } from '../../core/release/checksums.ts';
 import { CLAIM_FILE, REBUILT_FILE, signClaim, statementOf } from '../../core/release/claims.ts';
 import { encodeLeft } from '../../core/release/left-record.ts';
 import { encodeLock, pureLockOf, wishesOf } from '../../core/release/lock.ts';
-import { CARD_CONTEXT, kvCacheBytes } from '../../core/release/memory.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
 import { reproducePageOf } from '../../core/release/reproduce-page.ts';
 import { RECIPE_FILE } from '../../core/release/shell.ts';
 import type { Verify } from '../../core/release/signature.ts';
-import { sourceCardOf } from '../../core/release/source-card.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';
 import type { FolderFiles, Identity, RunningDigest, Source } from '../../ports.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
@@ -42,11 +40,13 @@ import { Progress } from '../shared/progress.ts';
 import { AttestationLog } from './attestation-log.ts';
 import { digestTensors } from './digest-tensors.ts';
 import { DigestedFolder, encoded } from './digested-folder.ts';
+import { type ExistingPorts, joinExisting } from './existing-release.ts';
 import { LeftReader } from './left-reader.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
+import { putCard, readOwnWords, readSourceCard } from './release-card.ts';
 import { checkNames, type InputPorts, ReleaseInputs } from './release-inputs.ts';
 
-export interface ReleasePorts extends RunPorts, InputPorts {
+export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {
   readonly openFolder: (directory: string) => FolderFiles;
   /** The key of this machine; made if there is none. */
   readonly identity: () => Promise<Identity>;
@@ -55,8 +55,8 @@ export interface ReleasePorts extends RunPorts, InputPorts {
   readonly verify: Verify;
 }
 
-// Lockfile, signature, digests, attestations, the maker's claim and REPRODUCE.md.
-const RUN_FILES = 6;
+// Lockfile, signature, digests, attestations, the maker's claim, README.md and REPRODUCE.md.
+const RUN_FILES = 7;
 // The Hub refuses files above 50 GB, and recommends parts of at most 20.
 const HUB_PARTS = { splitMaxBytes: 20_000_000_000, splitAboveBytes: 45_000_000_000 } as const;
 const GIT_ATTRIBUTES = '*.gguf filter=lfs diff=lfs merge=lfs -text\n';
@@ -87,10 +87,20 @@ export async function release(
   if (isNamed) checkNames(request, ports);
   const key = await ports.identity();
   const given = await readGiven(request, ports);
-  const maker = new ReleaseMaker(request, ports, { report, drain, key, former, isNamed, given });
+  const own = await readOwnWords(request, ports);
+  const maker = new ReleaseMaker(request, ports, {
+    report,
+    drain,
+    key,
+    former,
+    isNamed,
+    given,
+    own,
+  });
   const openSource: RunPorts['openSource'] = (...asked) => maker.openSource(...asked);
   await run(maker.quantize, { ...ports, openSource }, (event) => maker.note(event), drain, {
     place: (...names) => maker.choosePlace(...names),
+    complete: (place) => maker.complete(place),
     onAttested: (attested) => maker.attest(attested),
     finish: (made) => maker.finish(made),
   });
@@ -105,10 +115,12 @@ interface Making {
   readonly isNamed: boolean;
   /** What others have signed. */
   readonly given: Awaited<ReturnType<typeof readGiven>>;
+  /** The file of `--card`. */
+  readonly own: CardParts | undefined;
 }
 
 class ReleaseMaker {
-  readonly quantize: QuantizeRequest;
+  quantize: QuantizeRequest;
   readonly #request: ReleaseRequest;
   readonly #ports: ReleasePorts;
   readonly #making: Making;
@@ -120,6 +132,8 @@ class ReleaseMaker {
   #imatrix: EventOf<'imatrix'> | undefined;
   readonly #digests = new Map<string, string>();
   readonly #self: PeerId;
+  /** The release that the folder had before. */
+  #existing: PureLock | undefined;
   #log: AttestationLog | undefined;
 
   constructor(request: ReleaseRequest, ports: ReleasePorts, making: Making) {
@@ -130,7 +144,7 @@ class ReleaseMaker {
     this.#inputs = new ReleaseInputs(request, making.isNamed, ports, making);
     this.#startMs = ports.clock.now();
     const { imatrix, keepSplit, splitMaxBytes, splitMaxTensors } = request;
-    const { addRebuilt, dryRun = false, ...wanted } = request;
+    const { addRebuilt, card, dryRun = false, ...wanted } = request;
     const isAsked = keepSplit || splitMaxBytes !== undefined || splitMaxTensors !== undefined;
     this.quantize = {
       ...wanted,
@@ -173,6 +187,16 @@ class ReleaseMaker {
     return { place, former };
   }
 
+  /** A release that is made again has all it needs in its lockfile. */
+  async complete(place: string): Promise<QuantizeRequest> {
+    const { former, report } = this.#making;
+    if (former !== undefined) return this.quantize;
+    const { request, lock } = await joinExisting(this.quantize, place, this.#ports, report);
+    this.#existing = lock;
+    this.quantize = request;
+    return request;
+  }
+
   attest(attested: Attestation | OwnWork): void {
     this.#log?.attest(attested);
   }
@@ -188,7 +212,7 @@ class ReleaseMaker {
       this.#making.report({ type: 'notice', text });
     }
     const imatrix = await this.#inputs.putMatrix(this.#imatrix, described.name, folder);
-    const former = await this.#inputs.former(place, folder.raw);
+    const former = this.#inputs.former(place, this.#existing);
     const licenseFile = await this.#inputs.putLicense(folder);
     const outputs = await this.#digestTensors(made);
     const rebuilt = await this.#gatherClaims(outputs, folder.raw);
@@ -213,10 +237,9 @@ class ReleaseMaker {
         files: await this.#inputs.sourceFiles(made, licenseFile),
       },
     });
-    const facts = { lock, source: sourceCardOf(described.card), licenseFile };
-    await folder.put('README.md', cardOf(this.#cardFacts(facts, made)));
+    const card = await this.#putCard(lock, licenseFile, made, folder);
     await folder.put('.gitattributes', GIT_ATTRIBUTES);
-    const whole = { ...lock, files: folder.files };
+    const whole = { ...lock, card, files: folder.files };
     await this.#writeLeft(made, folder.raw);
     await this.#writeLock(whole, made, folder.raw, rebuilt.text);
     await this.#inputs.setAside(former, whole, place);
@@ -227,18 +250,23 @@ class ReleaseMaker {
     if (rebuilt.refused !== undefined) throw rebuilt.refused;
   }
 
-  #cardFacts(
-    facts: Pick<CardFacts, 'lock' | 'source' | 'licenseFile'>,
-    { described }: FinishedRun,
-  ): CardFacts {
-    const { general, parameters, shape } = described.model;
-    const metadata = [...general, ...parameters];
-    return {
-      ...facts,
-      kvBytes: kvCacheBytes(metadata, shape.architecture, CARD_CONTEXT),
+  async #putCard(
+    lock: Omit<PureLock, 'files'>,
+    licenseFile: string | undefined,
+    { described, source, place }: FinishedRun,
+    folder: DigestedFolder,
+  ): Promise<string> {
+    const { own, report, drain } = this.#making;
+    const facts = {
+      lock,
+      licenseFile,
+      model: described.model,
+      source: await readSourceCard(source, described, this.#request, drain),
       coverage: this.#coverage,
       perplexity: this.#perplexity,
     };
+    const where = { folder, place, existing: this.#existing, own, report };
+    return await putCard(facts, where, this.#ports);
   }
 
   /** If all outputs are here now, the record of an earlier run is deleted. */

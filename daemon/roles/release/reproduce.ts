@@ -43,7 +43,6 @@ import { readWhole } from './release-documents.ts';
 import { type FileChecked, verifyFiles } from './verify-file.ts';
 
 export interface ReproducePorts extends ReleasePorts {
-  readonly openRelease: (path: string) => Promise<ReleaseFolder>;
   /** `release`: the name of the release's folder; `id`: identifies the result. */
   readonly openRebuild: (directory: string, release: string, id: string) => Promise<RebuildFolder>;
 }

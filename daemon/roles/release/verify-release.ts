@@ -18,6 +18,12 @@ import type { SpotReport } from '../../../proto/verify.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
 import { parseGguf } from '../../core/gguf/reader.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
+import {
+  CARD_BYTES_MAX,
+  CARD_FILE,
+  checkSection,
+  decodeCard,
+} from '../../core/release/card-text.ts';
 import { SUMS_FILE } from '../../core/release/checksums.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, faulty, messageOf, warning } from '../../core/release/findings.ts';
@@ -39,7 +45,13 @@ import { Progress } from '../shared/progress.ts';
 import { readLeftOutputs } from './left-outputs.ts';
 import { type PlannedAgain, type PlanPorts, planAgain } from './plan-again.ts';
 import { countRebuilders } from './rebuilders.ts';
-import { asFinding, type Documents, readDocuments, withFile } from './release-documents.ts';
+import {
+  asFinding,
+  type Documents,
+  readDocuments,
+  readSome,
+  withFile,
+} from './release-documents.ts';
 import { spotCheck } from './spot-check.ts';
 import { type Attested, verifyAttestations } from './verify-attestations.ts';
 import { type ExpectedFile, type FileChecked, verifyFiles } from './verify-file.ts';
@@ -129,6 +141,7 @@ class Verification {
     const expected = this.#expected(documents, entries, named).filter(
       ({ file }) => !left.has(file),
     );
+    await this.#card(folder, documents, named);
     const attested = await this.#attested(folder, named);
     const rebuilt = await this.#rebuilt(folder, documents, named);
     const planned = await this.#plan(folder, source, documents);
@@ -158,6 +171,17 @@ class Verification {
       faults: this.#faults,
       warnings: this.#warnings,
     });
+  }
+
+  async #card(folder: ReleaseFolder, { lock }: Documents, named = CARD_FILE): Promise<void> {
+    const digest = lock?.lock.card;
+    if (digest === undefined || named !== CARD_FILE) return;
+    const findings: Finding[] = [];
+    await asFinding(findings, async () => {
+      const bytes = await readSome(folder, CARD_FILE, CARD_BYTES_MAX);
+      checkSection(decodeCard(CARD_FILE, bytes), digest, this.#ports.sha256);
+    });
+    this.#tell(findings);
   }
 
   /** The outputs that are on other machines. */
@@ -323,7 +347,7 @@ function sumsAsFiles(
 }
 
 function unlisted(known: readonly ExpectedFile[], entries: readonly FolderEntry[]): Finding[] {
-  const own = [LOCK_FILE, SIGNATURE_FILE, SUMS_FILE, LEFT_FILE];
+  const own = [LOCK_FILE, SIGNATURE_FILE, SUMS_FILE, LEFT_FILE, CARD_FILE];
   const names = new Set([...known.map(({ file }) => file), ...own]);
   return entries
     .filter(({ file }) => !names.has(file))

@@ -14,6 +14,7 @@ import type {
 } from '../../../proto/recipe-report.ts';
 import type { RecipeCheckRequest } from '../../../proto/recipe-requests.ts';
 import { calibrationRequest, type HubAccess, quantizeRequest } from '../../../proto/requests.ts';
+import { typeAdvice, typicalBits } from '../../core/advice/type-advice.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { parseCompat } from '../../core/importance/importance-keys.ts';
 import { planOutputs } from '../../core/plan/outputs.ts';
@@ -41,7 +42,9 @@ export interface RecipesPorts
 export function listRecipes(): RecipeListing[] {
   return ftypes.map((ftype) => {
     const { name, id, aliases, type } = ftype;
-    return { name, id, aliases, type, needsImportance: requirementsOf(ftype).needsImportance };
+    const { needsImportance } = requirementsOf(ftype);
+    const bitsPerWeight = typicalBits(ftype);
+    return { name, id, aliases, type, needsImportance, bitsPerWeight, advice: typeAdvice[name] };
   });
 }
 

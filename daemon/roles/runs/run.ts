@@ -67,6 +67,8 @@ import type { RunPorts, Telling } from './run-ports.ts';
 interface RunHooks {
   /** Chooses the directory of the outputs, in place of the request. */
   readonly place?: ChoosePlaces;
+  /** Gives the request again once that directory is known, with what follows from its content. */
+  readonly complete?: (place: string) => Promise<ModelRequest>;
   /** Called for each extent that was made and written; with the signature of other machines. */
   readonly onAttested?: CoordinatorParts['onAttested'];
   /** Called when every output is sealed, before the source is closed and `done` is reported. */
@@ -120,15 +122,14 @@ export async function run(
     );
     const telling = { report, progress, drain };
     const places = placesOf(request, described, source, ports, hooks.place);
-    const { place, formerNames } = places;
-    const wishes = options && { ...options, formerNames };
+    const { place } = places;
     const wanted = request.kind === 'quantize' ? { ...request, out: place } : request;
-    const sought = recipe && wishes && { recipe, options: wishes, onAttested: hooks.onAttested };
+    const sought = await soughtOf({ request, recipe }, places, hooks, ports);
     const from = { described, digests, source };
     const weighed = await importanceOf(wanted, sought, from, ports, telling);
     const { importance, measured, calibration } = weighed;
     chains = measured?.chains;
-    const chosen = recipe && wishes && { recipe, options: { ...wishes, importance } };
+    const chosen = sought && { ...sought, options: { ...sought.options, importance } };
     const outputs = outputsOf(request, model, name, ports, chosen);
     for (const text of new Set(outputNotices(importance, model, outputs))) {
       report({ type: 'notice', text });
@@ -201,6 +202,18 @@ async function withRecipe(
   ports: RunPorts,
 ): Promise<{ readonly request: ModelRequest; readonly recipe?: Recipe }> {
   return asked.kind === 'quantize' ? await openRecipe(asked, ports) : { request: asked };
+}
+
+/** The outputs and their options, with those that a release has in its folder already. */
+async function soughtOf(
+  asked: { readonly request: ModelRequest; readonly recipe: Recipe | undefined },
+  { place, formerNames }: ReturnType<typeof placesOf>,
+  { complete }: RunHooks,
+  ports: RunPorts,
+) {
+  const { request, recipe } = complete ? await withRecipe(await complete(place), ports) : asked;
+  if (request.kind !== 'quantize' || recipe === undefined) return undefined;
+  return { recipe, options: { ...optionsOf(request), formerNames } };
 }
 
 interface Planned {

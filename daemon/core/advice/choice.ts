@@ -1,0 +1,46 @@
+/**
+ * Choice: which file to take, and how good it is in words.
+ *
+ *   files with their memory and scores ──▶ bestWithin ──▶ the one to take
+ */
+
+import { blockTypes } from '../gguf/block-types.ts';
+import { parseFtype } from '../recipe/ftypes.ts';
+
+export interface Candidate {
+  readonly ftype: string;
+  readonly memoryBytes: number;
+  /** Mean KL divergence from the source, if it is known. */
+  readonly divergence?: number | undefined;
+}
+
+/** The file that is closest to the source, or without scores the largest; undefined if none fits. */
+export function bestWithin<File extends Candidate>(
+  files: readonly File[],
+  bytes: number,
+): File | undefined {
+  // Nobody tells them from Q8_0, which takes half the memory.
+  const isNeedless = ({ ftype }: File): boolean =>
+    !blockTypes[parseFtype(ftype).type].quantized && files.some((file) => file.ftype === 'Q8_0');
+  const fitting = files.filter((file) => file.memoryBytes <= bytes && !isNeedless(file));
+  const isScored = fitting.every(({ divergence }) => divergence !== undefined);
+  const rank = (file: File): number => (isScored ? (file.divergence ?? 0) : -file.memoryBytes);
+  return fitting.toSorted((a, b) => rank(a) - rank(b))[0];
+}
+
+// Our own scale: each step is about one bit a weight on the model of typical-scores.ts.
+const verdicts: readonly (readonly [below: number, verdict: string])[] = [
+  [0.005, 'as good as the original'],
+  [0.025, 'very close to the original'],
+  [0.08, 'good: a small loss'],
+  [0.25, 'usable: a loss that you may notice'],
+  [0.8, 'weak: only if nothing larger fits'],
+];
+
+export function verdictOf(divergence: number): string {
+  return verdicts.find(([below]) => divergence < below)?.[1] ?? 'poor: take a smaller model';
+}
+
+export const IQ_OR_K: string =
+  'Below 4 bits an IQ type loses less than a K type of the same size, but takes more work to unpack. ' +
+  'Prefer IQ when memory is short or the model runs on a graphics card, and K for speed on a CPU.';

@@ -1,0 +1,80 @@
+/** The expected figures are those that `llama-fit-params -v` of llama.cpp b9222 prints, in MiB. */
+
+import { expect, test } from 'vitest';
+import type { KeyValue } from '../gguf/metadata.ts';
+import { bools, i32s, u32 } from '../models/key-values.ts';
+import { cacheBytes, contextOf, memoryBytes, type Sized } from './memory.ts';
+
+const MIB = 1024 ** 2;
+
+function modelOf(architecture: string, tokens: number, keys: readonly KeyValue[]): Sized {
+  const source = { kind: 'generated', values: new Float32Array() } as const;
+  return {
+    shape: { architecture },
+    general: keys.map(({ key, value }) => ({ key: `${architecture}.${key}`, value })),
+    parameters: [],
+    tensors: [{ name: 'token_embd.weight', shape: [1, tokens], keepF32: false, source }],
+  };
+}
+
+const sizes = (layers: number, hidden: number, heads: number): KeyValue[] => [
+  u32('block_count', layers),
+  u32('embedding_length', hidden),
+  u32('attention.head_count', heads),
+];
+const widths = (width: number, end = ''): KeyValue[] =>
+  ['key', 'value'].map((name) => u32(`attention.${name}_length${end}`, width));
+const sliding = Array.from({ length: 30 }, (_, layer) => layer % 6 < 5);
+
+const models = {
+  'SmolLM2 135M': modelOf('llama', 49_152, [
+    ...sizes(30, 576, 9),
+    u32('attention.head_count_kv', 3),
+  ]),
+  'SmolLM2 1.7B': modelOf('llama', 49_152, [...sizes(24, 2048, 32), u32('context_length', 8192)]),
+  'Gemma 4 26B': modelOf('gemma4', 262_144, [
+    ...sizes(30, 2816, 16),
+    ...widths(512),
+    ...widths(256, '_swa'),
+    i32s(
+      'attention.head_count_kv',
+      sliding.map((slides) => (slides ? 8 : 2)),
+    ),
+    u32('attention.sliding_window', 1024),
+    bools('attention.sliding_window_pattern', sliding),
+  ]),
+  'a tiny Gemma 4 that shares keys': modelOf('gemma4', 512, [
+    ...sizes(4, 256, 1),
+    ...widths(128),
+    ...widths(64, '_swa'),
+    u32('attention.sliding_window', 16),
+    bools('attention.sliding_window_pattern', [true, false, true, false]),
+    u32('attention.shared_kv_layers', 2),
+  ]),
+  'a tiny gpt-oss': modelOf('gpt-oss', 512, [
+    ...sizes(2, 160, 1),
+    ...widths(32),
+    u32('attention.sliding_window', 16),
+  ]),
+};
+
+test.each([
+  ['SmolLM2 135M', 4096, 90, 196],
+  ['SmolLM2 135M', 32_768, 720, 203],
+  ['SmolLM2 1.7B', 4096, 768, 216],
+  ['SmolLM2 1.7B', 32_768, 6144, 312],
+  ['Gemma 4 26B', 4096, 380, 1076],
+  ['Gemma 4 26B', 32_768, 940, 1076],
+  ['a tiny Gemma 4 that shares keys', 32_768, 16.19, 201],
+  ['a tiny gpt-oss', 4096, 0.59, 28],
+] as const)('%s with %i tokens', (name, context, cache, buffers) => {
+  expect(cacheBytes(models[name], context) / MIB).toBeCloseTo(cache, 2);
+  const spare = memoryBytes(models[name], 1000 * MIB, context) / MIB - 1000 - cache - buffers;
+  expect(spare).toBeGreaterThan(0);
+  expect(spare).toBeLessThan(120);
+});
+
+test('no context is longer than the model knows, and one without attention has no cache', () => {
+  expect(contextOf(models['SmolLM2 1.7B'], 32_768)).toBe(8192);
+  expect(cacheBytes(modelOf('mamba', 1, [u32('block_count', 2 ** 31)]), 4096)).toBe(0);
+});

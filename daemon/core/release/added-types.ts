@@ -1,0 +1,88 @@
+/**
+ * Added types: a request for a folder that has a release already keeps the outputs of that release.
+ *
+ *   request + the folder's lock + the files that are still there ──▶ withKept ──▶ a request for all
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import type { PureLock } from '../../../proto/lockfile.ts';
+import { recipeFile } from '../../../proto/recipe-file.ts';
+import type { QuantizeRequest } from '../../../proto/requests.ts';
+import { canonicalJson } from '../ids/canonical.ts';
+import { parseFtype } from '../recipe/ftypes.ts';
+import { rowsOf } from './card-rows.ts';
+import { makeFaults } from './make-faults.ts';
+import { releaseCommand } from './release-command.ts';
+
+interface Existing {
+  readonly lock: PureLock;
+  /** Its folder. */
+  readonly place: string;
+  /** Files in the folder or left on other machines. An output that its maker has deleted leaves the release. */
+  readonly files: ReadonlySet<string>;
+}
+
+/**
+ * @param asked with the content of its recipe, not a file
+ * @returns also the names of the outputs that stay without being asked for
+ * @throws FaultError otherOptions if the request would change them
+ */
+export function withKept(
+  asked: QuantizeRequest,
+  { lock, place, files }: Existing,
+): { readonly request: QuantizeRequest; readonly kept: readonly string[] } {
+  const plain =
+    asked.recipe && 'plain' in asked.recipe ? recipeFile.parse(asked.recipe.plain) : undefined;
+  const typeName = (type: string): string => parseFtype(type).name;
+  const stated = plain?.output ?? [];
+  const named = [...asked.types.map(typeName), ...stated.map(({ name, ftype }) => name ?? ftype)];
+  const kept = rowsOf(lock)
+    .filter((row) => !named.includes(row.name) && row.files.some((file) => files.has(file)))
+    .map(({ name }) => name);
+  if (kept.length === 0) return { request: asked, kept };
+  const { wishes } = lock;
+  const types = [...wishes.types.filter((type) => kept.includes(typeName(type))), ...asked.types];
+  const former = wishes.recipe?.plain;
+  const staying = former?.output.filter(({ name, ftype }) => kept.includes(name ?? ftype)) ?? [];
+  const output = [...staying, ...stated];
+  const recipe = output.length === 0 ? undefined : { plain: { ...former, ...plain, output } };
+  const option = asked.overwrite ? undefined : otherOption(asked, lock);
+  if (option === undefined) return { request: { ...asked, types, recipe }, kept };
+  const command = releaseCommand(
+    { ...lock, wishes: { ...wishes, types } },
+    { at: (file) => `${place}/${file}`, out: asked.out, isNamed: wishes.shareCalibration === true },
+  );
+  throw new FaultError(makeFaults.otherOptions, {
+    why: `${option} is not as it was for ${kept.join(', ')}`,
+    hint: `${makeFaults.otherOptions.hint}: ${command}`,
+  });
+}
+
+/** Options that decide about blocks or the names of files. */
+const sameOptions = [
+  ['tensorTypes', '--tensor-type'],
+  ['outputTensorType', '--output-tensor-type'],
+  ['tokenEmbeddingType', '--token-embedding-type'],
+  ['leaveOutputTensor', '--leave-output-tensor'],
+  ['pure', '--pure'],
+  ['includeWeights', '--include-weights'],
+  ['excludeWeights', '--exclude-weights'],
+  ['pruneLayers', '--prune-layers'],
+  ['keepSplit', '--keep-split'],
+  ['splitMaxTensors', '--split-max-tensors'],
+  ['splitMaxBytes', '--split-max-size'],
+] as const;
+
+function otherOption(asked: QuantizeRequest, lock: PureLock): string | undefined {
+  const { wishes, imatrix, calibration } = lock;
+  const hasMatrix = asked.imatrix !== undefined || asked.calibration !== undefined;
+  if (hasMatrix !== (imatrix !== undefined)) {
+    return (asked.calibration ?? calibration) ? '--calibration' : '--imatrix';
+  }
+  // New values only rewrite headers, but forgotten ones would be lost without a word.
+  if (wishes.metadata !== undefined && asked.metadata === undefined) return '--metadata';
+  if (wishes.overrideKv.length > 0 && asked.overrideKv.length === 0) return '--override-kv';
+  return sameOptions.find(
+    ([field]) => canonicalJson(asked[field] ?? '') !== canonicalJson(wishes[field] ?? ''),
+  )?.[1];
+}

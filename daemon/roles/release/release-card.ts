@@ -1,0 +1,200 @@
+/**
+ * Release card: writes README.md, and keeps what its maker has written there.
+ *
+ *   lock, model, --card, the README.md that is there ──▶ putCard ──▶ README.md, picture, digest of the section
+ */
+
+import type { Report } from '../../../proto/api.ts';
+import { FaultError, reasonOf } from '../../../proto/fault.ts';
+import type { PureLock } from '../../../proto/lockfile.ts';
+import type { CardFinding } from '../../../proto/publish-plan.ts';
+import type { ReleaseRequest } from '../../../proto/requests.ts';
+import { markdownText } from '../../../proto/written-text.ts';
+import { useOf } from '../../core/advice/model-use.ts';
+import { templateOf } from '../../core/calibration/vocabulary.ts';
+import { parseJsonFile } from '../../core/checkpoint/config.ts';
+import { ADAPTER_FILE } from '../../core/checkpoint/unusual.ts';
+import { hex } from '../../core/ids/unit-id.ts';
+import type { Model } from '../../core/models/family.ts';
+import { type CardFacts, sectionOf } from '../../core/release/card.ts';
+import { headOf, mergeHeads } from '../../core/release/card-head.ts';
+import { PICTURE_FILE, pictureOf } from '../../core/release/card-picture.ts';
+import { rowsOf } from '../../core/release/card-rows.ts';
+import {
+  CARD_BYTES_MAX,
+  CARD_FILE,
+  type CardParts,
+  decodeCard,
+  joinCard,
+  sectionDigest,
+  splitCard,
+} from '../../core/release/card-text.ts';
+import { lintCard } from '../../core/release/lint-card.ts';
+import { makeFaults } from '../../core/release/make-faults.ts';
+import {
+  baseOf,
+  type SourceCard,
+  sourceCardOf,
+  statedHead,
+} from '../../core/release/source-card.ts';
+import type { FolderFiles, Source } from '../../ports.ts';
+import type { DescribedSource } from '../inputs/describe-source.ts';
+import { readSmall } from '../inputs/read-file.ts';
+import { readGivenFile } from '../inputs/read-given-file.ts';
+import type { RunPorts } from '../runs/run-ports.ts';
+import { type DigestedFolder, encoded } from './digested-folder.ts';
+import { publishFaults } from './publish-faults.ts';
+import { asFinding } from './release-documents.ts';
+
+type CardPorts = Pick<RunPorts, 'openFile' | 'parseYaml' | 'openTemplate' | 'sha256'> & {
+  readonly openFolder: (directory: string) => FolderFiles;
+};
+
+// The head as quantd last made it, which tells the maker's edits from ours.
+const MADE_HEAD_FILE = '.quantd/card-head.yaml';
+
+/** Reads `--card`, before the run. @throws FaultError if it is no text, or a hub would refuse its head */
+export async function readOwnWords(
+  { card }: ReleaseRequest,
+  ports: CardPorts,
+): Promise<CardParts | undefined> {
+  if (card === undefined) return undefined;
+  const faults = { fileMissing: makeFaults.cardMissing, fileTooLarge: makeFaults.cardTooLarge };
+  const bytes = await readGivenFile({ ...card, bytesMax: CARD_BYTES_MAX, faults }, ports.openFile);
+  const parts = splitCard(decodeCard(card.given, bytes));
+  // Its keys must be able to follow ours.
+  refuseFaulty(card.given, await lintHead(mergeHeads('library_name: gguf', '', parts.head), ports));
+  return parts;
+}
+
+export async function lintHead(
+  head: string,
+  { parseYaml }: Pick<CardPorts, 'parseYaml'>,
+): Promise<CardFinding[]> {
+  try {
+    return lintCard(head === '' ? undefined : await parseYaml(head), head);
+  } catch (error) {
+    return [{ severity: 'fault', text: `its head is no YAML: ${reasonOf(error).split('\n')[0]}` }];
+  }
+}
+
+/** @throws FaultError badCard */
+export function refuseFaulty(file: string, findings: readonly CardFinding[]): void {
+  const faults = findings.filter(({ severity }) => severity === 'fault');
+  if (faults.length === 0) return;
+  const why = faults.map(({ key, text }) => (key === undefined ? text : `${key} ${text}`));
+  const hint = `correct the YAML at the beginning of ${file}`;
+  throw new FaultError(publishFaults.badCard, { file, why: why.join('; '), hint });
+}
+
+/** What the source and `--metadata` say of the model. */
+export async function readSourceCard(
+  source: Source,
+  { card, model, name, checkpoint }: DescribedSource,
+  { metadata = {} }: ReleaseRequest,
+  signal: AbortSignal,
+): Promise<SourceCard> {
+  const isGguf = checkpoint === undefined;
+  const keys = isGguf
+    ? Object.fromEntries(model.general.map(({ key, value }) => [key, value.value]))
+    : metadata;
+  const head = statedHead(card, keys);
+  const repository = source.remote?.repository ?? source.place?.repository;
+  const hasAdapter = !isGguf && repository === undefined;
+  const bytes = hasAdapter && (await readSmall(source, ADAPTER_FILE, CARD_BYTES_MAX, signal));
+  const adapter = bytes ? parseJsonFile(ADAPTER_FILE, bytes) : undefined;
+  return { ...sourceCardOf(head), base: baseOf({ name, keys, repository, head, adapter }) };
+}
+
+interface CardPlace {
+  readonly folder: DigestedFolder;
+  readonly place: string;
+  /** The release that was there before. */
+  readonly existing: PureLock | undefined;
+  readonly own: CardParts | undefined;
+  readonly report: Report;
+}
+
+/** @returns the digest of the signed section */
+export async function putCard(
+  facts: Omit<CardFacts, 'use' | 'chatFormat'> & { readonly model: Model },
+  where: CardPlace,
+  ports: CardPorts,
+): Promise<string> {
+  const { lock, model } = facts;
+  const { folder, own, existing } = where;
+  const use = useOf(model);
+  const chatFormat = use === 'chat' ? await chatFormatOf(model, ports) : undefined;
+  const section = sectionOf({ ...facts, use, chatFormat });
+  const made = headOf({ ...facts, use, hasMatrix: lock.imatrix !== undefined });
+  const edited = await editedCard(where, ports);
+  const before = await folder.raw.read(MADE_HEAD_FILE);
+  const kept = mergeHeads(
+    edited?.head ?? '',
+    before ? new TextDecoder().decode(before) : made,
+    made,
+  );
+  const title = `# ${markdownText(lock.model.name)}-GGUF`;
+  const titled = own && (/^#\s/m.test(own.above) ? own.above : `${title}\n\n${own.above}`);
+  const card = joinCard({
+    head: mergeHeads(kept, '', own?.head ?? ''),
+    above: titled ?? edited?.above ?? title,
+    section,
+    below: own?.below || (edited?.below ?? ''),
+  });
+  await folder.raw.write(CARD_FILE, encoded(card));
+  await folder.raw.write(MADE_HEAD_FILE, encoded(made));
+  const picture = pictureOf(rowsOf(lock));
+  if (picture !== undefined) await folder.put(PICTURE_FILE, picture);
+  else if (existing?.files.some(({ file }) => file === PICTURE_FILE)) {
+    await folder.raw.remove(PICTURE_FILE);
+  }
+  return sectionDigest(section, ports.sha256);
+}
+
+/** The card in the folder. If words in it will be lost, a copy goes beside the folder. */
+async function editedCard(
+  { folder, place, existing, own, report }: CardPlace,
+  { openFolder, sha256 }: CardPorts,
+): Promise<CardParts | undefined> {
+  const bytes = await folder.raw.read(CARD_FILE);
+  if (bytes === undefined) return undefined;
+  const digest = hex(sha256(bytes));
+  // Versions before 0.3.0 signed the whole card, and nobody has touched this one.
+  if (existing?.files.some((file) => file.sha256 === digest)) return undefined;
+  const parts = await asFinding([], () => splitCard(decodeCard(CARD_FILE, bytes)));
+  const { section, above = '' } = parts ?? {};
+  const isIntact = section !== undefined && sectionDigest(section, sha256) === existing?.card;
+  const isReplaced = own !== undefined && !own.above.includes(above.replace(/^# .*\n*/, ''));
+  if (!isIntact || isReplaced) {
+    const file = `README-${digest.slice(0, 8)}.md`;
+    await openFolder(`${place}.private`).write(file, bytes);
+    const text = `words of ${CARD_FILE} are replaced; it was as ${place}.private/${file} is`;
+    report({ type: 'notice', text });
+  }
+  // Without marks nobody can tell the maker's words from old tables.
+  return section === undefined ? undefined : parts;
+}
+
+// Some templates add pages of instructions of their own.
+const FORMAT_CHARACTERS_MAX = 4000;
+
+async function chatFormatOf(
+  model: Model,
+  { openTemplate }: CardPorts,
+): Promise<string | undefined> {
+  const system = { role: 'system', content: '{system prompt}' };
+  const turns = [
+    { role: 'user', content: '{question}' },
+    { role: 'assistant', content: '{answer}' },
+  ];
+  // Some refuse a system prompt.
+  for (const messages of [[system, ...turns], turns]) {
+    const text = await asFinding([], () => {
+      const { chatTemplate = '', namedTexts } = templateOf(model);
+      return openTemplate(chatTemplate, { namedTexts }).render(messages);
+    });
+    if (text && text.length <= FORMAT_CHARACTERS_MAX) return text;
+  }
+  return undefined;
+}
