@@ -5,6 +5,7 @@
 //
 // Its shapes are those of the published mixture of experts (cluster-tests/checkpoints/generate.ts),
 // so that both kinds of rows are in it: whole super-blocks, and 704 columns that are not.
+
 import {
   closeSync,
   openSync,
@@ -16,35 +17,14 @@ import {
   writeSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { build } from 'esbuild';
 import { runQuantd } from './bench-programs.mjs';
+import { load } from './load.mjs';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
 // An odd number: the rows of a tensor, which are of even length, do not repeat in step with it.
 const DRAWN_WEIGHTS = 8_388_593;
 // The spread of the matrices of published models is 0.01 to 0.05.
 const WEIGHT_SCALE = 0.05;
 const SEED = 1;
-
-/** The generators of the tests, as a module that Node can load. */
-async function loadGenerators() {
-  const outfile = join(root, 'build', 'bench-generators.mjs');
-  const contents = `
-    export { writeSparseCheckpoint } from './cluster-tests/checkpoints/generate.ts';
-    export { seededRandom } from './cluster-tests/checkpoints/random.ts';
-    export { drawEntry, imatrixGguf, meansOf } from './cluster-tests/importance/write-imatrix.ts';`;
-  await build({
-    absWorkingDir: root,
-    stdin: { contents, resolveDir: root, loader: 'ts' },
-    outfile,
-    bundle: true,
-    platform: 'node',
-    format: 'esm',
-    logLevel: 'warning',
-  });
-  return import(outfile);
-}
 
 /** Weights as bf16: sums of four even draws, which is close to a normal distribution. */
 function drawWeights(count) {
@@ -63,7 +43,7 @@ function drawWeights(count) {
   return bytes;
 }
 
-/** Fills the holes of a safetensors file after its header. */
+/** Fills a sparse safetensors file after its header. */
 function fillTensors(path, weights) {
   const file = openSync(path, 'r+');
   const head = Buffer.alloc(8);
@@ -77,7 +57,7 @@ function fillTensors(path, weights) {
 
 /** A checkpoint of about `bytes` bytes in the directory `path`. */
 export async function makeCheckpoint(path, bytes) {
-  const { writeSparseCheckpoint } = await loadGenerators();
+  const { writeSparseCheckpoint } = await load('checkpoints/generate.ts');
   await writeSparseCheckpoint(path, bytes);
   const shards = readdirSync(path).filter((file) => file.endsWith('.safetensors'));
   const weights = drawWeights(DRAWN_WEIGHTS);
@@ -93,22 +73,17 @@ export async function makeGguf(directory, bytes) {
   const path = join(directory, 'source.gguf');
   const data = join(directory, 'data-convert');
   await runQuantd(
-    ['convert', checkpoint, '--type', 'BF16', '--out', path, '--name', 'bench'],
+    ['convert', checkpoint, '--type', 'BF16', '--out', path, '--name', 'bench', '--solo'],
     data,
   );
   for (const used of [checkpoint, data]) rmSync(used, { recursive: true });
-  return loadSource(directory);
-}
-
-/** What `makeGguf` left in the directory. */
-export async function loadSource(directory) {
-  const path = join(directory, 'source.gguf');
   return { path, bytes: statSync(path).size, imatrix: await makeImatrix(directory, path) };
 }
 
 /** Importance of every matrix but the embeddings, whose inputs are token numbers. */
 async function makeImatrix(directory, gguf) {
-  const { seededRandom, drawEntry, imatrixGguf, meansOf } = await loadGenerators();
+  const { seededRandom } = await load('checkpoints/random.ts');
+  const { drawEntry, imatrixGguf, meansOf } = await load('importance/write-imatrix.ts');
   const data = join(directory, 'data-inspect');
   const { stdout } = await runQuantd(['inspect', gguf], data);
   rmSync(data, { recursive: true });

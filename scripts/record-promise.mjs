@@ -1,9 +1,10 @@
 // Record a promise: what users of a released version rely on, for the tests of all later ones.
 //   node scripts/record-promise.mjs CHECKOUT      that version's checkout, set up
+
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
-import { build } from 'esbuild';
+import { fileURLToPath } from 'node:url';
+import { load } from './load.mjs';
 
 const at = (name) => fileURLToPath(new URL(name, import.meta.url));
 const [, , checkout] = process.argv;
@@ -11,18 +12,7 @@ if (checkout === undefined) {
   console.error('which checkout? node scripts/record-promise.mjs CHECKOUT');
   process.exit(2);
 }
-const outfile = at('../build/tests/promise.mjs');
-// Bundled because Node 20 does not read TypeScript.
-await build({
-  entryPoints: [at('../cluster-tests/released/promise.ts')],
-  bundle: true,
-  platform: 'node',
-  format: 'esm',
-  packages: 'external',
-  logLevel: 'warning',
-  outfile,
-});
-const { promiseOf } = await import(pathToFileURL(outfile).href);
+const { promiseOf } = await load('released/promise.ts');
 const root = resolve(checkout);
 const { version } = JSON.parse(readFileSync(`${root}/package.json`, 'utf8'));
 const folder = at(`../fixtures/released/${version}`);

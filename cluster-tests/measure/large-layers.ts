@@ -3,7 +3,7 @@
  *
  *   directory ──▶ writeLargeLayers ──▶ checkpoint of 3.3 GB ──▶ openLayers ──▶ layers, placed weights
  *
- * For the benchmark of a measurement (scripts/bench-measure-layers.mjs): one sliding and one full
+ * For the benchmark of a measurement (scripts/bench-measure.mjs): one sliding and one full
  * layer, a small vocabulary, random weights of the spread of real ones.
  */
 
@@ -11,13 +11,7 @@ import { join } from 'node:path';
 import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
 import type { ModelTensor } from '../../daemon/core/models/family.ts';
-import type {
-  Forward,
-  Layer,
-  Operation,
-  StateRegister,
-  Weight,
-} from '../../daemon/core/models/forward.ts';
+import type { Forward, Weight } from '../../daemon/core/models/forward.ts';
 import { rotationsOf } from '../../daemon/core/models/rotation.ts';
 import type { PlacedWeight, RotationAngles } from '../../daemon/ports.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
@@ -104,33 +98,4 @@ function piecesOf(
     offset,
     rows: bytes / rowBytes,
   }));
-}
-
-/** Numbers a token of every register of a layer. */
-export function registersOf(layer: Layer): Map<string, number> {
-  const states = [...layer.reads, ...layer.leaves, ...layer.inputs];
-  return new Map([
-    ...layer.registers,
-    ...states.map(({ register, width }) => [register, width] as const),
-  ]);
-}
-
-/** One operation of a layer as a layer of its own, all of whose registers are state. */
-export function layerOfOne(layer: Layer, operation: Operation): Layer {
-  const widths = registersOf(layer);
-  const texts = Object.values(operation).map(String);
-  const state: StateRegister[] = [...widths]
-    .filter(([register]) => texts.includes(register))
-    .map(([register, width]) => ({ register, width }));
-  const written = 'into' in operation ? operation.into : operation.from;
-  return {
-    operations: [operation],
-    weights: layer.weights.filter(({ tensor }) => texts.includes(tensor)),
-    statistics: layer.statistics,
-    registers: new Map(),
-    reads: state,
-    leaves: state.filter(({ register }) => register === written),
-    inputs: [],
-    multiplications: 0,
-  };
 }
