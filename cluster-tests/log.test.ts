@@ -41,7 +41,7 @@ async function logOf(data: string): Promise<LogEntry[]> {
 const messages = (log: readonly LogEntry[], way: 'sent' | 'got'): string[] =>
   log
     .filter(({ level, text }) => level === 'debug' && text.startsWith(way))
-    .map(({ text, bytes }) => `${text.split(' ')[1]} ${bytes}`);
+    .map(({ text, bytes }) => `${text.match(/ (.*?) (to|from) /)?.[1]} ${bytes}`);
 
 describe('two machines that log their messages', () => {
   const nas = (): string => join(scratch.path, 'nas');
@@ -88,12 +88,12 @@ describe('two machines that log their messages', () => {
 
   test('tell of the same messages, sizes and run at both ends', async () => {
     const [here, there] = [await logOf(nas()), await logOf(tower())];
-    const leases = messages(here, 'sent').filter((each) => each.startsWith('lease'));
+    const leases = messages(here, 'sent').filter((each) => each.startsWith('call lease'));
     expect(leases.length).toBeGreaterThan(10);
     expect(messages(there, 'got')).toEqual(messages(here, 'sent'));
     expect(messages(here, 'got')).toEqual(messages(there, 'sent'));
     const runs = (log: readonly LogEntry[]): unknown[] =>
-      log.filter(({ text }) => text.startsWith('sent lease to')).map(({ run }) => run);
+      log.filter(({ text }) => text.startsWith('sent call lease to')).map(({ run }) => run);
     const [run] = runs(here);
     expect(run).toMatch(/^[0-9a-f]{32}$/);
     expect(

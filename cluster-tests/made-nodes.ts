@@ -12,7 +12,7 @@ import { streamWindow } from '../daemon/adapters/network/libp2p-node.ts';
 import { keyedHandshakes } from '../daemon/adapters/network/network-keys.ts';
 import type { NodeOptions } from '../daemon/adapters/network/node-options.ts';
 import { PeerNode } from '../daemon/adapters/network/peer-node.ts';
-import type { BlobProvider, Network } from '../daemon/ports.ts';
+import type { BlobProvider, Links } from '../daemon/ports.ts';
 import type { Hello, MemberRole, PeerId } from '../proto/peer-messages.ts';
 
 export interface Identity {
@@ -75,7 +75,7 @@ export async function madeNode(
 
 /** Resolves when the node has said hello with `peer`; rejects after `milliseconds`. */
 export async function connected(
-  { network }: { readonly network: Network },
+  { network }: { readonly network: Links },
   peer: PeerId,
   milliseconds = 10_000,
 ): Promise<void> {

@@ -83,7 +83,7 @@ async function pullAll(): Promise<Omit<PlacedReport, 'helloMs'>> {
     while (!isOver) {
       isBack = false;
       const startMs = performance.now();
-      network.send(other.peer, { kind: 'run-open', run });
+      network.send(other.peer, { kind: 'release', id: 0 });
       await until(() => isBack, 60_000);
       report.echoMs = Math.max(report.echoMs, performance.now() - startMs);
       await new Promise((resolve) => setTimeout(resolve, ECHO_MS));

@@ -16,7 +16,6 @@ import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
-import type { HelpView } from '../proto/api.ts';
 import type { Build } from '../proto/build.ts';
 import { FaultError } from '../proto/fault.ts';
 import { LOG_FOLDER } from '../proto/log-entry.ts';
@@ -40,7 +39,9 @@ import { withWeights } from './adapters/disk/weights-file.ts';
 import { openHubOrigin } from './adapters/hub/hub-origin.ts';
 import { loadForward } from './adapters/native/forward.ts';
 import { type Addon, loadFileLock, loadKernels } from './adapters/native/kernels.ts';
+import { withCalls } from './adapters/network/calls.ts';
 import { isLateStreamError } from './adapters/network/late-stream-errors.ts';
+import { Works } from './adapters/network/works.ts';
 import type { Cluster } from './cluster/cluster.ts';
 import type { StartNode } from './cluster/cluster-node.ts';
 import { type OpenClusterOptions, openCluster } from './cluster/open-cluster.ts';
@@ -54,9 +55,7 @@ import { type OpenOrigin, OriginPieces } from './roles/proof/origin-pieces.ts';
 import { dropAbandoned } from './roles/runs/clean.ts';
 import { benchmarkMultiplying, multipliedWeights } from './roles/shared/benchmark-products.ts';
 import { once } from './roles/shared/once.ts';
-import { AssemblyHolder } from './roles/worker/assembly-holder.ts';
-import { LeaseHolder } from './roles/worker/lease-holder.ts';
-import { StageHolder } from './roles/worker/stage-holder.ts';
+import { Worker } from './roles/worker/worker.ts';
 import { Service } from './service.ts';
 import { parseSettings, type Settings, socketPath } from './settings.ts';
 
@@ -131,12 +130,13 @@ async function begin(
   const forwardTools = { openForward, multiplicationsPerSecond };
   const tools = await measureTools(settings, opened?.hello, forwardTools);
   const ports = { settings, kernels, clock, sha256, tools };
-  const holders = opened === undefined ? [] : await holdLeases(opened, ports);
+  const network = opened && withCalls(opened.cluster.network, clock);
+  const working = opened && (await workForOthers(opened, ports));
   const service = new Service({
-    ...{ ...ports, log, helps: () => holders.flatMap((holder) => holder.helps) },
+    ...{ ...ports, log, helps: () => working?.worker.helps ?? [] },
     records: await openRunRecords(join(settings.dataDirectory, RUNS_FOLDER)),
     peers: opened && {
-      network: () => (opened.cluster.isCoordinator ? opened.cluster.network : undefined),
+      network: () => (opened.cluster.isCoordinator ? network : undefined),
       bytesPerSecond: opened.hello.bytesPerSecond,
       multiplicationsPerSecond: opened.hello.multiplicationsPerSecond,
     },
@@ -160,7 +160,7 @@ async function begin(
   const stop = once(async () => {
     lifetime.stop();
     await service.close(isReplaced);
-    for (const holder of holders) await holder.stop();
+    await working?.stop();
     await opened?.cluster.close();
     await closeServer(server);
     kernels.close();
@@ -259,16 +259,14 @@ async function measureTools(
     finished: openFinishedFiles(join(dataDirectory, 'matrices')),
     store: await DiskLeafStore.open(leaves, hello?.diskBytes ?? diskBytes),
     cacheBytes: Math.max(0, memoryBytes - ramBytes - RESERVED_BYTES),
-    drawFirstLease: () => randomInt(FIRST_LEASE_MAX),
+    drawNumber: () => randomInt(2 ** 31),
   };
 }
 
-// Numbers of leases are below 2^32 on the wire.
-const FIRST_LEASE_MAX: number = 2 ** 31;
 // Memory for the process itself and for other programs, beside tasks.
 const RESERVED_BYTES: number = 512 * 1024 * 1024;
 
-interface HolderPorts {
+interface WorkerPorts {
   readonly settings: Settings;
   readonly kernels: Addon;
   readonly clock: Clock;
@@ -276,35 +274,22 @@ interface HolderPorts {
   readonly tools: Tools;
 }
 
-interface Holding {
-  readonly helps: readonly HelpView[];
-  stop(): void | Promise<void>;
-}
-
 /** Begins to work for runs of other machines. */
-async function holdLeases(
+async function workForOthers(
   { cluster }: { cluster: Cluster },
-  { settings, tools, ...ports }: HolderPorts,
-): Promise<Holding[]> {
-  const { store, cacheBytes, openForward } = tools;
+  { settings, tools, ...ports }: WorkerPorts,
+): Promise<{ worker: Worker; stop: () => Promise<void> }> {
+  const { store } = tools;
   const { sign } = await loadIdentity(settings.dataDirectory);
   const openOrigin: OpenOrigin = (origin, signal) => openHubOrigin(origin, settings.hub, signal);
   const origins = new OriginPieces({ ...ports, store, hasher: ports.kernels, openOrigin });
-  const parts = {
-    ...{ ...ports, network: cluster.network, store, sign, origins },
-    memoryBytes: settings.ramBytes,
-  };
+  const { network } = cluster;
   const outputs = openHeldOutputs(join(settings.dataDirectory, 'outputs'), ports.kernels);
-  const leases = new LeaseHolder(parts);
-  const own = (...wanted: Parameters<LeaseHolder['made']>): Uint8Array | undefined =>
-    leases.made(...wanted);
-  const holders = [
-    leases,
-    new StageHolder({ ...parts, cacheBytes, openForward }),
-    new AssemblyHolder({ ...parts, outputs, disk: store, own }),
-  ];
-  for (const holder of holders) await holder.start();
-  return holders;
+  const own = { network, sign, origins, outputs, disk: store, memoryBytes: settings.ramBytes };
+  const worker = new Worker({ ...ports, ...tools, ...own });
+  const works = new Works(network, ports.clock, worker.methods);
+  const stopWorker = await worker.start();
+  return { worker, stop: () => works.stop().then(stopWorker) };
 }
 
 // Time for the last messages, in case that a reader has stopped reading.

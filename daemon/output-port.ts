@@ -6,7 +6,7 @@ export interface PieceDigests {
   readonly pieces: readonly Uint8Array[];
   /** SHA-256 of all bytes of the chain: of the file up to here, if the chain began at its start. */
   readonly digest: Uint8Array;
-  /** Continues the chain behind the last piece, on any machine: PROTOCOL.md, "Chains". */
+  /** Continues the chain behind the last piece, on any machine: docs/formats/links.md, "Chains". */
   readonly chain: Uint8Array;
 }
 

@@ -16,12 +16,14 @@ import type {
   SumsHeld,
 } from '../proto/peer-messages.ts';
 import type { HubAccess } from '../proto/requests.ts';
+import type { Calling } from './call-port.ts';
 import type { TextRule } from './core/calibration/text-rules.ts';
 import type { Layer, Scaling, StoredForm, Weight } from './core/models/forward.ts';
 import type { RegisterPlan } from './core/models/registers.ts';
 import type { LinkSpeed } from './core/schedule/travel.ts';
 import type { OutputDirectory } from './output-port.ts';
 
+export type { Calling, CallOptions, Method, Methods, Work } from './call-port.ts';
 // Exported here for adapters, which never import the core.
 export type { TextRule } from './core/calibration/text-rules.ts';
 export type { Layer, Operation, Register, TensorName, Weight } from './core/models/forward.ts';
@@ -270,14 +272,14 @@ export interface NetworkListener {
 
 /**
  * The connected members of the cluster, and the messages between them. Strangers never
- * appear here. A message may be lost with its connection; pulls check every block.
+ * appear here. Messages arrive in order, or their link ends; pulls check every block.
  */
-export interface Network {
+export interface Links {
   readonly self: PeerId;
   peers(): readonly ConnectedPeer[];
   /** Calls the listener until the returned function is called. */
   listen(listener: NetworkListener): () => void;
-  /** Sends if the peer is connected, else does nothing: senders repeat important messages until answered. */
+  /** Sends if the peer is connected, else does nothing. */
   send(to: PeerId, message: PeerMessage): void;
   /** The addresses of a connected peer that others can use. */
   addressesOf(peer: PeerId): Promise<readonly string[]>;
@@ -303,6 +305,8 @@ export interface Network {
   /** Offers blobs to members, until the returned function is called. */
   serve(provider: BlobProvider): () => void;
 }
+
+export interface Network extends Links, Calling {}
 
 export interface BlobProvider {
   /**

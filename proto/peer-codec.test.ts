@@ -38,6 +38,12 @@ function field(number: number, body: Uint8Array | number[]): number[] {
   return [...tag, ...length, ...body];
 }
 
+const encodeCall = (request: Lease): Uint8Array => encodePeerMessage({ kind: 'call', request });
+const request = (number: number, body: number[]): number[] =>
+  field(2, field(2, field(number, body)));
+const result = (number: number, body: number[]): number[] =>
+  field(3, field(2, field(number, body)));
+
 describe('what is said is understood', () => {
   test('every message', () => {
     fc.assert(
@@ -64,17 +70,11 @@ describe('what is said is understood', () => {
   });
 
   test('a sentence that is too long loses its end, not its frame', () => {
-    const declined = `${'x'.repeat(5000)}\ud800`;
-    const answer = {
-      kind: 'answer' as const,
-      run: '0'.repeat(32),
-      task: 1,
-      made: [],
-      signature: new Uint8Array(0),
-      declined,
-    };
-    const back = decodePeerMessage(encodePeerMessage(answer));
-    expect(back).toMatchObject({ declined: `${'x'.repeat(2047)}…` });
+    const refusal = `${'x'.repeat(5000)}\ud800`;
+    const back = decodePeerMessage(
+      encodePeerMessage({ kind: 'reply', id: 1, isPart: false, refusal }),
+    );
+    expect(back).toMatchObject({ refusal: `${'x'.repeat(2047)}…` });
   });
 });
 
@@ -118,7 +118,7 @@ describe('whatever comes in ends in a message or in a fault', () => {
   test('every beginning of a lease', () => {
     const [lease] = fc.sample(anyLease, { numRuns: 1, seed: 7 });
     if (lease === undefined) throw new Error('fast-check gave no lease');
-    const frame = encodePeerMessage(lease);
+    const frame = encodeCall(lease);
     for (let length = 0; length < frame.length; length++) {
       refused(() => decodePeerMessage(frame.subarray(0, length)));
     }
@@ -131,8 +131,7 @@ function assembleFields(file: string, headerBytes = 10): number[] {
   const digest = new Array<number>(32).fill(1);
   return [
     ...field(1, digest.slice(0, 16)),
-    ...field(4, digest.slice(0, 16)),
-    ...field(5, [...Buffer.from(file)]),
+    ...field(2, [...field(1, digest.slice(0, 16)), ...field(2, [...Buffer.from(file)])]),
     ...field(6, digest),
     ...[56, 100, 64, (headerBytes & 127) | (headerBytes > 127 ? 128 : 0)],
     ...(headerBytes > 127 ? [headerBytes >> 7] : []),
@@ -142,34 +141,35 @@ function assembleFields(file: string, headerBytes = 10): number[] {
 
 describe('hostile frames', () => {
   test('the assembly that is damaged below is one when it is not', () => {
-    const frame = frameOf(field(18, assembleFields('a.gguf')));
-    expect(decodePeerMessage(frame)).toMatchObject({ kind: 'assemble', file: 'a.gguf' });
+    const frame = frameOf(request(4, assembleFields('a.gguf')));
+    expect(decodePeerMessage(frame)).toMatchObject({ request: { output: { file: 'a.gguf' } } });
   });
 
   const run = field(1, new Array<number>(16).fill(7));
   const cases: Record<string, Uint8Array> = {
     'nothing at all': frameOf(),
     'an unknown message': frameOf(field(30, [])),
-    'an assembly of no output': frameOf(field(18, run)),
-    'an output outside its folder': frameOf(field(18, assembleFields('../x'))),
-    'an output in a folder': frameOf(field(18, assembleFields('a/b.gguf'))),
-    'an output that would be hidden': frameOf(field(18, assembleFields('.part'))),
-    'a state of no phase': frameOf(field(19, [...run, 16, 1, 24, 1, 32, 0])),
-    'a run id of 15 bytes': frameOf(field(2, field(1, new Array<number>(15).fill(1)))),
-    'a run id of 17 bytes': frameOf(field(2, field(1, new Array<number>(17).fill(1)))),
-    'a run id that is missing': frameOf(field(2, [])),
-    'a run id that is a number': frameOf(field(2, [8, 5])),
+    'an assembly of no output': frameOf(request(4, run)),
+    'an output outside its folder': frameOf(request(4, assembleFields('../x'))),
+    'an output in a folder': frameOf(request(4, assembleFields('a/b.gguf'))),
+    'an output that would be hidden': frameOf(request(4, assembleFields('.part'))),
+    'a call for nothing': frameOf(field(2, [8, 1])),
+    'a call for unknown work': frameOf(request(30, [])),
+    'a run id of 15 bytes': frameOf(request(1, field(1, new Array<number>(15).fill(1)))),
+    'a run id of 17 bytes': frameOf(request(1, field(1, new Array<number>(17).fill(1)))),
+    'a run id that is missing': frameOf(request(1, [])),
+    'a run id that is a number': frameOf(request(1, [8, 5])),
     'a hello without anything': frameOf(field(1, [])),
     'a length past the end': Uint8Array.from([18, 100, 1, 2]),
     'a length of 2^32': Uint8Array.from([18, 0x80, 0x80, 0x80, 0x80, 0x10]),
-    'a varint of 11 bytes': frameOf(field(3, [16, ...new Array<number>(10).fill(0xff), 1])),
+    'a varint of 11 bytes': frameOf(field(4, [8, ...new Array<number>(10).fill(0xff), 1])),
     'an end without a group': Uint8Array.from([(2 << 3) | 4]),
     'a group that never ends': Uint8Array.from([(20 << 3) | 3]),
     'a bomb of groups': new Uint8Array(FRAME_BYTES_MAX).fill((9 << 3) | 3),
     'a wire type that does not exist': Uint8Array.from([(2 << 3) | 7, 0, 0]),
     'field number 0': Uint8Array.from([2, 0]),
     'more than a frame': new Uint8Array(FRAME_BYTES_MAX + 1),
-    '2^40 tasks by the count': frameOf(field(4, [...run, ...field(2, new Uint8Array(5000))])),
+    'more numbers than a list may have': frameOf(result(3, field(3, [...new Array(100).keys()]))),
     'records by the thousand': frameOf(field(8, new Array(2000).fill(field(1, [])).flat())),
     'an empty record': frameOf(field(8, field(1, []))),
     'a network key of 31 bytes': frameOf(field(9, field(2, new Uint8Array(31)))),
@@ -224,11 +224,11 @@ describe('hostile frames', () => {
   };
   for (const [what, message] of Object.entries(leases)) {
     test(`a lease with ${what}`, () => {
-      expect(refused(() => decodePeerMessage(encodePeerMessage(message)))).toBe(true);
+      expect(refused(() => decodePeerMessage(encodeCall(message)))).toBe(true);
     });
   }
   test('and the same lease without all that', () => {
-    expect(decodePeerMessage(encodePeerMessage(lease))).toEqual(lease);
+    expect(decodePeerMessage(encodeCall(lease))).toEqual({ kind: 'call', request: lease });
   });
 
   test('a block outside its blob', () => {
@@ -258,17 +258,17 @@ describe('hostile frames', () => {
 
   // Goal: no frame is worth much more memory than itself. Method: the densest lists that a frame
   // can hold, each entry two bytes long; the decoder must give up early in them.
-  const lists: Record<string, [message: number, list: number]> = {
-    pieces: [3, 8],
-    sources: [3, 9],
-    runs: [3, 10],
-    made: [5, 3],
-    records: [8, 1],
+  const lists: Record<string, [within: typeof request, message: number, list: number]> = {
+    pieces: [request, 2, 8],
+    sources: [request, 2, 9],
+    runs: [request, 2, 10],
+    made: [result, 2, 3],
+    records: [field, 8, 1],
   };
-  for (const [what, [message, list]] of Object.entries(lists)) {
+  for (const [what, [within, message, list]] of Object.entries(lists)) {
     test(`a frame full of empty ${what}`, () => {
       const empty = new Array<number[]>(32_000).fill(field(list, [])).flat();
-      const bomb = frameOf(field(message, empty));
+      const bomb = frameOf(within(message, empty));
       expect(bomb.length).toBeLessThan(FRAME_BYTES_MAX);
       expect(() => decodePeerMessage(bomb)).toThrow(/entries|bytes where|it is empty|is missing/);
     });

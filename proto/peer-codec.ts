@@ -19,6 +19,7 @@ import {
   type BlockRequest,
   DIGEST_BYTES,
   type PeerMessage,
+  type Request,
 } from './peer-messages.ts';
 
 /** A whole frame is in memory while it is decoded, one for each peer at a time. */
@@ -31,13 +32,13 @@ export const BLOCK_REPLY_BYTES_MAX = 64;
 const FIELDS_MAX = 4096;
 
 /** A field as scripts/generate-proto.mjs reads it from peer.proto. */
-interface FieldTable {
+export interface FieldTable {
   readonly id: number;
   readonly name: string;
   readonly key: string;
   readonly type: string;
-  /** The type of a message, or the words of an enum. */
-  readonly of?: string | readonly string[];
+  /** The type of a message. */
+  readonly of?: string;
   readonly isList?: true;
   readonly isOptional?: true;
   readonly most?: number;
@@ -66,6 +67,11 @@ export function mostOf(message: string, key: string): number {
   const most = tableOf(message).fields.find((field) => field.key === key)?.most;
   assert(most !== undefined, `${message}.${key} is a list`);
   return most;
+}
+
+/** The kind of result that a request gets. */
+export function resultKindOf({ kind }: Request): string {
+  return tableOf('Result').fields.some(({ name }) => name === kind) ? kind : 'done';
 }
 
 /** One frame, without its length in front. */
@@ -111,7 +117,7 @@ function outOfLimits(path: string, why: string): FaultError {
   return new FaultError(peerFaults.fieldOutOfLimits, { key: path, why });
 }
 
-function tableOf(name: string): MessageTable {
+export function tableOf(name: string): MessageTable {
   const table = tables[name];
   assert(table !== undefined, `peer.proto has a message ${name}`);
   return table;
@@ -163,13 +169,12 @@ function writeField(writer: protobuf.Writer, field: FieldTable, value: Value): v
   else if (type === 'hex') writer.bytes(fromHex(String(value)));
   else if (type === 'digests') writer.bytes(joinBytes(value as readonly Uint8Array[]));
   else if (type === 'double') writer.double(Number(value));
-  else if (type === 'enum') writer.uint32((of ?? []).indexOf(String(value)) + 1);
   else writer.uint64(Number(value));
 }
 
 function wireTypeOf(type: string): number {
   if (type === 'double') return 1;
-  return ['bool', 'enum', 'uint32', 'uint64'].includes(type) ? 0 : 2;
+  return ['bool', 'uint32', 'uint64'].includes(type) ? 0 : 2;
 }
 
 /** If it is cut, only the end of what it quotes is missing. UTF-8 cannot encode half a surrogate pair. */
@@ -242,7 +247,7 @@ function absent(field: FieldTable, path: string): Value {
   if (field.isList !== undefined) return [];
   if (field.type === 'bool') return false;
   if (field.type === 'double') return 0;
-  if (field.type === 'message' || field.type === 'enum') throw outOfLimits(path, 'it is missing');
+  if (field.type === 'message') throw outOfLimits(path, 'it is missing');
   if (field.type === 'digests') return [];
   if (isNumber(field)) return checkNumber(field, 0, path);
   if (field.type === 'string') return checkText(field, '', path);
@@ -306,8 +311,6 @@ function readValue(reading: Reading, field: FieldTable, path: string): Value {
       return checkText(field, reader.string(), path);
     case 'bool':
       return numberOf(reader) !== 0;
-    case 'enum':
-      return wordOf(field, numberOf(reader), path);
     case 'double':
       return checkSpeed(reader.double(), path);
     case 'uint32':
@@ -334,12 +337,6 @@ function checkNumber({ min = 0, max = 0 }: FieldTable, value: number, path: stri
 function checkSpeed(value: number, path: string): number {
   if (value >= 0 && value < Number.MAX_SAFE_INTEGER) return value + 0;
   throw outOfLimits(path, 'it is no speed');
-}
-
-function wordOf({ of = [] }: FieldTable, number: number, path: string): string {
-  const word = of[number - 1];
-  if (word === undefined) throw outOfLimits(path, `it is none of ${[...of].join(', ')}`);
-  return word;
 }
 
 function checkText(field: FieldTable, text: string, path: string): string {

@@ -1,7 +1,8 @@
-/** Faults of a peer's bytes. */
+/** Faults of a peer's bytes, and of calls. */
 
 import { SAME_VERSION } from './build.ts';
 import { exitCodes, type FaultKind } from './fault.ts';
+import type { Fault } from './peer-messages.ts';
 
 export const peerFaults = {
   frameTooLong: {
@@ -23,3 +24,16 @@ export const peerFaults = {
     hint: SAME_VERSION,
   },
 } as const satisfies Record<string, FaultKind>;
+
+/** The machine was offline for longer than the patience of a call. */
+export class AwayError extends Error {}
+
+/** The work of a call has failed on the other machine. The message is that machine's text. */
+export class RefusedError extends Error {
+  readonly fault: Fault | undefined;
+
+  constructor(why: string, fault?: Fault) {
+    super(why);
+    this.fault = fault;
+  }
+}

@@ -3,13 +3,14 @@
  * Read next: PROTOCOL.md (what they are for), peer-codec.ts (their bytes).
  */
 
-import type { AssemblyState, PeerMessage } from '../build/proto/peer.js';
+import type { Done, Request, Result } from '../build/proto/peer.js';
 
 export type * from '../build/proto/peer.js';
 
-/** Messages about outputs on other machines. */
-export type AssemblyMessage = Extract<PeerMessage, { readonly output: number }>;
-export type AssemblyPhase = AssemblyState['phase'];
+export type RequestOf<Kind extends Request['kind']> = Extract<Request, { kind: Kind }>;
+export type ResultOf<Asked extends Request> = Asked['kind'] extends Result['kind']
+  ? Extract<Result, { kind: Asked['kind'] }>
+  : Done;
 
 /** A libp2p peer id as text: it contains a public key, so nobody else can use it. */
 export type PeerId = string;

@@ -47,10 +47,6 @@ function tableOf(field) {
 function limitsOf(field, option) {
   const { type } = field;
   const to = field.resolve().resolvedType;
-  if (to instanceof protobuf.Enum) {
-    const words = Object.entries(to.values).filter(([, number]) => number > 0);
-    return { type: 'enum', of: words.map(([word]) => dashed(word.toLowerCase())) };
-  }
   if (to !== null) return { type: 'message', of: to.name };
   if (option('digests')) return { type: 'digests', most: option('digests') };
   if (type === 'bool' || type === 'double') return { type };
@@ -63,7 +59,7 @@ const types = {
 };
 
 function typeOf({ type, of, isList }) {
-  const one = type === 'enum' ? of.map((word) => `'${word}'`).join(' | ') : (types[type] ?? of);
+  const one = types[type] ?? of;
   return isList ? `readonly ${one}[]` : one;
 }
 

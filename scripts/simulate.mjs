@@ -2,6 +2,7 @@
 //   npm run simulate -- --seed N             one seed, event by event
 //   npm run simulate -- --from N --count N   many; only those that fail are told
 //   npm run simulate -- --measure …          the same of measurements
+//   npm run simulate -- --pooled …           the same with outputs on the disks of workers
 import { load } from './load.mjs';
 
 process.setSourceMapsEnabled(true);

@@ -70,7 +70,7 @@ async function reproduce(selfTests: SelfTests): Promise<RunEvent[]> {
       finished: openFinishedFiles(join(data, 'matrices')),
       store: await DiskLeafStore.open(join(data, 'leaves'), 1e9),
       cacheBytes: 0,
-      drawFirstLease: () => 1,
+      drawNumber: () => 1,
     },
   });
   const events: RunEvent[] = [];

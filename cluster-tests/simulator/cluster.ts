@@ -7,6 +7,7 @@
  * same command again. The others hold leases. Where the run measures first, measuring.ts has the rest.
  */
 
+import { withCalls } from '../../daemon/adapters/network/calls.ts';
 import type { Plan } from '../../daemon/core/plan/plan.ts';
 import { PlacementRecord } from '../../daemon/roles/outputs/placement-record.ts';
 import { outputFaults, runFaults } from '../../daemon/roles/shared/faults.ts';
@@ -39,7 +40,7 @@ const AGAIN_MS = 5_000;
 // More of them in a calm world are no bad luck.
 const FAULTS_WHEN_CALM_MAX = 3;
 // Workers wait some minutes for a coordinator that went away.
-const AFTERMATH_MS = 12 * 60_000;
+const AFTERMATH_MS = 4 * 60_000;
 const DAMAGED_SALT = 13;
 const COORDINATOR = peerIdOf('coordinator');
 
@@ -62,7 +63,7 @@ export class Cluster {
   readonly #leases: LeaseAccount;
   readonly #network: FalseNetwork;
   readonly #machines: Machine[] = [];
-  /** How many leases and outputs each worker holds. */
+  /** How many calls each worker works on. */
   readonly #held = new Map<Process, () => number>();
   readonly #record = new Map<string, Uint8Array>();
   readonly #builds: ReturnType<typeof buildsOf>;
@@ -98,7 +99,6 @@ export class Cluster {
       sent: (blob, bytes) => this.#account.seeSent(blob, bytes),
       said: (from, to, message) => {
         if (from === COORDINATOR) this.#leases.seeSaid(to, message);
-        else if (to === COORDINATOR) this.#leases.seeHeard(from, message);
       },
       parted: (self, other) => {
         if (self === COORDINATOR) this.#leases.seeParted(other);
@@ -269,7 +269,8 @@ export class Cluster {
 
   async #command(life: Life, drain: AbortSignal): Promise<void> {
     const { process, network, build } = life;
-    const ports = this.#plant.coordinator({ network, kernels: kernelsOf(life) });
+    const planted = this.#plant.coordinator({ network, kernels: kernelsOf(life) });
+    const ports = { ...planted, network: withCalls(planted.network, process.clock) };
     const found = await this.#measuring?.measure(life, ports, drain);
     if (this.#model.outputs.length === 0) return;
     const { plan } = found ?? this.#model;
@@ -373,14 +374,10 @@ export class Cluster {
   /** The daemons live on; whatever they held for the run they must let go of. */
   async #checkAftermath(): Promise<void> {
     this.#network.calm();
-    const endMs = this.#world.nowMs + AFTERMATH_MS;
-    this.#world.at(AFTERMATH_MS, undefined, 'end of the world', () => undefined);
-    await this.#world.run(() => this.#world.nowMs >= endMs);
+    await this.#world.pass(AFTERMATH_MS);
     for (const [process, held] of this.#held) {
       if (!process.isAlive || held() === 0) continue;
-      throw new Violation(
-        `${process.name} still holds ${held()} leases or outputs of a run that ended`,
-      );
+      throw new Violation(`${process.name} still holds ${held()} calls of a run that ended`);
     }
     // Where the end was heard, the copies of the source are deleted as well.
     const left = this.#machines.find(({ leaves }) => leaves.bytes > 0);

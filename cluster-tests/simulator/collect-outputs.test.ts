@@ -60,10 +60,11 @@ async function collect(
   };
   const remote = {
     ...{ output, peer: peerIdOf('member'), name: 'member' },
+    at: { release: '0'.repeat(32), file: output.file },
     sha256: more.sha256 ?? sha256Hex(whole),
   };
   const parts: CollectParts = {
-    ...{ network: { pull }, run: '0'.repeat(32), directory, overwrite: false, sha256 },
+    ...{ network: { pull }, directory, overwrite: false, sha256 },
     kernels: falseKernels(process, { leastMs: 1, bytesPerMs: 1000 }),
     clock: process.clock,
     progress: { add: () => undefined },

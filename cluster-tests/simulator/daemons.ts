@@ -4,8 +4,16 @@
  *   Life: process + disks + network ──▶ coordinate, or hold
  */
 
+import { Works } from '../../daemon/adapters/network/works.ts';
 import type { Plan } from '../../daemon/core/plan/plan.ts';
-import type { DurableFiles, Kernels, LeafStore, Network, Source } from '../../daemon/ports.ts';
+import type {
+  DurableFiles,
+  Kernels,
+  LeafStore,
+  Links,
+  Network,
+  Source,
+} from '../../daemon/ports.ts';
 import type { Measured } from '../../daemon/roles/measure/measure.ts';
 import { Assembler } from '../../daemon/roles/outputs/assembler.ts';
 import { finishOutputs } from '../../daemon/roles/outputs/collect-outputs.ts';
@@ -25,9 +33,7 @@ import type { RepeatWishes } from '../../daemon/roles/quantize/repeats.ts';
 import { TaskMaker } from '../../daemon/roles/quantize/task-maker.ts';
 import type { Offer } from '../../daemon/roles/shared/offers.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
-import { AssemblyHolder } from '../../daemon/roles/worker/assembly-holder.ts';
-import { LeaseHolder } from '../../daemon/roles/worker/lease-holder.ts';
-import { StageHolder } from '../../daemon/roles/worker/stage-holder.ts';
+import { Worker, type WorkerParts } from '../../daemon/roles/worker/worker.ts';
 import type { Hello } from '../../proto/peer-messages.ts';
 import type { WorldBuild } from './builds.ts';
 import type { FalseDisk } from './false-disk.ts';
@@ -44,7 +50,7 @@ export interface Life {
   /** 0 is the coordinator, then the workers. */
   readonly machine: number;
   readonly build: WorldBuild;
-  readonly network: Network;
+  readonly network: Links;
   readonly disk: FalseDisk;
   readonly leaves: LeafDisk;
   readonly speed: KernelSpeed;
@@ -54,19 +60,19 @@ export interface Life {
 /** What the kernels of a daemon do for its roles. */
 export type OwnKernels = Kernels & PieceHasher;
 
-export interface CoordinatorPorts {
-  readonly network: Network;
+export interface CoordinatorPorts<Wire = Network> {
+  readonly network: Wire;
   readonly kernels: OwnKernels;
 }
 
-export interface HolderPorts extends CoordinatorPorts {
+export interface HolderPorts extends CoordinatorPorts<Links> {
   readonly store: LeafStore;
 }
 
 /** Where a planted bug gets between the roles and their world; without one, nowhere. */
 export interface Plant {
   readonly assembler: (assembler: Assembler) => void;
-  readonly coordinator: (ports: CoordinatorPorts) => CoordinatorPorts;
+  readonly coordinator: (ports: CoordinatorPorts<Links>) => CoordinatorPorts<Links>;
   readonly holder: (ports: HolderPorts) => HolderPorts;
 }
 
@@ -115,7 +121,6 @@ export async function coordinate(
     record && {
       ...{ network, run, clock, record, onNotice, isLeft: pool.isLeft },
       release: runIdOf(plan),
-      firstOpening: process.world.dice.between(0, 2 ** 31),
       placedBefore: [],
       isWanted: true,
       offer: offerOf(offer),
@@ -131,16 +136,17 @@ export async function coordinate(
       ...(repeats.share > 0 && { repeats }),
       ...(measured && { holds: measured.holds, leaves: measured.leaves }),
       proof: measured?.chains && new SourceProof(plan, measured.chains),
+      offer: offerOf(offer),
       maker: new TaskMaker(kernels),
       checkSource: () => source.checkUnchanged(),
       cluster: { network, run, isSigned },
     });
-    await coordinator.run(offerOf(offer), drain);
+    await coordinator.run(drain);
     if (pool === undefined || record === undefined) return;
     await finishOutputs(
       opened,
       pool.isLeft,
-      { ...outputs, network, run, kernels, clock, progress, drain, record },
+      { ...outputs, network, kernels, clock, progress, drain, record },
       { onOutput: onSealed, onNotice },
     );
   } finally {
@@ -176,12 +182,11 @@ interface HoldParts {
 }
 
 /** What a machine measures with, and fetches from a hub. */
-export interface StageTools
-  extends Pick<ConstructorParameters<typeof StageHolder>[0], 'openForward' | 'cacheBytes'> {
+export interface StageTools extends Pick<WorkerParts, 'openForward' | 'cacheBytes'> {
   readonly openOrigin: OpenOrigin;
 }
 
-/** One `quantd join`; it ends with its process. @returns how many leases and outputs it holds */
+/** One `quantd join`; it ends with its process. @returns how many calls it works on */
 export async function hold(life: Life, { plant, plan, stages }: HoldParts): Promise<() => number> {
   const { process, leaves, disk, offer } = life;
   const { clock } = process;
@@ -190,18 +195,19 @@ export async function hold(life: Life, { plant, plan, stages }: HoldParts): Prom
   const { openOrigin = () => Promise.reject(new Error('no way to a hub')) } = stages ?? {};
   const origins = new OriginPieces({ ...ports, hasher: ports.kernels, openOrigin });
   const sign = (message: Uint8Array): Uint8Array => falseSignature(life.network.self, message);
-  const leases = new LeaseHolder({ ...ports, origins, sign });
-  leases.start();
-  const measuring = stages && new StageHolder({ ...ports, ...stages, origins });
-  measuring?.start();
-  const outputs =
-    plan &&
-    new AssemblyHolder({
-      ...ports,
-      outputs: falseHeldOutputs(disk, process, runIdOf(plan)),
-      disk: leaves.offeredTo(process),
-      own: (...wanted) => leases.made(...wanted),
-    });
-  await outputs?.start();
-  return () => leases.leases + (measuring?.leases ?? 0) + (outputs?.assemblies ?? 0);
+  const worker = new Worker({
+    ...ports,
+    openForward: () => {
+      throw new Error('this world measures nothing');
+    },
+    cacheBytes: 0,
+    ...stages,
+    origins,
+    sign,
+    outputs: falseHeldOutputs(disk, process, plan ? runIdOf(plan) : ''),
+    disk: leaves.offeredTo(process),
+  });
+  const works = new Works(ports.network, clock, worker.methods);
+  await worker.start();
+  return () => works.size;
 }

@@ -1,10 +1,10 @@
 /**
- * Endpoint: the Network port of one simulated process. The links and their troubles are
+ * Endpoint: the Links port of one simulated process. The links and their troubles are
  * false-network.ts.
  */
 
 import { setMaxListeners } from 'node:events';
-import type { BlobProvider, ConnectedPeer, Network, NetworkListener } from '../../daemon/ports.ts';
+import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../daemon/ports.ts';
 import { assert } from '../../proto/assert.ts';
 import { exitCodes, FaultError, type FaultKind } from '../../proto/fault.ts';
 import { decodePeerMessage, encodePeerMessage } from '../../proto/peer-codec.ts';
@@ -33,16 +33,19 @@ const noSource = {
   hint: 'none',
 } as const satisfies FaultKind;
 
-type PullOptions = Parameters<Network['pull']>[3];
+type PullOptions = Parameters<Links['pull']>[3];
 
 interface Seen {
   readonly as: ConnectedPeer;
   readonly connection: number;
   /** Ends the requests that wait for an answer over this connection. */
   readonly waiting: Set<() => void>;
+  /** Messages to the other end, and when the last of them arrives. */
+  readonly underWay: PeerMessage[];
+  arrivesMs: number;
 }
 
-export class Endpoint implements Network {
+export class Endpoint implements Links {
   readonly as: ConnectedPeer;
   readonly process: Process;
   readonly #network: FalseNetwork;
@@ -82,7 +85,13 @@ export class Endpoint implements Network {
   join(other: ConnectedPeer, connection: number): void {
     const before = this.#seen.get(other.peer);
     if (before !== undefined) this.lose(other.peer, before.connection);
-    this.#seen.set(other.peer, { as: other, connection, waiting: new Set() });
+    this.#seen.set(other.peer, {
+      as: other,
+      connection,
+      waiting: new Set(),
+      underWay: [],
+      arrivesMs: 0,
+    });
     for (const listener of [...this.#listeners]) listener.connected?.(other);
   }
 
@@ -103,15 +112,20 @@ export class Endpoint implements Network {
     witness.said(this.self, to, message);
     // As bytes, so that limits count and nobody shares a buffer.
     const copy = decodePeerMessage(encodePeerMessage(message));
-    const isLost = link.connection !== seen.connection || dice.chance(trouble.lostMessages);
+    // Squared, since a lost message takes its link with it.
+    const isUp = link.connection === seen.connection;
+    const isLost = !isUp || dice.chance(trouble.lostMessages ** 2);
     world.tell(() => `${this.self} → ${to} ${isLost ? '(lost) ' : ''}${spelled(copy)}`);
-    if (isLost) return;
-    const lateMs = dice.chance(trouble.lateMessages) ? dice.between(0, LATE_MS_MAX) : 0;
-    this.#arrive(to, copy, link.latencyMs + dice.between(0, 5) + lateMs);
-    if (!dice.chance(trouble.repeatedMessages)) return;
-    for (let copies = dice.between(1, 3); copies > 0; copies--) {
-      this.#arrive(to, copy, link.latencyMs + dice.skewed(0, LATE_MS_MAX));
-    }
+    if (isUp && isLost) this.#network.disconnect(link, dice.chance(0.5));
+    const target = this.#network.endpointOf(to);
+    if (isLost || target === undefined) return;
+    const lateMs = dice.chance(trouble.lateMessages) ? dice.skewed(0, LATE_MS_MAX) : 0;
+    seen.arrivesMs = Math.max(
+      seen.arrivesMs,
+      world.nowMs + link.latencyMs + dice.between(0, 5) + lateMs,
+    );
+    seen.underWay.push(copy);
+    target.#arrive(this.self, seen, seen.arrivesMs - world.nowMs);
   }
 
   async addressesOf(peer: PeerId): Promise<readonly string[]> {
@@ -127,7 +141,7 @@ export class Endpoint implements Network {
     const { world, dice, trouble, hintCopies } = this.#network;
     for (const { as } of this.#seen.values()) {
       if (dice.chance(trouble.lostMessages)) continue;
-      const times = dice.chance(trouble.repeatedMessages) ? 2 : 1;
+      const times = dice.chance(trouble.repeatedHints) ? 2 : 1;
       for (let copy = 0; copy < times * hintCopies; copy++) {
         world.at(dice.skewed(0, LATE_MS_MAX), undefined, 'a hint on its way', () => {
           const target = this.#network.endpointOf(as.peer);
@@ -140,20 +154,21 @@ export class Endpoint implements Network {
     }
   }
 
-  #arrive(to: PeerId, message: PeerMessage, afterMs: number): void {
+  /** The oldest message that is under way, and none before the greeting. */
+  #arrive(from: PeerId, sending: Seen, afterMs: number): void {
     const { world } = this.#network;
-    world.at(afterMs, undefined, 'on its way', () => {
-      const target = this.#network.endpointOf(to);
-      if (target === undefined) return;
-      world.at(0, target.process, 'message', () => target.#hear(this.self, message));
+    world.at(afterMs, this.process, 'message', () => {
+      const seen = this.#seen.get(from);
+      if (seen?.connection !== sending.connection) {
+        const isUp = this.#network.linkOf(this.self, from).connection === sending.connection;
+        if (isUp) this.#arrive(from, sending, 20);
+        return;
+      }
+      const message = sending.underWay.shift();
+      assert(message !== undefined, 'each message arrives once');
+      world.tell(() => `${this.self} ← ${from} ${spelled(message)}`);
+      for (const listener of [...this.#listeners]) listener.message?.(seen.as, message);
     });
-  }
-
-  #hear(from: PeerId, message: PeerMessage): void {
-    const seen = this.#seen.get(from);
-    if (seen === undefined) return;
-    this.#network.world.tell(() => `${this.self} ← ${from} ${spelled(message)}`);
-    for (const listener of [...this.#listeners]) listener.message?.(seen.as, message);
   }
 
   async pull(

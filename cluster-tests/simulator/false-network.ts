@@ -1,11 +1,10 @@
 /**
  * False network: the machines of a cluster, the links between them and what can go wrong on those.
  *
- *   Endpoint.send ──▶ link: lost, late, twice, in any order ──▶ NetworkListener.message
+ *   Endpoint.send ──▶ link: in order, late, or it breaks ──▶ NetworkListener.message
  *   Endpoint.pull ──▶ block requests ──▶ BlobProvider.read ──▶ lost, wrong, or the bytes
  *
- * Every pair of machines has a link. Worse than a real network: messages overtake each other, get
- * lost while the connection lasts, and repeated ones may come after a reconnect.
+ * Every pair of machines has a link. It may break at any message, and its ends may notice that much later.
  *
  * The coordinator is found wherever it is, as members do (daemon/cluster/whereabouts.ts). Once a worker has
  * moved, others find it when they are told its address of now.
@@ -26,7 +25,7 @@ import type { Process, World } from './world.ts';
 /** Shares of the messages or blocks that something happens to. */
 export interface NetworkTrouble {
   lostMessages: number;
-  repeatedMessages: number;
+  repeatedHints: number;
   lateMessages: number;
   lostBlocks: number;
   wrongBlocks: number;
@@ -36,7 +35,7 @@ export interface NetworkTrouble {
 
 export const calmNetwork: NetworkTrouble = {
   lostMessages: 0,
-  repeatedMessages: 0,
+  repeatedHints: 0,
   lateMessages: 0,
   lostBlocks: 0,
   wrongBlocks: 0,

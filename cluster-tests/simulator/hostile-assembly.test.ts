@@ -4,26 +4,25 @@
  */
 
 import { beforeEach, expect, test } from 'vitest';
+import { withCalls } from '../../daemon/adapters/network/calls.ts';
+import { Works } from '../../daemon/adapters/network/works.ts';
 import { hex, outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
 import { assemblyMap, type MappedOutput } from '../../daemon/core/plan/assembly-map.ts';
 import { journalHead } from '../../daemon/core/plan/extent-journal.ts';
-import { type OutputExtentIndex, outputExtents } from '../../daemon/core/plan/extent-list.ts';
+import { outputExtents } from '../../daemon/core/plan/extent-list.ts';
 import type { HeldOutputs, Network } from '../../daemon/ports.ts';
-import { RemoteAssemblers } from '../../daemon/roles/outputs/remote-assemblers.ts';
-import { AssemblyHolder } from '../../daemon/roles/worker/assembly-holder.ts';
-import type {
-  Assemble,
-  AssemblyMessage,
-  AssemblyState,
-  BlobName,
-  MemberRole,
-} from '../../proto/peer-messages.ts';
+import { openAssemblers } from '../../daemon/roles/outputs/open-assemblers.ts';
+import { PlacementRecord } from '../../daemon/roles/outputs/placement-record.ts';
+import { RemoteAssembler } from '../../daemon/roles/outputs/remote-assembler.ts';
+import { Outputs } from '../../daemon/roles/worker/outputs.ts';
+import type { Assemble, BlobName, MemberRole, Request, Result } from '../../proto/peer-messages.ts';
 import { diceOf } from './dice.ts';
 import { FalseDisk, unwatched } from './false-disk.ts';
 import { falseHeldOutputs } from './false-held-outputs.ts';
 import { falseKernels } from './false-kernels.ts';
 import { LeafDisk } from './false-leaf-store.ts';
 import { FalseNetwork, peerIdOf, peerOf } from './false-network.ts';
+import { keptFiles } from './kept-files.ts';
 import { sha256 } from './sha256.ts';
 import { Process, World } from './world.ts';
 
@@ -49,8 +48,8 @@ const good = outputOf(500, [
 function assembleOf(output: MappedOutput, more: Partial<Assemble> = {}): Assemble {
   return {
     kind: 'assemble',
-    ...{ run: RUN, output: 0, opening: 1, release: RUN },
-    file: output.file,
+    run: RUN,
+    output: { release: RUN, file: output.file },
     id: output.id,
     fileBytes: output.layout.fileBytes,
     headerBytes: 10,
@@ -65,7 +64,7 @@ function assembleOf(output: MappedOutput, more: Partial<Assemble> = {}): Assembl
 let world: World;
 let network: FalseNetwork;
 let disk: FalseDisk;
-let heard: AssemblyMessage[];
+let heard: (Result | { kind: 'refused' })[];
 beforeEach(() => {
   world = new World(diceOf(1), false);
   const nothing = (): undefined => undefined;
@@ -76,23 +75,20 @@ beforeEach(() => {
 
 function join(name: string, role: MemberRole): { process: Process; network: Network } {
   const process = new Process(world, name);
-  return { process, network: network.join(process, peerOf(name, role, offer)) };
+  return {
+    process,
+    network: withCalls(network.join(process, peerOf(name, role, offer)), process.clock),
+  };
 }
 
-async function pass(milliseconds: number): Promise<void> {
-  const endMs = world.nowMs + milliseconds;
-  world.at(milliseconds, undefined, 'enough', () => undefined);
-  await world.run(() => world.nowMs >= endMs);
-}
-
-/** A real holder, and whoever speaks to it and serves `map` for every map. */
+/** A real worker, and whoever speaks to it and serves `map` for every map. */
 async function speakTo(
   role: MemberRole,
   map: Uint8Array,
   outputs: Partial<HeldOutputs> = {},
 ): Promise<Network> {
   const member = join(MEMBER, 'worker');
-  const holder = new AssemblyHolder({
+  const worker = new Outputs({
     network: member.network,
     kernels: falseKernels(member.process, SPEED),
     clock: member.process.clock,
@@ -101,31 +97,33 @@ async function speakTo(
     disk: new LeafDisk(world.dice, offer.diskBytes).offeredTo(member.process),
     own: () => undefined,
   });
-  void holder.start();
+  new Works(member.network, member.process.clock, worker.methods);
+  void worker.start();
   const speaker = join(COORDINATOR, role).network;
-  speaker.listen({
-    message: (_, message) => {
-      if ('output' in message) heard.push(message);
-    },
-  });
   speaker.serve({
     read: async (_, blob, offset, bytes) =>
       blob.kind === 'assembly-map' && blob.bytes === map.length
         ? map.subarray(offset, offset + bytes)
         : undefined,
   });
-  await pass(1000);
+  await world.pass(1000);
   return speaker;
 }
 
-const phases = (): string[] =>
-  heard.map((message) => (message.kind === 'assembly-state' ? message.phase : message.kind));
+function ask(speaker: Network, request: Request): void {
+  const hear = (result: Result): number => heard.push(result);
+  speaker.call(MEMBER, request, { onPart: hear }).then(hear, () => heard.push({ kind: 'refused' }));
+}
+
+const kinds = (): string[] => heard.map(({ kind }) => kind);
+const output = { release: RUN, file: good.file };
+const end = { kind: 'close', output, erase: true } as const;
 
 test('a coordinator that means it is answered', async () => {
   const speaker = await speakTo('coordinator', assemblyMap(good));
-  speaker.send(MEMBER, assembleOf(good));
-  await pass(5000);
-  expect(phases()).toEqual(['open']);
+  ask(speaker, assembleOf(good));
+  await world.pass(5000);
+  expect(kinds()).toEqual(['assemble']);
   expect([...disk.outputs.entries.keys()]).toEqual(['model.gguf.part']);
 });
 
@@ -146,9 +144,9 @@ test.each([
   ['a run behind the file', beyond, assembleOf(beyond)],
 ])('%s: refused, and nothing is written', async (_, served, asked) => {
   const speaker = await speakTo('coordinator', assemblyMap(served));
-  speaker.send(MEMBER, asked);
-  await pass(600_000);
-  expect(phases()).toEqual(['declined']);
+  ask(speaker, asked);
+  await world.pass(600_000);
+  expect(kinds()).toEqual(['refused']);
   expect([...disk.outputs.entries.keys()]).toEqual([]);
 });
 
@@ -156,54 +154,52 @@ test('outputs beyond what a machine can hold at a time are declined, so that oth
   const small = outputOf(11, [[10, 1]]);
   const speaker = await speakTo('coordinator', assemblyMap(small));
   for (let output = 0; output < 70; output++) {
-    speaker.send(MEMBER, assembleOf(small, { output, file: `${output}.gguf` }));
+    ask(speaker, assembleOf(small, { output: { release: RUN, file: `${output}.gguf` } }));
   }
-  await pass(60_000);
-  const declined = heard.filter((each) => each.kind === 'assembly-state' && each.declined);
-  expect(phases().filter((phase) => phase === 'open')).toHaveLength(64);
+  await world.pass(60_000);
+  const declined = heard.filter((each) => each.kind === 'refused');
+  expect(kinds().filter((phase) => phase === 'assemble')).toHaveLength(64);
   expect(declined).toHaveLength(6);
   expect(disk.outputs.entries.size).toBe(64);
 });
 
 test('an output is said to be ended when it is deleted, however often that is asked for', async () => {
-  const end = { kind: 'assembly-end', run: RUN, output: 0, opening: 1, erase: true } as const;
   const remove = (): Promise<void> =>
     new Promise((resolve) => {
       world.at(20_000, undefined, 'deleted', resolve);
     });
   const speaker = await speakTo('coordinator', assemblyMap(good), { remove });
-  speaker.send(MEMBER, assembleOf(good));
-  await pass(5000);
-  speaker.send(MEMBER, end);
-  await pass(5000);
-  speaker.send(MEMBER, end);
-  await pass(5000);
-  expect(phases()).toEqual(['open']);
-  await pass(15_000);
-  expect(phases()).toEqual(['open', 'ended', 'ended']);
-  speaker.send(MEMBER, end);
-  await pass(5000);
-  expect(phases()).toEqual(['open', 'ended', 'ended', 'ended']);
+  ask(speaker, assembleOf(good));
+  await world.pass(5000);
+  ask(speaker, end);
+  await world.pass(5000);
+  ask(speaker, end);
+  await world.pass(5000);
+  expect(kinds()).toEqual(['assemble', 'refused']);
+  await world.pass(35_000);
+  expect(kinds()).toEqual(['assemble', 'refused', 'done', 'done']);
+  ask(speaker, end);
+  await world.pass(25_000);
+  expect(kinds()).toEqual(['assemble', 'refused', 'done', 'done', 'done']);
 });
 
 test('an output that could not be deleted is not reported as deleted', async () => {
   const remove = (): Promise<void> => Promise.reject(new Error('the disk is gone'));
   const speaker = await speakTo('coordinator', assemblyMap(good), { remove });
-  speaker.send(MEMBER, assembleOf(good));
-  await pass(5000);
-  const end = { kind: 'assembly-end', run: RUN, output: 0, opening: 1, erase: true } as const;
+  ask(speaker, assembleOf(good));
+  await world.pass(5000);
   for (let time = 0; time < 2; time++) {
-    speaker.send(MEMBER, end);
-    await pass(5000);
+    ask(speaker, end);
+    await world.pass(5000);
   }
-  expect(phases()).toEqual(['open']);
+  expect(kinds()).toEqual(['assemble', 'refused', 'refused', 'refused']);
 });
 
-test('a member that is no coordinator is not heard', async () => {
+test('a member that is no coordinator is refused', async () => {
   const speaker = await speakTo('worker', assemblyMap(good));
-  speaker.send(MEMBER, assembleOf(good));
-  await pass(60_000);
-  expect(heard).toEqual([]);
+  ask(speaker, assembleOf(good));
+  await world.pass(60_000);
+  expect(kinds()).toEqual(['refused']);
   expect([...disk.outputs.entries.keys()]).toEqual([]);
 });
 
@@ -215,76 +211,95 @@ test('a run of another digest is not written, and nothing is sealed that lacks a
         ? new Uint8Array(blob.bytes).subarray(offset, offset + bytes)
         : undefined,
   });
-  const place = { run: RUN, output: 0, opening: 1 };
-  speaker.send(MEMBER, assembleOf(good));
-  await pass(5000);
-  const take = { serial: 4, digest: sha256(new Uint8Array(99)), from: COORDINATOR };
-  const takes = [
-    { ...take, extent: 0 },
-    { ...take, extent: 2 },
-  ];
-  speaker.send(MEMBER, { kind: 'assembly-take', ...place, takes });
-  await pass(60_000);
-  expect(heard.at(-1)).toMatchObject({ kind: 'assembly-taken', written: [], failed: [4] });
-  speaker.send(MEMBER, { kind: 'assembly-seal', ...place });
-  await pass(60_000);
-  expect(phases().at(-1)).toBe('lost');
+  ask(speaker, assembleOf(good));
+  await world.pass(5000);
+  const digest = sha256(new Uint8Array(99));
+  for (const extent of [0, 2])
+    ask(speaker, { kind: 'write', output, extent, digest, from: COORDINATOR });
+  await world.pass(60_000);
+  expect(heard.slice(1)).toMatchObject([{ isWritten: false }, { isWritten: false }]);
+  ask(speaker, { kind: 'seal', output });
+  await world.pass(60_000);
+  expect(heard.at(-1)).toEqual({ kind: 'seal', bytes: 0, stored: Uint8Array.of(0) });
   expect([...disk.outputs.entries.keys()]).toEqual(['model.gguf.part']);
 });
 
-test('a coordinator believes nothing that an opening, a number or a machine makes impossible', async () => {
+test('an output stays on the disk when its coordinator is gone, and no other can touch an open one', async () => {
+  ask(await speakTo('coordinator', assemblyMap(good)), assembleOf(good));
+  const other = join(peerIdOf('other'), 'coordinator').network;
+  await world.pass(5000);
+  for (const request of [end, assembleOf(good), { kind: 'seal', output } as const])
+    ask(other, request);
+  await world.pass(5000);
+  expect(kinds()).toEqual(['assemble', 'refused', 'refused', 'refused']);
+  network.breakLink(network.linkOf(COORDINATOR, MEMBER), 7_200_000);
+  await world.pass(3_600_000);
+  expect([...disk.outputs.entries.keys()]).toEqual(['model.gguf.part']);
+});
+
+test('a coordinator believes no extent that there is not, and no seal without a digest', async () => {
   const { process, network: own } = join(COORDINATOR, 'coordinator');
   const liar = join(MEMBER, 'worker').network;
-  const other = join(peerIdOf('other'), 'worker').network;
-  const openings: number[] = [];
-  liar.listen({
-    message: (_, message) => {
-      if (message.kind === 'assemble') openings.push(message.opening);
-    },
+  const move = (why: unknown) => Promise.reject(why);
+  const parts = { network: own, clock: process.clock, sha256, run: RUN, release: RUN, move };
+  const remote = new RemoteAssembler(good, { peer: MEMBER, name: 'member' }, parts);
+  const failures: unknown[] = [];
+  const nothing = (): undefined => undefined;
+  void remote.open();
+  remote.follow({
+    stored: nothing,
+    lost: nothing,
+    moved: nothing,
+    failed: (why) => failures.push(why),
   });
-  const { clock } = process;
-  const pool = new RemoteAssemblers({
-    ...{ network: own, clock, sha256, run: RUN, release: RUN, firstOpening: 7 },
+  await world.pass(2000);
+  const stored = Uint8Array.of(0xfe, 0xff);
+  liar.send(COORDINATOR, {
+    kind: 'reply',
+    id: 0,
+    isPart: true,
+    result: { kind: 'assemble', stored, isAll: true },
   });
-  pool.start();
-  const remote = pool.add(0, good, { peer: MEMBER, name: 'member' });
-  // The first may come before the connection is known there.
-  await pass(8000);
-  expect([...new Set(openings)]).toEqual([8]);
-  const state: AssemblyState = {
-    kind: 'assembly-state',
-    ...{ run: RUN, output: 0, opening: 8, stored: Uint8Array.of(0xff, 0xff, 0xff) },
-    phase: 'open',
-    verifiedBytes: 0,
-  };
-  // Another machine, another run, another output, an earlier opening, a file sealed with no digest.
-  other.send(COORDINATOR, state);
-  liar.send(COORDINATOR, { ...state, run: '6'.repeat(32) });
-  liar.send(COORDINATOR, { ...state, output: 1 });
-  liar.send(COORDINATOR, { ...state, opening: 7 });
-  liar.send(COORDINATOR, { ...state, phase: 'sealed' });
-  const taken = { written: [0], stored: [0], failed: [0] };
-  liar.send(COORDINATOR, { kind: 'assembly-taken', run: RUN, output: 0, opening: 8, ...taken });
-  await pass(2000);
-  expect([remote.isOpen, remote.isSealed, remote.storedExtents()]).toEqual([false, false, []]);
-  // Bits and numbers of extents that there are not.
-  liar.send(COORDINATOR, { ...state, stored: Uint8Array.of(0xfe, 0xff) });
-  await pass(2000);
-  const beyond = { written: [0, 2, 131_072], stored: [3], failed: [99] };
-  liar.send(COORDINATOR, { kind: 'assembly-taken', run: RUN, output: 0, opening: 8, ...beyond });
-  await pass(2000);
+  await world.pass(2000);
   expect(remote.storedExtents()).toEqual([1]);
-  const asked = [0, 1, 2, 3, 131_072] as OutputExtentIndex[];
-  expect(asked.filter((extent) => remote.holds(extent))).toEqual([0, 1]);
-  // Of two that speak of one run, one would hear what the other is told.
-  const parts = { network: own, clock, sha256, run: RUN, release: RUN, firstOpening: 99 };
-  expect(() => new RemoteAssemblers(parts).add(0, good, { peer: MEMBER, name: 'member' })).toThrow(
-    'QD-6705',
-  );
-  pool.stop();
-  expect(new RemoteAssemblers(parts).add(0, good, { peer: MEMBER, name: 'member' }).isOpen).toBe(
-    false,
-  );
+  void remote.verify(nothing, new AbortController().signal);
+  liar.send(COORDINATOR, {
+    kind: 'reply',
+    id: 1,
+    isPart: false,
+    result: { kind: 'seal', bytes: 0, stored },
+  });
+  await world.pass(2000);
+  expect([remote.isSealed, String(failures)]).toEqual([false, expect.stringContaining('QD-6702')]);
+});
+
+test('two runs of a daemon do not write the same output on another machine at a time', async () => {
+  const speaker = await speakTo('coordinator', assemblyMap(good));
+  const process = new Process(world, COORDINATOR);
+  const record = new PlacementRecord(keptFiles(new Map()));
+  await record.set(good, { peer: MEMBER, name: 'member' });
+  const open = async () => {
+    const spread = {
+      network: speaker,
+      clock: process.clock,
+      run: RUN,
+      release: RUN,
+      record,
+      placedBefore: [],
+    };
+    const directory = new FalseDisk(world.dice, unwatched, () => undefined).openFor(process);
+    const plan = { outputs: [{ ...good, formerFiles: [] }] };
+    return (
+      await Promise.all([
+        openAssemblers({ plan, directory, sha256, spread } as never).catch(String),
+        world.pass(5000),
+      ])
+    )[0];
+  };
+  const first = await open();
+  expect(await open()).toContain('QD-6705');
+  await Promise.all([typeof first === 'string' || first.close(), world.pass(5000)]);
+  expect(await open()).toMatchObject({ assemblers: [{ peer: MEMBER }] });
 });
 
 test('a sealed output is given to coordinators that name its release and its id, and to nobody else', async () => {
@@ -300,14 +315,14 @@ test('a sealed output is given to coordinators that name its release and its id,
     process.end();
   };
   void lay(file).then(() => lay('growing.gguf'));
-  await pass(1000);
+  await world.pass(1000);
   const asked = async (
     role: MemberRole,
     more: Partial<Extract<BlobName, { kind: 'output' }>> = {},
   ): Promise<Uint8Array | undefined> => {
     const name = `${role} ${joined++}`;
     const { network: own } = join(peerIdOf(name), role);
-    await pass(1000);
+    await world.pass(1000);
     const blob = { kind: 'output', run: RUN, id, offset: 100, bytes: 300, ...more } as const;
     const into = new Uint8Array(blob.bytes);
     let isThere: boolean | undefined;
@@ -320,7 +335,7 @@ test('a sealed output is given to coordinators that name its release and its id,
         isThere = false;
       },
     );
-    await pass(60_000);
+    await world.pass(60_000);
     expect(isThere).toBeDefined();
     return isThere ? into : undefined;
   };
@@ -333,7 +348,7 @@ test('a sealed output is given to coordinators that name its release and its id,
   expect(await asked('coordinator', { id: sha256(bytes) })).toBe(undefined);
   expect(await asked('coordinator', { offset: 499, bytes: 2 })).toBe(undefined);
   disk.remove(file);
-  await pass(200_000);
+  await world.pass(200_000);
   // What is not sealed is of no use to anyone.
   expect(await asked('coordinator')).toBe(undefined);
 });

@@ -9,7 +9,7 @@ import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
 import type { TaskExtentIndex } from '../../daemon/core/plan/extent-list.ts';
 import { leaseOf } from '../../daemon/core/plan/leased-task.ts';
 import { planRun } from '../../daemon/core/plan/plan.ts';
-import type { Network } from '../../daemon/ports.ts';
+import type { Links } from '../../daemon/ports.ts';
 import type { Lease, MemberRole, PeerMessage } from '../../proto/peer-messages.ts';
 import { buildsOf } from './builds.ts';
 import { hold, nothingPlanted } from './daemons.ts';
@@ -54,13 +54,8 @@ test('blocks go to the machines that the latest copy of the lease names', async 
   const world = new World(diceOf(1), false);
   const nothing = (): undefined => undefined;
   const network = new FalseNetwork(world, { sent: nothing, said: nothing, parted: nothing });
-  const join = (name: string, role: MemberRole): Network =>
+  const join = (name: string, role: MemberRole): Links =>
     network.join(new Process(world, name), peerOf(name, role, offer));
-  const pass = async (milliseconds: number): Promise<void> => {
-    const endMs = world.nowMs + milliseconds;
-    world.at(milliseconds, undefined, 'enough', () => undefined);
-    await world.run(() => world.nowMs >= endMs);
-  };
   const process = new Process(world, MEMBER);
   const own = network.join(process, peerOf(MEMBER, 'worker', offer));
   const leaves = new LeafDisk(world.dice, offer.diskBytes);
@@ -68,7 +63,7 @@ test('blocks go to the machines that the latest copy of the lease names', async 
   const disk = new FalseDisk(world.dice, unwatched, nothing);
   const build = buildsOf(undefined).newest;
   const life = { ...{ process, leaves, disk, speed, offer, build }, machine: 1, network: own };
-  await hold(life, { plant: nothingPlanted });
+  void hold(life, { plant: nothingPlanted });
   const coordinator = join(COORDINATOR, 'coordinator');
   const heard: PeerMessage[] = [];
   coordinator.listen({ message: (_, message) => void heard.push(message) });
@@ -80,7 +75,7 @@ test('blocks go to the machines that the latest copy of the lease names', async 
   // What another coordinator asked for is none of its business.
   members.set(OTHER, join(OTHER, 'coordinator'));
   members.set(COORDINATOR, coordinator);
-  await pass(1000);
+  await world.pass(1000);
 
   const takers = async (): Promise<string[]> => {
     const [{ unit = '', bytes = 0 } = {}] = lease.extents;
@@ -91,16 +86,16 @@ test('blocks go to the machines that the latest copy of the lease names', async 
       const pulled = asking.pull([MEMBER], blob, new Uint8Array(bytes), { signal });
       void pulled.then(() => served.add(peer)).catch(nothing);
     }
-    await pass(60_000);
+    await world.pass(60_000);
     return [...served].sort();
   };
   let lease = leaseFor([FIRST]);
-  coordinator.send(MEMBER, lease);
-  await pass(5000);
-  expect(heard.find(({ kind }) => kind === 'answer')).toMatchObject({ made: [{}] });
+  coordinator.send(MEMBER, { kind: 'call', id: 1, request: lease });
+  await world.pass(5000);
+  expect(heard.find(({ kind }) => kind === 'reply')).toMatchObject({ result: { made: [{}] } });
   expect(await takers()).toEqual([COORDINATOR, FIRST].sort());
   lease = leaseFor([SECOND]);
-  coordinator.send(MEMBER, lease);
-  await pass(5000);
+  coordinator.send(MEMBER, { kind: 'call', id: 1, request: lease });
+  await world.pass(5000);
   expect(await takers()).toEqual([COORDINATOR, SECOND].sort());
 });

@@ -1,7 +1,7 @@
 /**
  * Lease account: who holds which tasks, as the coordinator's messages have it.
  *
- *   lease, kept, partings ──▶ open leases of each worker ──▶ memory kept to, work not repeated,
+ *   calls, releases, partings ──▶ open leases of each worker ──▶ memory kept to, work not repeated,
  *                              and no task before all is measured
  */
 
@@ -11,10 +11,8 @@ import { Violation } from './violation.ts';
 
 export class LeaseAccount {
   readonly #plan: Plan;
-  readonly #open = new Map<PeerId, Set<number>>();
-  /** Leases of layers that each worker holds, and how often it has begun to measure. */
-  readonly #stages = new Map<PeerId, Set<number>>();
-  readonly #begun = new Map<PeerId, number>();
+  /** By the id of an open call: its worker, and its task or none if it is for layers. */
+  readonly #calls = new Map<number, { to: PeerId; task?: number }>();
   /** Whether a task was given, which ends the measuring. */
   #quantizes = false;
   /** Everyone who was ever given the task. */
@@ -34,31 +32,24 @@ export class LeaseAccount {
 
   /** @throws Violation when a worker is given more than it has memory for, or both kinds of work */
   readonly seeSaid = (to: PeerId, message: PeerMessage): void => {
-    const open = this.openOf(to);
-    const stages = this.#stages.get(to) ?? new Set();
-    if (message.kind === 'stage-lease') this.#stages.set(to, stages.add(message.lease));
-    if (message.kind === 'stage-kept') for (const lease of message.leases) stages.delete(lease);
-    if (message.kind === 'kept') for (const task of message.tasks) open.delete(task);
-    if (message.kind === 'lease') this.#seeLease(to, message.task, open);
-    if (message.kind === 'stage-lease' && this.#quantizes) {
-      throw new Violation(`${to} is to measure after the first task was given`);
+    if (message.kind === 'release') this.#calls.delete(message.id);
+    if (message.kind !== 'call' || message.id === undefined) return;
+    const { id, request } = message;
+    if (request.kind === 'stage') {
+      this.#calls.set(id, { to });
+      if (this.#quantizes)
+        throw new Violation(`${to} is to measure after the first task was given`);
     }
-    if (open.size > 0 && stages.size > 0) {
+    if (request.kind !== 'lease') return;
+    this.#calls.set(id, { to, task: request.task });
+    this.#seeLease(to, request.task, this.openOf(to));
+    if ([...this.#calls.values()].some((call) => call.to === to && call.task === undefined)) {
       throw new Violation(`${to} is given tasks while it measures`);
     }
   };
 
-  /** A worker that begins to measure again has lost its leases, and the coordinator gives new ones. */
-  seeHeard(from: PeerId, message: PeerMessage): void {
-    if (message.kind !== 'stage-working') return;
-    const before = this.#begun.get(from) ?? message.begun;
-    if (before !== message.begun) this.#stages.delete(from);
-    this.#begun.set(from, message.begun);
-  }
-
   #seeLease(to: PeerId, task: number, open: Set<number>): void {
     this.#quantizes = true;
-    this.#open.set(to, open.add(task));
     const given = this.#given.get(task) ?? new Set();
     this.#given.set(task, given.add(to));
     if (this.#dead.has(to)) this.#lost.add(task);
@@ -73,19 +64,19 @@ export class LeaseAccount {
 
   /** Whatever the coordinator had given to the worker, it does not count on it any more. */
   readonly seeParted = (worker: PeerId): void => {
-    this.#open.delete(worker);
-    this.#stages.delete(worker);
+    for (const [id, { to }] of this.#calls) if (to === worker) this.#calls.delete(id);
   };
 
   /** The coordinator is gone, and with it what it knew. */
   clear(): void {
-    this.#open.clear();
-    this.#stages.clear();
+    this.#calls.clear();
     this.#quantizes = false;
   }
 
   openOf(worker: PeerId): Set<number> {
-    return this.#open.get(worker) ?? new Set();
+    return new Set(
+      [...this.#calls.values()].flatMap(({ to, task = [] }) => (to === worker ? task : [])),
+    );
   }
 
   /** The worker dies: what it holds, and what it is given until that is noticed, is lost. */

@@ -208,7 +208,7 @@ export class Measuring {
       measurements: this.#kept.openFor(process, build),
       finished: { find: async () => undefined, keep: async () => undefined },
       store: leaves.openFor(process),
-      drawFirstLease: () => this.#world.dice.between(0, 2 ** 31 - 1),
+      drawNumber: () => this.#world.dice.between(0, 2 ** 31 - 1),
     };
   }
 }

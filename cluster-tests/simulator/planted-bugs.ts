@@ -6,7 +6,7 @@
  * The code itself stays as it is: a check is undone by answering it with what it wants to hear.
  */
 
-import type { ConnectedPeer, Network, NetworkListener } from '../../daemon/ports.ts';
+import type { ConnectedPeer, Links, NetworkListener } from '../../daemon/ports.ts';
 import { leafKey } from '../../daemon/roles/proof/leaf-digests.ts';
 import type { PeerMessage } from '../../proto/peer-messages.ts';
 import { type HolderPorts, nothingPlanted, type OwnKernels, type Plant } from './daemons.ts';
@@ -56,8 +56,8 @@ export const plantedBugs: readonly PlantedBug[] = [
             ...forward(network),
             listen: (listener) =>
               listenTo(network, listener, (message) => {
-                if (message.kind !== 'answer') return message;
-                for (const { unit, digest } of message.made) said.set(unit, digest);
+                if (message.kind !== 'reply' || message.result?.kind !== 'lease') return message;
+                for (const { unit, digest } of message.result.made) said.set(unit, digest);
                 return message;
               }),
             pull: async (sources, blob, into, options) => {
@@ -80,19 +80,19 @@ export const plantedBugs: readonly PlantedBug[] = [
     },
   },
   {
-    name: 'a lease is said only once',
+    name: 'the end of a link rejects no lease',
     scenario: { ...withTrouble({ lostMessages: 0.3 }), workers: 1, coordinatorWorks: false },
     plant: {
       ...nothingPlanted,
-      coordinator: (ports) => ({ ...ports, network: saidOnce(ports, 'lease') }),
+      coordinator: (ports) => ({ ...ports, network: deafToBreaks(ports.network) }),
     },
   },
   {
-    name: 'an answer is said only once',
+    name: 'a worker keeps the calls of a link that has ended',
     scenario: { ...withTrouble({ lostMessages: 0.3 }), workers: 1, coordinatorWorks: false },
     plant: {
       ...nothingPlanted,
-      holder: (ports) => ({ ...ports, network: saidOnce(ports, 'answer') }),
+      holder: (ports) => ({ ...ports, network: deafToBreaks(ports.network) }),
     },
   },
   {
@@ -170,7 +170,7 @@ export const plantedInMeasuring: readonly PlantedBug<MeasureScenario>[] = [
     },
   },
   {
-    name: 'layers are leased only once',
+    name: 'the end of a link rejects no lease of layers',
     scenario: {
       ...small,
       ...withTrouble({ lostMessages: 0.3 }),
@@ -179,13 +179,13 @@ export const plantedInMeasuring: readonly PlantedBug<MeasureScenario>[] = [
     },
     plant: {
       ...nothingPlanted,
-      coordinator: (ports) => ({ ...ports, network: saidOnce(ports, 'stage-lease') }),
+      coordinator: (ports) => ({ ...ports, network: deafToBreaks(ports.network) }),
     },
   },
 ];
 
 /** An object of a network's methods, some of which may be replaced. */
-function forward(network: Network): Network {
+function forward(network: Links): Links {
   return {
     self: network.self,
     peers: () => network.peers(),
@@ -200,7 +200,7 @@ function forward(network: Network): Network {
 }
 
 function listenTo(
-  network: Network,
+  network: Links,
   listener: NetworkListener,
   change: (message: PeerMessage) => PeerMessage,
 ): () => void {
@@ -234,7 +234,7 @@ class Trust {
 }
 
 /** What is pulled by its digest has that digest. */
-function trustingPulls(network: Network, trust: Trust, kind: 'importance' | 'sums'): Network {
+function trustingPulls(network: Links, trust: Trust, kind: 'importance' | 'sums'): Links {
   return {
     ...forward(network),
     pull: async (sources, blob, into, options) => {
@@ -244,21 +244,20 @@ function trustingPulls(network: Network, trust: Trust, kind: 'importance' | 'sum
   };
 }
 
-/** Messages of the kind that were sent before are not sent again. */
-function saidOnce(
-  { network }: { network: Network },
-  kind: 'lease' | 'answer' | 'stage-lease',
-): Network {
-  const said = new Set<string>();
+/** The first link to each machine seems to last for ever. */
+function deafToBreaks(network: Links): Links {
   return {
     ...forward(network),
-    send: (to, message) => {
-      if (message.kind === kind) {
-        const name = `${to} ${'task' in message ? message.task : message.lease}`;
-        if (said.has(name)) return;
-        said.add(name);
-      }
-      network.send(to, message);
+    listen: (listener) => {
+      const known = new Set<string>();
+      return network.listen({
+        ...listener,
+        connected: (peer) => {
+          if (!known.has(peer.peer)) listener.connected?.(peer);
+          known.add(peer.peer);
+        },
+        disconnected: () => undefined,
+      });
     },
   };
 }
@@ -272,8 +271,9 @@ function trustStore({ network, kernels, store }: HolderPorts): HolderPorts {
       ...forward(network),
       listen: (listener) =>
         listenTo(network, listener, (message) => {
-          if (message.kind !== 'lease') return message;
-          for (const piece of message.pieces) leaves.set(leafKey(sha256, piece), piece.leaves);
+          if (message.kind !== 'call' || message.request.kind !== 'lease') return message;
+          for (const piece of message.request.pieces)
+            leaves.set(leafKey(sha256, piece), piece.leaves);
           return message;
         }),
     },
@@ -297,7 +297,7 @@ function trustStore({ network, kernels, store }: HolderPorts): HolderPorts {
 }
 
 /** Peers that seem to offer more than they do. */
-function roomier(network: Network, what: 'ramBytes' | 'diskBytes'): Network {
+function roomier(network: Links, what: 'ramBytes' | 'diskBytes'): Links {
   const larger = (peer: ConnectedPeer): ConnectedPeer => ({
     ...peer,
     hello: { ...peer.hello, [what]: peer.hello[what] * 100 + 1_000_000 },

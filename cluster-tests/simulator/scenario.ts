@@ -226,7 +226,7 @@ function inventNetwork(dice: Dice): NetworkTrouble {
     dice.chance(0.5) ? 0 : (most * dice.between(1, 100)) / 100;
   return {
     lostMessages: dice.chance(0.05) ? 1 : share(0.4),
-    repeatedMessages: share(0.5),
+    repeatedHints: share(0.5),
     lateMessages: share(0.3),
     lostBlocks: share(0.3),
     wrongBlocks: share(0.2),

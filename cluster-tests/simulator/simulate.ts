@@ -55,6 +55,25 @@ export function simulate(
   return play(seed, { ...options, scenario, model, world: new World(dice, options.traced) });
 }
 
+/** Quantizes with outputs on workers' disks. */
+export function simulatePooled(seed: number, { traced = false } = {}): Promise<Outcome> {
+  return simulate(seed, { traced, scenario: pooled(seed) });
+}
+
+/** What a seed invents, with at least one worker; of those one may die for good. */
+function pooled(seed: number): Partial<QuantizeScenario> {
+  const { workers, startsMs, deathAtDisk, coordinatorWorks } = inventScenario(diceOf(seed));
+  return {
+    isLarge: false,
+    // Some other machine that stays alive has room for the source.
+    tightDisk: seed % 5 === 0 && (coordinatorWorks || workers > 2),
+    outputs: seed % 2 === 0 ? 'left' : 'collected',
+    workers: Math.max(1, workers),
+    startsMs: startsMs.length > 0 ? startsMs : [0],
+    deathAtDisk: deathAtDisk && { ...deathAtDisk, machine: seed % 4 < 2 ? 1 : 0 },
+  };
+}
+
 /** Measures, and perhaps quantizes with that. */
 export async function simulateMeasure(
   seed: number,
@@ -81,7 +100,9 @@ async function play(
   const cluster = new Cluster({ ...parts, plant });
   let violation: string | undefined;
   const onUnheard = (reason: unknown): void => {
-    world.fail(new Violation('a promise was rejected and nobody heard it', { cause: reason }));
+    world.fail(
+      new Violation(`nobody heard this: ${reason instanceof Error ? reason.stack : reason}`),
+    );
   };
   process.on('unhandledRejection', onUnheard);
   try {

@@ -84,6 +84,13 @@ export class World {
     return 'over';
   }
 
+  async pass(milliseconds: number): Promise<void> {
+    const endMs = this.nowMs + milliseconds;
+    this.at(milliseconds, undefined, 'enough', () => undefined);
+    await new Promise(setImmediate);
+    await this.run(() => this.nowMs >= endMs);
+  }
+
   #push(entry: Entry): void {
     const queue = this.#queue;
     let at = queue.push(entry) - 1;

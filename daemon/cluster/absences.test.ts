@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
-import type { Network, NetworkListener } from '../ports.ts';
+import type { Links, NetworkListener } from '../ports.ts';
 import { Absences } from './absences.ts';
 
 test('why a member is away is news once, until it was connected', () => {
   let listener: NetworkListener = {};
-  const network: Pick<Network, 'listen'> = {
+  const network: Pick<Links, 'listen'> = {
     listen: (given) => {
       listener = given;
       return () => undefined;

@@ -5,7 +5,7 @@
  */
 
 import type { PeerId } from '../../proto/peer-messages.ts';
-import type { Network } from '../ports.ts';
+import type { Links } from '../ports.ts';
 
 export interface Absence {
   /** For the user; undefined as long as nobody has tried to connect. */
@@ -24,7 +24,7 @@ export class Absences {
   readonly #twins = new Map<PeerId, { readonly host: string; readonly seenMs: number }>();
   readonly #wallClock: () => number;
 
-  constructor(network: Pick<Network, 'listen'>, wallClock: () => number) {
+  constructor(network: Pick<Links, 'listen'>, wallClock: () => number) {
     this.#wallClock = wallClock;
     network.listen({
       connected: ({ peer }) => {

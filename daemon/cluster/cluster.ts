@@ -29,7 +29,7 @@ import { clusterFaults } from '../core/membership/faults.ts';
 import { inviteState } from '../core/membership/ledger.ts';
 import { fingerprintOf } from '../core/membership/peer-id.ts';
 import { decodeToken, TOKEN_ADDRESSES_MAX } from '../core/membership/token.ts';
-import type { Clock, Log, Network } from '../ports.ts';
+import type { Clock, Links, Log } from '../ports.ts';
 import { Admission, type Departed } from '../roles/membership/admission.ts';
 import { checkInvite } from '../roles/membership/joining.ts';
 import { MemberExchange } from '../roles/membership/member-exchange.ts';
@@ -144,7 +144,7 @@ export class Cluster implements LocalCluster {
   }
 
   /** The network for runs: the same object, whatever happens to keys and nodes. */
-  get network(): Network {
+  get network(): Links {
     return this.#network;
   }
 

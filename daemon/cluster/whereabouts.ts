@@ -11,13 +11,13 @@ import type { PeerId, PeerMessage } from '../../proto/peer-messages.ts';
 import type { PeerNode } from '../adapters/network/peer-node.ts';
 import { plainAddress } from '../core/membership/address.ts';
 import { TOKEN_ADDRESSES_MAX } from '../core/membership/token.ts';
-import type { Network } from '../ports.ts';
+import type { Links } from '../ports.ts';
 import type { Membership } from '../roles/membership/membership.ts';
 import { hostOf, isLoopback, isPrivate } from './listen-addresses.ts';
 
 interface WhereaboutsOptions {
   readonly membership: Membership;
-  readonly network: Network;
+  readonly network: Links;
   readonly node: () => Pick<PeerNode, 'addressOf' | 'calledAt' | 'seek' | 'endSeeking'> | undefined;
   /** This machine's addresses, the likeliest first. */
   readonly own: () => readonly string[];

@@ -96,7 +96,7 @@ test('a node from a bundle pulls, gives and answers', async () => {
   const { node, peer } = await both();
   const heard: string[] = [];
   node.network.listen({ message: (_, { kind }) => heard.push(kind) });
-  node.network.send(peer, { kind: 'run-open', run: '0'.repeat(32) });
+  node.network.send(peer, { kind: 'release', id: 0 });
   await until(() => heard.length === 1);
   const into = new Uint8Array(5 * LEAF_BYTES + 1).fill(7);
   await node.network.pull([peer], blobOf(into.length), into, {
@@ -116,13 +116,13 @@ test('a process that is killed in the middle of pulls and messages is only gone'
   );
   const ended = Promise.allSettled(pulls);
   await until(() => (node.counters().receivedBytes.get(peer) ?? 0) > 4 * LEAF_BYTES);
-  const tasks = Array.from({ length: 1000 }, (_, task) => task);
+  const records = [new Uint8Array(2000)];
   for (let count = 0; count < 100; count++) {
-    node.network.send(peer, { kind: 'working', run: '0'.repeat(32), tasks });
+    node.network.send(peer, { kind: 'members', records });
   }
   child.kill('SIGKILL');
   await until(() => gone.length === 1, 6000);
-  node.network.send(peer, { kind: 'run-open', run: '0'.repeat(32) });
+  node.network.send(peer, { kind: 'release', id: 0 });
   controller.abort(new Error('nobody is left'));
   const outcomes = await ended;
   expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'rejected', 'rejected']);

@@ -118,22 +118,21 @@ describe('members of one network', () => {
     first.keep(b.peer, second.addresses());
     await connected(first, b.peer);
     await connected(second, a.peer);
-    const run = 'ab'.repeat(16);
     for (let task = 0; task < 2000; task++) {
-      first.network.send(b.peer, { kind: 'working', run, tasks: [task] });
-      second.network.send(a.peer, { kind: 'kept', run, tasks: [task, task + 1] });
+      first.network.send(b.peer, { kind: 'release', id: task });
+      second.network.send(a.peer, { kind: 'release', id: task + 1 });
     }
     await until(() => one.heard.length === 2000 && two.heard.length === 2000);
     expect(two.heard).toEqual(
-      Array.from({ length: 2000 }, (_, task) => ({ kind: 'working', run, tasks: [task] })),
+      Array.from({ length: 2000 }, (_, task) => ({ kind: 'release', id: task })),
     );
-    expect(one.heard.at(-1)).toEqual({ kind: 'kept', run, tasks: [1999, 2000] });
+    expect(one.heard.at(-1)).toEqual({ kind: 'release', id: 2000 });
   });
 
   test('a message to a peer that is away goes nowhere', async () => {
     const [a, b] = await pair();
     const first = await node(a, [a, b]);
-    first.network.send(b.peer, { kind: 'run-open', run: '0'.repeat(32) });
+    first.network.send(b.peer, { kind: 'release', id: 0 });
     expect(first.network.peers()).toEqual([]);
   });
 
@@ -191,7 +190,7 @@ describe('members of one network', () => {
     await connected(second, a.peer);
     const one = ears(first);
     members.delete(b.peer);
-    second.network.send(a.peer, { kind: 'run-open', run: '0'.repeat(32) });
+    second.network.send(a.peer, { kind: 'release', id: 0 });
     await until(() => first.network.peers().length === 0, 3000);
     expect(one.heard).toEqual([]);
   });

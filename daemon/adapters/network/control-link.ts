@@ -65,6 +65,8 @@ export class ControlLink {
   send(message: PeerMessage): void {
     const frame = encodePeerMessage(message);
     if (this.#sendFrame(frame)) this.#events.passed(this, 'out', message, frame.byteLength);
+    // A message is never lost on a link that goes on.
+    else this.close();
   }
 
   /** Sends a heartbeat, unless other bytes are waiting: they show life as well. */
@@ -85,7 +87,7 @@ export class ControlLink {
       this.#stream.send(encode.single(frame));
       isSent = true;
     } catch {
-      // The stream has just closed; whoever waits for an answer sends the message again.
+      // The stream has just closed.
     }
     // A peer that never reads takes our memory, so it loses its connection, not only the stream.
     if (this.#stream.status === 'aborted' && !this.#closed) {

@@ -8,7 +8,14 @@ afterEach(async () => {
   await Promise.all(nodes.splice(0).map((each) => each.stop()));
 });
 
-const bytes = (said: string): Uint8Array => new TextEncoder().encode(said);
+const sumsOf = (layer: number): SumsHeld => ({
+  kind: 'sums-held',
+  run: 'ab'.repeat(16),
+  layer,
+  group: 2,
+  leftOut: [],
+  digest: new Uint8Array(32).fill(7),
+});
 
 // Goal: a hint reaches members that are not neighbours, and what a peer that left the cluster
 // says is dropped even where a member still passes it on. Method: three nodes in a row.
@@ -29,28 +36,26 @@ test('hints go on through members, and only theirs are heard', async () => {
   await connected(last, b.peer);
 
   const heard: string[] = [];
-  const stop = last.onGossip('sums', (from, said) =>
-    heard.push(`${from} ${new TextDecoder().decode(said)}`),
-  );
-  middle.onGossip('sums', () => undefined);
-  first.onGossip('sums', () => undefined);
+  const stop = last.network.listen({
+    hint: (from, { layer }) => heard.push(`${from} hint ${layer}`),
+  });
 
   // Gossip may be lost while the mesh is being built: said until it is heard.
   let count = 0;
-  const say = setInterval(() => first.gossip('sums', bytes(`hint ${count++}`)), 50);
+  const say = setInterval(() => first.network.hint(sumsOf(count++)), 50);
   await until(() => heard.length > 0);
   expect(heard[0]).toMatch(new RegExp(`^${a.peer} hint \\d+$`));
 
   revoked.add(a.peer);
   const before = heard.length;
   const passedOn: string[] = [];
-  middle.onGossip('sums', (from) => passedOn.push(from));
+  middle.network.listen({ hint: (from) => passedOn.push(from) });
   await until(() => passedOn.length > 5);
   clearInterval(say);
   expect(heard).toHaveLength(before);
 
-  middle.gossip('sums', bytes('from the middle'));
-  await until(() => heard.at(-1) === `${b.peer} from the middle`);
+  middle.network.hint(sumsOf(0));
+  await until(() => heard.at(-1) === `${b.peer} hint 0`);
   stop();
 });
 // Goal: a hint reaches members as a message, and noise on its topic reaches nobody.
@@ -66,21 +71,13 @@ test('a hint on the port is a message', async () => {
   const heard: [PeerId, SumsHeld][] = [];
   first.network.listen({ hint: () => undefined });
   second.network.listen({ hint: (from, message) => heard.push([from, message]) });
-  const digest = new Uint8Array(32).fill(7);
-  const sums = [{ layer: 3, groups: [0, 2], leftOut: [], digest, bytes: 64 }];
-  const message: SumsHeld = { kind: 'sums-held', run: 'ab'.repeat(16), sums };
-  first.gossip('quantd/sums/1', bytes('no message'));
-  const say = setInterval(() => first.network.hint(message), 50);
+  const message = sumsOf(3);
+  const say = setInterval(() => {
+    // Beyond the limits of peer.proto.
+    first.network.hint(sumsOf(5000));
+    first.network.hint(message);
+  }, 50);
   await until(() => heard.length > 0);
   clearInterval(say);
   expect(heard[0]).toEqual([a.peer, message]);
-});
-
-test('gossip longer than a frame is a bug of ours', async () => {
-  const ids = await madeIdentities(1);
-  const [a] = ids;
-  if (!a) throw new Error('an identity');
-  const node = await madeNode(a, ids);
-  nodes.push(node);
-  expect(() => node.gossip('sums', new Uint8Array(64 * 1024 + 1))).toThrow('assertion failed');
 });

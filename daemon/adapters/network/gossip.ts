@@ -1,65 +1,32 @@
 /**
- * Gossip: messages to all members, which each member passes on, and which may be lost.
+ * Gossip: announces sums to all members. Each member passes it on, and it may be lost.
  *
- * Their maker signs them (StrictSign), and must be a member when they arrive.
+ * Its maker signs it (StrictSign), and must be a member when it arrives.
  */
 
-import { type GossipSub, type Message, TopicValidatorResult } from '@libp2p/gossipsub';
-import { assert } from '../../../proto/assert.ts';
-import { FRAME_BYTES_MAX } from '../../../proto/peer-codec.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import { type GossipSub, TopicValidatorResult } from '@libp2p/gossipsub';
+import { decodePeerMessage, encodePeerMessage } from '../../../proto/peer-codec.ts';
+import type { PeerId, SumsHeld } from '../../../proto/peer-messages.ts';
 import type { Gate } from './gate.ts';
 
-export type GossipHandler = (from: PeerId, bytes: Uint8Array) => void;
+const TOPIC = 'quantd/sums/1';
 
-export class Gossip {
-  readonly #pubsub: GossipSub;
-  readonly #gate: Gate;
-  readonly #handlers = new Map<string, Set<GossipHandler>>();
+export function gossip(pubsub: GossipSub, sums: SumsHeld): void {
+  pubsub.publish(TOPIC, encodePeerMessage(sums)).catch(() => undefined);
+}
 
-  constructor(pubsub: GossipSub, gate: Gate) {
-    this.#pubsub = pubsub;
-    this.#gate = gate;
-    pubsub.addEventListener('message', (event) => this.#take(event.detail));
-  }
-
-  say(topic: string, bytes: Uint8Array): void {
-    assert(bytes.length <= FRAME_BYTES_MAX, 'gossip fits a frame');
-    void this.#pubsub.publish(topic, bytes).catch(() => undefined);
-  }
-
-  /** Calls the handler for a topic until the returned function is called. */
-  on(topic: string, handler: GossipHandler): () => void {
-    const handlers = this.#handlers.get(topic) ?? new Set();
-    if (handlers.size === 0) {
-      this.#handlers.set(topic, handlers);
-      this.#pubsub.topicValidators.set(topic, (_, message) => this.#judge(message));
-      this.#pubsub.subscribe(topic);
-    }
-    const own: GossipHandler = (from, bytes) => handler(from, bytes);
-    handlers.add(own);
-    return () => {
-      if (!handlers.delete(own) || handlers.size > 0) return;
-      this.#handlers.delete(topic);
-      this.#pubsub.unsubscribe(topic);
-      this.#pubsub.topicValidators.delete(topic);
-    };
-  }
-
-  #judge(message: Message): TopicValidatorResult {
-    const known = message.type === 'signed' && this.#isMember(message.from.toString());
-    const small = message.data.length <= FRAME_BYTES_MAX;
-    return known && small ? TopicValidatorResult.Accept : TopicValidatorResult.Reject;
-  }
-
-  #take(message: Message): void {
-    if (message.type !== 'signed') return;
-    const from = message.from.toString();
-    if (!this.#isMember(from)) return;
-    for (const handler of this.#handlers.get(message.topic) ?? []) handler(from, message.data);
-  }
-
-  #isMember(peer: PeerId): boolean {
-    return this.#gate.roleOf(peer) !== undefined;
-  }
+export function onGossip(
+  pubsub: GossipSub,
+  gate: Gate,
+  heard: (from: PeerId, sums: SumsHeld) => void,
+): void {
+  // What cannot be decoded throws, and is not passed on either.
+  pubsub.topicValidators.set(TOPIC, (_, signed) => {
+    const from = signed.type === 'signed' ? signed.from.toString() : '';
+    const message = gate.roleOf(from) && decodePeerMessage(signed.data);
+    if (message?.kind !== 'sums-held') return TopicValidatorResult.Reject;
+    queueMicrotask(() => heard(from, message));
+    return TopicValidatorResult.Accept;
+  });
+  pubsub.subscribe(TOPIC);
 }

@@ -80,8 +80,8 @@ describe('on the control stream', () => {
 
   test('a message before hello', async () => {
     const met = await meeting();
-    (await open(met, CONTROL)).send(frame({ kind: 'run-open', run: '0'.repeat(32) }));
-    await cutOff(met, 'it said run-open before hello');
+    (await open(met, CONTROL)).send(frame({ kind: 'release', id: 0 }));
+    await cutOff(met, 'it said release before hello');
   });
 
   test('hello twice', async () => {
@@ -120,7 +120,7 @@ describe('on the control stream', () => {
     stream.send(frame(madeHello));
     await until(() => met.target.network.peers().length === 1);
     await stream.close();
-    expect(() => stream.send(frame({ kind: 'run-open', run: '0'.repeat(32) }))).toThrow();
+    expect(() => stream.send(frame({ kind: 'release', id: 0 }))).toThrow();
     await until(() => met.target.network.peers().length === 0);
     expect(met.heard).toEqual([]);
     expect(met.refusals).toEqual([]);
@@ -130,7 +130,7 @@ describe('on the control stream', () => {
     const met = await meeting();
     const stream = await open(met, CONTROL);
     stream.send(frame(madeHello));
-    stream.send(frame({ kind: 'run-open', run: '0'.repeat(32) }).sublist(0, 5));
+    stream.send(frame({ kind: 'release', id: 0 }).sublist(0, 3));
     await stream.close();
     await cutOff(met, 'end of input');
     expect(met.heard).toEqual([]);
@@ -147,7 +147,7 @@ describe('on the control stream', () => {
     });
     const again = await open(met, CONTROL);
     again.send(frame(madeHello));
-    again.send(frame({ kind: 'run-open', run: '0'.repeat(32) }));
+    again.send(frame({ kind: 'release', id: 0 }));
     await until(() => met.heard.length === 1);
     expect(events).toEqual(['came', 'went', 'came']);
     again.abort(new Error('gone'));
@@ -336,11 +336,11 @@ describe('under the protocols', () => {
   test('a peer that reads nothing loses its connection before it costs much memory', async () => {
     const { first, second, hold } = await wired();
     hold();
-    const tasks = Array.from({ length: 4000 }, (_, index) => 2 ** 31 + index);
+    const records = [new Uint8Array(10_000), new Uint8Array(10_000)];
     const before = process.memoryUsage().arrayBuffers;
     let said = 0;
     while (first.network.peers().length > 0 && said < 5000) {
-      first.network.send(second.self, { kind: 'working', run: '0'.repeat(32), tasks });
+      first.network.send(second.self, { kind: 'members', records });
       said += 1;
       if (said % 50 === 0) await pause(1);
     }

@@ -1,7 +1,7 @@
 /**
  * Peer node: connects this machine with its cluster, over libp2p.
  *
- *   identity, network keys, members ──▶ PeerNode ──▶ the port Network, questions, gossip
+ *   identity, network keys, members ──▶ PeerNode ──▶ the port Links, questions, gossip
  *
  * Read next: proto/PROTOCOL.md (the messages), libp2p-node.ts (the limits),
  * control-links.ts (messages), blob-pull.ts (blobs).
@@ -11,7 +11,6 @@ import type { Connection, Stream } from '@libp2p/interface';
 import { peerIdFromString } from '@libp2p/peer-id';
 import { multiaddr } from '@multiformats/multiaddr';
 import { assert } from '../../../proto/assert.ts';
-import { decodePeerMessage, encodePeerMessage } from '../../../proto/peer-codec.ts';
 import {
   type BlobName,
   LEAF_BYTES,
@@ -19,7 +18,7 @@ import {
   type PeerMessage,
   type SumsHeld,
 } from '../../../proto/peer-messages.ts';
-import type { BlobProvider, ConnectedPeer, Network, NetworkListener } from '../../ports.ts';
+import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports.ts';
 import { ADDRESSES_MAX } from './addresses.ts';
 import { pullBlob } from './blob-pull.ts';
 import { BlobServer } from './blob-server.ts';
@@ -28,7 +27,7 @@ import { BlockStreamPool } from './block-stream-pool.ts';
 import { CONTROL_PROTOCOL, ControlLinks, connectionsTo } from './control-links.ts';
 import type { Discovered } from './discovery.ts';
 import { Gate } from './gate.ts';
-import { Gossip, type GossipHandler } from './gossip.ts';
+import { gossip, onGossip } from './gossip.ts';
 import { guardLateStreamErrors } from './late-stream-errors.ts';
 import { type MadeNode, makeLibp2p, startLibp2p } from './libp2p-node.ts';
 import { LinkMeters } from './link-meters.ts';
@@ -46,16 +45,13 @@ export type {
   NodeOptions,
 } from './node-options.ts';
 
-const HINT_TOPIC = 'quantd/sums/1';
-
 export class PeerNode {
   readonly self: PeerId;
-  readonly network: Network;
+  readonly network: Links;
   readonly #node: MadeNode;
   readonly #links: ControlLinks;
   readonly #redial: Redial;
   readonly #questions: Questions;
-  readonly #gossip: Gossip;
   readonly #pool: BlockStreamPool;
   readonly #server: BlobServer;
   readonly #meters = new LinkMeters();
@@ -80,10 +76,7 @@ export class PeerNode {
       try {
         await startLibp2p(made.libp2p, options.listen);
         // Always subscribed, since each member passes gossip on.
-        node.onGossip(HINT_TOPIC, (from, bytes) => {
-          const message = decodeHint(bytes);
-          if (message !== undefined) node.#links.hinted(from, message);
-        });
+        onGossip(made.libp2p.services.gossip, gate, (...heard) => node.#links.hinted(...heard));
       } catch (error) {
         await node.stop();
         throw error;
@@ -124,8 +117,6 @@ export class PeerNode {
       },
     });
     this.#questions = new Questions(libp2p, node.race, gate);
-    this.#gossip = new Gossip(libp2p.services.gossip, gate);
-
     this.#pool = new BlockStreamPool(this.#links, this.#received);
     this.#server = new BlobServer({ links: this.#links, sha256, sent: this.#sent });
     discovered.add((peer, addresses) => this.#redial.discovered(peer, addresses));
@@ -208,15 +199,6 @@ export class PeerNode {
     this.#node.libp2p.services.seeker.end();
   }
 
-  /** Sends at most 64 KiB to all members; may be lost. */
-  gossip(topic: string, bytes: Uint8Array): void {
-    this.#gossip.say(topic, bytes);
-  }
-
-  onGossip(topic: string, handler: GossipHandler): () => void {
-    return this.#gossip.on(topic, handler);
-  }
-
   /** The epoch of the key on the connection to the peer. */
   epochOf(peer: PeerId): number | undefined {
     const name = this.#connectionTo(peer)?.encryption;
@@ -268,7 +250,7 @@ export class PeerNode {
     }
   }
 
-  #port(sha256: NodeOptions['sha256']): Network {
+  #port(sha256: NodeOptions['sha256']): Links {
     return {
       self: this.self,
       peers: (): readonly ConnectedPeer[] => this.#links.peers(),
@@ -277,7 +259,7 @@ export class PeerNode {
       addressesOf: (peer: PeerId) => this.#listenAddresses(peer),
       meet: (peer: PeerId, addresses: readonly string[]) =>
         this.#redial.discovered(peer, addresses),
-      hint: (message: SumsHeld) => this.#gossip.say(HINT_TOPIC, encodePeerMessage(message)),
+      hint: (message: SumsHeld) => gossip(this.#node.libp2p.services.gossip, message),
       serve: (provider: BlobProvider) => this.#server.serve(provider),
       pull: async (
         sources: readonly PeerId[],
@@ -305,16 +287,6 @@ export class PeerNode {
 
 function isLoopback(address: string): boolean {
   return /^\/ip4\/127\.|^\/ip6\/::1\//.test(address);
-}
-
-/** Gossip on this topic is one kind of control message; anything else is ignored. */
-function decodeHint(bytes: Uint8Array): SumsHeld | undefined {
-  try {
-    const message = decodePeerMessage(bytes);
-    return message.kind === 'sums-held' ? message : undefined;
-  } catch {
-    return undefined;
-  }
 }
 
 function refuse(stream: Stream): void {

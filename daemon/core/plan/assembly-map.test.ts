@@ -39,8 +39,8 @@ const anyOutput = fc
 function claimOf(output: MappedOutput, map: Uint8Array): Assemble {
   return {
     kind: 'assemble',
-    ...{ run: '0'.repeat(32), output: 0, opening: 1, release: '1'.repeat(32) },
-    file: output.file,
+    run: '0'.repeat(32),
+    output: { release: '1'.repeat(32), file: output.file },
     id: output.id,
     fileBytes: output.layout.fileBytes,
     headerBytes: output.layout.header.length,

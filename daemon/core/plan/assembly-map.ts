@@ -62,7 +62,7 @@ export class BadAssembly extends Error {
  * @throws BadAssembly if places overlap or lie outside the file, or the id does not match
  */
 export function readAssemblyMap(claim: Assemble, bytes: Uint8Array, sha256: Sha256): MappedOutput {
-  const { file, fileBytes, headerBytes, extentCount, arithmetic } = claim;
+  const { fileBytes, headerBytes, extentCount, arithmetic } = claim;
   demand(headerBytes <= fileBytes, 'the header ends behind the file');
   demand(bytes.length === assemblyMapBytes(headerBytes, extentCount), 'a map of another length');
   const header = bytes.slice(0, headerBytes);
@@ -80,6 +80,7 @@ export function readAssemblyMap(claim: Assemble, bytes: Uint8Array, sha256: Sha2
   });
   const id = outputId(sha256, header, fileBytes, extents);
   demand(hex(id) === hex(claim.id), 'the id of another output');
+  const { file } = claim.output;
   const mapped = { file, layout: { header, fileBytes }, extents: outputExtents(extents), id };
   return arithmetic === undefined ? mapped : { ...mapped, arithmetic };
 }

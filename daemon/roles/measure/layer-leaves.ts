@@ -5,53 +5,37 @@
  *
  * If the source is here, its digests count. If machines download weights themselves, a worker that asks for
  * a layer's leaves is first asked for its own: so it runs nothing on weights that are not recorded.
- * Read next: measure-workers.ts; pulled-weights.ts and fetched-weights.ts are the other end.
+ * Read next: measure-blobs.ts; pulled-weights.ts and fetched-weights.ts are the other end.
  */
 
 import { joinBytes } from '../../../proto/bytes.ts';
 import {
-  type BlobName,
   DIGEST_BYTES,
   type PeerId,
-  type RunId,
+  type SourceBlob,
   type StageLease,
 } from '../../../proto/peer-messages.ts';
-import type { MeasuredModel } from '../../core/models/measured-model.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
-import { type LayerPiece, leavesOf, type WeightSource } from '../../core/plan/layer-source.ts';
-import type { Network, Source } from '../../ports.ts';
+import { type LayerPiece, leavesOf } from '../../core/plan/layer-source.ts';
+import type { Network } from '../../ports.ts';
 import type { FileChains } from '../proof/file-chains.ts';
-import type { LeafDigests } from '../proof/leaf-digests.ts';
 import { digestAt } from '../proof/origin-pieces.ts';
+import type { Measuring } from './prepare-measure.ts';
 
-export interface LayerLeavesParts {
+interface LayerLeavesParts
+  extends Pick<Measuring, 'run' | 'source' | 'leaves' | 'chains' | 'weights'> {
   readonly network: Pick<Network, 'pull'>;
-  readonly run: RunId;
-  readonly source: Pick<Source, 'read'>;
-  readonly model: MeasuredModel;
-  readonly leaves: LeafDigests;
-  /** Records the digests that machines report, if they download weights themselves. */
-  readonly chains?: FileChains;
-  /** The pieces of a layer's weights. */
-  readonly weightsOf: (layer: number) => readonly WeightSource[];
-  readonly onFailure: (error: unknown) => void;
+  /** Aborted when the measurement fails or is closed. */
+  readonly stop: AbortController;
 }
-
-type SourceBlob = Extract<BlobName, { kind: 'source' }>;
 
 export class LayerLeaves {
   readonly #parts: LayerLeavesParts;
   /** Pieces that may be pulled: those of layers that somebody has asked for. */
   readonly #pieces = new Map<string, LayerPiece>();
-  readonly #over = new AbortController();
 
   constructor(parts: LayerLeavesParts) {
     this.#parts = parts;
-  }
-
-  /** Ends all questions to peers. */
-  close(): void {
-    this.#over.abort(new Error('the measurement is over'));
   }
 
   /** A worker that cannot download the weights of its layers gets them from here. */
@@ -90,9 +74,7 @@ export class LayerLeaves {
   }
 
   #piecesOf(layer: number): LayerPiece[] {
-    const { weightsOf, model } = this.#parts;
-    if (layer >= model.layers.length) return [];
-    return weightsOf(layer).flatMap((weight) => weight.pieces);
+    return this.#parts.weights[layer]?.flatMap((weight) => weight.pieces) ?? [];
   }
 
   /** The digests that the peer reports, once they are recorded. */
@@ -112,7 +94,7 @@ export class LayerLeaves {
       await chains.records.write();
       return told;
     } catch (error) {
-      this.#parts.onFailure(error);
+      this.#parts.stop.abort(error);
       return undefined;
     }
   }
@@ -124,7 +106,7 @@ export class LayerLeaves {
     if (told.length === 0) return told;
     const blob = { kind: 'layer-leaves', run, layer, bytes: told.length } as const;
     try {
-      await network.pull([peer], blob, told, { signal: this.#over.signal });
+      await network.pull([peer], blob, told, { signal: this.#parts.stop.signal });
       return told;
     } catch {
       // The peer asks again.

@@ -1,150 +1,121 @@
 /**
  * Measure coordinator: carries out one measurement: feeds events to Measurement, performs its effects.
  *
- *   model + chunks ──▶ Measurement.step ──▶ leases ──▶ LocalStage here, MeasureWorkers elsewhere
- *                                                    ──▶ sums ──▶ SumsStore ──▶ sums of all layers
+ *   model + chunks ──▶ Measurement.step ──▶ calls to machines ──▶ stage.ts ──▶ sums-intake.ts ──▶ SumsStore
  *
- * core/schedule/measurement.ts decides which machine runs what. Gossip and messages announce the same sums:
- * the first announcement is pulled, and stored sums are not pulled again.
+ * core/schedule/measurement.ts decides which machine runs what.
  */
 
+import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { PeerId, StageAnswer } from '../../../proto/peer-messages.ts';
+import { RefusedError } from '../../../proto/peer-faults.ts';
+import type { PeerId, StageLease, StageReport, StateBlob } from '../../../proto/peer-messages.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
-import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
-import type { MeasuredModel } from '../../core/models/measured-model.ts';
+import { sourceBytesOf } from '../../core/plan/layer-source.ts';
 import { Measurement } from '../../core/schedule/measurement.ts';
 import type {
   MeasurementEffect,
   MeasurementEvent,
   MeasuringPeer,
+  StateInput,
 } from '../../core/schedule/measurement-events.ts';
-import type { LayerCost, Stage } from '../../core/schedule/stages.ts';
-import type { Clock, ConnectedPeer, Kernels } from '../../ports.ts';
+import { Answer } from '../shared/answer.ts';
 import { every } from '../shared/every.ts';
-import { faultOf, runFaults } from '../shared/faults.ts';
+import { runFaults } from '../shared/faults.ts';
+import { introduce } from '../shared/introduce.ts';
+import { type Machine, Machines, type Share } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { TaskGroup } from '../shared/task-group.ts';
 import { FarLinks } from './far-links.ts';
-import type { KeptStates } from './kept-states.ts';
-import { type LocalLease, LocalStage, type LocalStageParts } from './local-stage.ts';
+import { layerCosts } from './layer-costs.ts';
+import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
-import { type MeasureShare, MeasureWorkers, type MeasureWorkersParts } from './measure-workers.ts';
+import { type OwnStage, openOwnStage } from './own-stage.ts';
 import { noticeOf } from './peer-notices.ts';
+import type { MeasurePorts, MeasureTelling, Measuring } from './prepare-measure.ts';
 import { stateBytes } from './stage-io.ts';
-import { SumsIntake } from './sums-intake.ts';
-import type { SumsStore } from './sums-store.ts';
-
-export interface MeasureCoordinatorParts {
-  readonly model: MeasuredModel;
-  readonly costs: readonly LayerCost[];
-  readonly replicas: number;
-  /** The most chunks of a wave; 0 leaves it to each machine. */
-  readonly waveChunks: number;
-  /** Chunks to measure; `addGroups` can add more. */
-  readonly chunks: number;
-  readonly store: SumsStore;
-  readonly states: KeptStates | undefined;
-  readonly local: Omit<LocalStageParts, 'intake' | 'passed' | 'self' | 'states' | 'network'>;
-  /** How fast this machine multiplies; 0 leaves all layers to others. */
-  readonly localSpeed: number;
-  readonly wire:
-    | Omit<
-        MeasureWorkersParts,
-        | 'onJoined'
-        | 'onLeft'
-        | 'onAnswer'
-        | 'onSums'
-        | 'onPassed'
-        | 'onFailure'
-        | 'states'
-        | 'clock'
-      >
-    | undefined;
-  readonly clock: Clock;
-  readonly kernels: Pick<Kernels, 'sha256'>;
-  readonly sha256: Sha256;
-  readonly onNotice: (text: string) => void;
-  readonly onPassed: (steps: number) => void;
-  /** Called with the steps that an earlier process has measured. */
-  readonly onStored: (steps: number) => void;
-  readonly onStages: (stages: readonly { from: number; to: number; names: string[] }[]) => void;
-}
+import { SumsIntake, type SumsOf } from './sums-intake.ts';
 
 const TICK_MS = 1000;
+// Chunks × layers that a machine has run, and the bytes of the sums that it has sent.
+const COUNTS = { steps: 0, sumsBytes: 0 };
+export type MeasureShare = Share & typeof COUNTS;
 
-interface GivenLease {
-  readonly peer: PeerId;
-  readonly group: number;
+/** A call that is open. */
+interface Given {
+  readonly machine: Machine<StageLease>;
+  readonly request: { -readonly [Key in keyof StageLease]: StageLease[Key] };
+  readonly signal: AbortSignal;
+  /** The schedule no longer needs the lease: ends it, or after its answer the wait for this. */
+  release: () => void;
+  passed: number;
+  /** The sums that were reported so far, pulled one after the other. */
+  sums: Promise<void>;
 }
 
 export class MeasureCoordinator {
-  readonly #parts: MeasureCoordinatorParts;
+  readonly #of: Measuring;
+  readonly #ports: MeasurePorts;
+  readonly #telling: MeasureTelling;
   readonly #measurement: Measurement;
-  readonly #workers: MeasureWorkers | undefined;
-  readonly #local: LocalStage;
-  readonly #busy = new TaskGroup((error) => this.#fail(error));
-  readonly #given = new Map<number, GivenLease>();
+  readonly #blobs: ReturnType<typeof measureBlobs> | undefined;
   readonly #intake: SumsIntake;
+  readonly #description: Uint8Array;
+  readonly #busy = new TaskGroup((error) => this.stop.abort(error));
+  readonly #given = new Map<number, Given>();
   readonly #links = new FarLinks();
-  readonly #declines = new Map<PeerId, string>();
-  /** Peers that cannot download their weights themselves. */
-  readonly #detours = new Set<PeerId>();
-  #isClosed = false;
   readonly #groups: number[];
-  /** Peers that are connected at the beginning, until the schedule hears of all of them at once. */
-  #opening: MeasuringPeer[] | undefined = [];
-  #isFinished = false;
-  #isStopped = false;
+  #finished: Answer<void> | undefined;
   #isStuck = false;
-  #failure: unknown;
-  #end: () => void = () => undefined;
+  readonly own: OwnStage;
+  readonly machines: Machines<StageLease, typeof COUNTS>;
+  /** Ends the measurement with a failure. */
+  readonly stop = new AbortController();
   /** Chunks that were left out, by number. */
   readonly leftOut = new Set<number>();
   /** Bytes of states that leases have pulled from other machines. */
   stateBytes = 0;
 
-  constructor(parts: MeasureCoordinatorParts) {
-    this.#parts = parts;
-    this.#groups = groupSizes(parts.chunks);
+  constructor(of: Measuring, ports: MeasurePorts, telling: MeasureTelling) {
+    const { model, run } = of;
+    const { network } = ports;
+    this.#of = of;
+    this.#ports = ports;
+    this.#telling = telling;
+    this.#description = ports.sha256(of.description);
+    this.#groups = groupSizes(of.calibration.chunks.length);
     this.#measurement = new Measurement({
-      layers: parts.costs,
-      mayCut: (boundary) => parts.model.cuts[boundary] !== undefined,
-      replicas: parts.replicas,
+      layers: layerCosts(model, of.weights.map(sourceBytesOf)),
+      mayCut: (boundary) => model.cuts[boundary] !== undefined,
+      replicas: of.options.replicas,
       groups: this.#groups,
-      positions: parts.model.positions,
+      positions: model.positions,
     });
-    this.#workers = this.#makeWorkers();
-    const { wire } = parts;
     this.#intake = new SumsIntake({
-      ...parts,
-      network: wire?.network,
-      run: parts.local.run,
+      ...of,
+      ports,
       leftOutOf: (group) => (group < this.#groups.length ? this.#leftOutOf(group) : undefined),
-      onStored: (layer, group, leftOut) => {
-        const excluded = leftOut.map((chunk) => chunk % GROUP_CHUNKS);
-        this.#feed({ kind: 'sums-stored', layer, group, excluded });
-      },
-      onKept: (peer, digest) => this.#workers?.keptSums(peer, [digest]),
+      onStored: (sums) => this.#stored(sums),
       onPulled: (peer, bytes) => {
-        const share = this.#workers?.share(peer);
-        if (share !== undefined) share.sumsBytes += bytes;
+        this.machines.share(peer).sumsBytes += bytes;
       },
     });
-    this.#local = new LocalStage({
-      ...parts.local,
-      network: wire?.network,
-      states: parts.states,
-      self: wire?.network.self ?? LOCAL_PEER,
-      intake: this.#intake,
-      passed: (chunks) => parts.onPassed(chunks),
+    this.own = openOwnStage(of, ports);
+    const { stage, front, kept } = this.own;
+    const sourcesFor = this.#sourcesFor.bind(this);
+    this.#blobs =
+      network && measureBlobs({ ...of, network, front, kept, stop: this.stop, sourcesFor });
+    this.machines = new Machines<StageLease, typeof COUNTS>({
+      cluster: network && { network, run },
+      own: (work) =>
+        stage.run(work, { front, storeSums: (...sums) => this.#intake.store(...sums) }),
+      blobs: this.#blobs,
+      counts: COUNTS,
+      onJoined: (all) => this.#feed({ kind: 'peers-joined', peers: all.map(this.#offerOf, this) }),
+      onLeft: (peer) => this.#feed({ kind: 'peer-left', peer }),
+      onNotice: (text) => this.#notice(text),
     });
-  }
-
-  /** What each peer has done. */
-  shares(): MeasureShare[] {
-    return this.#workers?.shares() ?? [];
   }
 
   /** The layers whose weights each peer has got. */
@@ -153,69 +124,24 @@ export class MeasureCoordinator {
   }
 
   /** Resolves when the sums of every layer and group are stored. */
-  async run(drain: AbortSignal): Promise<void> {
-    await this.#measureAll(drain, async () => {
-      const { store } = this.#parts;
-      // Chunks that an earlier process found bad stay out: sums that contain them do not count.
-      for (const { group, leftOut } of store.list()) await this.#void(group, leftOut);
-      for (const { layer, group, leftOut } of store.list()) {
-        const excluded = leftOut.map((chunk) => chunk % GROUP_CHUNKS);
-        this.#feed({ kind: 'sums-stored', layer, group, excluded });
-        this.#parts.onStored(this.#groups[group] ?? 0);
-      }
-      this.#workers?.start();
-      this.#join();
-    });
+  async run(): Promise<void> {
+    const { store } = this.#of;
+    // Chunks that an earlier process found bad stay out: sums that contain them do not count.
+    for (const { group, leftOut } of store.list()) await this.#void(group, leftOut);
+    for (const sums of store.list()) {
+      this.#stored(sums);
+      this.#telling.progress.addEarlier(this.#groups[sums.group] ?? 0);
+    }
+    this.machines.start();
+    await this.#untilFinished();
   }
 
   /** Measures more groups, as `run` does. */
-  async addGroups(chunks: number, drain: AbortSignal): Promise<void> {
-    await this.#measureAll(drain, async () => {
-      const groups = groupSizes(chunks);
-      this.#groups.push(...groups);
-      this.#isFinished = false;
-      this.#feed({ kind: 'more-groups', groups });
-    });
-  }
-
-  /** Resolves when the work that `begin` starts has ended. */
-  async #measureAll(drain: AbortSignal, begin: () => Promise<void>): Promise<void> {
-    // What runs ends when this is closed: begun-groups.ts knows how far it was.
-    const onDrain = (): void => {
-      this.#isStopped = true;
-      this.#end();
-    };
-    drain.addEventListener('abort', onDrain, { once: true });
-    const stopTicking = this.#keepTicking();
-    try {
-      await begin();
-      // The abort may have come before the listener.
-      if (drain.aborted) onDrain();
-      await this.#untilOver();
-    } finally {
-      stopTicking();
-      drain.removeEventListener('abort', onDrain);
-    }
-  }
-
-  /** Ends the measurement, whose results are worthless. */
-  fail(error: unknown): void {
-    this.#fail(error);
-  }
-
-  /** Runs `work`, and meanwhile tells other machines that their weights are still needed. */
-  async during<Result>(work: Promise<Result>): Promise<Result> {
-    const stopTicking = this.#keepTicking();
-    try {
-      return await work;
-    } finally {
-      stopTicking();
-    }
-  }
-
-  /** The sums of every layer in order, one at a time, since together they are large. */
-  async *sums(): AsyncGenerator<Uint8Array> {
-    for (const layer of this.#parts.model.layers.keys()) yield await this.sumsOf(layer);
+  async addGroups(chunks: number): Promise<void> {
+    const groups = groupSizes(chunks);
+    this.#groups.push(...groups);
+    this.#feed({ kind: 'more-groups', groups });
+    await this.#untilFinished();
   }
 
   /** The sums of a complete layer. */
@@ -224,233 +150,240 @@ export class MeasureCoordinator {
     const measured = this.#groups.flatMap((chunks, group) =>
       this.#leftOutOf(group).length < chunks ? [group] : [],
     );
-    return this.#parts.store.sums(layer, groupSet(measured));
+    return this.#of.store.sums(layer, groupSet(measured));
   }
 
-  /** @param ended as MeasureWorkers.stop */
-  async close(ended: { readonly sealed: boolean } | undefined): Promise<void> {
-    this.#isClosed = true;
-    this.#intake.close();
-    this.#local.cancelAll();
-    this.#workers?.stop(ended);
+  /** Ends what runs: begun-groups.ts knows how far it was. @param isSealed as Machines.stop */
+  async close(isSealed: boolean | undefined): Promise<void> {
+    this.stop.abort();
+    this.machines.stop(isSealed);
     await this.#busy.ended();
-    await this.#parts.states?.releaseAll();
+    this.own.close();
   }
 
-  async #untilOver(): Promise<void> {
-    await new Promise<void>((resolve) => {
-      this.#end = resolve;
-      if (this.#isFinished || this.#isStopped || this.#failure !== undefined) resolve();
-    });
-    if (this.#failure !== undefined) throw this.#failure;
-    if (this.#isFinished) return;
-    throw new FaultError(runFaults.interrupted, { why: 'not all layers were measured' });
-  }
-
-  #makeWorkers(): MeasureWorkers | undefined {
-    const { wire, states, clock, onPassed } = this.#parts;
-    if (wire === undefined) return undefined;
-    return new MeasureWorkers({
-      ...wire,
-      states,
-      clock,
-      onPassed,
-      onJoined: (peer) => {
-        const offered = { ...offerOf(peer), link: this.#links.joined(peer) };
-        if (this.#opening !== undefined) this.#opening.push(offered);
-        else this.#feed({ kind: 'peers-joined', peers: [offered] });
-      },
-      onLeft: (peer) => this.#feed({ kind: 'peer-left', peer }),
-      onFailure: (error) => this.#fail(error),
-      onAnswer: (from, answer) => this.#answered(from, answer),
-      onSums: (from, sums) => {
-        for (const held of sums) this.#busy.add(this.#intake.take(from, held));
-      },
-    });
-  }
-
-  #join(): void {
-    const others = this.#opening ?? [];
-    this.#opening = undefined;
-    const local: MeasuringPeer = {
-      peer: LOCAL_PEER,
-      speed: this.#parts.localSpeed,
-      roomBytes: Number.MAX_SAFE_INTEGER,
-      isLocal: true,
-    };
-    this.#feed({ kind: 'peers-joined', peers: [local, ...others] });
-  }
-
-  #keepTicking(): () => void {
-    return every(this.#parts.clock, TICK_MS, () => {
-      this.#workers?.tick();
+  async #untilFinished(): Promise<void> {
+    const { clock, network } = this.#ports;
+    const stopTicking = every(clock, TICK_MS, () => {
       for (const each of this.#links.changed()) this.#feed({ kind: 'link-measured', ...each });
       this.#feed({ kind: 'tick' });
     });
+    const stopListening = network?.listen({
+      hint: (from, sums) => {
+        const gone = sums.run === this.#of.run && this.machines.here.get(from)?.gone;
+        if (gone)
+          this.#busy.add(this.#intake.take(from, sums, sums.digest, AbortSignal.any([gone])));
+      },
+    });
+    this.#finished = new Answer(AbortSignal.any([this.#telling.drain, this.stop.signal]));
+    if (this.#measurement.missing === 0) this.#finished.resolve();
+    await this.#finished.promise.catch(() => undefined);
+    stopTicking();
+    stopListening?.();
+    this.stop.signal.throwIfAborted();
+    if (this.#measurement.missing === 0) return;
+    throw new FaultError(runFaults.interrupted, { why: 'not all layers were measured' });
+  }
+
+  #offerOf({ peer, connected }: Machine<StageLease>): MeasuringPeer {
+    const { multiplicationsPerSecond: speed } = connected?.hello ?? this.#ports.offer;
+    const roomBytes = connected?.hello.diskBytes ?? Number.MAX_SAFE_INTEGER;
+    const link = connected && this.#links.joined(connected);
+    return { peer, speed, roomBytes, link, isLocal: connected === undefined };
   }
 
   #feed(event: MeasurementEvent): void {
-    if (this.#failure !== undefined) return;
-    const effects = this.#measurement.step(event, this.#parts.clock.now());
-    for (const effect of effects) this.#perform(effect);
+    if (this.stop.signal.aborted) return;
+    for (const effect of this.#measurement.step(event, this.#ports.clock.now()))
+      this.#perform(effect);
   }
 
   #perform(effect: MeasurementEffect): void {
+    const nameOf = (peer: PeerId): string => this.machines.share(peer).name;
+    const given = 'lease' in effect ? this.#given.get(effect.lease) : undefined;
     switch (effect.kind) {
-      case 'placed':
-        this.#parts.onStages(effect.stages.map((stage) => this.#named(stage)));
-        break;
-      case 'stuck':
-        this.#tellStuck(effect);
-        break;
-      case 'slow':
-      case 'broken':
-      case 'far':
-        this.#notice(effect.peer, noticeOf(effect));
-        break;
       case 'lease':
-        this.#lease(effect);
+        this.#busy.add(this.#lease(effect));
         break;
-      case 'inputs': {
-        const inputs = this.#names(effect.inputs.map(({ peer }) => peer));
-        if (effect.peer === LOCAL_PEER) this.#local.inputs(effect.lease, inputs);
-        else this.#workers?.inputs(effect.peer, effect.lease, inputs);
+      case 'inputs':
+        if (given) given.request.inputs = this.#introduce(effect.peer, effect.inputs);
+        given?.machine.amend(given.request);
         break;
-      }
       case 'cancel':
-        if (effect.peer === LOCAL_PEER) this.#local.cancel(effect.lease);
-        else this.#workers?.end(effect.peer, effect.lease);
-        break;
       case 'release':
-        if (effect.peer !== LOCAL_PEER) this.#workers?.release(effect.peer, effect.lease);
-        else this.#busy.add(this.#parts.states?.release(effect.lease) ?? Promise.resolve());
+        given?.release();
         break;
       case 'finished':
-        this.#isFinished = true;
-        this.#end();
+        this.#finished?.resolve();
         break;
+      case 'placed': {
+        const stages = effect.stages.map(({ from, to, peers }) => ({
+          from,
+          to,
+          names: peers.map(nameOf),
+        }));
+        if (this.#ports.network !== undefined) this.#telling.report({ type: 'layers', stages });
+        break;
+      }
+      case 'stuck': {
+        const why = `layers ${effect.from} to ${effect.to - 1} have ${effect.sourceBytes} bytes of weights`;
+        // A machine with more room may come later; until then the measurement waits.
+        if (!this.#isStuck) this.#notice(`${measureFaults.noStage.what}: ${why}`);
+        this.#isStuck = true;
+        break;
+      }
+      default:
+        this.#notice(`${nameOf(effect.peer)} ${noticeOf(effect)}`);
     }
   }
 
-  #named({ from, to, peers }: Stage): { from: number; to: number; names: string[] } {
-    const names = peers.map((peer) => this.#workers?.share(peer)?.name ?? LOCAL_PEER);
-    return { from, to, names };
+  async #lease(effect: Extract<MeasurementEffect, { kind: 'lease' }>): Promise<void> {
+    const { lease, peer } = effect;
+    const machine = this.machines.here.get(peer);
+    assert(machine !== undefined, 'the schedule knows who is here');
+    const [request, cancel] = [this.#requestOf(effect), new AbortController()];
+    const signal = AbortSignal.any([cancel.signal, machine.gone]);
+    const given = {
+      machine,
+      request,
+      signal,
+      release: () => cancel.abort(),
+      passed: 0,
+      sums: Promise.resolve(),
+    };
+    this.#given.set(lease, given);
+    this.#blobs?.allow(request);
+    this.machines.share(peer).leases++;
+    try {
+      await machine.call(request, {
+        signal,
+        onPart: (report) => this.#reported(given, report),
+        use: (report) => this.#answered(lease, given, report),
+      });
+    } catch (error) {
+      if (signal.aborted) return;
+      this.machines.refused(peer, 'gets no layers at the moment', error);
+      this.#feed({ kind: 'declined', peer, lease });
+    } finally {
+      cancel.abort();
+      this.#given.delete(lease);
+    }
   }
 
-  #tellStuck({ from, to, sourceBytes }: { from: number; to: number; sourceBytes: number }): void {
-    const why = `layers ${from} to ${to - 1} have ${sourceBytes} bytes of weights`;
-    // A machine with more room may come later; until then the measurement waits.
-    if (!this.#isStuck) this.#parts.onNotice(`${measureFaults.noStage.what}: ${why}`);
-    this.#isStuck = true;
-  }
-
-  /** Peer ids as other machines know them, with this machine's own id. */
-  #names(peers: readonly PeerId[]): PeerId[] {
-    const self = this.#parts.wire?.network.self ?? LOCAL_PEER;
-    return peers.map((peer) => (peer === LOCAL_PEER ? self : peer));
-  }
-
-  #lease(effect: Extract<MeasurementEffect, { kind: 'lease' }>): void {
-    const { lease, peer, group, from, to, collect, leavesState, excluded } = effect;
-    this.#given.set(lease, { peer, group });
-    const first = group * GROUP_CHUNKS;
-    const leftOut = excluded.map((at) => first + at);
-    const all = Array.from({ length: this.#groups[group] ?? 0 }, (_, at) => first + at);
+  #requestOf(effect: Extract<MeasurementEffect, { kind: 'lease' }>): StageLease {
+    const { peer, group, from, inputs } = effect;
+    const { run, model, description, options, chains } = this.#of;
+    const leftOut = this.#leftOutOf(group);
+    const all = Array.from(
+      { length: this.#groups[group] ?? 0 },
+      (_, at) => group * GROUP_CHUNKS + at,
+    );
     const chunks = all.filter((chunk) => !leftOut.includes(chunk));
-    const named = this.#names(effect.inputs.map((input) => input.peer));
-    const { cuts, positions } = this.#parts.model;
-    const crosses = effect.inputs.some((input) => input.peer !== peer);
-    if (crosses) this.stateBytes += chunks.length * stateBytes(cuts[from] ?? [], positions);
-    if (peer === LOCAL_PEER) {
-      const { waveChunks } = this.#parts;
-      const range = { lease, group, leftOut, from, to, chunks };
-      const task = { ...range, leavesState, waveChunks, inputs: named };
-      this.#busy.add(this.#runLocal({ ...task, collect: new Set(collect) }));
-      return;
+    if (inputs.some((input) => input.peer !== peer)) {
+      this.stateBytes += chunks.length * stateBytes(model.cuts[from] ?? [], model.positions);
     }
-    const { wire } = this.#parts;
-    if (wire === undefined) return;
-    this.#workers?.lease(peer, {
-      ...{ kind: 'stage-lease', run: wire.run, lease, from, to, group, chunks, leftOut, collect },
-      inputs: from === 0 ? [wire.network.self] : named,
-      leavesState,
-      waveChunks: this.#parts.waveChunks,
-      description: wire.descriptionDigest,
-      descriptionBytes: wire.description.length,
-    });
+    return {
+      ...effect,
+      kind: 'stage',
+      run,
+      chunks,
+      leftOut,
+      inputs: this.#introduce(peer, inputs),
+      waveChunks: options.waveChunks ?? 0,
+      description: this.#description,
+      descriptionBytes: description.length,
+      origin: chains?.origin,
+      sumsStored: 0,
+    };
   }
 
-  async #runLocal(lease: LocalLease): Promise<void> {
-    const result = await this.#local.run(lease);
-    if (result === undefined) return;
-    const { bad, computeMs } = result;
-    if (bad.length > 0) await this.#void(lease.group, bad);
-    else this.#feed({ kind: 'stage-done', peer: LOCAL_PEER, lease: lease.lease, computeMs });
+  /** Lets a machine find those with its states. @returns their ids as it knows them */
+  #introduce(to: PeerId, inputs: readonly StateInput[]): PeerId[] {
+    const { network } = this.#ports;
+    for (const { peer } of inputs) if (network) introduce(network, to, peer);
+    return inputs.map(({ peer }) => (peer === LOCAL_PEER ? (network?.self ?? peer) : peer));
+  }
+
+  #sourcesFor(peer: PeerId, { boundary, chunk }: StateBlob): readonly PeerId[] {
+    const given = [...this.#given.values()].findLast(
+      ({ machine, request }) =>
+        machine.peer === peer && request.from === boundary && request.chunks.includes(chunk),
+    );
+    return given?.request.inputs ?? [];
+  }
+
+  #reported(given: Given, { passed, sums }: StageReport): void {
+    const steps = Math.max(0, passed - given.passed);
+    given.passed += steps;
+    this.machines.share(given.machine.peer).steps += steps;
+    this.#telling.progress.add(steps);
+    if (sums.length <= given.request.sumsStored) return;
+    given.sums = given.sums.then(() => this.#pullSums(given, sums));
+    this.#busy.add(given.sums);
+  }
+
+  async #pullSums(
+    { machine, request, signal }: Given,
+    digests: readonly Uint8Array[],
+  ): Promise<void> {
+    for (const digest of digests.slice(request.sumsStored, request.collect.length)) {
+      const layer = request.collect[request.sumsStored] ?? 0;
+      if (!(await this.#intake.take(machine.peer, { ...request, layer }, digest, signal))) {
+        // The schedule counts on these sums until their machine leaves.
+        if (machine.connected && !signal.aborted) this.machines.join(machine.connected);
+        return;
+      }
+      request.sumsStored++;
+      if (!signal.aborted) machine.amend(request);
+    }
+  }
+
+  /** Resolves when the lease's sums are stored, and nobody needs its states. */
+  async #answered(lease: number, given: Given, report: StageReport): Promise<void> {
+    const {
+      machine: { peer, connected },
+      request,
+      signal,
+    } = given;
+    signal.throwIfAborted();
+    this.#reported(given, report);
+    this.machines.detour(peer, report.detour);
+    // With new bad chunks the schedule cancels the lease.
+    if (report.bad.length > 0) this.#busy.add(this.#void(request.group, report.bad));
+    if (report.bad.length > 0 || (connected && report.sums.length < request.collect.length)) {
+      throw new RefusedError('it has not measured all layers');
+    }
+    const released = new Answer<void>(signal);
+    given.release = released.resolve;
+    if (!request.leavesState) released.resolve();
+    this.#feed({ kind: 'stage-done', peer, lease, computeMs: report.computeMs });
+    await Promise.all([given.sums, released.promise]);
+  }
+
+  #stored({ layer, group, leftOut }: SumsOf): void {
+    const excluded = leftOut.map((chunk) => chunk % GROUP_CHUNKS);
+    this.#feed({ kind: 'sums-stored', layer, group, excluded });
   }
 
   #leftOutOf(group: number): number[] {
     return this.#measurement.excluded(group).map((at) => group * GROUP_CHUNKS + at);
   }
 
-  #answered(from: PeerId, answer: StageAnswer): void {
-    const given = this.#given.get(answer.lease);
-    this.#workers?.end(from, answer.lease);
-    if (given === undefined || given.peer !== from) return;
-    if (answer.detour !== undefined) this.#noticeDetour(from, answer.detour);
-    if (answer.fault !== undefined) {
-      this.#fail(faultOf(answer.fault));
-    } else if (answer.declined !== undefined) {
-      this.#noticeDeclined(from, answer.declined);
-      this.#feed({ kind: 'declined', peer: from, lease: answer.lease });
-    } else if (answer.bad.length > 0) {
-      this.#busy.add(this.#void(given.group, answer.bad));
-    } else {
-      const { lease, computeMs } = answer;
-      this.#feed({ kind: 'stage-done', peer: from, lease, computeMs });
-    }
-  }
-
-  #noticeDeclined(peer: PeerId, why: string): void {
-    if (this.#declines.get(peer) === why) return;
-    this.#declines.set(peer, why);
-    this.#notice(peer, `gets no layers at the moment: ${why}`);
-  }
-
-  #notice(peer: PeerId, what: string): void {
-    this.#parts.onNotice(`${this.#workers?.share(peer)?.name ?? peer} ${what}`);
-  }
-
-  #noticeDetour(peer: PeerId, why: string): void {
-    if (this.#detours.has(peer)) return;
-    this.#detours.add(peer);
-    this.#notice(peer, `receives its part of the source from this machine: ${why}`);
+  #notice(text: string): void {
+    if (!this.stop.signal.aborted) this.#telling.report({ type: 'notice', text });
   }
 
   /** Leaves chunks out of every layer: their group is measured again without them. */
   async #void(group: number, bad: readonly number[]): Promise<void> {
-    const first = group * GROUP_CHUNKS;
-    const chunks = bad.map((chunk) => chunk - first).filter((at) => at >= 0 && at < GROUP_CHUNKS);
-    const news = chunks.filter((at) => !this.#measurement.excluded(group).includes(at));
+    const news = bad.filter(
+      (at) => Math.floor(at / GROUP_CHUNKS) === group && !this.leftOut.has(at),
+    );
     if (news.length === 0) return;
-    for (const at of news) this.leftOut.add(first + at);
-    const names = news.map((at) => first + at).join(', ');
-    this.#parts.onNotice(`chunk ${names} gives numbers that are not finite and is left out`);
+    for (const chunk of news) this.leftOut.add(chunk);
+    this.#notice(`chunk ${news.join(', ')} gives numbers that are not finite and is left out`);
     if (this.leftOut.size >= this.#groups.reduce((sum, size) => sum + size, 0)) {
       throw new FaultError(measureFaults.nothingLeft);
     }
-    this.#feed({ kind: 'bad-chunks', group, chunks: news });
-    await this.#parts.store.drop(group, this.#leftOutOf(group));
+    this.#feed({ kind: 'bad-chunks', group, chunks: news.map((chunk) => chunk % GROUP_CHUNKS) });
+    await this.#of.store.drop(group, this.#leftOutOf(group));
   }
-
-  #fail(error: unknown): void {
-    if (this.#failure !== undefined || this.#isClosed) return;
-    this.#failure = error;
-    this.#local.cancelAll();
-    this.#end();
-  }
-}
-
-function offerOf({ peer, hello }: ConnectedPeer): MeasuringPeer {
-  const { multiplicationsPerSecond: speed, diskBytes: roomBytes } = hello;
-  return { peer, speed, roomBytes, isLocal: false };
 }

@@ -24,7 +24,7 @@ import type { SumsStore } from './sums-store.ts';
 interface MeasureOriginPorts extends ProofPorts {
   readonly network: Network | undefined;
   /** Draws another number below 2^31 each time. */
-  readonly drawFirstLease: () => number;
+  readonly drawNumber: () => number;
 }
 
 interface MeasuredPieces {
@@ -131,7 +131,7 @@ async function openRecords(wanted: MeasuredPieces, ports: MeasureOriginPorts): P
     await wanted.store.clear();
     for (const each of before) await files.remove(each);
   }
-  const name = String(ports.drawFirstLease());
+  const name = String(ports.drawNumber());
   await files.write(nameFile, new TextEncoder().encode(name));
   return { records: await PieceRecords.open(files, sha256, clock), name };
 }

@@ -10,7 +10,7 @@
 import type { RunEvent } from '../../../proto/api.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
-import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
+import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import {
   coverageOf,
   decideCoverage,
@@ -26,30 +26,22 @@ import {
 import { layerEntries, type MeasuredLayer } from '../../core/importance/measured.ts';
 import { datasetsOf } from '../../core/importance/text-names.ts';
 import type { MeasuredModel } from '../../core/models/measured-model.ts';
-import { sourceBytesOf } from '../../core/plan/layer-source.ts';
 import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { LeafDigests } from '../proof/leaf-digests.ts';
 import { runFaults } from '../shared/faults.ts';
-import { BegunGroups } from './begun-groups.ts';
 import { findFinished, finishedId, isToldOfMatrix, keepFinished } from './finished-matrices.ts';
-import { KeptStates } from './kept-states.ts';
-import { layerCosts } from './layer-costs.ts';
-import { MeasureCoordinator } from './measure-coordinator.ts';
-import type { MeasureShare } from './measure-workers.ts';
+import { MeasureCoordinator, type MeasureShare } from './measure-coordinator.ts';
 import { measuringRoom } from './measuring-room.ts';
-import { type OwnStage, openOwnStage } from './own-stage.ts';
 import { perplexityOf } from './perplexity.ts';
 import {
-  type Fetching,
   type MeasurePorts,
   type MeasureRequest,
   type MeasureTelling,
+  type Measuring,
   openFetching,
-  type Prepared,
   prepare,
 } from './prepare-measure.ts';
-import type { SumsStore } from './sums-store.ts';
 
 /** A matrix that an earlier run has measured with the same inputs. */
 export interface Reused {
@@ -104,212 +96,129 @@ export async function measure(
     report(event);
   };
   const fetching = await openFetching(request, prepared, ports, telling);
-  const session = new Session(request, calibration, { ...prepared, ...fetching }, ports, {
-    ...telling,
-    report: noting,
-  });
-  const measured = await session.run();
+  const { source, fileDigests, calibration: options } = request;
+  const leaves = new LeafDigests(source, ports.kernels);
+  const measuring = { ...prepared, ...fetching, source, fileDigests, calibration, options, leaves };
+  const measured = await measureAll(measuring, ports, { ...telling, report: noting });
   const forget = async (): Promise<void> => {
     await keepFinished(name, { matrix: measured.matrix, told }, ports);
-    await measured.forget();
+    await prepared.files.drop();
   };
   return { ...measured, forget };
 }
 
-/** One measurement on this machine, and everything that it has to close. */
-class Session {
-  readonly #request: MeasureRequest;
-  readonly #calibration: Calibration;
-  readonly #prepared: Prepared & Fetching;
-  readonly #ports: MeasurePorts;
-  readonly #telling: MeasureTelling;
-  readonly #own: OwnStage;
-  readonly #begun: BegunGroups;
-  readonly #leaves: LeafDigests;
-  /** The number of chunks that are measured so far, those of the reserve included. */
-  #chunks: number;
-
-  constructor(
-    request: MeasureRequest,
-    calibration: Calibration,
-    prepared: Prepared & Fetching,
-    ports: MeasurePorts,
-    telling: MeasureTelling,
-  ) {
-    this.#request = request;
-    this.#calibration = calibration;
-    this.#prepared = prepared;
-    this.#ports = ports;
-    this.#telling = telling;
-    this.#chunks = calibration.chunks.length;
-    this.#leaves = new LeafDigests(request.source, ports.kernels);
-    this.#own = openOwnStage(request, calibration, prepared, ports);
-    this.#begun = new BegunGroups(prepared.run, prepared.model, ports);
-  }
-
-  async run(): Promise<Measured> {
-    const { files, run, model, store } = this.#prepared;
-    const { progress, report, drain, goesOn } = this.#telling;
-    const coordinator = this.#coordinator(store);
-    let ended: { sealed: boolean } | undefined = { sealed: false };
-    try {
-      progress.begin('measure', this.#chunks * model.layers.length);
-      this.#beginChains(store, coordinator);
-      await coordinator.run(drain);
-      await this.#cover(coordinator);
-      const chains = await this.#prove(coordinator);
-      const { entries, experts, losses } = await finish(coordinator, model);
-      this.#tellCoverage(experts);
-      const perplexity = losses && perplexityOf(losses);
-      if (perplexity !== undefined) report({ type: 'perplexity', ...perplexity });
-      ended = goesOn ? undefined : { sealed: true };
-      const chunkCount = this.#chunks - coordinator.leftOut.size;
-      const { datasets, chunkTokens: chunkSize } = this.#calibration;
-      const matrix = { entries: sortedByName(entries), datasets, chunkCount, chunkSize };
-      const { holds } = coordinator;
-      this.#tellMeasured(coordinator);
-      const kept = { shares: coordinator.shares(), holds, leaves: this.#leaves, chains };
-      await this.#begun.drop();
-      return { matrix, run, ...kept, forget: () => files.drop() };
-    } finally {
-      await this.#close(coordinator, ended);
-      this.#own.close();
-    }
-  }
-
-  async #close(
-    coordinator: MeasureCoordinator,
-    ended: { readonly sealed: boolean } | undefined,
-  ): Promise<void> {
-    const { chains } = this.#prepared;
-    // If the bytes are worthless, every machine deletes them.
-    await coordinator.close(chains?.isWorthless === true ? { sealed: true } : ended);
-    if (ended !== undefined) await chains?.end(ended.sealed);
-  }
-
-  /** Not needed if all sums were stored already and made from a complete local source. */
-  #beginChains(store: SumsStore, coordinator: MeasureCoordinator): void {
-    const { chains, model, isRunOn } = this.#prepared;
-    const groups = Array.from({ length: Math.ceil(this.#chunks / GROUP_CHUNKS) }, (_, at) => at);
-    const isThere = [...model.layers.keys()].every((layer) =>
-      groups.every((group) => store.has(layer, group)),
-    );
-    if (!isThere || isRunOn()) chains?.start((error) => coordinator.fail(error));
-  }
-
-  /**
-   * Resolves when every weight that was used matches the repository.
-   * @returns the chains, with which outputs can be made
-   */
-  async #prove(coordinator: MeasureCoordinator): Promise<FileChains | undefined> {
-    const { chains, isRunOn } = this.#prepared;
-    if (chains === undefined) return undefined;
-    if (!isRunOn()) {
-      await chains.end(true);
-      return undefined;
-    }
-    const { drain } = this.#telling;
-    const stop = (): void => chains.stop(new FaultError(runFaults.interrupted));
-    drain.addEventListener('abort', stop, { once: true });
-    try {
-      if (drain.aborted) stop();
-      await coordinator.during(chains.keepRest().then(() => chains.closed()));
-    } finally {
-      drain.removeEventListener('abort', stop);
-    }
-    return chains;
-  }
-
-  #coordinator(store: SumsStore): MeasureCoordinator {
-    const { model, run, weights, description, chains } = this.#prepared;
-    const { network, clock, kernels, sha256, offer } = this.#ports;
-    const { report, progress } = this.#telling;
-    const { source } = this.#request;
-    const { replicas, waveChunks } = this.#request.calibration;
-    const sizes = weights.map(sourceBytesOf);
-    const states = network && new KeptStates(run, this.#ports);
-    const { front, runner } = this.#own;
-    const wire = network && {
-      ...{ network, run, source, model, front, description },
-      firstLease: this.#ports.drawFirstLease(),
-      descriptionDigest: sha256(description),
-      leaves: this.#leaves,
-      chains,
-      weightsOf: (layer: number) => weights[layer] ?? [],
-      chunkCount: () => this.#calibration.chunks.length + this.#calibration.reserve.length,
+async function measureAll(
+  of: Measuring,
+  ports: MeasurePorts,
+  telling: MeasureTelling,
+): Promise<Omit<Measured, 'forget'>> {
+  const { run, model, calibration, leaves } = of;
+  const { progress, report, drain, goesOn } = telling;
+  const coordinator = new MeasureCoordinator(of, ports, telling);
+  let isSealed: boolean | undefined = false;
+  try {
+    progress.begin('measure', calibration.chunks.length * model.layers.length);
+    if (needsChains(of)) of.chains?.start((error) => coordinator.stop.abort(error));
+    await coordinator.run();
+    const chunks = await cover(coordinator, of, telling);
+    const chains = await prove(of, drain);
+    const { entries, experts, losses } = await finish(coordinator, model);
+    if (experts.length > 0) report(coverageEvent(experts, of.options.minExpertTokens));
+    const perplexity = losses && perplexityOf(losses);
+    if (perplexity !== undefined) report({ type: 'perplexity', ...perplexity });
+    isSealed = goesOn ? undefined : true;
+    const { leftOut, holds, stateBytes, machines } = coordinator;
+    const { datasets, chunkTokens: chunkSize } = calibration;
+    const matrix = {
+      entries: sortedByName(entries),
+      datasets,
+      chunkCount: chunks - leftOut.size,
+      chunkSize,
     };
-    return new MeasureCoordinator({
-      model,
-      costs: layerCosts(model, sizes),
-      replicas,
-      waveChunks: waveChunks ?? 0,
-      chunks: this.#chunks,
-      store,
-      states,
-      local: { run, model, runner, front, clock, begun: this.#begun },
-      localSpeed: offer.multiplicationsPerSecond,
-      wire,
-      clock,
-      kernels,
-      sha256,
-      onNotice: (text) => report({ type: 'notice', text }),
-      onPassed: (steps) => progress.add(steps),
-      onStored: (steps) => progress.addEarlier(steps),
-      onStages: (stages) => {
-        if (wire !== undefined) report({ type: 'layers', stages });
-      },
-    });
-  }
-
-  /** Adds groups of chunks until every expert has seen enough tokens, or no chunk is left. */
-  async #cover(coordinator: MeasureCoordinator): Promise<void> {
-    const floor = this.#request.calibration.minExpertTokens;
-    if (floor === undefined) return;
-    const { model } = this.#prepared;
-    const { chunks, reserve } = this.#calibration;
-    const available = Math.ceil((chunks.length + reserve.length) / GROUP_CHUNKS);
-    for (;;) {
-      const { experts } = await finish(coordinator, model);
-      const groupsDone = Math.ceil(this.#chunks / GROUP_CHUNKS);
-      const question = { floor, layers: experts, groupsDone, groupsAvailable: available };
-      const decision = decideCoverage(question);
-      if (decision.kind === 'enough') return;
-      if (decision.kind === 'never') {
-        const layers = decision.layers.map(
-          ({ layer, experts }) => `${layer}: ${experts.join(' ')}`,
-        );
-        const text = `the text ended before some experts had seen ${floor} tokens (layer: experts): ${layers.join('; ')}`;
-        this.#telling.report({ type: 'notice', text });
-        return;
-      }
-      const left = chunks.length + reserve.length - this.#chunks;
-      const more = Math.min(GROUP_CHUNKS, left);
-      this.#chunks += more;
-      this.#telling.progress.begin('measure', more * model.layers.length);
-      await coordinator.addGroups(more, this.#telling.drain);
-    }
-  }
-
-  #tellMeasured(coordinator: MeasureCoordinator): void {
-    const peers = coordinator.shares().map(({ peer: _, passed: steps, ...share }) => {
-      return { ...share, steps };
-    });
-    if (peers.length === 0) return;
+    const shares = machines.shares();
+    const peers = shares.map(({ peer: _, ...share }) => share);
     const sumsBytes = peers.reduce((sum, share) => sum + share.sumsBytes, 0);
-    const { stateBytes } = coordinator;
-    this.#telling.report({ type: 'measured', peers, stateBytes, sumsBytes });
+    if (peers.length > 0) report({ type: 'measured', peers, stateBytes, sumsBytes });
+    await coordinator.own.stage.begun.drop();
+    return { matrix, run, shares, holds, leaves, chains };
+  } finally {
+    // If the bytes are worthless, every machine deletes them.
+    await coordinator.close(of.chains?.isWorthless || isSealed);
+    if (isSealed !== undefined) await of.chains?.end(isSealed);
   }
+}
 
-  #tellCoverage(experts: readonly ExpertCounts[]): void {
-    if (experts.length === 0) return;
-    const floor = this.#request.calibration.minExpertTokens ?? FLOOR_TOKENS;
-    const covered = coverageOf(experts, floor).map(({ below, ...layer }) => ({
-      ...layer,
-      belowFloor: below.length,
-      below: below.slice(0, EXPERTS_NAMED_MAX),
-    }));
-    this.#telling.report({ type: 'coverage', floor, layers: covered });
+/** Not if all sums were stored already and made from a complete local source. */
+function needsChains({ model, calibration, store, isRunOn }: Measuring): boolean {
+  const groups = [...groupSizes(calibration.chunks.length).keys()];
+  return (
+    isRunOn() || model.layers.some((_, layer) => groups.some((group) => !store.has(layer, group)))
+  );
+}
+
+/**
+ * Resolves when every weight that was used matches the repository.
+ * @returns the chains, with which outputs can be made
+ */
+async function prove(
+  { chains, isRunOn }: Measuring,
+  drain: AbortSignal,
+): Promise<FileChains | undefined> {
+  if (chains === undefined || !isRunOn()) {
+    await chains?.end(true);
+    return undefined;
   }
+  const stop = (): void => chains.stop(new FaultError(runFaults.interrupted));
+  drain.addEventListener('abort', stop, { once: true });
+  try {
+    if (drain.aborted) stop();
+    await chains.keepRest();
+    await chains.closed();
+  } finally {
+    drain.removeEventListener('abort', stop);
+  }
+  return chains;
+}
+
+/**
+ * Adds groups of chunks until every expert has seen enough tokens, or no chunk is left.
+ * @returns the number of chunks that are measured
+ */
+async function cover(
+  coordinator: MeasureCoordinator,
+  { model, calibration, options }: Measuring,
+  { report, progress }: MeasureTelling,
+): Promise<number> {
+  const floor = options.minExpertTokens;
+  let chunks = calibration.chunks.length;
+  const all = chunks + calibration.reserve.length;
+  const groupsAvailable = Math.ceil(all / GROUP_CHUNKS);
+  while (floor !== undefined) {
+    const { experts } = await finish(coordinator, model);
+    const groupsDone = Math.ceil(chunks / GROUP_CHUNKS);
+    const decision = decideCoverage({ floor, layers: experts, groupsDone, groupsAvailable });
+    if (decision.kind === 'enough') break;
+    if (decision.kind === 'never') {
+      const layers = decision.layers.map(({ layer, experts }) => `${layer}: ${experts.join(' ')}`);
+      const text = `the text ended before some experts had seen ${floor} tokens (layer: experts): ${layers.join('; ')}`;
+      report({ type: 'notice', text });
+      break;
+    }
+    const more = Math.min(GROUP_CHUNKS, all - chunks);
+    chunks += more;
+    progress.begin('measure', more * model.layers.length);
+    await coordinator.addGroups(more);
+  }
+  return chunks;
+}
+
+function coverageEvent(experts: readonly ExpertCounts[], floor = FLOOR_TOKENS): RunEvent {
+  const layers = coverageOf(experts, floor).map(({ below, ...layer }) => ({
+    ...layer,
+    belowFloor: below.length,
+    below: below.slice(0, EXPERTS_NAMED_MAX),
+  }));
+  return { type: 'coverage', floor, layers };
 }
 
 // A terminal shows no more experts of a layer.
@@ -328,13 +237,12 @@ async function finish(
   const entries: MatrixEntry[] = [];
   const experts: ExpertCounts[] = [];
   let losses: MeasuredLayer | undefined;
-  let layer = 0;
-  for await (const bytes of coordinator.sums()) {
-    const measured = { statistics: statistics[layer] ?? [], bytes };
+  // One layer at a time, since together they are large.
+  for (const [layer, own] of statistics.entries()) {
+    const measured = { statistics: own, bytes: await coordinator.sumsOf(layer) };
     entries.push(...layerEntries(measured));
     for (const { counts } of expertCounts([measured])) experts.push({ layer, counts });
     if (loss?.layer === layer) losses = measured;
-    layer++;
   }
   return { entries, experts, losses };
 }

@@ -1,42 +1,36 @@
 /**
  * Own stage: what the coordinator's machine needs to run layers itself.
  *
- *   source or fetched pieces ──▶ StageWeights ──▶ StageRunner;  tokens ──▶ ModelFront
+ *   source or fetched pieces ──▶ Stage;  tokens ──▶ ModelFront
  */
 
 import { assert } from '../../../proto/assert.ts';
-import type { Calibration } from '../../core/calibration/chunks.ts';
-import { rotationsOf } from '../../core/models/rotation.ts';
-import { sourceBytesOf, type WeightSource } from '../../core/plan/layer-source.ts';
+import type { WeightSource } from '../../core/plan/layer-source.ts';
 import type { Source, WeightPiece } from '../../ports.ts';
 import type { FileChains } from '../proof/file-chains.ts';
+import { KeptBlobs } from './kept-blobs.ts';
 import { ModelFront } from './model-front.ts';
-import type { Fetching, MeasurePorts, MeasureRequest, Prepared } from './prepare-measure.ts';
-import { StageRunner } from './stage-runner.ts';
-import { StageWeights } from './stage-weights.ts';
+import type { MeasurePorts, Measuring } from './prepare-measure.ts';
+import { Stage } from './stage.ts';
 
 export interface OwnStage {
   readonly front: ModelFront;
-  readonly runner: StageRunner;
+  readonly stage: Stage;
+  readonly kept: KeptBlobs;
   readonly close: () => void;
 }
 
 // Embeddings are a small part of the work.
 const FRONT_THREADS = 1;
 
-export function openOwnStage(
-  { source, fileDigests }: MeasureRequest,
-  { chunks, reserve }: Calibration,
-  { forward, model, tensors, sourceOf, weights: sources, chains }: Prepared & Fetching,
-  { openForward, offer, cacheBytes, clock }: MeasurePorts,
-): OwnStage {
-  const kernels = openForward();
-  const frontKernels = openForward(FRONT_THREADS);
+export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
+  const { source, forward, model, sourceOf, chains, calibration } = of;
+  const frontKernels = ports.openForward(FRONT_THREADS);
   const locate = (wanted: readonly WeightSource[]): Promise<WeightPiece[][]> =>
     chains === undefined
       ? Promise.resolve(wanted.map((each) => placeOf(each, source)))
       : fetchedPlaces(wanted, chains);
-  const all = [...chunks, ...reserve];
+  const all = [...calibration.chunks, ...calibration.reserve];
   const front = new ModelFront({
     forward,
     model,
@@ -52,24 +46,15 @@ export function openOwnStage(
       return { weight: wanted.weight, pieces };
     },
   });
-  const weights = new StageWeights({
-    layers: model.layers,
-    tensors,
-    fileDigests,
-    angles: forward.tables.map((table) => rotationsOf(table, model.positions)),
-    kernels,
-    locate: (_, wanted) => locate(wanted),
-  });
-  const sizes = sources.map(sourceBytesOf);
-  const runner = new StageRunner({
-    ...{ model, clock, cacheBytes, memoryBytes: offer.memoryBytes },
-    layer: (index) => weights.layer(index),
-    sourceBytes: (layer) => sizes[layer] ?? 0,
-  });
+  const kept = new KeptBlobs(ports);
+  const stage = new Stage(
+    { ...ports, kept, memoryBytes: ports.offer.memoryBytes },
+    { ...of, weights: { locate: (_, wanted) => locate(wanted) } },
+  );
   const close = (): void => {
-    for (const each of [front, weights, kernels, frontKernels]) each.close();
+    for (const each of [front, stage, frontKernels]) each.close();
   };
-  return { front, runner, close };
+  return { front, stage, kept, close };
 }
 
 /** The places of each weight's pieces on this machine, once they are downloaded. */

@@ -38,6 +38,7 @@ import { fetchSource } from '../inputs/fetch-source.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import { readHeaders } from '../inputs/read-headers.ts';
 import type { FileChains } from '../proof/file-chains.ts';
+import type { LeafDigests } from '../proof/leaf-digests.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
@@ -59,8 +60,8 @@ export interface MeasureTools {
   readonly store: LeafStore;
   /** Bytes of weights that fit into memory, beside the memory for tasks. */
   readonly cacheBytes: number;
-  /** Draws another number below 2^31 each time: see MeasureWorkersParts.firstLease. */
-  readonly drawFirstLease: () => number;
+  /** Draws another number below 2^31 each time. */
+  readonly drawNumber: () => number;
 }
 
 export interface MeasurePorts extends CalibrationPorts, MeasureTools {
@@ -131,6 +132,16 @@ export interface Fetching {
   readonly store: SumsStore;
   /** Whether any layer was run on weights that machines have downloaded themselves. */
   readonly isRunOn: () => boolean;
+}
+
+/** One measurement, ready to begin. */
+export interface Measuring
+  extends Prepared,
+    Fetching,
+    Pick<MeasureRequest, 'source' | 'fileDigests'> {
+  readonly calibration: Calibration;
+  readonly options: CalibrationRequest;
+  readonly leaves: LeafDigests;
 }
 
 /** @throws FaultError QD-5305 if the source is not on this machine */

@@ -6,10 +6,8 @@
  * Workers behind different routers can all reach the coordinator, but not each other.
  */
 
-import type { BlobName, PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId, StateBlob } from '../../../proto/peer-messages.ts';
 import type { Network } from '../../ports.ts';
-
-type StateBlob = Extract<BlobName, { kind: 'state' }>;
 
 interface Relayed {
   readonly bytes: Uint8Array;
@@ -22,10 +20,11 @@ const CACHE_BYTES = 64 * 1024 * 1024;
 export class StateRelay {
   readonly #network: Network;
   readonly #relayed = new Map<string, Relayed>();
-  readonly #stop = new AbortController();
+  readonly #signal: AbortSignal;
   #bytes = 0;
 
-  constructor(network: Network) {
+  constructor(network: Network, signal: AbortSignal) {
+    this.#signal = signal;
     this.#network = network;
   }
 
@@ -36,14 +35,9 @@ export class StateRelay {
     return (await known.done) ? known.bytes : undefined;
   }
 
-  close(): void {
-    this.#stop.abort();
-    this.#relayed.clear();
-  }
-
   #begin(key: string, blob: StateBlob, sources: readonly PeerId[]): Relayed {
     const bytes = new Uint8Array(blob.bytes);
-    const pulled = this.#network.pull(sources, blob, bytes, { signal: this.#stop.signal });
+    const pulled = this.#network.pull(sources, blob, bytes, { signal: this.#signal });
     const done = pulled.then(
       () => true,
       () => {

@@ -8,7 +8,7 @@ import type { PeerMessage } from '../../../proto/peer-messages.ts';
 import { cryptography, identityOf } from '../../adapters/disk/cryptography.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { type MemberRecord, NO_INVITE, sealRecord } from '../../core/membership/records.ts';
-import type { ClusterStore, ConnectedPeer, Network, NetworkListener } from '../../ports.ts';
+import type { ClusterStore, ConnectedPeer, Links, NetworkListener } from '../../ports.ts';
 import { MemberExchange } from './member-exchange.ts';
 import { Membership, newestKey } from './membership.ts';
 
@@ -18,7 +18,7 @@ const identities = Array.from({ length: 60 }, (_, n) => identityOf(new Uint8Arra
 const peers = identities.map(({ publicKey }) => peerIdOf(publicKey));
 const [self = '', other = ''] = peers;
 
-class ListNetwork implements Network {
+class ListNetwork implements Links {
   readonly self = self;
   readonly said: { to: string; message: PeerMessage }[] = [];
   #listener: NetworkListener = {};

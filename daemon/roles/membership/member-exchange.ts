@@ -11,7 +11,7 @@ import { reasonOf } from '../../../proto/fault.ts';
 import type { PeerId, PeerMessage } from '../../../proto/peer-messages.ts';
 import type { ClusterState } from '../../core/membership/cluster-state.ts';
 import { Roster } from '../../core/membership/roster.ts';
-import type { ConnectedPeer, Network } from '../../ports.ts';
+import type { ConnectedPeer, Links } from '../../ports.ts';
 import { type Membership, newestKey } from './membership.ts';
 
 // Half of the longest message, and fewer records than a message may have.
@@ -19,7 +19,7 @@ const MESSAGE_BYTES_MAX: number = 32 * 1024;
 const MESSAGE_RECORDS_MAX = 128;
 
 interface ExchangePorts {
-  readonly network: Network;
+  readonly network: Links;
   /** The epoch of the key on the connection to the peer. */
   epochOf(peer: PeerId): number | undefined;
   /** Reports an invalid message of a peer. */

@@ -1,10 +1,10 @@
 /** Goal: whoever listens sees one network, whatever nodes come and go behind it. */
 
 import { expect, test } from 'vitest';
-import type { BlobProvider, ConnectedPeer, Network, NetworkListener } from '../../ports.ts';
+import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports.ts';
 import { StableNetwork } from './stable-network.ts';
 
-class FalseNetwork implements Network {
+class FalseNetwork implements Links {
   readonly self = 'self';
   readonly sent: string[] = [];
   readonly listeners = new Set<NetworkListener>();
@@ -56,7 +56,7 @@ function helloOf(name: string): ConnectedPeer['hello'] {
   };
 }
 
-const message = { kind: 'run-open', run: '0'.repeat(32) } as const;
+const message = { kind: 'release', id: 0 } as const;
 const pull = [[], { kind: 'extent', run: '', unit: '', bytes: 0 }, new Uint8Array()] as const;
 const options = { signal: new AbortController().signal };
 

@@ -1,5 +1,5 @@
 /**
- * Stable network: one Network for the roles, whichever node is behind it.
+ * Stable network: one Links for the roles, whichever node is behind it.
  *
  *   node of the old key ──▶ disconnected … ──▶ node of the new key ──▶ connected …
  *
@@ -10,11 +10,11 @@
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId, PeerMessage, SumsHeld } from '../../../proto/peer-messages.ts';
 import { clusterFaults } from '../../core/membership/faults.ts';
-import type { BlobProvider, ConnectedPeer, Network, NetworkListener } from '../../ports.ts';
+import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports.ts';
 
-export class StableNetwork implements Network {
+export class StableNetwork implements Links {
   readonly self: PeerId;
-  #current: Network | undefined;
+  #current: Links | undefined;
   // Each with the function that detaches it from the current node.
   readonly #listeners = new Map<{ readonly listener: NetworkListener }, () => void>();
   readonly #providers = new Map<{ readonly provider: BlobProvider }, () => void>();
@@ -24,7 +24,7 @@ export class StableNetwork implements Network {
   }
 
   /** Replaces the node, or removes it. */
-  use(next: Network | undefined): void {
+  use(next: Links | undefined): void {
     const gone = this.peers();
     for (const stop of [...this.#listeners.values(), ...this.#providers.values()]) stop();
     this.#current = next;
@@ -69,7 +69,7 @@ export class StableNetwork implements Network {
     this.#current?.hint(message);
   }
 
-  async pull(...pulled: Parameters<Network['pull']>): Promise<void> {
+  async pull(...pulled: Parameters<Links['pull']>): Promise<void> {
     if (this.#current === undefined) throw new FaultError(clusterFaults.noCluster);
     await this.#current.pull(...pulled);
   }

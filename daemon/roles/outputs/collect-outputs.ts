@@ -8,7 +8,6 @@
  */
 
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import type { RunId } from '../../../proto/peer-messages.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, Kernels, Network, OutputDirectory } from '../../ports.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
@@ -22,7 +21,6 @@ import type { RemoteAssembler } from './remote-assembler.ts';
 
 export interface CollectParts {
   readonly network: Pick<Network, 'pull'>;
-  readonly run: RunId;
   readonly directory: OutputDirectory;
   readonly overwrite: boolean;
   readonly kernels: Pick<Kernels, 'sha256'>;
@@ -34,7 +32,7 @@ export interface CollectParts {
 }
 
 /** An output that another machine has sealed, with the digest that it reports. */
-type SealedOutput = Pick<RemoteAssembler, 'output' | 'sha256' | 'peer' | 'name'>;
+type SealedOutput = Pick<RemoteAssembler, 'output' | 'at' | 'sha256' | 'peer' | 'name'>;
 
 // While one extent is written, the next ones arrive.
 const LANES = 4;
@@ -118,10 +116,10 @@ async function pullPart(
   remote: SealedOutput,
   offset: number,
   into: Uint8Array,
-  { network, run, clock, drain }: CollectParts,
+  { network, clock, drain }: CollectParts,
 ): Promise<void> {
   const { id } = remote.output;
-  const blob = { kind: 'output', run, id, offset, bytes: into.length } as const;
+  const blob = { kind: 'output', run: remote.at.release, id, offset, bytes: into.length } as const;
   const pull = () => network.pull([remote.peer], blob, into, { signal: drain });
   try {
     await tryAgain(pull, clock, drain, PULL_TRIES);
@@ -175,8 +173,6 @@ export async function finishOutputs(
     onOutput(index, remote.sha256);
     await forget(remote);
   }
-  for (const leftover of opened.leftovers()) {
-    if (leftover.isOpen) await leftover.end(true);
-  }
+  for (const leftover of opened.leftovers()) await leftover.end(true);
   await record.dropWhereEmpty();
 }

@@ -8,10 +8,11 @@
  * core/plan/output-placement.ts, collect-outputs.ts (what happens to them in the end).
  */
 
+import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { Mutex } from '../../../proto/mutex.ts';
 import { mostOf } from '../../../proto/peer-codec.ts';
-import type { FormerPlace, PeerId, RunId } from '../../../proto/peer-messages.ts';
+import type { OutputPlace, PeerId, RunId } from '../../../proto/peer-messages.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { adoptedExtents, type DraftedExtent } from '../../core/plan/drafted-extents.ts';
@@ -32,11 +33,9 @@ import {
 import { untilHere } from '../shared/until-here.ts';
 import { Assembler } from './assembler.ts';
 import { assemblyFaults } from './assembly-faults.ts';
-import { MovingAssembler } from './moving-assembler.ts';
 import type { OutputAssembler } from './output-assembler.ts';
 import type { PlacedBefore, PlacedOn, PlacementRecord } from './placement-record.ts';
-import type { RemoteAssembler } from './remote-assembler.ts';
-import { type BegunThere, RemoteAssemblers } from './remote-assemblers.ts';
+import { type BegunThere, RemoteAssembler } from './remote-assembler.ts';
 import { type TakenOver, type TakeOverPorts, takeOver } from './take-over.ts';
 
 interface OpenAssemblersParts {
@@ -65,7 +64,6 @@ interface SpreadParts {
   /** The id of the run among machines, and of the plan's folder on them. */
   readonly run: RunId;
   readonly release: RunId;
-  readonly firstOpening: number;
   readonly record: PlacementRecord;
   /** Machines that have outputs of other plans. */
   readonly placedBefore: readonly PlacedBefore[];
@@ -79,7 +77,7 @@ interface SpreadParts {
 }
 
 export interface OpenedAssemblers {
-  /** One for each output of the plan, in its order. */
+  /** One for each output of the plan, in its order; replaced when the output moves. */
   readonly assemblers: readonly OutputAssembler[];
   /** Outputs that other machines have now. */
   remotes(): readonly { readonly index: number; readonly remote: RemoteAssembler }[];
@@ -130,15 +128,22 @@ async function takeOverAll(parts: OpenAssemblersParts): Promise<ReadonlyMap<stri
   return finished;
 }
 
+/** By network and plan: who writes its outputs on other machines, where a plan has one folder. */
+const writers = new WeakMap<Network, Map<RunId, Opening>>();
+
 class Opening {
   readonly #parts: OpenAssemblersParts;
   /** SHA-256 of files that have just been read back. */
   readonly #finished: ReadonlyMap<string, string>;
-  readonly #elsewhere: RemoteAssemblers | undefined;
+  /** What the run sees: an output that moves keeps its assembler until it has the next. */
+  readonly #current: OutputAssembler[] = [];
   readonly #assemblers = new Map<number, OutputAssembler>();
   readonly #locals: Assembler[] = [];
   readonly #remotes = new Map<number, RemoteAssembler>();
   readonly #leftovers: RemoteAssembler[] = [];
+  /** With those that are still opening. */
+  readonly #called: RemoteAssembler[] = [];
+  #isClosed = false;
   readonly #moves = new Mutex();
   #extentsAdopted = 0;
   /** Why machines have refused an output. */
@@ -147,23 +152,16 @@ class Opening {
   constructor(parts: OpenAssemblersParts, finished: ReadonlyMap<string, string>) {
     this.#parts = parts;
     this.#finished = finished;
-    const { spread, sha256 } = parts;
-    this.#elsewhere = spread && new RemoteAssemblers({ ...spread, sha256 });
-    this.#elsewhere?.start();
   }
 
   opened(): OpenedAssemblers {
-    const { plan } = this.#parts;
     const outputBytes = new Map<PeerId, number>();
     for (const { peer, output } of this.#remotes.values()) {
       outputBytes.set(peer, (outputBytes.get(peer) ?? 0) + output.layout.fileBytes);
     }
+    for (const [index, assembler] of this.#assemblers) this.#current[index] = assembler;
     return {
-      assemblers: plan.outputs.map((output, index) => {
-        const assembler = this.#assemblers.get(index);
-        if (assembler === undefined) throw new Error(`${output.file} is not open`);
-        return this.#remotes.has(index) ? this.#movable(index, output, assembler) : assembler;
-      }),
+      assemblers: this.#current,
       remotes: () =>
         [...this.#remotes]
           .sort(([a], [b]) => a - b)
@@ -177,29 +175,44 @@ class Opening {
     };
   }
 
-  #movable(index: number, output: PlannedOutput, first: OutputAssembler): MovingAssembler {
-    return new MovingAssembler(first, async (why) => {
-      const lost = this.#remotes.get(index);
-      this.#remotes.delete(index);
-      this.#assemblers.delete(index);
-      if (lost !== undefined) this.#refusals.set(lost.peer, why.detail.why ?? why.message);
-      // One after the other: each move looks for places for all outputs without one.
-      await this.#moves.run(async () => {
-        await this.#parts.spread?.record.remove(output);
-        await this.openNew();
-      });
-      const next = this.#assemblers.get(index);
-      if (next === undefined) throw why;
-      if (lost !== undefined) {
-        this.#giveUp(index, output, lost, why.detail.why ?? why.message);
-      }
-      return next;
-    });
+  /** @throws FaultError `underWay` if another run of this daemon writes the same outputs */
+  #remote(index: number, output: PlannedOutput, on: PlacedOn): RemoteAssembler {
+    const { spread, sha256 } = this.#parts;
+    assert(spread !== undefined, 'there are other machines');
+    const byPlan = writers.get(spread.network) ?? new Map<RunId, Opening>();
+    if ((byPlan.get(spread.release) ?? this) !== this)
+      throw new FaultError(assemblyFaults.underWay);
+    writers.set(spread.network, byPlan.set(spread.release, this));
+    // One after the other: each move looks for places for all outputs without one.
+    const move = (fault: FaultError) => this.#moves.run(() => this.#move(index, output, on, fault));
+    return new RemoteAssembler(output, on, { ...spread, sha256, move });
+  }
+
+  async #move(
+    index: number,
+    output: PlannedOutput,
+    from: PlacedOn,
+    fault: FaultError,
+  ): Promise<OutputAssembler> {
+    const why = fault.detail.why ?? fault.message;
+    this.#remotes.delete(index);
+    this.#assemblers.delete(index);
+    this.#refusals.set(from.peer, why);
+    await this.#parts.spread?.record.remove(output);
+    await this.openNew();
+    const next = this.#assemblers.get(index);
+    if (next === undefined) throw fault;
+    this.#giveUp(index, output, from, why);
+    this.#current[index] = next;
+    return next;
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#remotes.values()].map((remote) => remote.end(false)));
-    this.#elsewhere?.stop();
+    this.#isClosed = true;
+    await Promise.all(this.#called.map((remote) => remote.end(false)));
+    const { network, release = '' } = this.#parts.spread ?? {};
+    const byPlan = network && writers.get(network);
+    if (byPlan?.get(release) === this) byPlan.delete(release);
     await Promise.all(this.#locals.map((assembler) => assembler.close()));
   }
 
@@ -215,9 +228,7 @@ class Opening {
       if (on === undefined || (await this.#isSealedHere(output))) {
         if (!(await this.#isNew(output))) await this.#openHere(index, output);
         else others.push([index, output]);
-        if (on !== undefined && this.#elsewhere !== undefined) {
-          this.#leftovers.push(this.#elsewhere.add(index, output, on));
-        }
+        if (on !== undefined) this.#leftovers.push(this.#remote(index, output, on));
       } else recorded.push({ index, output, on });
     }
     if (!this.#parts.overwrite) await this.#openFormers(others);
@@ -273,7 +284,7 @@ class Opening {
     }
   }
 
-  #formersOn(machine: PeerId, { file, formerFiles }: PlannedOutput): readonly FormerPlace[] {
+  #formersOn(machine: PeerId, { file, formerFiles }: PlannedOutput): readonly OutputPlace[] {
     const on = this.#parts.spread?.placedBefore.find(({ peer }) => peer === machine);
     const files = [heldName(file), ...formerFiles];
     const places = on?.releases.flatMap((release) =>
@@ -305,8 +316,7 @@ class Opening {
 
   /** The machine cannot continue the output. If it comes back in time, it can delete what it has. */
   #giveUp(index: number, output: PlannedOutput, on: PlacedOn, why: string): void {
-    if (this.#elsewhere === undefined) return;
-    this.#leftovers.push(this.#elsewhere.add(index, output, on));
+    this.#leftovers.push(this.#remote(index, output, on));
     this.#parts.spread?.onNotice(`${output.file} is made again on another disk: ${why}`);
   }
 
@@ -442,11 +452,13 @@ class Opening {
     begun?: BegunThere,
   ): Promise<void> {
     const { spread } = this.#parts;
-    if (spread === undefined || this.#elsewhere === undefined) return;
+    if (spread === undefined) return;
     await spread.record.set(output, on);
-    const remote = this.#elsewhere.add(index, output, on, begun);
+    if (this.#isClosed) throw new Error('the run is over');
+    const remote = this.#remote(index, output, on);
+    this.#called.push(remote);
     try {
-      await remote.open();
+      await remote.open(begun);
     } catch (error) {
       if (!(error instanceof FaultError)) throw error;
       this.#refusals.set(on.peer, error.detail.why ?? error.message);

@@ -46,6 +46,8 @@ export interface AssemblyEvents {
   readonly stored: (extents: readonly OutputExtentIndex[]) => void;
   /** Extents are lost: their machine died before they were durable. */
   readonly lost: (extents: readonly OutputExtentIndex[]) => void;
+  /** Another assembler has taken the place of this one. */
+  readonly moved: () => void;
   /** The output cannot continue. */
   readonly failed: (error: unknown) => void;
 }
@@ -87,6 +89,6 @@ export interface OutputAssembler {
   verify(onBytes: (bytes: number) => void, signal: AbortSignal): Promise<OutputExtentIndex[]>;
   /** Gives the file its name; returns its SHA-256. */
   seal(): Promise<string>;
-  /** From now on a machine that is offline ends the run at once. */
+  /** The user stops the run: it fails at once if the output's machine is offline. */
   drain?(): void;
 }

@@ -3,14 +3,13 @@
 import type { MadeUnit, PeerId } from '../../../proto/peer-messages.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
 import type { Plan } from '../../core/plan/plan.ts';
-import type { Clock, Kernels, Source } from '../../ports.ts';
+import type { Clock, Kernels, Network, Source } from '../../ports.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import type { LeafDigests } from '../proof/leaf-digests.ts';
 import type { SourceProof } from '../proof/source-proof.ts';
-import type { PlannedShare } from '../shared/offers.ts';
+import type { Offer, PlannedShare } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import type { RepeatWishes } from './repeats.ts';
-import type { ResultsCluster } from './results.ts';
 import type { TaskMaker } from './task-maker.ts';
 
 /** Extents that the coordinator's own machine made. */
@@ -21,9 +20,10 @@ export interface OwnWork {
 export interface CoordinatorParts {
   readonly plan: Plan;
   readonly source: Pick<Source, 'read'>;
+  readonly offer: Offer;
   readonly maker: TaskMaker;
   readonly kernels: Pick<Kernels, 'sha256'>;
-  /** One for each output of the plan, in its order. */
+  /** One for each output of the plan, in its order; replaced when the output moves. */
   readonly assemblers: readonly OutputAssembler[];
   readonly progress: Progress;
   readonly clock: Clock;
@@ -36,7 +36,11 @@ export interface CoordinatorParts {
   /** Needed if each machine downloads its part of the source itself. */
   readonly proof?: SourceProof | undefined;
   /** Undefined if this machine works alone. */
-  readonly cluster?: ResultsCluster;
+  readonly cluster?: {
+    readonly network: Network;
+    readonly run: string;
+    readonly isSigned: (peer: PeerId, message: Uint8Array, signature: Uint8Array) => boolean;
+  };
   /** Which tasks a second machine repeats; undefined for none. */
   readonly repeats?: RepeatWishes | undefined;
   /** Called for each written extent, with the signature of another machine or none for this one. */

@@ -1,33 +1,32 @@
 /**
  * Coordinator: carries out one plan, by feeding events to the schedule and performing its effects.
  *
- *   Plan ──▶ Schedule.step ──▶ leases ──▶ TaskMaker here, QuantizeWorkers elsewhere ──▶ OutputAssembler ──▶ events …
+ *   Plan ──▶ Schedule.step ──▶ calls to machines ──▶ Results ──▶ OutputAssembler ──▶ events …
  *
  * It decides nothing itself: schedule.ts decides who makes what, and when an output is sealed.
  */
 
+import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { LeaseAnswer, MadeUnit, PeerId } from '../../../proto/peer-messages.ts';
+import { RefusedError } from '../../../proto/peer-faults.ts';
+import type { Lease, LeaseAnswer, PeerId } from '../../../proto/peer-messages.ts';
+import { attestedBytes } from '../../core/plan/attestation.ts';
 import type { OutputExtentIndex, TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Task } from '../../core/plan/plan.ts';
-import {
-  type PeerOffer,
-  Schedule,
-  type ScheduleEffect,
-  type ScheduleEvent,
-} from '../../core/schedule/schedule.ts';
+import { Schedule, type ScheduleEffect, type ScheduleEvent } from '../../core/schedule/schedule.ts';
+import type { Work } from '../../ports.ts';
 import { COMMIT_BYTES } from '../outputs/assembler.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
-import { LeafDigests } from '../proof/leaf-digests.ts';
+import { Answer } from '../shared/answer.ts';
 import { every } from '../shared/every.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
-import { LOCAL_PEER, localOffer, type Offer, offerOf, plannedShares } from '../shared/offers.ts';
+import { Machines, type Share } from '../shared/machines.ts';
+import { LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
 import { TaskGroup } from '../shared/task-group.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
-import { type PeerShare, QuantizeWorkers } from './quantize-workers.ts';
 import { Repeats } from './repeats.ts';
-import { Results } from './results.ts';
-import type { MadeExtent } from './task-maker.ts';
+import { type Made, Results } from './results.ts';
+import { TaskLeases } from './task-leases.ts';
 
 export type { CoordinatorParts, OwnWork } from './coordinator-parts.ts';
 
@@ -37,238 +36,137 @@ const TICK_MS = 1000;
 // Peers come back sooner after a short break of the connection.
 const WAITING_NOTICE_MS = 5000;
 
+const COUNTS = { tasks: 0, units: 0, resultBytes: 0 };
+export type PeerShare = Share & typeof COUNTS;
+
 export class Coordinator {
   readonly #parts: CoordinatorParts;
   readonly #schedule: Schedule;
-  readonly #workers: QuantizeWorkers | undefined;
+  readonly #machines: Machines<Lease, typeof COUNTS>;
+  readonly #leases: TaskLeases;
   readonly #results: Results;
   readonly #repeats: Repeats | undefined;
   /** A failure ends the leasing; running work ends by itself, so that no write is torn. */
-  readonly #busy = new TaskGroup((error) => this.#fail(error));
-  readonly #verifyAttempts = new Map<number, number>();
-  /** The last reason of each peer for declining. */
-  readonly #declines = new Map<PeerId, string>();
-  /** Peers that cannot download their part themselves. */
-  readonly #detours = new Set<PeerId>();
+  readonly #busy = new TaskGroup((error) => this.#stop.abort(error));
   readonly #stop = new AbortController();
-  /** Ends the verification of stored extents. */
-  readonly #stopReading = new AbortController();
+  /** By peer and task: ends a call that another machine has overtaken. */
+  readonly #calls = new Map<string, AbortController>();
+  readonly #verifyAttempts = new Map<number, number>();
   readonly #reading = new Set<OutputAssembler>();
-  readonly #local: PeerShare = {
-    peer: LOCAL_PEER,
-    name: LOCAL_PEER,
-    ...{ leases: 0, tasks: 0, units: 0, sourceBytes: 0, resultBytes: 0 },
-  };
+  readonly #ended = new Answer<void>(this.#stop.signal);
+  /** Ends the verification of stored extents. */
+  #stopReading = this.#stop.signal;
   #isCommitting = false;
   #isVerifying = false;
-  /** Whether later results are ignored. */
-  #isOver = false;
-  /** Peers that are connected when the run begins, until the schedule hears of all of them at once. */
-  #opening: PeerOffer[] | undefined = [];
   #waitingSinceMs: number | undefined;
-  #failure: unknown;
-  #end: () => void = () => undefined;
-  readonly #ended = new Promise<void>((resolve) => {
-    this.#end = resolve;
-  });
   /** Units made in this run, even if an earlier run had made them too. */
   unitsMade = 0;
 
   constructor(parts: CoordinatorParts) {
+    const { cluster, repeats, outputBytes, onNotice } = parts;
     this.#parts = parts;
     this.#schedule = new Schedule(parts.plan);
-    this.#workers = this.#makeWorkers();
-    this.#repeats = this.#makeRepeats();
-    this.#results = this.#makeResults();
+    this.#leases = new TaskLeases(parts);
+    this.#results = new Results(parts);
+    this.#machines = new Machines<Lease, typeof COUNTS>({
+      cluster,
+      own: (work) => this.#makeHere(work),
+      blobs: this.#leases,
+      counts: COUNTS,
+      onJoined: (machines) => {
+        const peers = machines.map(({ peer, connected }) =>
+          connected ? offerOf(connected, outputBytes?.get(peer)) : localOffer(parts.offer),
+        );
+        this.#feed({ kind: 'peers-joined', peers });
+      },
+      onLeft: (peer) => this.#feed({ kind: 'peer-left', peer }),
+      onNotice,
+    });
+    if (cluster === undefined || repeats === undefined) return;
+    this.#repeats = new Repeats({
+      ...parts,
+      ...repeats,
+      machines: this.#machines,
+      make: (peer, task, signal, use) =>
+        this.#make(peer, task, [...this.#task(task).extents.keys()], signal, use),
+      onLost: (output, extents) => this.#feed({ kind: 'extents-lost', output, extents }),
+      stop: this.#stop,
+    });
   }
 
   /**
    * Resolves when every output is sealed. `drain` ends the run early: running tasks are finished
    * and kept, and the run throws the fault `interrupted`.
    */
-  async run(offer: Offer, drain: AbortSignal): Promise<void> {
-    const { plan, assemblers, progress, proof } = this.#parts;
-    const onDrain = (): void => {
-      this.#feed({ kind: 'drain' });
-      this.#stopReading.abort();
-      for (const assembler of assemblers) assembler.drain?.();
-    };
+  async run(drain: AbortSignal): Promise<void> {
+    const { plan, assemblers, progress, proof, clock } = this.#parts;
+    const isSealed = (): boolean => assemblers.every((assembler) => assembler.isSealed);
+    const onDrain = (): void => this.#feed({ kind: 'drain' });
     drain.addEventListener('abort', onDrain, { once: true });
-    let stopTicking: () => void = () => undefined;
+    this.#stopReading = AbortSignal.any([drain, this.#stop.signal]);
+    const stopTicking = every(clock, TICK_MS, () => {
+      this.#feed({ kind: 'tick' });
+      this.#noticeWaiting();
+      if (drain.aborted) for (const assembler of assemblers) assembler.drain?.();
+    });
     try {
-      for (const [output, assembler] of assemblers.entries()) {
-        const feedStored = (stored: readonly OutputExtentIndex[]): void => {
-          const extents = proof?.vouched(assembler, output, stored) ?? stored;
-          this.#feed({ kind: 'extents-stored', output, extents });
-        };
-        feedStored(assembler.storedExtents());
-        assembler.follow?.({
-          stored: feedStored,
-          lost: (extents) => this.#feed({ kind: 'extents-lost', output, extents }),
-          failed: (error) => this.#fail(error),
-        });
-      }
+      for (const output of assemblers.keys()) this.#follow(output);
       progress.begin('quantize', this.#bytesToMake());
-      proof?.chains.start((error) => this.#fail(error));
-      this.#join(offer);
+      proof?.chains.start((error) => this.#stop.abort(error));
+      this.#join();
       if (drain.aborted) onDrain();
-      stopTicking = this.#keepTicking();
-      await this.#ended;
-      this.#isOver = true;
+      await this.#ended.promise.catch(() => undefined);
       proof?.chains.stop(new FaultError(runFaults.interrupted));
       await this.#busy.ended();
-      // If the last lease was that of a peer that left, the results of others still wait for a commit.
-      await this.#commitWhereDue().catch((error: unknown) => this.#fail(error));
+      // After a failure, too, what is written is kept.
+      await this.#commitWhereDue().catch((error: unknown) => this.#stop.abort(error));
+      this.#stop.signal.throwIfAborted();
     } finally {
       stopTicking();
       drain.removeEventListener('abort', onDrain);
-      const isSealed = assemblers.every((assembler) => assembler.isSealed);
-      const isWorthless = proof?.chains.isWorthless === true;
-      this.#workers?.stop({ sealed: isSealed || isWorthless });
-      await proof?.chains.end(isSealed);
+      this.#machines.stop(isSealed() || proof?.chains.isWorthless === true);
+      await proof?.chains.end(isSealed());
     }
-    if (this.#failure !== undefined) throw this.#failure;
-    if (assemblers.some((assembler) => !assembler.isSealed)) {
-      throw new FaultError(runFaults.interrupted, { why: `${plan.outputs.length} outputs wanted` });
-    }
+    if (isSealed()) return;
+    throw new FaultError(runFaults.interrupted, { why: `${plan.outputs.length} outputs wanted` });
   }
 
   /** The share of each machine; this one first, if it did anything. */
   shares(): PeerShare[] {
-    const others = this.#workers?.shares() ?? [];
-    const local = { ...this.#local, sourceBytes: this.#parts.maker.sourceBytesRead };
+    const others = this.#machines.shares();
+    const local = {
+      ...this.#machines.share(LOCAL_PEER),
+      sourceBytes: this.#parts.maker.sourceBytesRead,
+    };
     return local.tasks > 0 || others.length === 0 ? [local, ...others] : others;
   }
 
-  #makeWorkers(): QuantizeWorkers | undefined {
-    const { cluster, proof, ...parts } = this.#parts;
-    if (cluster === undefined) return undefined;
-    return new QuantizeWorkers({
-      ...parts,
-      ...cluster,
-      ...(proof && {
-        origin: proof.chains.origin,
-        kept: (piece) => proof.chains.kept(piece),
-        source: { read: proof.chains.relay.bind(proof.chains) },
-      }),
-      leaves: parts.leaves ?? new LeafDigests(parts.source, parts.kernels),
-      onJoined: (peer) => {
-        if (this.#repeats?.isOut(peer.peer)) return;
-        const offer = offerOf(peer, this.#parts.outputBytes?.get(peer.peer));
-        if (this.#opening !== undefined) this.#opening.push(offer);
-        else this.#feed({ kind: 'peers-joined', peers: [offer] });
-      },
-      onLeft: (peer) => {
-        this.#repeats?.left(peer);
-        this.#left(peer);
-      },
-      onAnswer: (from, answer) => {
-        if (this.#isOver || this.#failure !== undefined) return;
-        if (this.#repeats?.answered(from, answer)) return;
-        if (!this.#isClaimed(from, answer)) return;
-        this.#busy.add(this.#results.take(from, answer).then(() => this.#commitWhereDue()));
-      },
-      onFailure: (error) => this.#fail(error),
+  #follow(output: number): void {
+    const { assemblers, proof } = this.#parts;
+    const assembler = assemblers[output];
+    assert(assembler !== undefined, 'each output is open');
+    const stored = (all: readonly OutputExtentIndex[]): void => {
+      const extents = proof?.vouched(assembler, output, all) ?? all;
+      this.#feed({ kind: 'extents-stored', output, extents });
+    };
+    stored(assembler.storedExtents());
+    assembler.follow?.({
+      stored,
+      lost: (extents) => this.#feed({ kind: 'extents-lost', output, extents }),
+      moved: () => this.#follow(output),
+      failed: (error) => this.#stop.abort(error),
     });
   }
 
-  #left(peer: PeerId): void {
-    this.#results.left(peer);
-    this.#feed({ kind: 'peer-left', peer });
-  }
-
-  #makeRepeats(): Repeats | undefined {
-    const { repeats, cluster, plan } = this.#parts;
-    const workers = this.#workers;
-    if (repeats === undefined || cluster === undefined || workers === undefined) return undefined;
-    const all = (task: number): TaskExtentIndex[] => [...this.#task(task).extents.keys()];
-    return new Repeats({
-      ...{ ...repeats, ...this.#parts, cluster, plan },
-      others: () => workers.here(),
-      lease: (peer, task) => workers.lease(peer, task, all(task)),
-      release: (peer, task) => workers.release(peer, task),
-      make: (task) => this.#makeAgain(task, all(task)),
-      expel: (peer) => {
-        workers.releaseAll(peer);
-        this.#left(peer);
-      },
-      onLost: (output, extents) => this.#feed({ kind: 'extents-lost', output, extents }),
-    });
-  }
-
-  async #makeAgain(
-    index: number,
-    extents: readonly TaskExtentIndex[],
-  ): Promise<readonly MadeUnit[]> {
-    const { maker, source, proof } = this.#parts;
-    let units: readonly MadeUnit[] = [];
-    await maker.run(
-      this.#task(index),
-      extents,
-      proof ?? source,
-      this.#stop.signal,
-      async (made) => {
-        units = this.#unitsOf(index, made);
-      },
-    );
-    return units;
-  }
-
-  #unitsOf(index: number, made: readonly MadeExtent[]): MadeUnit[] {
-    return made.flatMap(({ extent, digest }) => {
-      const unit = this.#task(index).extents[extent]?.unit;
-      return unit === undefined ? [] : [{ unit, digest: digest.slice() }];
-    });
-  }
-
-  #makeResults(): Results {
-    return new Results({
-      ...this.#parts,
-      onAttested: (attestation) => {
-        this.#repeats?.written(attestation.made, attestation);
-        this.#parts.onAttested?.(attestation);
-      },
-      wanted: (task) => this.#schedule.wanted(task),
-      onUsed: (peer, task) => this.#parts.proof?.used(peer, task),
-      onWritten: (peer, task, extents) => {
-        this.#workers?.release(peer, task);
-        this.#answered(peer, task, extents);
-      },
-      onDeclined: (peer, task, why) => this.#decline(peer, task, why),
-      signal: this.#stop.signal,
-    });
-  }
-
-  /** Reported once for each reason: the peer is asked again later, and may give the same one. */
-  #noticeDeclined(peer: PeerId, why: string | undefined): void {
-    const name = this.#workers?.share(peer)?.name ?? peer;
-    const reason = why ?? 'its data did not match its checksums';
-    if (this.#declines.get(peer) === reason) return;
-    this.#declines.set(peer, reason);
-    this.#parts.onNotice(`${name} accepts no work at the moment: ${reason}`);
-  }
-
-  /** Adds this machine and all connected peers at once, so that each gets its share of the tasks. */
-  #join(offer: Offer): void {
-    this.#workers?.start();
-    const others = this.#opening ?? [];
-    this.#opening = undefined;
-    for (const [peer, layers] of this.#parts.holds ?? []) {
+  #join(): void {
+    const { holds, proof, plan, onPlaced } = this.#parts;
+    for (const [peer, layers] of holds ?? []) {
       // With the whole source this machine can read any layer; otherwise only the one that it has downloaded.
-      if (peer === LOCAL_PEER && this.#parts.proof === undefined) continue;
+      if (peer === LOCAL_PEER && proof === undefined) continue;
       this.#feed({ kind: 'layers-held', peer, layers: [...layers] });
     }
-    this.#feed({ kind: 'peers-joined', peers: [localOffer(offer), ...others] });
-    const nameOf = (peer: PeerId): string | undefined => this.#workers?.share(peer)?.name;
-    this.#parts.onPlaced?.(plannedShares(this.#parts.plan, this.#schedule, nameOf));
-  }
-
-  #keepTicking(): () => void {
-    return every(this.#parts.clock, TICK_MS, () => {
-      this.#workers?.tick();
-      this.#feed({ kind: 'tick' });
-      this.#noticeWaiting();
-    });
+    this.#machines.start();
+    onPlaced?.(plannedShares(plan, this.#schedule, (peer) => this.#machines.share(peer).name));
   }
 
   #noticeWaiting(): void {
@@ -296,93 +194,111 @@ export class Coordinator {
   }
 
   #feed(event: ScheduleEvent): void {
-    const effects = this.#schedule.step(event, this.#parts.clock.now());
-    for (const effect of effects) this.#perform(effect);
-  }
-
-  #perform(effect: ScheduleEffect): void {
-    switch (effect.kind) {
-      case 'lease':
-        if (effect.peer === LOCAL_PEER) this.#busy.add(this.#runLease(effect.task, effect.extents));
-        else this.#workers?.lease(effect.peer, effect.task, effect.extents);
-        break;
-      case 'release':
-        if (effect.peer !== LOCAL_PEER) this.#workers?.release(effect.peer, effect.task);
-        break;
-      case 'seal':
-        this.#busy.add(this.#seal(effect.output));
-        break;
-      case 'finished':
-      case 'drained':
-        this.#end();
-        break;
+    if (this.#stop.signal.aborted) return;
+    for (const effect of this.#schedule.step(event, this.#parts.clock.now())) {
+      if (effect.kind === 'lease') this.#busy.add(this.#lease(effect));
+      else if (effect.kind === 'release') this.#calls.get(`${effect.peer} ${effect.task}`)?.abort();
+      else if (effect.kind === 'seal') this.#busy.add(this.#seal(effect.output));
+      else this.#ended.resolve();
     }
   }
 
-  /** Whether the digests of the source bytes that the peer has downloaded itself are recorded. */
-  #isClaimed(from: PeerId, { task, made, leaves = [], detour }: LeaseAnswer): boolean {
-    const { proof, onNotice } = this.#parts;
-    if (proof === undefined || made.length === 0) return true;
-    if (detour !== undefined && !this.#detours.has(from)) {
-      this.#detours.add(from);
-      const name = this.#workers?.share(from)?.name ?? from;
-      onNotice(`${name} receives its part of the source from this machine: ${detour}`);
-    }
-    if (proof.claim(from, task, leaves)) return true;
-    this.#decline(from, task, 'it does not say what it fetched');
-    return false;
-  }
-
-  #decline(peer: PeerId, task: number, why: string | undefined): void {
-    this.#noticeDeclined(peer, why);
-    this.#workers?.release(peer, task);
-    this.#feed({ kind: 'task-declined', peer, task });
-  }
-
-  #fail(error: unknown): void {
-    if (this.#failure !== undefined) return;
-    this.#failure = error;
-    this.#stop.abort(error);
-    this.#stopReading.abort();
-    this.#feed({ kind: 'drain' });
-    this.#end();
-    // Nobody will pull what other machines are still making.
-    for (const peer of this.#schedule.shares().keys()) {
-      if (peer !== LOCAL_PEER) this.#feed({ kind: 'peer-left', peer });
-    }
-  }
-
-  async #runLease(index: number, wanted: readonly TaskExtentIndex[]): Promise<void> {
-    const { maker, source, proof } = this.#parts;
-    const task = this.#task(index);
-    this.#local.leases++;
-    let written: readonly TaskExtentIndex[] = [];
+  async #lease({ peer, task, extents }: Extract<ScheduleEffect, { kind: 'lease' }>): Promise<void> {
+    const machine = this.#machines.here.get(peer);
+    assert(machine !== undefined, 'the schedule knows who is here');
+    const [key, overtaken] = [`${peer} ${task}`, new AbortController()];
+    const signal = AbortSignal.any([overtaken.signal, machine.gone, this.#stop.signal]);
+    this.#calls.set(key, overtaken);
     try {
-      await maker.run(task, wanted, proof ?? source, this.#stop.signal, async (made) => {
-        written = await this.#results.write(index, made);
-        if (written.length === 0) return;
-        const units = this.#unitsOf(index, made);
-        this.#repeats?.written(units, undefined);
-        this.#parts.onAttested?.({ made: units });
-      });
-    } finally {
-      this.#answered(LOCAL_PEER, index, written);
+      await this.#make(peer, task, extents, signal, (made) =>
+        this.#write(peer, task, made, signal),
+      );
+      if (!signal.aborted) this.#answered(peer, task, extents);
+    } catch (error) {
+      if (!signal.aborted) {
+        this.#machines.refused(peer, 'accepts no work at the moment', error);
+        this.#feed({ kind: 'task-declined', peer, task });
+      }
     }
+    if (this.#calls.get(key) === overtaken) this.#calls.delete(key);
     await this.#commitWhereDue();
   }
 
-  /** Reports and counts the written extents. */
-  #answered(peer: PeerId, index: number, extents: readonly TaskExtentIndex[]): void {
-    const task = this.#task(index);
-    const share = peer === LOCAL_PEER ? this.#local : this.#workers?.share(peer);
-    if (share !== undefined && extents.length > 0) {
+  /** Lets a machine make extents, which it keeps until `use` has ended. */
+  async #make(
+    peer: PeerId,
+    task: number,
+    extents: readonly TaskExtentIndex[],
+    signal: AbortSignal,
+    use: (answer: LeaseAnswer) => Promise<void>,
+  ): Promise<void> {
+    const machine = this.#machines.here.get(peer);
+    this.#machines.share(peer).leases++;
+    const lease = await this.#leases.leaseFor(peer, task, extents);
+    await machine?.call(lease, {
+      signal,
+      use: (answer) => {
+        const { made, signature } = answer;
+        const isAll = lease.extents.every(({ unit }) => made.some((each) => each.unit === unit));
+        const isSigned =
+          peer === LOCAL_PEER ||
+          this.#parts.cluster?.isSigned(peer, attestedBytes(made), signature);
+        if (isAll && isSigned) return use(answer);
+        throw new RefusedError('it did not sign what it made');
+      },
+    });
+  }
+
+  async #makeHere({ request, signal, answer }: Work<Lease>): Promise<void> {
+    const { maker, source, proof } = this.#parts;
+    const task = this.#task(request.task);
+    const units = new Set(request.extents.map(({ unit }) => unit));
+    const wanted = task.extents.flatMap(({ unit }, index) => (units.has(unit) ? [index] : []));
+    await maker.run(task, wanted, proof ?? source, signal, (extents) => {
+      const made = extents.map(({ extent, bytes: content, digest, sum }): Made => {
+        return { unit: task.extents[extent]?.unit ?? '', digest: digest.slice(), content, sum };
+      });
+      return answer({ kind: 'lease', made, signature: new Uint8Array() });
+    });
+  }
+
+  async #write(
+    peer: PeerId,
+    task: number,
+    answer: LeaseAnswer,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { proof, onAttested } = this.#parts;
+    const { signature, leaves = [], detour } = answer;
+    this.#machines.detour(peer, detour);
+    if (peer !== LOCAL_PEER && proof?.claim(peer, task, leaves) === false) {
+      throw new RefusedError('it does not say what it fetched');
+    }
+    proof?.used(peer, task);
+    const made = answer.made.map(({ unit, digest }) => ({ unit, digest }));
+    try {
+      await this.#results.write(peer, task, answer.made, signal);
+    } finally {
+      // Some of its bytes may be in an output even after a failure.
+      this.#repeats?.written(task, { peer, made, signature });
+      const isUsed = this.#task(task).extents.some((extent) => this.#results.isHeld(extent));
+      if (isUsed) onAttested?.(peer === LOCAL_PEER ? { made } : { peer, made, signature });
+    }
+  }
+
+  #answered(peer: PeerId, task: number, leased: readonly TaskExtentIndex[]): void {
+    const { extents: all, group } = this.#task(task);
+    // While an extent was written to one output, another may have lost it.
+    const extents = leased.filter((at) => all[at] && this.#results.isHeld(all[at]));
+    if (extents.length > 0) {
+      const share = this.#machines.share(peer);
       share.tasks++;
       share.units += extents.length;
-      for (const extent of extents) share.resultBytes += task.extents[extent]?.bytes ?? 0;
+      for (const extent of extents) share.resultBytes += all[extent]?.bytes ?? 0;
       this.unitsMade += extents.length;
-      this.#parts.progress.add(task.group.sourceBytes);
+      this.#parts.progress.add(group.sourceBytes);
     }
-    this.#feed({ kind: 'task-answered', peer, task: index, extents });
+    this.#feed({ kind: 'task-answered', peer, task, extents });
   }
 
   /**
@@ -395,7 +311,8 @@ export class Coordinator {
         ([, assembler]) => assembler.bytesPending > 0,
       );
       const bytes = pending.reduce((sum, [, assembler]) => sum + assembler.bytesPending, 0);
-      const isDue = this.#schedule.leases === 0 || bytes >= COMMIT_BYTES;
+      const isDue =
+        this.#schedule.leases === 0 || this.#stop.signal.aborted || bytes >= COMMIT_BYTES;
       if (pending.length === 0 || !isDue) return;
       this.#isCommitting = true;
       try {
@@ -415,7 +332,7 @@ export class Coordinator {
 
   /** The disk has time to verify while blocks are made, so that little is left at the end. */
   #readAhead(assembler: OutputAssembler): void {
-    const { signal } = this.#stopReading;
+    const signal = this.#stopReading;
     if (assembler.readAhead === undefined || this.#reading.has(assembler)) return;
     if (signal.aborted) return;
     this.#reading.add(assembler);
@@ -447,6 +364,8 @@ export class Coordinator {
     if (await this.#repeats?.spoils(output)) return;
     await checkSource();
     await proof?.chains.closed();
+    // Meanwhile its machine may have lost extents: the schedule asks again when they are made.
+    if (assembler.storedExtents().length < assembler.output.extents.length) return;
     this.#beginVerifying();
     const lost = await assembler.verify((bytes) => progress.add(bytes), this.#stop.signal);
     if (lost.length > 0) {

@@ -9,16 +9,17 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { LeaseAnswer, MadeUnit, PeerId } from '../../../proto/peer-messages.ts';
+import type { Lease, LeaseAnswer, MadeUnit, PeerId } from '../../../proto/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
-import { type Attestation, attestedBytes } from '../../core/plan/attestation.ts';
+import type { Attestation } from '../../core/plan/attestation.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Plan, Task } from '../../core/plan/plan.ts';
 import type { Clock } from '../../ports.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import { runFaults } from '../shared/faults.ts';
+import type { Machines } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
-import type { ResultsCluster } from './results.ts';
+import { TaskGroup } from '../shared/task-group.ts';
 
 /** How much is repeated, and who is told about mismatches. */
 export interface RepeatWishes {
@@ -47,15 +48,15 @@ interface RepeatPorts extends RepeatWishes {
   readonly plan: Plan;
   readonly clock: Clock;
   readonly assemblers: readonly OutputAssembler[];
-  readonly cluster: ResultsCluster;
-  /** The other connected machines, by their names. */
-  readonly others: () => ReadonlyMap<PeerId, string>;
-  readonly lease: (peer: PeerId, task: number) => void;
-  readonly release: (peer: PeerId, task: number) => void;
-  /** Makes a task on this machine. */
-  readonly make: (task: number) => Promise<readonly MadeUnit[]>;
-  /** Gives the peer no more work in this run. */
-  readonly expel: (peer: PeerId) => void;
+  readonly machines: Machines<Lease, unknown>;
+  readonly make: (
+    peer: PeerId,
+    task: number,
+    signal: AbortSignal,
+    use: (answer: LeaseAnswer) => Promise<void>,
+  ) => Promise<void>;
+  /** Ends the run with a failure. */
+  readonly stop: AbortController;
   readonly onLost: (output: number, extents: readonly OutputExtentIndex[]) => void;
   readonly onNotice: (text: string) => void;
 }
@@ -67,36 +68,22 @@ const ANSWER_MS_MAX = 30_000;
 
 export class Repeats {
   readonly #ports: RepeatPorts;
-  readonly #taskOf: ReadonlyMap<string, number>;
   /** By output and maker: extents that may be in the output. Other machines make lost ones again. */
   readonly #made: readonly Map<PeerId, Set<OutputExtentIndex>>[];
   /** By output: extents in #made that the journal no longer counts as stored. */
   readonly #disowned: readonly Set<OutputExtentIndex>[];
-  /** Tasks that a second machine repeats, by peer and task. */
-  readonly #asked = new Map<string, (answer: Signed | undefined) => void>();
-  readonly #checks = new Set<Promise<void>>();
-  readonly #out = new Set<PeerId>();
+  readonly #checks = new TaskGroup((error) => this.#ports.stop.abort(error));
+  readonly #out: Set<PeerId>;
 
   constructor(ports: RepeatPorts) {
     this.#ports = ports;
-    const { tasks, outputs } = ports.plan;
-    this.#taskOf = new Map(
-      tasks.flatMap(({ extents }, task) => extents.map(({ unit }) => [unit, task] as const)),
-    );
-    this.#made = outputs.map(() => new Map());
-    this.#disowned = outputs.map(() => new Set());
+    this.#out = ports.machines.expelled;
+    this.#made = ports.plan.outputs.map(() => new Map());
+    this.#disowned = ports.plan.outputs.map(() => new Set());
   }
 
-  isOut(peer: PeerId): boolean {
-    return this.#out.has(peer);
-  }
-
-  /** Notes written results; those of this machine have no signature. */
-  written(made: readonly MadeUnit[], by: Pick<Signed, 'peer' | 'signature'> | undefined): void {
-    const task = this.#taskOf.get(made[0]?.unit ?? '');
-    if (task === undefined) return;
-    const signed = { peer: LOCAL_PEER, signature: new Uint8Array(), ...by, made };
-    const units = new Set(made.map(({ unit }) => unit));
+  written(task: number, signed: Signed): void {
+    const units = new Set(signed.made.map(({ unit }) => unit));
     const extents = this.#task(task).extents.filter(({ unit }) => units.has(unit));
     for (const { output, extent } of extents.flatMap(({ placements }) => placements)) {
       // A finished output was not written again.
@@ -106,27 +93,7 @@ export class Repeats {
     }
     // Only this machine can make tasks that read no source.
     if (this.#task(task).group.ranges.length === 0) return;
-    if (this.#ports.draw() >= this.#ports.share) return;
-    const check = this.#check(task, signed).finally(() => this.#checks.delete(check));
-    // spoils() waits for all checks and reports a failure.
-    check.catch(() => undefined);
-    this.#checks.add(check);
-  }
-
-  /** @returns true if the schedule must not see the answer: of a repeated task, or of an expelled machine */
-  answered(from: PeerId, { task, made, signature }: LeaseAnswer): boolean {
-    const settle = this.#asked.get(`${from} ${task}`);
-    if (settle === undefined) return this.#out.has(from);
-    this.#ports.release(from, task);
-    const isSigned =
-      made.length > 0 && this.#ports.cluster.isSigned(from, attestedBytes(made), signature);
-    settle(isSigned ? { peer: from, made, signature } : undefined);
-    return true;
-  }
-
-  /** This machine makes the tasks that the peer was asked to repeat. */
-  left(peer: PeerId): void {
-    for (const [key, settle] of this.#asked) if (key.startsWith(`${peer} `)) settle(undefined);
+    if (this.#ports.draw() < this.#ports.share) this.#checks.add(this.#check(task, signed));
   }
 
   /**
@@ -134,7 +101,8 @@ export class Repeats {
    * again. @throws FaultError if this machine computes different bytes each time
    */
   async spoils(output: number): Promise<boolean> {
-    while (this.#checks.size > 0) await Promise.all(this.#checks);
+    await this.#checks.ended();
+    this.#ports.stop.signal.throwIfAborted();
     const lost = this.#wrongOf(output);
     if (lost.length === 0) return false;
     for (const peer of this.#out) this.#made[output]?.delete(peer);
@@ -160,41 +128,34 @@ export class Repeats {
   }
 
   async #check(task: number, first: Signed): Promise<void> {
-    const others = [...this.#ports.others().keys()].filter(
-      (peer) => peer !== first.peer && !this.#out.has(peer),
-    );
-    const makers = first.peer === LOCAL_PEER ? others : [LOCAL_PEER, ...others];
+    const makers = [...this.#ports.machines.here.keys()].filter((peer) => peer !== first.peer);
     const second = makers[Math.floor(this.#ports.draw() * makers.length)];
-    if (second === undefined) return;
-    const asked = second === LOCAL_PEER ? undefined : await this.#ask(second, task);
-    if (asked === undefined && first.peer === LOCAL_PEER) return;
-    const other = asked ?? { ...first, peer: LOCAL_PEER, made: await this.#ports.make(task) };
-    if (differing(first.made, other.made) === undefined) return;
-    await this.#settle(task, [first, other]);
+    let other = second === undefined ? undefined : await this.#ask(second, task);
+    if (first.peer !== LOCAL_PEER) other ??= await this.#ask(LOCAL_PEER, task);
+    if (other && differing(first.made, other.made)) await this.#settle(task, [first, other]);
   }
 
-  #ask(peer: PeerId, task: number): Promise<Signed | undefined> {
-    const key = `${peer} ${task}`;
-    return new Promise((resolve) => {
-      const settle = (answer: Signed | undefined): void => {
-        cancel();
-        this.#asked.delete(key);
-        resolve(answer);
-      };
-      const cancel = this.#ports.clock.after(ANSWER_MS_MAX, () => {
-        this.#ports.release(peer, task);
-        settle(undefined);
-      });
-      this.#asked.set(key, settle);
-      this.#ports.lease(peer, task);
-    });
+  /** Undefined if another machine refuses, leaves or takes too long. */
+  async #ask(peer: PeerId, task: number): Promise<Signed | undefined> {
+    const { machines, clock, make } = this.#ports;
+    const late = new AbortController();
+    const cancel = clock.after(ANSWER_MS_MAX, () => peer === LOCAL_PEER || late.abort());
+    const signal = AbortSignal.any([late.signal, machines.here.get(peer)?.gone ?? late.signal]);
+    let signed: Signed | undefined;
+    await make(peer, task, signal, async ({ made, signature }) => {
+      signed = { peer, made, signature };
+    })
+      .catch((error: unknown) => peer !== LOCAL_PEER || Promise.reject(error))
+      .finally(cancel);
+    return signed;
   }
 
   /** Two machines disagree: this one makes the task twice, and must get the same bytes both times. */
   async #settle(task: number, answers: readonly Signed[]): Promise<void> {
-    const right = await this.#ports.make(task);
+    const make = async () => (await this.#ask(LOCAL_PEER, task))?.made ?? [];
+    const right = await make();
     const own = answers.filter(({ peer }) => peer === LOCAL_PEER).map(({ made }) => made);
-    for (const again of [await this.#ports.make(task), ...own]) {
+    for (const again of [await make(), ...own]) {
       const unit = differing(again, right)?.unit;
       if (unit === undefined) continue;
       const { name: tensor } = this.#task(task).tensor;
@@ -207,13 +168,12 @@ export class Repeats {
   }
 
   async #accuse(task: number, { peer, made, signature }: Signed, wrong: Difference): Promise<void> {
-    const { onMismatch, expel, others, assemblers, onNotice } = this.#ports;
+    const { onMismatch, machines, assemblers, onNotice } = this.#ports;
     if (this.#out.has(peer)) return;
     this.#out.add(peer);
-    const name = others().get(peer) ?? peer;
+    const { name } = machines.share(peer);
     const { name: tensor } = this.#task(task).tensor;
-    expel(peer);
-    this.left(peer);
+    machines.drop(peer);
     // The journal is written first, so that a crash after the message loses nothing.
     for (const output of this.#made.keys()) await this.disown(output);
     onMismatch({ ...wrong, peer, name, tensor, made, signature });

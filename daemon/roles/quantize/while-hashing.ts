@@ -24,8 +24,8 @@ import type { Clock, Kernels, OutputDirectory, Source } from '../../ports.ts';
 import { DraftOutput, type OpenDrafts, openDrafts } from '../outputs/draft-output.ts';
 import { LOCAL_PEER, type Offer } from '../shared/offers.ts';
 import { Progress } from '../shared/progress.ts';
+import type { PeerShare } from './coordinator.ts';
 import { Coordinator } from './coordinator.ts';
-import type { PeerShare } from './quantize-workers.ts';
 import { placesIn, TaskMaker } from './task-maker.ts';
 
 interface EarlyParts {
@@ -137,6 +137,7 @@ class Early {
     });
     this.#plan = plan;
     const coordinator = new Coordinator({
+      offer,
       ...{ plan, source, kernels, clock },
       maker: new TaskMaker(kernels, placesIn(plan), buffers),
       assemblers: plan.outputs.map(
@@ -149,7 +150,7 @@ class Early {
       onSealed: () => undefined,
     });
     try {
-      await coordinator.run(offer, signal);
+      await coordinator.run(signal);
     } finally {
       this.#units = coordinator.unitsMade;
       this.#shares = coordinator.shares();

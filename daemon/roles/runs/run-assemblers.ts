@@ -38,7 +38,6 @@ interface Where {
     readonly sha256: Sha256;
     readonly clock: Clock;
     readonly offer: Offer;
-    readonly drawFirstLease: () => number;
     readonly placements: Pick<DurableFolders, 'list' | 'open'>;
   };
   readonly network: Network | undefined;
@@ -92,7 +91,6 @@ async function openIn(
       run,
       release,
       offer,
-      firstOpening: ports.drawFirstLease(),
       record: new PlacementRecord(await ports.placements.open(release), planned.place),
       placedBefore: await placedBefore(ports.placements, release, planned.place),
       isWanted: request.kind === 'quantize' && request.assembly !== undefined,

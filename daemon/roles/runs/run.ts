@@ -290,6 +290,7 @@ async function make(
       report({ type: 'output', ...summary(output), sha256, ...where });
     };
     const coordinator = new Coordinator({
+      offer: ports.offer,
       plan,
       source,
       maker: new TaskMaker(ports.kernels, placesIn(plan), planned.buffers),
@@ -312,7 +313,7 @@ async function make(
         if (assemblers[index]?.isLocal === true) tell(index, sha256);
       },
     });
-    await coordinator.run(ports.offer, drain);
+    await coordinator.run(drain);
     if (network !== undefined) {
       const record = new PlacementRecord(await ports.placements.open(release));
       const { overwrite } = planned.request;

@@ -1,14 +1,17 @@
 /** Introduce: sends a machine the addresses of another whose bytes it needs. */
 
 import type { PeerId } from '../../../proto/peer-messages.ts';
-import type { Network } from '../../ports.ts';
+import type { ConnectedPeer, Links } from '../../ports.ts';
 
-/** @param met machines whose addresses it has got already */
-export function introduce(network: Network, to: PeerId, other: PeerId, met: Set<PeerId>): void {
-  if (other === to || other === network.self || met.has(other)) return;
-  met.add(other);
+/** Once for each pair of connections: after a new one, either machine may be elsewhere. */
+const met = new WeakMap<ConnectedPeer, WeakSet<ConnectedPeer>>();
+
+export function introduce(network: Links, to: PeerId, peer: PeerId): void {
+  const [one, other] = [to, peer].map((id) => network.peers().find((each) => each.peer === id));
+  if (one === undefined || other === undefined || one === other || met.get(one)?.has(other)) return;
+  met.set(one, (met.get(one) ?? new WeakSet()).add(other));
   // Never rejects; a machine without the addresses pulls the bytes through this one.
-  void network.addressesOf(other).then((addresses) => {
-    if (addresses.length > 0) network.send(to, { kind: 'meet', peer: other, addresses });
+  void network.addressesOf(peer).then((addresses) => {
+    if (addresses.length > 0) network.send(to, { kind: 'meet', peer, addresses });
   });
 }

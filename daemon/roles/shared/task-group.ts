@@ -6,13 +6,13 @@
 
 export class TaskGroup {
   readonly #onFailure: (error: unknown) => void;
-  readonly #busy = new Set<Promise<void>>();
+  readonly #busy = new Set<Promise<unknown>>();
 
   constructor(onFailure: (error: unknown) => void) {
     this.#onFailure = onFailure;
   }
 
-  add(work: Promise<void>): void {
+  add(work: Promise<unknown>): void {
     const tracked = work.catch(this.#onFailure).finally(() => this.#busy.delete(tracked));
     this.#busy.add(tracked);
   }

@@ -1,6 +1,8 @@
-/** Try again: repeats work that may fail because of a broken connection or a busy machine. */
+/** Try again: repeats a pull that may fail because of a broken connection or a busy machine. */
 
-import type { Clock } from '../../ports.ts';
+import { hex } from '../../../proto/bytes.ts';
+import type { BlobName, PeerId } from '../../../proto/peer-messages.ts';
+import type { Clock, Kernels, Network } from '../../ports.ts';
 
 /** @throws the error of the last attempt, or of the first after the signal */
 export async function tryAgain(
@@ -18,4 +20,28 @@ export async function tryAgain(
       await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
     }
   }
+}
+
+interface CheckPorts {
+  readonly network: Pick<Network, 'pull'>;
+  readonly clock: Pick<Clock, 'after'>;
+  readonly kernels: Pick<Kernels, 'sha256'>;
+}
+
+/** Pulls a blob whose SHA-256 is known. */
+export async function pullChecked(
+  { network, clock, kernels }: CheckPorts,
+  sources: readonly PeerId[],
+  blob: BlobName,
+  digest: Uint8Array,
+  signal: AbortSignal,
+): Promise<Uint8Array> {
+  const into = new Uint8Array(blob.bytes);
+  const pull = async (): Promise<void> => {
+    await network.pull(sources, blob, into, { signal });
+    if (hex(await kernels.sha256(into)) === hex(digest)) return;
+    throw new Error(`the ${blob.kind} does not match its digest`);
+  };
+  await tryAgain(pull, clock, signal);
+  return into;
 }

@@ -2,13 +2,13 @@
  * Former outputs: reuses blocks that this machine has of an output under the header or name of an earlier
  * plan.
  *
- *   FormerPlace[] ──▶ findHeld ──▶ HeldFormer ──▶ moveHeld: its blocks are in the new output
+ *   OutputPlace[] ──▶ findHeld ──▶ HeldFormer ──▶ moveHeld: its blocks are in the new output
  *
  * The earlier output is deleted, finished or not, because the coordinator no longer asks for it. Its
  * blocks need no room twice. Read next: ../outputs/take-over.ts.
  */
 
-import type { FormerPlace } from '../../../proto/peer-messages.ts';
+import type { OutputPlace } from '../../../proto/peer-messages.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { OutputDirectory } from '../../ports.ts';
@@ -24,9 +24,9 @@ interface FormerPorts {
 /** The first place that has its blocks; undefined if none has. */
 export async function findHeld(
   output: MappedOutput,
-  formers: readonly FormerPlace[],
+  formers: readonly OutputPlace[],
   { folders, sha256 }: FormerPorts,
-): Promise<FormerPlace | undefined> {
+): Promise<OutputPlace | undefined> {
   for (const former of formers) {
     if (!(await folders.has(former))) continue;
     const { directory, close } = await folders.open(former.release);
@@ -45,7 +45,7 @@ export async function findHeld(
 /** @param directory of the new output */
 export async function moveHeld(
   output: MappedOutput,
-  { release, file }: FormerPlace,
+  { release, file }: OutputPlace,
   directory: OutputDirectory,
   { folders, sha256, drain }: FormerPorts & { readonly drain: AbortSignal },
 ): Promise<void> {

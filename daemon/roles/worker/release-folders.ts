@@ -8,7 +8,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { FormerPlace } from '../../../proto/peer-messages.ts';
+import type { OutputPlace } from '../../../proto/peer-messages.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import type { HeldOutputs, OfferedDisk, OutputDirectory } from '../../ports.ts';
 import { outputFaults } from '../shared/faults.ts';
@@ -108,12 +108,12 @@ export class ReleaseFolders {
   }
 
   /** Whether this machine has a part of the output. */
-  async has({ release, file }: FormerPlace): Promise<boolean> {
+  async has({ release, file }: OutputPlace): Promise<boolean> {
     return (await this.#counted()).has(`${release}/${file}`);
   }
 
   /** Gives the room of one output to another, which takes over its blocks. */
-  async giveRoom(from: FormerPlace, to: FormerPlace): Promise<void> {
+  async giveRoom(from: OutputPlace, to: OutputPlace): Promise<void> {
     const taken = await this.#counted();
     const [own, others] = [from, to].map(({ release, file }) => `${release}/${file}`);
     const bytes = taken.get(own ?? '') ?? 0;

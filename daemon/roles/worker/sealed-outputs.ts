@@ -4,7 +4,7 @@
  *   release, id of the output, place ──▶ SealedOutputs ──▶ bytes of the file
  *
  * No coordinator has to open them: the journal beside a file says which output it
- * is. Read next: assembly-holder.ts (who may ask), left-reader.ts (who asks).
+ * is. Read next: outputs.ts (who may ask), left-reader.ts (who asks).
  */
 
 import type { BlobName } from '../../../proto/peer-messages.ts';

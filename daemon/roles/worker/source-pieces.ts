@@ -3,11 +3,10 @@
  *
  *   piece ──▶ own store, compared with its leaves, else pulled into it        pieces ──▶ provideAll ──▶ placedPieces
  *
- * Read next: held-lease.ts (for quantizing), pulled-weights.ts and fetched-weights.ts (for measuring).
+ * Read next: make-lease.ts (for quantizing), pulled-weights.ts and fetched-weights.ts (for measuring).
  */
 
 import {
-  type BlobName,
   LEAF_BYTES,
   type PeerId,
   type RunId,
@@ -69,23 +68,6 @@ export function placedPieces(
   return sources.map(({ pieces }) =>
     pieces.map((piece) => ({ path: pathOf(piece), offset: 0, rows: piece.rows })),
   );
-}
-
-/** Pulls a blob whose name is its SHA-256. */
-export async function pullNamed(
-  { network, clock, kernels }: PullPorts & Pick<PiecePorts, 'kernels'>,
-  sources: readonly PeerId[],
-  blob: Extract<BlobName, { digest: Uint8Array }>,
-  signal: AbortSignal,
-): Promise<Uint8Array> {
-  const into = new Uint8Array(blob.bytes);
-  const pull = async (): Promise<void> => {
-    await network.pull(sources, blob, into, { signal });
-    if (hex(await kernels.sha256(into)) === hex(blob.digest)) return;
-    throw new Error(`the ${blob.kind} does not match its digest`);
-  };
-  await tryAgain(pull, clock, signal);
-  return into;
 }
 
 export async function pullPiece(

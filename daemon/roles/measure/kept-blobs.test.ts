@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
 import type { Clock, LeafStore } from '../../ports.ts';
-import { KeptStates } from './kept-states.ts';
+import { KeptBlobs } from './kept-blobs.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 
@@ -60,30 +60,33 @@ class Hands implements Clock {
   }
 }
 
-const place = { total: 4, offset: 1, bytes: 2 };
+const state = (chunk: number, bytes = 4) =>
+  ({ kind: 'state', run: 'run', boundary: 2, chunk, bytes }) as const;
 
 test('a machine that asks too early waits for a while', async () => {
   const clock = new Hands();
-  const states = new KeptStates('run', { store: new Memory(), clock, sha256 });
-  const early = states.read(2, 7, place);
-  await states.keep(1, 2, 7, Uint8Array.of(1, 2, 3, 4));
+  const states = new KeptBlobs({ store: new Memory(), clock, sha256 });
+  const early = states.read(state(7), 1, 2);
+  await states.keep(state(7), Uint8Array.of(1, 2, 3, 4));
   expect(await early).toEqual(Uint8Array.of(2, 3));
-  const never = states.read(2, 8, place);
+  const never = states.read(state(8), 1, 2);
   clock.ring();
   expect(await never).toBeUndefined();
   expect(clock.due.size).toBe(0);
-  expect(await states.read(2, 7, { ...place, total: 5 })).toBeUndefined();
+  const longer = states.read(state(7, 5), 1, 2);
+  clock.ring();
+  expect(await longer).toBeUndefined();
 });
 
 test('a state that two leases have left is kept until both are released', async () => {
   const store = new Memory();
-  const states = new KeptStates('run', { store, clock: new Hands(), sha256 });
-  for (const lease of [1, 2]) await states.keep(lease, 2, 7, Uint8Array.of(1, 2, 3, 4));
-  await states.keep(3, 2, 8, Uint8Array.of(5, 6, 7, 8));
-  await states.release(1);
+  const states = new KeptBlobs({ store, clock: new Hands(), sha256 });
+  for (const _ of [1, 2]) await states.keep(state(7), Uint8Array.of(1, 2, 3, 4));
+  await states.keep(state(8), Uint8Array.of(5, 6, 7, 8));
+  await states.release(state(7));
   expect(store.bytes).toBe(8);
-  await states.release(2);
+  await states.release(state(7));
   expect(store.bytes).toBe(4);
-  await states.releaseAll();
+  await states.release(state(8));
   expect(store.bytes).toBe(0);
 });

@@ -1,0 +1,132 @@
+/**
+ * Goal: a call is answered or rejected, named work is done once, and nothing stays behind.
+ * Method: both ends over a simulated link, with a method that takes ten seconds.
+ */
+
+import { beforeEach, expect, test } from 'vitest';
+import { withCalls } from '../../daemon/adapters/network/calls.ts';
+import { Works } from '../../daemon/adapters/network/works.ts';
+import type { CallOptions, Network, Work } from '../../daemon/ports.ts';
+import { AwayError, RefusedError } from '../../proto/peer-faults.ts';
+import type { MemberRole, Run } from '../../proto/peer-messages.ts';
+import { diceOf } from './dice.ts';
+import { FalseNetwork, peerIdOf, peerOf } from './false-network.ts';
+import { Process, World } from './world.ts';
+
+const [CALLER, WORKER] = [peerIdOf('nas'), peerIdOf('tower')];
+const offer = { threads: 1, ramBytes: 1, diskBytes: 1, bytesPerSecond: 1 };
+const runOf = (name: number): Run => ({ kind: 'run', run: String(name).repeat(32) });
+const forEver = (): Promise<void> => new Promise(() => undefined);
+
+let world: World;
+let links: FalseNetwork;
+let caller: Network;
+let works: Works;
+let begun: Work<Run>[];
+let ended: unknown[];
+
+function join(name: string, role: MemberRole): Network {
+  const process = new Process(world, name);
+  return withCalls(links.join(process, peerOf(name, role, offer)), process.clock);
+}
+
+function call(name: number, options: CallOptions<Run> = {}, from = caller): void {
+  const note = (end: unknown): number => ended.push(end);
+  from.call(WORKER, runOf(name), options).then(({ kind }) => note(kind), note);
+}
+
+const breakFor = (ms: number): void => links.breakLink(links.linkOf(CALLER, WORKER), ms);
+
+beforeEach(async () => {
+  world = new World(diceOf(1));
+  const nothing = (): undefined => undefined;
+  links = new FalseNetwork(world, { sent: nothing, said: nothing, parted: nothing });
+  [begun, ended] = [[], []];
+  caller = join(CALLER, 'coordinator');
+  const process = new Process(world, WORKER);
+  const run = async (work: Work<Run>): Promise<void> => {
+    begun.push(work);
+    if (work.request.run === runOf(9).run) throw new Error('the disk is full');
+    await process.later(10_000, 'work', nothing);
+    await work.answer({ kind: 'done' });
+  };
+  works = new Works(join(WORKER, 'worker'), process.clock, {
+    run: { most: 2, name: ({ run }) => run, run },
+  });
+  await world.pass(1000);
+});
+
+test('what is made stays until the last call of its name releases it', async () => {
+  const release = new AbortController();
+  call(1);
+  call(1, { use: forEver, signal: release.signal });
+  await world.pass(3_600_000);
+  expect([ended, begun.length, works.size]).toEqual([['done'], 1, 1]);
+  release.abort();
+  await world.pass(1000);
+  expect(works.size).toBe(0);
+});
+
+test('the end of a link rejects a call, and a patient one joins its work again', async () => {
+  call(1);
+  call(2, { patienceMs: 120_000 });
+  await world.pass(1000);
+  breakFor(60_000);
+  await world.pass(80_000);
+  expect([ended, begun.length, works.size]).toEqual([[expect.any(AwayError), 'done'], 2, 0]);
+});
+
+test('both ends give up after two minutes', async () => {
+  call(1, { patienceMs: 120_000 });
+  await world.pass(1000);
+  breakFor(600_000);
+  await world.pass(120_000);
+  expect([ended, works.size]).toEqual([[], 1]);
+  await world.pass(20_000);
+  expect([ended, works.size]).toEqual([[expect.any(AwayError)], 0]);
+});
+
+test('links that pass nothing but greetings use up the patience', async () => {
+  links.trouble = { ...links.trouble, lostMessages: 1 };
+  call(1, { patienceMs: 120_000 });
+  await world.pass(160_000);
+  expect(ended).toEqual([expect.any(AwayError)]);
+});
+
+test('an amendment changes running work and begins none', async () => {
+  call(1);
+  for (const name of [1, 2]) caller.amend(WORKER, { ...runOf(name), isSealed: true });
+  await world.pass(1000);
+  expect(begun.map(({ request }) => request.isSealed)).toEqual([true]);
+});
+
+test('a failure, too much work and a caller that is no coordinator are refused', async () => {
+  const other = join(peerIdOf('other'), 'worker');
+  call(9);
+  await world.pass(1000);
+  call(1, {}, other);
+  await world.pass(1000);
+  for (const name of [1, 2, 3]) call(name);
+  await world.pass(1000);
+  expect(ended).toEqual(
+    [
+      'the disk is full',
+      'it does no such work for this machine',
+      'it has as much work as it can take',
+    ].map((why) => new RefusedError(why)),
+  );
+});
+
+test('no other machine can answer or release a call, and no result of another kind counts', async () => {
+  const other = join(peerIdOf('other'), 'coordinator');
+  call(1);
+  await world.pass(1000);
+  other.send(CALLER, { kind: 'reply', id: 0, isPart: false, result: { kind: 'done' } });
+  other.send(WORKER, { kind: 'release', id: 0 });
+  await world.pass(1000);
+  expect([ended, begun[0]?.signal.aborted]).toEqual([[], false]);
+  const result = { kind: 'write', isWritten: true } as const;
+  links.endpointOf(WORKER)?.send(CALLER, { kind: 'reply', id: 0, isPart: false, result });
+  await world.pass(1000);
+  expect([ended, begun[0]?.signal.aborted]).toEqual([[expect.any(RefusedError)], true]);
+});

@@ -1,0 +1,41 @@
+/**
+ * Goal: sums count as those of the chunks that they hold, also where one of these turns out bad
+ * elsewhere in the moment when they are finished.
+ */
+
+import { createHash } from 'node:crypto';
+import { expect, test } from 'vitest';
+import { madeStatistics, madeModel as model } from '../../../cluster-tests/measure/made-layers.ts';
+import { sumsBytes } from '../../core/importance/statistics.ts';
+import type { DurableFiles } from '../../ports.ts';
+import { SumsIntake, type SumsOf } from './sums-intake.ts';
+import { SumsStore } from './sums-store.ts';
+
+const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
+
+function filesInMemory(): DurableFiles {
+  const files = new Map<string, Uint8Array>();
+  return {
+    list: async () => [...files.keys()],
+    read: async (name) => files.get(name),
+    write: async (name, bytes) => void files.set(name, bytes.slice()),
+    remove: async (name) => void files.delete(name),
+    drop: async () => files.clear(),
+  };
+}
+
+test.each(['before', 'while'])('a chunk turns out bad %s its sums are stored', async (when) => {
+  const store = await SumsStore.open(filesInMemory(), model.statistics, sha256);
+  const stored: SumsOf[] = [];
+  let leftOut = when === 'before' ? [3] : [];
+  const onStored = (sums: SumsOf): number => stored.push(sums);
+  const intake = new SumsIntake({ model, store, leftOutOf: () => leftOut, onStored } as never);
+  const bytes = new Uint8Array(sumsBytes(madeStatistics));
+  const storing = intake.store({ layer: 0, group: 0, leftOut: [] }, bytes);
+  leftOut = [3];
+  await storing;
+  expect([store.list(), stored]).toEqual([[], []]);
+  const without = { layer: 0, group: 0, leftOut };
+  await intake.store(without, bytes);
+  expect([store.list(), stored]).toEqual([[without], [without]]);
+});
