@@ -7,6 +7,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { cpus, release } from 'node:os';
 import { basename, join, resolve } from 'node:path';
+import type { Command } from 'commander';
 import { type Build, buildText } from '../proto/build.ts';
 import { AREAS } from '../proto/doctor.ts';
 import { exitCodes, FaultError } from '../proto/fault.ts';
@@ -16,16 +17,16 @@ import { placeOf, type RunRecord } from '../proto/run-record.ts';
 import { withoutSecrets } from '../proto/secrets.ts';
 import { systemWords } from '../proto/system-faults.ts';
 import { printable } from '../proto/written-text.ts';
-import { type CommandBasis, type Shared, withShared } from './cluster-commands.ts';
 import { dataDirectory } from './daemon.ts';
 import { examine, renderFindings } from './doctor.ts';
 import { commandFaults } from './faults.ts';
-import { countedText, type Printer, tableText } from './format.ts';
+import { countedText, print, printJson, tableText } from './format.ts';
 import { LogReader } from './log-reader.ts';
 import { renderEntry } from './logs-command.ts';
 import { isAnsweredYes } from './plan-command.ts';
 import { readRuns } from './run-files.ts';
-import { type HubOptions, hubOf, withHubOptions } from './source-options.ts';
+import { withShared } from './shared-options.ts';
+import { hubOf, withHubOptions } from './source-options.ts';
 
 declare const QUANTD_BUILD: Build;
 
@@ -33,49 +34,41 @@ declare const QUANTD_BUILD: Build;
 const LOG_ENTRIES_MAX = 5000;
 const RUNS_MAX = 20;
 
-interface ReportOptions extends Shared, HubOptions {
-  readonly out?: string;
-  readonly dryRun?: boolean;
-  readonly yes?: boolean;
-}
-
 interface Part {
   readonly title: string;
   readonly lines: readonly string[];
 }
 
-export function addBugreportCommand(basis: CommandBasis): void {
-  const command = basis.program
+export function addBugreportCommand(program: Command): void {
+  const command = program
     .command('bugreport')
     .description("write the log and doctor's findings into a file, without secrets")
     .option('-o, --out <file>', 'the file to make (default: quantd-report-TIME.txt)')
     .option('--dry-run', 'print the whole report instead')
     .option('--yes', 'do not ask')
     .addHelpText('after', '\nIt sends the report nowhere.');
-  withShared(withHubOptions(command), basis).action((options: ReportOptions) =>
-    runBugreport(options, basis),
-  );
-}
-
-async function runBugreport(options: ReportOptions, { print, printJson }: Printer): Promise<void> {
-  const { json = false, dryRun = false, yes = false } = options;
-  const parts = await collect(dataDirectory(options.data), hubOf(options));
-  const report = parts.flatMap(({ title, lines }) => [`== ${title}`, ...lines, '']);
-  if (dryRun) return json ? printJson({ type: 'bugreport', parts }) : print(report);
-  const time = new Date().toISOString().replace(/[-:]|\..*/g, '');
-  const file = resolve(options.out ?? `quantd-report-${time}.txt`);
-  if (!json) print(renderContents(parts));
-  const { stdin, stderr } = process;
-  const isAsked = !yes && !json && stdin.isTTY === true && stderr.isTTY === true;
-  if (isAsked && !(await isAnsweredYes('write it? [y/N] ', { in: stdin, err: stderr }))) {
-    process.exitCode = exitCodes.interrupted;
-    return;
-  }
-  await writeFile(file, report.join('\n'), { flag: 'wx', mode: 0o600 }).catch((error: unknown) => {
-    throw new FaultError(commandFaults.noReport, { file, why: systemWords(error) });
+  withShared(withHubOptions(command)).action(async (options) => {
+    const { json = false, dryRun = false, yes = false } = options;
+    const parts = await collect(dataDirectory(options.data), hubOf(options));
+    const report = parts.flatMap(({ title, lines }) => [`== ${title}`, ...lines, '']);
+    if (dryRun) return json ? printJson({ type: 'bugreport', parts }) : print(report);
+    const time = new Date().toISOString().replace(/[-:]|\..*/g, '');
+    const file = resolve(options.out ?? `quantd-report-${time}.txt`);
+    if (!json) print(renderContents(parts));
+    const { stdin, stderr } = process;
+    const isAsked = !yes && !json && stdin.isTTY === true && stderr.isTTY === true;
+    if (isAsked && !(await isAnsweredYes('write it? [y/N] ', { in: stdin, err: stderr }))) {
+      process.exitCode = exitCodes.interrupted;
+      return;
+    }
+    await writeFile(file, report.join('\n'), { flag: 'wx', mode: 0o600 }).catch(
+      (error: unknown) => {
+        throw new FaultError(commandFaults.noReport, { file, why: systemWords(error) });
+      },
+    );
+    if (json) printJson({ type: 'bugreport', file, parts });
+    else print([`wrote ${file}; attach it to your report`]);
   });
-  if (json) printJson({ type: 'bugreport', file, parts });
-  else print([`wrote ${file}; attach it to your report`]);
 }
 
 function renderContents(parts: readonly Part[]): string[] {

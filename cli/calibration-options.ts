@@ -4,39 +4,12 @@
  *   options ──▶ calibrationOf ──▶ the `calibration` of a request
  */
 
-import { type Command, Option } from 'commander';
+import { Command, Option, type OptionValues } from 'commander';
 import type { CalibrationRequest } from '../proto/requests.ts';
 import { givenFile, list, wholeNumber } from './option-values.ts';
+import type { None, OptionsOf } from './shared-options.ts';
 
-export interface CalibrationOptions {
-  calibration: string[];
-  chat?: boolean;
-  ctx?: number;
-  chunks?: number;
-  fromChunk?: number;
-  chunk?: number;
-  parseSpecial?: boolean;
-  processOutput?: boolean;
-  ppl?: boolean;
-  minExpertTokens?: number;
-  replicas?: number;
-  wave?: number;
-}
-
-/** Options that say how to measure, by their key; without a text there is nothing to measure. */
-const ways = {
-  chat: '--chat',
-  ctx: '--ctx',
-  chunks: '--chunks',
-  fromChunk: '--from-chunk',
-  chunk: '--chunk',
-  parseSpecial: '--parse-special',
-  processOutput: '--process-output',
-  ppl: '--ppl',
-  minExpertTokens: '--min-expert-tokens',
-  replicas: '--replicas',
-  wave: '--wave',
-} as const satisfies { [Key in Exclude<keyof CalibrationOptions, 'calibration'>]: string };
+type CalibrationOptions = OptionsOf<typeof withCalibrationOptions<[], None>>;
 
 // The bounds that the local API has too, so that a wrong number is told with its option.
 const CHUNK_TOKENS_MIN = 16;
@@ -45,13 +18,15 @@ const REPLICAS_MAX = 256;
 const DEFAULT_TEXT = 'default';
 const OWN_TEXTS = [DEFAULT_TEXT, 'default-1'];
 
-export function withCalibrationOptions(command: Command): Command {
+export function withCalibrationOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
   const calibration = new Option(
     '--calibration <files>',
     'texts to measure an importance matrix with, or default; default-1 is the default of 0.2.0 (repeatable)',
   );
   return command
-    .addOption(calibration.argParser(list).default([], 'none'))
+    .addOption(calibration.argParser(list).default<string[]>([], 'none'))
     .option(
       '--chat',
       "format paragraphs with the model's chat template, as is done with conversations",
@@ -93,13 +68,13 @@ export function withCalibrationOptions(command: Command): Command {
 export function calibrationOf(
   options: CalibrationOptions,
   fallsBack: boolean,
-  command: Command,
+  command: Pick<Command, 'error'>,
 ): CalibrationRequest | undefined {
   if (options.calibration.length === 0 && !fallsBack) {
-    const given = (Object.keys(ways) as (keyof typeof ways)[]).find(
-      (key) => options[key] !== undefined,
-    );
-    if (given !== undefined) command.error(`error: ${ways[given]} needs --calibration`);
+    // The other options say how to measure, and without a text there is nothing to measure.
+    const [, ...ways] = withCalibrationOptions(new Command()).options;
+    const given = ways.find((way) => way.attributeName() in options);
+    if (given !== undefined) command.error(`error: ${given.long} needs --calibration`);
     return undefined;
   }
   const texts = options.calibration.length > 0 ? options.calibration : [DEFAULT_TEXT];

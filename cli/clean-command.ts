@@ -4,28 +4,16 @@
  *   arguments ──▶ what would be freed ──▶ "go on?" ──▶ freed
  */
 
+import type { Command } from 'commander';
 import type { CleanReport } from '../proto/held-data.ts';
-import type { CommandBasis } from './cluster-commands.ts';
 import { connect, dataDirectory } from './daemon.ts';
+import { print, printJson } from './format.ts';
 import { renderFreed, renderHeld } from './held-view.ts';
 import { seconds } from './option-values.ts';
 import { isAnsweredYes } from './plan-command.ts';
+import { dataOption, jsonOption } from './shared-options.ts';
 
-interface CleanOptions {
-  readonly data?: string;
-  readonly json?: boolean;
-  readonly all?: boolean;
-  readonly olderThan?: number;
-  readonly dryRun?: boolean;
-  readonly yes?: boolean;
-}
-
-export function addCleanCommand({
-  program,
-  dataOption,
-  jsonOption,
-  ...printer
-}: CommandBasis): void {
+export function addCleanCommand(program: Command): void {
   program
     .command('clean')
     .description('delete what interrupted runs have left in the data directory')
@@ -36,27 +24,22 @@ export function addCleanCommand({
     .addOption(dataOption())
     .addOption(jsonOption())
     .addHelpText('after', '\nFiles of runs under way stay, and so does every finished output.')
-    .action((options: CleanOptions) => runClean(options, printer));
-}
-
-async function runClean(
-  options: CleanOptions,
-  { print, printJson }: Pick<CommandBasis, 'print' | 'printJson'>,
-): Promise<void> {
-  const { json = false, all = false, olderThan = 0, yes = false } = options;
-  const { client } = await connect(options);
-  const ask = (dryRun: boolean): Promise<CleanReport> =>
-    client.clean({ dryRun, all, olderThanSeconds: olderThan });
-  if (json) {
-    const dryRun = options.dryRun === true;
-    printJson({ type: 'clean', dryRun, ...(await ask(dryRun)) });
-    return;
-  }
-  const found = await ask(true);
-  print(renderHeld(found, dataDirectory(options.data)));
-  if (options.dryRun === true || found.freed.length === 0) return;
-  const { stdin, stderr } = process;
-  const isAsked = !yes && stdin.isTTY === true && stderr.isTTY === true;
-  if (isAsked && !(await isAnsweredYes('free it? [y/N] ', { in: stdin, err: stderr }))) return;
-  print([renderFreed(await ask(false))]);
+    .action(async (options) => {
+      const { json = false, all = false, olderThan = 0, yes = false } = options;
+      const { client } = await connect(options);
+      const ask = (dryRun: boolean): Promise<CleanReport> =>
+        client.clean({ dryRun, all, olderThanSeconds: olderThan });
+      if (json) {
+        const dryRun = options.dryRun === true;
+        printJson({ type: 'clean', dryRun, ...(await ask(dryRun)) });
+        return;
+      }
+      const found = await ask(true);
+      print(renderHeld(found, dataDirectory(options.data)));
+      if (options.dryRun === true || found.freed.length === 0) return;
+      const { stdin, stderr } = process;
+      const isAsked = !yes && stdin.isTTY === true && stderr.isTTY === true;
+      if (isAsked && !(await isAnsweredYes('free it? [y/N] ', { in: stdin, err: stderr }))) return;
+      print([renderFreed(await ask(false))]);
+    });
 }

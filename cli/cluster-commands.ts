@@ -17,38 +17,15 @@ import {
 } from './cluster-view.ts';
 import { connectOwn, dataDirectory, findDaemon, isBusy, makeWay } from './daemon.ts';
 import { commandFaults } from './faults.ts';
-import type { ForegroundOptions } from './foreground.ts';
-import type { Printer } from './format.ts';
+import { withMachineOptions } from './foreground.ts';
+import { print, printJson } from './format.ts';
 import { renderFreed } from './held-view.ts';
-import { type JoinOptions, runJoin } from './join-command.ts';
+import { runJoin } from './join-command.ts';
 import { collect, seconds, wholeNumber } from './option-values.ts';
-import { withHubOptions } from './source-options.ts';
+import { type Shared, withShared } from './shared-options.ts';
 import { runUp } from './up-command.ts';
 
-export interface Shared {
-  readonly data?: string;
-  readonly json?: boolean;
-}
-
-export interface CommandBasis extends Printer {
-  readonly program: Command;
-  readonly dataOption: () => Option;
-  readonly jsonOption: () => Option;
-}
-
-interface RevokeOptions extends Shared {
-  readonly away?: boolean;
-}
-
-interface InviteOptions extends Shared {
-  readonly uses: number;
-  readonly ttl: number;
-  readonly role: 'worker' | 'coordinator';
-  readonly announce?: string[];
-}
-
-export function addClusterCommands(basis: CommandBasis): void {
-  const { program } = basis;
+export function addClusterCommands(program: Command): void {
   withMachineOptions(
     program
       .command('up')
@@ -58,11 +35,10 @@ export function addClusterCommands(basis: CommandBasis): void {
         'tasks that a second machine makes too, which finds broken memory (default: 1)',
       )
       .option('--word', 'show three words too, by which a machine in another home finds this one'),
-    basis,
   )
     .option('--no-invite', 'make and print no invite; quantd invite does')
-    .action(async (options: ForegroundOptions) => {
-      process.exitCode = await runUp(options, basis);
+    .action(async (options) => {
+      process.exitCode = await runUp(options);
     });
   withMachineOptions(
     program
@@ -80,43 +56,15 @@ export function addClusterCommands(basis: CommandBasis): void {
         'address of the coordinator, if those in the invite do not work: HOST:PORT (repeatable)',
         collect,
       ),
-    basis,
-  ).action(async (words: string[], options: JoinOptions) => {
-    process.exitCode = await runJoin(words, options, basis);
+  ).action(async (words, options) => {
+    process.exitCode = await runJoin(words, options);
   });
-  addInviteCommands(basis);
-  addMemberCommands(basis);
+  addInviteCommands(program);
+  addMemberCommands(program);
 }
 
-export function withMachineOptions(
-  command: Command,
-  { dataOption, jsonOption }: CommandBasis,
-): Command {
-  return withHubOptions(command)
-    .addOption(dataOption())
-    .option('--name <name>', 'name of this machine')
-    .option('--lan', 'accept connections from the private networks of this machine')
-    .option(
-      '--listen <address>',
-      'accept connections at this address: HOST:PORT (repeatable)',
-      collect,
-    )
-    .option(
-      '--announce <address>',
-      'another address that leads here, such as that of the host of a container: HOST:PORT (repeatable)',
-      collect,
-    )
-    .option('--internet', 'let machines in other homes find this one, through a public directory')
-    .option('--dht <node>', 'use your own directory instead: HOST:PORT (repeatable)', collect)
-    .option('--ram <size>', 'memory to offer, such as 8GiB')
-    .option('--disk <size>', 'disk space to offer, such as 50GiB (default: half of the free space)')
-    .option('--threads <n>', 'worker threads; with 0 it computes nothing for others')
-    .addOption(jsonOption());
-}
-
-function addInviteCommands(basis: CommandBasis): void {
-  const { program, print, printJson } = basis;
-  withShared(program.command('invite').description('make an invite for other machines'), basis)
+function addInviteCommands(program: Command): void {
+  withShared(program.command('invite').description('make an invite for other machines'))
     .option('--uses <n>', 'number of machines that may use it', wholeNumber(1, 1000), 1)
     .addOption(
       new Option('--ttl <time>', 'time until it expires, such as 12h')
@@ -133,26 +81,24 @@ function addInviteCommands(basis: CommandBasis): void {
       'put this address into the invite too, such as that of a router or container: HOST:PORT (repeatable)',
       collect,
     )
-    .action(async ({ uses, ttl, role, announce, ...options }: InviteOptions) => {
+    .action(async ({ uses, ttl, role, announce, ...options }) => {
       await withRunning(options, async (cluster) => {
         const invite = await cluster.invite({ uses, ttlSeconds: ttl, role, announce });
         if (options.json === true) printJson({ type: 'invite', ...invite });
         else print(renderInvite(invite, Date.now()));
       });
     });
-  withShared(program.command('invites').description('list invites'), basis).action(
-    async (options: Shared) => {
-      await withAny(options, async (cluster) => {
-        const invites = await cluster.invites();
-        if (options.json === true) printJson({ type: 'invites', invites });
-        else print(renderInvites(invites, Date.now()));
-      });
-    },
-  );
-  withShared(program.command('revoke').description('revoke an invite or a membership'), basis)
+  withShared(program.command('invites').description('list invites')).action(async (options) => {
+    await withAny(options, async (cluster) => {
+      const invites = await cluster.invites();
+      if (options.json === true) printJson({ type: 'invites', invites });
+      else print(renderInvites(invites, Date.now()));
+    });
+  });
+  withShared(program.command('revoke').description('revoke an invite or a membership'))
     .argument('[which]', 'id of an invite; name or fingerprint of a member')
     .option('--away', 'all members that are not connected, in place of one')
-    .action(async (which: string | undefined, { away, ...options }: RevokeOptions) => {
+    .action(async (which, { away, ...options }) => {
       const tell = (revoked: Revoked): void => {
         if (options.json === true) printJson({ type: 'revoked', ...revoked });
         else print(renderRevoked(revoked));
@@ -168,30 +114,28 @@ function addInviteCommands(basis: CommandBasis): void {
     });
 }
 
-function addMemberCommands(basis: CommandBasis): void {
-  const { program, print, printJson } = basis;
-  withShared(
-    program.command('peers').description('show the machines of the cluster'),
-    basis,
-  ).action(async (options: Shared) => {
-    await withRunning(options, async (cluster) => {
-      const view = await cluster.view();
-      if (options.json === true) printJson({ type: 'peers', ...view });
-      else print(renderPeers(view));
-    });
-  });
-  withShared(program.command('approve').description('approve a machine that waits nearby'), basis)
+function addMemberCommands(program: Command): void {
+  withShared(program.command('peers').description('show the machines of the cluster')).action(
+    async (options) => {
+      await withRunning(options, async (cluster) => {
+        const view = await cluster.view();
+        if (options.json === true) printJson({ type: 'peers', ...view });
+        else print(renderPeers(view));
+      });
+    },
+  );
+  withShared(program.command('approve').description('approve a machine that waits nearby'))
     .argument('<machine>', 'its name or fingerprint')
-    .action(async (which: string, options: Shared) => {
+    .action(async (which, options) => {
       await withRunning(options, async (cluster) => {
         const approved = await cluster.approve(which);
         if (options.json === true) printJson({ type: 'approved', ...approved });
         else print(renderApproved(approved));
       });
     });
-  withShared(program.command('leave').description('leave the cluster'), basis)
+  withShared(program.command('leave').description('leave the cluster'))
     .option('--end', 'end the cluster that this machine created, for all its members')
-    .action(async ({ end = false, ...options }: Shared & { readonly end?: boolean }) => {
+    .action(async ({ end = false, ...options }) => {
       await withAny(options, async (cluster) => {
         const left = await cluster.leave(end);
         const { freed } = left;
@@ -201,11 +145,6 @@ function addMemberCommands(basis: CommandBasis): void {
         if (freed.length > 0) print([renderFreed({ freed })]);
       });
     });
-}
-
-/** Options of every command that asks a daemon or reads its files. */
-export function withShared(command: Command, { dataOption, jsonOption }: CommandBasis): Command {
-  return command.addOption(dataOption()).addOption(jsonOption());
 }
 
 /** Uses the running daemon. */

@@ -6,8 +6,8 @@
  * The scripts know no command or option, so they stay right after an upgrade.
  */
 
-import { Argument, type Command, type Option } from 'commander';
-import type { CommandBasis } from './cluster-commands.ts';
+import { Argument, type Command, type CommandUnknownOpts, type Option } from 'commander';
+import { print } from './format.ts';
 
 const scripts = {
   bash: `_quantd() {
@@ -40,11 +40,11 @@ export const TYPES: readonly string[] =
   IQ3_S IQ3_XS IQ3_XXS Q2_K Q2_K_S Q2_0 IQ2_M IQ2_S IQ2_XS
   IQ2_XXS TQ2_0 TQ1_0 IQ1_M IQ1_S Q1_0`.split(/\s+/);
 
-export function addCompletionsCommand({ program, print }: CommandBasis): void {
+export function addCompletionsCommand(program: Command): void {
   program
     .command('completions')
     .description('print the script with which a shell completes commands')
-    .addArgument(new Argument('<shell>', 'your shell').choices(Object.keys(scripts)))
+    .addArgument(new Argument('<shell>', 'your shell').choices(['bash', 'zsh', 'fish']))
     .addHelpText(
       'after',
       `
@@ -52,18 +52,18 @@ bash, in ~/.bashrc:               eval "$(quantd completions bash)"
 zsh, in ~/.zshrc after compinit:  eval "$(quantd completions zsh)"
 fish, once:  quantd completions fish > ~/.config/fish/completions/quantd.fish`,
     )
-    .action((shell: keyof typeof scripts) => print(scripts[shell].split('\n')));
+    .action((shell) => print(scripts[shell].split('\n')));
   program
     .command('__complete', { hidden: true })
     .argument('[words...]')
-    .action((words: string[]) => {
+    .action((words) => {
       const lines = complete(program, words);
       if (lines.length > 0) print(lines);
     });
 }
 
 /** `candidate` or `candidate:description` for the last of the words. */
-function complete(program: Command, words: readonly string[]): string[] {
+function complete(program: CommandUnknownOpts, words: readonly string[]): string[] {
   const last = words.at(-1) ?? '';
   // bash cuts `--type=Q4` into three words.
   const before = words.slice(0, -1).filter((word) => word !== '=');
@@ -82,7 +82,7 @@ function complete(program: Command, words: readonly string[]): string[] {
     .filter((word) => word.toLowerCase().startsWith(last.toLowerCase()));
 }
 
-function wordsOf(command: Command, last: string): readonly string[] {
+function wordsOf(command: CommandUnknownOpts, last: string): readonly string[] {
   const help = command.createHelp();
   if (last.startsWith('-')) {
     const options = help.visibleOptions(command);
@@ -94,7 +94,10 @@ function wordsOf(command: Command, last: string): readonly string[] {
   ];
 }
 
-function valuesOf({ long, argChoices = [] }: Option, command: Command): readonly string[] {
+function valuesOf(
+  { long, argChoices = [] }: Option,
+  command: CommandUnknownOpts,
+): readonly string[] {
   if (long !== '--type') return argChoices;
   return command.name() === 'convert' ? FLOAT_TYPES : TYPES;
 }

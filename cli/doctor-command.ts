@@ -1,36 +1,31 @@
 /** `quantd doctor`: what is wrong with this machine, and what to type. Read next: doctor.ts. */
 
 import { resolve } from 'node:path';
-import { Argument } from 'commander';
-import { AREAS, type Area } from '../proto/doctor.ts';
+import { Argument, type Command } from 'commander';
+import { AREAS } from '../proto/doctor.ts';
 import { exitCodes } from '../proto/fault.ts';
-import { type CommandBasis, type Shared, withShared } from './cluster-commands.ts';
 import { dataDirectory } from './daemon.ts';
 import { examine, renderFindings } from './doctor.ts';
-import { type HubOptions, hubOf, withHubOptions } from './source-options.ts';
+import { print, printJson } from './format.ts';
+import { withShared } from './shared-options.ts';
+import { hubOf, withHubOptions } from './source-options.ts';
 
-interface DoctorOptions extends Shared, HubOptions {
-  readonly out?: string;
-}
-
-export function addDoctorCommand(basis: CommandBasis): void {
-  const command = basis.program
+export function addDoctorCommand(program: Command): void {
+  const command = program
     .command('doctor')
     .description('check this machine, and say how to mend what is wrong')
     .addArgument(new Argument('[areas...]', 'check only these').choices(AREAS))
     .option('--out <dir>', 'also check this folder for outputs')
     .addHelpText('after', '\nIt changes nothing, and exits with 3 if it finds a fault.');
-  withShared(withHubOptions(command), basis).action(
-    async (named: Area[], options: DoctorOptions) => {
-      const areas = AREAS.filter((area) => named.length === 0 || named.includes(area));
-      const findings = await examine(areas, {
-        dataDirectory: dataDirectory(options.data),
-        out: options.out === undefined ? undefined : resolve(options.out),
-        hub: hubOf(options),
-      });
-      if (options.json !== true) basis.print(renderFindings(findings));
-      else for (const finding of findings) basis.printJson({ type: 'check', ...finding });
-      if (findings.some(({ level }) => level === 'fault')) process.exitCode = exitCodes.environment;
-    },
-  );
+  withShared(withHubOptions(command)).action(async (named, options) => {
+    const areas = AREAS.filter((area) => named.length === 0 || named.includes(area));
+    const findings = await examine(areas, {
+      dataDirectory: dataDirectory(options.data),
+      out: options.out === undefined ? undefined : resolve(options.out),
+      hub: hubOf(options),
+    });
+    if (options.json !== true) print(renderFindings(findings));
+    else for (const finding of findings) printJson({ type: 'check', ...finding });
+    if (findings.some(({ level }) => level === 'fault')) process.exitCode = exitCodes.environment;
+  });
 }

@@ -6,6 +6,7 @@
 
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { Command, OptionValues } from 'commander';
 import type { Status } from '../proto/api.ts';
 import type { ClusterView } from '../proto/cluster.ts';
 import { exitCodes, FaultError } from '../proto/fault.ts';
@@ -14,28 +15,44 @@ import { type ClusterClient, clusterClient } from './cluster-client.ts';
 import { renderChange } from './cluster-view.ts';
 import { bundledDaemon, dataDirectory, readiness, startDaemon } from './daemon.ts';
 import { commandFaults } from './faults.ts';
-import type { Printer } from './format.ts';
+import { print, printJson } from './format.ts';
 import { HelpLines } from './help-lines.ts';
-import { type HubOptions, hubOf } from './source-options.ts';
+import { collect } from './option-values.ts';
+import { dataOption, jsonOption, type None, type OptionsOf } from './shared-options.ts';
+import { hubOf, withHubOptions } from './source-options.ts';
 
-export interface ForegroundOptions extends HubOptions {
-  readonly data?: string;
-  readonly name?: string;
-  readonly ram?: string;
-  readonly disk?: string;
-  readonly threads?: string;
+export function withMachineOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  return withHubOptions(command)
+    .addOption(dataOption())
+    .option('--name <name>', 'name of this machine')
+    .option('--lan', 'accept connections from the private networks of this machine')
+    .option(
+      '--listen <address>',
+      'accept connections at this address: HOST:PORT (repeatable)',
+      collect,
+    )
+    .option(
+      '--announce <address>',
+      'another address that leads here, such as that of the host of a container: HOST:PORT (repeatable)',
+      collect,
+    )
+    .option('--internet', 'let machines in other homes find this one, through a public directory')
+    .option('--dht <node>', 'use your own directory instead: HOST:PORT (repeatable)', collect)
+    .option('--ram <size>', 'memory to offer, such as 8GiB')
+    .option('--disk <size>', 'disk space to offer, such as 50GiB (default: half of the free space)')
+    .option('--threads <n>', 'worker threads; with 0 it computes nothing for others')
+    .addOption(jsonOption());
+}
+
+export interface ForegroundOptions extends OptionsOf<typeof withMachineOptions<[], None>> {
   readonly repeat?: string;
-  readonly lan?: boolean;
   /** Commander sets this to false for --no-invite. */
   readonly invite?: boolean;
   readonly newIdentity?: boolean;
-  readonly listen?: readonly string[];
-  readonly announce?: readonly string[];
-  readonly internet?: boolean;
   /** For join the words; for up whether to show some. */
   readonly word?: string | boolean;
-  readonly dht?: readonly string[];
-  readonly json?: boolean;
 }
 
 export interface Foreground {
@@ -130,8 +147,7 @@ function killedBy(signal: NodeJS.Signals | null): string {
  */
 export async function followCluster(
   { client, cluster, ended, isWorker, stop }: Foreground,
-  { json = false }: ForegroundOptions,
-  printer: Printer,
+  { json = false }: { readonly json?: boolean },
   first?: ClusterView,
 ): Promise<number> {
   let isOver = false;
@@ -140,13 +156,13 @@ export async function followCluster(
   };
   ended.then(over, over);
   let before = first;
-  const helping = await HelpLines.open(client, printer, json);
+  const helping = await HelpLines.open(client, json);
   try {
     while (!isOver) {
       const after = await cluster.view().catch(() => undefined);
       await helping.look();
       if (after !== undefined) {
-        tellChange(before, after, json, printer);
+        tellChange(before, after, json);
         if (isWorker && hasLeft(before, after)) {
           stop();
           await ended;
@@ -163,15 +179,10 @@ export async function followCluster(
   }
 }
 
-function tellChange(
-  before: ClusterView | undefined,
-  after: ClusterView,
-  json: boolean,
-  printer: Printer,
-): void {
+function tellChange(before: ClusterView | undefined, after: ClusterView, json: boolean): void {
   const lines = renderChange(before, after);
-  if (lines.length > 0 && json) printer.printJson({ type: 'cluster', ...after });
-  else if (lines.length > 0) printer.print(lines);
+  if (lines.length > 0 && json) printJson({ type: 'cluster', ...after });
+  else if (lines.length > 0) print(lines);
 }
 
 function hasLeft(before: ClusterView | undefined, { state }: ClusterView): boolean {

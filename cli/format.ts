@@ -1,5 +1,6 @@
 /** Format: numbers with their units, tables, and the way of every line to the terminal. */
 
+import { EVENT_VERSION } from '../proto/api.ts';
 import { printable } from '../proto/written-text.ts';
 
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
@@ -71,7 +72,10 @@ export function tableText(raw: readonly (readonly string[])[], right: readonly n
   );
 }
 
-export interface Printer {
-  print(lines: readonly string[]): void;
-  printJson(value: object): void;
+export function print(lines: readonly string[]): void {
+  writeLines(process.stdout, lines);
+}
+
+export function printJson(value: object): void {
+  process.stdout.write(`${JSON.stringify({ v: EVENT_VERSION, ...value })}\n`);
 }

@@ -6,45 +6,14 @@
 
 import { basename, join, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
-import type { GgufRequest } from '../proto/gguf-requests.ts';
-import type { ConnectOptions } from './daemon.ts';
 import { collect, partBytes, wholeNumber } from './option-values.ts';
+import { withDaemonOptions } from './shared-options.ts';
+import { submit } from './submit.ts';
 
-type Shared = ConnectOptions & { json?: boolean };
-interface SplitOptions extends Shared {
-  out: string;
-  splitMaxTensors?: number;
-  splitMaxSize?: number;
-  // Commander sets this to false for --no-tensor-first-split.
-  tensorFirstSplit: boolean;
-  dryRun?: boolean;
-  overwrite?: boolean;
-}
-interface MergeOptions extends Shared {
-  out: string;
-  overwrite?: boolean;
-}
-interface RetouchOptions extends Shared {
-  out?: string;
-  inPlace?: boolean;
-  set: string[];
-  remove: string[];
-  name?: string;
-  chatTemplate?: string;
-  force?: boolean;
-  overwrite?: boolean;
-}
-
-interface GgufTools {
-  /** Adds what every command that needs a daemon takes. */
-  readonly withDaemonOptions: (command: Command) => Command;
-  readonly run: (options: Shared, request: GgufRequest) => Promise<void>;
-}
-
-export function addGgufCommands(program: Command, { withDaemonOptions, run }: GgufTools): void {
-  withDaemonOptions(splitCommand(program)).action((file: string, options: SplitOptions) => {
+export function addGgufCommands(program: Command): void {
+  withDaemonOptions(splitCommand(program)).action((file, options) => {
     const { splitMaxTensors: maxTensors, splitMaxSize: maxBytes } = options;
-    return run(options, {
+    return submit(options, {
       kind: 'split',
       source: resolve(file),
       out: prefixOf(file, options.out),
@@ -55,8 +24,8 @@ export function addGgufCommands(program: Command, { withDaemonOptions, run }: Gg
       overwrite: options.overwrite ?? false,
     });
   });
-  withDaemonOptions(mergeCommand(program)).action((file: string, options: MergeOptions) =>
-    run(options, {
+  withDaemonOptions(mergeCommand(program)).action((file, options) =>
+    submit(options, {
       kind: 'merge',
       source: resolve(file),
       out: resolve(options.out),
@@ -64,26 +33,26 @@ export function addGgufCommands(program: Command, { withDaemonOptions, run }: Gg
     }),
   );
   const retouch = withDaemonOptions(retouchCommand(program));
-  retouch.action((file: string, options: RetouchOptions) => {
+  retouch.action((file, options) => {
     const { out, name, chatTemplate } = options;
     if (out === undefined && options.inPlace !== true) {
       retouch.error("error: one of '--out <file>' and '--in-place' is needed");
     }
-    return run(options, {
+    return submit(options, {
       kind: 'retouch',
       source: resolve(file),
-      ...(out === undefined ? {} : { out: resolve(out) }),
+      out: out === undefined ? undefined : resolve(out),
       set: options.set,
       remove: options.remove,
       name,
-      ...(chatTemplate === undefined ? {} : { chatTemplate: resolve(chatTemplate) }),
+      chatTemplate: chatTemplate === undefined ? undefined : resolve(chatTemplate),
       force: options.force ?? false,
       overwrite: options.overwrite ?? false,
     });
   });
 }
 
-function splitCommand(program: Command): Command {
+function splitCommand(program: Command) {
   return program
     .command('split')
     .description('split a GGUF into parts, as llama-gguf-split does')
@@ -109,7 +78,7 @@ function splitCommand(program: Command): Command {
     );
 }
 
-function mergeCommand(program: Command): Command {
+function mergeCommand(program: Command) {
   return program
     .command('merge')
     .description('join the parts of a split GGUF')
@@ -119,7 +88,7 @@ function mergeCommand(program: Command): Command {
     .addHelpText('after', '\nThe parts stay, so the disk needs room for a second copy.');
 }
 
-function retouchCommand(program: Command): Command {
+function retouchCommand(program: Command) {
   return program
     .command('retouch')
     .description('change metadata of a GGUF; its tensors are copied as they are')

@@ -1,17 +1,20 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { HelpView } from '../proto/api.ts';
 import type { Client } from './client.ts';
+import { printJson } from './format.ts';
 import { HelpLines } from './help-lines.ts';
 import { helpText } from './status-view.ts';
 
 const nas: HelpView = { machine: 'nas', steps: 0, sourceBytes: 0, outputs: 0 };
 
+vi.mock('./format.ts', { spy: true });
+
 test('a daemon says when it begins to work for a machine, and when that is over', async () => {
   const answers: HelpView[][] = [[], [nas], [{ ...nas, steps: 480 }], []];
   const client = { status: async () => ({ helps: answers.shift() }) } as unknown as Client;
   const said: object[] = [];
-  const printer = { print: () => undefined, printJson: (value: object) => said.push(value) };
-  const lines = await HelpLines.open(client, printer, true);
+  vi.mocked(printJson).mockImplementation((value) => said.push(value));
+  const lines = await HelpLines.open(client, true);
   for (const _ of [...answers]) await lines.look();
   expect(said).toEqual([
     { type: 'helps', helps: [nas] },

@@ -7,32 +7,25 @@
 import type { HelpView } from '../proto/api.ts';
 import { printable } from '../proto/written-text.ts';
 import type { Client } from './client.ts';
-import type { Printer } from './format.ts';
+import { print, printJson } from './format.ts';
 import { makeBar } from './run-command.ts';
 import { helpText } from './status-view.ts';
 
 export class HelpLines {
   readonly #client: Client;
-  readonly #printer: Printer;
   readonly #json: boolean;
   readonly #bar: Awaited<ReturnType<typeof makeBar>>;
   #helps: readonly HelpView[] = [];
 
-  private constructor(
-    client: Client,
-    printer: Printer,
-    json: boolean,
-    bar: Awaited<ReturnType<typeof makeBar>>,
-  ) {
+  private constructor(client: Client, json: boolean, bar: Awaited<ReturnType<typeof makeBar>>) {
     this.#client = client;
-    this.#printer = printer;
     this.#json = json;
     this.#bar = bar;
   }
 
-  static async open(client: Client, printer: Printer, json: boolean): Promise<HelpLines> {
+  static async open(client: Client, json: boolean): Promise<HelpLines> {
     const bar = json ? undefined : await makeBar({ err: process.stderr });
-    return new HelpLines(client, printer, json, bar);
+    return new HelpLines(client, json, bar);
   }
 
   /** Asks the daemon, and prints for whom it begins or ends to work. Other lines may follow until `draw`. */
@@ -45,13 +38,13 @@ export class HelpLines {
     const over = without(before, this.#helps);
     const begun = without(this.#helps, before);
     if (over.length + begun.length === 0) return;
-    if (this.#json) this.#printer.printJson({ type: 'helps', helps: this.#helps });
+    if (this.#json) printJson({ type: 'helps', helps: this.#helps });
     else {
       const ends = over.map((help) => `has worked for ${helpText(help)}`);
       // At a terminal `draw` says for whom it works.
       const begins =
         this.#bar === undefined ? begun.map(({ machine }) => `works for ${machine}`) : [];
-      if (ends.length + begins.length > 0) this.#printer.print([...ends, ...begins]);
+      if (ends.length + begins.length > 0) print([...ends, ...begins]);
     }
   }
 

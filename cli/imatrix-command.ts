@@ -6,27 +6,13 @@
 
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
-import type { MakeImatrixRequest } from '../proto/requests.ts';
-import {
-  type CalibrationOptions,
-  calibrationOf,
-  withCalibrationOptions,
-} from './calibration-options.ts';
+import { calibrationOf, withCalibrationOptions } from './calibration-options.ts';
 import { givenFile, paths } from './option-values.ts';
-import type { Loose } from './quantize-command.ts';
-import { type SourceOptions, sourceFields, withSourceOptions } from './source-options.ts';
+import { withQueueOptions } from './shared-options.ts';
+import { sourceFields, withSourceOptions } from './source-options.ts';
+import { submit } from './submit.ts';
 
-export interface ImatrixOptions extends CalibrationOptions, SourceOptions {
-  out?: string;
-  format: 'gguf' | 'dat';
-  inFile: string[];
-  showStatistics?: boolean;
-  shareCalibration?: true;
-  overwrite?: boolean;
-}
-
-/** The command without its action, which is the caller's. */
-export function addImatrixCommand(program: Command): Command {
+export function addImatrixCommand(program: Command): void {
   const command = program
     .command('imatrix')
     .description('measure an importance matrix, or merge several')
@@ -42,36 +28,30 @@ export function addImatrixCommand(program: Command): Command {
     .option('--show-statistics', 'print statistics of the importance of each tensor')
     .option('--share-calibration', 'let the file name your texts')
     .option('--overwrite', 'replace the file')
-    .option('--yes', 'do not ask anything, as for the other commands');
-  return withSourceOptions(withCalibrationOptions(command)).addHelpText(
-    'after',
-    '\nWithout --calibration and --in-file it measures with the text that comes with quantd.',
-  );
-}
-
-export function imatrixRequest(
-  given: string | undefined,
-  options: ImatrixOptions,
-  command: Command,
-): Loose<MakeImatrixRequest> {
-  const calibration = calibrationOf(options, options.inFile.length === 0, command);
-  // If matrices are only merged, the first stands for SOURCE.
-  const source = given ?? (calibration === undefined ? options.inFile[0] : undefined);
-  if (source === undefined) command.error("error: missing required argument 'source'");
-  const isOnlyShown = calibration === undefined && options.showStatistics === true;
-  if (options.out === undefined && !isOnlyShown) {
-    command.error("error: required option '-o, --out <file>' not specified");
-  }
-  return {
-    kind: 'imatrix',
-    ...sourceFields(source, options),
-    out: options.out === undefined ? undefined : resolve(options.out),
-    format: options.format,
-    inFiles: options.inFile.map(givenFile),
-    showStatistics: options.showStatistics ?? false,
-    overwrite: options.overwrite ?? false,
-    calibration,
-    shareCalibration: options.shareCalibration,
-    name: undefined,
-  };
+    .option('--yes', 'do not ask anything, as for the other commands')
+    .addHelpText(
+      'after',
+      '\nWithout --calibration and --in-file it measures with the text that comes with quantd.',
+    );
+  withQueueOptions(withSourceOptions(withCalibrationOptions(command))).action((given, options) => {
+    const calibration = calibrationOf(options, options.inFile.length === 0, command);
+    // If matrices are only merged, the first stands for SOURCE.
+    const source = given ?? (calibration === undefined ? options.inFile[0] : undefined);
+    if (source === undefined) return command.error("error: missing required argument 'source'");
+    const isOnlyShown = calibration === undefined && options.showStatistics === true;
+    if (options.out === undefined && !isOnlyShown) {
+      command.error("error: required option '-o, --out <file>' not specified");
+    }
+    return submit(options, {
+      kind: 'imatrix',
+      ...sourceFields(source, options),
+      out: options.out === undefined ? undefined : resolve(options.out),
+      format: options.format,
+      inFiles: options.inFile.map(givenFile),
+      showStatistics: options.showStatistics ?? false,
+      overwrite: options.overwrite ?? false,
+      calibration,
+      shareCalibration: options.shareCalibration,
+    });
+  });
 }

@@ -18,7 +18,7 @@ import {
   followCluster,
   startForeground,
 } from './foreground.ts';
-import type { Printer } from './format.ts';
+import { print, printJson } from './format.ts';
 import { readInput, readPasted } from './read-text.ts';
 import { mountedPath } from './windows-path.ts';
 
@@ -28,7 +28,7 @@ const SIGNAL_MS = 100;
 const PATIENCE_MS = 8000;
 
 export interface JoinOptions extends ForegroundOptions {
-  readonly nearby?: boolean;
+  readonly nearby?: true;
   readonly at?: readonly string[];
 }
 
@@ -36,11 +36,7 @@ export interface JoinOptions extends ForegroundOptions {
  * @param words the token, as one word or as several if line breaks have split it; `-` reads it from
  *   standard input; without words the membership resumes
  */
-export async function runJoin(
-  words: readonly string[],
-  options: JoinOptions,
-  printer: Printer,
-): Promise<number> {
+export async function runJoin(words: readonly string[], options: JoinOptions): Promise<number> {
   const token = words.join('') === '-' ? await readInvite() : words.join(' ');
   const mounted = mountedPath(token);
   if (mounted !== undefined) {
@@ -62,19 +58,19 @@ export async function runJoin(
     // The daemon keeps running where it was started.
     const cluster = clusterClient(running.client);
     await checkDirectory(cluster, options);
-    tell(await begin(cluster, token, options), options, printer);
+    tell(await begin(cluster, token, options), options);
     return 0;
   }
   // The coordinator can find a waiting machine only if it accepts connections.
-  const lan = options.lan === true || (options.nearby === true && options.listen === undefined);
+  const lan = options.lan ?? (options.listen === undefined ? options.nearby : undefined);
   const foreground = await startForeground({ ...options, lan }, 'join');
   let view: ClusterView;
   try {
-    const stopSaying = sayPatience(options, printer);
+    const stopSaying = sayPatience(options);
     const answer = await begin(foreground.cluster, token, options).finally(stopSaying);
-    tell(answer, options, printer);
+    tell(answer, options);
     view = await foreground.cluster.view();
-    if ('waitsFor' in answer) void tellLater(foreground, options, printer);
+    if ('waitsFor' in answer) void tellLater(foreground, options);
   } catch (error) {
     // A signal may have ended the daemon before this command notices.
     await delay(SIGNAL_MS);
@@ -83,7 +79,7 @@ export async function runJoin(
     await foreground.ended;
     throw error;
   }
-  return followCluster(foreground, options, printer, view);
+  return followCluster(foreground, options, view);
 }
 
 function whyNoNewIdentity(
@@ -115,26 +111,22 @@ function readInvite(): Promise<string> {
 }
 
 /** Prints after a while that the daemon is still trying. @returns what cancels that */
-function sayPatience({ json }: JoinOptions, printer: Printer): () => void {
+function sayPatience({ json }: JoinOptions): () => void {
   const timer = setTimeout(() => {
     const text = 'still calling the other machine; some routers let it through after a minute only';
-    if (json !== true) printer.print([text]);
+    if (json !== true) print([text]);
   }, PATIENCE_MS);
   return () => clearTimeout(timer);
 }
 
 /** Prints "joined" when the coordinator has answered. */
-async function tellLater(
-  { cluster, isEnding }: Foreground,
-  options: JoinOptions,
-  printer: Printer,
-): Promise<void> {
+async function tellLater({ cluster, isEnding }: Foreground, options: JoinOptions): Promise<void> {
   while (!isEnding()) {
     await delay(ASK_AGAIN_MS, undefined, { ref: false });
     // The daemon is ending, and the command ends with it.
     const answer = await cluster.resume().catch(() => undefined);
     if (answer === undefined) return;
-    if (answer.waitsFor === undefined) return tell(answer, options, printer);
+    if (answer.waitsFor === undefined) return tell(answer, options);
   }
 }
 
@@ -149,15 +141,15 @@ async function begin(
   return cluster.view();
 }
 
-function tell(answer: Joined | ClusterView, { json, word }: JoinOptions, printer: Printer): void {
+function tell(answer: Joined | ClusterView, { json, word }: JoinOptions): void {
   const isWaiting = 'state' in answer;
   const isJoined = !isWaiting && answer.waitsFor === undefined;
   if (json === true) {
-    printer.printJson({
+    printJson({
       type: isWaiting ? 'nearby' : isJoined ? 'joined' : 'waiting',
       ...answer,
     });
-  } else printer.print(isWaiting ? waitingText(answer, word) : joinedText(answer));
+  } else print(isWaiting ? waitingText(answer, word) : joinedText(answer));
 }
 
 function waitingText(

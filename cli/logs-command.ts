@@ -6,26 +6,21 @@
 
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { Command } from 'commander';
 import { exitCodes } from '../proto/fault.ts';
 import { LOG_FOLDER, type LogEntry } from '../proto/log-entry.ts';
-import type { CommandBasis, Shared } from './cluster-commands.ts';
 import { dataDirectory } from './daemon.ts';
-import { writeLines } from './format.ts';
+import { print, printJson, writeLines } from './format.ts';
 import { LogReader } from './log-reader.ts';
 import { wholeNumber } from './option-values.ts';
+import { dataOption, jsonOption } from './shared-options.ts';
 
 // Soon enough for a person who waits.
 const FOLLOW_INTERVAL_MS = 250;
 /** Enough to tell two runs apart by the digits that machines name them by. */
 const RUN_CHARACTERS_MAX = 8;
 
-interface LogsOptions extends Shared {
-  readonly follow?: boolean;
-  readonly lines?: number;
-}
-
-export function addLogsCommand(basis: CommandBasis): void {
-  const { program, dataOption, jsonOption } = basis;
+export function addLogsCommand(program: Command): void {
   program
     .command('logs')
     .description('show the log of the daemon')
@@ -37,31 +32,26 @@ export function addLogsCommand(basis: CommandBasis): void {
       'after',
       '\nQUANTD_LOG=peers, set where a daemon starts, adds every message between machines.',
     )
-    .action((options: LogsOptions) => showLogs(options, basis));
-}
-
-async function showLogs(
-  { data, json, follow = false, lines = Number.POSITIVE_INFINITY }: LogsOptions,
-  { print, printJson }: CommandBasis,
-): Promise<void> {
-  const show = (entries: readonly LogEntry[]): void => {
-    if (json === true) for (const entry of entries) printJson({ type: 'log', ...entry });
-    else if (entries.length > 0) print(entries.flatMap(renderEntry));
-  };
-  const directory = join(dataDirectory(data), LOG_FOLDER);
-  const reader = new LogReader(directory);
-  const first = await reader.read();
-  if (first === undefined) {
-    const hint = follow
-      ? 'waiting for a daemon to start'
-      : 'quantd up writes one, and so does any run';
-    writeLines(process.stderr, [`there is no log in ${directory} yet`, `  hint: ${hint}`]);
-    process.exitCode = follow ? 0 : exitCodes.environment;
-  } else show(first.slice(Math.max(0, first.length - lines)));
-  while (follow) {
-    await delay(FOLLOW_INTERVAL_MS);
-    show((await reader.read()) ?? []);
-  }
+    .action(async ({ data, json, follow = false, lines = Number.POSITIVE_INFINITY }) => {
+      const show = (entries: readonly LogEntry[]): void => {
+        if (json === true) for (const entry of entries) printJson({ type: 'log', ...entry });
+        else if (entries.length > 0) print(entries.flatMap(renderEntry));
+      };
+      const directory = join(dataDirectory(data), LOG_FOLDER);
+      const reader = new LogReader(directory);
+      const first = await reader.read();
+      if (first === undefined) {
+        const hint = follow
+          ? 'waiting for a daemon to start'
+          : 'quantd up writes one, and so does any run';
+        writeLines(process.stderr, [`there is no log in ${directory} yet`, `  hint: ${hint}`]);
+        process.exitCode = follow ? 0 : exitCodes.environment;
+      } else show(first.slice(Math.max(0, first.length - lines)));
+      while (follow) {
+        await delay(FOLLOW_INTERVAL_MS);
+        show((await reader.read()) ?? []);
+      }
+    });
 }
 
 /** `TIME LEVEL MACHINE RUN TEXT`; further lines of a text are indented. */

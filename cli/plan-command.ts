@@ -5,7 +5,6 @@
  */
 
 import { createInterface } from 'node:readline';
-import type { Command } from 'commander';
 import type { RunEvent } from '../proto/api.ts';
 import type { RunEstimate } from '../proto/estimate.ts';
 import { exitCodes } from '../proto/fault.ts';
@@ -17,36 +16,7 @@ import type {
 } from '../proto/requests.ts';
 import type { Client } from './client.ts';
 import { bytesText, secondsText, writeLines } from './format.ts';
-import {
-  type Loose,
-  type QuantizeOptions,
-  quantizeRequest,
-  withDiskOptions,
-  withRecipeOptions,
-} from './quantize-command.ts';
 import { type Screen, showEvents, showRun } from './run-command.ts';
-
-export interface PlanOptions extends Omit<QuantizeOptions, 'out'> {
-  out?: string;
-}
-
-/** The command without its action, which is the caller's. */
-export function addPlanCommand(program: Command): Command {
-  const command = program
-    .command('plan')
-    .description('estimate the time, memory and disk that a run takes on each machine');
-  return withDiskOptions(withRecipeOptions(command))
-    .option('-o, --out <dir>', 'where the outputs would go (default: here)')
-    .addHelpText('after', '\nIt writes nothing, and exits with 3 if the run does not fit.');
-}
-
-export function planRequest(
-  source: string,
-  { out = '.', ...options }: PlanOptions,
-  command: Command,
-): Loose<QuantizeRequest> {
-  return { ...quantizeRequest(source, { ...options, out }, command), dryRun: true };
-}
 
 const RELEASE_HAS = 'the files below and the matrix, model card, checksums, signed lockfile';
 

@@ -13,19 +13,11 @@ import type { Client } from './client.ts';
 import { countedText, writeLines } from './format.ts';
 import { isAnsweredYes, type Terminal } from './plan-command.ts';
 import { showRun } from './run-command.ts';
-import { type HubOptions, hubOf, withHubOptions } from './source-options.ts';
+import { withDaemonOptions } from './shared-options.ts';
+import { hubOf, withHubOptions } from './source-options.ts';
+import { submit } from './submit.ts';
 
-export interface PublishOptions extends HubOptions {
-  repo: string;
-  yes?: boolean;
-  dryRun?: boolean;
-  private?: boolean;
-  prune?: true;
-  shareCalibration?: true;
-}
-
-/** The command without its action, which is the caller's. */
-export function addPublishCommand(program: Command): Command {
+export function addPublishCommand(program: Command): void {
   const command = program
     .command('publish')
     .description('send a release to a hub, in one commit')
@@ -38,26 +30,26 @@ export function addPublishCommand(program: Command): Command {
     .option(
       '--share-calibration',
       'also send your calibration texts, and files that name them, if an earlier version has put them there',
+    )
+    .addHelpText(
+      'after',
+      '\nFiles that are in the repository already are not sent again, also after an interruption.' +
+        '\nOutputs that quantd release --leave has left on other machines are sent from there.',
     );
-  return withHubOptions(command).addHelpText(
-    'after',
-    '\nFiles that are in the repository already are not sent again, also after an interruption.' +
-      '\nOutputs that quantd release --leave has left on other machines are sent from there.',
-  );
-}
-
-export function publishRequest(folder: string, options: PublishOptions): PublishRequest {
-  return {
-    kind: 'publish',
-    folder: resolve(folder),
-    repository: options.repo,
-    confirmed: options.yes === true && options.dryRun !== true,
-    dryRun: options.dryRun ?? false,
-    private: options.private ?? false,
-    ...(options.shareCalibration === undefined ? {} : { shareCalibration: true }),
-    prune: options.prune,
-    hub: hubOf(options),
-  };
+  withDaemonOptions(withHubOptions(command)).action((folder, options) => {
+    const request: PublishRequest = {
+      kind: 'publish',
+      folder: resolve(folder),
+      repository: options.repo,
+      confirmed: options.yes === true && options.dryRun !== true,
+      dryRun: options.dryRun ?? false,
+      private: options.private ?? false,
+      shareCalibration: options.shareCalibration,
+      prune: options.prune,
+      hub: hubOf(options),
+    };
+    return submit(options, request, showPublish);
+  });
 }
 
 /** A person at a terminal sees the list first, and is asked. @returns the exit code */

@@ -1,5 +1,5 @@
 /**
- * Quantize command: makes GGUFs of a checkpoint or of another GGUF.
+ * Quantize, plan and convert: the commands that make GGUFs of a checkpoint or of another GGUF.
  *
  *   arguments ──▶ QuantizeRequest ──▶ the daemon
  */
@@ -7,12 +7,8 @@
 import { statSync } from 'node:fs';
 import { basename, dirname, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
-import type { GivenMetadata, QuantizeRequest } from '../proto/requests.ts';
-import {
-  type CalibrationOptions,
-  calibrationOf,
-  withCalibrationOptions,
-} from './calibration-options.ts';
+import type { QuantizeRequest } from '../proto/requests.ts';
+import { calibrationOf, withCalibrationOptions } from './calibration-options.ts';
 import {
   collect,
   givenFile,
@@ -24,50 +20,18 @@ import {
   tensorTypes,
   wholeNumber,
 } from './option-values.ts';
-import { type SourceOptions, sourceFields, withSourceOptions } from './source-options.ts';
+import { showPlan } from './plan-command.ts';
+import { type OptionsOf, withDaemonOptions, withQueueOptions } from './shared-options.ts';
+import { sourceFields, withSourceOptions } from './source-options.ts';
+import { submit } from './submit.ts';
 
-export interface QuantizeOptions extends CalibrationOptions, SourceOptions {
-  type: string[];
-  recipe?: string;
-  out: string;
-  name?: string;
-  overwrite?: boolean;
-  tensorType: string[];
-  tensorTypeFile: string[];
-  outputTensorType?: string;
-  tokenEmbeddingType?: string;
-  leaveOutputTensor?: boolean;
-  pure?: boolean;
-  allowRequantize?: boolean;
-  keepSplit?: boolean;
-  splitMaxTensors?: number;
-  splitMaxSize?: number;
-  pruneLayers: number[];
-  imatrix?: string;
-  includeWeights: string[];
-  excludeWeights: string[];
-  overrideKv: string[];
-  metadata?: GivenMetadata;
-  dryRun?: boolean;
-  plan?: boolean;
-  compat?: string;
-  shareCalibration?: true;
-  poolOutputs?: boolean;
-  leave?: boolean;
-}
+type QuantizeOptions = OptionsOf<typeof withRecipeOptions> & { out: string; overwrite?: true };
 
-export const SHARE_CALIBRATION =
-  'let files name your texts and matrix; a release then contains the texts';
-
-/** A request whose options may be undefined, as commander gives them. */
-export type Loose<T> = T extends unknown ? { [K in keyof T]: T[K] | undefined } : never;
-
-/** The command without its action, which is the caller's. */
-export function addQuantizeCommand(program: Command): Command {
+export function addQuantizeCommand(program: Command): void {
   const command = program
     .command('quantize')
     .description('make a GGUF of each type from a checkpoint or another GGUF');
-  return withDiskOptions(withRecipeOptions(command))
+  const quantize = withRecipeOptions(command)
     .requiredOption(
       '-o, --out <dir>',
       'directory of the outputs, or FILE.gguf for one type; what is unfinished is continued',
@@ -76,11 +40,112 @@ export function addQuantizeCommand(program: Command): Command {
     .option('--yes', 'do not ask before a run of more than ten minutes')
     .option('--dry-run', 'print the plan and its estimate, as quantd plan does; write nothing')
     .option('--plan', 'the same');
+  withQueueOptions(quantize).action((source, options) => {
+    const dryRun = options.dryRun ?? options.plan ?? false;
+    return submit(options, { ...quantizeRequest(source, options, command), dryRun });
+  });
 }
 
-/** Options that choose the disks of the outputs. */
-export function withDiskOptions(command: Command): Command {
-  return command
+export function addPlanCommand(program: Command): void {
+  const command = program
+    .command('plan')
+    .description('estimate the time, memory and disk that a run takes on each machine');
+  const plan = withRecipeOptions(command)
+    .option('-o, --out <dir>', 'where the outputs would go (default: here)')
+    .addHelpText('after', '\nIt writes nothing, and exits with 3 if the run does not fit.');
+  withDaemonOptions(plan).action((source, options) => {
+    const request = quantizeRequest(source, { out: '.', ...options }, command);
+    return submit(options, { ...request, dryRun: true }, showPlan);
+  });
+}
+
+export function addConvertCommand(program: Command): void {
+  const command = program
+    .command('convert')
+    .description('convert a checkpoint to an unquantized GGUF')
+    .argument('<source>', 'checkpoint directory, or org/name[@revision] of a hub')
+    .requiredOption('--type <type>', 'BF16, F16 or F32')
+    .requiredOption('-o, --out <file>', 'the file to make')
+    .option('--name <model>', "the model's name in metadata")
+    .option('--metadata <file>', 'JSON with values of general.*, or its file', metadataFile)
+    .option('--overwrite', 'replace the file');
+  withQueueOptions(withSourceOptions(command)).action((source, options) =>
+    submit(options, {
+      kind: 'convert',
+      ...sourceFields(source, options),
+      type: options.type,
+      out: resolve(options.out),
+      name: options.name,
+      metadata: options.metadata,
+      overwrite: options.overwrite ?? false,
+    }),
+  );
+}
+
+/** SOURCE, and every option that describes the outputs. */
+export function withRecipeOptions(command: Command) {
+  const described = command
+    .argument(
+      '<source>',
+      'checkpoint directory, a GGUF (any part of a split one), or org/name[@revision] of a hub',
+    )
+    .option('--type <types>', 'Q4_K_M,Q8_0,… (repeatable)', list, [])
+    .option('--recipe <file>', 'take the outputs from a recipe (docs/recipe.md); --type adds more')
+    .option(
+      '--name <model>',
+      "the model's name in metadata and file names (of a GGUF: in the latter)",
+    )
+    .option(
+      '--tensor-type <pattern=type>',
+      'type for the tensors whose names match (repeatable)',
+      tensorTypes,
+      [],
+    )
+    .option(
+      '--tensor-type-file <file>',
+      'the same from a file, one per line; these come first',
+      tensorTypeFile,
+      [],
+    )
+    .option('--output-tensor-type <type>', 'type of output.weight')
+    .option('--token-embedding-type <type>', 'type of token_embd.weight')
+    .option('--leave-output-tensor', 'do not quantize output.weight')
+    .option('--pure', 'use one type for all tensors, no mixtures')
+    .option('--allow-requantize', 'also quantize tensors that are already quantized')
+    .option('--keep-split', 'split the outputs like SOURCE')
+    .addOption(
+      new Option('--split-max-tensors <n>', 'split outputs into parts with this many tensors')
+        .argParser(wholeNumber(1))
+        .conflicts(['splitMaxSize', 'keepSplit']),
+    )
+    .addOption(
+      new Option('--split-max-size <size>', 'split outputs into parts of this size: 500M or 20G')
+        .argParser(partBytes)
+        .conflicts('keepSplit'),
+    )
+    .option('--prune-layers <numbers>', 'remove these layers, counted from 0: 20,21', layers, [])
+    .addOption(
+      new Option('--imatrix <file>', 'importance matrix, .gguf or .dat').conflicts('calibration'),
+    )
+    .option(
+      '--share-calibration',
+      'let files name your texts and matrix; a release then contains the texts',
+    )
+    .option('--include-weights <part>', 'entries to use, by name part (repeatable)', collect, [])
+    .option('--exclude-weights <part>', 'entries to skip, by name part (repeatable)', collect, [])
+    .option(
+      '--override-kv <key=type:value>',
+      'set metadata; int, float, bool or str (repeatable)',
+      collect,
+      [],
+    )
+    .option(
+      '--metadata <file>',
+      'JSON with values of general.*, such as {"general.author": "…"}, or its file',
+      metadataFile,
+    )
+    .option('--compat <tool>', 'llama-quantize: write the same header as that tool, too');
+  return withSourceOptions(withCalibrationOptions(described))
     .option(
       '--pool-outputs',
       'write the outputs to the disks of all machines, then collect them here',
@@ -88,79 +153,8 @@ export function withDiskOptions(command: Command): Command {
     .option('--leave', 'write them there and leave them there');
 }
 
-/** SOURCE, and every option that describes the outputs. */
-export function withRecipeOptions(command: Command): Command {
-  const described = withCalibrationOptions(
-    command
-      .argument(
-        '<source>',
-        'checkpoint directory, a GGUF (any part of a split one), or org/name[@revision] of a hub',
-      )
-      .option('--type <types>', 'Q4_K_M,Q8_0,… (repeatable)', list, [])
-      .option(
-        '--recipe <file>',
-        'take the outputs from a recipe (docs/recipe.md); --type adds more',
-      )
-      .option(
-        '--name <model>',
-        "the model's name in metadata and file names (of a GGUF: in the latter)",
-      )
-      .option(
-        '--tensor-type <pattern=type>',
-        'type for the tensors whose names match (repeatable)',
-        tensorTypes,
-        [],
-      )
-      .option(
-        '--tensor-type-file <file>',
-        'the same from a file, one per line; these come first',
-        tensorTypeFile,
-        [],
-      )
-      .option('--output-tensor-type <type>', 'type of output.weight')
-      .option('--token-embedding-type <type>', 'type of token_embd.weight')
-      .option('--leave-output-tensor', 'do not quantize output.weight')
-      .option('--pure', 'use one type for all tensors, no mixtures')
-      .option('--allow-requantize', 'also quantize tensors that are already quantized')
-      .option('--keep-split', 'split the outputs like SOURCE')
-      .addOption(
-        new Option('--split-max-tensors <n>', 'split outputs into parts with this many tensors')
-          .argParser(wholeNumber(1))
-          .conflicts(['splitMaxSize', 'keepSplit']),
-      )
-      .addOption(
-        new Option('--split-max-size <size>', 'split outputs into parts of this size: 500M or 20G')
-          .argParser(partBytes)
-          .conflicts('keepSplit'),
-      )
-      .option('--prune-layers <numbers>', 'remove these layers, counted from 0: 20,21', layers, [])
-      .addOption(
-        new Option('--imatrix <file>', 'importance matrix, .gguf or .dat').conflicts('calibration'),
-      )
-      .option('--share-calibration', SHARE_CALIBRATION)
-      .option('--include-weights <part>', 'entries to use, by name part (repeatable)', collect, [])
-      .option('--exclude-weights <part>', 'entries to skip, by name part (repeatable)', collect, [])
-      .option(
-        '--override-kv <key=type:value>',
-        'set metadata; int, float, bool or str (repeatable)',
-        collect,
-        [],
-      )
-      .option(
-        '--metadata <file>',
-        'JSON with values of general.*, such as {"general.author": "…"}, or its file',
-        metadataFile,
-      )
-      .option('--compat <tool>', 'llama-quantize: write the same header as that tool, too'),
-  );
-  return withSourceOptions(described);
-}
-
 /** `--out` may name one output as a file; an existing directory is one whatever its name ends in. */
-function placeOf({ out, type, recipe }: QuantizeOptions): {
-  out: string;
-  file: string | undefined;
-} {
+function placeOf({ out, type, recipe }: QuantizeOptions): Pick<QuantizeRequest, 'out' | 'file'> {
   const path = resolve(out);
   const isOne = type.length === 1 && recipe === undefined && /[^/]\.gguf$/.test(out);
   if (!isOne || statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) {
@@ -173,7 +167,7 @@ export function quantizeRequest(
   source: string,
   options: QuantizeOptions,
   command: Command,
-): Loose<QuantizeRequest> {
+): Omit<QuantizeRequest, 'dryRun'> {
   return {
     kind: 'quantize',
     ...sourceFields(source, options),
@@ -199,7 +193,6 @@ export function quantizeRequest(
     excludeWeights: options.excludeWeights,
     overrideKv: options.overrideKv,
     metadata: options.metadata,
-    dryRun: options.dryRun === true || options.plan === true,
     compat: options.compat,
     assembly: options.leave === true ? 'left' : options.poolOutputs === true ? 'pooled' : undefined,
   };

@@ -4,20 +4,17 @@
  *   arguments ──▶ daemon ──▶ RecipeReport, text or list (recipe-view.ts), or one JSON object
  */
 
+import type { Command } from 'commander';
 import type { RecipeListing, RecipeReport, ShippedRecipe } from '../proto/recipe-report.ts';
-import { type CommandBasis, withShared } from './cluster-commands.ts';
-import { type ConnectOptions, connect } from './daemon.ts';
+import { connect } from './daemon.ts';
 import { renderFault } from './fault-view.ts';
-import { writeLines } from './format.ts';
+import { print, printJson, writeLines } from './format.ts';
 import { givenFile } from './option-values.ts';
 import { renderRecipe, renderRecipes } from './recipe-view.ts';
-import { type HubOptions, sourceFields, withHubOptions } from './source-options.ts';
+import { withShared } from './shared-options.ts';
+import { sourceFields, withHubOptions } from './source-options.ts';
 
-type Shared = ConnectOptions & { readonly json?: boolean };
-type CheckOptions = Shared & HubOptions & { readonly source?: string };
-
-export function addRecipeCommands(basis: CommandBasis): void {
-  const { program } = basis;
+export function addRecipeCommands(program: Command): void {
   const recipe = program.command('recipe').description('check a recipe, or show the built-in ones');
   const checking = recipe
     .command('check')
@@ -27,52 +24,39 @@ export function addRecipeCommands(basis: CommandBasis): void {
       '--source <source>',
       'print the type of every tensor of this checkpoint, GGUF, or org/name[@revision] of a hub',
     );
-  withShared(withHubOptions(checking), basis).action((file: string, options: CheckOptions) =>
-    check(file, options, basis),
-  );
+  withShared(withHubOptions(checking)).action(async (given, options) => {
+    const request = {
+      recipe: givenFile(given),
+      ...(options.source === undefined ? {} : sourceFields(options.source, options)),
+    };
+    const { client } = await connect(options);
+    const report = (await client.ask('POST', '/v1/recipes/check', request)) as RecipeReport;
+    if (options.json === true) printJson({ type: 'recipe', ...report });
+    else {
+      print(renderRecipe(report));
+      const lines = report.faults.flatMap(renderFault);
+      if (lines.length > 0) writeLines(process.stderr, lines);
+    }
+    process.exitCode = report.faults[0]?.exit ?? 0;
+  });
   withShared(
     recipe
       .command('show')
       .description('print the recipe of a type, as a start for your own')
       .argument('<type>', 'Q4_K_M'),
-    basis,
-  ).action((ftype: string, options: Shared) => show(ftype, options, basis));
-  withShared(recipe.command('list').description('list the built-in recipes'), basis).action(
-    (options: Shared) => list(options, basis),
+  ).action(async (ftype, options) => {
+    const { client } = await connect(options);
+    const shipped = (await client.ask('POST', '/v1/recipes/show', { ftype })) as ShippedRecipe;
+    if (options.json === true) printJson({ type: 'recipe-text', ...shipped });
+    // Exact bytes, since people save this as a file.
+    else process.stdout.write(shipped.text);
+  });
+  withShared(recipe.command('list').description('list the built-in recipes')).action(
+    async (options) => {
+      const { client } = await connect(options);
+      const recipes = (await client.ask('GET', '/v1/recipes')) as RecipeListing[];
+      if (options.json === true) printJson({ type: 'recipes', recipes });
+      else print(renderRecipes(recipes));
+    },
   );
-}
-
-async function check(
-  given: string,
-  options: CheckOptions,
-  { print, printJson }: CommandBasis,
-): Promise<void> {
-  const request = {
-    recipe: givenFile(given),
-    ...(options.source === undefined ? {} : sourceFields(options.source, options)),
-  };
-  const { client } = await connect(options);
-  const report = (await client.ask('POST', '/v1/recipes/check', request)) as RecipeReport;
-  if (options.json === true) printJson({ type: 'recipe', ...report });
-  else {
-    print(renderRecipe(report));
-    const lines = report.faults.flatMap(renderFault);
-    if (lines.length > 0) writeLines(process.stderr, lines);
-  }
-  process.exitCode = report.faults[0]?.exit ?? 0;
-}
-
-async function show(ftype: string, options: Shared, { printJson }: CommandBasis): Promise<void> {
-  const { client } = await connect(options);
-  const shipped = (await client.ask('POST', '/v1/recipes/show', { ftype })) as ShippedRecipe;
-  if (options.json === true) printJson({ type: 'recipe-text', ...shipped });
-  // Exact bytes, since people save this as a file.
-  else process.stdout.write(shipped.text);
-}
-
-async function list(options: Shared, { print, printJson }: CommandBasis): Promise<void> {
-  const { client } = await connect(options);
-  const recipes = (await client.ask('GET', '/v1/recipes')) as RecipeListing[];
-  if (options.json === true) printJson({ type: 'recipes', recipes });
-  else print(renderRecipes(recipes));
 }

@@ -8,28 +8,18 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { ReleaseRequest } from '../proto/requests.ts';
 import { givenFile, list } from './option-values.ts';
-import {
-  type Loose,
-  type QuantizeOptions,
-  quantizeRequest,
-  withDiskOptions,
-  withRecipeOptions,
-} from './quantize-command.ts';
+import { showPlan } from './plan-command.ts';
+import { quantizeRequest, withRecipeOptions } from './quantize-command.ts';
+import { withQueueOptions } from './shared-options.ts';
+import { submit } from './submit.ts';
 
-interface ReleaseOptions extends QuantizeOptions {
-  addRebuilt?: string[];
-  card?: string;
-  flatParts?: true;
-}
-
-/** The command without its action, which is the caller's. */
-export function addReleaseCommand(program: Command): Command {
+export function addReleaseCommand(program: Command): void {
   const command = program
     .command('release')
     .description(
       'make a folder that is ready to upload: GGUFs, matrix, model card, lockfile, checksums',
     );
-  return withDiskOptions(withRecipeOptions(command))
+  const release = withRecipeOptions(command)
     .requiredOption(
       '-o, --out <dir>',
       'directory for the folder <Model>-GGUF; an unfinished one is continued, a finished one gets more types',
@@ -50,23 +40,18 @@ export function addReleaseCommand(program: Command): Command {
       '\nquantd verify checks a release, quantd reproduce makes it again. quantd publish sends outputs' +
         '\nthat --leave has left on other machines; the same command without --leave collects them.',
     );
-}
-
-/** The request of quantize with the same options, as a release. */
-export function releaseRequest(
-  source: string,
-  options: ReleaseOptions,
-  command: Command,
-): Loose<ReleaseRequest> {
-  const { kind, dryRun: isTrial, file, ...wishes } = quantizeRequest(source, options, command);
-  const files = (options.addRebuilt ?? []).map(givenFile);
-  return {
-    ...wishes,
-    kind: 'release',
-    out: resolve(options.out),
-    ...(files.length === 0 ? {} : { addRebuilt: files }),
-    card: options.card === undefined ? undefined : givenFile(options.card),
-    partFolders: options.flatParts === true ? false : undefined,
-    ...(isTrial === true ? { dryRun: true } : {}),
-  };
+  withQueueOptions(release).action((source, options) => {
+    const { file, ...wishes } = quantizeRequest(source, options, command);
+    const files = options.addRebuilt.map(givenFile);
+    const request: ReleaseRequest = {
+      ...wishes,
+      kind: 'release',
+      out: resolve(options.out),
+      addRebuilt: files.length === 0 ? undefined : files,
+      card: options.card === undefined ? undefined : givenFile(options.card),
+      partFolders: options.flatParts === true ? false : undefined,
+      dryRun: options.dryRun,
+    };
+    return submit(options, request, options.dryRun && showPlan);
+  });
 }

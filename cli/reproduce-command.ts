@@ -6,24 +6,15 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import type { ReproduceRequest } from '../proto/release-requests.ts';
 import { list } from './option-values.ts';
-import type { Loose } from './quantize-command.ts';
-import { hubOf, type SourceOptions, sourceFields, withSourceOptions } from './source-options.ts';
+import { withQueueOptions } from './shared-options.ts';
+import { hubOf, sourceFields, withSourceOptions } from './source-options.ts';
+import { submit } from './submit.ts';
 
 // A release has the file of all rebuilders under another name, and the command may run in its folder.
 const ATTEST_FILE = 'rebuilt-here.ndjson';
 
-export interface ReproduceOptions extends SourceOptions {
-  source?: string;
-  calibration: string[];
-  out?: string;
-  keep?: boolean;
-  attest?: string | true;
-}
-
-/** The command without its action, which is the caller's. */
-export function addReproduceCommand(program: Command): Command {
+export function addReproduceCommand(program: Command): void {
   const command = program
     .command('reproduce')
     .description('make a release again from its lockfile, and compare every byte')
@@ -40,28 +31,21 @@ export function addReproduceCommand(program: Command): Command {
     .option(
       '--attest [file]',
       `sign that the same files came out, for their publisher (default: ${ATTEST_FILE})`,
-    );
-  return withSourceOptions(command).addHelpText(
-    'after',
-    '\nExits with 0 only if every byte is the same, else with 6.',
-  );
-}
-
-export function reproduceRequest(
-  lockfile: string,
-  options: ReproduceOptions,
-): Loose<ReproduceRequest> {
-  const { source, calibration, out, keep = false, attest } = options;
-  return {
-    kind: 'reproduce',
-    release: resolve(lockfile),
-    calibration: calibration.map((path) => resolve(path)),
-    keep,
-    ...(source === undefined
-      ? // The lockfile may name a repository.
-        { source, hub: hubOf(options), keepSource: options.keepSource }
-      : sourceFields(source, options)),
-    out: out === undefined ? undefined : resolve(out),
-    attest: attest === undefined ? undefined : resolve(attest === true ? ATTEST_FILE : attest),
-  };
+    )
+    .addHelpText('after', '\nExits with 0 only if every byte is the same, else with 6.');
+  withQueueOptions(withSourceOptions(command)).action((lockfile, options) => {
+    const { source, calibration, out, keep = false, attest } = options;
+    return submit(options, {
+      kind: 'reproduce',
+      release: resolve(lockfile),
+      calibration: calibration.map((path) => resolve(path)),
+      keep,
+      ...(source === undefined
+        ? // The lockfile may name a repository.
+          { source, hub: hubOf(options), keepSource: options.keepSource }
+        : sourceFields(source, options)),
+      out: out === undefined ? undefined : resolve(out),
+      attest: attest === undefined ? undefined : resolve(attest === true ? ATTEST_FILE : attest),
+    });
+  });
 }

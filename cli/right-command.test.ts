@@ -10,9 +10,9 @@ import { addQuantizeCommand } from './quantize-command.ts';
 import { rightCommand } from './right-command.ts';
 
 const program = new Command('quantd').exitOverride().configureOutput({ writeErr: () => undefined });
-for (const command of [addQuantizeCommand(program), addImatrixCommand(program)]) {
-  command.option('--threads <n>').action(() => undefined);
-}
+addQuantizeCommand(program);
+addImatrixCommand(program);
+for (const command of program.commands) command.action(() => undefined);
 
 function triedAfter(typed: string): string | undefined {
   const words = typed.split(' ');

@@ -7,7 +7,7 @@
  * leave out what they do not know yet.
  */
 
-import type { Command, Option } from 'commander';
+import type { CommandUnknownOpts, Option } from 'commander';
 import { shellWord } from '../proto/written-text.ts';
 
 /** What others call the options of quantd; SOURCE is an argument. */
@@ -28,11 +28,11 @@ const lists: readonly string[] = ['--type', '--calibration'];
 const TYPE = /^(I?Q\d|TQ\d|BF16$|F16$|F32$|FP16$|MXFP4|NVFP4|COPY$)[A-Z0-9_,]*$/i;
 
 class Words {
-  readonly #command: Command;
+  readonly #command: CommandUnknownOpts;
   readonly #arguments: string[] = [];
   readonly #options = new Map<string, string[]>();
 
-  constructor(command: Command) {
+  constructor(command: CommandUnknownOpts) {
     this.#command = command;
   }
 
@@ -132,7 +132,7 @@ class Words {
  * @returns undefined if nothing better than what was typed is known
  */
 export function rightCommand(
-  program: Command,
+  program: CommandUnknownOpts,
   words: readonly string[],
   said: string,
 ): string | undefined {

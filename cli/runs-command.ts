@@ -5,50 +5,56 @@
  */
 
 import { hostname } from 'node:os';
-import { InvalidArgumentError } from 'commander';
+import { type Command, InvalidArgumentError } from 'commander';
 import { hasEnded, type RunRecord } from '../proto/run-record.ts';
-import { type CommandBasis, type Shared, withShared } from './cluster-commands.ts';
 import { connect, dataDirectory, findDaemon } from './daemon.ts';
+import { print, printJson } from './format.ts';
 import { followRun, showEvents } from './run-command.ts';
 import { readRuns, readStory } from './run-files.ts';
 import { linesOf } from './run-lines.ts';
 import { renderRuns } from './runs-view.ts';
+import { type Shared, withShared } from './shared-options.ts';
 
 // A screen has room for so many runs that have ended.
 const ENDED_SHOWN = 10;
 
-interface RunsOptions extends Shared {
-  readonly all?: boolean;
-}
-
-export function addRunsCommands(basis: CommandBasis): void {
-  const { program } = basis;
-
+export function addRunsCommands(program: Command): void {
   withShared(
     program
       .command('runs')
       .description('list runs: running, waiting, done and failed')
       .option('--all', 'include those that ended long ago'),
-    basis,
-  ).action((options: RunsOptions) => showRuns(options, basis));
+  ).action(async ({ data, json, all }) => {
+    const directory = dataDirectory(data);
+    const status = (await findDaemon(directory))?.status;
+    // Read after the daemon has answered, so that a run that ends meanwhile counts as ended.
+    const records = readRuns(directory);
+    const old = all === true ? [] : records.filter(hasEnded).slice(0, -ENDED_SHOWN);
+    const lines = linesOf(
+      records.filter((record) => !old.includes(record)),
+      status?.runs,
+      new Date(),
+    );
+    if (json === true) for (const line of lines) printJson({ type: 'run', ...line });
+    else if (lines.length > 0) print(renderRuns(lines));
+    else print([`no run was begun in ${directory}`]);
+  });
   withShared(
     program
       .command('attach')
       .description('follow a run; Ctrl-C does not stop it')
       .argument('[run]', 'its number (default: the current run, or the last one)', runNumber),
-    basis,
-  ).action((run: number | undefined, options: Shared) => attach(run, options, basis));
+  ).action(attach);
   withShared(
     program
       .command('cancel')
       .description('stop a run; the same command continues it')
       .argument('<run>', 'its number in quantd runs', runNumber),
-    basis,
-  ).action(async (run: number, options: Shared) => {
+  ).action(async (run, options) => {
     const { client } = await connect(options);
     await client.stop(run);
-    if (options.json === true) basis.printJson({ type: 'cancelled', run });
-    else basis.print([`run ${run} is stopping; the same command continues it`]);
+    if (options.json === true) printJson({ type: 'cancelled', run });
+    else print([`run ${run} is stopping; the same command continues it`]);
   });
 }
 
@@ -57,30 +63,7 @@ function runNumber(text: string): number {
   throw new InvalidArgumentError('It is a number of quantd runs.');
 }
 
-async function showRuns(
-  { data, json, all }: RunsOptions,
-  { print, printJson }: CommandBasis,
-): Promise<void> {
-  const directory = dataDirectory(data);
-  const status = (await findDaemon(directory))?.status;
-  // Read after the daemon has answered, so that a run that ends meanwhile counts as ended.
-  const records = readRuns(directory);
-  const old = all === true ? [] : records.filter(hasEnded).slice(0, -ENDED_SHOWN);
-  const lines = linesOf(
-    records.filter((record) => !old.includes(record)),
-    status?.runs,
-    new Date(),
-  );
-  if (json === true) for (const line of lines) printJson({ type: 'run', ...line });
-  else if (lines.length > 0) print(renderRuns(lines));
-  else print([`no run was begun in ${directory}`]);
-}
-
-async function attach(
-  wanted: number | undefined,
-  options: Shared,
-  { print }: CommandBasis,
-): Promise<void> {
+async function attach(wanted: number | undefined, options: Shared): Promise<void> {
   const directory = dataDirectory(options.data);
   const records = readRuns(directory);
   const record =

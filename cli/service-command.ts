@@ -5,25 +5,24 @@
  */
 
 import { existsSync, realpathSync, rmSync } from 'node:fs';
+import type { Command } from 'commander';
 import { FaultError } from '../proto/fault.ts';
-import { type CommandBasis, withMachineOptions } from './cluster-commands.ts';
 import { dataDirectory, makeWay } from './daemon.ts';
 import { commandFaults } from './faults.ts';
-import { type ForegroundOptions, machineWords } from './foreground.ts';
+import { type ForegroundOptions, machineWords, withMachineOptions } from './foreground.ts';
+import { print } from './format.ts';
 import { managerOf } from './service-manager.ts';
 import { lastingWords } from './service-unit.ts';
 
-export function addServiceCommands(basis: CommandBasis): void {
-  const { program, print } = basis;
+export function addServiceCommands(program: Command): void {
   const service = program
     .command('service')
     .description('run quantd up whenever this machine runs');
   withMachineOptions(
     service.command('install').description('start quantd up now and after each restart'),
-    basis,
   )
     .addHelpText('after', '\nIt takes the options of quantd up. Repeat it to change them.')
-    .action(async (options: ForegroundOptions) => {
+    .action(async (options) => {
       if (options.hubTokenFile !== undefined) {
         const hint = 'it takes the token that hf auth login has left';
         throw new FaultError(commandFaults.badUsage, { why: '--hub-token-file', hint });

@@ -7,26 +7,23 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { type Command, InvalidArgumentError, Option } from 'commander';
+import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
 import { exitCodes } from '../proto/fault.ts';
 import { accessOfEnvironment } from '../proto/hub-access.ts';
 import { HUB_PREFIX, nameOfPage, parseHubName } from '../proto/hub-name.ts';
 import type { HubAccess } from '../proto/requests.ts';
 import { ReportedFault } from './client.ts';
 import { textOf } from './option-values.ts';
+import type { None, OptionsOf } from './shared-options.ts';
 import { mountedPath } from './windows-path.ts';
 
-export interface HubOptions {
-  hubUrl?: string;
-  /** The content of the file. */
-  hubTokenFile?: string;
-}
+/** `hubTokenFile` has the content of the file. */
+export type HubOptions = OptionsOf<typeof withHubOptions<[], None>>;
+export type SourceOptions = OptionsOf<typeof withSourceOptions<[], None>>;
 
-export interface SourceOptions extends HubOptions {
-  keepSource?: boolean;
-}
-
-export function withHubOptions(command: Command): Command {
+export function withHubOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
   return command
     .addOption(
       new Option('--hub-url <url>', 'hub or mirror (default: https://huggingface.co)').env(
@@ -40,7 +37,9 @@ export function withHubOptions(command: Command): Command {
     );
 }
 
-export function withSourceOptions(command: Command): Command {
+export function withSourceOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
   return withHubOptions(command).option('--keep-source', 'keep downloaded files for the next run');
 }
 

@@ -12,14 +12,14 @@ import {
   followCluster,
   startForeground,
 } from './foreground.ts';
-import type { Printer } from './format.ts';
+import { print, printJson } from './format.ts';
 import { renderStatus } from './status-view.ts';
 
 // Enough for the machines of a home, and a day to walk to each.
 const INVITE = { uses: 8, ttlSeconds: 86_400, role: 'worker' } as const;
 
 /** Resolves with the exit code when the daemon has ended. */
-export async function runUp(options: ForegroundOptions, printer: Printer): Promise<number> {
+export async function runUp(options: ForegroundOptions): Promise<number> {
   const directory = dataDirectory(options.data);
   if ((await makeWay(directory)) !== undefined) {
     throw new FaultError(commandFaults.alreadyRuns, { file: directory });
@@ -34,11 +34,11 @@ export async function runUp(options: ForegroundOptions, printer: Printer): Promi
   }
   const { view, invite, words } = opened;
   if (options.json === true) {
-    printer.printJson({ type: 'up', ...foreground.status, cluster: view, invite, words });
+    printJson({ type: 'up', ...foreground.status, cluster: view, invite, words });
   } else {
-    printer.print(renderUp(foreground, opened, options));
+    print(renderUp(foreground, opened, options));
   }
-  return followCluster(foreground, options, printer, view);
+  return followCluster(foreground, options, view);
 }
 
 interface Opened {

@@ -7,26 +7,17 @@
 import { randomInt } from 'node:crypto';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import type { VerifyRequest } from '../proto/release-requests.ts';
 import { wholeNumber } from './option-values.ts';
-import type { Loose } from './quantize-command.ts';
-import { type SourceOptions, sourceFields, withSourceOptions } from './source-options.ts';
+import { withDaemonOptions } from './shared-options.ts';
+import { sourceFields, withSourceOptions } from './source-options.ts';
+import { submit } from './submit.ts';
 
-export interface VerifyOptions extends SourceOptions {
-  source?: string;
-  spot: number;
-  seed?: number;
-  signer?: string;
-}
-
-const noSource = { source: undefined, hub: undefined, keepSource: undefined };
 const SPOT_DEFAULT = 16;
 const SEED_MAX = 2 ** 32 - 1;
 // Short enough to be typed again.
 const SEED_DRAWN_MAX = 1_000_000;
 
-/** The command without its action, which is the caller's. */
-export function addVerifyCommand(program: Command): Command {
+export function addVerifyCommand(program: Command): void {
   const command = program
     .command('verify')
     .description('check a release offline: signature, checksums, GGUFs, recipe')
@@ -38,21 +29,17 @@ export function addVerifyCommand(program: Command): Command {
       'choose the same ones as an earlier run, which printed this number',
       wholeNumber(0, SEED_MAX),
     )
-    .option('--signer <peer>', 'require a signature by this peer id');
-  return withSourceOptions(command).addHelpText(
-    'after',
-    '\nLists every problem and exits with 6 if there are any.',
-  );
-}
-
-export function verifyRequest(release: string, options: VerifyOptions): Loose<VerifyRequest> {
-  const { source, signer, spot } = options;
-  return {
-    kind: 'verify',
-    release: resolve(release),
-    spot,
-    seed: options.seed ?? randomInt(SEED_DRAWN_MAX),
-    ...(source === undefined ? noSource : sourceFields(source, options)),
-    signer,
-  };
+    .option('--signer <peer>', 'require a signature by this peer id')
+    .addHelpText('after', '\nLists every problem and exits with 6 if there are any.');
+  withDaemonOptions(withSourceOptions(command)).action((release, options) => {
+    const { source, signer, spot } = options;
+    return submit(options, {
+      kind: 'verify',
+      release: resolve(release),
+      spot,
+      seed: options.seed ?? randomInt(SEED_DRAWN_MAX),
+      ...(source === undefined ? {} : sourceFields(source, options)),
+      signer,
+    });
+  });
 }

@@ -89,6 +89,7 @@ describe('layers', () => {
       )
       .filter((entry) => !entry.includes(': node:'));
     expect([...new Set(imports)].sort()).toEqual([
+      'cli: @commander-js/extra-typings',
       'cli: commander',
       'cli: log-update',
       'proto: protobufjs/minimal.js',

@@ -1,0 +1,50 @@
+/** Shared options: which daemon a command asks, how it prints, and how its run waits. */
+
+import { type Command, Option, type OptionValues } from 'commander';
+
+/** The values of the options that a function adds to a command. */
+export type OptionsOf<Add extends (command: never) => { opts(): unknown }> = ReturnType<
+  ReturnType<Add>['opts']
+>;
+/** A command before its first option. */
+export type None = Record<never, never>;
+export type Shared = OptionsOf<typeof withShared<[], None>>;
+
+export const dataOption = () =>
+  new Option('--data <dir>', "the daemon's data directory").env('QUANTD_DATA');
+export const jsonOption = () => new Option('--json', 'print one JSON object per line');
+
+/** Options of every command that asks a daemon or reads its files. */
+export function withShared<A extends unknown[], O extends OptionValues>(command: Command<A, O>) {
+  return command.addOption(dataOption()).addOption(jsonOption());
+}
+
+/** Options of every command that starts a run. */
+export function withDaemonOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  return command
+    .option('--solo', 'start a daemon for this command alone, even if one is running')
+    .addOption(dataOption())
+    .option('--threads <n>', 'threads of a daemon started for this command')
+    .option('--ram <size>', 'memory for its work, such as 2GiB')
+    .addOption(new Option('--max-buffer-size <size>', 'another name of --ram').conflicts('ram'))
+    .addOption(jsonOption());
+}
+
+/** The same, and those of a run that may take long. */
+export function withQueueOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  const queued = command
+    .option('--now', 'do not wait for other runs')
+    .addOption(
+      new Option('--detach', 'return at once; quantd attach follows the run').conflicts('solo'),
+    )
+    .addOption(
+      new Option('--notify <command>', 'run this when the run ends (docs/runs.md)').conflicts(
+        'solo',
+      ),
+    );
+  return withDaemonOptions(queued);
+}
