@@ -16,6 +16,8 @@ if (process.env['QUANTD_SOAK'] === undefined) {
   soakTests.push('cluster-tests/det1-model/against-llama.test.ts');
   // Minutes of reading; what two bits gain is seen without this.
   soakTests.push('cluster-tests/measure/matrix-gains.test.ts');
+  // Minutes too; small models are compared in every run.
+  soakTests.push('cluster-tests/score/real-model.test.ts');
 }
 
 // Modules without state of their own, so that one process can test them one after the other: a process
@@ -27,7 +29,8 @@ const config: ViteUserConfig = defineConfig({
     // On a test, or for all of a file in its first comment: `@module-tag long`. See CONTRIBUTING.md.
     tags: [{ name: 'long', description: 'run by npm run test:long', timeout: 600_000 }],
     // No test asks the public directory: those of the internet make one of their own.
-    env: { QUANTD_DHT: 'none' },
+    // Releases are scored only where a test asks for it.
+    env: { QUANTD_DHT: 'none', QUANTD_SCORE_CHUNKS: '0' },
     setupFiles: ['./daemon/polyfill.ts'],
     testTimeout: 120_000,
     hookTimeout: 120_000,

@@ -23,7 +23,7 @@ export function withCalibrationOptions<A extends unknown[], O extends OptionValu
 ) {
   const calibration = new Option(
     '--calibration <files>',
-    'texts to measure an importance matrix with, or default; default-1 is the default of 0.2.0 (repeatable)',
+    'texts to measure an importance matrix with, which can halve the error below 6 bits: files (repeatable), default, or default-1 (that of 0.2.0)',
   );
   return command
     .addOption(calibration.argParser(list).default<string[]>([], 'none'))

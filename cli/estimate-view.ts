@@ -13,7 +13,7 @@ const NAME_MAX = 12;
 
 export function renderEstimate(estimate: RunEstimate): string[] {
   const { peers, weak, faults, outputBytes, sourceBytes, seconds } = estimate;
-  const { downloadBytes, fetchBytes } = estimate;
+  const { downloadBytes, fetchBytes, scoreSeconds } = estimate;
   const downloaded = downloadBytes > 0 ? `, ${bytesText(downloadBytes)} to download` : '';
   const fetched = fetchBytes > 0 ? `, ${bytesText(fetchBytes)} sent on` : '';
   return [
@@ -22,6 +22,9 @@ export function renderEstimate(estimate: RunEstimate): string[] {
     ...weak.flatMap(({ name, why }) => wrapped(`too weak: ${name}: ${why}`, '  ')),
     `time     ${seconds === null ? 'not known' : `about ${secondsText(seconds)}`}`,
     ...renderStages(estimate),
+    ...(scoreSeconds
+      ? [`  a release takes ${secondsText(scoreSeconds)} more, to score its files`]
+      : []),
     ...wrapped(`estimated ${estimate.basis.join('; ')}`, '  '),
     ...faults.flatMap(renderFault),
   ];
@@ -61,6 +64,7 @@ const stageNames = {
   measure: 'measuring',
   quantize: 'quantizing',
   verify: 'reading back',
+  score: 'scoring',
 } as const;
 
 function renderStages({ stages }: RunEstimate): string[] {

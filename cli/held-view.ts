@@ -10,7 +10,7 @@ import { bytesText, countedText, tableText } from './format.ts';
 const texts: Readonly<Record<HeldItem['kind'], string>> = {
   source: 'source',
   sums: 'sums of a measurement',
-  matrix: 'importance matrix',
+  matrix: 'importance matrix or score',
   pieces: 'weights and states for another machine',
   output: 'output of another machine',
 };

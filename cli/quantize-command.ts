@@ -21,6 +21,7 @@ import {
   wholeNumber,
 } from './option-values.ts';
 import { showPlan } from './plan-command.ts';
+import { scoreChunksOf, withScoringOptions } from './score-command.ts';
 import { type OptionsOf, withDaemonOptions, withQueueOptions } from './shared-options.ts';
 import { sourceFields, withSourceOptions } from './source-options.ts';
 import { submit } from './submit.ts';
@@ -50,12 +51,16 @@ export function addPlanCommand(program: Command): void {
   const command = program
     .command('plan')
     .description('estimate the time, memory and disk that a run takes on each machine');
-  const plan = withRecipeOptions(command)
+  const plan = withScoringOptions(withRecipeOptions(command))
     .option('-o, --out <dir>', 'where the outputs would go (default: here)')
     .addHelpText('after', '\nIt writes nothing, and exits with 3 if the run does not fit.');
   withDaemonOptions(plan).action((source, options) => {
     const request = quantizeRequest(source, { out: '.', ...options }, command);
-    return submit(options, { ...request, dryRun: true }, showPlan);
+    return submit(
+      options,
+      { ...request, scoreChunks: scoreChunksOf(options), dryRun: true },
+      showPlan,
+    );
   });
 }
 

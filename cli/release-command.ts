@@ -10,6 +10,7 @@ import type { ReleaseRequest } from '../proto/requests.ts';
 import { givenFile, list } from './option-values.ts';
 import { showPlan } from './plan-command.ts';
 import { quantizeRequest, withRecipeOptions } from './quantize-command.ts';
+import { scoreChunksOf, withScoringOptions } from './score-command.ts';
 import { withQueueOptions } from './shared-options.ts';
 import { submit } from './submit.ts';
 
@@ -19,7 +20,7 @@ export function addReleaseCommand(program: Command): void {
     .description(
       'make a folder that is ready to upload: GGUFs, matrix, model card, lockfile, checksums',
     );
-  const release = withRecipeOptions(command)
+  const release = withScoringOptions(withRecipeOptions(command))
     .requiredOption(
       '-o, --out <dir>',
       'directory for the folder <Model>-GGUF; an unfinished one is continued, a finished one gets more types',
@@ -46,6 +47,7 @@ export function addReleaseCommand(program: Command): void {
     const request: ReleaseRequest = {
       ...wishes,
       kind: 'release',
+      scoreChunks: scoreChunksOf(options),
       out: resolve(options.out),
       addRebuilt: files.length === 0 ? undefined : files,
       card: options.card === undefined ? undefined : givenFile(options.card),

@@ -37,6 +37,7 @@ import {
   renderTakenOver,
   renderWork,
 } from './run-view.ts';
+import { renderAdvice, renderScore, renderScores } from './score-view.ts';
 import { renderStatistics } from './statistics-view.ts';
 import { renderFinding, renderVerdict } from './verify-view.ts';
 
@@ -179,6 +180,8 @@ class TextView implements View {
   readonly #bar: Bar | undefined;
   readonly #outputs: EventOf<'output'>[] = [];
   readonly #copied: EventOf<'copied'>[] = [];
+  readonly #scores: EventOf<'score'>[] = [];
+  #advice: readonly string[] = [];
   #files: readonly string[] = [];
   #plainMs = Date.now();
   #hasMatrix = false;
@@ -210,6 +213,14 @@ class TextView implements View {
         break;
       case 'release':
         this.#release = event;
+        break;
+      case 'score':
+        this.#scores.push(event);
+        // The lockfile of a release has the details.
+        if (this.#outputs.length === 0) this.#lines(renderScore(event));
+        break;
+      case 'matrix-advice':
+        this.#advice = ['', ...renderAdvice(event, this.#outputs.length > 0)];
         break;
       case 'finding':
         this.#lines(renderFinding(event, this.#hints));
@@ -254,11 +265,22 @@ class TextView implements View {
     if (this.#hasVerdict) return [renderSeconds(event)];
     if (this.#isCopy && event.outputs === 0) return ['nothing was made'];
     if (this.#isCopy) return ['', ...renderCopied(this.#copied), '', renderSeconds(event)];
-    if (event.outputs === 0 && !this.#hasMatrix) return ['dry run: nothing was made'];
+    const scores = renderScores(this.#scores);
+    if (event.outputs === 0 && scores.length > 0) return [...scores, '', renderSeconds(event)];
+    if (event.outputs === 0 && !this.#hasMatrix)
+      return [...this.#advice.slice(1), 'dry run: nothing was made'];
     if (event.outputs === 0) return ['', renderSeconds(event)];
     const ending = [...renderWork(event), renderDone(event)];
     const release = this.#release === undefined ? [] : renderRelease(this.#release);
-    return ['', ...renderOutputs(this.#inOrder()), ...release, '', ...ending];
+    return [
+      '',
+      ...renderOutputs(this.#inOrder()),
+      ...scores,
+      ...this.#advice,
+      ...release,
+      '',
+      ...ending,
+    ];
   }
 
   /** The outputs in the order in which the user named the types. */

@@ -129,6 +129,7 @@ const stages = {
   collect: 'collecting outputs',
   publish: 'sending',
   digest: 'digesting tensors',
+  score: 'scoring',
   spot: 'making again',
 } as const;
 
@@ -143,7 +144,9 @@ export function renderProgress(progress: EventOf<'progress'>, width: number): st
     stages[stage].padEnd(19),
     `[${'#'.repeat(filled)}${'.'.repeat(BAR_WIDTH - filled)}]`,
     `${(share * 100).toFixed(0).padStart(3)} %`,
-    stage === 'measure' ? stepsText(progress) : `${bytesText(bytesPerSecond)}/s`,
+    stage === 'measure' || stage === 'score'
+      ? stepsText(progress)
+      : `${bytesText(bytesPerSecond)}/s`,
     secondsLeft === undefined ? '' : `${secondsText(secondsLeft)} left`,
   ];
   return parts.join('  ').trimEnd().slice(0, width);

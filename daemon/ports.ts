@@ -384,6 +384,8 @@ export interface DurableFiles {
 /** Folders of such files, for all measurements or all plans, by id. */
 export interface DurableFolders {
   open(id: string): Promise<DurableFiles>;
+  /** The path of a file, so that it can be mapped. */
+  path(id: string, name: string): string;
   list(): Promise<readonly string[]>;
   /** Renames a folder; `to` must be free. */
   rename(id: string, to: string): Promise<void>;

@@ -253,6 +253,10 @@ bool ReadStep(const Napi::Value& value, Step& step) {
     step = experts;
   } else if (kind == "add") {
     step = AddStep{f.At("into"), f.At("left"), f.At("right")};
+  } else if (kind == "compare") {
+    step = CompareStep{f.At("into"), f.At("targets"),
+                       {f.At("from"), f.At("weight"), f.Real("softcap")},
+                       {f.At("sourceFrom"), f.At("sourceWeight"), f.Real("sourceSoftcap")}};
   } else if (kind == "loss") {
     step = LossStep{f.At("into"), f.At("from"), f.At("weight"), f.At("targets"),
                     f.Real("softcap")};

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "executor-compare.h"
 #include "executor-experts.h"
 #include "executor-products.h"
 #include "fixed-point.h"
@@ -21,6 +22,7 @@ struct WaveMemory {
   float* registers;
   CollectMemory collect;
   ProductSteps products;
+  CompareSteps compare;
   size_t attention_numbers;  // A member.
   float* attention;          // (members, attention_numbers)
   ExpertSteps experts;
@@ -29,6 +31,7 @@ struct WaveMemory {
       : registers(arena.Take<float>(wave.layer.spec.scratch_width * wave.tokens)),
         collect(arena, wave),
         products(arena, wave),
+        compare(arena, wave),
         attention_numbers(AttentionNumbers(wave)),
         attention(arena.Take<float>(wave.members * attention_numbers)),
         experts(arena, wave) {}
@@ -98,6 +101,11 @@ class LayerRun {
 
   void operator()(const LossStep& step) {
     memory_.products.Run(wave_, step);
+    Written(step.into);
+  }
+
+  void operator()(const CompareStep& step) {
+    memory_.compare.Run(wave_, step);
     Written(step.into);
   }
 

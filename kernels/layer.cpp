@@ -148,6 +148,19 @@ class StepCheck {
     if (rows > 1 << 24) return kBadShape;
     return CheckMatrix(step.weight, Width(step.from), rows, 1);
   }
+  const char* operator()(const CompareStep& step) const {
+    if (!HasRegisters({step.into, step.targets, step.file.from, step.source.from})) {
+      return kBadRegister;
+    }
+    if (step.into == step.file.from || step.into == step.source.from) return kInPlace;
+    if (Width(step.into) != kCompareNumbers || Width(step.targets) != 1) return kBadWidth;
+    if (step.file.weight >= layer_.weights.size()) return kBadWeight;
+    const size_t rows = layer_.weights[step.file.weight].rows;
+    if (rows > 1 << 24) return kBadShape;
+    const char* const wrong = CheckMatrix(step.file.weight, Width(step.file.from), rows, 1);
+    if (wrong != nullptr) return wrong;
+    return CheckMatrix(step.source.weight, Width(step.source.from), rows, 1);
+  }
 
  private:
   static bool IsCount(size_t value) { return value >= 1 && value <= kWidthMax; }

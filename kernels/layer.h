@@ -218,10 +218,23 @@ struct LossStep {
   Index targets;
   float softcap;
 };
+// A register times an output matrix, capped.
+struct Logits {
+  Index from;
+  Index weight;
+  float softcap;
+};
+inline constexpr size_t kCompareNumbers = 4;
+struct CompareStep {
+  Index into;
+  Index targets;
+  Logits file;
+  Logits source;
+};
 
 using Step = std::variant<NormStep, ScaleStep, MultiplyStep, BiasStep, ProductStep, CollectStep,
                           RotateStep, UnpairStep, AttentionStep, GateStep, RouteStep, ExpertsStep,
-                          TakeStep, ConvolveStep, DeltaStep, AddStep, LossStep>;
+                          TakeStep, ConvolveStep, DeltaStep, AddStep, LossStep, CompareStep>;
 
 struct LayerSpec {
   std::vector<RegisterSpec> registers;

@@ -44,7 +44,7 @@ const commonSources = [
 /** The forward pass over a layer, for the addon and whatever measures it. */
 const executorSources = [
   ...['team', 'mapped-file', 'layer', 'weights'],
-  ...['executor', 'executor-products', 'executor-experts'],
+  ...['executor', 'executor-products', 'executor-experts', 'executor-compare'],
 ];
 export const addonSources = [
   ...['pool', 'read-ahead', 'piece-hash', 'file-hash', ...executorSources, 'addon'],

@@ -19,6 +19,7 @@ import type { FaultMessage } from './fault.ts';
 import type { ImportanceStatistics } from './importance-statistics.ts';
 import type { PublishPlan } from './publish-plan.ts';
 import type { CalledModel } from './requests.ts';
+import type { FileScore } from './score.ts';
 import type { ReproduceReport, VerifyReport } from './verify.ts';
 
 /** Version of every line that `--json` prints. */
@@ -60,6 +61,7 @@ export type StageName =
   | 'verify'
   | 'collect'
   | 'digest'
+  | 'score'
   | 'spot'
   | 'stopping';
 
@@ -202,7 +204,7 @@ export type RunEvent =
   | {
       readonly type: 'progress';
       readonly stage: StageName;
-      /** In `measure` these are not bytes but steps: one chunk that has passed one layer. */
+      /** In `measure` and `score` these are not bytes but steps: one chunk that has passed one layer. */
       readonly bytesDone: number;
       readonly bytesTotal: number;
       readonly bytesPerSecond: number;
@@ -285,6 +287,10 @@ export type RunEvent =
       readonly error: number;
       readonly tokens: number;
     }
+  /** How far a file is from its source; `bytes` counts all its parts. */
+  | ({ readonly type: 'score'; readonly file: string; readonly bytes: number } & FileScore)
+  /** These outputs would be better with an importance matrix, which takes about so long. */
+  | { readonly type: 'matrix-advice'; readonly types: readonly string[]; readonly seconds: number }
   /** An importance matrix was written. */
   | {
       readonly type: 'imatrix';

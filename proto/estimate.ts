@@ -65,11 +65,20 @@ export interface RunEstimate {
   readonly weak: readonly { readonly name: string; readonly why: string }[];
   /** `seconds` is null if it is unknown. */
   readonly stages: readonly {
-    readonly stage: 'download' | 'fingerprint' | 'fetch' | 'measure' | 'quantize' | 'verify';
+    readonly stage:
+      | 'download'
+      | 'fingerprint'
+      | 'fetch'
+      | 'measure'
+      | 'quantize'
+      | 'verify'
+      | 'score';
     readonly seconds: number | null;
   }[];
   /** For the whole run; null if a stage's time is unknown, or a part of the source has no machine. */
   readonly seconds: number | null;
+  /** What a release would take more, to score the outputs; in the estimate of a release it is a stage. */
+  readonly scoreSeconds?: number | null | undefined;
   readonly faults: readonly EstimateFault[];
   /** The measured figures behind the times, a sentence each. */
   readonly basis: readonly string[];

@@ -148,6 +148,8 @@ export const quantizeRequest = z.strictObject({
   excludeWeights: z.array(text).max(WISHES_MAX).default([]),
   /** `KEY=TYPE:VALUE`, in the order of the command line. */
   overrideKv: z.array(text).max(WISHES_MAX).default([]),
+  /** The chunks on which a release scores each output; none if absent. A plan tells how long that takes. */
+  scoreChunks: count.optional(),
   /** Whether to plan only, and make nothing. */
   dryRun: z.boolean().default(false),
   /** A tool whose header the outputs should have, too. */
@@ -210,7 +212,28 @@ const makeImatrixRequest = z
     'what is measured needs a file: out',
   );
 
+// The reference of a group is in memory at once: 2 GiB for the widest models.
+const SCORED_CHUNK_TOKENS_MAX = 8192;
+// A hundred times what a small standard error takes.
+const SCORED_CHUNKS_MAX = 65_536;
+
+/** Measures how far GGUFs are from their source. */
+const scoreRequest = z.strictObject({
+  kind: z.literal('score'),
+  source: common.source,
+  hub: common.hub,
+  keepSource: common.keepSource,
+  /** `path` is written as `source` is. */
+  files: z.array(namedFile).min(1).max(FILES_MAX),
+  /** Without any, the text that comes with quantd. */
+  texts: z.array(namedFile).max(FILES_MAX).default([]),
+  /** The most chunks of each text. */
+  chunks: count.max(SCORED_CHUNKS_MAX),
+  ctx: count.min(CHUNK_TOKENS_MIN).max(SCORED_CHUNK_TOKENS_MAX).default(512),
+});
+
 export const runRequest = z.discriminatedUnion('kind', [
+  scoreRequest,
   quantizeRequest,
   releaseRequest,
   convertRequest,
@@ -241,6 +264,7 @@ export type GivenMetadata = NonNullable<QuantizeRequest['metadata']>;
 export type QuantizeRequest = z.infer<typeof quantizeRequest>;
 export type ReleaseRequest = z.infer<typeof releaseRequest>;
 type ConvertRequest = z.infer<typeof convertRequest>;
+export type ScoreRequest = z.infer<typeof scoreRequest>;
 export type CalibrationRequest = z.infer<typeof calibrationRequest>;
 export type MakeImatrixRequest = z.infer<typeof makeImatrixRequest>;
 /** Requests that are about one model. */

@@ -94,7 +94,7 @@ export function parseRecord(text: string): RunRecord | undefined {
 
 /** Runs that keep a machine busy for hours: they follow each other, so that each has all of it. */
 const IN_TURN: ReadonlySet<RunRequest['kind']> = new Set([
-  ...(['quantize', 'release', 'convert', 'imatrix', 'reproduce'] as const),
+  ...(['quantize', 'release', 'convert', 'imatrix', 'score', 'reproduce'] as const),
 ]);
 
 /** Whether a run waits for others of this kind. */

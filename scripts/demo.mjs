@@ -19,7 +19,7 @@ const source = 'fixtures/tiny-gemma4';
 const folder = 'out/tiny-gemma4-GGUF';
 const releaseWords = [
   ...['release', source, '--type', types, '--out', 'out'],
-  ...['--calibration', 'default', '--chunks', chunks, '--ppl'],
+  ...['--calibration', 'default', '--chunks', chunks, '--ppl', '--score-chunks', '2'],
   ...['--name', 'tiny-gemma4', '--overwrite'],
 ];
 

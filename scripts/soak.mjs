@@ -55,6 +55,12 @@ const parts = [
     'run',
     'cluster-tests/measure/matrix-gains.test.ts',
   ],
+  [
+    'scores of a real model against llama.cpp',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/score/real-model.test.ts',
+  ],
 ];
 
 const page = `${root}/docs/soak.md`;

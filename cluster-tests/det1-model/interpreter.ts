@@ -245,6 +245,8 @@ class Run implements LayerRun {
         const right = this.#numbers(operation.right);
         return this.#numbers(operation.left).map((x, place) => x + at(right, place));
       }
+      case 'compare':
+        throw new Error('no model has a comparison: score.test.ts checks it');
       case 'loss':
         return this.#loss(operation);
     }

@@ -164,6 +164,8 @@ class SlowLayer {
         const right = this.#row(operation.right, token);
         return this.#row(operation.left, token).map((x, i) => add(x, at(right, i)));
       }
+      case 'compare':
+        throw new Error('no model has a comparison: score.test.ts checks it');
       case 'loss':
         return this.#loss(operation, token);
     }

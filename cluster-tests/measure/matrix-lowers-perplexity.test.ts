@@ -44,7 +44,15 @@ describe.skipIf(whyNoOracle() !== undefined)('of the trained model', () => {
     await mustRunQuantd(words, { data: at('data') });
   };
   const measure = async (source: string, out: string): Promise<void> => {
-    await run('imatrix', source, '--out', out, '--chunks', `${CALIBRATION_CHUNKS}`);
+    await run(
+      'imatrix',
+      source,
+      '--calibration=default-1',
+      '--out',
+      out,
+      '--chunks',
+      `${CALIBRATION_CHUNKS}`,
+    );
   };
   const quantize = (source: string, types: string, out: string, ...more: string[]): Promise<void> =>
     run('quantize', source, '--type', types, '--name', 'tiny', '--out', at(out), ...more);

@@ -61,6 +61,7 @@ export class KeptMeasurements {
         return keptFiles(files, step);
       },
       list: async () => (namesArithmetic ? [...this.#kept.keys()] : []),
+      path: (id, name) => `${id}/${name}`,
       rename: (id, to) =>
         process.later(1, 'sums: rename', () => {
           this.#kept.set(to, this.#kept.get(id) ?? new Map());

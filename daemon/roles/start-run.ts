@@ -9,6 +9,7 @@ import { type ReproducePorts, reproduce } from './release/reproduce.ts';
 import { type VerifyPorts, verifyRelease } from './release/verify-release.ts';
 import { isGgufRequest, rewriteGguf } from './runs/rewrite-gguf.ts';
 import { run } from './runs/run.ts';
+import { scoreRun } from './score/score-run.ts';
 import { runFaults } from './shared/faults.ts';
 
 export type StartPorts = ReleasePorts & VerifyPorts & ReproducePorts & PublishPorts;
@@ -39,6 +40,8 @@ async function carryOut(
   else if (request.kind === 'reproduce') await reproduce(request, ports, report, drain);
   else if (request.kind === 'verify') await verifyRelease(request, ports, report, drain);
   else if (request.kind === 'publish') await publish(request, ports, report, drain);
+  else if (request.kind === 'score')
+    await scoreRun(request, { ...ports, network: ports.network() }, report, drain);
   else if (isGgufRequest(request)) await rewriteGguf(request, ports, report, drain);
   else await run(request, ports, report, drain);
 }

@@ -26,6 +26,7 @@ export function openDurableFolders(directory: string): DurableFolders {
       const names = await readdir(directory).catch(() => []);
       return names.filter((name) => NAME.test(name));
     },
+    path: (id, name) => join(path(id), name),
     rename: async (id, to) => {
       await rename(path(id), path(to));
       await syncDirectory(directory);

@@ -207,7 +207,7 @@ function numberTables(
 
 const registerFields = [
   ...['into', 'from', 'queries', 'keys', 'values', 'gate', 'up', 'logits', 'routing'],
-  ...['left', 'right', 'targets', 'decays', 'strengths'],
+  ...['left', 'right', 'targets', 'decays', 'strengths', 'sourceFrom'],
 ];
 const weightFields = [
   'weight',
@@ -218,6 +218,7 @@ const weightFields = [
   'gateBias',
   'upBias',
   'downBias',
+  'sourceWeight',
 ];
 
 /** The fields of an operation, with numbers in place of names. */

@@ -13,7 +13,7 @@ import { type PeerWork, placeWork, type WeakPeer } from './place-work.ts';
 import { type EstimateRequest, outputBytes } from './request.ts';
 import { sizeText } from './size-text.ts';
 import { spreadOutputs } from './spread-outputs.ts';
-import { peerSeconds, type StageTimes, stageTimes, sum } from './times.ts';
+import { peerSeconds, type StageTimes, scoreSeconds, stageTimes, sum } from './times.ts';
 
 export function estimateRun(request: EstimateRequest): RunEstimate {
   const placed = placeWork(request);
@@ -48,8 +48,24 @@ export function estimateRun(request: EstimateRequest): RunEstimate {
     stages,
     // The disks may have enough room together, but none for some row group.
     seconds: placed.homelessBytes > 0 ? null : wholeSeconds(stages),
+    scoreSeconds: request.scoring && scoreSeconds(request, request.scoring),
     faults: faultsOf(request, placed).map((fault) => told(request, fault)),
     basis: basisOf(request),
+  };
+}
+
+/** The estimate of a release, of which scoring is a stage. */
+export function withScoring<Estimate extends RunEstimate>(estimate: Estimate): Estimate {
+  if (estimate.scoreSeconds === undefined) return estimate;
+  const stages: StageTimes = [
+    ...estimate.stages,
+    { stage: 'score', seconds: estimate.scoreSeconds },
+  ];
+  return {
+    ...estimate,
+    stages,
+    seconds: estimate.seconds && wholeSeconds(stages),
+    scoreSeconds: undefined,
   };
 }
 

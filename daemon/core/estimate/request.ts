@@ -43,6 +43,8 @@ export interface MeasuringWork {
   readonly layers: readonly LayerCost[];
   readonly mayCut: (boundary: number) => boolean;
   readonly replicas: number;
+  /** Chunks that pass a stage together; a group unless told. */
+  readonly waveChunks?: number;
   readonly chunks: number;
   /** Tokens of a chunk. */
   readonly positions: number;
@@ -68,6 +70,8 @@ export interface EstimateRequest {
     readonly files: readonly number[];
   };
   readonly measuring: MeasuringWork | undefined;
+  /** One pass of a score. */
+  readonly scoring?: MeasuringWork | undefined;
   /** Bytes of the source that a hub still has to send. */
   readonly downloadBytes: number;
   /** Whether each machine downloads its own part, so that nothing is sent on. */

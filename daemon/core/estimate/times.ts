@@ -12,12 +12,13 @@ import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import type { Plan } from '../plan/plan.ts';
 import type { Stage } from '../schedule/stages.ts';
 import { travelSeconds } from '../schedule/travel.ts';
-import type { PeerWork, PlacedWork } from './place-work.ts';
+import { type PeerWork, type PlacedWork, placeWork } from './place-work.ts';
 import {
   type EstimateOffer,
   type EstimateRequest,
   hasSource,
   type MeasuringWork,
+  outputBytes,
   taskSeconds,
 } from './request.ts';
 
@@ -51,6 +52,25 @@ export function stageTimes(request: EstimateRequest, placed: PlacedWork): StageT
     { stage: 'quantize', seconds: quantizeSeconds(request, placed.peers) },
     { stage: 'verify', seconds: hashSeconds(hashing, outputs, verifying) },
   ];
+}
+
+/** A pass through the source and one through each output, whose weights go to the machines anew. */
+export function scoreSeconds(request: EstimateRequest, pass: MeasuringWork): number | null {
+  const { plan, names, isFetchedApart, downloadBytes } = request;
+  const scoring = { ...request, measuring: pass, isFetchedApart: false };
+  const placed = placeWork(scoring);
+  const computing = measureSeconds(pass, placed);
+  if (computing === null) return null;
+  const sending =
+    measureTimes(scoring, pass, placed).find(({ stage }) => stage === 'fetch')?.seconds ?? 0;
+  const source = isFetchedApart
+    ? (downloadBytes * downloadShare(request, placed)) / HUB_BYTES_PER_SECOND
+    : sending;
+  return (
+    source +
+    (sending * outputBytes(request)) / plan.sourceBytes +
+    computing * (1 + new Set(names).size)
+  );
 }
 
 /** The largest share of the download that one machine has. */
@@ -105,7 +125,7 @@ function measureSeconds(measuring: MeasuringWork, placed: PlacedWork): number | 
   let slowest = 0;
   for (const stage of placed.stages) {
     const alone = secondsOf(stage);
-    const first = Math.min(...alone) * Math.min(1, GROUP_CHUNKS / chunks);
+    const first = Math.min(...alone) * Math.min(1, (measuring.waveChunks ?? GROUP_CHUNKS) / chunks);
     seconds += first;
     slowest = Math.max(slowest, 1 / sum(alone.map((each) => 1 / each)) - first);
   }

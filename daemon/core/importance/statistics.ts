@@ -102,6 +102,7 @@ export function checkSums(statistics: readonly Statistic[], bytes: Uint8Array): 
     const why = `${bytes.length} bytes instead of ${wanted}`;
     throw new FaultError(importanceFaults.badSums, { why });
   }
+  if (statistics.some(({ isList }) => isList)) return;
   const end = countsOffset(statistics);
   for (let at = SUM_BYTES - 1; at < end; at += SUM_BYTES) {
     if ((bytes[at] ?? 0) < 0x80) continue;

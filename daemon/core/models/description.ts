@@ -24,22 +24,26 @@ interface DescribedFile extends SourceFile {
   readonly header: Uint8Array | readonly UnusableTensor[];
 }
 
-interface Description {
+/** What is measured. */
+export interface PassWishes {
+  /** Tokens of a chunk. */
+  readonly positions: number;
+  readonly head: HeadWishes | 'score';
+  /** Of a file that is scored: the description of its source. */
+  readonly against?: Uint8Array | undefined;
+}
+
+interface Description extends PassWishes {
   /** The bytes of config.json. */
   readonly config: Uint8Array;
   /** Sorted by name. */
   readonly files: readonly DescribedFile[];
-  /** Tokens of a chunk. */
-  readonly positions: number;
-  readonly head: HeadWishes;
 }
 
 /** The checkpoint without its vocabulary, which the description does not have. */
-interface DescribedCheckpoint {
+interface DescribedCheckpoint extends PassWishes {
   readonly checkpoint: Checkpoint;
   readonly fileDigests: ReadonlyMap<string, string>;
-  readonly positions: number;
-  readonly head: HeadWishes;
 }
 
 const NAME = 'description';
@@ -52,7 +56,10 @@ export function encodeDescription(description: Description): Uint8Array {
     const lists = header instanceof Uint8Array ? { header: text(header) } : { tensors: header };
     return { file, bytes, digest, ...lists };
   });
-  return encoder.encode(JSON.stringify({ positions, head, config: text(config), files: listed }));
+  const against = description.against && text(description.against);
+  return encoder.encode(
+    JSON.stringify({ positions, head, config: text(config), files: listed, against }),
+  );
 }
 
 // Longer than the context of any model.
@@ -64,7 +71,7 @@ const DIGEST = /^[0-9a-f]{64}$/;
  * @throws FaultError if they are not a description, or do not describe a checkpoint
  */
 export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
-  const { positions, head, config, files } = parseJsonFile(NAME, bytes);
+  const { positions, head, config, files, against } = parseJsonFile(NAME, bytes);
   const isCount = typeof positions === 'number' && Number.isInteger(positions);
   if (!isCount || positions < 1 || positions > POSITIONS_MAX) throw broken('positions');
   if (typeof config !== 'string') throw broken('config');
@@ -89,7 +96,8 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
     },
     fileDigests: new Map(listed.map(({ file, digest }) => [file, digest])),
     positions,
-    head: readHead(head),
+    head: head === 'score' ? head : readHead(head),
+    against: typeof against === 'string' ? encoder.encode(against) : undefined,
   };
 }
 

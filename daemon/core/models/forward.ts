@@ -139,6 +139,18 @@ export type Operation =
       readonly left: Register;
       readonly right: Register;
     }
+  /** The logits of a file, as in `loss`, against those of its source: four numbers a token. §11 */
+  | {
+      readonly kind: 'compare';
+      readonly into: Register;
+      readonly targets: Register;
+      readonly from: Register;
+      readonly weight: TensorName;
+      readonly softcap: number;
+      readonly sourceFrom: Register;
+      readonly sourceWeight: TensorName;
+      readonly sourceSoftcap: number;
+    }
   /**
    * Of the row of logits `weight` · `from`: the largest, the sum of exp over it, and the logit of the
    * target, three numbers a token. `targets` holds the id of the token that follows. §11
@@ -162,6 +174,8 @@ export interface Statistic {
   /** How many matrices a tensor has, each with sums of its own: the experts, else 1. */
   readonly matrices: number;
   readonly columns: number;
+  /** Set if the bytes of its sums hold numbers of each chunk instead: then groups are never added. */
+  readonly isList?: true;
 }
 
 export interface Growth {

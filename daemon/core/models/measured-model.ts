@@ -21,6 +21,14 @@ export interface MeasuredModel {
   readonly positions: number;
   /** The layer that leaves losses, and in which register. */
   readonly loss?: { readonly layer: number; readonly register: Register };
+  /** Set in a pass of a score: nothing is summed, and the head lists this register for each token that counts. */
+  readonly listed?: StateRegister;
+}
+
+/** A token counts if half a chunk stands before it and one token behind it, as in llama-perplexity. */
+export function countedOf(positions: number): { readonly first: number; readonly tokens: number } {
+  const first = Math.floor(positions / 2);
+  return { first, tokens: positions - 1 - first };
 }
 
 export interface HeadWishes {

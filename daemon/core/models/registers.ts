@@ -105,6 +105,8 @@ export function registersOf(operation: Operation): readonly Register[] {
       return [operation.from, operation.routing, operation.into];
     case 'add':
       return [operation.left, operation.right, operation.into];
+    case 'compare':
+      return [operation.from, operation.sourceFrom, operation.targets, operation.into];
     case 'loss':
       return [operation.from, operation.targets, operation.into];
   }

@@ -112,6 +112,8 @@ function testsOf(operation: Operation, weights: ReadonlyMap<TensorName, Weight>)
       const { activation, gateUp, down } = operation;
       return [product(gateUp), product(down), activation, 'squares', 'elements'];
     }
+    case 'compare':
+      return [product(operation.weight), product(operation.sourceWeight), 'log-sum', 'exp'];
     case 'loss':
       return [product(operation.weight), 'log-sum', 'exp'];
   }

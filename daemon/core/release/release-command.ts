@@ -59,6 +59,8 @@ function wishWords(
     ...each('--exclude-weights', wishes.excludeWeights),
     ...each('--override-kv', wishes.overrideKv),
     ...one('--compat', wishes.compat),
+    ...one('--score-chunks', wishes.scoreChunks),
+    ...flag('--no-score', wishes.scoreChunks === undefined),
     ...one('--add-rebuilt', rebuilt === undefined ? undefined : at(REBUILT_FILE)),
   ];
 }

@@ -154,7 +154,9 @@ async function describeFile(
   const model = { ...whole, general: whole.general.filter((entry) => !hidden.includes(entry)) };
   const files = parts.map(({ file, gguf }) => ({ file, bytes: gguf.fileBytes }));
   const name = request.name === undefined ? fileStem(model) : stemOf(request.name);
-  const measured = await measuredOf(model, files, source, signal);
+  const measured = whyNotMeasured(model)
+    ? undefined
+    : await checkpointOfGguf(model, files, source, signal);
   const stored = storedInGguf(parts);
   const keys = hidden.map(({ key }) => key).join(', ');
   const notices =
@@ -172,13 +174,13 @@ function hasPath({ key, value }: KeyValue): boolean {
 // Twice as many as the widest known heads have pairs.
 const FACTORS_MAX = 1024;
 
-async function measuredOf(
+/** @param model of a known family */
+export async function checkpointOfGguf(
   model: Model,
   files: readonly SourceFile[],
   source: Source,
   signal: AbortSignal,
-): Promise<(() => Checkpoint) | undefined> {
-  if (whyNotMeasured(model) !== undefined) return undefined;
+): Promise<() => Checkpoint> {
   const stored = model.tensors.find(({ name }) => name === ROPE_FACTORS)?.source;
   const [range] = stored?.kind === 'gguf' && stored.dtype === 'F32' ? stored.parts : [];
   if (range === undefined || range.bytes > 4 * FACTORS_MAX)

@@ -45,24 +45,37 @@ export function finishedId(
   return runId(sha256, ['finished matrix', FORMAT, id, minExpertTokens]);
 }
 
-export async function findFinished(
+export async function findFinished(name: string, ports: FinishedPorts): Promise<Found | undefined> {
+  const file = await findChecked(name, ports);
+  return file && { ...decodeFinished(file.bytes), measuredAt: file.writtenAt };
+}
+
+export function keepFinished(
+  name: string,
+  matrix: FinishedMatrix,
+  ports: FinishedPorts,
+): Promise<void> {
+  return keepChecked(name, encodeFinished(matrix), ports);
+}
+
+/** What `keepChecked` has stored, unless the disk has damaged it. */
+export async function findChecked(
   name: string,
   { finished, kernels }: FinishedPorts,
-): Promise<Found | undefined> {
+): ReturnType<FinishedFiles['find']> {
   const file = await finished.find(name);
   if (file === undefined || file.bytes.length < DIGEST_BYTES) return undefined;
   const body = file.bytes.subarray(DIGEST_BYTES);
   const isWhole = hex(await kernels.sha256(body)) === hex(file.bytes.subarray(0, DIGEST_BYTES));
-  return isWhole ? { ...decodeFinished(body), measuredAt: file.writtenAt } : undefined;
+  return isWhole ? { ...file, bytes: body } : undefined;
 }
 
 /** Without room on the disk it does nothing: the next run measures again. */
-export async function keepFinished(
+export async function keepChecked(
   name: string,
-  matrix: FinishedMatrix,
+  body: Uint8Array,
   { finished, kernels }: FinishedPorts,
 ): Promise<void> {
-  const body = encodeFinished(matrix);
   const digest = await kernels.sha256(body);
   await finished.keep(name, joinBytes([digest, body])).catch(() => undefined);
 }

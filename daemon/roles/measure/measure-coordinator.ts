@@ -378,6 +378,7 @@ export class MeasureCoordinator {
       (at) => Math.floor(at / GROUP_CHUNKS) === group && !this.leftOut.has(at),
     );
     if (news.length === 0) return;
+    if (this.#of.badChunk !== undefined) throw this.#of.badChunk;
     for (const chunk of news) this.leftOut.add(chunk);
     this.#notice(`chunk ${news.join(', ')} gives numbers that are not finite and is left out`);
     if (this.leftOut.size >= this.#groups.reduce((sum, size) => sum + size, 0)) {

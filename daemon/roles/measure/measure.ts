@@ -96,9 +96,10 @@ export async function measure(
     report(event);
   };
   const fetching = await openFetching(request, prepared, ports, telling);
-  const { source, fileDigests, calibration: options } = request;
+  const { source, calibration: options } = request;
   const leaves = new LeafDigests(source, ports.kernels);
-  const measuring = { ...prepared, ...fetching, source, fileDigests, calibration, options, leaves };
+  const measuring = { ...prepared, ...fetching, source, calibration, options, leaves };
+  telling.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
   const measured = await measureAll(measuring, ports, { ...telling, report: noting });
   const forget = async (): Promise<void> => {
     await keepFinished(name, { matrix: measured.matrix, told }, ports);
@@ -107,17 +108,17 @@ export async function measure(
   return { ...measured, forget };
 }
 
-async function measureAll(
+/** Resolves when all sums are stored, and the weights behind them proven. */
+export async function measureAll(
   of: Measuring,
   ports: MeasurePorts,
   telling: MeasureTelling,
 ): Promise<Omit<Measured, 'forget'>> {
   const { run, model, calibration, leaves } = of;
-  const { progress, report, drain, goesOn } = telling;
+  const { report, drain, goesOn } = telling;
   const coordinator = new MeasureCoordinator(of, ports, telling);
   let isSealed: boolean | undefined = false;
   try {
-    progress.begin('measure', calibration.chunks.length * model.layers.length);
     if (needsChains(of)) of.chains?.start((error) => coordinator.stop.abort(error));
     await coordinator.run();
     const chunks = await cover(coordinator, of, telling);
@@ -239,6 +240,7 @@ async function finish(
   let losses: MeasuredLayer | undefined;
   // One layer at a time, since together they are large.
   for (const [layer, own] of statistics.entries()) {
+    if (own.some(({ isList }) => isList)) continue;
     const measured = { statistics: own, bytes: await coordinator.sumsOf(layer) };
     entries.push(...layerEntries(measured));
     for (const { counts } of expertCounts([measured])) experts.push({ layer, counts });

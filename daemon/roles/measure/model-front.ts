@@ -8,7 +8,7 @@
 
 import { assert } from '../../../proto/assert.ts';
 import type { Forward, Register } from '../../core/models/forward.ts';
-import type { MeasuredModel } from '../../core/models/measured-model.ts';
+import { countedOf, type MeasuredModel } from '../../core/models/measured-model.ts';
 import type { ForwardKernels, PlacedWeight, PreparedLayer } from '../../ports.ts';
 
 export interface ModelFrontParts {
@@ -19,6 +19,8 @@ export interface ModelFrontParts {
   /** Resolves when a weight is on this machine, with its place. */
   readonly place: (tensor: string) => Promise<PlacedWeight>;
   readonly kernels: ForwardKernels;
+  /** If a file is scored: what the source's pass has listed for a chunk. */
+  readonly reference?: ((chunk: number) => Promise<Float32Array>) | undefined;
 }
 
 type Registers = ReadonlyMap<Register, Float32Array>;
@@ -58,7 +60,13 @@ export class ModelFront {
     const { model, forward } = this.#parts;
     const inputs = model.layers[layer]?.inputs ?? [];
     // The head comes behind the model's own layers, and compares with the following tokens.
-    if (layer >= forward.layers.length) return inputs.map(() => this.#targets(chunk));
+    if (layer >= forward.layers.length) {
+      return await Promise.all(
+        inputs.map(({ width }, at) =>
+          at === 0 ? this.#targets(chunk) : this.#reference(chunk, width),
+        ),
+      );
+    }
     const { slices } = forward.front;
     if (inputs.length === 0 || slices === undefined) return [];
     const registers = await this.#begin(chunk);
@@ -70,6 +78,14 @@ export class ModelFront {
   close(): void {
     this.#layer?.then((layer) => layer.close()).catch(() => undefined);
     this.#begun.clear();
+  }
+
+  async #reference(chunk: number, width: number): Promise<Float32Array> {
+    const { reference, model } = this.#parts;
+    assert(reference !== undefined, 'a head that compares has a reference');
+    const all = new Float32Array(model.positions * width);
+    all.set(await reference(chunk), countedOf(model.positions).first * width);
+    return all;
   }
 
   #targets(chunk: number): Float32Array {

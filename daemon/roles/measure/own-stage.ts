@@ -6,7 +6,7 @@
 
 import { assert } from '../../../proto/assert.ts';
 import type { WeightSource } from '../../core/plan/layer-source.ts';
-import type { Source, WeightPiece } from '../../ports.ts';
+import type { WeightPiece } from '../../ports.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { KeptBlobs } from './kept-blobs.ts';
 import { ModelFront } from './model-front.ts';
@@ -24,16 +24,15 @@ export interface OwnStage {
 const FRONT_THREADS = 1;
 
 export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
-  const { source, forward, model, sourceOf, chains, calibration } = of;
+  const { reference, forward, model, sourceOf, chains, calibration } = of;
   const frontKernels = ports.openForward(FRONT_THREADS);
   const locate = (wanted: readonly WeightSource[]): Promise<WeightPiece[][]> =>
-    chains === undefined
-      ? Promise.resolve(wanted.map((each) => placeOf(each, source)))
-      : fetchedPlaces(wanted, chains);
+    chains === undefined ? placesOf(wanted, of) : fetchedPlaces(wanted, chains);
   const all = [...calibration.chunks, ...calibration.reserve];
   const front = new ModelFront({
     forward,
     model,
+    reference,
     kernels: frontKernels,
     tokens: (chunk) => {
       const tokens = all[chunk];
@@ -76,11 +75,23 @@ async function fetchedPlaces(
   return located;
 }
 
-/** The place of a weight in the source. Neighbouring pieces stay apart: a transposed matrix is one piece. */
-function placeOf({ pieces }: WeightSource, source: Source): WeightPiece[] {
-  return pieces.map(({ file, offset, rows }) => {
-    const path = source.path?.(file);
-    assert(path !== undefined, 'a checkpoint lies in files');
-    return { path, offset, rows };
-  });
+/** One piece after the other, since `place` may have it in memory. */
+async function placesOf(
+  wanted: readonly WeightSource[],
+  { source, place }: Measuring,
+): Promise<WeightPiece[][]> {
+  const all: WeightPiece[][] = [];
+  for (const { pieces } of wanted) {
+    const placed: WeightPiece[] = [];
+    for (const piece of pieces) {
+      const { path, offset } = (await place?.(piece)) ?? {
+        ...piece,
+        path: source.path?.(piece.file),
+      };
+      assert(path !== undefined, 'a checkpoint lies in files');
+      placed.push({ path, offset, rows: piece.rows });
+    }
+    all.push(placed);
+  }
+  return all;
 }

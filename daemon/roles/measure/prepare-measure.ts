@@ -14,14 +14,13 @@ import type { SelfTests } from '../../../proto/self-tests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
 import { CONTRACT, type Field, runId, type Sha256 } from '../../core/ids/unit-id.ts';
-import { encodeDescription } from '../../core/models/description.ts';
+import { encodeDescription, type PassWishes } from '../../core/models/description.ts';
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
-import type { ModelTensor } from '../../core/models/family.ts';
-import type { Forward } from '../../core/models/forward.ts';
-import { type MeasuredModel, measuredModel } from '../../core/models/measured-model.ts';
+import { measuredModel } from '../../core/models/measured-model.ts';
 import { arithmeticOf, isAsReleased } from '../../core/plan/arithmetic.ts';
 import { tensorPieces } from '../../core/plan/file-segments.ts';
-import { type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
+import { type LayerPiece, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
+import type { Pass } from '../../core/score/passes.ts';
 import type {
   Clock,
   DurableFiles,
@@ -32,6 +31,7 @@ import type {
   LeafStore,
   Network,
   Source,
+  WeightPiece,
 } from '../../ports.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
@@ -105,11 +105,7 @@ export interface MeasureTelling {
   readonly goesOn: boolean;
 }
 
-export interface Prepared {
-  readonly forward: Forward;
-  readonly model: MeasuredModel;
-  /** By name: those of the outputs, and a head that they lack. */
-  readonly tensors: ReadonlyMap<string, ModelTensor>;
+export interface Prepared extends Pass {
   readonly description: Uint8Array;
   readonly weights: readonly (readonly WeightSource[])[];
   /** The source of a weight by name, embeddings included. */
@@ -135,13 +131,17 @@ export interface Fetching {
 }
 
 /** One measurement, ready to begin. */
-export interface Measuring
-  extends Prepared,
-    Fetching,
-    Pick<MeasureRequest, 'source' | 'fileDigests'> {
+export interface Measuring extends Prepared, Fetching {
+  readonly source: Pick<Source, 'read' | 'path'>;
+  /** The place of a piece on this machine, if the source has no paths. */
+  readonly place?: (piece: LayerPiece) => Promise<WeightPiece>;
   readonly calibration: Calibration;
-  readonly options: CalibrationRequest;
+  readonly options: Pick<CalibrationRequest, 'replicas' | 'waveChunks' | 'minExpertTokens'>;
   readonly leaves: LeafDigests;
+  /** As that of a ModelFront. */
+  readonly reference?: (chunk: number) => Promise<Float32Array>;
+  /** Thrown for a chunk whose numbers are not finite, which is otherwise left out. */
+  readonly badChunk?: FaultError;
 }
 
 /** @throws FaultError QD-5305 if the source is not on this machine */
@@ -153,21 +153,44 @@ export async function prepare(
 ): Promise<Prepared> {
   const { source, checkpoint, described, fileDigests, purpose } = request;
   if (source.path === undefined) throw new FaultError(measureFaults.gguf);
-  const { chunkTokens, digest } = calibration;
+  const { chunkTokens } = calibration;
   const { ppl, processOutput } = request.calibration;
   const head = { perplexity: ppl, output: processOutput };
   const forward = forwardOf(checkpoint);
   const model = measuredModel(forward, chunkTokens, head);
-  // Other files have no tensor of the model, so nobody reads them.
-  const used = checkpoint.files.flatMap(({ file, bytes }) => {
-    const fileDigest = fileDigests.get(file);
-    return fileDigest === undefined ? [] : [{ file, bytes, digest: fileDigest }];
-  });
-  const headers = await readHeaders(source, checkpoint, used);
-  const description = encodeDescription({ ...headers, positions: chunkTokens, head });
+  const description = await describePass(request, { positions: chunkTokens, head });
   // A reranker is measured with its whole head, of which the outputs have two rows.
   const all = [...tensorsOf(checkpoint), ...described.model.tensors];
   const tensors = new Map(all.map((tensor) => [tensor.name, tensor]));
+  const pass = { forward, model, tensors, fileDigests, description, purpose };
+  return await preparePass(pass, calibration, ports, report);
+}
+
+/** What other machines get to know of the model. */
+export async function describePass(
+  {
+    source,
+    checkpoint,
+    fileDigests,
+  }: Pick<MeasureRequest, 'source' | 'checkpoint' | 'fileDigests'>,
+  wishes: PassWishes,
+): Promise<Uint8Array> {
+  // Other files have no tensor of the model, so nobody reads them.
+  const used = checkpoint.files.flatMap(({ file, bytes }) => {
+    const digest = fileDigests.get(file);
+    return digest === undefined ? [] : [{ file, bytes, digest }];
+  });
+  return encodeDescription({ ...(await readHeaders(source, checkpoint, used)), ...wishes });
+}
+
+/** Finds the weights of a pass, names it, and opens the folder of its sums. */
+export async function preparePass(
+  pass: Pass & Pick<Prepared, 'description'> & Pick<MeasureRequest, 'purpose'>,
+  { digest }: Calibration,
+  ports: MeasurePorts,
+  report: MeasureTelling['report'],
+): Promise<Prepared> {
+  const { forward, model, tensors, fileDigests, description, purpose } = pass;
   const sources = (weights: Parameters<typeof weightSources>[0]): WeightSource[] =>
     weightSources(weights, tensors, fileDigests);
   const { front } = forward;
@@ -183,10 +206,7 @@ export async function prepare(
   await settleEarlierSums(names, { measurements, sha256 }, report);
   const id = sumsId(names);
   return {
-    forward,
-    model,
-    tensors,
-    description,
+    ...pass,
     weights: model.layers.map((layer) => sources(layer.weights)),
     sourceOf: (tensor) => {
       const found = named.get(tensor);
@@ -202,7 +222,7 @@ export async function prepare(
 
 /** Downloads the whole source, or prepares the download of each machine's own part. */
 export async function openFetching(
-  request: MeasureRequest,
+  request: Pick<MeasureRequest, 'source' | 'described' | 'fileDigests' | 'keepSource'>,
   { id, fields, files, weights, front, model }: Prepared,
   ports: MeasurePorts,
   { progress, drain, goesOn }: MeasureTelling,

@@ -10,7 +10,8 @@
 import { assert } from '../../../proto/assert.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import type { Layer, Register, StateRegister, Statistic } from '../../core/models/forward.ts';
-import type { MeasuredModel } from '../../core/models/measured-model.ts';
+import { countedOf, type MeasuredModel } from '../../core/models/measured-model.ts';
+import { listOf } from '../../core/score/passes.ts';
 import type { Clock, LayerJob, PreparedLayer } from '../../ports.ts';
 import { Credit } from '../shared/credit.ts';
 import { LossSums } from './loss-sums.ts';
@@ -319,10 +320,10 @@ export class StageRunner {
     assert(layer !== undefined && prepared !== undefined, `layer ${index} is prepared`);
     const account = stage.collect.has(index) ? this.#account(stage, layer, index) : undefined;
     const { sliceChunks } = stage.plan;
+    const sums = account === undefined || model.listed ? {} : { sums: account.own };
     for (let at = 0; at < wave.chunks.length; at += sliceChunks) {
       const chunks = Math.min(sliceChunks, wave.chunks.length - at);
       const job = this.#job(layer, index, wave, at, chunks);
-      const sums = account === undefined ? {} : { sums: account.own };
       const startMs = clock.now();
       const { bad } = await prepared.run({ ...job, ...sums }, stage.signal);
       stage.computeMs += clock.now() - startMs;
@@ -331,13 +332,27 @@ export class StageRunner {
       account?.losses?.add(job.state.get(model.loss?.register ?? ''));
       if (stage.collect.has(index)) stage.io.passed(chunks);
     }
+    if (account && index === model.layers.length - 1) this.#list(wave, account.own);
+  }
+
+  #list(wave: Wave, sums: Uint8Array): void {
+    const { model } = this.#parts;
+    if (model.listed === undefined) return;
+    const first = countedOf(model.positions).first * model.listed.width;
+    for (const [at, chunk] of wave.chunks.entries()) {
+      const list = listOf(model, sums, chunk);
+      const [all] = this.#views(wave, [model.listed], at);
+      list.set(all?.subarray(first, first + list.length) ?? []);
+    }
   }
 
   #account(stage: Stage, layer: Layer, index: number): LayerAccount {
     const known = stage.sums.get(index);
     if (known !== undefined) return known;
     const { model } = this.#parts;
-    const own = new Uint8Array(sumsBytes(layer.statistics));
+    const own = new Uint8Array(
+      sumsBytes((model.listed && model.statistics[index]) ?? layer.statistics),
+    );
     const losses = model.loss?.layer === index ? new LossSums(model.positions) : undefined;
     const account = { own, statistics: layer.statistics, losses };
     stage.sums.set(index, account);

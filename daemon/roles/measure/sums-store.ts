@@ -128,7 +128,8 @@ export class SumsStore {
       const joinable = this.#stored.filter(
         (stored) => stored.layer === layer && stored.groups.every(complete),
       );
-      if (joinable.length < FILES_MAX) return;
+      if (joinable.length < FILES_MAX || this.#statistics[layer]?.some(({ isList }) => isList))
+        return;
       const { bytes, groups } = await this.#sum(layer, joinable);
       const leftOut = joinable.flatMap((stored) => stored.leftOut).sort((a, b) => a - b);
       await this.#write({ layer, groups: [...groupsOf(groups)], leftOut }, bytes);
@@ -147,6 +148,14 @@ export class SumsStore {
       );
       return bytes;
     });
+  }
+
+  /** The list of one group, which is stored. */
+  async ofGroup(layer: number, group: number): Promise<Uint8Array> {
+    const stored = this.#stored.find((each) => each.layer === layer && each.groups[0] === group);
+    assert(stored !== undefined, `layer ${layer} has the list of group ${group}`);
+    // A copy, which is aligned.
+    return new Uint8Array(await this.#readBytes(stored));
   }
 
   async #sum(layer: number, parts: readonly Stored[]): Promise<LayerSums> {

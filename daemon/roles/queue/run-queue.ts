@@ -105,12 +105,14 @@ export class RunQueue implements LocalRuns {
     return submitted(held, earlier?.asked);
   }
 
-  /** 0.2.0 took conversations for plain text, and had another default text: what it has begun goes on so. */
+  /** 0.2.0 took conversations for plain text, had another default text and no scores: what it has begun goes on so. */
   #asBegun(request: RunRequest): RunRequest {
-    if (!('calibration' in request) || Array.isArray(request.calibration)) return request;
+    if (request.kind !== 'quantize' && request.kind !== 'release' && request.kind !== 'imatrix')
+      return request;
     const { recognize, mixed, ...calibration } = request.calibration ?? {};
-    if (recognize !== true && mixed !== true) return request;
-    const plain = runRequest.parse({ ...request, calibration });
+    if (recognize === false && mixed === undefined) return request;
+    const { scoreChunks, ...rest } = { scoreChunks: undefined, ...request };
+    const plain = runRequest.parse(request.calibration ? { ...rest, calibration } : rest);
     const records = [...this.#resting.values(), ...this.records];
     return records.some((record) => isSame(record.request, plain)) ? plain : request;
   }

@@ -16,6 +16,7 @@ import type { LockedOutput, PureLock } from '../../../proto/lockfile.ts';
 import { LOCK_FILE, SIGNATURE_FILE } from '../../../proto/lockfile.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests.ts';
+import { withScoring } from '../../core/estimate/estimate-run.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
@@ -45,6 +46,7 @@ import { LeftReader } from './left-reader.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
 import { putCard, readOwnWords, readSourceCard } from './release-card.ts';
 import { checkNames, type InputPorts, ReleaseInputs } from './release-inputs.ts';
+import { scoreOutputs } from './score-outputs.ts';
 
 export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {
   readonly openFolder: (directory: string) => FolderFiles;
@@ -175,7 +177,7 @@ class ReleaseMaker {
     if (event.type === 'perplexity') this.#perplexity = event;
     if (event.type === 'imatrix') this.#imatrix = event;
     if (event.type === 'output') this.#digests.set(event.file, event.sha256);
-    this.#making.report(event);
+    this.#making.report(event.type === 'estimate' ? withScoring(event) : event);
   }
 
   choosePlace(name: string, formerNames: readonly string[]): OutputPlaces {
@@ -237,6 +239,12 @@ class ReleaseMaker {
         files: await this.#inputs.sourceFiles(made, licenseFile),
       },
     });
+    const scored = {
+      ...made,
+      existing: this.#existing,
+      keepSource: this.#request.keepSource === true,
+    };
+    lock.outputs = await scoreOutputs(lock, scored, this.#ports, this.#making);
     const card = await this.#putCard(lock, licenseFile, made, folder);
     await folder.put('.gitattributes', GIT_ATTRIBUTES);
     const whole = { ...lock, card, files: folder.files };

@@ -21,7 +21,13 @@ interface CleanPorts {
 }
 
 /** Runs that may have stored sums, and hidden states on this machine. */
-const MAY_MEASURE = new Set<RunRequest['kind']>(['quantize', 'release', 'imatrix', 'reproduce']);
+const MAY_MEASURE = new Set<RunRequest['kind']>([
+  'quantize',
+  'release',
+  'imatrix',
+  'score',
+  'reproduce',
+]);
 
 // Nobody comes back to a run after a month.
 const ABANDONED_SECONDS = 30 * 24 * 3600;

@@ -9,7 +9,11 @@
 
 import type { RunEvent } from '../../../proto/api.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { CalibrationRequest } from '../../../proto/requests.ts';
+import {
+  type CalibrationRequest,
+  calibrationRequest,
+  type ModelRequest,
+} from '../../../proto/requests.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { estimateRun } from '../../core/estimate/estimate-run.ts';
@@ -22,6 +26,8 @@ import { type MeasuredModel, measuredModel } from '../../core/models/measured-mo
 import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { Plan } from '../../core/plan/plan.ts';
+import { whyNotScored } from '../../core/score/comparable.ts';
+import { POOL_WAVE_CHUNKS, unrounded } from '../../core/score/passes.ts';
 import type { PlacedWeight, Source } from '../../ports.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { layerCosts } from '../measure/layer-costs.ts';
@@ -34,6 +40,7 @@ import { filesOf } from './check-first.ts';
 import type { RunPorts } from './run-ports.ts';
 
 export interface EstimatedRun {
+  readonly request: ModelRequest;
   readonly plan: Plan;
   readonly outputs: readonly OutputPlan[];
   readonly described: DescribedSource;
@@ -56,7 +63,8 @@ export async function estimate(run: EstimatedRun, ports: RunPorts): Promise<RunE
   const clock = busyClock(ports, 'kernels');
   const costs = await benchmarkTypes(plan, kernels, clock);
   const measuring = await measuringOf(run, ports);
-  const peers = offersOf(ports, costs, measuring);
+  const scoring = await scoringOf(run, ports);
+  const peers = offersOf(ports, costs, measuring ?? scoring);
   const downloadBytes = (await source.remote?.missingBytes(neededFiles(plan))) ?? 0;
   // As open-proof.ts decides.
   const isFetchedApart = downloadBytes > 0 && !run.keepsSource && peers.length > 1;
@@ -73,6 +81,7 @@ export async function estimate(run: EstimatedRun, ports: RunPorts): Promise<RunE
       files: hashedFiles(described.files, plan),
     },
     measuring,
+    scoring,
     downloadBytes,
     isFetchedApart,
     isSpread: run.isSpread,
@@ -122,14 +131,30 @@ function hashedFiles(files: readonly SourceFile[], { fileDigests }: Plan): numbe
   return files.flatMap(({ file, bytes }) => (fileDigests.has(file) ? [bytes] : []));
 }
 
+/** A pass of a score is as much work as a measurement with perplexity. */
+async function scoringOf(run: EstimatedRun, ports: RunPorts): Promise<MeasuringWork | undefined> {
+  const chunks = run.request.kind === 'quantize' ? run.request.scoreChunks : undefined;
+  if (chunks === undefined || whyNotScored(run.described.whole) !== undefined) return undefined;
+  const calibration = { request: calibrationRequest.parse({ ppl: true }), chunks };
+  try {
+    const work = await measuringOf({ ...run, calibration }, ports, unrounded);
+    return work && { ...work, waveChunks: POOL_WAVE_CHUNKS };
+  } catch (error) {
+    // The release goes without scores then.
+    if (error instanceof FaultError) return undefined;
+    throw error;
+  }
+}
+
 async function measuringOf(
   { calibration, described, plan, source }: EstimatedRun,
   ports: RunPorts,
+  computed = (forward: Forward): Forward => forward,
 ): Promise<MeasuringWork | undefined> {
   const { measured: checkpointOf, whole } = described;
   if (calibration === undefined || checkpointOf === undefined) return undefined;
   const { ctx: positions, ppl, processOutput, replicas } = calibration.request;
-  const forward = forwardOf(checkpointOf());
+  const forward = computed(forwardOf(checkpointOf()));
   const measured = measuredModel(forward, positions, { perplexity: ppl, output: processOutput });
   const tensors = new Map(whole.tensors.map((tensor) => [tensor.name, tensor]));
   const sources = (weights: readonly Weight[]): ReturnType<typeof weightSources> =>

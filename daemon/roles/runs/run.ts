@@ -51,6 +51,7 @@ import { Progress } from '../shared/progress.ts';
 import { type Beginning, checkFirst } from './check-first.ts';
 import { type EstimatedRun, estimate } from './estimate.ts';
 import { makeImatrix } from './make-imatrix.ts';
+import { adviseMatrix } from './matrix-advice.ts';
 import { type ChoosePlaces, placesInUse, placesOf } from './output-places.ts';
 import {
   assemblyEvent,
@@ -158,6 +159,7 @@ export async function run(
       : await make(planned, source, ports, telling);
     if (!isDryRun)
       await hooks.finish?.({ source, described, plan, outputs, place, peers: made.peers, left });
+    await adviseMatrix(planned, ports, report);
     // Once the outputs are sealed, nothing needs the measurement again.
     await chains?.end(true);
     await measured?.forget();

@@ -18,9 +18,7 @@ import type {
   RunId,
   StageLease,
 } from '../../../proto/peer-messages.ts';
-import { decodeDescription } from '../../core/models/description.ts';
-import { forwardOf, tensorsOf } from '../../core/models/families.ts';
-import { measuredModel } from '../../core/models/measured-model.ts';
+import { passOf } from '../../core/score/passes.ts';
 import type { Kernels, Methods, Work } from '../../ports.ts';
 import { KeptBlobs } from '../measure/kept-blobs.ts';
 import { Stage, type StagePorts } from '../measure/stage.ts';
@@ -178,15 +176,11 @@ export class Worker {
     }
     const blob = { kind: 'description', run, digest, bytes } as const;
     const described = await pullChecked(ports, [coordinator], blob, digest, over.signal);
-    const { checkpoint, fileDigests, positions, head } = decodeDescription(described);
-    const forward = forwardOf(checkpoint);
+    const pass = passOf(described);
     shared.fetched = origin && new FetchedWeights({ ...ports, run, origin, coordinator });
     return new Stage(ports, {
       run,
-      forward,
-      model: measuredModel(forward, positions, head),
-      tensors: new Map(tensorsOf(checkpoint).map((tensor) => [tensor.name, tensor])),
-      fileDigests,
+      ...pass,
       weights: shared.fetched ?? new PulledWeights({ ...ports, run, sources: [coordinator] }),
       onPassed: (steps) => {
         shared.steps += steps;

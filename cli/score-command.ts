@@ -1,0 +1,60 @@
+/**
+ * Score command: measures how far GGUFs are from their source; and the same as options of a release.
+ *
+ *   arguments ──▶ ScoreRequest ──▶ the daemon
+ */
+
+import { type Command, Option, type OptionValues } from 'commander';
+import { HUB_PREFIX } from '../proto/hub-name.ts';
+import { givenFile, list, wholeNumber } from './option-values.ts';
+import { type None, type OptionsOf, withQueueOptions } from './shared-options.ts';
+import { hubOf, sourceOf, withSourceOptions } from './source-options.ts';
+import { submit } from './submit.ts';
+
+type ScoringOptions = OptionsOf<typeof withScoringOptions<[], None>>;
+
+const CHUNKS = 16;
+
+export function addScoreCommand(program: Command): void {
+  const command = program
+    .command('score')
+    .description('measure how far GGUFs are from their model: KL divergence, same top token')
+    .argument('<source>', 'checkpoint directory, unquantized GGUF, or org/name[@revision] of a hub')
+    .argument('<files...>', 'GGUFs of that model, by any maker: paths, or org/name/file.gguf')
+    .option(
+      '--text <files>',
+      'texts or conversations in place of those of quantd (repeatable)',
+      list,
+      [],
+    )
+    .option('--chunks <n>', 'most chunks of each text', wholeNumber(2), CHUNKS)
+    .option('-c, --ctx <n>', 'tokens per chunk; the second half counts', wholeNumber(16, 8192), 512)
+    .addHelpText('after', '\ndocs/quality.md explains the figures.');
+  withQueueOptions(withSourceOptions(command)).action((model, names, options) => {
+    const { chunks, ctx, keepSource } = options;
+    const source = sourceOf(model);
+    const files = [...new Set(names)].map((given) => ({ path: sourceOf(given), given }));
+    const isOfHub = [source, ...files.map(({ path }) => path)].some((path) =>
+      path.startsWith(HUB_PREFIX),
+    );
+    const hub = isOfHub ? hubOf(options) : undefined;
+    const texts = options.text.map(givenFile);
+    return submit(options, { kind: 'score', source, hub, keepSource, files, texts, chunks, ctx });
+  });
+}
+
+export function withScoringOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  const chunks = new Option(
+    '--score-chunks <n>',
+    'chunks on which a release scores each file; 0 for none',
+  );
+  return command
+    .addOption(chunks.argParser(wholeNumber(0)).default(CHUNKS).env('QUANTD_SCORE_CHUNKS'))
+    .option('--no-score', 'do not measure how far the files of a release are from the source');
+}
+
+export function scoreChunksOf({ score, scoreChunks }: ScoringOptions): number | undefined {
+  return score === false || scoreChunks === 0 ? undefined : scoreChunks;
+}

@@ -1,0 +1,132 @@
+/**
+ * Llama score: the figures of files from all logits of llama.cpp, by their definitions.
+ *
+ *   GGUFs ──▶ widened to F32 by llama.cpp ──▶ logits of each chunk ──▶ figures, in binary64
+ */
+
+import { createHash } from 'node:crypto';
+import { basename, join } from 'node:path';
+import { openSourceFile } from '../../daemon/adapters/disk/source-directory.ts';
+import { openChatTemplate } from '../../daemon/adapters/text/chat-template.ts';
+import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts';
+import { openCalibration } from '../../daemon/roles/inputs/open-calibration.ts';
+import type { EventOf } from '../../proto/api.ts';
+import { calibrationRequest } from '../../proto/requests.ts';
+import type { Figures } from '../../proto/score.ts';
+import { root } from '../built.ts';
+import { openOracle } from '../oracle/llama.ts';
+import { openModel } from './open-model.ts';
+
+type Values = Record<Exclude<keyof Figures, 'tokens'>, number>;
+type Token = Pick<Values, 'kld' | 'sameTop' | 'lnPplRatio'> & { readonly kind: string };
+
+interface Difference {
+  readonly what: string;
+  readonly ours: number;
+  readonly theirs: number;
+  readonly error: number;
+}
+
+export const scoresOf = (events: readonly { readonly type?: unknown }[]): EventOf<'score'>[] =>
+  events.filter((event): event is EventOf<'score'> => event.type === 'score');
+
+/** Every figure of the scores beside that of llama.cpp. @param source a GGUF */
+export async function besideLlama(
+  source: string,
+  scores: readonly EventOf<'score'>[],
+  text: { readonly chunks: number; readonly ctx: number },
+): Promise<Difference[]> {
+  const { calibration, kinds } = await chunksOf(source, text);
+  const oracle = openOracle({ threads: 1 });
+  const tokens = scores.map((): Token[] => []);
+  try {
+    for (const input of [source, ...scores.map(({ file }) => file)]) {
+      await oracle.quantize({ input, output: `${input}.f32`, ftype: 'F32', allowRequantize: true });
+    }
+    for (const [chunk, ids] of calibration.chunks.entries()) {
+      const logits = async (file: string): Promise<Float64Array[]> => {
+        const [all = []] = await oracle.allLogits(`${file}.f32`, [[...ids]]);
+        return all.slice(text.ctx / 2, -1).map(logSoftmax);
+      };
+      const wanted = await logits(source);
+      const kind = kinds[chunk] ?? '';
+      for (const [index, { file }] of scores.entries()) {
+        const found = await logits(file);
+        tokens[index]?.push(
+          ...wanted.map((p, at) => ({
+            kind,
+            ...compare(p, found[at], ids[text.ctx / 2 + at + 1]),
+          })),
+        );
+      }
+    }
+  } finally {
+    await oracle.close();
+  }
+  return scores.flatMap(({ file, all, kinds: each }, index) =>
+    [{ ...all, kind: 'all' }, ...each].flatMap((figures) => {
+      const own = tokens[index]?.filter(({ kind }) => [kind, 'all'].includes(figures.kind)) ?? [];
+      return Object.entries(valuesOf(own)).map(([name, theirs]) => {
+        const { value: ours, error } = figures[name as keyof Values];
+        return { what: `${basename(file)} ${figures.kind} ${name}`, ours, theirs, error };
+      });
+    }),
+  );
+}
+
+/** Whether it is more than a tenth of the standard error. */
+export const isFar = ({ ours, theirs, error }: Difference): boolean =>
+  !(Math.abs(ours - theirs) <= error / 10);
+
+async function chunksOf(gguf: string, text: object): ReturnType<typeof openCalibration> {
+  const files = [{ path: join(root, 'daemon/texts/evaluation.jsonl'), given: 'evaluation' }];
+  const request = calibrationRequest.parse({ ...text, files, mixed: true });
+  return await openCalibration(request, (await openModel(gguf)).model, {
+    openFile: openSourceFile,
+    splitPath: (path) => ({ file: basename(path) }),
+    kernels: { sha256File: async () => new Uint8Array(32) },
+    sha256: (bytes) => createHash('sha256').update(bytes).digest(),
+    openTokenizer: openTextTokenizer,
+    openTemplate: openChatTemplate,
+    textDirectory: '',
+  });
+}
+
+function logSoftmax(logits: Float32Array): Float64Array {
+  let sum = 0;
+  for (const logit of logits) sum += Math.exp(logit);
+  const total = Math.log(sum);
+  return new Float64Array(logits).map((logit) => logit - total);
+}
+
+function compare(
+  p: Float64Array,
+  q: Float64Array = new Float64Array(),
+  target = 0,
+): Omit<Token, 'kind'> {
+  const top = (all: Float64Array): number => all.indexOf(all.reduce((a, b) => Math.max(a, b)));
+  return {
+    kld: p.reduce((sum, each, at) => sum + Math.exp(each) * (each - Number(q[at])), 0),
+    sameTop: Number(top(p) === top(q)),
+    lnPplRatio: Number(p[target]) - Number(q[target]),
+  };
+}
+
+function valuesOf(tokens: readonly Token[]): Values {
+  const mean = (name: Exclude<keyof Token, 'kind'>): number =>
+    tokens.reduce((sum, token) => sum + token[name], 0) / tokens.length;
+  const sorted = tokens.map(({ kld }) => kld).sort((a, b) => a - b);
+  const quantile = (share: number): number => {
+    const at = share * (sorted.length - 1);
+    return (
+      Number(sorted[Math.floor(at)]) * (1 - (at % 1)) + Number(sorted[Math.ceil(at)]) * (at % 1)
+    );
+  };
+  return {
+    kld: mean('kld'),
+    kldMedian: quantile(0.5),
+    kld99: quantile(0.99),
+    sameTop: mean('sameTop'),
+    lnPplRatio: mean('lnPplRatio'),
+  };
+}

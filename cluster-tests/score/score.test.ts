@@ -1,0 +1,155 @@
+/**
+ * Goal: `quantd score` tells how far a file is from its source, wherever both lie and whoever computes.
+ * Method: whole processes on small models; llama.cpp's logits are the oracle.
+ */
+
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import type { EventOf, RunEvent } from '../../proto/api.ts';
+import { lockFile } from '../../proto/lockfile.ts';
+import { root } from '../built.ts';
+import { type Daemon, endDaemons } from '../cluster.ts';
+import { startRun } from '../cluster-run.ts';
+import { type LoopbackHub, startHub } from '../hub/loopback-hub.ts';
+import { directoryRepository } from '../hub/repository.ts';
+import { startCoordinator, startWorkers } from '../measure-run.ts';
+import { whyNoOracle } from '../oracle/llama.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../quantd.ts';
+import { besideLlama, isFar, scoresOf } from './llama-score.ts';
+
+const SOURCE = 'fixtures/published/qwen3-moe';
+// Two groups.
+const TEXT = { chunks: 18, ctx: 64 };
+const SHORT = ['--chunks', String(TEXT.chunks), '--ctx', String(TEXT.ctx)];
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let alone: EventOf<'score'>[];
+let printed: string;
+const at = (name: string): string => join(scratch.path, name);
+const file = (type: string, name = 'm'): string => at(`made/${name}-${type}.gguf`);
+const figuresOf = (scores: readonly EventOf<'score'>[]): object[] =>
+  scores.map(({ all, kinds }) => ({ all, kinds }));
+
+async function quantize(source: string, name: string, ...more: string[]): Promise<string> {
+  const words = ['--type', 'BF16,Q3_K_M', '--name', name, '--out', at('made'), '--solo'];
+  return (await mustRunQuantd(['quantize', source, ...words, ...more])).stdout;
+}
+
+async function score(...words: string[]): Promise<EventOf<'score'>[]> {
+  return scoresOf(
+    parseEvents(await mustRunQuantd(['score', ...SHORT, ...words, '--solo', '--json'])),
+  );
+}
+
+beforeAll(async () => {
+  scratch = await makeScratch('score');
+  printed = await quantize(SOURCE, 'm', '--tensor-type', 'ffn_up_exps=q5_1');
+  alone = await score(SOURCE, file('BF16'), file('Q3_K_M'));
+});
+afterAll(async () => {
+  await endDaemons();
+  await scratch.remove();
+});
+
+test('who quantizes without a matrix is told what one gains', () => {
+  expect(printed).toMatch(/halve the error of Q3_K_M\n.*\n.*--calibration default.*about \d/);
+});
+
+test('an unquantized file scores 0', () => {
+  const zero = { value: 0, error: 0 };
+  expect(alone[0]?.all).toMatchObject({
+    tokens: 18 * 31,
+    kld: zero,
+    lnPplRatio: zero,
+    sameTop: { value: 1 },
+  });
+  expect(alone[1]?.all.kld.value).toBeGreaterThan(0);
+});
+
+describe.skipIf(whyNoOracle() !== undefined)('beside the logits of llama.cpp', () => {
+  test('experts of two types', async () => {
+    const figures = await besideLlama(file('BF16'), alone.slice(1), TEXT);
+    expect(figures).toHaveLength(7 * 5);
+    expect(figures.filter(isFar)).toEqual([]);
+  });
+
+  test('capped logits, inputs of layers, several turns a chunk', { tags: 'long' }, async () => {
+    await quantize('fixtures/tiny-gemma4-e', 'e');
+    const scores = await score(
+      'fixtures/tiny-gemma4-e',
+      file('Q3_K_M', 'e'),
+      '--chunks=2',
+      '--ctx=300',
+    );
+    const figures = await besideLlama(file('BF16', 'e'), scores, { chunks: 2, ctx: 300 });
+    expect(figures.filter(isFar)).toEqual([]);
+  });
+});
+
+test("each of the user's texts has a row", async () => {
+  const messages = [{ role: 'user', content: 'How far is it?' }];
+  writeFileSync(at('chats.jsonl'), `${JSON.stringify({ messages })}\n`.repeat(99));
+  const texts = ['--text', `${at('chats.jsonl')},LICENSE`, '--chunks=2', '--ctx=32', '--solo'];
+  const { stdout } = await mustRunQuantd(['score', SOURCE, file('Q3_K_M'), ...texts]);
+  expect(stdout).toMatch(/60 tokens\n.*\n {2}chats.jsonl .*±.*\n {2}LICENSE .*\n {2}all /);
+});
+
+test('a file of another model is refused', async () => {
+  const run = await runQuantd(['score', 'fixtures/tiny-gemma4', file('Q3_K_M'), '--solo']);
+  expect(run.stderr).toContain('QD-5312');
+});
+
+describe('on a pool', { tags: 'long' }, () => {
+  let nas: Daemon;
+  let hub: LoopbackHub;
+  const run = async (...words: string[]): Promise<readonly RunEvent[]> => {
+    const running = startRun([...words, '--json'], nas.data, { HF_ENDPOINT: hub.url });
+    await running.done;
+    return running.events;
+  };
+  beforeAll(async () => {
+    hub = await startHub(
+      await directoryRepository(join(root, SOURCE), { name: 'org/model' }),
+      await directoryRepository(at('made'), { name: 'org/ggufs' }),
+    );
+    nas = await startCoordinator(scratch.path);
+    await startWorkers(scratch.path, nas, [{ name: 'a' }, { name: 'b', threads: 2 }]);
+  });
+  afterAll(() => hub.close());
+
+  test('files of a hub get the figures of one machine, once', async () => {
+    const words = ['score', 'org/ggufs/m-BF16.gguf', 'org/ggufs/m-Q3_K_M.gguf', ...SHORT];
+    const events = await run(...words);
+    expect(figuresOf(scoresOf(events))).toEqual(figuresOf(alone.slice(1)));
+    expect(events.filter(({ type }) => type === 'measured')).toHaveLength(2);
+    const again = await run(...words);
+    expect(figuresOf(scoresOf(again))).toEqual(figuresOf(alone.slice(1)));
+    expect(again.filter(({ type }) => type === 'measured')).toEqual([]);
+    for (const folder of ['hub', 'measurements'])
+      expect(readdirSync(join(nas.data, folder))).toEqual([]);
+  });
+
+  test('a release scores parts on other machines, and one machine makes it again', async () => {
+    const words = [
+      'release',
+      'org/model',
+      '--type',
+      'Q8_0,Q4_0',
+      '--split-max-tensors=20',
+      '--score-chunks=2',
+      '--leave',
+      '--out',
+      at('out'),
+    ];
+    const estimate = (await run(...words, '--dry-run')).find((event) => event.type === 'estimate');
+    expect(estimate?.stages.at(-1)).toEqual({ stage: 'score', seconds: expect.any(Number) });
+    const scores = figuresOf(scoresOf(await run(...words)));
+    const path = at('out/model-GGUF/quantd.lock.json');
+    const { outputs } = lockFile.parse(JSON.parse(readFileSync(path, 'utf8'))).lock;
+    expect(scores).toHaveLength(2);
+    expect(outputs.flatMap((output) => output.score ?? [])).toEqual(scores);
+    expect(readdirSync(at('out/model-GGUF'))).toContain('quality.svg');
+    await mustRunQuantd(['reproduce', path, '--source', SOURCE, '--solo']);
+  });
+});

@@ -1,0 +1,49 @@
+/** Comparable: refuses files whose distance from the source would mean nothing. */
+
+import { FaultError } from '../../../proto/fault.ts';
+import type { MetadataValue } from '../gguf/metadata.ts';
+import { familyNamed } from '../models/families.ts';
+import type { Model } from '../models/family.ts';
+import { scoreFaults } from './faults.ts';
+
+// Converters name unused tokens differently.
+const OTHER_TOKENS_SHARE_MAX = 0.1;
+
+/** Undefined if the model can be scored. */
+export function whyNotScored(model: Model): string | undefined {
+  const { architecture } = model.shape;
+  if (familyNamed(architecture) === undefined) return `no family is called ${architecture}`;
+  const pools = Boolean(metadataOf(model, `${architecture}.pooling_type`)?.value);
+  return pools ? 'it embeds or ranks texts, and predicts no tokens' : undefined;
+}
+
+/** A file may have fewer layers. @throws FaultError QD-5312 */
+export function checkSameModel(file: string, model: Model, source: Model): void {
+  const [found, wanted] = [embeddingOf(model), embeddingOf(source)];
+  if (found !== wanted) {
+    const why = `its embedding is ${found}, that of SOURCE ${wanted}`;
+    throw new FaultError(scoreFaults.otherModel, { file, why });
+  }
+  const [own, tokens] = [tokensOf(model), tokensOf(source)];
+  const others = tokens.filter((token, id) => token !== own[id]).length;
+  if (others > OTHER_TOKENS_SHARE_MAX * tokens.length) {
+    const why = `${others} of ${tokens.length} tokens differ`;
+    throw new FaultError(scoreFaults.otherModel, { file, why });
+  }
+}
+
+function embeddingOf({ tensors }: Model): string {
+  return tensors.find(({ name }) => name === 'token_embd.weight')?.shape.join(' × ') ?? 'missing';
+}
+
+function tokensOf(model: Model): readonly unknown[] {
+  const tokens = metadataOf(model, 'tokenizer.ggml.tokens');
+  return tokens?.type === 'array' ? [...tokens.value] : [];
+}
+
+function metadataOf(
+  { general, parameters, vocabulary }: Model,
+  name: string,
+): MetadataValue | undefined {
+  return [...general, ...parameters, ...vocabulary].find(({ key }) => key === name)?.value;
+}

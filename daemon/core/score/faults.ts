@@ -1,0 +1,30 @@
+/** Faults of scoring. */
+
+import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+
+export const scoreFaults = {
+  unscorable: {
+    code: 'QD-5311',
+    exit: exitCodes.input,
+    what: 'this cannot be scored',
+    hint: 'quantd scores GGUFs that predict text, of the families that it converts: quantd score SOURCE FILE.gguf',
+  },
+  otherModel: {
+    code: 'QD-5312',
+    exit: exitCodes.input,
+    what: 'the file is of another model than SOURCE',
+    hint: 'give the model that it was made of: quantd inspect FILE shows its name',
+  },
+  notFinite: {
+    code: 'QD-5313',
+    exit: exitCodes.input,
+    what: 'the model computes numbers that are not finite',
+    hint: 'the file is damaged, or its types are too small for the model: quantd verify FILE',
+  },
+  moved: {
+    code: 'QD-5314',
+    exit: exitCodes.input,
+    what: 'the repository got a new commit during the run',
+    hint: 'the same command goes on with that commit',
+  },
+} as const satisfies Record<string, FaultKind>;

@@ -1,0 +1,83 @@
+/**
+ * Figures: what the comparison of a file with its source comes to.
+ *
+ *   four numbers a token (kernels/DET-1.md, "Comparison") ──▶ scoreOf ──▶ FileScore
+ */
+
+import type { Figure, Figures, FileScore } from '../../../proto/score.ts';
+import { ln } from '../models/rotation.ts';
+
+export const COMPARE_NUMBERS = 4;
+
+// Neighbouring tokens are alike, so a standard error comes from the sums of runs of so many.
+const RUN_TOKENS = 32;
+// More than any standard error leaves.
+const DIGITS = 6;
+
+export interface ComparedChunk {
+  readonly kind: string;
+  /** COMPARE_NUMBERS for each token that counts. */
+  readonly numbers: Float32Array;
+}
+
+export function scoreOf(chunks: readonly ComparedChunk[]): FileScore {
+  const kinds = [...new Set(chunks.map(({ kind }) => kind))];
+  return {
+    all: figuresOf(chunks),
+    kinds: kinds.map((kind) => ({
+      ...figuresOf(chunks.filter((chunk) => chunk.kind === kind)),
+      kind,
+    })),
+  };
+}
+
+function figuresOf(chunks: readonly ComparedChunk[]): Figures {
+  const [divergences, losses, sames]: [number[], number[], number[]] = [[], [], []];
+  for (const { numbers } of chunks) {
+    for (let at = 0; at < numbers.length; at += COMPARE_NUMBERS) {
+      const [sums = 1, expected = 0, ofTarget = 0, same = 0] = numbers.subarray(at);
+      // Rounding alone can make it negative.
+      divergences.push(Math.max(0, expected + ln(sums)));
+      losses.push(ofTarget + ln(sums));
+      sames.push(same);
+    }
+  }
+  return {
+    tokens: divergences.length,
+    kld: rounded(meanOf(divergences)),
+    kldMedian: rounded(quantileOf(divergences, 0.5)),
+    kld99: rounded(quantileOf(divergences, 0.99)),
+    sameTop: rounded(meanOf(sames)),
+    lnPplRatio: rounded(meanOf(losses)),
+  };
+}
+
+function meanOf(values: readonly number[]): Figure {
+  const count = values.length;
+  const value = values.reduce((sum, each) => sum + each, 0) / count;
+  const run = count < 2 * RUN_TOKENS ? 1 : RUN_TOKENS;
+  let squares = 0;
+  for (let at = 0; at < count; at += run) {
+    const off = values.slice(at, at + run).reduce((sum, each) => sum + (each - value), 0);
+    squares += off * off;
+  }
+  const runs = Math.ceil(count / run);
+  return { value, error: Math.sqrt((squares * runs) / (runs - 1)) / count };
+}
+
+/** Its error is how far it moves with the error of the share of values below it (Woodruff's method). */
+function quantileOf(values: readonly number[], share: number): Figure {
+  const sorted = Float64Array.from(values).sort();
+  const at = (part: number): number => {
+    const place = Math.min(1, Math.max(0, part)) * (sorted.length - 1);
+    const [low = 0, high = low] = sorted.subarray(Math.floor(place));
+    return low + (high - low) * (place % 1);
+  };
+  const value = at(share);
+  const { error } = meanOf(values.map((each) => Number(each <= value)));
+  return { value, error: (at(share + error) - at(share - error)) / 2 };
+}
+
+function rounded({ value, error }: Figure): Figure {
+  return { value: Number(value.toPrecision(DIGITS)), error: Number(error.toPrecision(DIGITS)) };
+}

@@ -1,0 +1,145 @@
+/**
+ * Passes: the layers that run to score a file. They are measured like those of an importance matrix.
+ *
+ *   source: layers ──▶ last norm ──▶ the reference ─┐ × the source's output matrix
+ *   file:   layers ──▶ last norm ───────────────────┴─▶ compare ──▶ four numbers a token (figures.ts)
+ */
+
+import { assert } from '../../../proto/assert.ts';
+import { GROUP_CHUNKS } from '../calibration/chunks.ts';
+import { SUM_BYTES } from '../importance/statistics.ts';
+import { decodeDescription } from '../models/description.ts';
+import { forwardOf, tensorsOf } from '../models/families.ts';
+import type { ModelTensor } from '../models/family.ts';
+import type { Forward, Layer, Operation, Statistic, Weight } from '../models/forward.ts';
+import { countedOf, type MeasuredModel, measuredModel } from '../models/measured-model.ts';
+import { COMPARE_NUMBERS } from './figures.ts';
+
+/** In a file's pass, in front of the names of the source's tensor and files. No path inside a source begins so. */
+export const OF_SOURCE = '/source/';
+
+/** A score has one group, which the machines of a pool would otherwise run one after the other. */
+export const POOL_WAVE_CHUNKS = 4;
+
+/** All that a machine needs to run layers. */
+export interface Pass {
+  readonly forward: Forward;
+  readonly model: MeasuredModel;
+  /** By name. */
+  readonly tensors: ReadonlyMap<string, ModelTensor>;
+  readonly fileDigests: ReadonlyMap<string, string>;
+}
+
+/**
+ * The pass that a description stands for, that of an importance matrix too.
+ * @throws FaultError if it describes no model of a known family
+ */
+export function passOf(description: Uint8Array): Pass {
+  const { checkpoint, fileDigests, positions, head, against } = decodeDescription(description);
+  const forward = head === 'score' ? unrounded(forwardOf(checkpoint)) : forwardOf(checkpoint);
+  const tensors = new Map(tensorsOf(checkpoint).map((tensor) => [tensor.name, tensor]));
+  if (head !== 'score') {
+    return { forward, model: measuredModel(forward, positions, head), tensors, fileDigests };
+  }
+  if (against === undefined) {
+    return { forward, model: scoredModel(forward, positions), tensors, fileDigests };
+  }
+  const source = decodeDescription(against);
+  const other = unrounded(forwardOf(source.checkpoint));
+  const { weight } = lossOf(other.head);
+  for (const tensor of tensorsOf(source.checkpoint).filter(({ name }) => name === weight)) {
+    tensors.set(`${OF_SOURCE}${weight}`, ofSource(tensor));
+  }
+  const digests = new Map(fileDigests);
+  for (const [file, digest] of source.fileDigests) digests.set(`${OF_SOURCE}${file}`, digest);
+  return { forward, model: scoredModel(forward, positions, other), tensors, fileDigests: digests };
+}
+
+function ofSource({ source, ...tensor }: ModelTensor): ModelTensor {
+  assert(source.kind === 'checkpoint', 'an output matrix lies in files');
+  const moved = <Range extends { readonly file: string }>(ranges: readonly Range[]): Range[] =>
+    ranges.map((range) => ({ ...range, file: `${OF_SOURCE}${range.file}` }));
+  const scaling = source.scaling && { ...source.scaling, factors: moved(source.scaling.factors) };
+  return { ...tensor, source: { ...source, parts: moved(source.parts), scaling } };
+}
+
+/** Sums that tell only that a group has passed a layer. */
+const passed: Statistic = { names: [], matrices: 1, columns: 0 };
+
+/** @param source without it this is the source's own pass */
+export function scoredModel(forward: Forward, positions: number, source?: Forward): MeasuredModel {
+  const normed = normOf(forward.head);
+  const head = source === undefined ? normed : comparing(normed, forward.head, source.head);
+  const [listed] = head.leaves;
+  assert(listed !== undefined, 'the head leaves something');
+  const numbers = GROUP_CHUNKS * countedOf(positions).tokens * listed.width;
+  const columns = (numbers * Float32Array.BYTES_PER_ELEMENT) / SUM_BYTES;
+  return {
+    layers: [...forward.layers, head],
+    statistics: [...forward.layers.map(() => [passed]), [{ ...passed, columns, isList: true }]],
+    cuts: measuredModel(forward, positions, { perplexity: true, output: true }).cuts,
+    positions,
+    listed,
+  };
+}
+
+/** The numbers of one chunk in the head's sums of its group: a view. */
+export function listOf(
+  { listed, positions }: MeasuredModel,
+  sums: Uint8Array,
+  chunk: number,
+): Float32Array {
+  const count = countedOf(positions).tokens * (listed?.width ?? 0);
+  const at = (chunk % GROUP_CHUNKS) * count * Float32Array.BYTES_PER_ELEMENT;
+  return new Float32Array(sums.buffer, sums.byteOffset + at, count);
+}
+
+/** Products with BF16 round their inputs, and those with blocks do not: so all are in binary32. */
+export function unrounded(forward: Forward): Forward {
+  const widened = (weight: Weight): Weight =>
+    weight.type === 'BF16' ? { ...weight, type: 'F32', blocks: weight.blocks ?? 'BF16' } : weight;
+  const of = (layer: Layer): Layer => ({ ...layer, weights: layer.weights.map(widened) });
+  const front = { ...forward.front, layer: of(forward.front.layer) };
+  return { ...forward, front, layers: forward.layers.map(of), head: of(forward.head) };
+}
+
+/** The head as far as the input of its output matrix. */
+function normOf(head: Layer): Layer {
+  const { from, weight } = lossOf(head);
+  return {
+    ...head,
+    operations: head.operations.filter(({ kind }) => kind !== 'loss'),
+    weights: head.weights.filter(({ tensor }) => tensor !== weight),
+    inputs: [],
+    leaves: [{ register: from, width: head.registers.get(from) ?? 0 }],
+    multiplications: 0,
+  };
+}
+
+function comparing(normed: Layer, head: Layer, source: Layer): Layer {
+  const [own, other] = [lossOf(head), lossOf(source)];
+  const sourceWeight = `${OF_SOURCE}${other.weight}`;
+  const matrix = source.weights.filter(({ tensor }) => tensor === other.weight);
+  const reference = { register: 'reference', width: source.registers.get(other.from) ?? 0 };
+  const compare: Operation = {
+    ...own,
+    kind: 'compare',
+    sourceFrom: reference.register,
+    sourceWeight,
+    sourceSoftcap: other.softcap,
+  };
+  // Two matrices for half of the tokens are as many multiplications as the head had.
+  return {
+    ...head,
+    operations: [...normed.operations, compare],
+    weights: [...head.weights, ...matrix.map((weight) => ({ ...weight, tensor: sourceWeight }))],
+    inputs: [...head.inputs, reference],
+    leaves: [{ register: own.into, width: COMPARE_NUMBERS }],
+  };
+}
+
+function lossOf({ operations }: Layer): Extract<Operation, { kind: 'loss' }> {
+  const loss = operations.at(-1);
+  assert(loss?.kind === 'loss', 'a head ends with its loss');
+  return loss;
+}

@@ -1,0 +1,124 @@
+/** Score outputs: gives the outputs of a release their scores, on whatever machines they lie. */
+
+import { assert } from '../../../proto/assert.ts';
+import { exitCodes, FaultError } from '../../../proto/fault.ts';
+import type { LockedOutput, PureLock } from '../../../proto/lockfile.ts';
+import { Mutex } from '../../../proto/mutex.ts';
+import { canonicalJson } from '../../core/ids/canonical.ts';
+
+import type { Source } from '../../ports.ts';
+import type { FinishedRun } from '../runs/run.ts';
+import type { RunPorts, Telling } from '../runs/run-ports.ts';
+import { knownOf, type Scored, scoreFiles } from '../score/score-files.ts';
+import { Progress } from '../shared/progress.ts';
+import { LeftReader } from './left-reader.ts';
+
+type Lock = Omit<PureLock, 'files'>;
+
+interface Made extends FinishedRun {
+  readonly keepSource: boolean;
+  /** The release that the folder had before. */
+  readonly existing: Lock | undefined;
+}
+
+/** The outputs with their scores; without any, and with a notice, if the model cannot be scored. */
+export async function scoreOutputs(
+  lock: Lock,
+  made: Made,
+  ports: RunPorts,
+  { report, drain }: Omit<Telling, 'progress'>,
+): Promise<LockedOutput[]> {
+  const { outputs } = lock;
+  const { keepSource, existing } = made;
+  const chunks = lock.wishes.scoreChunks;
+  if (chunks === undefined) return outputs;
+  const byFile = new Map<string, LockedOutput['score']>();
+  const scored = (): LockedOutput[] =>
+    outputs.map((output) => ({ ...output, score: byFile.get(output.file) }));
+  const files: Scored[] = [];
+  for (const type of new Set(made.outputs.map(({ name }) => name))) {
+    const own = made.outputs.filter(({ name }) => name === type).map(({ file }) => file);
+    const [name = ''] = own;
+    const parts = outputs.filter(({ file }) => own.includes(file));
+    const score = existing?.outputs.find(({ file }) => file === name)?.score;
+    if (score && inputsOf(existing, own) === inputsOf(lock, own)) {
+      byFile.set(name, score);
+      report({
+        type: 'score',
+        file: name,
+        bytes: parts.reduce((sum, { bytes }) => sum + bytes, 0),
+        ...score,
+      });
+    } else files.push({ name, use: (work) => work(sourceOf(parts, made, ports, drain)) });
+  }
+  if (files.length === 0) return scored();
+  const telling = { report, drain, progress: new Progress(ports.clock, report) };
+  const model: Scored = { name: made.described.name, use: (work) => work(made.source) };
+  try {
+    const known = await knownOf(model.name, made.source, made.described, telling);
+    const wishes = { source: { ...model, ...known, keepSource }, files, text: { chunks } };
+    const scores = await scoreFiles(wishes, { ...ports, network: ports.network() }, telling);
+    for (const [at, { name }] of files.entries()) byFile.set(name, scores[at]);
+    return scored();
+  } catch (error) {
+    if (!(error instanceof FaultError) || drain.aborted) throw error;
+    const { what, why, hint, exit, code } = error.toMessage();
+    if (exit !== exitCodes.input || !OF_THE_MODEL.test(code)) {
+      const detail = {
+        ...error.detail,
+        hint: `${hint}; --no-score ends the release without scores`,
+      };
+      throw new FaultError(error.kind, detail, { cause: error });
+    }
+    report({
+      type: 'notice',
+      text: `the release has no scores: ${[what, why].filter(Boolean).join(': ')}`,
+    });
+    return outputs;
+  }
+}
+
+/** All that decides the score of the output with these files. */
+function inputsOf({ quantd, source, wishes, outputs }: Lock, files: readonly string[]): string {
+  return canonicalJson([
+    quantd,
+    source.files.filter(({ file }) => !/^(README|LICENSE|COPYING)/.test(file)),
+    wishes.scoreChunks ?? 0,
+    wishes.overrideKv,
+    outputs.filter(({ file }) => files.includes(file)).map(({ tensors }) => tensors),
+  ]);
+}
+
+/** Faults of config, tensors, metadata, purpose and vocabulary: every machine finds the same, at any time. */
+const OF_THE_MODEL = /^QD-(2[23]..|33..|5311|8411|8432)$/;
+
+/** The parts of one output, whose digests are known. */
+function sourceOf(
+  parts: readonly LockedOutput[],
+  { place, left }: FinishedRun,
+  ports: RunPorts,
+  drain: AbortSignal,
+): Source {
+  const [first] = parts;
+  assert(first !== undefined, 'an output has a file');
+  const far = { network: ports.network(), clock: ports.clock };
+  const readers = new Map(
+    left.outputs.map((output) => [output.file, new LeftReader(output, left.release, far)]),
+  );
+  const path = (file: string): string => `${place}/${file}`;
+  const turn = new Mutex();
+  return {
+    named: first.file,
+    ...(parts.every(({ file }) => !readers.has(file)) && { path }),
+    list: async () => parts,
+    digest: async (file) => parts.find((part) => part.file === file)?.sha256 ?? '',
+    read: async (file, offset, into) => {
+      const reader = readers.get(file);
+      if (reader !== undefined) return await turn.run(() => reader.read(offset, into, drain));
+      const here = await ports.openFile(path(file));
+      await here.read(offset, into).finally(() => here.close());
+    },
+    checkUnchanged: async () => undefined,
+    close: async () => undefined,
+  };
+}

@@ -1,0 +1,51 @@
+/** Matrix advice: tells who quantizes to few bits without an importance matrix how long one would take. */
+
+import type { Report } from '../../../proto/api.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import type { ModelRequest } from '../../../proto/requests.ts';
+import { blockTypes } from '../../core/gguf/block-types.ts';
+import { forwardOf } from '../../core/models/families.ts';
+import type { OutputPlan } from '../../core/plan/outputs.ts';
+import type { DescribedSource } from '../inputs/describe-source.ts';
+import { LAYER_SHARE } from '../shared/benchmark-products.ts';
+import { isWorking } from '../shared/offers.ts';
+import type { RunPorts } from './run-ports.ts';
+
+// From here on little error is left to take away.
+const BITS_ENOUGH = 6;
+// Of the default text, with usual vocabularies.
+const TOKENS = 70 * 512;
+
+interface Made {
+  readonly request: ModelRequest;
+  readonly outputs: readonly OutputPlan[];
+  readonly described: DescribedSource;
+}
+
+export async function adviseMatrix(
+  { request, outputs, described: { measured } }: Made,
+  ports: RunPorts,
+  report: Report,
+): Promise<void> {
+  if (request.kind !== 'quantize' || request.imatrix || request.calibration) return;
+  const gaining = outputs.filter(({ ftype }) => {
+    const { id, blockBytes, blockElements } = blockTypes[ftype.type];
+    const isWeighted = ports.kernels.info.quantizers.find(({ type }) => type === id)?.weighted;
+    return isWeighted && (8 * blockBytes) / blockElements < BITS_ENOUGH;
+  });
+  if (gaining.length === 0 || measured === undefined) return;
+  try {
+    const work = forwardOf(measured()).layers.reduce(
+      (sum, layer) => sum + layer.multiplications,
+      0,
+    );
+    const others = ports.network()?.peers().filter(isWorking) ?? [];
+    const own = await ports.multiplicationsPerSecond();
+    const speed = others.reduce((sum, { hello }) => sum + hello.multiplicationsPerSecond, own);
+    const types = [...new Set(gaining.map(({ name }) => name))];
+    report({ type: 'matrix-advice', types, seconds: (TOKENS * work) / (LAYER_SHARE * speed) });
+  } catch (error) {
+    // A GGUF whose metadata allows no measurement gets no advice.
+    if (!(error instanceof FaultError)) throw error;
+  }
+}

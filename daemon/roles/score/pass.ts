@@ -1,0 +1,90 @@
+/**
+ * Pass: runs the chunks through the source or a file, as a measurement whose head lists numbers.
+ *
+ *   Scored ──▶ preparePass ──▶ runPass ──▶ the sums store ──▶ listsOf ──▶ numbers of each chunk
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
+import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
+import { scoreFaults } from '../../core/score/faults.ts';
+import { listOf, POOL_WAVE_CHUNKS, passOf } from '../../core/score/passes.ts';
+import type { Source } from '../../ports.ts';
+import type { DescribedSource } from '../inputs/describe-source.ts';
+import { measureAll } from '../measure/measure.ts';
+import {
+  describePass,
+  type MeasurePorts,
+  type MeasureTelling,
+  type Measuring,
+  type Prepared,
+  preparePass,
+} from '../measure/prepare-measure.ts';
+import { LeafDigests } from '../proof/leaf-digests.ts';
+
+/** The source or a file. Only one is used at a time, since a repository can be open only once. */
+export interface Scored {
+  /** For the user. */
+  readonly name: string;
+  /** @param isLast whether downloads may be deleted afterwards */
+  use<Result>(work: (source: Source) => Promise<Result>, isLast: boolean): Promise<Result>;
+}
+
+/** What the headers of a source or file say. */
+export interface Known {
+  readonly described: Pick<DescribedSource, 'model' | 'files'>;
+  readonly checkpoint: Checkpoint;
+  readonly fileDigests: ReadonlyMap<string, string>;
+}
+
+/** What all passes of a run share. */
+export interface Scoring {
+  readonly calibration: Calibration;
+  readonly ports: MeasurePorts;
+  readonly telling: MeasureTelling;
+  /** Counts the steps of all passes; `telling` has downloads. */
+  readonly steps: MeasureTelling['progress'];
+}
+
+/** @param against the description of the source, if this is a file */
+export async function prepareScored(
+  known: Known & { readonly source: Source },
+  { calibration, ports, telling }: Scoring,
+  against?: Uint8Array,
+): Promise<Prepared> {
+  const positions = calibration.chunkTokens;
+  const description = await describePass(known, { positions, head: 'score', against });
+  const pass = { ...passOf(description), description, purpose: 'score' };
+  return await preparePass(pass, calibration, ports, telling.report);
+}
+
+/** @throws FaultError QD-5313: without some chunks, files could not be compared with each other */
+export async function runPass(
+  file: string,
+  of: Omit<Measuring, 'calibration' | 'options' | 'leaves'>,
+  { calibration, ports, telling, steps }: Scoring,
+): Promise<void> {
+  const waveChunks = ports.network?.peers().length ? POOL_WAVE_CHUNKS : undefined;
+  const leaves = new LeafDigests(of.source, ports.kernels);
+  const badChunk = new FaultError(scoreFaults.notFinite, { file });
+  const measuring = { ...of, calibration, leaves, badChunk, options: { replicas: 1, waveChunks } };
+  // The same table of machines for each file would hide the scores.
+  const report: MeasureTelling['report'] = (event) =>
+    event.type === 'layers' || telling.report(event);
+  await measureAll(measuring, ports, { ...telling, report, progress: steps });
+  await ports.store.drop(of.run);
+}
+
+/** The numbers that the head has listed for a chunk. One group at a time is in memory. */
+export function listsOf({
+  store,
+  model,
+}: Pick<Measuring, 'store' | 'model'>): (chunk: number) => Promise<Float32Array> {
+  let last: { readonly group: number; readonly bytes: Promise<Uint8Array> } | undefined;
+  return async (chunk) => {
+    const group = Math.floor(chunk / GROUP_CHUNKS);
+    if (last?.group !== group)
+      last = { group, bytes: store.ofGroup(model.layers.length - 1, group) };
+    return listOf(model, await last.bytes, chunk);
+  };
+}

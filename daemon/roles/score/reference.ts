@@ -1,0 +1,84 @@
+/**
+ * Reference: all that the passes of files need of the source, which may be closed or deleted meanwhile.
+ *
+ *   the source's pass ──▶ the input of its output matrix, as sums;  that matrix ──▶ a copy, piece by piece
+ */
+
+import { assert } from '../../../proto/assert.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import { systemFaults } from '../../../proto/system-faults.ts';
+import { groupSizes } from '../../core/calibration/chunks.ts';
+import { runId } from '../../core/ids/unit-id.ts';
+import { type LayerPiece, weightSources } from '../../core/plan/layer-source.ts';
+import { OF_SOURCE } from '../../core/score/passes.ts';
+import type { Source } from '../../ports.ts';
+import { openFetching, type Prepared } from '../measure/prepare-measure.ts';
+import { SumsStore } from '../measure/sums-store.ts';
+import { leafKey } from '../proof/leaf-digests.ts';
+import { type Known, listsOf, runPass, type Scored, type Scoring } from './pass.ts';
+
+export interface ScoredSource extends Scored, Known {
+  /** Whether all of a repository comes to this machine, and stays. */
+  readonly keepSource: boolean;
+}
+
+export interface Reference {
+  readonly stateOf: (chunk: number) => Promise<Float32Array>;
+  /** Reads within one piece of the output matrix. */
+  readonly read: Source['read'];
+  readonly pathOf: (piece: LayerPiece) => string;
+  readonly drop: () => Promise<void>;
+}
+
+/** Makes what an earlier run has not left. */
+export async function openReference(
+  of: ScoredSource,
+  prepared: Prepared,
+  scoring: Scoring,
+): Promise<Reference> {
+  const { calibration, ports, telling, steps } = scoring;
+  const { forward, model, tensors, fileDigests } = prepared;
+  const pieces = weightSources(forward.head.weights, tensors, fileDigests).flatMap(
+    (each) => each.pieces,
+  );
+  const nameOf = (piece: LayerPiece): string => leafKey(ports.sha256, piece);
+  const folder = runId(ports.sha256, ['output matrix', prepared.id]);
+  const copy = await ports.measurements.open(folder);
+  const copied = await copy.list();
+  let store = await SumsStore.open(prepared.files, model.statistics, ports.sha256);
+  const isListed = groupSizes(calibration.chunks.length).every((_, group) =>
+    store.has(model.layers.length - 1, group),
+  );
+  // The copy comes last, when downloaded weights are proven.
+  const isThere = isListed && pieces.every((piece) => copied.includes(nameOf(piece)));
+  await of.use(async (source) => {
+    if (isThere) return steps.addEarlier(calibration.chunks.length * model.layers.length);
+    const fetching = await openFetching({ ...of, source }, prepared, ports, telling);
+    store = fetching.store;
+    await runPass(of.name, { ...prepared, ...fetching, source }, scoring);
+    const reader = (fetching.chains && source.remote) ?? source;
+    for (const piece of pieces) {
+      const bytes = new Uint8Array(piece.bytes);
+      await reader.read(piece.file, piece.offset, bytes, telling.drain);
+      await source.checkUnchanged();
+      await copy.write(nameOf(piece), bytes);
+    }
+  }, true);
+  return {
+    stateOf: listsOf({ store, model }),
+    pathOf: (piece) => ports.measurements.path(folder, nameOf(piece)),
+    read: async (file, at, into) => {
+      const piece = pieces.find(({ file: own, offset, bytes }) => {
+        return `${OF_SOURCE}${own}` === file && offset <= at && at + into.length <= offset + bytes;
+      });
+      assert(piece !== undefined, 'a file needs only the output matrix of its source');
+      const bytes = await copy.read(nameOf(piece));
+      if (bytes === undefined)
+        throw new FaultError(systemFaults.gone, {
+          file: ports.measurements.path(folder, nameOf(piece)),
+        });
+      into.set(bytes.subarray(at - piece.offset).subarray(0, into.length));
+    },
+    drop: () => copy.drop(),
+  };
+}

@@ -1,0 +1,107 @@
+/** Score run: opens the source and the files of a ScoreRequest, on disks or hubs, for score-files.ts. */
+
+import type { Report } from '../../../proto/api.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import { quantizeRequest, type ScoreRequest } from '../../../proto/requests.ts';
+import { scoreFaults } from '../../core/score/faults.ts';
+import type { Source } from '../../ports.ts';
+import { type DescribePorts, describeSource } from '../inputs/describe-source.ts';
+import { tellRepository } from '../inputs/fetch-source.ts';
+import type { MeasurePorts } from '../measure/prepare-measure.ts';
+import { Progress } from '../shared/progress.ts';
+import { knownOf, type Scored, scoreFiles } from './score-files.ts';
+
+interface ScorePorts extends MeasurePorts, DescribePorts {
+  readonly openSource: (
+    source: string,
+    options: ScoreRequest & { signal: AbortSignal },
+  ) => Promise<Source>;
+}
+
+/** @throws FaultError if the run cannot end; the same request continues it */
+export async function scoreRun(
+  request: ScoreRequest,
+  ports: ScorePorts,
+  report: Report,
+  drain: AbortSignal,
+): Promise<void> {
+  const startMs = ports.clock.now();
+  const telling = { report, drain, progress: new Progress(ports.clock, report) };
+  const opened = (path: string, name: string): Opened =>
+    new Opened(name, () => ports.openSource(path, { ...request, signal: drain }));
+  const model = opened(request.source, request.source);
+  const files = request.files.map(({ path, given }) => opened(path, given));
+  try {
+    const known = await model.use(async (source) => {
+      // Nothing is written, so any name will do.
+      const plain = quantizeRequest.parse({
+        kind: 'quantize',
+        source: request.source,
+        out: '-',
+        name: 'model',
+      });
+      const described = await describeSource(source, plain, ports, drain);
+      tellRepository(source, report);
+      for (const text of described.notices) report({ type: 'notice', text });
+      return await knownOf(model.name, source, described, telling);
+    }, false);
+    const source = {
+      ...known,
+      name: model.name,
+      use: model.use,
+      keepSource: request.keepSource === true,
+    };
+    const { texts, chunks, ctx } = request;
+    const each = texts.map((file) => ({ ...file, tokens: chunks * ctx }));
+    const text = texts.length === 0 ? { chunks, ctx } : { files: each, ctx };
+    await scoreFiles({ source, files, text }, ports, telling);
+  } finally {
+    for (const each of [model, ...files]) await each.close();
+  }
+  const seconds = (ports.clock.now() - startMs) / 1000;
+  report({
+    type: 'done',
+    seconds,
+    sourceBytes: 0,
+    sourceBytesRead: 0,
+    unitsMade: 0,
+    outputs: 0,
+    peers: [],
+  });
+}
+
+/** Files on a disk stay open, so that a change is noticed; a repository is opened for each use. */
+class Opened implements Scored {
+  readonly name: string;
+  readonly #open: () => Promise<Source>;
+  #local: Source | undefined;
+  #commit: string | undefined;
+
+  constructor(name: string, open: () => Promise<Source>) {
+    this.name = name;
+    this.#open = open;
+  }
+
+  readonly use: Scored['use'] = async (work, isLast) => {
+    const source = this.#local ?? (await this.#open());
+    const { remote } = source;
+    if (remote === undefined) {
+      this.#local = source;
+      return await work(source);
+    }
+    try {
+      this.#commit ??= remote.commit;
+      if (remote.commit !== this.#commit)
+        throw new FaultError(scoreFaults.moved, { file: this.name });
+      const result = await work(source);
+      await remote.forget(!isLast);
+      return result;
+    } finally {
+      await source.close();
+    }
+  };
+
+  async close(): Promise<void> {
+    await this.#local?.close();
+  }
+}
