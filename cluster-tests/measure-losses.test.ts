@@ -8,7 +8,9 @@
  * @module-tag long
  */
 
+import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { Client } from '../cli/client.ts';
 import { GROUP_CHUNKS } from '../daemon/core/calibration/chunks.ts';
 import type { RunEvent } from '../proto/api.ts';
 import { type Daemon, endDaemons } from './cluster.ts';
@@ -139,4 +141,15 @@ test('the machine with the source dies, and what is stored is not measured again
   const steps = machinesOf(second).reduce((sum, peer) => sum + peer.steps, 0);
   console.log(`steps of the second run: ${steps} of ${measuring.chunks * LAYERS}`);
   expect(steps).toBeLessThan(0.9 * measuring.chunks * LAYERS);
+});
+
+test('after a stop, what was measured before does not count for the time that is left', async () => {
+  const machine = await startCoordinator(scratch.path, 1);
+  const first = begin(machine, 'stopped');
+  await first.until(measuredPast(0.4));
+  await new Client(join(machine.data, 'api.sock')).stop(1);
+  await expect(first.done).rejects.toThrow();
+  const second = begin(machine, 'stopped');
+  await second.done;
+  expect(second.events.find(measuredPast(0.1))).toMatchObject({ bytesPerSecond: 0 });
 });
