@@ -43,7 +43,7 @@ function staleLines({ stale }: EventOf<'publish'>): string[] {
 
 function existenceText({ exists, private: isPrivate }: EventOf<'publish'>): string {
   if (exists === undefined) return ' (not asked)';
-  return exists ? '' : ` (made${isPrivate ? ', private' : ''})`;
+  return exists ? '' : ` (new${isPrivate ? ', private' : ''})`;
 }
 
 export function renderPublished(event: EventOf<'published'>): string[] {

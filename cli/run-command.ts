@@ -122,7 +122,12 @@ async function showAll(
   { note, onSignal }: Watcher,
 ): Promise<number> {
   const view = screen.json ? jsonView(screen) : new TextView(screen, await makeBar(screen));
-  process.on('SIGINT', onSignal).on('SIGTERM', onSignal);
+  const interrupt = (signal: NodeJS.Signals): void => {
+    // Otherwise the bar would stay with its time left, and erase the lines below it.
+    view.end();
+    onSignal(signal);
+  };
+  process.on('SIGINT', interrupt).on('SIGTERM', interrupt);
   try {
     let code: number = exitCodes.failed;
     for await (const event of events) {
@@ -141,7 +146,7 @@ async function showAll(
     return error.fault.exit;
   } finally {
     view.end();
-    process.off('SIGINT', onSignal).off('SIGTERM', onSignal);
+    process.off('SIGINT', interrupt).off('SIGTERM', interrupt);
   }
 }
 

@@ -170,7 +170,7 @@ test('a release names its repository, the token nowhere, and is published as it 
     ['publish', folder, '--repo', 'my-org/tiny-GGUF', '--yes', '--hub-url', hub.url],
     { data, environment },
   );
-  expect(published.stdout).toMatch(/^publish {2}my-org\/tiny-GGUF on http.* \(made\) · /);
+  expect(published.stdout).toMatch(/^publish {2}my-org\/tiny-GGUF on http.* \(new\) · /);
   const inspected = await mustRunQuantd(
     ['inspect', 'my-org/tiny-GGUF/tiny-Q8_0.gguf', '--json', '--hub-url', hub.url],
     { data, environment },

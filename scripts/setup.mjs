@@ -64,6 +64,7 @@ export function installPackages(dev) {
   // The oracle package is for x86-64 Linux alone: elsewhere the tests that need it say so.
   const foreign = process.platform !== 'linux' || process.arch !== 'x64';
   const force = dev && foreign ? ['--force'] : [];
+  console.log('installing packages from npm, up to a minute or two');
   runOrExit('npm', [
     'ci',
     '--ignore-scripts',

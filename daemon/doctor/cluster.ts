@@ -62,7 +62,9 @@ async function* checkStored({ dataDirectory, dataOption }: DoctorRequest): Async
 
 function* checkRunning({ view, links }: Checkup): Iterable<Finding> {
   const port = portOf(view.listens);
-  const isClosed = view.listens.every(isLoopback);
+  const isClosed = view.listens.every(
+    (address) => isLoopback(address) && !address.includes('/hole/'),
+  );
   yield fine(`${view.name} ${isClosed ? 'takes no calls from other machines' : 'takes calls'}`);
   for (const member of view.members) {
     const link = links.find(({ peer }) => peer === member.peer);

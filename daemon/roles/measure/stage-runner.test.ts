@@ -24,11 +24,11 @@ class Stages {
   /** Every step that began, in order. */
   readonly begun: string[] = [];
 
-  constructor(held: readonly Step[]) {
+  constructor(held: readonly Step[], stepMs = 0) {
     this.#held = new Set(held);
     this.#runner = new StageRunner({
       ...{ model: madeModel, memoryBytes: 1 << 20, cacheBytes: 1 << 20, sourceBytes: () => 1 },
-      clock: { now: () => 0 },
+      clock: { now: () => stepMs * this.begun.length },
       layer: async () => ({ scratchBytes: () => 1, run: (job: LayerJob) => this.#compute(job) }),
     } as unknown as StageRunnerParts);
   }
@@ -52,7 +52,7 @@ class Stages {
         expect(from?.[0], 'numbers that are kept are those of their chunk').toBe(chunk);
         return this.#step('keep', chunk);
       },
-      reached: async () => undefined,
+      reached: async (boundary) => void this.begun.push(`reached ${boundary}`),
       passed: () => undefined,
       keepSums: async () => undefined,
     };
@@ -101,6 +101,14 @@ test('while a wave is computed the next is fetched, each time', async () => {
   await expectUnder(stages, 'compute 3');
   stages.end('compute 3');
   expect(await result).toEqual({ bad: [], computeMs: 0 });
+});
+
+test('a finished lease is stored for an interruption, unless it is quickly made again', async () => {
+  for (const stepMs of [1000, 20_000]) {
+    const stages = new Stages([], stepMs);
+    await stages.run([0]);
+    expect(stages.begun.includes('reached 1')).toBe(stepMs > 1000);
+  }
 });
 
 test('while a wave is kept the next is computed', async () => {

@@ -71,6 +71,8 @@ export interface StageIo {
 
 // What an interruption costs at most, together with one layer.
 const REACHED_MS = 30_000;
+// Several finished groups may wait for the next machine, and an interruption costs this much of each.
+const FINISHED_MS = 5000;
 
 export interface StageRunnerParts {
   readonly model: MeasuredModel;
@@ -292,7 +294,8 @@ export class StageRunner {
         // All chunks have passed the layer, so its sums need no memory any more.
         await keepLayer(stage, index);
         const cut = model.cuts[index + 1] ?? [];
-        if (cut.length === 0 || clock.now() - reachedMs < REACHED_MS) continue;
+        const lossMs = index + 1 === to ? FINISHED_MS : REACHED_MS;
+        if (cut.length === 0 || clock.now() - reachedMs < lossMs) continue;
         const states = wave.chunks.map((_, at) => this.#views(wave, cut, at));
         await stage.io.reached(index + 1, states);
         reachedMs = clock.now();

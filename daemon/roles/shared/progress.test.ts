@@ -12,6 +12,8 @@ test('neither earlier work nor the preparation counts for the time that is left'
   for (let group = 0; group < 9; group++) progress.addEarlier(100);
   expect(told.at(-1)).toMatchObject({ bytesDone: 900, bytesPerSecond: 0 });
   expect(told.at(-1)).not.toHaveProperty('secondsLeft');
+  // A worker reports while it repeats steps that are counted already.
+  progress.add(0);
   nowMs += 60_000;
   for (let step = 0; step < 11; step++) {
     progress.add(1);

@@ -43,8 +43,8 @@ export class Progress {
 
   add(bytes: number): void {
     this.#bytesDone += bytes;
-    // What comes before the first part, such as loading weights, comes only once.
-    this.#since ??= { ms: this.#clock.now(), bytes: this.#bytesDone };
+    // What comes before the first part, such as loading weights or repeating lost steps, comes only once.
+    if (bytes > 0) this.#since ??= { ms: this.#clock.now(), bytes: this.#bytesDone };
     const isWhole = this.#bytesDone >= this.#bytesTotal;
     if (isWhole || this.#clock.now() - this.#toldMs >= INTERVAL_MS) this.#tell();
   }
