@@ -67,7 +67,7 @@ async function check(script: string, area: Area, request: DoctorRequest): Promis
     child.unref();
   }
   const hint =
-    'see whether a disk hangs or the memory is full (sudo dmesg); if not, report it: quantd bugreport';
+    'see whether the machine is overloaded or a disk hangs (top, sudo dmesg); if not, report it: quantd bugreport';
   return [...findings, found('check-failed', `the checks did not end: ${why}`, { hint })];
 }
 
@@ -89,10 +89,10 @@ export function renderFindings(findings: readonly AreaFinding[]): string[] {
 
 /** The faults that an area can cause, by their codes. */
 const causes: readonly (readonly [Area, RegExp])[] = [
-  ['machine', /^QD-(510[2-4]|6108|710[25])/],
-  ['disk', /^QD-(61|640[12]|7003)/],
-  ['cluster', /^QD-(640[2-4]|8[0-2])/],
-  ['hub', /^QD-250[467]/],
+  ['machine', /^QD-(510[2-4]|5301|6006|6108|6404|710[25])/],
+  ['disk', /^QD-(2519|2520|5303|6003|61|640[12]|6701)/],
+  ['cluster', /^QD-(530[23]|640[2-4]|670[1236]|8[0-3])/],
+  ['hub', /^QD-250[4678]/],
 ];
 
 /** Prints what the checks know beyond the fault itself. */

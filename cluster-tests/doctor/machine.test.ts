@@ -128,6 +128,8 @@ test.skipIf(requireOrSkip('small disks', whyNoRoot()))('small and read-only disk
     await patient.finds('disk --out small/new', { ...inMemory, 'little-disk': /65.0 MiB.*delete/ });
     disk.fill();
     await patient.finds('disk --out small', { ...inMemory, 'disk-full': /delete files/ });
+    const run = `quantd quantize ${root}/fixtures/tiny-gemma4-k --type Q8_0 --out small --solo`;
+    expect((await patient.type(run)).stderr).toMatch(/^error.*doctor finds:.*\nfault +disk +only/s);
     disk.closeForWriting();
     await patient.finds('disk --out small', { 'not-writable': /read-only.*--out/ });
   });

@@ -2,6 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { availableParallelism, freemem } from 'node:os';
+import { pathToFileURL } from 'node:url';
 import type { Status } from '../../proto/api.ts';
 import { type Build, buildText } from '../../proto/build.ts';
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/doctor.ts';
@@ -74,7 +75,7 @@ interface Toolchain {
 }
 
 async function checkCompiler({ dataOption }: DoctorRequest): Promise<Finding> {
-  const file = new URL('../kernels/toolchain.mjs', import.meta.url);
+  const file = new URL('../kernels/toolchain.mjs', pathToFileURL(process.argv[1] ?? ''));
   const { findCompiler, compilerCommand } = (await import(file.href)) as Toolchain;
   const text = 'the kernels are not compiled for this machine yet';
   if (findCompiler(process.env) === undefined) {

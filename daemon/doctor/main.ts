@@ -8,23 +8,22 @@ import '../polyfill.ts';
 import { json } from 'node:stream/consumers';
 import type { Area, DoctorRequest, Finding } from '../../proto/doctor.ts';
 import { reasonOf } from '../../proto/fault.ts';
-import { checkCluster } from './cluster.ts';
-import { checkDisk } from './disk.ts';
-import { checkHub } from './hub.ts';
-import { checkLlama } from './llama.ts';
-import { checkMachine } from './machine.ts';
 
-const checks: Record<Area, (request: DoctorRequest) => AsyncIterable<Finding>> = {
-  machine: checkMachine,
-  disk: checkDisk,
-  cluster: checkCluster,
-  hub: checkHub,
-  'llama.cpp': checkLlama,
+type Check = (request: DoctorRequest) => AsyncIterable<Finding>;
+
+// Loading takes longer than checking, so each process loads its own area only.
+const checks: Record<Area, () => Promise<Check>> = {
+  machine: async () => (await import('./machine.ts')).checkMachine,
+  disk: async () => (await import('./disk.ts')).checkDisk,
+  cluster: async () => (await import('./cluster.ts')).checkCluster,
+  hub: async () => (await import('./hub.ts')).checkHub,
+  'llama.cpp': async () => (await import('./llama.ts')).checkLlama,
 };
 
 try {
   const request = (await json(process.stdin)) as DoctorRequest;
-  for await (const finding of checks[process.argv[2] as Area](request)) {
+  const check = await checks[process.argv[2] as Area]();
+  for await (const finding of check(request)) {
     process.stdout.write(`${JSON.stringify(finding)}\n`);
   }
   // A connection that is still being made would keep the process alive.
