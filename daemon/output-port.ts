@@ -46,15 +46,10 @@ export interface OutputFile {
   readJournal(): Promise<Uint8Array>;
   /** Continues an unfinished file: cuts off what a crash has torn after `journalBytes` of the journal. */
   resume(journalBytes: number): Promise<void>;
-  /**
-   * Begins file and journal again with these bytes, durably. The journal exists before its file does.
-   * @param keeps whether the content of the file stays
-   */
-  restart(journal: Uint8Array, header: Uint8Array, keeps?: boolean): Promise<void>;
+  /** Begins file and journal again with these bytes, durably. The journal exists before its file does. */
+  restart(journal: Uint8Array, header: Uint8Array): Promise<void>;
   /** Cuts an unfinished file after `bytes`, which frees the room behind. */
   shorten(bytes: number): Promise<void>;
-  /** Begins a new file without a journal: its content does not count yet. */
-  draft(): Promise<void>;
   write(offset: number, bytes: Uint8Array): Promise<void>;
   read(offset: number, into: Uint8Array): Promise<void>;
   /**
@@ -72,10 +67,6 @@ export interface OutputFile {
   ): Promise<PieceDigests>;
   /** Makes everything written durable, then appends to the journal, durably. */
   commit(journal: Uint8Array): Promise<void>;
-  /** Makes everything written to a draft durable. */
-  sync(): Promise<void>;
-  /** Removes an unfinished file without a journal. */
-  discard(): Promise<void>;
   /** Gives the file its final name, durably. */
   seal(): Promise<void>;
   /** SHA-256 of the whole file, lower-case hex. */

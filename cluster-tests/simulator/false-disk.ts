@@ -233,12 +233,12 @@ class FalseOutput implements OutputFile {
     return this.#step('shorten part', () => this.#open().truncate(bytes));
   }
 
-  async restart(journal: Uint8Array, header: Uint8Array, keeps = false): Promise<void> {
+  async restart(journal: Uint8Array, header: Uint8Array): Promise<void> {
     const { outputs, journals } = this.#disk;
     await this.#step('remove journal', () => {
       journals.change((entries) => entries.delete(this.#file));
     });
-    const part = await this.#step('make part', () => this.#beginPart(keeps));
+    const part = await this.#step('make part', () => this.#beginPart());
     this.#part = part;
     await this.write(0, header);
     await this.#sync(part, 'sync part');
@@ -253,30 +253,12 @@ class FalseOutput implements OutputFile {
     await this.#sync(journals, 'sync journal folder');
   }
 
-  async draft(): Promise<void> {
-    await this.#step('remove journal', () => {
-      this.#disk.journals.change((entries) => entries.delete(this.#file));
-    });
-    this.#part = await this.#step('make part', () => this.#beginPart(false));
-  }
-
-  sync(): Promise<void> {
-    return this.#sync(this.#open(), 'sync part');
-  }
-
-  discard(): Promise<void> {
-    this.#part = undefined;
-    return this.#step('remove part', () => {
-      this.#disk.outputs.change((entries) => entries.delete(`${this.#file}.part`));
-    });
-  }
-
-  #beginPart(keeps: boolean): DiskFile {
+  #beginPart(): DiskFile {
     const { outputs } = this.#disk;
     const name = `${this.#file}.part`;
     const part = outputs.entries.get(name) ?? new DiskFile();
     outputs.change((entries) => entries.set(name, part));
-    if (!keeps) part.truncate(0);
+    part.truncate(0);
     part.truncate(this.#bytes);
     return part;
   }

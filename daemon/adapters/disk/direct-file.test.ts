@@ -61,7 +61,7 @@ test.each([
       const sizes = pieces.map(({ bytes }) => bytes);
       const total = sizes.reduce((sum, size) => sum + size, start);
       const file = await directory.open('model.gguf', total, { overwrite: true });
-      await file.draft();
+      await file.restart(new Uint8Array(0), new Uint8Array(0));
       const expected = Buffer.alloc(total);
       let at = start;
       const placed = pieces.map((piece, index) => {
@@ -76,12 +76,12 @@ test.each([
         placed.map(({ bytes }) => digest(bytes)),
       );
       expect(Buffer.from(found.digest)).toEqual(digest(expected.subarray(start)));
-      await file.sync();
+      await file.commit(new Uint8Array(0));
       expect(readFileSync(join(path, 'model.gguf.part')).equals(expected)).toBe(true);
       await expect(file.hash(start, [...sizes, 1])).rejects.toMatchObject({
         kind: { code: 'QD-6104' },
       });
-      await file.discard();
+      await file.close();
       await directory.close();
     }),
     { numRuns: 8 },
@@ -92,7 +92,7 @@ test.each([
 test('a disk that is full is full past the page cache too', async () => {
   const directory = await openOutputDirectory(mkdtempSync(join(scratch, 'out-')), kernels);
   const file = await directory.open('model.gguf', 1 << 20, { overwrite: true });
-  await file.draft();
+  await file.restart(new Uint8Array(0), new Uint8Array(0));
   const { open } = await import('node:fs/promises');
   const probe = await open(join(scratch, 'probe'), 'w');
   const full = Object.assign(new Error('no space'), { code: 'ENOSPC' });
@@ -103,6 +103,6 @@ test('a disk that is full is full past the page cache too', async () => {
   write.mockRestore();
   await probe.close();
   await file.write(0, bytes);
-  await file.discard();
+  await file.close();
   await directory.close();
 });

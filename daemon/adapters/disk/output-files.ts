@@ -173,9 +173,9 @@ class DiskOutput implements OutputFile {
     await this.#guard(() => this.#open().truncate(bytes));
   }
 
-  async restart(journal: Uint8Array, header: Uint8Array, keeps = false): Promise<void> {
+  async restart(journal: Uint8Array, header: Uint8Array): Promise<void> {
     await this.#guard(async () => {
-      const part = await this.#openPart(keeps);
+      const part = await this.#openPart();
       // The new file gets the permissions of the one that it replaces.
       const replaced = await sizeOf(this.#final);
       if (replaced !== undefined) await part.chmod(replaced.mode & 0o777);
@@ -194,25 +194,16 @@ class DiskOutput implements OutputFile {
     });
   }
 
-  async draft(): Promise<void> {
-    await this.#guard(async () => {
-      const part = await this.#openPart(false);
-      await part.truncate(this.#bytes);
-    });
-  }
-
-  async #openPart(keeps: boolean): Promise<FileHandle> {
+  async #openPart(): Promise<FileHandle> {
     await this.close();
     // The journal goes first: an unfinished file without a journal begins again.
     await rm(this.#journalPath, { force: true });
     await makeFolder(dirname(this.#journalPath));
     await makeFolder(dirname(this.#final));
-    if (!keeps) {
-      this.allocatedBytes = 0;
-      // A process that still has the old file open must not write into the new one.
-      await rm(this.#path, { force: true });
-    }
-    const flags = constants.O_RDWR | constants.O_CREAT | (keeps ? 0 : constants.O_TRUNC);
+    this.allocatedBytes = 0;
+    // A process that still has the old file open must not write into the new one.
+    await rm(this.#path, { force: true });
+    const flags = constants.O_RDWR | constants.O_CREAT | constants.O_TRUNC;
     return await this.#openParts(this.#path, flags);
   }
 
@@ -270,18 +261,6 @@ class DiskOutput implements OutputFile {
       await this.#lock.check();
       await this.#journal.appendFile(journal);
       await this.#journal.datasync();
-    });
-  }
-
-  async sync(): Promise<void> {
-    await this.#guard(() => this.#open().datasync());
-  }
-
-  async discard(): Promise<void> {
-    if (this.state !== 'new' || this.#journal !== undefined) return;
-    await this.#guard(async () => {
-      await this.close();
-      await rm(`${this.#final}.part`, { force: true });
     });
   }
 

@@ -13,8 +13,6 @@ import { addonPath } from '../../../cluster-tests/built.ts';
 import { openOutputDirectory } from '../../adapters/disk/output-files.ts';
 import { loadKernels } from '../../adapters/native/kernels.ts';
 import type { UnitId } from '../../core/ids/unit-id.ts';
-import { adoptedExtents, type DraftedExtent } from '../../core/plan/drafted-extents.ts';
-import type { StoredExtent } from '../../core/plan/extent-journal.ts';
 import {
   type OutputExtentIndex,
   type OutputExtents,
@@ -24,7 +22,6 @@ import type { OutputExtent, PlannedOutput } from '../../core/plan/plan.ts';
 import type { OutputDirectory, OutputFile } from '../../ports.ts';
 import { outputFaults } from '../shared/faults.ts';
 import { Assembler } from './assembler.ts';
-import { DraftOutput } from './draft-output.ts';
 
 const scratch = mkdtempSync(join(tmpdir(), 'quantd-assembler-'));
 const kernels = loadKernels({ addonPath, threads: 2 });
@@ -235,26 +232,6 @@ test('a sealed file that was changed is a fault, and so is a shorter one', async
   await close();
 });
 
-/** Has these bytes written as the output's first extents, whatever their digests say. */
-async function makeAhead(
-  { output, extents }: Made,
-  file: OutputFile,
-  written: OutputExtents<Uint8Array>,
-): Promise<StoredExtent[]> {
-  await file.draft();
-  const draft = { file, made: new Map<number, DraftedExtent>() };
-  const ahead = new DraftOutput(output, draft);
-  for (const [extent, content] of written.entries()) {
-    const digest = sha256(extents[extent] ?? content);
-    await ahead.place(extent, { unit: '', from: '', digest, content });
-    expect([ahead.holds(extent), ahead.hasExtent(extent)]).toEqual([true, false]);
-  }
-  await ahead.commit();
-  expect(ahead.storedExtents()).toEqual([...written.keys()]);
-  await file.close();
-  return adoptedExtents(output, [...draft.made.values()]);
-}
-
 test('blocks of other kernels are made again, and a sealed file of them is not taken for ours', async () => {
   const extents = [Uint8Array.of(1, 2, 3), Uint8Array.of(4, 5)];
   const { output } = makeOutput(
@@ -302,38 +279,6 @@ test('blocks of other kernels are made again, and a sealed file of them is not t
   await expect(open('ab'.repeat(32))).rejects.toThrow(/QD-6001.*another version/);
   await (await open()).close();
   await directory.close();
-});
-
-test('an output goes on with what was made ahead of it, and reads it back like the rest', async () => {
-  await fc.assert(
-    fc.asyncProperty(anyOutput, fc.nat(), fc.boolean(), async (made, choice, isWrong) => {
-      const { output, extents, expected } = made;
-      const path = mkdtempSync(join(scratch, 'out-'));
-      const directory = await openOutputDirectory(path, kernels);
-      const file = await directory.open(output.file, expected.length, { overwrite: false });
-      const chosen = choice % extents.length;
-      const written = extents.slice(0, chosen + 1).map((bytes, extent) => {
-        return extent === chosen && isWrong ? bytes.map((byte) => byte ^ 1) : bytes;
-      });
-      const adopted = await makeAhead(made, file, outputExtents(written));
-      expect(adopted.map(({ extent }) => extent)).toEqual([...Array(chosen + 1).keys()]);
-      const assembler = await Assembler.open(output, true, { directory, sha256 }, adopted);
-      expect(assembler.storedExtents()).toEqual([...Array(chosen + 1).keys()]);
-      for (const [extent, bytes] of extents.entries()) {
-        if (extent > chosen) await assembler.write(extent, bytes, sha256(bytes));
-      }
-      await assembler.commit();
-      const lost = await assembler.verify(() => undefined, signal);
-      expect(lost).toEqual(isWrong ? [chosen] : []);
-      await assembler.close();
-      // Its journal tells of them as of the others.
-      const again = await Assembler.open(output, false, { directory, sha256 });
-      expect(again.storedExtents().length).toBe(extents.length);
-      await again.close();
-      await directory.close();
-    }),
-    { numRuns: 15 },
-  );
 });
 
 test('a later run makes again what this one has disowned, and nothing else', async () => {

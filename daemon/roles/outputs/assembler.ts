@@ -7,7 +7,6 @@
  * only after every extent, the header and the padding between tensors have been read back.
  */
 
-import { joinBytes } from '../../../proto/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { Mutex } from '../../../proto/mutex.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
@@ -59,8 +58,6 @@ export class Assembler implements OutputAssembler {
   readonly #disowned = new Set<OutputExtentIndex>();
   /** Extents that are written, but not committed. */
   readonly #pending = new Set<OutputExtentIndex>();
-  /** Extents that were written before the plan existed. */
-  extentsAdopted = 0;
   /** Bytes written since the last commit. */
   bytesPending = 0;
   #sealed: boolean;
@@ -87,31 +84,20 @@ export class Assembler implements OutputAssembler {
     this.#sealed = file.state === 'sealed';
   }
 
-  /**
-   * Continues the unfinished file of an earlier run, or begins a new one.
-   * @param drafted extents that a new file contains already, written without a journal
-   */
+  /** Continues the unfinished file of an earlier run, or begins a new one. */
   static async open(
     output: AssembledOutput,
     overwrite: boolean,
     ports: AssemblerPorts,
-    drafted: readonly (StoredExtent & { readonly sum?: Uint8Array })[] = [],
   ): Promise<Assembler> {
     const { fileBytes, header } = output.layout;
     const { sha256 } = ports;
-    const keeps = drafted.length > 0;
-    // A file with drafted extents was new, so nothing is in its way.
-    const replaces = overwrite && !keeps && !(await isBegun(output, ports));
+    const replaces = overwrite && !(await isBegun(output, ports));
     const file = await ports.directory.open(output.file, fileBytes, { overwrite: replaces });
     const begin = async (): Promise<Assembler> => {
       const head = journalHead(sha256, output.id, output.extents.length, output.arithmetic);
-      await file.restart(joinBytes([head, journalRecords(sha256, drafted)]), header, keeps);
-      const digests = new Map(drafted.map(({ extent, digest }) => [extent, digest]));
-      const assembler = new Assembler(output, file, digests, ports);
-      assembler.extentsAdopted = drafted.length;
-      for (const { extent, sum } of drafted)
-        if (sum !== undefined) assembler.#sums.set(extent, sum);
-      return assembler;
+      await file.restart(head, header);
+      return new Assembler(output, file, new Map(), ports);
     };
     try {
       if (file.state === 'foreign') {

@@ -15,7 +15,6 @@ import { mostOf } from '../../../proto/peer-codec.ts';
 import type { OutputPlace, PeerId, RunId } from '../../../proto/peer-messages.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
-import { adoptedExtents, type DraftedExtent } from '../../core/plan/drafted-extents.ts';
 import { placeOutputs } from '../../core/plan/output-placement.ts';
 import type { Plan, PlannedOutput } from '../../core/plan/plan.ts';
 import { heldName } from '../../core/plan/shards.ts';
@@ -42,8 +41,6 @@ interface OpenAssemblersParts {
   readonly plan: Plan;
   readonly directory: OutputDirectory;
   readonly overwrite: boolean;
-  /** By the name of an output: the extents that its unfinished file has, without a journal. */
-  readonly drafted?: ReadonlyMap<string, readonly DraftedExtent[]> | undefined;
   /** Reuses blocks under another header or name; without it, such files are in the way. */
   readonly takingOver?: TakingOver;
   /** Undefined if this machine works alone: then it writes every output. */
@@ -85,8 +82,6 @@ export interface OpenedAssemblers {
   leftovers(): readonly RemoteAssembler[];
   /** Bytes of each machine's disk that outputs take. */
   readonly outputBytes: ReadonlyMap<PeerId, number>;
-  /** The number of drafted extents that the plan uses. */
-  readonly extentsAdopted: number;
   close(): Promise<void>;
 }
 
@@ -96,7 +91,6 @@ export async function openAssemblers(parts: OpenAssemblersParts): Promise<Opened
   try {
     await opening.openKnown();
     await opening.openNew();
-    await opening.dropDrafts();
     return opening.opened();
   } catch (error) {
     await opening.close();
@@ -145,7 +139,6 @@ class Opening {
   readonly #called: RemoteAssembler[] = [];
   #isClosed = false;
   readonly #moves = new Mutex();
-  #extentsAdopted = 0;
   /** Why machines have refused an output. */
   readonly #refusals = new Map<PeerId, string>();
 
@@ -170,7 +163,6 @@ class Opening {
           }),
       leftovers: () => this.#leftovers,
       outputBytes,
-      extentsAdopted: this.#extentsAdopted,
       close: () => this.close(),
     };
   }
@@ -338,18 +330,6 @@ class Opening {
     await this.#checkRoom(spread?.isLeft === true);
   }
 
-  /** Deletes drafts of outputs that other machines write, or that the plan no longer has. */
-  async dropDrafts(): Promise<void> {
-    const { directory, drafted } = this.#parts;
-    const here = new Set(this.#locals.map(({ output }) => output.file));
-    for (const name of drafted?.keys() ?? []) {
-      if (here.has(name)) continue;
-      const file = await directory.open(name, 0, { overwrite: false });
-      await file.discard();
-      await file.close();
-    }
-  }
-
   async #placesOf(waiting: readonly PlannedOutput[]): Promise<readonly string[]> {
     const { spread } = this.#parts;
     if (spread?.isWanted !== true) return waiting.map(() => LOCAL_PEER);
@@ -430,13 +410,11 @@ class Opening {
   }
 
   async #openHere(index: number, output: PlannedOutput): Promise<void> {
-    const { directory, overwrite, sha256, drafted, onNotice } = this.#parts;
-    const adopted = adoptedExtents(output, drafted?.get(output.file) ?? []);
+    const { directory, overwrite, sha256, onNotice } = this.#parts;
     const ports = { directory, sha256, onNotice };
-    const assembler = await Assembler.open(output, overwrite, ports, adopted);
+    const assembler = await Assembler.open(output, overwrite, ports);
     const digest = this.#finished.get(output.file);
     if (digest !== undefined) assembler.wasRead(digest);
-    this.#extentsAdopted += assembler.extentsAdopted;
     this.#locals.push(assembler);
     this.#assemblers.set(index, assembler);
   }

@@ -1,5 +1,5 @@
 /**
- * Task maker: makes the extents of one task, and remembers nothing of earlier ones.
+ * Task maker: makes the extents of one task.
  *
  *   task ──▶ Source.read (once) ──▶ Kernels.quantize (every type) ──▶ blocks and digests
  *
@@ -16,6 +16,7 @@ import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Extent, Plan, Task } from '../../core/plan/plan.ts';
 import type { Kernels, QuantizeJob, QuantizeResult, Source } from '../../ports.ts';
 import { numberFaults } from '../shared/faults.ts';
+import type { Offer } from '../shared/offers.ts';
 
 interface Target {
   readonly extent: Extent;
@@ -44,22 +45,48 @@ export function placesIn({ outputs }: Plan): PlaceOf {
     (first && outputs[first.output]?.extents[first.extent]?.offset) ?? 0;
 }
 
+/** The same in two plans of the same outputs, whatever the digests of the source. */
+const keyOf = ({ tensor, group }: Task): string => `${group.rowStart} ${tensor.name}`;
+
 export class TaskMaker {
   readonly #kernels: Kernels;
-  readonly #placeOf: PlaceOf;
+  /** Lets an extent lie in memory as it will in the file, which saves a copy. */
+  placeOf: PlaceOf = () => 0;
+  /** What `runAhead` has made, until its task is asked for. */
+  readonly #ahead = new Map<string, readonly MadeExtent[]>();
   /** Buffers of finished tasks, kept for the next: allocating megabytes per task costs more. */
-  readonly #idle: ArrayBuffer[];
+  readonly #idle: ArrayBuffer[] = [];
   /** Source bytes read so far. */
   sourceBytesRead = 0;
 
-  /**
-   * @param placeOf lets an extent lie in memory as it will in the file, which saves a copy
-   * @param idle buffers that an earlier part of the run no longer needs
-   */
-  constructor(kernels: Kernels, placeOf: PlaceOf = () => 0, idle: ArrayBuffer[] = []) {
+  constructor(kernels: Kernels) {
     this.#kernels = kernels;
-    this.#idle = idle;
-    this.#placeOf = placeOf;
+  }
+
+  /** Makes the first tasks before `run` asks for them, until `stop` or until memory is used up. */
+  async runAhead(
+    tasks: readonly Task[],
+    source: Pick<Source, 'read'>,
+    { leasesMax, memoryBytes }: Pick<Offer, 'leasesMax' | 'memoryBytes'>,
+    stop: AbortSignal,
+  ): Promise<void> {
+    const largest = tasks.reduce((most, task) => Math.max(most, task.memoryBytes), 0);
+    let room = Math.min(memoryBytes / 4, memoryBytes - leasesMax * largest);
+    const waiting = tasks.values();
+    const work = async (): Promise<void> => {
+      for (const task of waiting) {
+        room -= task.memoryBytes - task.group.sourceBytes;
+        if (room < 0 || stop.aborted) return;
+        // A task that has begun is finished, so that no byte is read twice.
+        const { signal } = new AbortController();
+        await this.run(task, [...task.extents.keys()], source, signal, async (made) => {
+          const copies = made.map((one) => ({ ...one, bytes: one.bytes.slice() }));
+          this.#ahead.set(keyOf(task), copies);
+        });
+      }
+    };
+    // If an error matters, `run` meets it again.
+    await Promise.allSettled(Array.from({ length: leasesMax }, work));
   }
 
   /**
@@ -73,6 +100,9 @@ export class TaskMaker {
     signal: AbortSignal,
     keep: (extents: readonly MadeExtent[]) => Promise<void>,
   ): Promise<void> {
+    const made = this.#ahead.get(keyOf(task));
+    this.#ahead.delete(keyOf(task));
+    if (made !== undefined) return await keep(made.filter(({ extent }) => wanted.includes(extent)));
     const arena = this.#takeArena(task);
     try {
       await keep(await this.#make(task, wanted, source, arena, signal));
@@ -111,7 +141,7 @@ export class TaskMaker {
     const targets = wanted.flatMap((index) => {
       const extent = task.extents[index];
       if (extent === undefined || copies.includes(index)) return [];
-      return [{ extent, index, into: take(extent.bytes, this.#placeOf(extent)) }];
+      return [{ extent, index, into: take(extent.bytes, this.placeOf(extent)) }];
     });
     const made = targets.length > 0 ? await this.#quantize(task, source, targets) : [];
     return copied === undefined
@@ -152,7 +182,7 @@ export class TaskMaker {
       extent: index,
       bytes: into,
       digest: result.digests[position] ?? new Uint8Array(0),
-      ...sumOf(result.sums?.[position]),
+      sum: result.sums?.[position],
     }));
   }
 
@@ -196,10 +226,6 @@ function elementOf({ tensor, group }: Task): Pick<QuantizeJob, 'element' | 'scal
 function isCopy({ tensor, extents }: Task, index: TaskExtentIndex): boolean {
   const type = sourceType(tensor);
   return extents[index]?.type === type && !isPlainNumber(type) && formOf(tensor) === undefined;
-}
-
-function sumOf(sum: Uint8Array | undefined): Pick<MadeExtent, 'sum'> {
-  return sum === undefined ? {} : { sum };
 }
 
 function isPlainNumber(type: BlockTypeName): boolean {

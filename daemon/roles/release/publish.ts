@@ -33,7 +33,7 @@ import type { Clock, Network, PublishedState, PublishTarget, SentFile } from '..
 import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../release-ports.ts';
 import { readGguf } from '../inputs/inspect.ts';
 import { runFaults } from '../shared/faults.ts';
-import { Progress } from '../shared/progress.ts';
+import { doneEvent, Progress } from '../shared/progress.ts';
 import { encoded } from './digested-folder.ts';
 import { evenPieces, hashPieces } from './hash-pieces.ts';
 import { type LeftFile, missingOf, readLeftOutputs } from './left-outputs.ts';
@@ -141,15 +141,7 @@ class Publication {
     await this.#checkLeft(left, planned);
     if (confirmed) await this.#send(files, planned, prune ? stale : [], listed === undefined);
     else if (!dryRun) throw new FaultError(publishFaults.notConfirmed);
-    this.#report({
-      type: 'done',
-      seconds: (clock.now() - startMs) / 1000,
-      sourceBytes: 0,
-      sourceBytesRead: 0,
-      unitsMade: 0,
-      outputs: 0,
-      peers: [],
-    });
+    this.#report(doneEvent(clock, startMs));
   }
 
   async close(): Promise<void> {

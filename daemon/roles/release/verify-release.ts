@@ -41,7 +41,7 @@ import type { FolderEntry, ReleaseFolder } from '../../release-ports.ts';
 import { readGguf } from '../inputs/inspect.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { runFaults } from '../shared/faults.ts';
-import { Progress } from '../shared/progress.ts';
+import { doneEvent, Progress } from '../shared/progress.ts';
 import { readLeftOutputs } from './left-outputs.ts';
 import { type PlannedAgain, type PlanPorts, planAgain } from './plan-again.ts';
 import { countRebuilders } from './rebuilders.ts';
@@ -116,15 +116,7 @@ class Verification {
       await source?.close();
     }
     if (this.#faults > 0) throw new FaultError(releaseFaults.mismatch, { why: this.#countText() });
-    this.#report({
-      type: 'done',
-      seconds: (clock.now() - startMs) / 1000,
-      sourceBytes: 0,
-      sourceBytesRead: 0,
-      unitsMade: 0,
-      outputs: 0,
-      peers: [],
-    });
+    this.#report(doneEvent(clock, startMs));
   }
 
   async #verify(folder: ReleaseFolder, source: Source | undefined): Promise<void> {

@@ -12,51 +12,22 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests.ts';
 import { missingRoom, type WrittenPart } from '../../core/estimate/room.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
-import type { Network, OutputDirectory, Source } from '../../ports.ts';
-import type { DescribedSource } from '../inputs/describe-source.ts';
 import { wantedFiles } from '../inputs/fingerprint.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
 import { hasOtherTensors } from '../outputs/find-former.ts';
 import { outputFaults } from '../shared/faults.ts';
-
-export interface FirstPorts {
-  readonly openOutputs: (directory: string) => Promise<OutputDirectory>;
-  /** The members of the cluster; undefined for a daemon that belongs to none. */
-  readonly network: () => Network | undefined;
-  /**
-   * The free space of the disk that a directory is on, or would be, and the space that files of these names,
-   * finished or not, take in it already.
-   */
-  readonly roomOf: (
-    directory: string,
-    files: readonly string[],
-  ) => Promise<
-    | { readonly disk: string; readonly freeBytes: number; readonly allocatedBytes: number }
-    | undefined
-  >;
-  /** The directory for downloaded sources and stored sums. */
-  readonly dataDirectory: string;
-}
-
-export interface Beginning {
-  readonly request: ModelRequest;
-  /** The directory of the outputs. */
-  readonly place: string;
-  readonly outputs: readonly Pick<OutputPlan, 'file' | 'formerFiles' | 'layout'>[];
-  readonly described: Pick<DescribedSource, 'model' | 'files'>;
-  readonly source: Pick<Source, 'remote'>;
-}
+import type { Run, RunPorts } from './run-ports.ts';
 
 /**
  * @returns the sizes of all that the run writes, so that the caller can add more
  * @throws FaultError notEnoughDisk, foreignFile, otherPlan, or a fault of the disk
  */
 export async function checkFirst(
-  beginning: Beginning,
-  ports: FirstPorts,
+  run: Run,
+  outputs: readonly OutputPlan[],
 ): Promise<readonly WrittenPart[]> {
-  const { request, place, outputs } = beginning;
-  const parts = [await outputsPart(beginning, ports), ...(await sourceParts(beginning, ports))];
+  const { request, place, ports } = run;
+  const parts = [await outputsPart(run, outputs), ...(await sourceParts(run, ports))];
   demandRoom(parts);
   const directory = await ports.openOutputs(place);
   try {
@@ -87,7 +58,7 @@ export function demandRoom(parts: readonly WrittenPart[]): void {
 export async function measuringParts(
   place: string,
   { sumsBytes, matrixBytes }: BeginningMeasurement,
-  ports: Pick<FirstPorts, 'roomOf' | 'dataDirectory'>,
+  ports: RunPorts,
 ): Promise<readonly WrittenPart[]> {
   return [
     { name: 'sums', bytes: sumsBytes, disk: await diskOf(ports.dataDirectory, ports) },
@@ -97,8 +68,8 @@ export async function measuringParts(
 
 /** The part of a source that is still to be downloaded. */
 export async function sourceParts(
-  { request, described, source }: Pick<Beginning, 'request' | 'described' | 'source'>,
-  ports: FirstPorts,
+  { request, described, source }: Pick<Run, 'described' | 'source'> & { request: ModelRequest },
+  ports: RunPorts,
 ): Promise<readonly WrittenPart[]> {
   // As open-proof.ts decides: each machine downloads its own part, and none all of it.
   const isApart = request.keepSource !== true && (ports.network()?.peers().length ?? 0) > 0;
@@ -108,22 +79,18 @@ export async function sourceParts(
   return [{ name: 'SOURCE', bytes, disk: await diskOf(ports.dataDirectory, ports) }];
 }
 
-async function diskOf(
-  directory: string,
-  { roomOf }: Pick<FirstPorts, 'roomOf'>,
-): Promise<WrittenPart['disk']> {
+async function diskOf(directory: string, { roomOf }: RunPorts): Promise<WrittenPart['disk']> {
   const room = await roomOf(directory, []);
   return room && { id: room.disk, freeBytes: room.freeBytes };
 }
 
 async function outputsPart(
-  { request, place, outputs }: Beginning,
-  { roomOf }: FirstPorts,
+  { request, place, ports }: Run,
+  outputs: readonly OutputPlan[],
 ): Promise<WrittenPart> {
-  const room = await roomOf(place, filesOf(outputs));
-  const isElsewhere = request.kind === 'quantize' && request.assembly === 'left';
+  const room = await ports.roomOf(place, filesOf(outputs));
   const all = outputs.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
-  const bytes = isElsewhere ? 0 : Math.max(0, all - (room?.allocatedBytes ?? 0));
+  const bytes = isLeft({ request }) ? 0 : Math.max(0, all - (room?.allocatedBytes ?? 0));
   return { name: 'outputs', bytes, disk: room && { id: room.disk, freeBytes: room.freeBytes } };
 }
 
@@ -133,4 +100,9 @@ export function filesOf(outputs: readonly Pick<OutputPlan, 'file' | 'formerFiles
     ...[file, `${file}.next`],
     ...formerFiles.map((former) => `${former}.part`),
   ]);
+}
+
+/** Whether the outputs go to the disks of all machines and stay there. */
+export function isLeft({ request }: Pick<Run, 'request'>): boolean {
+  return request.kind === 'quantize' && request.assembly === 'left';
 }

@@ -101,7 +101,6 @@ export class Costs {
       restart: (...begin) => syncing.during(file.restart(...begin)),
       write: (offset, bytes) => writing.during(file.write(offset, bytes)),
       commit: (journal) => syncing.during(file.commit(journal)),
-      sync: () => syncing.during(file.sync()),
       seal: () => syncing.during(file.seal()),
     });
   }

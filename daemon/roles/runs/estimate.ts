@@ -9,11 +9,7 @@
 
 import type { RunEvent } from '../../../proto/api.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import {
-  type CalibrationRequest,
-  calibrationRequest,
-  type ModelRequest,
-} from '../../../proto/requests.ts';
+import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { estimateRun } from '../../core/estimate/estimate-run.ts';
@@ -24,41 +20,26 @@ import { forwardOf } from '../../core/models/families.ts';
 import type { Forward, Weight } from '../../core/models/forward.ts';
 import { type MeasuredModel, measuredModel } from '../../core/models/measured-model.ts';
 import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
-import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
 import { POOL_WAVE_CHUNKS, unrounded } from '../../core/score/passes.ts';
-import type { PlacedWeight, Source } from '../../ports.ts';
-import type { DescribedSource } from '../inputs/describe-source.ts';
+import type { PlacedWeight } from '../../ports.ts';
 import { layerCosts } from '../measure/layer-costs.ts';
 import { stageRegisters } from '../measure/stage-runner.ts';
 import { leastWaveBytes } from '../measure/wave-plan.ts';
 import { benchmarkProducts, LAYER_SHARE } from '../shared/benchmark-products.ts';
 import { type BusyClock, benchmarkHashing, benchmarkTypes } from '../shared/benchmark-types.ts';
 import { isWorking, localOffer, offerOf } from '../shared/offers.ts';
-import { filesOf } from './check-first.ts';
-import type { RunPorts } from './run-ports.ts';
+import { filesOf, isLeft } from './check-first.ts';
+import type { PlannedRun, RunPorts } from './run-ports.ts';
 
-export interface EstimatedRun {
-  readonly request: ModelRequest;
-  readonly plan: Plan;
-  readonly outputs: readonly OutputPlan[];
-  readonly described: DescribedSource;
-  readonly source: Source;
-  /** The directory of the outputs. */
-  readonly place: string;
-  /** Whether downloaded files stay. */
-  readonly keepsSource: boolean;
-  /** Whether the outputs go to the disks of all machines and stay there. */
-  readonly isSpread: boolean;
+export interface EstimatedRun extends PlannedRun {
   /** The calibration, if the run measures first. */
-  readonly calibration:
-    | { readonly request: CalibrationRequest; readonly chunks: number }
-    | undefined;
+  readonly calibration?: { readonly request: CalibrationRequest; readonly chunks: number };
 }
 
-export async function estimate(run: EstimatedRun, ports: RunPorts): Promise<RunEvent> {
-  const { plan, outputs, described, place, source } = run;
+export async function estimate(run: EstimatedRun): Promise<RunEvent> {
+  const { plan, outputs, described, place, source, ports } = run;
   const { kernels } = ports;
   const clock = busyClock(ports, 'kernels');
   const costs = await benchmarkTypes(plan, kernels, clock);
@@ -67,7 +48,7 @@ export async function estimate(run: EstimatedRun, ports: RunPorts): Promise<RunE
   const peers = offersOf(ports, costs, measuring ?? scoring);
   const downloadBytes = (await source.remote?.missingBytes(neededFiles(plan))) ?? 0;
   // As open-proof.ts decides.
-  const isFetchedApart = downloadBytes > 0 && !run.keepsSource && peers.length > 1;
+  const isFetchedApart = downloadBytes > 0 && !run.request.keepSource && peers.length > 1;
   const room = await ports.roomOf(place, filesOf(outputs));
   const data = isFetchedApart ? undefined : await ports.roomOf(ports.dataDirectory, []);
   const request = {
@@ -84,7 +65,7 @@ export async function estimate(run: EstimatedRun, ports: RunPorts): Promise<RunE
     scoring,
     downloadBytes,
     isFetchedApart,
-    isSpread: run.isSpread,
+    isSpread: isLeft(run),
     room: room && { ...room, otherBytes: data?.disk === room.disk ? downloadBytes : 0 },
   };
   return { type: 'estimate', ...estimateRun(request) };

@@ -18,7 +18,7 @@ import { readMatrix } from '../inputs/read-imatrix.ts';
 import type { Measured, Reused } from '../measure/measure.ts';
 import { measureSource } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
-import { Progress } from '../shared/progress.ts';
+import { doneEvent, Progress } from '../shared/progress.ts';
 import { demandRoom, measuringParts, sourceParts } from './check-first.ts';
 import type { RunPorts, Telling } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
@@ -61,15 +61,7 @@ export async function makeImatrix(
   } finally {
     await source?.close();
   }
-  report({
-    type: 'done',
-    seconds: (ports.clock.now() - startMs) / 1000,
-    sourceBytes: 0,
-    sourceBytesRead: 0,
-    unitsMade: 0,
-    outputs: 0,
-    peers: [],
-  });
+  report(doneEvent(ports.clock, startMs));
 }
 
 async function measureAlone(

@@ -1,32 +1,20 @@
 /** Matrix advice: tells who quantizes to few bits without an importance matrix how long one would take. */
 
-import type { Report } from '../../../proto/api.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { ModelRequest } from '../../../proto/requests.ts';
 import { blockTypes } from '../../core/gguf/block-types.ts';
 import { forwardOf } from '../../core/models/families.ts';
-import type { OutputPlan } from '../../core/plan/outputs.ts';
-import type { DescribedSource } from '../inputs/describe-source.ts';
 import { LAYER_SHARE } from '../shared/benchmark-products.ts';
 import { isWorking } from '../shared/offers.ts';
-import type { RunPorts } from './run-ports.ts';
+import type { PlannedRun } from './run-ports.ts';
 
 // From here on little error is left to take away.
 const BITS_ENOUGH = 6;
 // Of the default text, with usual vocabularies.
 const TOKENS = 70 * 512;
 
-interface Made {
-  readonly request: ModelRequest;
-  readonly outputs: readonly OutputPlan[];
-  readonly described: DescribedSource;
-}
-
-export async function adviseMatrix(
-  { request, outputs, described: { measured } }: Made,
-  ports: RunPorts,
-  report: Report,
-): Promise<void> {
+export async function adviseMatrix(run: PlannedRun): Promise<void> {
+  const { request, outputs, ports, report } = run;
+  const { measured } = run.described;
   if (request.kind !== 'quantize' || request.imatrix || request.calibration) return;
   const gaining = outputs.filter(({ ftype }) => {
     const { id, blockBytes, blockElements } = blockTypes[ftype.type];

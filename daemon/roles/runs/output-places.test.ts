@@ -10,7 +10,7 @@ const described = {
   checkpoint: { config: { model_type: 'gemma4' } },
 } as unknown as DescribedSource;
 const local = {} as Parameters<typeof placesOf>[2];
-const ports = { splitPath: () => ({ directory: '/out' }) };
+const ports = { splitPath: () => ({ directory: '/out', file: '' }) };
 const request = { kind: 'quantize', out: '/out' } as QuantizeRequest;
 
 test('the names of before are those that nobody chose', () => {
@@ -31,10 +31,9 @@ test('a release has a folder of its own name, and had one of its former', async 
   });
   const asked: [string, readonly string[]][] = [];
   const roomOf =
-    (allocatedBytes: number) =>
-    async (directory: string, files: readonly string[]): Promise<{ allocatedBytes: number }> => {
+    (allocatedBytes: number) => async (directory: string, files: readonly string[]) => {
       asked.push([directory, files]);
-      return { allocatedBytes };
+      return { disk: '', freeBytes: 0, allocatedBytes };
     };
   const outputs = [{ formerFiles: ['gemma4-Q8_0.gguf'] }, {}];
   expect(await placesInUse(places, outputs, { roomOf: roomOf(0) })).toEqual([]);

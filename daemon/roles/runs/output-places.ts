@@ -5,36 +5,23 @@
  *   request, source ──▶ placesOf ──▶ directory, former directories ──▶ placesInUse ──▶ those with outputs
  */
 
-import type { ModelRequest } from '../../../proto/requests.ts';
 import { formerNames } from '../../core/plan/former-names.ts';
 import type { OutputRequest } from '../../core/plan/plan.ts';
 import type { Source } from '../../ports.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
+import type { Run, RunPorts } from './run-ports.ts';
 
-export interface OutputPlaces {
-  /** The directory of the outputs. */
-  readonly place: string;
-  /** Directories that earlier versions would have chosen. */
-  readonly former: readonly string[];
-}
+export type OutputPlaces = Pick<Run, 'place' | 'former'>;
 
 /** Takes the model's name, and the names that earlier versions gave it. */
 export type ChoosePlaces = (name: string, formerNames: readonly string[]) => OutputPlaces;
 
-interface PlacePorts {
-  readonly splitPath: (path: string) => { directory: string };
-  readonly roomOf: (
-    directory: string,
-    files: readonly string[],
-  ) => Promise<{ readonly allocatedBytes: number } | undefined>;
-}
-
 /** @param choose replaces the directory that the request names */
 export function placesOf(
-  request: Exclude<ModelRequest, { readonly kind: 'imatrix' }>,
+  request: Run['request'],
   { name, checkpoint }: DescribedSource,
   { remote }: Source,
-  { splitPath }: Pick<PlacePorts, 'splitPath'>,
+  { splitPath }: Pick<RunPorts, 'splitPath'>,
   choose?: ChoosePlaces,
 ): OutputPlaces & { readonly formerNames: readonly string[] } {
   const repository = remote?.repository.replace(/^.*\//, '');
@@ -48,7 +35,7 @@ export function placesOf(
 export async function placesInUse(
   { former }: Pick<OutputPlaces, 'former'>,
   outputs: readonly Pick<OutputRequest, 'formerFiles'>[],
-  { roomOf }: Pick<PlacePorts, 'roomOf'>,
+  { roomOf }: Pick<RunPorts, 'roomOf'>,
 ): Promise<readonly string[]> {
   const files = outputs.flatMap(({ formerFiles = [] }) => formerFiles);
   const rooms = await Promise.all(former.map((place) => roomOf(place, files)));

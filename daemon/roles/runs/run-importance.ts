@@ -4,14 +4,10 @@
  *   QuantizeRequest ──▶ openImatrix, or measureSource + writeImatrix ──▶ Weighed  (read next: run.ts)
  */
 
-import type { ModelRequest, QuantizeRequest } from '../../../proto/requests.ts';
-import type { WrittenPart } from '../../core/estimate/room.ts';
+import type { QuantizeRequest } from '../../../proto/requests.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import type { ImportanceMatrix } from '../../core/importance/importance-matrix.ts';
 import { datasetsOf, hideNames, matrixName } from '../../core/importance/text-names.ts';
-import { type OutputOptions, planOutputs } from '../../core/plan/outputs.ts';
-import type { Recipe } from '../../core/recipe/recipe.ts';
-import type { Source } from '../../ports.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts';
 import { openImatrix, useMatrix } from '../inputs/open-imatrix.ts';
@@ -20,7 +16,7 @@ import { measureSource, unmeasuredMatrix } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
 import { checkFirst, demandRoom, measuringParts } from './check-first.ts';
 import type { EstimatedRun } from './estimate.ts';
-import type { RunPorts, Telling } from './run-ports.ts';
+import type { Run, RunPorts } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 
 /** The importance for the outputs, and what is left of a measurement. */
@@ -31,33 +27,12 @@ interface Weighed {
   readonly calibration?: EstimatedRun['calibration'];
 }
 
-/** The outputs, as far as they are known without importance. */
-interface Wanted {
-  readonly recipe: Recipe;
-  readonly options: Omit<OutputOptions, 'importance'>;
-}
-
-type Calibrated = QuantizeRequest & {
-  readonly calibration: NonNullable<QuantizeRequest['calibration']>;
-};
-
-interface Place {
-  readonly described: DescribedSource;
-  /** The digests of the source, which are needed only to measure. */
-  readonly digests: () => Promise<ReadonlyMap<string, string>>;
-  readonly source: Source;
-}
+const NO_TEXT = { datasets: [], chunks: [], chunkTokens: 0 };
 
 /** @throws FaultError if the file is wrong or the measurement cannot end */
-export async function importanceOf(
-  request: ModelRequest,
-  wanted: Wanted | undefined,
-  place: Place,
-  ports: RunPorts,
-  telling: Telling,
-): Promise<Weighed> {
+export async function importanceOf(run: Run): Promise<Weighed> {
+  const { request, described, source, place, ports, report, progress, drain } = run;
   if (request.kind !== 'quantize') return { importance: undefined };
-  const { described, source } = place;
   const { model } = described;
   const { calibration, imatrix, dryRun } = request;
   if (imatrix !== undefined) {
@@ -69,8 +44,8 @@ export async function importanceOf(
   }
   if (calibration === undefined) return { importance: undefined };
   if (dryRun) {
-    const opened = await openCalibration(calibration, model, ports, telling.drain);
-    const chunks = tellCalibration(opened, telling.report);
+    const opened = await openCalibration(calibration, model, ports, drain);
+    const chunks = tellCalibration(opened, report);
     const isNamed = request.shareCalibration === true || calibration.default;
     const named = { ...opened.calibration, datasets: datasetsOf(opened.files, isNamed) };
     const matrix = unmeasuredMatrix(described, calibration, named);
@@ -79,46 +54,32 @@ export async function importanceOf(
     return { importance, calibration: { request: calibration, chunks } };
   }
   const calibrated = { ...request, calibration };
-  const goesOn = { ...telling, goesOn: true };
-  const { overwrite, out } = request;
+  const telling = { report, progress, drain, goesOn: true };
+  const { overwrite } = request;
   const file = matrixName(described.name);
-  const into = { directory: out, file, format: 'gguf', overwrite } as const;
-  const parts = wanted && (await checkOutputs(calibrated, wanted, place, ports));
+  const into = { directory: place, file, format: 'gguf', overwrite } as const;
+  // The outputs as they will be; only the numbers of their importance are still unknown.
+  const blank = unmeasuredMatrix(described, calibration, NO_TEXT);
+  const parts = await checkFirst(run, run.outputsWith(await use(blank, request, described, ports)));
   const onBegin = async (measurement: BeginningMeasurement): Promise<void> => {
     await checkImatrixPlace(into, measurement.calibration, ports);
-    demandRoom([...(parts ?? []), ...(await measuringParts(out, measurement, ports))]);
+    demandRoom([...parts, ...(await measuringParts(place, measurement, ports))]);
   };
-  const fileDigests = await place.digests();
+  const fileDigests = await run.digests();
   const measured = await measureSource(calibrated, described, fileDigests, source, {
     ports,
-    telling: goesOn,
+    telling,
     onBegin,
   });
   const { matrix, measuredAt } = measured;
   try {
-    telling.report(await writeImatrix(matrix, into, ports, measuredAt));
+    report(await writeImatrix(matrix, into, ports, measuredAt));
     const importance = await use(matrix, request, described, ports);
     return measured.measuredAt === undefined ? { importance, measured } : { importance };
   } catch (error) {
     if (measured.measuredAt === undefined) await measured.chains?.end(false);
     throw error;
   }
-}
-
-const NO_TEXT = { datasets: [], chunks: [], chunkTokens: 0 };
-
-/** Checks the outputs as they will be; only their importance is still unknown. */
-async function checkOutputs(
-  request: Calibrated,
-  { recipe, options }: Wanted,
-  { described, source }: Place,
-  ports: RunPorts,
-): Promise<readonly WrittenPart[]> {
-  const { model, name } = described;
-  const matrix = unmeasuredMatrix(described, request.calibration, NO_TEXT);
-  const importance = await use(matrix, request, described, ports);
-  const outputs = planOutputs(model, name, recipe.outputs, { ...options, importance });
-  return await checkFirst({ request, place: request.out, outputs, described, source }, ports);
 }
 
 function filtersOf({ includeWeights, excludeWeights }: QuantizeRequest) {

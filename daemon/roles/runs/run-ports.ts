@@ -1,12 +1,22 @@
-/** Run ports: what a run needs of the world, and how its request says to reach the source. */
+/** Run ports: what a run needs of the world, and what its steps hand to each other. */
 
 import type { Report } from '../../../proto/api.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
-import type { HubAccess } from '../../../proto/requests.ts';
+import type { HubAccess, ModelRequest } from '../../../proto/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
-import type { Clock, DurableFolders, Kernels, Source } from '../../ports.ts';
-import type { DescribePorts } from '../inputs/describe-source.ts';
+import type { Importance } from '../../core/importance/importance.ts';
+import type { OutputPlan } from '../../core/plan/outputs.ts';
+import type { Plan } from '../../core/plan/plan.ts';
+import type {
+  Clock,
+  DurableFolders,
+  Kernels,
+  Network,
+  OutputDirectory,
+  Source,
+} from '../../ports.ts';
+import type { DescribedSource, DescribePorts } from '../inputs/describe-source.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import type { RecipePorts } from '../inputs/open-recipe.ts';
@@ -15,7 +25,6 @@ import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { RepeatWishes } from '../quantize/repeats.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
-import type { FirstPorts } from './check-first.ts';
 
 /** Receives the events of a run, and can end it. */
 export interface Telling {
@@ -36,7 +45,6 @@ export interface RunPorts
   extends MeasureTools,
     Pick<CalibrationPorts, 'openTokenizer' | 'openTemplate' | 'textDirectory'>,
     Pick<RecipePorts, 'parseToml'>,
-    FirstPorts,
     DescribePorts {
   /** A path, or a repository behind `hf:`. */
   readonly openSource: (source: string, options?: SourceOptions) => Promise<Source>;
@@ -60,4 +68,41 @@ export interface RunPorts
   readonly isSigned: (peer: PeerId, message: Uint8Array, signature: Uint8Array) => boolean;
   /** Records which machine has which output, by plan. */
   readonly placements: Pick<DurableFolders, 'list' | 'open'>;
+  readonly openOutputs: (directory: string) => Promise<OutputDirectory>;
+  /** The members of the cluster; undefined for a daemon that belongs to none. */
+  readonly network: () => Network | undefined;
+  /**
+   * The free space of the disk that a directory is on, or would be, and the space that files of these names,
+   * finished or not, take in it already.
+   */
+  readonly roomOf: (
+    directory: string,
+    files: readonly string[],
+  ) => Promise<
+    | { readonly disk: string; readonly freeBytes: number; readonly allocatedBytes: number }
+    | undefined
+  >;
+  /** The directory for downloaded sources and stored sums. */
+  readonly dataDirectory: string;
+}
+
+/** A quantization or conversion whose source is open. */
+export interface Run extends Telling {
+  readonly request: Exclude<ModelRequest, { readonly kind: 'imatrix' }>;
+  readonly ports: RunPorts;
+  readonly source: Source;
+  readonly described: DescribedSource;
+  /** The directory of the outputs. */
+  readonly place: string;
+  /** Directories that earlier versions would have chosen. */
+  readonly former: readonly string[];
+  /** Hashes the files of the source, when it is first called. */
+  readonly digests: () => Promise<ReadonlyMap<string, string>>;
+  /** Types and headers depend on the importance. */
+  readonly outputsWith: (importance: Importance | undefined) => readonly OutputPlan[];
+}
+
+export interface PlannedRun extends Run {
+  readonly outputs: readonly OutputPlan[];
+  readonly plan: Plan;
 }

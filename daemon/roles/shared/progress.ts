@@ -4,7 +4,7 @@
  *   bytes done ──▶ Progress.add ──▶ `progress` events, a few a second
  */
 
-import type { RunEvent } from '../../../proto/api.ts';
+import type { EventOf, RunEvent } from '../../../proto/api.ts';
 import type { Clock } from '../../ports.ts';
 
 type ProgressEvent = Extract<RunEvent, { type: 'progress' }>;
@@ -64,4 +64,10 @@ export class Progress {
       ...(rate > 0 ? { secondsLeft: Math.round((bytesLeft / rate) * 10) / 10 } : {}),
     });
   }
+}
+
+/** The last event of a run, as of one that has made no blocks. */
+export function doneEvent(clock: Pick<Clock, 'now'>, startMs: number): EventOf<'done'> {
+  const nothing = { sourceBytes: 0, sourceBytesRead: 0, unitsMade: 0, outputs: 0, peers: [] };
+  return { type: 'done', seconds: (clock.now() - startMs) / 1000, ...nothing };
 }

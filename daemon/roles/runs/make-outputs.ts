@@ -1,0 +1,225 @@
+/**
+ * Make outputs: opens the outputs of a plan, has their missing blocks made, and seals them.
+ *
+ *   PlannedRun ──▶ an assembler for each output ──▶ Coordinator ──▶ sealed; collected, or left where they are
+ */
+
+import type { OutputSummary, PeerWork, RunEvent } from '../../../proto/api.ts';
+import type { LeftRecord } from '../../../proto/left-record.ts';
+import { hex, runId } from '../../core/ids/unit-id.ts';
+import { elementsOf } from '../../core/models/size-label.ts';
+import type { OutputPlan } from '../../core/plan/outputs.ts';
+import { encodeAttestation } from '../../core/release/attestations.ts';
+import type { OutputDirectory } from '../../ports.ts';
+import type { Measured } from '../measure/measure.ts';
+import { finishOutputs } from '../outputs/collect-outputs.ts';
+import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
+import { openAssemblers, type TakingOver } from '../outputs/open-assemblers.ts';
+import type { OutputAssembler } from '../outputs/output-assembler.ts';
+import { PlacementRecord, placedBefore } from '../outputs/placement-record.ts';
+import { provideSource } from '../proof/open-proof.ts';
+import { Coordinator, type CoordinatorParts } from '../quantize/coordinator.ts';
+import type { Mismatch } from '../quantize/repeats.ts';
+import { placesIn } from '../quantize/task-maker.ts';
+import { LOCAL_PEER } from '../shared/offers.ts';
+import { isLeft } from './check-first.ts';
+import { placesInUse } from './output-places.ts';
+import type { PlannedRun } from './run-ports.ts';
+
+interface Making extends PlannedRun, Pick<CoordinatorParts, 'maker' | 'onAttested'> {
+  /** The measurement for this run: other machines know its run id, and store weights of it. */
+  readonly measured?: Measured;
+}
+
+export interface Made {
+  readonly unitsMade: number;
+  readonly peers: readonly PeerWork[];
+  /** Outputs that stay on other machines, with the name of their folder there. */
+  readonly left: Omit<LeftRecord, 'schema'>;
+}
+
+export async function makeOutputs(making: Making): Promise<Made> {
+  const { plan, outputs, place, measured, source, maker, ports, report, progress, drain } = making;
+  const pool = poolOf(making);
+  const { network, run, release } = pool;
+  const onNotice = (text: string): void => report({ type: 'notice', text });
+  const onOutput = (index: number, sha256: string, machine?: string, there?: string): void => {
+    const output = outputs[index];
+    if (output === undefined) return;
+    const path = there ?? `${place}/${output.file}`;
+    report({ type: 'output', ...summary(output), sha256, path, machine });
+  };
+  const directory = await ports.openOutputs(place);
+  let opened: OpenedAssemblers | undefined;
+  try {
+    opened = await openAll(making, directory, pool);
+    const { assemblers, outputBytes } = opened;
+    report(planEvent(making, assemblers));
+    const isMade = assemblers.every(isMadeAlready);
+    const wanted = { ...making, ...pool, assemblers, isMade, chains: measured?.chains };
+    const proof = await provideSource(wanted, ports, making);
+    if (opened.remotes().length > 0) report(assemblyEvent(opened));
+    maker.placeOf = placesIn(plan);
+    const coordinator = new Coordinator({
+      offer: ports.offer,
+      plan,
+      source,
+      maker,
+      kernels: ports.kernels,
+      assemblers,
+      outputBytes,
+      progress,
+      proof,
+      clock: ports.clock,
+      cluster: network && { network, run, isSigned: ports.isSigned },
+      repeats: ports.repeats && {
+        ...ports.repeats,
+        onMismatch: (found) => report(mismatchEvent(found)),
+      },
+      holds: measured?.holds,
+      leaves: measured?.leaves,
+      onAttested: making.onAttested,
+      onNotice,
+      onPlaced: (peers) => {
+        if (peers.length > 1) report({ type: 'placement', peers });
+      },
+      checkSource: () => source.checkUnchanged(),
+      onSealed: (index, sha256) => {
+        if (assemblers[index]?.isLocal === true) onOutput(index, sha256);
+      },
+    });
+    await coordinator.run(drain);
+    if (network !== undefined) {
+      const record = new PlacementRecord(await ports.placements.open(release));
+      const { overwrite } = making.request;
+      const parts = { ...ports, network, run, directory, overwrite, record, progress, drain };
+      await finishOutputs(opened, isLeft(making), parts, { onOutput, onNotice });
+    }
+    const left = { release, outputs: isLeft(making) ? leftOf(opened) : [] };
+    return { unitsMade: coordinator.unitsMade, peers: workOf(coordinator, measured), left };
+  } finally {
+    await opened?.close();
+    await directory.close();
+  }
+}
+
+/** `release` is the same for every run of the same outputs, so that machines recognize one that resumes. */
+function poolOf({ plan, measured, ports }: Making) {
+  const ids = plan.outputs.map(({ id }) => id);
+  const release = runId(ports.sha256, ids);
+  return { network: ports.network(), release, run: measured?.run ?? release };
+}
+
+/** Chooses a machine for each output, if there are several, and opens the output there. */
+async function openAll(
+  planned: PlannedRun,
+  directory: OutputDirectory,
+  { network, run, release }: ReturnType<typeof poolOf>,
+): Promise<OpenedAssemblers> {
+  const { plan, request, place, ports, report, progress, drain } = planned;
+  const { sha256, clock, offer, placements } = ports;
+  const onNotice = (text: string): void => report({ type: 'notice', text });
+  const onTaken: TakingOver['onTaken'] = ({ extents: runs, ...taken }) =>
+    report({ type: 'taken-over', ...taken, runs });
+  const spread = network && {
+    network,
+    clock,
+    run,
+    release,
+    offer,
+    record: new PlacementRecord(await placements.open(release), place),
+    placedBefore: await placedBefore(placements, release, place),
+    isWanted: request.kind === 'quantize' && request.assembly !== undefined,
+    isLeft: isLeft(planned),
+    onNotice,
+  };
+  const places: { name: string; directory: OutputDirectory }[] = [];
+  try {
+    for (const former of await placesInUse(planned, planned.outputs, ports)) {
+      const name = ports.splitPath(former).file;
+      places.push({ name, directory: await ports.openOutputs(former) });
+    }
+    const takingOver = { progress, drain, places, onTaken };
+    const { overwrite } = request;
+    const parts = { plan, directory, overwrite, sha256, onNotice, takingOver, spread };
+    return await openAssemblers(parts);
+  } finally {
+    await Promise.all(places.map((former) => former.directory.close()));
+  }
+}
+
+function workOf(coordinator: Coordinator, measured: Measured | undefined): PeerWork[] {
+  const pulled = new Map(measured?.shares.map(({ peer, sourceBytes }) => [peer, sourceBytes]));
+  return coordinator.shares().map(({ peer, sourceBytes, ...work }) => {
+    // A machine quantizes with the weights that it got for measuring.
+    return { ...work, sourceBytes: sourceBytes + (pulled.get(peer) ?? 0) };
+  });
+}
+
+function assemblyEvent({ assemblers, remotes }: OpenedAssemblers): RunEvent {
+  const machines = new Map(remotes().map(({ index, remote }) => [index, remote.name]));
+  const outputs = assemblers.map(({ output }, index) => {
+    return { file: output.file, machine: machines.get(index) ?? LOCAL_PEER };
+  });
+  return { type: 'assembly', outputs };
+}
+
+/** A complete output on another machine is not read back there again. */
+function isMadeAlready(assembler: OutputAssembler): boolean {
+  const { isSealed, isLocal, output } = assembler;
+  return isSealed || (!isLocal && assembler.storedExtents().length === output.extents.length);
+}
+
+/** The sealed outputs that stay on other machines. */
+function leftOf(opened: OpenedAssemblers): LeftRecord['outputs'] {
+  return opened.remotes().map(({ remote }) => {
+    const { output, sha256, peer, name, path } = remote;
+    const { file, id, layout } = output;
+    return { file, bytes: layout.fileBytes, sha256, id: hex(id), machine: name, peer, path };
+  });
+}
+
+/** The event has the line that the machine has signed, as evidence. */
+function mismatchEvent({ made, signature, ...mismatch }: Mismatch): RunEvent {
+  const { peer } = mismatch;
+  const evidence = encodeAttestation({ peer, made, signature }).trimEnd();
+  return { type: 'mismatch', ...mismatch, evidence };
+}
+
+function summary({ file, ftype, layout, bitsPerWeight }: OutputPlan): OutputSummary {
+  return { file, ftype: ftype.name, bytes: layout.fileBytes, bitsPerWeight };
+}
+
+export function planEvent(
+  { plan, outputs, described, ports }: PlannedRun,
+  assemblers: readonly OutputAssembler[],
+): RunEvent {
+  const { model, name, called } = described;
+  const { kernels, offer } = ports;
+  const elements = model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0);
+  return {
+    type: 'plan',
+    model: name,
+    ...(called === undefined ? {} : { modelFrom: called.from }),
+    architecture: model.shape.architecture,
+    tensors: model.tensors.length,
+    elements,
+    sourceBytes: plan.sourceBytes,
+    tasks: plan.tasks.length,
+    units: plan.tasks.reduce((sum, { extents }) => sum + extents.length, 0),
+    outputs: outputs.map((output, index) => ({
+      ...summary(output),
+      bytesDone: bytesDone(assemblers[index]),
+      fallbacks: output.fallbacks,
+    })),
+    isa: kernels.info.isa,
+    // Without an offer this machine still hashes, but has no worker threads.
+    threads: offer.bytesPerSecond > 0 ? kernels.info.threads : 0,
+  };
+}
+
+function bytesDone(assembler: OutputAssembler | undefined): number {
+  if (assembler === undefined) return 0;
+  const { extents } = assembler.output;
+  return assembler.storedExtents().reduce((sum, extent) => sum + (extents[extent]?.bytes ?? 0), 0);
+}
