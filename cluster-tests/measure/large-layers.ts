@@ -10,12 +10,11 @@
 import { join } from 'node:path';
 import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
-import type { ModelTensor } from '../../daemon/core/models/family.ts';
 import type { Forward, Weight } from '../../daemon/core/models/forward.ts';
 import { rotationsOf } from '../../daemon/core/models/rotation.ts';
+import { weightSources } from '../../daemon/core/plan/layer-source.ts';
 import type { PlacedWeight, RotationAngles } from '../../daemon/ports.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
-import { assert } from '../../proto/assert.ts';
 import { writeRepeatedCheckpoint } from '../checkpoints/generate.ts';
 import type { CheckpointSpec } from '../checkpoints/spec.ts';
 
@@ -75,27 +74,16 @@ export async function openLayers(directory: string, positions: number): Promise<
   await source.close();
   const { tensors } = describeModel(checkpoint, directory);
   const byName = new Map(tensors.map((tensor) => [tensor.name, tensor]));
+  const digests = new Map(checkpoint.files.map(({ file }) => [file, '']));
   const forward = forwardOf(checkpoint);
   return {
     forward,
     angles: forward.tables.map((table) => rotationsOf(table, positions)),
-    placed: (weight) => ({ weight, pieces: piecesOf(directory, weight, byName) }),
+    placed: (weight) => ({
+      weight,
+      pieces: weightSources([weight], byName, digests)
+        .flatMap(({ pieces }) => pieces)
+        .map(({ file, offset, rows }) => ({ path: join(directory, file), offset, rows })),
+    }),
   };
-}
-
-const elementBytes = { BF16: 2, F16: 2, F32: 4 } as const;
-
-function piecesOf(
-  directory: string,
-  { tensor, type, shape }: Weight,
-  tensors: ReadonlyMap<string, ModelTensor>,
-): PlacedWeight['pieces'] {
-  const from = tensors.get(tensor)?.source;
-  assert(from?.kind === 'checkpoint', `${tensor} lies in the checkpoint`);
-  const rowBytes = (shape[0] ?? 1) * elementBytes[type];
-  return from.parts.map(({ file, offset, bytes }) => ({
-    path: join(directory, file),
-    offset,
-    rows: bytes / rowBytes,
-  }));
 }

@@ -28,7 +28,12 @@ best.close();
 test.each(isas)('the estimate covers what a layer takes on %s, and little more', async (isa) => {
   const kernels = openKernels({ isa, threads: THREADS });
   try {
-    for (const name of ['tiny-gemma4', 'tiny-gemma4-e']) {
+    for (const name of [
+      'tiny-gemma4',
+      'tiny-gemma4-e',
+      'published/qwen35-moe',
+      'published/gpt-oss',
+    ]) {
       const model = await openNative(kernels, fixture(name));
       const { layers, head } = model.forward;
       for (const layer of [...layers, head]) {
