@@ -132,3 +132,11 @@ test('if machines have used different bytes, the sums are deleted before their r
   await chains.end(false);
   expect(dropped).toEqual(['sums', 'records', 'store']);
 });
+
+test('a piece that two tasks want at once is fetched once', async () => {
+  const { chains, fetched } = await chainsOf();
+  const buffers = [new Uint8Array(LAYER.bytes), new Uint8Array(LAYER.bytes)];
+  await Promise.all(buffers.map((into) => chains.provide(LAYER, into)));
+  expect(buffers.map((bytes) => [sha256(bytes)])).toEqual([leavesOf(LAYER), leavesOf(LAYER)]);
+  expect(fetched).toHaveLength(1);
+});

@@ -91,6 +91,8 @@ const ORIGINS_MAX = 16;
 export class OriginPieces {
   readonly #parts: OriginPiecesParts;
   readonly #origins = new Map<string, OpenedOrigin>();
+  /** By path: settles when the piece is no longer on its way. */
+  readonly #coming = new Map<string, Promise<unknown>>();
 
   constructor(parts: OriginPiecesParts) {
     this.#parts = parts;
@@ -107,6 +109,18 @@ export class OriginPieces {
     into: Uint8Array,
     detour: ((signal: AbortSignal) => Promise<void>) | undefined,
     signal: AbortSignal,
+  ): Promise<Fetched> {
+    // Two tasks may want one piece at once, as gate and up of gpt-oss do: the second finds it stored.
+    const path = this.path(run, piece);
+    while (this.#coming.has(path)) await this.#coming.get(path);
+    const coming = this.#bring(run, origin, piece, into, detour, signal);
+    const forget = (): boolean => this.#coming.delete(path);
+    this.#coming.set(path, coming.then(forget, forget));
+    return await coming;
+  }
+
+  async #bring(
+    ...[run, origin, piece, into, detour, signal]: Parameters<OriginPieces['provide']>
   ): Promise<Fetched> {
     const kept = await this.#readKept(run, piece, into);
     if (kept !== undefined) return { leaves: kept };
