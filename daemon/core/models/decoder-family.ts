@@ -85,6 +85,7 @@ export function customDecoder<Config extends DecoderConfig>(
     const config = read(checkpoint);
     const { tensors, leftOut } = match(config, checkpoint);
     const { layers, heads, kvHeads, mixture, rope } = config;
+    // Readers get the factors from keys, or from rope_freqs.weight, which not all families have.
     const isSaid = rope.scaling !== undefined || tensors[0]?.source.kind === 'generated';
     if (rope.factors !== undefined && !isSaid) {
       refuse(

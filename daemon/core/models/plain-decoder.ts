@@ -5,8 +5,8 @@
  *
  * In each layer norm, attention and its sum with the hidden state, then norm, a gated feed-forward
  * (silu) or experts, and their sum. Biases, sinks, norms of heads and a shared expert count where a layer
- * has their tensors. The numbers follow kernels/DET-1.md, the entries of an
- * importance matrix are those that llama-imatrix collects. Read next: layer-writer.ts.
+ * has their tensors. The numbers follow kernels/DET-1.md, the entries of an importance matrix are those
+ * that llama-imatrix collects. Read next: layer-writer.ts.
  */
 
 import { assert } from '../../../proto/assert.ts';
