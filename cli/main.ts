@@ -6,6 +6,7 @@ import { Command, CommanderError, Help } from 'commander';
 import { type Build, buildText } from '../proto/build.ts';
 import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../proto/fault.ts';
 import { addBugreportCommand } from './bugreport-command.ts';
+import { addChooseCommand } from './choose-command.ts';
 import { addCleanCommand } from './clean-command.ts';
 import { ReportedFault } from './client.ts';
 import { addClusterCommands } from './cluster-commands.ts';
@@ -104,6 +105,7 @@ program
 
 addRunsCommands(program);
 addServiceCommands(program);
+addChooseCommand(program);
 addRecipeCommands(program);
 addClusterCommands(program);
 addLogsCommand(program);

@@ -182,7 +182,9 @@ test('a release names its repository, the token nowhere, and is published as it 
     .map((entry) => join(entry.parentPath, entry.name));
   expect(sent.size).toBe(there.length);
   for (const [file, content] of sent) {
-    expect(readFileSync(join(folder, file)).equals(content)).toBe(true);
+    const own = readFileSync(join(folder, file));
+    if (file !== 'README.md') expect(own.equals(content)).toBe(true);
+    else expect(String(content)).toBe(String(own).replaceAll('ORG/REPO', 'my-org/tiny-GGUF'));
   }
 });
 

@@ -198,3 +198,13 @@ test('the same command without the option collects them; nothing is made twice',
   const left = outputBytes('release');
   expect([left.get('a'), left.get('b')]).toEqual([0, 0]);
 });
+
+test('parts in folders grow on other disks too', async () => {
+  const [, ...wishes] = words('parts', '--split-max-size', '2M');
+  const parts = join(scratch.path, 'parts', 'tiny-GGUF');
+  await startRun(['release', ...wishes, '--leave'], coordinator.data).done;
+  const { outputs } = leftRecord.parse(JSON.parse(readFileSync(join(parts, LEFT_FILE), 'utf8')));
+  expect(outputs.some(({ file }) => file.includes('/'))).toBe(true);
+  expect((await startRun(['release', ...wishes], coordinator.data).done).unitsMade).toBe(0);
+  expect(outputs.filter(({ file }) => !existsSync(join(parts, file)))).toEqual([]);
+});

@@ -6,9 +6,10 @@
  */
 
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Connection } from '../cli/daemon.ts';
+import type { ChoiceReport } from '../proto/choice.ts';
 import { lockFile } from '../proto/lockfile.ts';
 import { connectQuantd, makeScratch, mustRunQuantd, parseEvents, runQuantd } from './quantd.ts';
 
@@ -112,4 +113,24 @@ test('a recipe that comes along is one that can be checked', async () => {
   expect(wrong.stderr).toMatch(/QD-5403[\s\S]*line 13 {2}key output\[0\]\.puer[\s\S]*QD-5404/);
   // biome-ignore lint/suspicious/noControlCharactersInRegex: that is what must not be there
   expect(wrong.stdout + wrong.stderr).not.toMatch(/[\u001b\u202e]/);
+});
+
+test('choose names the best type that fits, and a command that makes a file of that size', async () => {
+  const ask = async (fitsBytes: number) =>
+    (await daemon.client.ask('POST', '/v1/recipes/choose', {
+      source: resolve(SOURCE),
+      fitsBytes,
+    })) as ChoiceReport;
+  const { best, types } = await ask(1);
+  expect(best).toBeUndefined();
+  const [first, second] = types;
+  const needed = first?.memoryBytes ?? 0;
+  expect((await ask(needed)).best?.ftype).toBe('Q8_0');
+  expect((await ask(needed - 1)).best?.ftype).toBe(second?.ftype);
+  const { stdout } = await must('choose', SOURCE, '--fits', '0.5GB', '--fits-ctx', '1k');
+  const [, make = '', file = ''] =
+    /^make +quantd (.*) \.\nrun .* -m (\S+) -c 1024 /m.exec(stdout) ?? [];
+  await must(...make.split(' '), at('chosen'));
+  // But for the keys of a matrix.
+  expect(bytes(at('chosen'), file).length).toBeCloseTo(first?.bytes ?? 0, -3);
 });

@@ -41,7 +41,7 @@ import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { RunQueue } from './roles/queue/run-queue.ts';
 import { clean } from './roles/runs/clean.ts';
 import { Costs } from './roles/runs/costs.ts';
-import { checkRecipe, listRecipes, showRecipe } from './roles/runs/recipes.ts';
+import { checkRecipe, choose, listRecipes, showRecipe } from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
 import { type StartPorts, startRun } from './roles/start-run.ts';
 import type { Settings } from './settings.ts';
@@ -149,11 +149,7 @@ export class Service implements LocalService {
       build: buildOf(settings),
       selfTests: settings.selfTests,
     };
-    this.recipes = {
-      list: listRecipes,
-      show: async (ftype) => showRecipe(ftype),
-      check: (request) => checkRecipe(request, this.#ports, new AbortController().signal),
-    };
+    this.recipes = recipesOf(this.#ports);
     this.runs = new RunQueue({
       ...{ records, log, messageOf, date: () => new Date() },
       check: (request) => {
@@ -263,4 +259,13 @@ function joinHelps(helps: readonly HelpView[]): HelpView[] {
     });
   }
   return [...joined.values()];
+}
+
+function recipesOf(ports: StartPorts): LocalRecipes {
+  return {
+    list: listRecipes,
+    show: async (ftype) => showRecipe(ftype),
+    choose: (request) => choose(request, ports, new AbortController().signal),
+    check: (request) => checkRecipe(request, ports, new AbortController().signal),
+  };
 }

@@ -3,6 +3,7 @@
  *
  *   POST /v1/recipes/check ──▶ RecipeReport
  *   POST /v1/recipes/show  ──▶ ShippedRecipe
+ *   POST /v1/recipes/choose ──▶ ChoiceReport (choice.ts)
  *   GET /v1/recipes        ──▶ RecipeListing[]
  */
 
@@ -23,5 +24,13 @@ export const recipeShowRequest = z.strictObject({
   /** Name, alias or number of an ftype. */
   ftype: text,
 });
+export const chooseRequest = z.strictObject({
+  source: text,
+  hub: hubAccess.optional(),
+  /** Free memory of the machine that will run the model, and the tokens of context that must fit too. */
+  fitsBytes: z.number().int().min(1),
+  context: z.number().int().min(1).optional(),
+});
 
+export type ChooseRequest = z.infer<typeof chooseRequest>;
 export type RecipeCheckRequest = z.infer<typeof recipeCheckRequest>;

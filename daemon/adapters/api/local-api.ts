@@ -32,7 +32,7 @@ interface ApiParts {
   /** Undefined if the daemon belongs to no network. */
   readonly cluster: LocalCluster | undefined;
   readonly log: Log;
-  /** Called before each request. */
+  /** Called before each request, and again while its answer takes long. */
   readonly onRequest: () => Promise<void>;
   /** Ends the daemon for another one. */
   readonly end: () => void;
@@ -46,10 +46,7 @@ export async function serveLocalApi(
 ): Promise<Server> {
   const { runs } = service;
   const app = new Hono();
-  app.use(async (_, next) => {
-    await onRequest();
-    await next();
-  });
+  app.use((_, next) => whileAnswering(next, onRequest));
   app.use(
     bodyLimit({
       maxSize: BODY_BYTES_MAX,
@@ -105,6 +102,19 @@ export async function serveLocalApi(
   });
   await chmod(path, 0o600);
   return server;
+}
+
+// Less than any daemon waits before it ends for being idle.
+const BUSY_MS = 500;
+
+/** The headers of a model on a slow hub may take minutes. */
+async function whileAnswering(
+  answer: () => Promise<void>,
+  onRequest: ApiParts['onRequest'],
+): Promise<void> {
+  await onRequest();
+  const busy = setInterval(() => void onRequest(), BUSY_MS);
+  await answer().finally(() => clearInterval(busy));
 }
 
 function logRefusal({ method, path }: HonoRequest, fault: FaultMessage, log: Log): void {

@@ -5,8 +5,11 @@
  */
 
 import { Hono } from 'hono';
+import type { ChoiceReport } from '../../../proto/choice.ts';
 import type { RecipeListing, RecipeReport, ShippedRecipe } from '../../../proto/recipe-report.ts';
 import {
+  type ChooseRequest,
+  chooseRequest,
   type RecipeCheckRequest,
   recipeCheckRequest,
   recipeShowRequest,
@@ -19,6 +22,7 @@ export interface LocalRecipes {
   /** The built-in recipe of an ftype. */
   show(ftype: string): Promise<ShippedRecipe>;
   check(request: RecipeCheckRequest): Promise<RecipeReport>;
+  choose(request: ChooseRequest): Promise<ChoiceReport>;
 }
 
 /** Routes below /v1/recipes. */
@@ -31,6 +35,9 @@ export function recipeRoutes(recipes: LocalRecipes): Hono {
   });
   app.post('/check', async (context) =>
     context.json(await recipes.check(await parseBody(recipeCheckRequest, context))),
+  );
+  app.post('/choose', async (context) =>
+    context.json(await recipes.choose(await parseBody(chooseRequest, context))),
   );
   return app;
 }

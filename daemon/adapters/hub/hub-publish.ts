@@ -9,6 +9,7 @@
  * the same commit.
  */
 
+import { setMaxListeners } from 'node:events';
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
@@ -107,8 +108,11 @@ class HubTarget implements PublishTarget {
         ],
         title,
         hubUrl: this.hubUrl,
-        fetch: (input, init) =>
-          this.#transport.upload(input, this.#joined(input, init, far), onBytes),
+        fetch: (input, init) => {
+          // The library sends many parts at once, all with one signal.
+          if (init?.signal) setMaxListeners(0, init.signal);
+          return this.#transport.upload(input, this.#joined(input, init, far), onBytes);
+        },
         abortSignal: signal,
         // The hub's chunk protocol needs a program in WebAssembly; the storage accepts whole files too.
         useXet: false,

@@ -28,7 +28,7 @@ export function bestWithin<File extends Candidate>(
   return fitting.toSorted((a, b) => rank(a) - rank(b))[0];
 }
 
-// Our own scale: each step is about one bit a weight on the model of typical-scores.ts.
+// Our own scale: each step is about one bit a weight on the models of typical-scores.ts.
 const verdicts: readonly (readonly [below: number, verdict: string])[] = [
   [0.005, 'as good as the original'],
   [0.025, 'very close to the original'],

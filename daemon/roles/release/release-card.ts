@@ -169,7 +169,7 @@ async function editedCard(
   if (!isIntact || isReplaced) {
     const file = `README-${digest.slice(0, 8)}.md`;
     await openFolder(`${place}.private`).write(file, bytes);
-    const text = `words of ${CARD_FILE} are replaced; it was as ${place}.private/${file} is`;
+    const text = `words of ${CARD_FILE} are replaced: the old card is in ${place}.private/${file}`;
     report({ type: 'notice', text });
   }
   // Without marks nobody can tell the maker's words from old tables.

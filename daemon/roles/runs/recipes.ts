@@ -2,8 +2,10 @@
  * Recipes: reports what a recipe would make, and has the built-in ones.
  *
  *   RecipeCheckRequest ──▶ checkRecipe ──▶ RecipeReport
+ *   ChooseRequest ──▶ choose ──▶ ChoiceReport
  */
 
+import type { ChoiceReport } from '../../../proto/choice.ts';
 import { FaultError, type FaultMessage } from '../../../proto/fault.ts';
 import type {
   PlannedOutput,
@@ -12,8 +14,9 @@ import type {
   RecipeReport,
   ShippedRecipe,
 } from '../../../proto/recipe-report.ts';
-import type { RecipeCheckRequest } from '../../../proto/recipe-requests.ts';
+import type { ChooseRequest, RecipeCheckRequest } from '../../../proto/recipe-requests.ts';
 import { calibrationRequest, type HubAccess, quantizeRequest } from '../../../proto/requests.ts';
+import { chooseType } from '../../core/advice/choose-type.ts';
 import { typeAdvice, typicalBits } from '../../core/advice/type-advice.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { parseCompat } from '../../core/importance/importance-keys.ts';
@@ -21,7 +24,7 @@ import { planOutputs } from '../../core/plan/outputs.ts';
 import { plainRecipe, recipeDigest } from '../../core/recipe/canonical.ts';
 import { ftypes, parseFtype } from '../../core/recipe/ftypes.ts';
 import { idlePatterns } from '../../core/recipe/pattern-uses.ts';
-import type { Recipe, RecipeOutput } from '../../core/recipe/recipe.ts';
+import { defaultCalibration, type Recipe, type RecipeOutput } from '../../core/recipe/recipe.ts';
 import { requirementsOf } from '../../core/recipe/requirements.ts';
 import { typeGroups } from '../../core/recipe/type-groups.ts';
 import { typeRecipe } from '../../core/recipe/type-recipe.ts';
@@ -81,7 +84,7 @@ export async function checkRecipe(
   const outputs =
     source === undefined
       ? recipe.outputs.map((output) => outputReport(output))
-      : await planAll(recipe, { path: source, hub }, ports, told, signal);
+      : await planAll(recipe, await describe({ source, hub }, ports, signal), ports, told);
   return { ...told, outputs, digest: recipeDigest(recipe, ports.sha256), name, calibration };
 }
 
@@ -94,34 +97,52 @@ interface Told {
 
 async function planAll(
   recipe: Recipe,
-  { path, hub }: { readonly path: string; readonly hub: HubAccess | undefined },
+  described: DescribedSource,
   ports: RecipesPorts,
   told: Told,
-  signal: AbortSignal,
 ): Promise<RecipeOutputReport[]> {
+  if (recipe.calibration === undefined) {
+    told.warnings.push('these are the types without an importance matrix; with one some differ');
+  }
+  const importance = await attempt(told.faults, () => importanceOf(recipe, described, ports));
+  const reports: RecipeOutputReport[] = [];
+  for (const [index, output] of recipe.outputs.entries()) {
+    const place = { file: told.file, key: `output[${index}]` };
+    const planned = await attempt(
+      told.faults,
+      async () => plannedOutput(output, described, importance, told),
+      place,
+    );
+    reports.push(outputReport(output, planned));
+  }
+  return reports;
+}
+
+/** @throws FaultError if the source cannot be read or quantized */
+export async function choose(
+  request: ChooseRequest,
+  ports: RecipesPorts,
+  signal: AbortSignal,
+): Promise<ChoiceReport> {
+  const described = await describe(request, ports, signal);
+  const recipe = { outputs: [], calibration: defaultCalibration };
+  const importance = await attempt([], () => importanceOf(recipe, described, ports));
+  return chooseType({ ...request, model: described.model, name: described.name, importance });
+}
+
+/** Reads only headers and small files. */
+async function describe(
+  { source: path, hub }: { readonly source: string; readonly hub?: HubAccess | undefined },
+  ports: RecipesPorts,
+  signal: AbortSignal,
+): Promise<DescribedSource> {
   const source = await ports.openSource(path, { hub, signal });
   try {
-    // A check has no outputs, so their directory does not matter.
+    // There are no outputs, so their directory does not matter.
     const wishes = { kind: 'quantize', source: path, out: path, dryRun: true };
-    const request = quantizeRequest.parse(wishes);
-    const described = await describeSource(source, request, ports, signal);
-    if (recipe.calibration === undefined) {
-      told.warnings.push('these are the types without an importance matrix; with one some differ');
-    }
-    const importance = await attempt(told.faults, () => importanceOf(recipe, described, ports));
-    const reports: RecipeOutputReport[] = [];
-    for (const [index, output] of recipe.outputs.entries()) {
-      const place = { file: told.file, key: `output[${index}]` };
-      const planned = await attempt(
-        told.faults,
-        async () => plannedOutput(output, described, importance, told),
-        place,
-      );
-      reports.push(outputReport(output, planned));
-    }
-    return reports;
+    return await describeSource(source, quantizeRequest.parse(wishes), ports, signal);
   } finally {
-    // Deletes what was downloaded for the check.
+    // Deletes what was downloaded.
     await source.remote?.forget(true);
     await source.close();
   }

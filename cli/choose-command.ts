@@ -1,0 +1,98 @@
+/**
+ * Choose command: which type of a model to make for a machine.
+ *
+ *   arguments ──▶ daemon ──▶ ChoiceReport ──▶ a table and two commands, or one JSON object
+ */
+
+import { totalmem } from 'node:os';
+import { type Command, InvalidArgumentError } from 'commander';
+import type { ChoiceReport } from '../proto/choice.ts';
+import { exitCodes } from '../proto/fault.ts';
+import { shellWord } from '../proto/written-text.ts';
+import { connect } from './daemon.ts';
+import { bytesText, countText, print, printJson, tableText } from './format.ts';
+import { wholeNumber } from './option-values.ts';
+import { withShared } from './shared-options.ts';
+import { sourceFields, withHubOptions } from './source-options.ts';
+
+// The rest is for the system and other programs.
+const FREE_SHARE = 0.75;
+
+export function addChooseCommand(program: Command): void {
+  const command = program
+    .command('choose')
+    .description('find the best type that fits into a memory, before anything is made')
+    .argument('<source>', 'checkpoint directory, GGUF, or org/name[@revision] of a hub')
+    .option(
+      '--fits <size>',
+      "free memory of the machine that will run it, such as 8GB (default: 3/4 of this machine's)",
+      memorySize,
+    )
+    .option('--fits-ctx <tokens>', 'context that must fit too, such as 32k (default: 8k)', tokens)
+    .addHelpText('after', '\nIt reads only headers, and exits with 3 if no type fits.');
+  withShared(withHubOptions(command)).action(async (source, options) => {
+    const fitsBytes = options.fits ?? Math.floor(totalmem() * FREE_SHARE);
+    const request = { ...sourceFields(source, options), fitsBytes, context: options.fitsCtx };
+    const { client } = await connect(options);
+    const report = (await client.ask('POST', '/v1/recipes/choose', request)) as ChoiceReport;
+    const best = report.best && { ...report.best, make: makeLine(source, report) };
+    if (options.json === true) printJson({ type: 'choice', ...report, best });
+    else print([...tableLines(report, options.fits), '', ...adviceLines(source, report)]);
+    if (best === undefined) process.exitCode = exitCodes.environment;
+  });
+}
+
+/** The gigabytes of memory are binary, however they are written. */
+function memorySize(text: string): number {
+  const [, number, unit = ''] = /^(\d{1,6}(?:\.\d{1,3})?) ?([MGT])(?:i?B)?$/i.exec(text) ?? [];
+  const bytes = Math.floor(Number(number) * 1024 ** (2 + 'MGT'.indexOf(unit.toUpperCase())));
+  if (bytes > 0 && Number.isSafeInteger(bytes)) return bytes;
+  throw new InvalidArgumentError('Write it with its unit, such as 8GB, 5.5GB or 800MB.');
+}
+
+function tokens(text: string): number {
+  return wholeNumber(1)(text.replace(/^(\d{1,6})k$/i, (_, count) => String(count * 1024)));
+}
+
+function tableLines(report: ChoiceReport, fits: number | undefined): string[] {
+  const { model, elements, fitsBytes, context, types, best, typical } = report;
+  const scores = typical.map((_, index) => `KLD[${index + 1}]`);
+  const rows = types.map((type) => [
+    `${type.ftype === best?.ftype ? '>' : ' '} ${type.ftype}`,
+    bytesText(type.bytes),
+    bytesText(type.memoryBytes),
+    ...typical.map(({ divergences }) => divergences[type.ftype]?.toPrecision(2) ?? '–'),
+    type.fits ? type.verdict : 'does not fit',
+  ]);
+  const whose = fits === undefined ? " (3/4 of this machine's; --fits gives another)" : '';
+  return [
+    `model    ${model} · ${countText(elements)} weights`,
+    `memory   ${bytesText(fitsBytes)} free${whose} · context of ${context} tokens`,
+    '',
+    ...tableText([['  type', 'size', 'memory', ...scores, ''], ...rows], [1, 2]),
+    '',
+    'KLD is the typical distance from the original, with an importance matrix; less is better, – was not measured',
+    ...typical.map(({ model, how }, index) => `  [${index + 1}] ${model}, ${how}`),
+  ];
+}
+
+function adviceLines(source: string, report: ChoiceReport): string[] {
+  const { best, types, notices } = report;
+  const notes = notices.map((text) => `note     ${text}`);
+  if (best === undefined) {
+    const least = Math.min(...types.map(({ memoryBytes }) => memoryBytes));
+    return [...notes, `none of these types fits: the smallest needs ${bytesText(least)}`];
+  }
+  return [
+    ...notes,
+    `take     ${best.ftype} · ${bytesText(best.bytes)} · ${best.verdict}`,
+    `make     ${makeLine(source, report)}`,
+    `run      ${best.run}`,
+  ];
+}
+
+function makeLine(source: string, { best, isCalibrated }: ChoiceReport): string {
+  // Q8_0 makes no use of a matrix.
+  const matrix = isCalibrated && best?.ftype !== 'Q8_0' ? ' --calibration default' : '';
+  return `quantd quantize ${shellWord(source)} --type ${best?.ftype}${matrix} --out .`;
+}

@@ -1,0 +1,94 @@
+/**
+ * Choose type: the advice of a model card, before any file exists.
+ *
+ *   Model + memory ──▶ chooseType ──▶ ChoiceReport
+ */
+
+import type { ChoiceReport, TypeChoice } from '../../../proto/choice.ts';
+import { shellWord } from '../../../proto/written-text.ts';
+import type { Importance } from '../importance/importance.ts';
+import { parseCompat } from '../importance/importance-keys.ts';
+import type { Model } from '../models/family.ts';
+import { elementsOf } from '../models/size-label.ts';
+import { type OutputPlan, planOutputs } from '../plan/outputs.ts';
+import { parseFtype } from '../recipe/ftypes.ts';
+import { requirementsOf } from '../recipe/requirements.ts';
+import { defaultOptions } from '../recipe/type-rules.ts';
+import { IQ_OR_K } from './choice.ts';
+import { contextOf, FITS_CONTEXT, memoryBytes } from './memory.ts';
+import { llamaLine, useOf } from './model-use.ts';
+import { typeAdvice } from './type-advice.ts';
+import { typicalScores } from './typical-scores.ts';
+
+interface Question {
+  readonly model: Model;
+  readonly name: string;
+  /** As a run would have it; undefined if the model cannot be measured. */
+  readonly importance: Importance | undefined;
+  readonly fitsBytes: number;
+  readonly context?: number | undefined;
+}
+
+// From the best to the smallest; `quantd recipe list` has those in between.
+const OFFERED = 'Q8_0 Q6_K Q5_K_M Q4_K_M IQ4_XS Q3_K_M IQ3_M IQ3_XXS Q2_K IQ2_M IQ2_XXS'.split(' ');
+// Enough for a short conversation.
+const SHORT_CONTEXT = 2048;
+
+/** @throws FaultError if the source is quantized already */
+export function chooseType(question: Question): ChoiceReport {
+  const { model, name, fitsBytes, importance } = question;
+  const context = question.context ?? contextOf(model, FITS_CONTEXT);
+  const planned = OFFERED.flatMap((type) => plansOf(type, question));
+  const types = planned.map(({ ftype, file, layout, bitsPerWeight }): TypeChoice => {
+    const memory = memoryBytes(model, layout.fileBytes, context);
+    return {
+      ftype: ftype.name,
+      file,
+      bytes: layout.fileBytes,
+      bitsPerWeight,
+      memoryBytes: memory,
+      fits: memory <= fitsBytes,
+      verdict: typeAdvice[ftype.name],
+    };
+  });
+  const best = types.find(({ fits }) => fits);
+  const shorter = types.find(({ bytes }) => memoryBytes(model, bytes, SHORT_CONTEXT) <= fitsBytes);
+  const longest = contextOf(model, context);
+  const notices = [
+    longest < context && `the model was trained for at most ${longest} tokens`,
+    importance === undefined &&
+      'quantd cannot measure an importance matrix of this model; without --imatrix its files lose more than these',
+    planned.some(({ fallbacks }) => fallbacks > 0) &&
+      'some rows of this model are no multiple of 256, so K and IQ types are larger than usual and lose less',
+    context > SHORT_CONTEXT &&
+      shorter !== undefined &&
+      shorter !== best &&
+      `with --fits-ctx ${SHORT_CONTEXT}, ${shorter.ftype} fits`,
+    best?.ftype.startsWith('IQ') === true && IQ_OR_K,
+  ].filter((text) => text !== false);
+  return {
+    model: name,
+    elements: model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0),
+    fitsBytes,
+    context,
+    isCalibrated: importance !== undefined,
+    types,
+    typical: typicalScores,
+    best: best && { ...best, run: llamaLine(useOf(model), `-m ${shellWord(best.file)}`, context) },
+    notices,
+  };
+}
+
+/** One plan, or none for a type that cannot be made without a matrix. */
+function plansOf(type: string, { model, name, importance }: Question): OutputPlan[] {
+  const ftype = parseFtype(type);
+  if (importance === undefined && requirementsOf(ftype).needsImportance) return [];
+  return planOutputs(model, name, [{ name: type, ftype, options: defaultOptions }], {
+    allowRequantize: false,
+    keepSplit: false,
+    overrides: [],
+    importance,
+    compat: parseCompat(undefined),
+    dryRun: true,
+  });
+}

@@ -1,0 +1,35 @@
+/** Choice: the answer to `quantd choose`. docs/choose.md explains it. */
+
+export interface TypeChoice {
+  readonly ftype: string;
+  readonly file: string;
+  readonly bytes: number;
+  readonly bitsPerWeight: number;
+  /** What llama.cpp needs with the report's context. */
+  readonly memoryBytes: number;
+  readonly fits: boolean;
+  readonly verdict: string;
+}
+
+/** Measured on another model than the user's, with an importance matrix. */
+export interface TypicalScores {
+  readonly model: string;
+  readonly how: string;
+  /** Mean KL divergence of the types that were measured. */
+  readonly divergences: Readonly<Record<string, number>>;
+}
+
+export interface ChoiceReport {
+  readonly model: string;
+  readonly elements: number;
+  readonly fitsBytes: number;
+  readonly context: number;
+  /** Whether quantd can measure an importance matrix of this model. */
+  readonly isCalibrated: boolean;
+  /** The best first. */
+  readonly types: readonly TypeChoice[];
+  readonly typical: readonly TypicalScores[];
+  /** With the line that runs its file; absent if no type fits. */
+  readonly best?: TypeChoice & { readonly run: string };
+  readonly notices: readonly string[];
+}
