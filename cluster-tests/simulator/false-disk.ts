@@ -82,12 +82,16 @@ export class FalseDisk {
       entries.delete(`${file}.part`);
     });
     this.journals.change((entries) => entries.delete(file));
+    // The system has written that by the time they run the command again.
+    this.outputs.beginSync()();
     this.witness.removed?.(file);
   }
 
   /** As a person does, who sees no journal: a power cut may bring the output back. */
   deleteFinished(file: string): void {
     this.outputs.change((entries) => entries.delete(file));
+    // The system has written that by the time they run the command again.
+    this.outputs.beginSync()();
     this.witness.removed?.(file);
   }
 

@@ -210,10 +210,20 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
       return { atMs, machine: 0, what: { kind: 'kill', awayMs: 500 } as const };
     });
     const scenario = { ...quiet, misfortunes: restarts, kind: 'troubled' as const };
-    const outcome = await simulateMeasure(7, { scenario });
+    const outcome = await simulateMeasure(7, { scenario, traced: true });
     expect(outcome.violation).toBeUndefined();
     expect(outcome.deaths).toBe(3);
-    // Of each machine two leases are open; and what waits for the stage behind is lost.
-    expect(outcome.passed).toBeLessThan(2 * 100 * LAYERS);
+    const stored = new Set<string>();
+    for (const line of outcome.trace.filter((each) => /coordinator → .*"stage"/.test(each))) {
+      const { id, request } = JSON.parse(line.slice(line.indexOf('{')));
+      const sums: string[] = request.collect.map((layer: number) => `${layer}/${request.group}`);
+      if (id !== undefined)
+        expect(
+          sums.filter((each) => stored.has(each)),
+          line,
+        ).toEqual([]);
+      for (const each of sums.slice(0, request.sumsStored)) stored.add(each);
+    }
+    expect(stored.size).toBeGreaterThan(6 * LAYERS);
   });
 });

@@ -12,8 +12,8 @@ import type { Clock, ConnectedPeer, Links, Method, Methods, Work } from '../../p
 
 // For so long named work outlives its link: a short break repeats nothing.
 const FORGET_MS = 2 * 60_000;
-// A caller that is back calls at once for all that it still needs. The rest takes memory from new work.
-const CALL_AGAIN_MS = 2000;
+// A caller that is back calls at once for all that it still needs. The rest holds up new work.
+const CALL_AGAIN_MS = 500;
 // A task and its repetition join one work.
 const JOINED_MAX = 16;
 

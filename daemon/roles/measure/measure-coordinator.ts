@@ -50,8 +50,8 @@ interface Given {
   /** The schedule no longer needs the lease: ends it, or after its answer the wait for this. */
   release: () => void;
   passed: number;
-  /** The sums that were reported so far, pulled one after the other. */
-  sums: Promise<void>;
+  /** The sums that were reported so far: each resolves when it and those before it are stored. */
+  readonly sums: Promise<void>[];
 }
 
 export class MeasureCoordinator {
@@ -248,7 +248,7 @@ export class MeasureCoordinator {
       signal,
       release: () => cancel.abort(),
       passed: 0,
-      sums: Promise.resolve(),
+      sums: [],
     };
     this.#given.set(lease, given);
     this.#blobs?.allow(request);
@@ -316,25 +316,22 @@ export class MeasureCoordinator {
     given.passed += steps;
     this.machines.share(given.machine.peer).steps += steps;
     this.#telling.progress.add(steps);
-    if (sums.length <= given.request.sumsStored) return;
-    given.sums = given.sums.then(() => this.#pullSums(given, sums));
-    this.#busy.add(given.sums);
+    for (const digest of sums.slice(given.sums.length, given.request.collect.length)) {
+      const pulled = this.#pullSums(given, digest);
+      given.sums.push(pulled);
+      this.#busy.add(pulled);
+    }
   }
 
-  async #pullSums(
-    { machine, request, signal }: Given,
-    digests: readonly Uint8Array[],
-  ): Promise<void> {
-    for (const digest of digests.slice(request.sumsStored, request.collect.length)) {
-      const layer = request.collect[request.sumsStored] ?? 0;
-      if (!(await this.#intake.take(machine.peer, { ...request, layer }, digest, signal))) {
-        // The schedule counts on these sums until their machine leaves.
-        if (machine.connected && !signal.aborted) this.machines.join(machine.connected);
-        return;
-      }
-      request.sumsStored++;
-      if (!signal.aborted) machine.amend(request);
-    }
+  async #pullSums({ machine, request, signal, sums }: Given, digest: Uint8Array): Promise<void> {
+    const of = { ...request, layer: request.collect[sums.length] ?? 0 };
+    const taken = this.#intake.take(machine.peer, of, digest, AbortSignal.any([signal]));
+    const [isStored] = await Promise.all([taken, sums.at(-1)]);
+    if (signal.aborted) return;
+    request.sumsStored++;
+    if (isStored) machine.amend(request);
+    // The schedule counts on these sums until their machine leaves.
+    else if (machine.connected) this.machines.join(machine.connected);
   }
 
   /** Resolves when the lease's sums are stored, and nobody needs its states. */
@@ -356,7 +353,7 @@ export class MeasureCoordinator {
     given.release = released.resolve;
     if (!request.leavesState) released.resolve();
     this.#feed({ kind: 'stage-done', peer, lease, computeMs: report.computeMs });
-    await Promise.all([given.sums, released.promise]);
+    await Promise.all([...given.sums, released.promise]);
   }
 
   #stored({ layer, group, leftOut }: SumsOf): void {

@@ -135,9 +135,9 @@ export class Stage {
         const blob = { kind: 'sums', run, digest, bytes: bytes.length } as const;
         await kept.keep(blob, bytes);
         sums.push(blob);
-        // The next report names them too, once a chunk has passed the next layer.
         report.sums.push(digest);
         network?.hint({ kind: 'sums-held', run, layer, group, leftOut, digest });
+        work.part(report);
       },
     };
     try {

@@ -39,3 +39,12 @@ test.each(['before', 'while'])('a chunk turns out bad %s its sums are stored', a
   await intake.store(without, bytes);
   expect([store.list(), stored]).toEqual([[without], [without]]);
 });
+
+test('sums without a bad chunk are needed while those with it are still being deleted', async () => {
+  const store = await SumsStore.open(filesInMemory(), model.statistics, sha256);
+  await store.put(0, [0], [], new Uint8Array(sumsBytes(madeStatistics)));
+  const ports = { network: { pull: () => Promise.reject(new Error('it is offline')) } };
+  const intake = new SumsIntake({ model, store, ports, leftOutOf: () => [3] } as never);
+  const of = { layer: 0, group: 0, leftOut: [3] };
+  expect(await intake.take('tower', of, new Uint8Array(32), AbortSignal.abort())).toBe(false);
+});

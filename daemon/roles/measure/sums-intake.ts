@@ -48,7 +48,8 @@ export class SumsIntake {
     const { layer, group } = of;
     return this.#turns.take(`${from} ${hex(digest)}`, async () => {
       const statistics = model.statistics[layer];
-      if (statistics === undefined || !this.#isWanted(of) || store.has(layer, group)) return true;
+      if (statistics === undefined || !this.#isWanted(of)) return true;
+      if (store.has(layer, group, of.leftOut)) return true;
       const bytes = sumsBytes(statistics);
       const giveBack = await this.#credit.take(bytes);
       try {

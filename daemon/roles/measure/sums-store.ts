@@ -86,8 +86,10 @@ export class SumsStore {
     );
   }
 
-  has(layer: number, group: number): boolean {
-    return this.#stored.some((each) => each.layer === layer && each.groups.includes(group));
+  /** @param leftOut if given, sums of other chunks do not count: they are about to be deleted */
+  has(layer: number, group: number, leftOut?: readonly number[]): boolean {
+    const stored = this.#stored.find((each) => each.layer === layer && each.groups.includes(group));
+    return stored !== undefined && (!leftOut || isSame(leftOutOf(group, stored), leftOut));
   }
 
   /** Resolves when the sums are durable. Sums that are stored already stay. */
