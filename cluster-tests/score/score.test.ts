@@ -111,6 +111,20 @@ test('a file of another model is refused', async () => {
   expect(run.stderr).toContain('QD-5312');
 });
 
+test('a damaged file is named, and the next run has the pass through the source', async () => {
+  const bytes = readFileSync(file('Q3_K_M'));
+  writeFileSync(at('damaged.gguf'), bytes.fill(255, bytes.length - 4096));
+  const words = ['score', SOURCE, ...SHORT, '--solo'];
+  const { stderr } = await runQuantd([...words, at('damaged.gguf')], { data: at('data') });
+  expect(stderr).toMatch(/QD-5105.*of the file.*\n.*damaged.gguf/);
+  const events = parseEvents(
+    await mustRunQuantd([...words, file('Q3_K_M'), '--json'], { data: at('data') }),
+  );
+  const [, begun] = events.filter(({ stage }) => stage === 'score');
+  expect(begun?.['bytesDone']).toBe(Number(begun?.['bytesTotal']) / 2);
+  expect(figuresOf(scoresOf(events))).toEqual(figuresOf(alone.slice(1)));
+});
+
 describe('on a pool', { tags: 'long' }, () => {
   let nas: Daemon;
   let hub: LoopbackHub;

@@ -95,6 +95,8 @@ function madeOf(whole: PureLock, other: PureLock): Made {
   return {
     ...made,
     source: { ...lock.source, files: sources },
+    // Another version may score in another way.
+    outputs: lock.outputs.map(({ score, ...output }) => output),
     files: lock.files.filter(({ file }) => !WRITTEN_FILES.has(file)),
   };
 }

@@ -110,6 +110,14 @@ test('the same request finds its run, and continues it where it was stopped', as
   expect((await life.queue.submit(request('/a'), {})).run).toBe(3);
 });
 
+test('a release of 0.2.0 ends with its default text, and without scores', async () => {
+  const { queue } = new Life(new Map());
+  const typed = (more: object): RunRequest => request('/a', { kind: 'release', ...more });
+  const before = await queue.submit(typed({ calibration: { default: true } }), {});
+  const calibration = { default: true, mixed: true, recognize: true };
+  expect((await queue.submit(typed({ calibration, scoreChunks: 16 }), {})).run).toBe(before.run);
+});
+
 test('a run that was begun before conversations were recognized goes on without', async () => {
   const life = new Life(new Map());
   const typed = (source: string, more: object): RunRequest =>

@@ -62,8 +62,12 @@ async function free(items: readonly HeldItem[], held: HeldData): Promise<void> {
 function isAwaited({ kind, name }: HeldItem, awaited: readonly RunRequest[]): boolean {
   if (kind === 'sums' || kind === 'pieces') return awaited.some((run) => MAY_MEASURE.has(run.kind));
   const repository = `${HUB_PREFIX}${name.replace(/@.*/, '')}`;
+  const places = awaited.flatMap((run) => [
+    placeOf(run),
+    ...(run.kind === 'score' ? run.files.map(({ path }) => path) : []),
+  ]);
   // At whatever revision.
-  return kind === 'source' && awaited.some((run) => placeOf(run).startsWith(repository));
+  return kind === 'source' && places.some((place) => place.startsWith(repository));
 }
 
 function isToGo(

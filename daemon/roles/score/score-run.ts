@@ -1,7 +1,7 @@
 /** Score run: opens the source and the files of a ScoreRequest, on disks or hubs, for score-files.ts. */
 
 import type { Report } from '../../../proto/api.ts';
-import { FaultError } from '../../../proto/fault.ts';
+import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import { quantizeRequest, type ScoreRequest } from '../../../proto/requests.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports.ts';
@@ -31,6 +31,9 @@ export async function scoreRun(
     new Opened(name, () => ports.openSource(path, { ...request, signal: drain }));
   const model = opened(request.source, request.source);
   const files = request.files.map(({ path, given }) => opened(path, given));
+  const named = files.map(
+    ({ name, use }): Scored => ({ name, use: (...work) => use(...work).catch(blame(name)) }),
+  );
   try {
     const known = await model.use(async (source) => {
       // Nothing is written, so any name will do.
@@ -54,7 +57,7 @@ export async function scoreRun(
     const { texts, chunks, ctx } = request;
     const each = texts.map((file) => ({ ...file, tokens: chunks * ctx }));
     const text = texts.length === 0 ? { chunks, ctx } : { files: each, ctx };
-    await scoreFiles({ source, files, text }, ports, telling);
+    await scoreFiles({ source, files: named, text }, ports, telling);
   } finally {
     for (const each of [model, ...files]) await each.close();
   }
@@ -68,6 +71,16 @@ export async function scoreRun(
     outputs: 0,
     peers: [],
   });
+}
+
+/** Readers call whatever they read SOURCE, and kernels name no file. */
+function blame(file: string): (cause: unknown) => never {
+  return (cause) => {
+    const isOfFile = cause instanceof FaultError && cause.kind.exit === exitCodes.input;
+    if (!isOfFile) throw cause;
+    const what = cause.kind.what.replace(/^SOURCE|the checkpoint/, 'the file');
+    throw new FaultError({ ...cause.kind, what }, { file, ...cause.detail }, { cause });
+  };
 }
 
 /** Files on a disk stay open, so that a change is noticed; a repository is opened for each use. */
