@@ -5,7 +5,10 @@
  * that of roles/inputs/open-recipe.test.ts.
  */
 
+import { once } from 'node:events';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Connection } from '../cli/daemon.ts';
@@ -133,4 +136,25 @@ test('choose names the best type that fits, and a command that makes a file of t
   await must(...make.split(' '), at('chosen'));
   // But for the keys of a matrix.
   expect(bytes(at('chosen'), file).length).toBeCloseTo(first?.bytes ?? 0, -3);
+});
+
+test('a daemon is not idle while it waits for a slow hub', { tags: 'long' }, async () => {
+  const slow = createServer((_, response) => {
+    setTimeout(() => response.writeHead(404, { 'x-error-code': 'RepoNotFound' }).end(), 6000);
+  });
+  await once(slow.listen(0, '127.0.0.1'), 'listening');
+  const hub = { url: `http://127.0.0.1:${(slow.address() as AddressInfo).port}` };
+  const brief = await connectQuantd(at('brief'), ['--idle', '3']);
+  try {
+    const asked = brief.client.ask('POST', '/v1/recipes/choose', {
+      source: 'hf:a/b',
+      hub,
+      fitsBytes: 1,
+    });
+    await expect(asked).rejects.toMatchObject({ fault: { code: expect.stringMatching(/^QD-25/) } });
+    await brief.client.ask('GET', '/v1/status');
+  } finally {
+    await brief.close();
+    slow.close();
+  }
 });

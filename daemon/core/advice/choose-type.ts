@@ -5,6 +5,7 @@
  */
 
 import type { ChoiceReport, TypeChoice } from '../../../proto/choice.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import { shellWord } from '../../../proto/written-text.ts';
 import type { Importance } from '../importance/importance.ts';
 import { parseCompat } from '../importance/importance-keys.ts';
@@ -83,12 +84,19 @@ export function chooseType(question: Question): ChoiceReport {
 function plansOf(type: string, { model, name, importance }: Question): OutputPlan[] {
   const ftype = parseFtype(type);
   if (importance === undefined && requirementsOf(ftype).needsImportance) return [];
-  return planOutputs(model, name, [{ name: type, ftype, options: defaultOptions }], {
+  const options = {
     allowRequantize: false,
     keepSplit: false,
     overrides: [],
     importance,
     compat: parseCompat(undefined),
     dryRun: true,
-  });
+  };
+  try {
+    return planOutputs(model, name, [{ name: type, ftype, options: defaultOptions }], options);
+  } catch (cause) {
+    if (!(cause instanceof FaultError) || cause.kind.code !== 'QD-3303') throw cause;
+    const hint = "give the model's checkpoint, or its F16 or BF16 GGUF";
+    throw new FaultError(cause.kind, { ...cause.detail, hint }, { cause });
+  }
 }

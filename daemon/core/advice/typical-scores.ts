@@ -6,7 +6,14 @@ export const typicalScores: readonly TypicalScores[] = [
   {
     model: 'SmolLM2-1.7B-Instruct',
     how: 'on English prose',
-    divergences: { Q8_0: 0.001, Q6_K: 0.0088, Q5_K_M: 0.013, Q4_K_M: 0.031 },
+    divergences: {
+      Q8_0: 0.00087,
+      Q6_K: 0.0077,
+      Q5_K_M: 0.011,
+      Q4_K_M: 0.026,
+      Q3_K_M: 0.088,
+      Q2_K: 0.31,
+    },
   },
   {
     model: 'SmolLM2-135M-Instruct',
