@@ -252,7 +252,9 @@ test('no path of one machine stands in the project', () => {
 });
 
 test('every fault kind has its own code and a hint', async () => {
-  const files = typescript.filter((file) => /faults\.ts$|settings\.ts$|local-api\.ts$/.test(file));
+  const files = typescript.filter(
+    (file) => /faults\.ts$/.test(file) || /Faults = \{$/m.test(read(file)),
+  );
   const codes = files.flatMap((file) =>
     [...read(file).matchAll(/code: '(QD-\d{4})'/g)].map((m) => m[1]),
   );

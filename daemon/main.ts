@@ -26,11 +26,10 @@ import { printable, printableLines } from '../proto/written-text.ts';
 import { serveLocalApi } from './adapters/api/local-api.ts';
 import { loadIdentity } from './adapters/disk/cluster-store.ts';
 import { openDataDirectory } from './adapters/disk/data-directory.ts';
-import { openDurableFolders } from './adapters/disk/durable-files.ts';
+import { keptName, openDurableFolders } from './adapters/disk/durable-files.ts';
 import { openFinishedFiles } from './adapters/disk/finished-files.ts';
 import { openHeldData } from './adapters/disk/held-data.ts';
 import { openHeldOutputs } from './adapters/disk/held-outputs.ts';
-import { keptName } from './adapters/disk/kept-name.ts';
 import { DiskLeafStore } from './adapters/disk/leaf-store.ts';
 import type { Lock } from './adapters/disk/lock-file.ts';
 import { LogFile, wordsOf } from './adapters/disk/log-file.ts';
@@ -112,7 +111,7 @@ async function begin(
     addonPath: settings.addonPath,
     // A machine that computes nothing for others still hashes, and makes its own runs.
     threads: Math.max(1, settings.threads),
-    ...(settings.isa === undefined ? {} : { isa: settings.isa }),
+    isa: settings.isa,
   });
   const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
   const clock: Clock = {
@@ -125,7 +124,11 @@ async function begin(
   const openForward = forwardOpener(settings);
   const multiplicationsPerSecond = multiplyingSpeed(settings, openForward, clock);
   const opened = await openPeering(settings, {
-    ...{ kernels, sha256, clock, log, multiplicationsPerSecond },
+    kernels,
+    sha256,
+    clock,
+    log,
+    multiplicationsPerSecond,
   });
   const forwardTools = { openForward, multiplicationsPerSecond };
   const tools = await measureTools(settings, opened?.hello, forwardTools);
@@ -133,7 +136,9 @@ async function begin(
   const network = opened && withCalls(opened.cluster.network, clock);
   const working = opened && (await workForOthers(opened, ports));
   const service = new Service({
-    ...{ ...ports, log, helps: () => working?.worker.helps ?? [] },
+    ...ports,
+    log,
+    helps: () => working?.worker.helps ?? [],
     records: await openRunRecords(join(settings.dataDirectory, RUNS_FOLDER)),
     peers: opened && {
       network: () => (opened.cluster.isCoordinator ? network : undefined),
@@ -144,12 +149,15 @@ async function begin(
   const path = socketPath(settings.dataDirectory);
   const { idleSeconds, isChild } = settings;
   const lifetime = new Lifetime({
-    ...{ idleMs: idleSeconds && idleSeconds * 1000, socket: path },
-    ...{ end: () => end(), leave: () => process.exit(0) },
+    idleMs: idleSeconds && idleSeconds * 1000,
+    socket: path,
+    end: () => end(),
+    leave: () => process.exit(0),
     hasWork: () => service.runs.hasWork,
   });
   const server = await serveLocalApi(path, service, {
-    ...{ cluster: opened?.cluster, log },
+    cluster: opened?.cluster,
+    log,
     onRequest: () => lifetime.touch(),
     end: () => {
       isReplaced = true;
@@ -236,12 +244,7 @@ type Tools = MeasureTools & { readonly store: DiskLeafStore };
 
 function forwardOpener({ addonPath, threads, isa }: Settings): MeasureTools['openForward'] {
   return (wanted) =>
-    loadForward({
-      addonPath,
-      planRegisters,
-      threads: wanted ?? Math.max(1, threads),
-      ...(isa === undefined ? {} : { isa }),
-    });
+    loadForward({ addonPath, planRegisters, threads: wanted ?? Math.max(1, threads), isa });
 }
 
 /** Everything that this machine needs to measure, for its own runs and those of others. */

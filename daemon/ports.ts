@@ -405,19 +405,10 @@ export interface HeldData {
   free(item: HeldItem): Promise<void>;
 }
 
-/** Small files in a folder of the user, each complete or absent. */
-export interface FolderFiles {
-  /**
-   * Resolves when the file is durable; makes folders, and replaces a file of that name.
-   * @throws FaultError if the disk refuses
-   */
-  write(name: string, bytes: Uint8Array): Promise<void>;
+/** The same kind of files in a folder of the user. If the disk refuses, they throw a FaultError. */
+export interface FolderFiles extends Pick<DurableFiles, 'read' | 'write' | 'remove'> {
   /** Appends to a file, which is made if it does not exist; a crash may lose or tear the end. */
   append(name: string, bytes: Uint8Array): Promise<void>;
-  /** Undefined if there is no such file. */
-  read(name: string): Promise<Uint8Array | undefined>;
-  /** Does nothing if there is no such file. */
-  remove(name: string): Promise<void>;
   /** Bytes that the folder takes of the disk. */
   allocatedBytes(): Promise<number>;
 }

@@ -206,7 +206,9 @@ function parsePeering(values: Values, directory = ''): Peering | undefined {
     throw bad('--announce', `is there more than ${ANNOUNCED_MAX} times`);
   }
   return {
-    ...{ begins: peering, lan, listen: listen.map(parseListen) },
+    begins: peering,
+    lan,
+    listen: listen.map(parseListen),
     hasNewIdentity: values['new-identity'] ?? false,
     announce: announce.map(parseAnnounced),
     internet: {

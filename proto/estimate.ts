@@ -78,7 +78,7 @@ export interface RunEstimate {
   /** For the whole run; null if a stage's time is unknown, or a part of the source has no machine. */
   readonly seconds: number | null;
   /** What a release would take more, to score the outputs; in the estimate of a release it is a stage. */
-  readonly scoreSeconds?: number | null | undefined;
+  readonly scoreSeconds?: number | null;
   readonly faults: readonly EstimateFault[];
   /** The measured figures behind the times, a sentence each. */
   readonly basis: readonly string[];

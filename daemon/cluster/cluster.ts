@@ -28,6 +28,7 @@ import { isPlace, plainAddress } from '../core/membership/address.ts';
 import { clusterFaults } from '../core/membership/faults.ts';
 import { inviteState } from '../core/membership/ledger.ts';
 import { fingerprintOf } from '../core/membership/peer-id.ts';
+import type { AdmitRecord } from '../core/membership/records.ts';
 import { decodeToken, TOKEN_ADDRESSES_MAX } from '../core/membership/token.ts';
 import type { Clock, Links, Log } from '../ports.ts';
 import { Admission, type Departed } from '../roles/membership/admission.ts';
@@ -42,7 +43,6 @@ import { ClusterNode, type NodeBasis, type StartNode, serviceTag } from './clust
 import { viewCluster, viewInvite, viewMembers, viewNearby } from './cluster-view.ts';
 import { attemptJoin } from './join-attempt.ts';
 import { Meeting } from './meeting.ts';
-import { logMembers } from './member-log.ts';
 import type { PackageOffer } from './package-offer.ts';
 import type { Reach } from './reach.ts';
 import { Whereabouts } from './whereabouts.ts';
@@ -105,8 +105,13 @@ export class Cluster implements LocalCluster {
     logMembers(membership, log);
     this.#startMember = (node) => startNode(options.internet.through(node));
     this.#clusterNode = new ClusterNode({
-      ...{ membership, admission: this.#admission, network: this.#network },
-      ...{ startNode: this.#startMember, basis: this.#basis, mdns, openPort: reach.open },
+      membership,
+      admission: this.#admission,
+      network: this.#network,
+      startNode: this.#startMember,
+      basis: this.#basis,
+      mdns,
+      openPort: reach.open,
       onRefused: (peer, why, version) => {
         const isNews = this.#absences.refused(peer, why, version);
         if (isNews) complain(`${this.#nameOf(peer)} is away: ${why}`);
@@ -127,13 +132,16 @@ export class Cluster implements LocalCluster {
       complain: (peer, why) => complain(`${this.#nameOf(peer)}: ${why}`),
     });
     this.#whereabouts = new Whereabouts({
-      ...{ membership, network: this.#network },
+      membership,
+      network: this.#network,
       node: () => this.#clusterNode.node,
       own: () => this.#tokenAddresses(),
       onTrouble: (error) => this.#note(error),
     });
     this.#meeting = new Meeting({
-      ...{ ...options, admission: this.#admission, basis: this.#basis },
+      ...options,
+      admission: this.#admission,
+      basis: this.#basis,
       startMember: this.#startMember,
       addresses: () => this.#tokenAddresses(),
       join: (token) => this.join(token),
@@ -190,7 +198,7 @@ export class Cluster implements LocalCluster {
       nearby: this.#meeting.machines().map(viewNearby),
       offers: (this.#meeting.bell?.doorbell.offers() ?? []).map(viewNearby),
       ...(offer?.view && { package: offer.view }),
-      ...(this.#trouble === undefined ? {} : { trouble: this.#trouble }),
+      trouble: this.#trouble,
     };
   }
 
@@ -214,14 +222,18 @@ export class Cluster implements LocalCluster {
     const all = [...new Set([...announced, ...this.#tokenAddresses()])];
     const addresses = all.slice(0, TOKEN_ADDRESSES_MAX);
     const { token, invite } = await this.#admission.invite({
-      ...{ role, uses, ttlMs: ttlSeconds * 1000, addresses },
+      role,
+      uses,
+      ttlMs: ttlSeconds * 1000,
+      addresses,
     });
     await this.#offerPackage();
     const served = this.#options.offer?.view;
     const view = viewInvite(invite, this.#membership.inviteContext());
     const needsInternet = addresses.some(isPlace) && !addresses.every(isPlace);
     return {
-      ...{ ...view, token },
+      ...view,
+      token,
       ...(needsInternet && { needsInternet }),
       ...(served && { package: served }),
     };
@@ -433,4 +445,26 @@ export class Cluster implements LocalCluster {
     this.#trouble = error instanceof FaultError ? error.toMessage() : undefined;
     this.#options.complain(why);
   }
+}
+
+// Member log: writes to the log who becomes a member of the cluster, and who leaves it.
+
+/** Logs every change from now on. */
+function logMembers(membership: Membership, log: Log): void {
+  let before = membersOf(membership);
+  membership.onChange(() => {
+    const after = membersOf(membership);
+    for (const [peer, { name, role }] of after) {
+      if (!before.has(peer)) log.write('info', `${name} is a member now (${role})`, { peer: name });
+    }
+    for (const [peer, { name }] of before) {
+      if (!after.has(peer)) log.write('info', `${name} left the cluster`, { peer: name });
+    }
+    before = after;
+  });
+}
+
+function membersOf(membership: Membership): Map<string, AdmitRecord> {
+  const members = membership.state === undefined ? [] : membership.require().roster.members();
+  return new Map(members.map((member) => [member.peer, member]));
 }

@@ -11,10 +11,9 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { readFile, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
+import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import type { ClusterStore, Identity } from '../../ports.ts';
-import { clusterStoreFaults } from './cluster-store-faults.ts';
 import { identityOf, SEED_BYTES } from './cryptography.ts';
 import { replaceFile, syncDirectory } from './whole-file.ts';
 
@@ -115,3 +114,26 @@ function fault(kind: FaultKind, file: string, error: unknown): FaultError {
   const why = reasonOf(error);
   return new FaultError(kind, { file, why }, { cause: error });
 }
+
+// Faults of the files that store the cluster.
+
+const clusterStoreFaults = {
+  badIdentity: {
+    code: 'QD-8251',
+    exit: exitCodes.environment,
+    what: 'the file with the key of this machine is damaged',
+    hint: 'restore it from a copy, or move it away and join again: quantd join TOKEN',
+  },
+  cannotKeep: {
+    code: 'QD-8252',
+    exit: exitCodes.environment,
+    what: 'the cluster state cannot be written to the data directory',
+    hint: 'free some space and check who owns the directory: quantd status names it',
+  },
+  notReadable: {
+    code: 'QD-8253',
+    exit: exitCodes.environment,
+    what: 'the file with the cluster state cannot be read',
+    hint: 'restore it from a copy, or move it away and join again: quantd join TOKEN',
+  },
+} as const satisfies Record<string, FaultKind>;

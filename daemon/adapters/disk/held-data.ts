@@ -16,13 +16,7 @@ import { isFolderInUse } from './folders-in-use.ts';
 /** This file beside a source says that the user did not want to keep it: whatever is there is left over. */
 export const TEMPORARY_MARK = 'temporary';
 
-interface Found {
-  readonly name: string;
-  readonly path: string;
-  /** Bytes on the disk. */
-  readonly bytes: number;
-  readonly idleSeconds: number;
-}
+type Found = Omit<HeldItem, 'kind' | 'state'>;
 
 // While another machine's run is active, its weights and states change all the time.
 const QUIET_SECONDS = 3600;

@@ -102,7 +102,9 @@ export class LogFile implements Log {
     const { machine } = this.#options;
     const shown = withoutSecrets(text, this.#secrets).slice(0, TEXT_CHARACTERS_MAX);
     const entry: LogEntry = {
-      ...{ time: new Date().toISOString(), level, machine },
+      time: new Date().toISOString(),
+      level,
+      machine,
       ...about,
       text: shown,
     };

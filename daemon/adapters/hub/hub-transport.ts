@@ -9,6 +9,7 @@
  * Read next: hub-replies.ts (the meaning of answers), hub-repository.ts (the requests).
  */
 
+import { setTimeout as delay } from 'node:timers/promises';
 import { FaultError } from '../../../proto/fault.ts';
 import { DiskBlob } from './disk-blob.ts';
 import { letGo, orAborted, partsOf, sentenceIn } from './hub-body.ts';
@@ -411,16 +412,5 @@ function waitBefore(failures: number, { fault, waitMs }: Passing): number {
 }
 
 function pause(milliseconds: number, signal: AbortSignal | undefined): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const onAbort = (): void => {
-      clearTimeout(timer);
-      reject(signal?.reason);
-    };
-    const timer = setTimeout(() => {
-      signal?.removeEventListener('abort', onAbort);
-      resolve();
-    }, milliseconds);
-    if (signal?.aborted) onAbort();
-    else signal?.addEventListener('abort', onAbort, { once: true });
-  });
+  return delay(milliseconds, undefined, { signal }).catch(() => signal?.throwIfAborted());
 }

@@ -10,6 +10,7 @@
 import type { Connection, Stream } from '@libp2p/interface';
 import { decode, encode } from 'it-length-prefixed';
 import { pipe } from 'it-pipe';
+import { Credit } from '../../../proto/credit.ts';
 import {
   BLOCK_REQUEST_BYTES_MAX,
   decodeBlockRequest,
@@ -18,7 +19,6 @@ import {
 import type { BlockRequest, PeerId } from '../../../proto/peer-messages.ts';
 import type { BlobProvider, ConnectedPeer } from '../../ports.ts';
 import { BLOCK_STREAMS_MAX, BLOCKS_ASKED_MAX } from './block-limits.ts';
-import { ByteBudget } from './byte-budget.ts';
 import { type Chunk, received, sendAll } from './byte-streams.ts';
 import type { ControlLinks } from './control-links.ts';
 import type { Tally } from './tally.ts';
@@ -53,7 +53,7 @@ interface Block {
 export class BlobServer {
   readonly #options: ServerOptions;
   readonly #providers = new Set<{ readonly provider: BlobProvider }>();
-  readonly #budget = new ByteBudget(IN_FLIGHT_BYTES_MAX);
+  readonly #budget = new Credit(IN_FLIGHT_BYTES_MAX);
   readonly #streams = new Map<PeerId, number>();
 
   constructor(options: ServerOptions) {

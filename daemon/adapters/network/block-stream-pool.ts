@@ -4,6 +4,7 @@
  */
 
 import type { PeerId } from '../../../proto/peer-messages.ts';
+import { Waiters } from '../../../proto/waiters.ts';
 import { BLOCK_STREAMS_MAX, BLOCK_STREAMS_TOTAL_MAX } from './block-limits.ts';
 import { BlockStream } from './block-stream.ts';
 import type { ControlLinks } from './control-links.ts';
@@ -24,7 +25,7 @@ export class BlockStreamPool {
   readonly #links: ControlLinks;
   readonly #received: Tally;
   readonly #peers = new Map<PeerId, Streams>();
-  readonly #waiting = new Set<() => void>();
+  readonly #waiting = new Waiters();
   #busy = 0;
 
   constructor(links: ControlLinks, received: Tally) {
@@ -75,7 +76,7 @@ export class BlockStreamPool {
         this.#busy += 1;
         return streams;
       }
-      await this.#change(signal);
+      await this.#waiting.wait('stream', signal);
       signal.throwIfAborted();
     }
   }
@@ -93,18 +94,6 @@ export class BlockStreamPool {
     streams.busy -= 1;
     this.#busy -= 1;
     if (streams.busy === 0 && streams.idle.length === 0) this.#peers.delete(peer);
-    for (const wake of [...this.#waiting]) wake();
-  }
-
-  async #change(signal: AbortSignal): Promise<void> {
-    await new Promise<void>((resolve) => {
-      const wake = (): void => {
-        this.#waiting.delete(wake);
-        signal.removeEventListener('abort', wake);
-        resolve();
-      };
-      this.#waiting.add(wake);
-      signal.addEventListener('abort', wake);
-    });
+    this.#waiting.wake('stream');
   }
 }

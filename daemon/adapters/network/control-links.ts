@@ -11,6 +11,7 @@ import type { Connection, Libp2p, Stream } from '@libp2p/interface';
 import { peerIdFromString } from '@libp2p/peer-id';
 import { whyOtherKernels, whyOtherVersion } from '../../../proto/build.ts';
 import type { Hello, PeerId, PeerMessage, SumsHeld } from '../../../proto/peer-messages.ts';
+import { Waiters } from '../../../proto/waiters.ts';
 import type { ConnectedPeer, LinkSpeed, Log, NetworkListener } from '../../ports.ts';
 import { ControlLink } from './control-link.ts';
 import type { Gate } from './gate.ts';
@@ -62,7 +63,7 @@ export class ControlLinks {
   readonly #opening = new Set<PeerId>();
   /** When something last arrived from a peer. */
   readonly #heard = new Map<PeerId, number>();
-  readonly #waiting = new Map<PeerId, Set<() => void>>();
+  readonly #waiting = new Waiters();
   readonly #timer: NodeJS.Timeout;
   #beatAt = performance.now();
 
@@ -121,20 +122,10 @@ export class ControlLinks {
     signal?: AbortSignal,
   ): Promise<ConnectedPeer | undefined> {
     if (this.#connected.has(peer) || signal?.aborted) return this.#connected.get(peer);
-    const waiting = this.#waiting.get(peer) ?? new Set();
-    this.#waiting.set(peer, waiting);
-    await new Promise<void>((resolve) => {
-      const done = (): void => {
-        clearTimeout(timer);
-        signal?.removeEventListener('abort', done);
-        waiting.delete(done);
-        resolve();
-      };
-      const timer = setTimeout(done, milliseconds);
-      signal?.addEventListener('abort', done);
-      waiting.add(done);
+    await this.#waiting.wait(peer, signal, (end) => {
+      const timer = setTimeout(end, milliseconds);
+      return () => clearTimeout(timer);
     });
-    if (waiting.size === 0) this.#waiting.delete(peer);
     return this.#connected.get(peer);
   }
 
@@ -214,7 +205,11 @@ export class ControlLinks {
     const hello = { ...this.#options.hello, twinAt: hostOf(present.connection) };
     const nothing = (): void => undefined;
     new ControlLink(stream, connection, hello, {
-      ...{ hello: () => true, message: nothing, passed: nothing, heard: nothing, ended: nothing },
+      hello: () => true,
+      message: nothing,
+      passed: nothing,
+      heard: nothing,
+      ended: nothing,
     });
     setTimeout(() => connection.abort(new Error('a twin')), REFUSAL_MS).unref();
     this.#options.twin(present.peer, hostOf(connection));
@@ -250,13 +245,15 @@ export class ControlLinks {
     const speed = this.#options.speedOf;
     const isFar = isOverInternet(link.connection);
     const peer: ConnectedPeer = {
-      ...{ peer: link.peer, role, hello },
+      peer: link.peer,
+      role,
+      hello,
       ...(isFar && speed && { link: () => speed(link.peer) }),
     };
     this.#connected.set(link.peer, peer);
     this.#log.came(peer);
     this.#tell((listener) => listener.connected?.(peer));
-    for (const done of this.#waiting.get(link.peer) ?? []) done();
+    this.#waiting.wake(link.peer);
     return true;
   }
 

@@ -7,9 +7,16 @@
  */
 
 import { privateKeyFromProtobuf } from '@libp2p/crypto/keys';
-import { type GossipSub, gossipsub } from '@libp2p/gossipsub';
+import { type GossipSub, type GossipSubComponents, gossipsub } from '@libp2p/gossipsub';
 import { type Identify, identify } from '@libp2p/identify';
-import type { Connection, Libp2p, PrivateKey } from '@libp2p/interface';
+import type {
+  Connection,
+  Libp2p,
+  MessageStream,
+  PrivateKey,
+  StreamMessageEvent,
+  StreamMuxerFactory,
+} from '@libp2p/interface';
 import { tcp } from '@libp2p/tcp';
 import { yamux } from '@libp2p/yamux';
 import type { Multiaddr } from '@multiformats/multiaddr';
@@ -19,9 +26,7 @@ import { FRAME_BYTES_MAX } from '../../../proto/peer-codec.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
 import { type Discovered, discovery, Seeker } from './discovery.ts';
 import { networkFaults } from './faults.ts';
-import { guardFrames } from './frame-guard.ts';
 import type { Gate } from './gate.ts';
-import { membersOnly } from './member-registrar.ts';
 import { keyedHandshakes } from './network-keys.ts';
 import type { NodeOptions } from './node-options.ts';
 import { RaceDial } from './race-dial.ts';
@@ -218,4 +223,97 @@ function identityOf(identity: Uint8Array): PrivateKey {
     throw new FaultError(networkFaults.badIdentity, {}, { cause });
   }
   throw new FaultError(networkFaults.badIdentity, { why: 'it is no Ed25519 key' });
+}
+
+// Member registrar: lets a libp2p service reach members only.
+// It resets streams of others before the service sees them, and hides such peers from the
+// service. (libp2p's own middleware would not do: version 3.3.11 adds the
+// handler to the stored middleware at every stream, so that each call makes the next one longer.)
+
+type Registrar = GossipSubComponents['registrar'];
+
+function membersOnly(registrar: Registrar, gate: Gate): Registrar {
+  const isMember = (peer: { toString(): string }): boolean =>
+    gate.roleOf(peer.toString()) !== undefined;
+  return {
+    handle: (protocol, handler, options) =>
+      registrar.handle(
+        protocol,
+        (stream, connection) =>
+          isMember(connection.remotePeer)
+            ? handler(stream, connection)
+            : stream.abort(new Error('not a protocol for that peer')),
+        options,
+      ),
+    register: (protocol, topology, options) =>
+      registrar.register(
+        protocol,
+        {
+          ...topology,
+          onConnect: (peer, connection) =>
+            isMember(peer) ? topology.onConnect?.(peer, connection) : undefined,
+          onDisconnect: (peer) => topology.onDisconnect?.(peer),
+        },
+        options,
+      ),
+    unregister: (id) => registrar.unregister(id),
+    unhandle: (protocol, options) => registrar.unhandle(protocol, options),
+    getProtocols: () => registrar.getProtocols(),
+    getHandler: (protocol) => registrar.getHandler(protocol),
+    getTopologies: (protocol) => registrar.getTopologies(protocol),
+    use: (protocol, middleware) => registrar.use(protocol, middleware),
+    unuse: (protocol) => registrar.unuse(protocol),
+    getMiddleware: (protocol) => registrar.getMiddleware(protocol),
+  };
+}
+
+// Frame guard: ends a connection if one of its multiplexer frames is longer than any that quantd sends.
+// The multiplexer reads a whole frame before it looks at it, and a header may
+// announce 4 GiB. This class reads the headers too, and stops such a frame at its first byte.
+
+/** Yamux: version, type, flags (2), stream (4), length (4). */
+const HEADER_BYTES = 12;
+const DATA_TYPE = 0;
+
+/** Adds the guard to every connection of the factory. */
+function guardFrames<Factory extends StreamMuxerFactory>(
+  factory: Factory,
+  frameBytesMax: number,
+): Factory {
+  const create = factory.createStreamMuxer.bind(factory);
+  return Object.assign(factory, {
+    createStreamMuxer: (connection: MessageStream) => {
+      guard(connection, frameBytesMax);
+      return create(connection);
+    },
+  });
+}
+
+function guard(connection: MessageStream, frameBytesMax: number): void {
+  const header = new Uint8Array(HEADER_BYTES);
+  const view = new DataView(header.buffer);
+  let headerBytes = 0;
+  let bodyBytes = 0;
+  const take = (bytes: Uint8Array): void => {
+    for (let at = 0; at < bytes.length; ) {
+      if (bodyBytes > 0) {
+        const step = Math.min(bodyBytes, bytes.length - at);
+        bodyBytes -= step;
+        at += step;
+        continue;
+      }
+      header[headerBytes] = bytes[at] ?? 0;
+      headerBytes += 1;
+      at += 1;
+      if (headerBytes < HEADER_BYTES) continue;
+      headerBytes = 0;
+      // Only data has a body; in the other types the last field is a number.
+      bodyBytes = header[1] === DATA_TYPE ? view.getUint32(8) : 0;
+      if (bodyBytes > frameBytesMax) connection.abort(new Error('a frame is too long'));
+    }
+  };
+  connection.addEventListener('message', ({ data }: StreamMessageEvent) => {
+    if (data instanceof Uint8Array) take(data);
+    else for (const part of data) take(part);
+  });
 }

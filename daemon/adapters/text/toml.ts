@@ -5,8 +5,7 @@
  */
 
 import { parse, TomlError } from 'smol-toml';
-import { FaultError } from '../../../proto/fault.ts';
-import { tomlFaults } from './toml-faults.ts';
+import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 
 // A recipe has four levels; the brackets of a hostile one must not fill the stack.
 const DEPTH_MAX = 16;
@@ -43,3 +42,20 @@ function decode(bytes: Uint8Array, file: string): string {
     throw new FaultError(tomlFaults.notUtf8, { file }, { cause });
   }
 }
+
+// Faults of a recipe's text: QD-5401, QD-5402.
+
+const tomlFaults = {
+  notUtf8: {
+    code: 'QD-5401',
+    exit: exitCodes.usage,
+    what: 'a recipe is not UTF-8 text',
+    hint: 'convert it: iconv -f LATIN1 -t UTF-8 FILE > recipe.toml',
+  },
+  notToml: {
+    code: 'QD-5402',
+    exit: exitCodes.usage,
+    what: 'a recipe cannot be read as TOML',
+    hint: 'correct this line; quantd recipe show Q4_K_M prints a recipe that is right',
+  },
+} as const satisfies Record<string, FaultKind>;

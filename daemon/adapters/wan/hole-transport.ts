@@ -6,6 +6,7 @@
  * Answering for a key proves nothing about the machine: the Noise handshake inside says which peer it is.
  */
 
+import { setTimeout as delay } from 'node:timers/promises';
 import {
   type Connection,
   type CreateListenerOptions,
@@ -143,7 +144,7 @@ class HoleListener extends TypedEventEmitter<ListenerEvents> implements Listener
       () => this.#isFound,
       () => false,
     );
-    let isHeard = await Promise.race([announced, later(ANNOUNCE_MS_MAX, false)]);
+    let isHeard = await Promise.race([announced, delay(ANNOUNCE_MS_MAX, false, { ref: false })]);
     if (!isHeard) this.#onHeard(false);
     this.#looking = setInterval(() => {
       if (!this.#isFound) this.#server.refresh();
@@ -168,15 +169,9 @@ class HoleListener extends TypedEventEmitter<ListenerEvents> implements Listener
     this.#address = undefined;
     clearInterval(this.#looking);
     this.#stop();
-    await Promise.race([this.#server.close(), later(CLOSE_MS_MAX, undefined)]);
+    await Promise.race([this.#server.close(), delay(CLOSE_MS_MAX, undefined, { ref: false })]);
     this.safeDispatchEvent('close');
   }
-}
-
-function later<T>(milliseconds: number, value: T): Promise<T> {
-  return new Promise((resolve) => {
-    setTimeout(() => resolve(value), milliseconds).unref();
-  });
 }
 
 // Hole connection: gives a stream through routers the interface of a libp2p connection.

@@ -19,7 +19,7 @@ export interface Sample {
   readonly place?: string;
   /** At least one message, or a text. */
   readonly content: Content;
-  readonly label?: Label | undefined;
+  readonly label?: Label;
 }
 
 /** Whether a file that begins with these bytes may have conversations in JSON. */

@@ -9,6 +9,7 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { shellWord } from '../../../proto/written-text.ts';
+import { decodeUtf8 } from '../checkpoint/config.ts';
 import { calibrationFaults as faults } from './faults.ts';
 
 // At four bytes a token these are 16 million tokens: a hundred times as many as published matrices
@@ -46,7 +47,7 @@ export function calibrationText(file: string, bytes: Uint8Array): string {
   const isWide = WIDE_MARKS.some(([one, other]) => bytes[0] === one && bytes[1] === other);
   if (isWide) throw new FaultError(faults.notUtf8, { file, ...asEncoding('UTF-16', file) });
   if (nul >= 0) throw new FaultError(faults.binary, { file, byte: nul });
-  const text = decode(bytes);
+  const text = decodeUtf8(bytes);
   if (text === undefined) {
     const encoding = bytes.some((byte) => UNUSED_IN_1252.includes(byte)) ? undefined : 'CP1252';
     throw new FaultError(faults.notUtf8, {
@@ -75,14 +76,6 @@ function asEncoding(encoding: string, file: string): { why: string; hint: string
     why: `it looks like ${name}`,
     hint: `convert it: iconv -f ${encoding} -t UTF-8 ${shellWord(file)} > text.txt`,
   };
-}
-
-function decode(bytes: Uint8Array): string | undefined {
-  try {
-    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
-  } catch {
-    return undefined;
-  }
 }
 
 /** The first byte that is not part of a character; the caller knows that there is one. */

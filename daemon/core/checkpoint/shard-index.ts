@@ -182,8 +182,7 @@ function parseIndexJson(bytes: Uint8Array): JsonObject {
 }
 
 function wrongIndex(why: string, tensor?: string): never {
-  const place = tensor === undefined ? {} : { tensor };
-  throw new FaultError(faults.indexWrong, { file: INDEX_FILE, ...place, why });
+  throw new FaultError(faults.indexWrong, { file: INDEX_FILE, tensor, why });
 }
 
 function checkShardName(tensor: string, file: string): void {

@@ -71,7 +71,7 @@ export interface EstimateRequest {
   };
   readonly measuring: MeasuringWork | undefined;
   /** One pass of a score. */
-  readonly scoring?: MeasuringWork | undefined;
+  readonly scoring?: MeasuringWork;
   /** Bytes of the source that a hub still has to send. */
   readonly downloadBytes: number;
   /** Whether each machine downloads its own part, so that nothing is sent on. */

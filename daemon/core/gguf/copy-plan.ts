@@ -66,7 +66,7 @@ function cutExtents({ file, tensor }: FoundTensor, offset: number, bytes: number
 }
 
 /** The value of general.alignment, or the default without this key. */
-function alignmentOf(metadata: readonly KeyValue[]): number {
+export function alignmentOf(metadata: readonly KeyValue[]): number {
   const stated = metadata.find(({ key }) => key === 'general.alignment')?.value;
   return stated?.type === 'u32' ? stated.value : ALIGNMENT_DEFAULT;
 }

@@ -35,7 +35,7 @@ export function readMetadata(cursor: HeaderCursor, count: number): MetadataPart 
   const budget = { elements: ARRAY_ELEMENTS_MAX };
   for (let i = 0; i < count; i++) {
     const start = cursor.at;
-    const key = readKey(cursor);
+    const key = readName(cursor, KEY_BYTES_MAX, ggufFaults.badKey);
     if (seen.has(key)) fail(cursor, ggufFaults.duplicateKey, { key, byte: start });
     seen.add(key);
     cursor.repaired = false;
@@ -49,23 +49,24 @@ export function readMetadata(cursor: HeaderCursor, count: number): MetadataPart 
   return { metadata, encoded, notices };
 }
 
-function fail(cursor: HeaderCursor, kind: FaultKind, detail: FaultDetail): never {
+export function fail(cursor: HeaderCursor, kind: FaultKind, detail: FaultDetail): never {
   throw new FaultError(kind, { file: cursor.file, ...detail });
 }
 
-function readKey(cursor: HeaderCursor): string {
+/** A key, or the name of a tensor. */
+export function readName(cursor: HeaderCursor, bytesMax: number, kind: FaultKind): string {
   const byte = cursor.at;
-  const bytes = cursor.length(KEY_BYTES_MAX);
+  const bytes = cursor.length(bytesMax);
   if (bytes === undefined || bytes === 0) {
-    const why = `it has ${cursor.u64At(byte)} bytes instead of 1 to ${KEY_BYTES_MAX}`;
-    fail(cursor, ggufFaults.badKey, { byte, why });
+    const why = `it has ${cursor.u64At(byte)} bytes instead of 1 to ${bytesMax}`;
+    fail(cursor, kind, { byte, why });
   }
-  const key = readUtf8(cursor.raw(bytes));
-  if (key === undefined) fail(cursor, ggufFaults.badKey, { byte, why: 'it is no UTF-8' });
-  if (hasControl(key)) {
-    fail(cursor, ggufFaults.badKey, { byte, why: 'it holds a control character' });
+  const name = readUtf8(cursor.raw(bytes));
+  if (name === undefined) fail(cursor, kind, { byte, why: 'it is no UTF-8' });
+  if (hasControl(name)) {
+    fail(cursor, kind, { byte, why: 'it holds a control character' });
   }
-  return key;
+  return name;
 }
 
 function readValue(cursor: HeaderCursor, key: string, budget: { elements: number }): MetadataValue {

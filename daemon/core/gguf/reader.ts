@@ -9,7 +9,7 @@
  */
 
 import { assert } from '../../../proto/assert.ts';
-import { type FaultDetail, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import { shellWord } from '../../../proto/written-text.ts';
 import type { BlockTypeName } from './block-types.ts';
 import { blockTypeById } from './block-types.ts';
@@ -31,10 +31,9 @@ import {
   TENSORS_MAX,
 } from './limits.ts';
 import type { KeyValue, MetadataValue } from './metadata.ts';
-import { readMetadata } from './read-metadata.ts';
+import { fail, readMetadata, readName } from './read-metadata.ts';
 import { byKey, readSplit, type SplitPart } from './split.ts';
 import { tensorSize } from './tensor-size.ts';
-import { hasControl, readUtf8 } from './utf8.ts';
 
 export interface GgufFile {
   readonly version: 2 | 3;
@@ -103,10 +102,6 @@ function parsePrefix(
     assert(bytes > prefix.length, 'a longer prefix is asked for, or the caller would ask for ever');
     return { kind: 'need', bytes };
   }
-}
-
-function fail(cursor: HeaderCursor, kind: FaultKind, detail: FaultDetail): never {
-  throw new FaultError(kind, { file: cursor.file, ...detail });
 }
 
 function parse(cursor: HeaderCursor): GgufFile {
@@ -229,7 +224,7 @@ function readTensorInfo(
   expected: number,
   alignment: number,
 ): PlacedTensor {
-  const name = readName(cursor, seen);
+  const name = readTensorName(cursor, seen);
   const shape = readShape(cursor, name);
   const type = readBlockType(cursor, name);
   const size = tensorSize(shape, type);
@@ -254,18 +249,9 @@ function offsetComplaint(offset: bigint, expected: bigint, alignment: bigint): s
   return offset < expected ? `${place}, inside the tensor before` : `${place}, after a gap`;
 }
 
-function readName(cursor: HeaderCursor, seen: Set<string>): string {
+function readTensorName(cursor: HeaderCursor, seen: Set<string>): string {
   const byte = cursor.at;
-  const bytes = cursor.length(NAME_BYTES_MAX);
-  if (bytes === undefined || bytes === 0) {
-    const why = `it has ${cursor.u64At(byte)} bytes instead of 1 to ${NAME_BYTES_MAX}`;
-    fail(cursor, ggufFaults.badTensorName, { byte, why });
-  }
-  const name = readUtf8(cursor.raw(bytes));
-  if (name === undefined) fail(cursor, ggufFaults.badTensorName, { byte, why: 'it is no UTF-8' });
-  if (hasControl(name)) {
-    fail(cursor, ggufFaults.badTensorName, { byte, why: 'it holds a control character' });
-  }
+  const name = readName(cursor, NAME_BYTES_MAX, ggufFaults.badTensorName);
   if (seen.has(name)) fail(cursor, ggufFaults.duplicateTensor, { tensor: name, byte });
   seen.add(name);
   return name;

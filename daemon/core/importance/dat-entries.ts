@@ -18,6 +18,7 @@ import {
   type ImportanceIndex,
 } from './entries.ts';
 import { importanceFaults } from './faults.ts';
+import { viewOf } from './fixed-point.ts';
 
 /** Bytes of the number of entries, with which the file begins. */
 export const COUNT_BYTES = 4;
@@ -130,8 +131,4 @@ export function readTail(
 
 function fail(kind: FaultKind, file: string, byte: number, why: string): never {
   throw new FaultError(kind, { file, byte, why });
-}
-
-function viewOf(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

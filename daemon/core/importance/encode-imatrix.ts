@@ -88,8 +88,7 @@ function* datPieces(matrix: ImportanceMatrix): Generator<Uint8Array> {
 }
 
 function tooLarge(tensor: string | undefined, why: string): FaultError {
-  const where = tensor === undefined ? {} : { tensor };
-  return new FaultError(importanceFaults.datTooLarge, { ...where, why });
+  return new FaultError(importanceFaults.datTooLarge, { tensor, why });
 }
 
 /** Mean × calls, in binary32; what was not reached weighs 1. */

@@ -135,6 +135,6 @@ export function addFixed(into: Uint8Array, added: Uint8Array): number | undefine
   return overflow;
 }
 
-function viewOf(bytes: Uint8Array): DataView {
+export function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

@@ -30,7 +30,7 @@ export interface PassWishes {
   readonly positions: number;
   readonly head: HeadWishes | 'score';
   /** Of a file that is scored: the description of its source. */
-  readonly against?: Uint8Array | undefined;
+  readonly against?: Uint8Array;
 }
 
 interface Description extends PassWishes {

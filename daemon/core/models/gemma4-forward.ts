@@ -21,9 +21,9 @@ import type {
 } from './forward.ts';
 import type { Gemma4Config } from './gemma4-config.ts';
 import { LayerWriter, type Weights, weightsOf } from './layer-writer.ts';
+import { headOf } from './plain-decoder.ts';
 
 const EMBEDDING = 'token_embd.weight';
-const OUTPUT = 'output.weight';
 
 const HIDDEN: Register = 'hidden';
 /** What a norm makes of the hidden state, for the products after it. */
@@ -46,7 +46,7 @@ export function gemma4Forward(config: Gemma4Config, tensors: readonly ModelTenso
     vocabulary: config.vocabulary,
     front: frontOf(config, weights),
     layers: Array.from({ length: config.layers }, (_, n) => layerOf(sizes, weights, n)),
-    head: headOf(config, weights),
+    head: headOf(config, weights, config.softcap),
     tables: tablesOf(config, tensors),
     cuts: Array.from({ length: config.layers + 1 }, (_, n) => crossing(sizes, n)),
   };
@@ -190,18 +190,6 @@ function perLayer(layer: LayerWriter, c: Gemma4Config): void {
   layer.product(BRANCH, 'input_gate', 'proj.weight');
   layer.norm(BRANCH, BRANCH, { weight: 'post_norm.weight', epsilon: c.epsilon });
   layer.add(HIDDEN, HIDDEN, BRANCH);
-}
-
-function headOf(c: Gemma4Config, weights: Weights): Layer {
-  const head = new LayerWriter(weights, '');
-  const weight = c.tied ? EMBEDDING : OUTPUT;
-  head.read(HIDDEN, c.hidden);
-  head.input('targets', 1);
-  head.norm(NORMED, HIDDEN, { weight: 'output_norm.weight', epsilon: c.epsilon });
-  head.collect(NORMED, [weight]);
-  head.loss({ into: 'loss', from: NORMED, weight, targets: 'targets', softcap: c.softcap });
-  head.leave('loss');
-  return head.finish();
 }
 
 function tablesOf(c: Gemma4Config, tensors: readonly ModelTensor[]): RotationTable[] {

@@ -177,14 +177,18 @@ function mixture(layer: LayerWriter, used: number, activation: Activation = 'sil
   layer.add(BRANCH, BRANCH, 'gated shared');
 }
 
-function headOf(c: DecoderConfig, weights: Weights): Layer {
+export function headOf(
+  c: Pick<DecoderConfig, 'tied' | 'hidden' | 'epsilon'>,
+  weights: Weights,
+  softcap = 0,
+): Layer {
   const head = new LayerWriter(weights, '');
   const weight = c.tied ? EMBEDDING : 'output.weight';
   head.read(HIDDEN, c.hidden);
   head.input('targets', 1);
   head.norm(NORMED, HIDDEN, { weight: 'output_norm.weight', epsilon: c.epsilon });
   head.collect(NORMED, [weight]);
-  head.loss({ into: 'loss', from: NORMED, weight, targets: 'targets', softcap: 0 });
+  head.loss({ into: 'loss', from: NORMED, weight, targets: 'targets', softcap });
   head.leave('loss');
   return head.finish();
 }

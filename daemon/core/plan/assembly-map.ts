@@ -23,7 +23,7 @@ export interface MappedOutput {
   readonly file: string;
   readonly layout: Pick<GgufLayout, 'header' | 'fileBytes'>;
   readonly extents: OutputExtents<Pick<OutputExtent, 'unit' | 'offset' | 'bytes'>>;
-  /** As `outputId`. */
+  /** Outputs with equal ids have equal headers, and equal extents at equal places. */
   readonly id: Uint8Array;
   /** As PlannedOutput.arithmetic. */
   readonly arithmetic?: string;

@@ -13,15 +13,11 @@ import type { ModelTensor } from '../models/family.ts';
 import type { TensorName, Weight } from '../models/forward.ts';
 import { cutRowGroups, scalingOf, sourceRowBytes, tensorRows } from '../models/row-groups.ts';
 import { formOf } from '../models/stored-form.ts';
+import type { FilePiece } from './file-segments.ts';
 import { digestOf } from './plan.ts';
 
 /** Rows of one tensor that are neighbours in one file, or the factors or scales of those before them. */
-export interface LayerPiece {
-  readonly file: string;
-  /** SHA-256 of the whole file, lower-case hex. */
-  readonly fileDigest: string;
-  readonly offset: number;
-  readonly bytes: number;
+export interface LayerPiece extends FilePiece {
   /** 0 for factors. */
   readonly rows: number;
 }

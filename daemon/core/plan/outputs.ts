@@ -7,9 +7,9 @@
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
+import { alignmentOf } from '../gguf/copy-plan.ts';
 import { cutTensors, type PartLimit } from '../gguf/cut-parts.ts';
 import { layoutGguf, mergeMetadata, quantizedOrder } from '../gguf/layout.ts';
-import { ALIGNMENT_DEFAULT } from '../gguf/limits.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import { withoutLastOnes } from '../gguf/tensor-size.ts';
 import { checkSizes, type Importance } from '../importance/importance.ts';
@@ -246,12 +246,6 @@ function fileTypeOfCopy(
   return shards === undefined
     ? [fileType(parseFtype(tensors.some(isPacked) ? 'MXFP4_MOE' : native))]
     : [];
-}
-
-/** The value of the key, which the reader has checked, else the default. */
-function alignmentOf(metadata: readonly KeyValue[]): number {
-  const stated = metadata.find(({ key }) => key === 'general.alignment')?.value;
-  return stated?.type === 'u32' ? stated.value : ALIGNMENT_DEFAULT;
 }
 
 function outputPlan(

@@ -23,7 +23,7 @@ export interface SourceCard {
   readonly quantizedBy?: string;
   readonly tags?: readonly string[];
   /** The models of a hub under which the release is listed. */
-  readonly base?: { readonly models: readonly string[]; readonly relation: string } | undefined;
+  readonly base?: { readonly models: readonly string[]; readonly relation: string };
   readonly languages: readonly string[];
   /** Keys that ask a reader to agree before a download, with their texts. */
   readonly gating: readonly (readonly [key: string, text: string])[];

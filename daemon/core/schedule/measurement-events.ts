@@ -22,7 +22,7 @@ export interface MeasuringPeer {
   /** Layers whose weights it has from an earlier run. */
   readonly holds?: readonly number[];
   /** Only for a machine in another home. */
-  readonly link?: LinkSpeed | undefined;
+  readonly link?: LinkSpeed;
 }
 
 /** A peer that has the state at a boundary or will have it, and the lease that leaves it there. */

@@ -407,7 +407,11 @@ export class Measurement {
     if (peer === undefined) return;
     const { from, to } = range;
     const work = {
-      ...{ lease: this.#leases.length, peer: peer.peer, group: index, from, to },
+      lease: this.#leases.length,
+      peer: peer.peer,
+      group: index,
+      from,
+      to,
       collect: group.uncollected(from, to),
       leavesState: to < this.#lacking.length && this.#plan.mayCut(to),
     };

@@ -10,7 +10,7 @@ import type { LinkSpeed } from './travel.ts';
 
 export interface Peer extends MeasuringPeer {
   /** The latest measurement of its link. */
-  link?: LinkSpeed | undefined;
+  link?: LinkSpeed;
   readonly leasesMax: number;
   readonly running: Set<Lease>;
   /** After it declined a lease it gets none until this time; 0 while it is open. */

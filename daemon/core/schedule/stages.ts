@@ -34,7 +34,7 @@ export interface StagePeer {
   /** Whether it has the weights of a layer already. */
   readonly holds: (layer: number) => boolean;
   /** Only for a machine in another home: within one home transfers do not delay a run. */
-  readonly link?: LinkSpeed | undefined;
+  readonly link?: LinkSpeed;
 }
 
 /** The layers [from, to), which each of `peers` has. */

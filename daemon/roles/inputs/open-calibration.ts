@@ -19,7 +19,12 @@ import {
 import { type Content, plainText } from '../../core/calibration/conversation.ts';
 import { calibrationFaults as faults } from '../../core/calibration/faults.ts';
 import { type Label, plainTurns } from '../../core/calibration/mix.ts';
-import { beginsAsJson, paragraphsOf, type Sample } from '../../core/calibration/samples.ts';
+import {
+  beginsAsJson,
+  paragraphsOf,
+  type Sample,
+  SampleReader,
+} from '../../core/calibration/samples.ts';
 import { CALIBRATION_BYTES_MAX, calibrationText, checkHead } from '../../core/calibration/text.ts';
 import { type Vocabulary, vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
@@ -27,9 +32,8 @@ import { defaultDataset } from '../../core/importance/text-names.ts';
 import type { Model } from '../../core/models/family.ts';
 import type { ChatTemplate, Kernels, TextTokenizer, TextVocabulary } from '../../ports.ts';
 import { framed, mixChunks } from './mixed-text.ts';
-import { readBytes } from './read-file.ts';
+import { type FileReader, readBytes } from './read-file.ts';
 import { type OpenFile, openGiven, readGivenFile } from './read-given-file.ts';
-import { type FirstSample, firstSample, samplesIn } from './read-samples.ts';
 
 export interface CalibrationPorts {
   readonly openFile: OpenFile;
@@ -354,4 +358,46 @@ async function inFile<Result>(
     const why = [place, cause.detail.why].filter((part) => part !== undefined).join(': ');
     throw new FaultError(cause.kind, { ...cause.detail, file, why }, { cause });
   }
+}
+
+// Read samples: the conversations of a JSON file, one after the other.
+// One block and one conversation are in memory at a time, however long the file is.
+
+// Some hundred conversations, which are read in some milliseconds.
+const BLOCK_BYTES = 1024 * 1024;
+
+/**
+ * @param file as the user wrote it
+ * @throws FaultError QD-8409, QD-8410
+ */
+async function* samplesIn(
+  file: string,
+  reader: FileReader,
+  signal?: AbortSignal,
+): AsyncGenerator<Sample> {
+  const samples = new SampleReader(file);
+  for (let at = 0; at < reader.bytes; at += BLOCK_BYTES) {
+    signal?.throwIfAborted();
+    yield* samples.push(await readBytes(reader, at, BLOCK_BYTES));
+  }
+  samples.end();
+}
+
+interface FirstSample {
+  readonly sample?: Sample;
+  /** Why the file has none, where it is a text that can be measured. */
+  readonly whyNot?: string;
+}
+
+async function firstSample(
+  ...[file, reader, signal]: Parameters<typeof samplesIn>
+): Promise<FirstSample> {
+  try {
+    for await (const sample of samplesIn(file, reader, signal)) return { sample };
+  } catch (error) {
+    const isText = error instanceof FaultError && error.kind === faults.badMessages;
+    if (!isText || reader.bytes > CALIBRATION_BYTES_MAX) throw error;
+    return { whyNot: error.detail.why };
+  }
+  return {};
 }

@@ -5,6 +5,7 @@
  */
 
 import type { StateBlob, SumsBlob } from '../../../proto/peer-messages.ts';
+import { Waiters } from '../../../proto/waiters.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, LeafStore } from '../../ports.ts';
 import { Turns } from '../shared/turns.ts';
@@ -18,7 +19,7 @@ export class KeptBlobs {
   readonly #ports: { store: LeafStore; clock: Clock; sha256: Sha256 };
   /** How many leases have made each: it stays until all have released it. */
   readonly #makers = new Map<string, number>();
-  readonly #waiting = new Map<() => void, string>();
+  readonly #waiting = new Waiters();
   readonly #turns = new Turns();
 
   constructor(ports: { store: LeafStore; clock: Clock; sha256: Sha256 }) {
@@ -31,7 +32,7 @@ export class KeptBlobs {
       const makers = this.#makers.get(key) ?? 0;
       if (makers === 0) await this.#ports.store.put(blob.run, key, bytes);
       this.#makers.set(key, makers + 1);
-      for (const [wake, wanted] of this.#waiting) if (wanted === key) wake();
+      this.#waiting.wake(key);
     });
   }
 
@@ -56,15 +57,7 @@ export class KeptBlobs {
   }
 
   #wait(key: string): Promise<void> {
-    return new Promise((resolve) => {
-      const wake = (): void => {
-        cancel();
-        this.#waiting.delete(wake);
-        resolve();
-      };
-      const cancel = this.#ports.clock.after(WAIT_MS, wake);
-      this.#waiting.set(wake, key);
-    });
+    return this.#waiting.wait(key, undefined, (end) => this.#ports.clock.after(WAIT_MS, end));
   }
 
   #key(blob: KeptBlob): string {

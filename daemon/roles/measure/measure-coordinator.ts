@@ -20,6 +20,7 @@ import type {
   MeasuringPeer,
   StateInput,
 } from '../../core/schedule/measurement-events.ts';
+import type { LinkSpeed } from '../../ports.ts';
 import { Answer } from '../shared/answer.ts';
 import { every } from '../shared/every.ts';
 import { runFaults } from '../shared/faults.ts';
@@ -32,7 +33,6 @@ import { layerCosts } from './layer-costs.ts';
 import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
 import { type OwnStage, openOwnStage } from './own-stage.ts';
-import { noticeOf } from './peer-notices.ts';
 import type { MeasurePorts, MeasureTelling, Measuring } from './prepare-measure.ts';
 import { stateBytes } from './stage-io.ts';
 import { SumsIntake, type SumsOf } from './sums-intake.ts';
@@ -384,4 +384,32 @@ export class MeasureCoordinator {
     this.#feed({ kind: 'bad-chunks', group, chunks: news.map((chunk) => chunk % GROUP_CHUNKS) });
     await this.#of.store.drop(group, this.#leftOutOf(group));
   }
+}
+
+// Peer notices: sentences about machines that measure less than their user may expect.
+
+type OfPeer = Extract<MeasurementEffect, { kind: 'slow' | 'broken' | 'far' }>;
+
+/** The sentence behind the machine's name. */
+function noticeOf(effect: OfPeer): string {
+  switch (effect.kind) {
+    case 'slow':
+      return `is ${effect.times.toFixed(0)} times slower than it announced and gets fewer layers`;
+    case 'broken':
+      // The usual cause is a switch that drops large packets.
+      return 'is left out, because its connection keeps breaking: check cable and MTU';
+    case 'far':
+      return `${farTexts[effect.gets]} (${linkText(effect.link)})`;
+  }
+}
+
+const farTexts = {
+  groups: 'measures whole groups of chunks, so that less passes its internet connection',
+  layers: 'measures layers over its internet connection',
+  nothing: 'takes no part in measuring: the others would wait for its internet connection',
+};
+
+function linkText({ toBytesPerSecond, fromBytesPerSecond }: LinkSpeed): string {
+  const megabytes = (bytes: number): string => (bytes / 1e6).toFixed(1);
+  return `${megabytes(toBytesPerSecond)} MB/s there, ${megabytes(fromBytesPerSecond)} back`;
 }

@@ -18,23 +18,25 @@ import {
   expertCounts,
 } from '../../core/importance/coverage.ts';
 import type { ToldOfMatrix } from '../../core/importance/finished-matrix.ts';
+import { toBinary32 } from '../../core/importance/fixed-point.ts';
 import {
   type ImportanceMatrix,
   type MatrixEntry,
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
 import { layerEntries, type MeasuredLayer } from '../../core/importance/measured.ts';
+import { readCounts, sumsBytes, viewStatistics } from '../../core/importance/statistics.ts';
 import { datasetsOf } from '../../core/importance/text-names.ts';
 import type { MeasuredModel } from '../../core/models/measured-model.ts';
+import { lossStatistic } from '../../core/models/measured-model.ts';
 import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { LeafDigests } from '../proof/leaf-digests.ts';
 import { runFaults } from '../shared/faults.ts';
 import { findFinished, finishedId, isToldOfMatrix, keepFinished } from './finished-matrices.ts';
 import { MeasureCoordinator, type MeasureShare } from './measure-coordinator.ts';
-import { measuringRoom } from './measuring-room.ts';
-import { perplexityOf } from './perplexity.ts';
 import {
+  type BeginningMeasurement,
   type MeasurePorts,
   type MeasureRequest,
   type MeasureTelling,
@@ -42,6 +44,8 @@ import {
   openFetching,
   prepare,
 } from './prepare-measure.ts';
+import { stateBytes } from './stage-io.ts';
+import { FILES_MAX } from './sums-store.ts';
 
 /** A matrix that an earlier run has measured with the same inputs. */
 export interface Reused {
@@ -247,4 +251,48 @@ async function finish(
     if (loss?.layer === layer) losses = measured;
   }
   return { entries, experts, losses };
+}
+
+// Measuring room: the most disk that a measurement takes on the coordinator's machine.
+
+/** @param others machines that also measure, and get states from here */
+function measuringRoom(
+  { statistics, cuts, positions }: MeasuredModel,
+  chunks: number,
+  others: number,
+): Pick<BeginningMeasurement, 'sumsBytes' | 'matrixBytes'> {
+  const layers = statistics.reduce((sum, layer) => sum + sumsBytes(layer), 0);
+  // The groups of a layer, and the file that joins them.
+  const files = 1 + Math.min(FILES_MAX, Math.ceil(chunks / GROUP_CHUNKS));
+  // A group on its way to each machine, and the one before it.
+  const states = others === 0 ? 0 : Math.min(chunks, GROUP_CHUNKS * (others + 1));
+  const numbers = statistics.flat().reduce((sum, { names, matrices, columns }) => {
+    return sum + names.length * matrices * (columns + 1);
+  }, 0);
+  return {
+    sumsBytes: layers * files + states * stateBytes(cuts[0] ?? [], positions),
+    matrixBytes: numbers * Float32Array.BYTES_PER_ELEMENT,
+  };
+}
+
+// Perplexity: computes the perplexity and its standard error from the losses.
+// It is exp of the mean loss; its error follows from that of the mean, as in llama-perplexity.
+
+/** Takes the sums of the head; undefined if they have no losses. Only shown, never stored. */
+function perplexityOf({
+  statistics,
+  bytes,
+}: MeasuredLayer):
+  | { readonly value: number; readonly error: number; readonly tokens: number }
+  | undefined {
+  const view = viewStatistics(statistics, bytes).find(
+    ({ statistic }) => statistic === lossStatistic,
+  );
+  if (view === undefined) return undefined;
+  const [sum = 0, squares = 0] = toBinary32(view.sums);
+  const [tokens = 0] = readCounts(view.counts);
+  const mean = sum / tokens;
+  const variance = Math.max(0, squares / tokens - mean * mean);
+  const value = Math.exp(mean);
+  return { value, error: value * Math.sqrt(variance / Math.max(1, tokens - 1)), tokens };
 }

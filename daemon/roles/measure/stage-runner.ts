@@ -8,12 +8,12 @@
  */
 
 import { assert } from '../../../proto/assert.ts';
+import { Credit } from '../../../proto/credit.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import type { Layer, Register, StateRegister, Statistic } from '../../core/models/forward.ts';
 import { countedOf, type MeasuredModel } from '../../core/models/measured-model.ts';
 import { listOf } from '../../core/score/passes.ts';
 import type { Clock, LayerJob, PreparedLayer } from '../../ports.ts';
-import { Credit } from '../shared/credit.ts';
 import { LossSums } from './loss-sums.ts';
 import { LEASES_AT_A_TIME, planWaves, WAVES_IN_MEMORY, type WavePlan } from './wave-plan.ts';
 

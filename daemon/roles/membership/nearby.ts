@@ -9,6 +9,7 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
+import { Waiters } from '../../../proto/waiters.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import {
   decodeOfferAnswer,
@@ -170,15 +171,7 @@ export class Nearby {
 
   #pause(milliseconds: number): Promise<void> {
     const { signal } = this.#closed;
-    return new Promise((resolve) => {
-      const end = (): void => {
-        cancel();
-        signal.removeEventListener('abort', end);
-        resolve();
-      };
-      const cancel = this.#ports.clock.after(milliseconds, end);
-      signal.addEventListener('abort', end);
-    });
+    return new Waiters().wait('', signal, (end) => this.#ports.clock.after(milliseconds, end));
   }
 }
 

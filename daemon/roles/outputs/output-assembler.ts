@@ -7,7 +7,7 @@
  */
 
 import type { PeerId } from '../../../proto/peer-messages.ts';
-import type { GgufLayout } from '../../core/gguf/layout.ts';
+import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { OutputExtentIndex, OutputExtents } from '../../core/plan/extent-list.ts';
 
 /** A part of a file, by its offset. */
@@ -17,15 +17,9 @@ export interface FilePlace {
 }
 
 /** What an assembler needs to know of an output. */
-export interface AssembledOutput {
-  readonly file: string;
-  readonly layout: Pick<GgufLayout, 'header' | 'fileBytes'>;
+export interface AssembledOutput extends Omit<MappedOutput, 'extents'> {
   /** In ascending order of offset. */
   readonly extents: OutputExtents<FilePlace>;
-  /** Outputs with equal ids have equal headers, and equal extents at equal places. */
-  readonly id: Uint8Array;
-  /** As PlannedOutput.arithmetic. */
-  readonly arithmetic?: string;
 }
 
 /** An extent on its way into an output. */
@@ -38,7 +32,7 @@ export interface MadeBlocks {
   /** The bytes, if they are in this machine's memory; they stay there until `place` settles. */
   readonly content: Uint8Array | undefined;
   /** Their checksum, if this process has made them. */
-  readonly sum?: Uint8Array | undefined;
+  readonly sum?: Uint8Array;
 }
 
 /** Events of an output that nobody has asked for. */

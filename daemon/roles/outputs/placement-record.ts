@@ -17,7 +17,7 @@ export interface PlacedOn {
   /** The machine's name, for the user, who may have to start it again. */
   readonly name: string;
   /** The user's directory, for which the output was made; 0.1.0 did not record it. */
-  readonly directory?: string | undefined;
+  readonly directory?: string;
 }
 
 /** Outputs of other plans on a machine: perhaps the same blocks under another header. */

@@ -12,7 +12,8 @@
  * piece-records.ts, core/plan/file-segments.ts.
  */
 
-import { FaultError } from '../../../proto/fault.ts';
+import { Credit } from '../../../proto/credit.ts';
+import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { mostOf } from '../../../proto/peer-codec.ts';
 import {
   DIGEST_BYTES,
@@ -30,9 +31,7 @@ import {
 } from '../../core/plan/file-segments.ts';
 import { digestOf } from '../../core/plan/plan.ts';
 import type { LeafStore, Network, PieceDigests } from '../../ports.ts';
-import { Credit } from '../shared/credit.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
-import { originFaults } from './origin-faults.ts';
 import {
   type ChainLink,
   digestAt,
@@ -228,8 +227,7 @@ export class FileChains {
   /** The fault of a file that does not match the repository. */
   open(file: string, why: string, byte?: number): FaultError {
     this.#wrong.add(file);
-    const place = byte === undefined ? {} : { byte };
-    return new FaultError(originFaults.chainOpen, { file, why, ...place });
+    return new FaultError(originFaults.chainOpen, { file, why, byte });
   }
 
   #isOwn(piece: FilePiece): boolean {
@@ -363,3 +361,14 @@ export class FileChains {
     }
   }
 }
+
+// Faults of sources that machines download themselves: QD-68xx.
+
+const originFaults = {
+  chainOpen: {
+    code: 'QD-6801',
+    exit: exitCodes.mismatch,
+    what: 'a file that the machines downloaded does not match the repository; it was deleted',
+    hint: 'run the same command again: it downloads this file again; no output contains it',
+  },
+} as const satisfies Record<string, FaultKind>;

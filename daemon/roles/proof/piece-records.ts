@@ -9,6 +9,7 @@
 
 import { Mutex } from '../../../proto/mutex.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
+import { Waiters } from '../../../proto/waiters.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { Clock, DurableFiles } from '../../ports.ts';
@@ -30,7 +31,7 @@ export class PieceRecords {
   readonly #sha256: Sha256;
   readonly #clock: Clock;
   readonly #records = new Map<string, PieceRecord>();
-  readonly #waiting = new Map<string, ((record: PieceRecord) => void)[]>();
+  readonly #waiting = new Waiters();
   #unwritten: Line[] = [];
   #names = new Set<string>();
   #number = 0;
@@ -73,16 +74,8 @@ export class PieceRecords {
     const known = this.get(place);
     if (known !== undefined) return known;
     signal.throwIfAborted();
-    const key = pieceKey(place);
-    return await new Promise((resolve, reject) => {
-      const abort = (): void => reject(signal.reason);
-      signal.addEventListener('abort', abort, { once: true });
-      const found = (record: PieceRecord): void => {
-        signal.removeEventListener('abort', abort);
-        resolve(record);
-      };
-      this.#waiting.set(key, [...(this.#waiting.get(key) ?? []), found]);
-    });
+    await this.#waiting.wait(pieceKey(place), signal);
+    return await this.when(place, signal);
   }
 
   /** @returns false if the piece has been used with other bytes */
@@ -97,9 +90,7 @@ export class PieceRecords {
       WRITE_MS,
       () => void this.write().catch(() => undefined),
     );
-    const record = this.get(place);
-    for (const found of this.#waiting.get(pieceKey(place)) ?? []) if (record) found(record);
-    this.#waiting.delete(pieceKey(place));
+    this.#waiting.wake(pieceKey(place));
     return true;
   }
 

@@ -34,7 +34,7 @@ export interface CoordinatorParts {
   /** Bytes of each peer's disk that outputs take. */
   readonly outputBytes?: ReadonlyMap<PeerId, number>;
   /** Needed if each machine downloads its part of the source itself. */
-  readonly proof?: SourceProof | undefined;
+  readonly proof?: SourceProof;
   /** Undefined if this machine works alone. */
   readonly cluster?: {
     readonly network: Network;
@@ -42,7 +42,7 @@ export interface CoordinatorParts {
     readonly isSigned: (peer: PeerId, message: Uint8Array, signature: Uint8Array) => boolean;
   };
   /** Which tasks a second machine repeats; undefined for none. */
-  readonly repeats?: RepeatWishes | undefined;
+  readonly repeats?: RepeatWishes;
   /** Called for each written extent, with the signature of another machine or none for this one. */
   readonly onAttested?: (attestation: Attestation | OwnWork) => void;
   /** Called before an output is sealed. Throws if the source has changed since the plan. */

@@ -9,24 +9,28 @@
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { RefusedError } from '../../../proto/peer-faults.ts';
-import type { Lease, LeaseAnswer, PeerId } from '../../../proto/peer-messages.ts';
+import type { BlobName, Lease, LeaseAnswer, PeerId } from '../../../proto/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
+import { numberBytes } from '../../core/importance/weights.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import type { OutputExtentIndex, TaskExtentIndex } from '../../core/plan/extent-list.ts';
+import { type FilePiece, pieceKey, taskPieces } from '../../core/plan/file-segments.ts';
+import { leaseOf } from '../../core/plan/leased-task.ts';
 import type { Task } from '../../core/plan/plan.ts';
 import { Schedule, type ScheduleEffect, type ScheduleEvent } from '../../core/schedule/schedule.ts';
-import type { Work } from '../../ports.ts';
+import type { BlobProvider, Work } from '../../ports.ts';
 import { COMMIT_BYTES } from '../outputs/assembler.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
+import { LeafDigests } from '../proof/leaf-digests.ts';
 import { Answer } from '../shared/answer.ts';
 import { every } from '../shared/every.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
-import { Machines, type Share } from '../shared/machines.ts';
+import { Machines, partOf, type Share } from '../shared/machines.ts';
 import { LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
 import { TaskGroup } from '../shared/task-group.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 import { Repeats } from './repeats.ts';
 import { type Made, Results } from './results.ts';
-import { TaskLeases } from './task-leases.ts';
 
 export type { CoordinatorParts, OwnWork } from './coordinator-parts.ts';
 
@@ -381,5 +385,56 @@ export class Coordinator {
     if (!assembler.isSealed && (await this.#repeats?.spoils(output))) return;
     onSealed(output, await assembler.seal());
     this.#feed({ kind: 'sealed', output });
+  }
+}
+
+// Task leases: describes a task to another machine, and serves the bytes that it needs for it.
+
+class TaskLeases implements BlobProvider {
+  readonly #parts: CoordinatorParts;
+  readonly #leaves: LeafDigests;
+  readonly #pieces = new Map<string, FilePiece>();
+  readonly #weights = new Map<string, Float32Array>();
+
+  constructor(parts: CoordinatorParts) {
+    this.#parts = parts;
+    this.#leaves = parts.leaves ?? new LeafDigests(parts.source, parts.kernels);
+  }
+
+  async leaseFor(peer: PeerId, index: number, extents: readonly TaskExtentIndex[]): Promise<Lease> {
+    const { plan, cluster, proof, assemblers } = this.#parts;
+    const { importance, extents: all } = plan.tasks[index] ?? {};
+    if (importance !== undefined) this.#weights.set(hex(importance.digest), importance.values);
+    const leaves: (readonly Uint8Array[])[] = [];
+    // This machine reads the source itself, and needs no digests of it.
+    for (const piece of peer === LOCAL_PEER ? [] : taskPieces(plan, index)) {
+      leaves.push((await (proof ? proof.chains.kept(piece) : this.#leaves.of(piece))) ?? []);
+      this.#pieces.set(pieceKey(piece), piece);
+    }
+    const placements = extents.flatMap((extent) => all?.[extent]?.placements ?? []);
+    return leaseOf(plan, index, extents, {
+      run: cluster?.run ?? '',
+      sources: [cluster?.network.self ?? LOCAL_PEER],
+      leaves,
+      origin: proof?.chains.origin,
+      assemblers: [...new Set(placements.flatMap(({ output }) => assemblers[output]?.peer ?? []))],
+    });
+  }
+
+  async read(
+    _: unknown,
+    blob: BlobName,
+    offset: number,
+    bytes: number,
+  ): Promise<Uint8Array | undefined> {
+    const { proof, source } = this.#parts;
+    const weights = blob.kind === 'importance' && this.#weights.get(hex(blob.digest));
+    if (weights) return partOf(numberBytes(weights), blob.bytes, offset, bytes);
+    const piece = blob.kind === 'source' && this.#pieces.get(pieceKey(blob));
+    if (!piece) return undefined;
+    const into = new Uint8Array(bytes);
+    if (proof === undefined) await source.read(piece.file, piece.offset + offset, into);
+    else await proof.chains.relay(piece.file, piece.offset + offset, into);
+    return into;
   }
 }

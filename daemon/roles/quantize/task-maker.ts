@@ -173,8 +173,8 @@ export class TaskMaker {
       form: formOf(task.tensor),
       rows: task.group.rows,
       columns: task.columns,
-      ...(task.tensor.headRows === undefined ? {} : { headRows: task.tensor.headRows }),
-      ...(task.importance === undefined ? {} : { importance: task.importance.values }),
+      headRows: task.tensor.headRows,
+      importance: task.importance?.values,
       targets: targets.map(({ extent, into }) => ({ type: blockTypes[extent.type].id, into })),
     });
     if (!result.ok) throw numberFault(task, result, targets[result.target ?? -1]?.extent.type);
@@ -241,11 +241,7 @@ function numberFault(
   const row = task.group.rowStart + result.row;
   const expert = slices > 1 ? `, expert ${Math.floor(row / rowsPerSlice)}` : '';
   const range = task.group.ranges[0];
-  const where = {
-    tensor: task.tensor.name,
-    row,
-    ...(range === undefined ? {} : { file: range.file }),
-  };
+  const where = { tensor: task.tensor.name, row, file: range?.file };
   return result.reason === 'source-not-finite'
     ? new FaultError(numberFaults.notFinite, { ...where, why: `column ${result.column}${expert}` })
     : new FaultError(numberFaults.scaleOverflow, {

@@ -280,8 +280,7 @@ export class RunQueue implements LocalRuns {
 
   #noteProgress(held: Held, progress: EventOf<'progress'>): void {
     const { stage, bytesDone, bytesTotal, secondsLeft } = progress;
-    const left = secondsLeft === undefined ? {} : { secondsLeft };
-    this.#change(held, { progress: { stage, bytesDone, bytesTotal, ...left } });
+    this.#change(held, { progress: { stage, bytesDone, bytesTotal, secondsLeft } });
     const nowMs = this.#ports.date().getTime();
     if (nowMs - held.writtenMs < PROGRESS_WRITTEN_MS) return;
     if (nowMs - Date.parse(held.record.began ?? '') > STEADY_MS) this.#change(held, { crashes: 0 });

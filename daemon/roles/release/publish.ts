@@ -240,8 +240,7 @@ class Publication {
       const state = there === undefined ? 'new' : isSame ? 'same' : 'changed';
       // A file from another machine always goes to the storage, whatever the repository says of its name.
       const large = machine !== undefined || isLarge(file, bytes);
-      const where = machine === undefined ? {} : { machine };
-      planned.push({ file, bytes, sha256, isLarge: large, state, ...where });
+      planned.push({ file, bytes, sha256, isLarge: large, state, machine });
     }
     return planned;
   }

@@ -200,7 +200,7 @@ export function planEvent(
   return {
     type: 'plan',
     model: name,
-    ...(called === undefined ? {} : { modelFrom: called.from }),
+    modelFrom: called?.from,
     architecture: model.shape.architecture,
     tensors: model.tensors.length,
     elements,

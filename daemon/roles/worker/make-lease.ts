@@ -5,6 +5,7 @@
  */
 
 import { hex } from '../../../proto/bytes.ts';
+import type { Credit } from '../../../proto/credit.ts';
 import type { Lease, SourcePiece } from '../../../proto/peer-messages.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import { readLease } from '../../core/plan/leased-task.ts';
@@ -12,7 +13,6 @@ import type { Work } from '../../ports.ts';
 import { leafKey } from '../proof/leaf-digests.ts';
 import type { Fetched, OriginPieces } from '../proof/origin-pieces.ts';
 import type { TaskMaker } from '../quantize/task-maker.ts';
-import type { Credit } from '../shared/credit.ts';
 import { pullChecked } from '../shared/try-again.ts';
 import { type PiecePorts, pullPiece, takePiece } from './source-pieces.ts';
 

@@ -7,6 +7,7 @@
  */
 
 import { fromHex, hex } from '../../../proto/bytes.ts';
+import type { Credit } from '../../../proto/credit.ts';
 import type {
   Assemble,
   Disown,
@@ -26,7 +27,6 @@ import type { Clock, Kernels, Links, Work } from '../../ports.ts';
 import { Assembler, COMMIT_BYTES } from '../outputs/assembler.ts';
 import { extentBits, setBits } from '../outputs/extent-bits.ts';
 import { Answer } from '../shared/answer.ts';
-import type { Credit } from '../shared/credit.ts';
 import { every } from '../shared/every.ts';
 import { TaskGroup } from '../shared/task-group.ts';
 import { pullChecked, tryAgain } from '../shared/try-again.ts';

@@ -5,9 +5,9 @@
  */
 
 import { hex } from '../../../proto/bytes.ts';
+import { Credit } from '../../../proto/credit.ts';
 import type { Assemble, Close, OutputPlace, PeerId } from '../../../proto/peer-messages.ts';
 import type { HeldOutputs, Methods, OfferedDisk, Work } from '../../ports.ts';
-import { Credit } from '../shared/credit.ts';
 import { every } from '../shared/every.ts';
 import { Turns } from '../shared/turns.ts';
 import { OpenOutput, type OutputPorts } from './open-output.ts';

@@ -8,6 +8,7 @@
 
 import type { HelpView } from '../../../proto/api.ts';
 import { joinBytes } from '../../../proto/bytes.ts';
+import { Credit } from '../../../proto/credit.ts';
 import type {
   BlobName,
   ExtentBlob,
@@ -24,7 +25,6 @@ import { KeptBlobs } from '../measure/kept-blobs.ts';
 import { Stage, type StagePorts } from '../measure/stage.ts';
 import { TaskMaker } from '../quantize/task-maker.ts';
 import { Answer } from '../shared/answer.ts';
-import { Credit } from '../shared/credit.ts';
 import { partOf } from '../shared/machines.ts';
 import { pullChecked } from '../shared/try-again.ts';
 import { FetchedWeights } from './fetched-weights.ts';
