@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { NASTY } from '../cluster-tests/nasty-text.ts';
 import { renderFault } from './fault-view.ts';
 import { tableText, writeLines } from './format.ts';
-import { renderCopy } from './gguf-view.ts';
+import { renderCopy } from './run-view.ts';
 
 function shown(lines: readonly string[]): string {
   const written: string[] = [];

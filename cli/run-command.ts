@@ -12,7 +12,6 @@ import { type Client, ReportedFault } from './client.ts';
 import { renderEstimate } from './estimate-view.ts';
 import { renderFault } from './fault-view.ts';
 import { writeLines } from './format.ts';
-import { renderCopied, renderCopy } from './gguf-view.ts';
 import {
   renderCalibration,
   renderCoverage,
@@ -21,9 +20,10 @@ import {
   renderPerplexity,
 } from './measure-view.ts';
 import { withOwnName } from './own-name.ts';
-import { renderPublish, renderPublished } from './publish-view.ts';
 import {
   renderAssembly,
+  renderCopied,
+  renderCopy,
   renderDone,
   renderLayers,
   renderMismatch,
@@ -31,6 +31,8 @@ import {
   renderPlacement,
   renderPlan,
   renderProgress,
+  renderPublish,
+  renderPublished,
   renderRelease,
   renderRepository,
   renderSeconds,

@@ -99,7 +99,7 @@ function whyOf(
     case 'cut off':
       return `the daemon was killed, or the machine was off: ${continues}`;
     case 'paused':
-      return `the daemon or the command was told to end: ${continues}`;
+      return `the daemon or the command was asked to end: ${continues}`;
     case 'stopped':
       return 'it was cancelled: the same command continues it';
     case 'waits':

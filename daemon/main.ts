@@ -58,6 +58,15 @@ import { Worker } from './roles/worker/worker.ts';
 import { Service } from './service.ts';
 import { parseSettings, type Settings, socketPath } from './settings.ts';
 
+const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
+const clock: Clock = {
+  now: () => performance.now(),
+  after: (milliseconds, work) => {
+    const timer = setTimeout(work, milliseconds);
+    return () => clearTimeout(timer);
+  },
+};
+
 declare const QUANTD_BUILD: Build;
 declare const QUANTD_SELF_TESTS: SelfTests;
 
@@ -113,14 +122,6 @@ async function begin(
     threads: Math.max(1, settings.threads),
     isa: settings.isa,
   });
-  const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
-  const clock: Clock = {
-    now: () => performance.now(),
-    after: (milliseconds, work) => {
-      const timer = setTimeout(work, milliseconds);
-      return () => clearTimeout(timer);
-    },
-  };
   const openForward = forwardOpener(settings);
   const multiplicationsPerSecond = multiplyingSpeed(settings, openForward, clock);
   const opened = await openPeering(settings, {

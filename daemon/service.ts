@@ -4,6 +4,7 @@
  *   LocalService calls ──▶ roles/queue/, roles/inputs/inspect.ts with this machine's adapters
  */
 
+import { spawn } from 'node:child_process';
 import { join, parse } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import type { HelpView, Report, RunEvent, Status } from '../proto/api.ts';
@@ -12,7 +13,7 @@ import { exitCodes, FaultError } from '../proto/fault.ts';
 import type { CleanReport, CleanRequest } from '../proto/held-data.ts';
 import type { InspectReport } from '../proto/inspect.ts';
 import type { HubAccess, RunRequest } from '../proto/requests.ts';
-import { placeOf } from '../proto/run-record.ts';
+import { placeOf, type RunRecord } from '../proto/run-record.ts';
 import { messageOf } from './adapters/api/api-faults.ts';
 import type { LocalRecipes } from './adapters/api/recipe-api.ts';
 import { loadIdentity } from './adapters/disk/cluster-store.ts';
@@ -33,8 +34,7 @@ import { openTextTokenizer } from './adapters/text/text-tokenizer.ts';
 import { parseToml } from './adapters/text/toml.ts';
 import type { Sha256 } from './core/ids/unit-id.ts';
 import { publicKeyOf } from './core/membership/peer-id.ts';
-import { notify } from './notify.ts';
-import type { Clock, LocalService, Network } from './ports.ts';
+import type { Clock, LocalService, Log, Network } from './ports.ts';
 import type { RunRecords } from './queue-port.ts';
 import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
@@ -82,7 +82,7 @@ export class Service implements LocalService {
   readonly #delay = monitorEventLoopDelay({ resolution: DELAY_RESOLUTION_MS });
 
   constructor(options: ServiceOptions) {
-    const { settings, kernels, sha256, clock, peers, tools, log, records, helps } = options;
+    const { settings, kernels, sha256, clock, peers, tools, log, helps } = options;
     this.#helps = helps;
     this.#settings = settings;
     this.#kernels = kernels;
@@ -150,8 +150,15 @@ export class Service implements LocalService {
       selfTests: settings.selfTests,
     };
     this.recipes = recipesOf(this.#ports);
-    this.runs = new RunQueue({
-      ...{ records, log, messageOf, date: () => new Date() },
+    this.runs = this.#openQueue(options);
+  }
+
+  #openQueue({ records, log }: ServiceOptions): RunQueue {
+    return new RunQueue({
+      records,
+      log,
+      messageOf,
+      date: () => new Date(),
       check: (request) => {
         if ('hub' in request && request.hub !== undefined) transportOf('', request.hub);
       },
@@ -225,12 +232,16 @@ export class Service implements LocalService {
       ramBytes,
       diskBytes: diskBytes ?? null,
       residentBytes: process.memoryUsage.rss(),
-      ...(this.#settings.manner === undefined ? {} : { manner: this.#settings.manner }),
+      manner: this.#settings.manner,
       helps: joinHelps(this.#helps()),
       eventLoopDelayMs: Math.max(0, eventLoopDelayMs),
       runs: this.runs.records.map(({ run, request, state, progress }) => ({
-        ...{ run, kind: request.kind, source: placeOf(request) },
-        ...{ stage: state === 'waits' ? 'waits' : 'plan', bytesDone: 0, bytesTotal: 0 },
+        run,
+        kind: request.kind,
+        source: placeOf(request),
+        stage: state === 'waits' ? 'waits' : 'plan',
+        bytesDone: 0,
+        bytesTotal: 0,
         ...progress,
       })),
     };
@@ -268,4 +279,34 @@ function recipesOf(ports: StartPorts): LocalRecipes {
     choose: (request) => choose(request, ports, new AbortController().signal),
     check: (request) => checkRecipe(request, ports, new AbortController().signal),
   };
+}
+
+// Notify: runs the user's command when a run has ended.
+// sh -c COMMAND, in the folder where the user typed it, with the result in its environment
+
+function notify(record: RunRecord, log: Log): void {
+  const { notify: wanted, run, state, request, fault } = record;
+  if (wanted === undefined) return;
+  const told = {
+    QUANTD_RUN: String(run),
+    QUANTD_STATE: state,
+    QUANTD_KIND: request.kind,
+    QUANTD_SOURCE: placeOf(request),
+    QUANTD_WHY: fault === undefined ? '' : `${fault.code} ${fault.what}`,
+  };
+  const fail = (why: string): void => {
+    log.write('warn', `the --notify command failed: ${why}`, { run });
+  };
+  // The command may run longer than the daemon.
+  const child = spawn('/bin/sh', ['-c', wanted.command], {
+    cwd: wanted.directory,
+    env: { ...process.env, ...told },
+    stdio: 'ignore',
+    detached: true,
+  });
+  child.once('error', (error) => fail(error.message));
+  child.once('exit', (code, signal) => {
+    if (code !== 0) fail(`it ended with ${signal ?? code}`);
+  });
+  child.unref();
 }

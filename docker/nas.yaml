@@ -11,7 +11,7 @@ services:
     build:
       context: ..
       dockerfile: docker/Dockerfile
-    # The addresses that others are told are those of the machine, and it hears who is nearby.
+    # The addresses that others get are those of the machine, and it hears who is nearby.
     network_mode: host
     user: ${QUANTD_USER:-1000:1000}
     command: [up, --lan]

@@ -9,8 +9,8 @@ import { promisify } from 'node:util';
 const root = fileURLToPath(new URL('..', import.meta.url));
 const HEAD = `# Commands
 
-Every command with its options, as \`quantd COMMAND --help\` says them. This file is made by
-\`node scripts/commands.mjs\` after \`npm run setup\`.
+Every command with its options, as \`quantd COMMAND --help\` says them. Options of several commands stand once, at the
+end. This file is made by \`node scripts/commands.mjs\` after \`npm run setup\`.
 `;
 
 async function helpOf(words) {
@@ -32,9 +32,37 @@ async function sectionsOf(words) {
   for (const name of names.filter((each) => each !== 'help')) {
     below.push(...(await sectionsOf([...words, name])));
   }
-  return [`## ${['quantd', ...words].join(' ')}\n\n\`\`\`\n${help}\n\`\`\`\n`, ...below];
+  return [{ words, help }, ...below];
 }
 
-const text = [HEAD, ...(await sectionsOf([]))].join('\n');
+// An option with the further lines of its description.
+const OPTION = /^ {2}(-\S.*?) {2,}(.*(?:\n {4,}.*)*)\n?/gm;
+const SHARED_BY_MIN = 3;
+const rowOf = (flags, text) =>
+  `| \`${flags}\` | ${text.replace(/\s+/g, ' ').replaceAll('*', '\\*')} |`;
+
+const sections = await sectionsOf([]);
+const users = new Map();
+for (const { words, help } of sections) {
+  for (const [, flags, text] of help.matchAll(OPTION)) {
+    const row = rowOf(flags, text);
+    users.set(row, [...(users.get(row) ?? []), words.join(' ')]);
+  }
+}
+const shared = new Map([...users].filter(([, names]) => names.length >= SHARED_BY_MIN));
+
+const own = sections.map(({ words, help }) => {
+  const named = [];
+  const rest = help.replace(OPTION, (whole, flags, text) => {
+    if (!shared.has(rowOf(flags, text))) return whole;
+    named.push(`\`${/--\S+/.exec(flags)}\``);
+    return '';
+  });
+  const block = rest.replace(/^Options:\n(\n|$(?!\n))/m, '').trimEnd();
+  const also = `[Shared options](#shared-options): ${named.join(' ')}`;
+  return `## ${['quantd', ...words].join(' ')}\n\n\`\`\`\n${block}\n\`\`\`\n${also}\n`;
+});
+const table = ['## Shared options\n', '| option | meaning |', '|---|---|', ...shared.keys(), ''];
+const text = [HEAD, ...own, ...table].join('\n');
 if (process.argv.includes('--print')) process.stdout.write(text);
 else writeFileSync(`${root}/docs/commands.md`, text);

@@ -19,7 +19,6 @@ import { fill } from './file-access.ts';
 import { type FileIdentity, identityOf, isOneFile, isUntouched } from './file-identity.ts';
 import { OpenFiles } from './open-files.ts';
 import { sourceFaults } from './source-faults.ts';
-import { checkDownloads } from './unfinished-downloads.ts';
 
 export interface SourceDirectoryOptions {
   /** SHA-256 of the file at an absolute path. */
@@ -347,4 +346,38 @@ async function faultsOf<Result>(file: string, action: () => Promise<Result>): Pr
     if (known?.kind === systemFaults.tooManyFiles) throw known;
     throw new FaultError(sourceFaults.readFailed, { file, why: code }, { cause: error });
   }
+}
+
+// Unfinished downloads: finds the files that downloaders leave beside an incomplete file.
+
+// For aria2, axel and lftp: the list of finished parts, beside a file that has its name and size already.
+const PROGRESS_MARKS = ['.aria2', '.st', '.lftp-pget-status'];
+// For browsers, the hub's programs and others: the content itself, under this name until it is complete.
+const CONTENT_MARKS = [
+  ...['.part', '.partial', '.filepart', '.crdownload', '.download', '.incomplete'],
+  ...['.!qB', '.!ut'],
+];
+const WEIGHTS_FILE = /\.(safetensors|gguf)$/;
+
+/**
+ * @param has whether there is a file of that name
+ * @returns a sentence for each file that may be outdated
+ */
+async function checkDownloads(
+  files: Iterable<string>,
+  has: (file: string) => boolean | Promise<boolean>,
+): Promise<string[]> {
+  const notices: string[] = [];
+  for (const file of files) {
+    if (!WEIGHTS_FILE.test(file)) continue;
+    for (const mark of PROGRESS_MARKS) {
+      if (await has(file + mark))
+        throw new FaultError(sourceFaults.unfinished, { file: file + mark });
+    }
+    for (const mark of CONTENT_MARKS) {
+      if (!(await has(file + mark))) continue;
+      notices.push(`${file}${mark} is beside ${file}: is its download incomplete?`);
+    }
+  }
+  return notices;
 }

@@ -14,7 +14,7 @@ import {
 } from '../../../cluster-tests/made-nodes.ts';
 import type { MemberRole, PeerId, PeerMessage } from '../../../proto/peer-messages.ts';
 import type { ConnectedPeer } from '../../ports.ts';
-import { keyedHandshakes } from './network-keys.ts';
+import { keyedHandshakes } from './libp2p-node.ts';
 import type { PeerNode } from './peer-node.ts';
 
 const cleanups: (() => Promise<void>)[] = [];

@@ -6,11 +6,14 @@
  * Read next: peer-node.ts, which adds the protocols.
  */
 
+import { createHash } from 'node:crypto';
+import { noise } from '@chainsafe/libp2p-noise';
 import { privateKeyFromProtobuf } from '@libp2p/crypto/keys';
 import { type GossipSub, type GossipSubComponents, gossipsub } from '@libp2p/gossipsub';
 import { type Identify, identify } from '@libp2p/identify';
 import type {
   Connection,
+  ConnectionEncrypter,
   Libp2p,
   MessageStream,
   PrivateKey,
@@ -27,8 +30,7 @@ import type { PeerId } from '../../../proto/peer-messages.ts';
 import { type Discovered, discovery, Seeker } from './discovery.ts';
 import { networkFaults } from './faults.ts';
 import type { Gate } from './gate.ts';
-import { keyedHandshakes } from './network-keys.ts';
-import type { NodeOptions } from './node-options.ts';
+import type { NetworkKey, NodeOptions } from './node-options.ts';
 import { RaceDial } from './race-dial.ts';
 import { drawAgent } from './twins.ts';
 
@@ -316,4 +318,35 @@ function guard(connection: MessageStream, frameBytesMax: number): void {
     if (data instanceof Uint8Array) take(data);
     else for (const part of data) take(part);
   });
+}
+
+// Network keys: one Noise handshake for each network key.
+// A handshake fails unless both ends have the same prologue, so nobody connects without
+// the key. Each key has its own protocol name, by which two nodes agree on the newest key that both
+// have. No other encryption is offered, since TLS and plain text have no prologue.
+
+const CLUSTER_NAME = 'quantd-cluster-v1';
+
+type NoiseComponents = Parameters<ReturnType<typeof noise>>[0];
+
+interface KeyedHandshakes {
+  readonly encrypters: ((components: NoiseComponents) => ConnectionEncrypter)[];
+  /** Epoch of a key, by the name of the protocol on its connections. */
+  readonly epochs: ReadonlyMap<string, number>;
+}
+
+export function keyedHandshakes(keys: readonly NetworkKey[]): KeyedHandshakes {
+  const handshakes = keys.map(({ epoch, key }) => {
+    const prologueBytes = createHash('sha256').update(CLUSTER_NAME).update(key).digest();
+    const tag = createHash('sha256').update(prologueBytes).digest('hex').slice(0, 8);
+    return { epoch, prologueBytes, protocol: `/noise/quantd-${tag}` };
+  });
+  return {
+    encrypters: handshakes.map(
+      ({ prologueBytes, protocol }) =>
+        (components) =>
+          Object.assign(noise({ prologueBytes })(components), { protocol }),
+    ),
+    epochs: new Map(handshakes.map(({ protocol, epoch }) => [protocol, epoch])),
+  };
 }

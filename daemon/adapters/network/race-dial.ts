@@ -9,6 +9,7 @@
 
 import { BlockList, isIPv4, isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { Connection } from '@libp2p/interface';
 import type { Multiaddr } from '@multiformats/multiaddr';
 import type { PeerId } from '../../../proto/peer-messages.ts';
@@ -84,7 +85,7 @@ export class RaceDial {
     const own = new AbortController();
     running.add(own);
     try {
-      await pause(delayMs, own.signal);
+      await (delayMs > 0 ? delay(delayMs, undefined, { signal: own.signal }) : undefined);
       const connection = await this.#dial(address, { signal: own.signal });
       // Aborting its signal would end the connection too.
       running.delete(own);
@@ -121,19 +122,4 @@ export function inOrder(
   // Without an address in the same network nobody has to wait.
   const isAnyNear = found.some(({ isNear }) => isNear);
   return isAnyNear ? found : found.map(({ address }) => ({ address, isNear: true }));
-}
-
-function pause(milliseconds: number, signal: AbortSignal): Promise<void> {
-  if (milliseconds === 0) return Promise.resolve();
-  return new Promise((resolve, reject) => {
-    const stop = (): void => {
-      clearTimeout(timer);
-      reject(new Error('another address was faster'));
-    };
-    const timer = setTimeout(() => {
-      signal.removeEventListener('abort', stop);
-      resolve();
-    }, milliseconds);
-    signal.addEventListener('abort', stop, { once: true });
-  });
 }

@@ -5,7 +5,7 @@
  *
  * Hugging Face's library merges; the rest is done here, because it
  * differs from llama.cpp. docs/calibration.md has the rules. Read next:
- * byte-words.ts, gemma-words.ts and scored-words.ts for the text between special tokens.
+ * byte-words.ts and scored-words.ts for the text between special tokens.
  */
 
 import { joinNumbers } from '../../../proto/bytes.ts';

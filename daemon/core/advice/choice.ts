@@ -11,7 +11,7 @@ export interface Candidate {
   readonly ftype: string;
   readonly memoryBytes: number;
   /** Mean KL divergence from the source, if it is known. */
-  readonly divergence?: number | undefined;
+  readonly divergence?: number;
 }
 
 /** The file that is closest to the source, or without scores the largest; undefined if none fits. */

@@ -17,7 +17,7 @@ import { recordFaults } from './faults.ts';
 import { cleanName, NAME_BYTES_MAX } from './names.ts';
 import { PUBLIC_KEY_BYTES, peerIdOf, publicKeyOf } from './peer-id.ts';
 import { readRole, writeRole } from './roles.ts';
-import { INVITE_ID_BYTES } from './token.ts';
+import { INVITE_ID_BYTES, keyOf } from './token.ts';
 
 /** For the cluster owner itself, which needed no invite. */
 export const NO_INVITE: string = '00'.repeat(INVITE_ID_BYTES);
@@ -119,10 +119,4 @@ function decodeRecord(reader: ByteReader): MemberRecord {
   if (name !== cleanName(name)) throw reader.fail('its name is not one that can be shown');
   reader.end();
   return { kind, cluster, sequence, peer, role, invite, name };
-}
-
-function keyOf(peer: PeerId): Uint8Array {
-  const key = publicKeyOf(peer);
-  assert(key !== undefined, 'a peer of the cluster has an Ed25519 key');
-  return key;
 }

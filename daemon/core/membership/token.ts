@@ -71,7 +71,7 @@ export function encodeToken(token: InviteToken, sha256: Sha256): string {
   return MARK + encodeBase32(joinBytes([body, checksum]));
 }
 
-function keyOf(peer: PeerId): Uint8Array {
+export function keyOf(peer: PeerId): Uint8Array {
   const key = publicKeyOf(peer);
   assert(key !== undefined, 'a peer of the cluster has an Ed25519 key');
   return key;

@@ -11,7 +11,7 @@ const sentences: Readonly<Record<FtypeName, string>> = {
   F32: 'every matrix in 32 bits, which loses nothing and takes twice the room of most checkpoints',
   F16: 'every matrix in 16 bits with the range of half precision',
   BF16: 'every matrix in 16 bits with the range of 32, as most checkpoints have them',
-  Q8_0: '8 bits in blocks of 32, hardly to be told from the checkpoint',
+  Q8_0: '8 bits in blocks of 32, nearly the same as the checkpoint',
   Q6_K: '6 bits in super-blocks of 256',
   Q5_K_M:
     '5 bits in super-blocks, with Q6_K for the values and down projections of about half the layers',

@@ -20,7 +20,7 @@ import type {
   MeasuringPeer,
   StateInput,
 } from '../../core/schedule/measurement-events.ts';
-import type { LinkSpeed } from '../../ports.ts';
+import type { ConnectedPeer, LinkSpeed } from '../../ports.ts';
 import { Answer } from '../shared/answer.ts';
 import { every } from '../shared/every.ts';
 import { runFaults } from '../shared/faults.ts';
@@ -28,7 +28,6 @@ import { introduce } from '../shared/introduce.ts';
 import { type Machine, Machines, type Share } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { TaskGroup } from '../shared/task-group.ts';
-import { FarLinks } from './far-links.ts';
 import { layerCosts } from './layer-costs.ts';
 import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
@@ -412,4 +411,41 @@ const farTexts = {
 function linkText({ toBytesPerSecond, fromBytesPerSecond }: LinkSpeed): string {
   const megabytes = (bytes: number): string => (bytes / 1e6).toFixed(1);
   return `${megabytes(toBytesPerSecond)} MB/s there, ${megabytes(fromBytesPerSecond)} back`;
+}
+
+// Far links: the connections to machines in other homes, as fast as a measurement assumes them.
+
+// Smaller changes are usual in a network, and moving layers costs time.
+const OTHER_TIMES = 2;
+
+class FarLinks {
+  readonly #links = new Map<PeerId, { readonly now: () => LinkSpeed; told: LinkSpeed }>();
+
+  /** @returns the speed; undefined for a machine in this home */
+  joined({ peer, link }: ConnectedPeer): LinkSpeed | undefined {
+    // Before, the machine may have been in another home.
+    this.#links.delete(peer);
+    if (link === undefined) return undefined;
+    const told = link();
+    this.#links.set(peer, { now: link, told });
+    return told;
+  }
+
+  /** Connections whose speed now differs much from the one that was reported last. */
+  changed(): { readonly peer: PeerId; readonly link: LinkSpeed }[] {
+    return [...this.#links].flatMap(([peer, known]) => {
+      const link = known.now();
+      if (!isOther(link, known.told)) return [];
+      known.told = link;
+      return [{ peer, link }];
+    });
+  }
+}
+
+function isOther(one: LinkSpeed, other: LinkSpeed): boolean {
+  const times = [
+    one.toBytesPerSecond / other.toBytesPerSecond,
+    one.fromBytesPerSecond / other.fromBytesPerSecond,
+  ];
+  return times.some((ratio) => Math.max(ratio, 1 / ratio) >= OTHER_TIMES);
 }
