@@ -140,7 +140,7 @@ async function checkShared(run: RunningCommand, out: string): Promise<Done> {
     ),
   ]);
   const done = await run.done;
-  // The outputs, and the source once: besides 2 %, the leaf of each header and the last block of each
+  // The outputs, and the source once: besides 2 %, the fragment of each header and the last block of each
   // piece, which are nothing beside a model of some size.
   const source = SHARDS.reduce((sum, file) => sum + sizeOf(file), 0);
   const least = allocatedBytes(at(out)) + source;
@@ -153,7 +153,7 @@ async function checkShared(run: RunningCommand, out: string): Promise<Done> {
   const copies = copiesOf(run.events);
   const overhead = SHARDS.length * MIB + pieces * BLOCK * copies.most + again + sums + copies.bytes;
   expect(most - before).toBeLessThanOrEqual(1.02 * least + overhead);
-  // Of the headers a leaf each, whatever else stands in it.
+  // Of the headers a fragment each, whatever else stands in it.
   for (const file of SHARDS) {
     const bytes = (hub.served.get(file) ?? 0) - (served.get(file) ?? 0);
     console.log(`the hub served ${bytes} bytes of ${file}, which has ${sizeOf(file)}`);

@@ -78,7 +78,7 @@ test('killed while it fetches, then finished: the files of the directory', async
       resolve();
       return new Promise((go) => killed.signal.addEventListener('abort', () => go()));
     };
-    // After its header, which is the first leaf.
+    // After its header, which is the first fragment.
     const trouble = { kind: 'stall', afterBytes: 2 * MIB, reached } as const;
     hub.rule({ at: 'storage', path: SECOND, after: 1, trouble });
   });
@@ -129,7 +129,7 @@ test('a plan reads headers and small files, and leaves nothing', async () => {
   expect(parseEvents(run).at(-1)).toMatchObject({ type: 'done', outputs: 0 });
   expect((hub.served.get(SECOND) ?? 0) - before).toBe(MIB);
   const estimate = parseEvents(run).find(({ type }) => type === 'estimate');
-  // Two headers of a leaf each are here; how fast its matrices are cannot be known without any.
+  // Two headers of a fragment each are here; how fast its matrices are cannot be known without any.
   const sizes = [FIRST, SECOND].map((file) => statSync(join(CHECKPOINT, file)).size);
   expect(estimate?.['downloadBytes']).toBe(sizes.reduce((sum, size) => sum + size - MIB, 0));
   expect(estimate).toMatchObject({ seconds: expect.any(Number) });

@@ -109,7 +109,7 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
       const run = await runQuantd(words, { data: join(disk.path, 'data') });
       const fault = parseEvents(run).at(-1);
       expect(fault).toMatchObject({ code: 'QD-6003', why: expect.stringContaining('of SOURCE') });
-      // Two headers, of a leaf each.
+      // Two headers, of a fragment each.
       const fetched = [...hub.served].filter(([file]) => file.endsWith('.safetensors'));
       expect(fetched.map(([, bytes]) => bytes)).toEqual([2 ** 20, 2 ** 20]);
       await mustRunQuantd(words, { data: at('data-elsewhere') });

@@ -8,7 +8,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { RunEvent } from '../proto/api.ts';
-import { LEAF_BYTES } from '../proto/peer-messages.ts';
+import { FRAGMENT_BYTES } from '../proto/peer-messages.ts';
 import { endDaemons } from './cluster.ts';
 import { digestsOf, startRun } from './cluster-run.ts';
 import { startHub } from './hub/loopback-hub.ts';
@@ -101,7 +101,7 @@ test('nothing is fetched of a repository for a matrix that is there', {
   expectReused(await measure('fetched.gguf'));
   const fetched = [...hub.served].filter(([file]) => file.endsWith('.safetensors'));
   // A header each.
-  expect(fetched.map(([, bytes]) => bytes)).toEqual([LEAF_BYTES, LEAF_BYTES]);
+  expect(fetched.map(([, bytes]) => bytes)).toEqual([FRAGMENT_BYTES, FRAGMENT_BYTES]);
   await hub.close();
 });
 

@@ -28,9 +28,9 @@ import { loadIdentity } from './adapters/disk/cluster-store.ts';
 import { openDataDirectory } from './adapters/disk/data-directory.ts';
 import { keptName, openDurableFolders } from './adapters/disk/durable-files.ts';
 import { openFinishedFiles } from './adapters/disk/finished-files.ts';
+import { DiskFragmentStore } from './adapters/disk/fragment-store.ts';
 import { openHeldData } from './adapters/disk/held-data.ts';
 import { openHeldOutputs } from './adapters/disk/held-outputs.ts';
-import { DiskLeafStore } from './adapters/disk/leaf-store.ts';
 import type { Lock } from './adapters/disk/lock-file.ts';
 import { LogFile, wordsOf } from './adapters/disk/log-file.ts';
 import { openRunRecords } from './adapters/disk/run-records.ts';
@@ -241,7 +241,7 @@ async function openPeering(
   return openCluster({ ...ports, settings, peering, startNode });
 }
 
-type Tools = MeasureTools & { readonly store: DiskLeafStore };
+type Tools = MeasureTools & { readonly store: DiskFragmentStore };
 
 function forwardOpener({ addonPath, threads, isa }: Settings): MeasureTools['openForward'] {
   return (wanted) =>
@@ -254,14 +254,14 @@ async function measureTools(
   hello: Hello | undefined,
   forward: Pick<MeasureTools, 'openForward' | 'multiplicationsPerSecond'>,
 ): Promise<Tools> {
-  const leaves = join(dataDirectory, 'leaves');
+  const fragments = join(dataDirectory, 'leaves');
   // In a container or control group, only its own share of the memory counts.
   const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || totalmem());
   return {
     ...forward,
     measurements: openDurableFolders(join(dataDirectory, 'measurements')),
     finished: openFinishedFiles(join(dataDirectory, 'matrices')),
-    store: await DiskLeafStore.open(leaves, hello?.diskBytes ?? diskBytes),
+    store: await DiskFragmentStore.open(fragments, hello?.diskBytes ?? diskBytes),
     cacheBytes: Math.max(0, memoryBytes - ramBytes - RESERVED_BYTES),
     drawNumber: () => randomInt(2 ** 31),
   };

@@ -288,7 +288,7 @@ export interface Links {
   /** Sends gossip to every member, which may be lost. */
   hint(message: SumsHeld): void;
   /**
-   * Fills `into` with the blob, in blocks of LEAF_BYTES (the last one shorter), from any of
+   * Fills `into` with the blob, in blocks of FRAGMENT_BYTES (the last one shorter), from any of
    * `sources`: if one does not have a block, or sends a wrong one, the next is asked.
    * @throws FaultError if no source has all of it
    */
@@ -324,7 +324,7 @@ export interface BlobProvider {
 }
 
 /** This machine's disk store for the runs of others: source bytes, states, sums. */
-export interface LeafStore {
+export interface FragmentStore {
   /** Bytes that it stores now, for all runs. */
   readonly bytes: number;
   /** Fills `into` with the bytes of this key; false if there are none of that length. */
@@ -345,7 +345,7 @@ export interface LeafStore {
   drop(run: string): Promise<void>;
 }
 
-/** The disk that this machine offers to the runs of others; the leaf store is a part of it. */
+/** The disk that this machine offers to the runs of others; the fragment store is a part of it. */
 export interface OfferedDisk {
   /**
    * Whether the offer has room for so many more bytes. Deletes what other runs than

@@ -2,7 +2,7 @@
 //
 //   rows ──▶ QuantizeAffineBlocks ──▶ blocks   (read next: affine-fit.h)
 //
-// The layout is drawn in docs/quantization.md.
+// The layout is drawn in docs/formats/quantization.md.
 #ifndef QUANTD_AFFINE_BLOCKS_H_
 #define QUANTD_AFFINE_BLOCKS_H_
 

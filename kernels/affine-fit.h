@@ -5,7 +5,7 @@
 // An accepted candidate moves the minimum that the later candidates start from, so the search is
 // sequential; what runs beside it are other lanes and, to fill the pipes, kSide sub-blocks of
 // each lane. Levels are not kept: the few who need them make them again (AffineLevel). The order
-// of the operations is the promise (docs/quantization.md).
+// of the operations is the promise (docs/formats/quantization.md).
 #ifndef QUANTD_AFFINE_FIT_H_
 #define QUANTD_AFFINE_FIT_H_
 

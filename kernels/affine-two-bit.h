@@ -2,7 +2,7 @@
 //
 //   W super-blocks in lanes ──▶ TwoBitType::Make ──▶ their blocks   (read next: affine-fit.h)
 //
-// The layout is drawn in docs/quantization.md.
+// The layout is drawn in docs/formats/quantization.md.
 #ifndef QUANTD_AFFINE_TWO_BIT_H_
 #define QUANTD_AFFINE_TWO_BIT_H_
 

@@ -4,7 +4,7 @@
 //
 // Lanes are different super-blocks (the 256 types) or blocks (Q4_1, Q5_1). A lane whose values
 // are too small for the quick rounding is made again in the one-lane form of the same source.
-// The order of the float operations is the promise (docs/quantization.md).
+// The order of the float operations is the promise (docs/formats/quantization.md).
 #include "affine-blocks.h"
 #include "affine-six-bit.h"
 #include "affine-two-bit.h"

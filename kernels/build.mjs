@@ -303,10 +303,7 @@ async function main() {
     await buildProgram('check-executor', plan);
   }
   if (fuzz) await buildProgram('fuzz', plan);
-  if (options.bench && !sanitize) {
-    await buildProgram('bench', plan);
-    await buildProgram('bench-forward', plan);
-  }
+  if (options.bench && !sanitize) await buildProgram('bench', plan);
   if (!cross && !sanitize) await buildAddon(plan);
 }
 

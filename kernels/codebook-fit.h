@@ -5,7 +5,7 @@
 //   (read next: codebook-iq1.cpp, codebook-iq2.cpp, codebook-iq3.cpp)
 //
 // A type is a struct of constants, named below as kWhat; lanes are blocks of kElements elements.
-// The order of the float operations is the promise (docs/codebooks.md).
+// The order of the float operations is the promise (docs/formats/codebooks.md).
 #ifndef QUANTD_CODEBOOK_FIT_H_
 #define QUANTD_CODEBOOK_FIT_H_
 

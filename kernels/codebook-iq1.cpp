@@ -2,7 +2,7 @@
 // shifted up or down by an eighth.
 //
 //   rows, importance ──▶ codebook-split.h ──▶ points ──▶ blocks
-//   (layouts and arithmetic: docs/codebooks.md)
+//   (layouts and arithmetic: docs/formats/codebooks.md)
 #include "codebook-families.h"
 #include "codebook-fit.h"
 #include "codebook-split.h"

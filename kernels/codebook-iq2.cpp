@@ -1,6 +1,6 @@
 // Codebook-iq2: IQ2_XXS, IQ2_XS and IQ2_S, eight elements to a point of three levels.
 //
-//   rows, importance ──▶ codebook-fit.h ──▶ blocks   (layouts and arithmetic: docs/codebooks.md)
+//   rows, importance ──▶ codebook-fit.h ──▶ blocks   (layouts and arithmetic: docs/formats/codebooks.md)
 #include "codebook-families.h"
 #include "codebook-fit.h"
 #include "positive.h"

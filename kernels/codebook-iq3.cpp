@@ -1,6 +1,6 @@
 // Codebook-iq3: IQ3_XXS and IQ3_S, four elements to a point of eight levels.
 //
-//   rows, importance ──▶ codebook-fit.h ──▶ blocks   (layouts and arithmetic: docs/codebooks.md)
+//   rows, importance ──▶ codebook-fit.h ──▶ blocks   (layouts and arithmetic: docs/formats/codebooks.md)
 #include "codebook-families.h"
 #include "codebook-fit.h"
 

@@ -1,7 +1,7 @@
 // Descent: Q3_K. Without importance its levels are found by coordinate descent, one element after
 // the other; with importance by the search of fit-symmetric.h, and the scales by another one.
 //
-// The order of the float operations is the promise (docs/quantization.md): one binary32 rounding
+// The order of the float operations is the promise (docs/formats/quantization.md): one binary32 rounding
 // per written operation, sums from +0 in ascending order. Every lane is another super-block.
 #include "families.h"
 #include "fit-symmetric.h"

@@ -1,6 +1,6 @@
 // Formats: how the elements of a row lie in a GGUF, one row of a table per block type.
 //
-//   block type id ──▶ FindFormat ──▶ Format   (read next: kernels.h; layouts: docs/quantization.md)
+//   block type id ──▶ FindFormat ──▶ Format   (read next: kernels.h; layouts: docs/formats/quantization.md)
 //
 // Constants only, so that every translation unit may include it, whatever it is compiled for.
 #ifndef QUANTD_FORMATS_H_

@@ -1,5 +1,5 @@
 // Levels: the values that the levels of the non-linear 4-bit formats stand for. Facts of the GGUF
-// format (docs/quantization.md).
+// format (docs/formats/quantization.md).
 #ifndef QUANTD_LEVELS_H_
 #define QUANTD_LEVELS_H_
 

@@ -1,6 +1,6 @@
 // Nonlinear: IQ4_NL and IQ4_XS, whose 16 levels lie closer together near 0.
 //
-// The order of the float operations is the promise (docs/quantization.md): one binary32 rounding
+// The order of the float operations is the promise (docs/formats/quantization.md): one binary32 rounding
 // per written operation, sums from +0 in ascending order. Every lane is another block; which level
 // is nearest is in nonlinear-levels.h.
 #include "families.h"

@@ -4,7 +4,7 @@
 //
 // Two users: the scales and minima of a super-block are coded with it (affine.cpp), and the
 // magnitudes of the codebook types. The order of the operations is the promise
-// (docs/quantization.md); lanes never meet (lanes.h).
+// (docs/formats/quantization.md); lanes never meet (lanes.h).
 #ifndef QUANTD_POSITIVE_H_
 #define QUANTD_POSITIVE_H_
 

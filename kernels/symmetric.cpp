@@ -1,6 +1,6 @@
 // Symmetric: blocks with a scale and no minimum. Levels run from -N to N - 1.
 //
-// The order of the float operations is the promise (docs/quantization.md): one binary32 rounding
+// The order of the float operations is the promise (docs/formats/quantization.md): one binary32 rounding
 // per written operation, sums from +0 in ascending order. Every lane is another block; the search
 // for a scale is in fit-symmetric.h.
 #include "families.h"

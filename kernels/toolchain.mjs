@@ -57,7 +57,6 @@ export const programs = {
   fuzz: ['fuzz'],
   'check-forward': ['check-forward'],
   'check-forward-ops': ['check-forward-ops'],
-  'bench-forward': ['bench-forward'],
   'check-executor': [...executorSources, 'check-executor'],
 };
 

@@ -13,7 +13,7 @@ import {
   FRAME_BYTES_MAX,
 } from './peer-codec.ts';
 import type { BlobName } from './peer-messages.ts';
-import { LEAF_BYTES, type Lease, type PeerMessage } from './peer-messages.ts';
+import { FRAGMENT_BYTES, type Lease, type PeerMessage } from './peer-messages.ts';
 
 /** Decodes, and tells whether it was refused in the way it must be. */
 function refused(decode: () => unknown): boolean {
@@ -57,7 +57,7 @@ describe('what is said is understood', () => {
   test('every request for a block and both replies', () => {
     fc.assert(
       fc.property(anyBlob, fc.option(anyDigest), fc.maxSafeNat(), (blob, told, place) => {
-        const bytes = Math.min(LEAF_BYTES, blob.bytes);
+        const bytes = Math.min(FRAGMENT_BYTES, blob.bytes);
         const isDigestKnown = told === null;
         const digest = told ?? undefined;
         const request = { blob, offset: place % (blob.bytes - bytes + 1), bytes, isDigestKnown };
@@ -194,8 +194,8 @@ describe('hostile frames', () => {
         file: 'model.safetensors',
         fileDigest: '1'.repeat(64),
         offset: 8,
-        bytes: LEAF_BYTES + 1,
-        leaves: [new Uint8Array(32), new Uint8Array(32)],
+        bytes: FRAGMENT_BYTES + 1,
+        fragments: [new Uint8Array(32), new Uint8Array(32)],
       },
     ],
     sources: ['12D3KooW'.padEnd(52, 'x')],
@@ -207,7 +207,7 @@ describe('hostile frames', () => {
   if (piece === undefined || leased === undefined) throw new Error('the lease has its parts');
   const leases: Record<string, Lease> = {
     'a digest of 31 bytes': { ...lease, pieces: [{ ...piece, fileDigest: '1'.repeat(62) }] },
-    'a piece of no bytes': { ...lease, pieces: [{ ...piece, bytes: 0, leaves: [] }] },
+    'a piece of no bytes': { ...lease, pieces: [{ ...piece, bytes: 0, fragments: [] }] },
     'a piece of a terabyte': { ...lease, pieces: [{ ...piece, bytes: 2 ** 40 }] },
     'a number above 2^53': { ...lease, rowStart: 2 ** 60 },
     'five dimensions': { ...lease, shape: [1, 1, 1, 1, 1] },

@@ -21,8 +21,8 @@ export type MemberRole = 'coordinator' | 'worker';
 /** 32 hexadecimal digits: the beginning of the digest of the run's outputs. Equal runs have equal ids. */
 export type RunId = string;
 
-/** The size of a block in a pull, and of a leaf. */
-export const LEAF_BYTES: number = 1024 * 1024;
+/** The size of a block in a pull, and of a fragment. */
+export const FRAGMENT_BYTES: number = 1024 * 1024;
 
 export const DIGEST_BYTES = 32;
 /** An unfinished SHA-256: eight words, the number of bytes, one block's buffer; numbers big-endian. */

@@ -62,7 +62,12 @@ const own = sections.map(({ words, help }) => {
   const also = `[Shared options](#shared-options): ${named.join(' ')}`;
   return `## ${['quantd', ...words].join(' ')}\n\n\`\`\`\n${block}\n\`\`\`\n${also}\n`;
 });
-const table = ['## Shared options\n', '| option | meaning |', '|---|---|', ...shared.keys(), ''];
+// The same flag may mean something else to other commands.
+const rows = [...shared].map(([row, names], _, all) => {
+  const alike = all.filter(([other]) => other.split('`')[1] === row.split('`')[1]);
+  return alike.length > 1 ? row.replace(' |', ` of ${names.join(', ')} |`) : row;
+});
+const table = ['## Shared options\n', '| option | meaning |', '|---|---|', ...rows, ''];
 const text = [HEAD, ...own, ...table].join('\n');
 if (process.argv.includes('--print')) process.stdout.write(text);
 else writeFileSync(`${root}/docs/commands.md`, text);

@@ -114,7 +114,6 @@ function smokeBench() {
   const types = ['--types', 'F16,Q4_K,IQ3_XXS'];
   const beside = existsSync(oracle) ? ['--oracle', oracle] : [];
   runOrExit(join(programs, 'bench'), ['--smoke', ...types, ...beside]);
-  runOrExit(join(programs, 'bench-forward'), ['--smoke']);
 }
 
 /** The check program itself, each set against the scalar one. */

@@ -119,7 +119,7 @@ test('a hub that stores nothing of it is planned from as well', { tags: 'long' }
     });
     const weights = repository.files.filter(({ path }) => path.endsWith('.safetensors'));
     expect(sum(weights.map(({ bytes }) => bytes))).toBeGreaterThan(2 * PARAMETERS);
-    // Of the weights no more than headers, which a first leaf of each file holds.
+    // Of the weights no more than headers, which a first fragment of each file holds.
     expect(sum(weights.map(({ path }) => hub.served.get(path) ?? 0))).toBeLessThanOrEqual(
       weights.length * 2 ** 20,
     );

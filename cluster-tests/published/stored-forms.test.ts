@@ -67,9 +67,14 @@ test.each(['qwen35', 'gpt-oss'])(
       sha256,
     });
     for (const [index, { group, extents }] of plan.tasks.entries()) {
-      const leaves = group.ranges.map(() => [new Uint8Array(32)]);
+      const fragments = group.ranges.map(() => [new Uint8Array(32)]);
       const wanted = extents.map((_, at) => at);
-      const lease = leaseOf(plan, index, wanted, { run: '', sources: [], assemblers: [], leaves });
+      const lease = leaseOf(plan, index, wanted, {
+        run: '',
+        sources: [],
+        assemblers: [],
+        fragments,
+      });
       expect(readLease(lease, sha256).group).toEqual(group);
       const form = { ...lease.form, isOdd: !lease.form?.isOdd };
       expect(() => readLease({ ...lease, form }, sha256)).toThrow(BadLease);

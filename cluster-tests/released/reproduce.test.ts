@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openDurableFolders } from '../../daemon/adapters/disk/durable-files.ts';
 import { openFinishedFiles } from '../../daemon/adapters/disk/finished-files.ts';
-import { DiskLeafStore } from '../../daemon/adapters/disk/leaf-store.ts';
+import { DiskFragmentStore } from '../../daemon/adapters/disk/fragment-store.ts';
 import { LogFile } from '../../daemon/adapters/disk/log-file.ts';
 import { openRunRecords } from '../../daemon/adapters/disk/run-records.ts';
 import { loadForward } from '../../daemon/adapters/native/forward.ts';
@@ -68,7 +68,7 @@ async function reproduce(selfTests: SelfTests): Promise<RunEvent[]> {
       multiplicationsPerSecond: async () => 1,
       measurements: openDurableFolders(join(data, 'measurements')),
       finished: openFinishedFiles(join(data, 'matrices')),
-      store: await DiskLeafStore.open(join(data, 'leaves'), 1e9),
+      store: await DiskFragmentStore.open(join(data, 'leaves'), 1e9),
       cacheBytes: 0,
       drawNumber: () => 1,
     },

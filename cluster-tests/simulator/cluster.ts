@@ -18,8 +18,8 @@ import { buildsOf, type WorldBuild } from './builds.ts';
 import { coordinate, hold, kernelsOf, type Life, type Plant, type Pool } from './daemons.ts';
 import type { Dice } from './dice.ts';
 import { type DiskWitness, FalseDisk } from './false-disk.ts';
+import { FragmentDisk } from './false-fragment-store.ts';
 import type { KernelSpeed } from './false-kernels.ts';
-import { LeafDisk } from './false-leaf-store.ts';
 import { FalseNetwork, peerIdOf, peerOf } from './false-network.ts';
 import { falseSource } from './false-source.ts';
 import { keptFiles, stepOf } from './kept-files.ts';
@@ -145,7 +145,7 @@ export class Cluster {
     const disk = this.#watchedDisk(index, name);
     const { speed, offer } =
       this.#measuring?.inventMachine(isCoordinator) ?? this.#inventMachine(name, isCoordinator);
-    const leaves = new LeafDisk(this.#dice, offer.diskBytes);
+    const fragments = new FragmentDisk(this.#dice, offer.diskBytes);
     // What is repeated is leased beside the rest, and waits at its worker until there is memory.
     const memoryBytes = this.#scenario.repeats > 0 ? Number.POSITIVE_INFINITY : offer.ramBytes;
     if (!isCoordinator) this.#leases.addWorker(name, memoryBytes);
@@ -159,14 +159,14 @@ export class Cluster {
         ...(far?.machine === index && { link: () => far.link }),
       };
       const life: Life = {
-        ...{ process, build, disk, leaves, offer, machine: index },
+        ...{ process, build, disk, fragments, offer, machine: index },
         network: this.#network.join(process, named),
         speed: { ...speed, salt: build.salt + (damaged === index ? DAMAGED_SALT : 0) },
       };
       if (isCoordinator) await this.#coordinate(life);
       else this.#held.set(process, await this.#hold(life));
     };
-    return new Machine({ world: this.#world, name, network: this.#network, disk, leaves, live });
+    return new Machine({ world: this.#world, name, network: this.#network, disk, fragments, live });
   }
 
   /** A machine is upgraded when it is down for the first time, or when all is calm. */
@@ -349,7 +349,7 @@ export class Cluster {
         break;
       case 'full disk':
         machine.disk.trouble.fullUntilMs = this.#world.nowMs + what.forMs;
-        machine.leaves.fullUntilMs = this.#world.nowMs + what.forMs;
+        machine.fragments.fullUntilMs = this.#world.nowMs + what.forMs;
         break;
       case 'interrupt':
         this.#world.tell(() => `${COORDINATOR} is interrupted`);
@@ -363,7 +363,7 @@ export class Cluster {
     for (const [index, machine] of this.#machines.entries()) {
       machine.disk.trouble.badWrites = 0;
       machine.disk.trouble.fullUntilMs = 0;
-      machine.leaves.fullUntilMs = 0;
+      machine.fragments.fullUntilMs = 0;
       if (machine.process !== undefined) machine.process.stalledUntilMs = 0;
       if (this.#scenario.older !== undefined && machine.deaths === 0) machine.kill();
       // The one that was to die stays away.
@@ -380,7 +380,7 @@ export class Cluster {
       throw new Violation(`${process.name} still holds ${held()} calls of a run that ended`);
     }
     // Where the end was heard, the copies of the source are deleted as well.
-    const left = this.#machines.find(({ leaves }) => leaves.bytes > 0);
+    const left = this.#machines.find(({ fragments }) => fragments.bytes > 0);
     if (this.#scenario.kind === 'calm' && left !== undefined) {
       throw new Violation(`${left.name} still has source bytes of a run that ended`);
     }
@@ -392,14 +392,15 @@ export class Cluster {
     if (!this.#account.isComplete(places.map(({ name }) => name))) {
       throw new Violation('the run says it is done, and it is not');
     }
-    for (const { name, leaves } of this.#machines) {
-      if (leaves.bytesPeak > leaves.bytesMax) throw new Violation(`${name} kept too many leaves`);
+    for (const { name, fragments } of this.#machines) {
+      if (fragments.bytesPeak > fragments.bytesMax)
+        throw new Violation(`${name} kept too many fragments`);
     }
     // What a machine takes with it that assembles is made again.
     if (kind === 'troubled' || (kind === 'one death' && outputs !== undefined)) return;
     const repeated = this.#leases.repeatedWithoutNeed();
     if (repeated.length > 0) throw new Violation(`leased again without need: ${repeated}`);
-    if (this.#machines.some(({ leaves }) => leaves.refusals > 0)) {
+    if (this.#machines.some(({ fragments }) => fragments.refusals > 0)) {
       throw new Violation('a worker was given more source than it has room for');
     }
     // Layers are measured by several machines, each of which has their weights.

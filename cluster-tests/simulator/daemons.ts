@@ -8,8 +8,8 @@ import { Works } from '../../daemon/adapters/network/works.ts';
 import type { Plan } from '../../daemon/core/plan/plan.ts';
 import type {
   DurableFiles,
+  FragmentStore,
   Kernels,
-  LeafStore,
   Links,
   Network,
   Source,
@@ -37,10 +37,10 @@ import { Worker, type WorkerParts } from '../../daemon/roles/worker/worker.ts';
 import type { Hello } from '../../proto/peer-messages.ts';
 import type { WorldBuild } from './builds.ts';
 import type { FalseDisk } from './false-disk.ts';
+import type { FragmentDisk } from './false-fragment-store.ts';
 import { falseHeldOutputs } from './false-held-outputs.ts';
 import { falseHasher } from './false-hub.ts';
 import { falseKernels, type KernelSpeed } from './false-kernels.ts';
-import type { LeafDisk } from './false-leaf-store.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 import type { Process } from './world.ts';
 
@@ -52,7 +52,7 @@ export interface Life {
   readonly build: WorldBuild;
   readonly network: Links;
   readonly disk: FalseDisk;
-  readonly leaves: LeafDisk;
+  readonly fragments: FragmentDisk;
   readonly speed: KernelSpeed;
   readonly offer: Pick<Hello, 'threads' | 'ramBytes' | 'diskBytes' | 'bytesPerSecond'>;
 }
@@ -66,7 +66,7 @@ export interface CoordinatorPorts<Wire = Network> {
 }
 
 export interface HolderPorts extends CoordinatorPorts<Links> {
-  readonly store: LeafStore;
+  readonly store: FragmentStore;
 }
 
 /** Where a planted bug gets between the roles and their world; without one, nowhere. */
@@ -102,8 +102,8 @@ interface QuantizeParts extends CoordinatorPorts {
   readonly plant: Plant;
 }
 
-export function kernelsOf({ process, speed, leaves }: Life): OwnKernels {
-  return { ...falseKernels(process, speed), sha256Pieces: falseHasher(process, leaves) };
+export function kernelsOf({ process, speed, fragments }: Life): OwnKernels {
+  return { ...falseKernels(process, speed), sha256Pieces: falseHasher(process, fragments) };
 }
 
 /** A run that quantizes, from the opening of its outputs until they are sealed. */
@@ -134,7 +134,7 @@ export async function coordinate(
     const coordinator = new Coordinator({
       ...{ plan, source, kernels, assemblers, outputBytes, progress, clock, onSealed, onNotice },
       ...(repeats.share > 0 && { repeats }),
-      ...(measured && { holds: measured.holds, leaves: measured.leaves }),
+      ...(measured && { holds: measured.holds, fragments: measured.fragments }),
       proof: measured?.chains && new SourceProof(plan, measured.chains),
       offer: offerOf(offer),
       maker: new TaskMaker(kernels),
@@ -188,9 +188,13 @@ export interface StageTools extends Pick<WorkerParts, 'openForward' | 'cacheByte
 
 /** One `quantd join`; it ends with its process. @returns how many calls it works on */
 export async function hold(life: Life, { plant, plan, stages }: HoldParts): Promise<() => number> {
-  const { process, leaves, disk, offer } = life;
+  const { process, fragments, disk, offer } = life;
   const { clock } = process;
-  const own = { network: life.network, kernels: kernelsOf(life), store: leaves.openFor(process) };
+  const own = {
+    network: life.network,
+    kernels: kernelsOf(life),
+    store: fragments.openFor(process),
+  };
   const ports = { ...plant.holder(own), clock, sha256, memoryBytes: offer.ramBytes };
   const { openOrigin = () => Promise.reject(new Error('no way to a hub')) } = stages ?? {};
   const origins = new OriginPieces({ ...ports, hasher: ports.kernels, openOrigin });
@@ -205,7 +209,7 @@ export async function hold(life: Life, { plant, plan, stages }: HoldParts): Prom
     origins,
     sign,
     outputs: falseHeldOutputs(disk, process, plan ? runIdOf(plan) : ''),
-    disk: leaves.offeredTo(process),
+    disk: fragments.offeredTo(process),
   });
   const works = new Works(ports.network, clock, worker.methods);
   await worker.start();

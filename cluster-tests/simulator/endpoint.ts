@@ -10,7 +10,7 @@ import { exitCodes, FaultError, type FaultKind } from '../../proto/fault.ts';
 import { decodePeerMessage, encodePeerMessage } from '../../proto/peer-codec.ts';
 import {
   type BlobName,
-  LEAF_BYTES,
+  FRAGMENT_BYTES,
   type PeerId,
   type PeerMessage,
   type SumsHeld,
@@ -180,9 +180,9 @@ export class Endpoint implements Links {
     assert(blob.bytes === into.length, 'the room for a blob has its length');
     // A run has one signal for all its pulls.
     setMaxListeners(0, signal);
-    for (let at = 0; at < into.length; at += LEAF_BYTES) {
-      const room = into.subarray(at, Math.min(into.length, at + LEAF_BYTES));
-      await this.#pullBlock(sources, blob, at, room, digests?.[at / LEAF_BYTES], signal);
+    for (let at = 0; at < into.length; at += FRAGMENT_BYTES) {
+      const room = into.subarray(at, Math.min(into.length, at + FRAGMENT_BYTES));
+      await this.#pullBlock(sources, blob, at, room, digests?.[at / FRAGMENT_BYTES], signal);
     }
   }
 

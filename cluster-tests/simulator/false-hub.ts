@@ -12,7 +12,7 @@ import type { OriginReader, PieceHasher } from '../../daemon/roles/proof/origin-
 import { assert } from '../../proto/assert.ts';
 import type { SourceOrigin } from '../../proto/peer-messages.ts';
 import { hashInPieces } from '../hub/chain-hash.ts';
-import type { LeafDisk } from './false-leaf-store.ts';
+import type { FragmentDisk } from './false-fragment-store.ts';
 import type { Process, World } from './world.ts';
 
 const ORIGIN: SourceOrigin = {
@@ -75,7 +75,7 @@ export class FalseHub {
 }
 
 /** Hashes what lies in the store of a machine. */
-export function falseHasher(process: Process, { runs }: LeafDisk): PieceHasher['sha256Pieces'] {
+export function falseHasher(process: Process, { runs }: FragmentDisk): PieceHasher['sha256Pieces'] {
   return ({ path, pieces, chain }) =>
     process.later(1, 'sha256 pieces', () => {
       const [run = '', key = ''] = path.split('/');

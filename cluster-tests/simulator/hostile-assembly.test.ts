@@ -18,9 +18,9 @@ import { Outputs } from '../../daemon/roles/worker/outputs.ts';
 import type { Assemble, BlobName, MemberRole, Request, Result } from '../../proto/peer-messages.ts';
 import { diceOf } from './dice.ts';
 import { FalseDisk, unwatched } from './false-disk.ts';
+import { FragmentDisk } from './false-fragment-store.ts';
 import { falseHeldOutputs } from './false-held-outputs.ts';
 import { falseKernels } from './false-kernels.ts';
-import { LeafDisk } from './false-leaf-store.ts';
 import { FalseNetwork, peerIdOf, peerOf } from './false-network.ts';
 import { keptFiles } from './kept-files.ts';
 import { sha256 } from './sha256.ts';
@@ -94,7 +94,7 @@ async function speakTo(
     clock: member.process.clock,
     sha256,
     outputs: { ...falseHeldOutputs(disk, member.process, RUN), ...outputs },
-    disk: new LeafDisk(world.dice, offer.diskBytes).offeredTo(member.process),
+    disk: new FragmentDisk(world.dice, offer.diskBytes).offeredTo(member.process),
     own: () => undefined,
   });
   new Works(member.network, member.process.clock, worker.methods);

@@ -15,7 +15,7 @@ import { buildsOf } from './builds.ts';
 import { hold, nothingPlanted } from './daemons.ts';
 import { diceOf } from './dice.ts';
 import { FalseDisk, unwatched } from './false-disk.ts';
-import { LeafDisk } from './false-leaf-store.ts';
+import { FragmentDisk } from './false-fragment-store.ts';
 import { FalseNetwork, peerIdOf, peerOf } from './false-network.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 import { Process, World } from './world.ts';
@@ -41,12 +41,12 @@ function leaseFor(assemblers: readonly string[]): Lease {
   const fileDigests = new Map([['w', sha256Hex(content)]]);
   const outputs = [{ file: 'w.gguf', types, layout }];
   const plan = planRun({ tensors: [tensor], outputs, fileDigests, sha256 });
-  const leaves = [[sha256(content)]];
+  const fragments = [[sha256(content)]];
   return leaseOf(plan, 0, [0] as TaskExtentIndex[], {
     run: RUN,
     sources: [COORDINATOR],
     assemblers,
-    leaves,
+    fragments,
   });
 }
 
@@ -58,11 +58,11 @@ test('blocks go to the machines that the latest copy of the lease names', async 
     network.join(new Process(world, name), peerOf(name, role, offer));
   const process = new Process(world, MEMBER);
   const own = network.join(process, peerOf(MEMBER, 'worker', offer));
-  const leaves = new LeafDisk(world.dice, offer.diskBytes);
+  const fragments = new FragmentDisk(world.dice, offer.diskBytes);
   const speed = { leastMs: 1, bytesPerMs: 1000 };
   const disk = new FalseDisk(world.dice, unwatched, nothing);
   const build = buildsOf(undefined).newest;
-  const life = { ...{ process, leaves, disk, speed, offer, build }, machine: 1, network: own };
+  const life = { ...{ process, fragments, disk, speed, offer, build }, machine: 1, network: own };
   void hold(life, { plant: nothingPlanted });
   const coordinator = join(COORDINATOR, 'coordinator');
   const heard: PeerMessage[] = [];

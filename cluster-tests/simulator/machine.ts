@@ -6,7 +6,7 @@
 
 import type { PeerId } from '../../proto/peer-messages.ts';
 import type { FalseDisk } from './false-disk.ts';
-import type { LeafDisk } from './false-leaf-store.ts';
+import type { FragmentDisk } from './false-fragment-store.ts';
 import type { FalseNetwork } from './false-network.ts';
 import { Process, type World } from './world.ts';
 
@@ -15,7 +15,7 @@ interface MachineParts {
   readonly name: PeerId;
   readonly network: FalseNetwork;
   readonly disk: FalseDisk;
-  readonly leaves: LeafDisk;
+  readonly fragments: FragmentDisk;
   /** What a daemon of this machine does from its start on; never settles in a dead process. */
   readonly live: (process: Process) => Promise<void>;
 }
@@ -23,7 +23,7 @@ interface MachineParts {
 export class Machine {
   readonly name: PeerId;
   readonly disk: FalseDisk;
-  readonly leaves: LeafDisk;
+  readonly fragments: FragmentDisk;
   process: Process | undefined;
   /** How often its processes were ended from outside. */
   deaths = 0;
@@ -33,7 +33,7 @@ export class Machine {
     this.#parts = parts;
     this.name = parts.name;
     this.disk = parts.disk;
-    this.leaves = parts.leaves;
+    this.fragments = parts.fragments;
   }
 
   get isAlive(): boolean {
@@ -67,7 +67,7 @@ export class Machine {
     if (!this.#end('loses power')) return;
     const { network, name } = this.#parts;
     this.disk.cut();
-    this.leaves.cut();
+    this.fragments.cut();
     for (const link of network.linksOf(name)) network.disconnect(link, true);
   }
 

@@ -89,7 +89,7 @@ export class Measuring {
   }
 
   /** What the machine measures with; the coordinator as well. */
-  toolsOf({ process, leaves, machine, build }: Life): StageTools {
+  toolsOf({ process, fragments, machine, build }: Life): StageTools {
     const { badAt, chunkMs, slow, isStreamed, hub } = this.#scenario;
     return {
       cacheBytes: isStreamed ? 0 : MEMORY_BYTES,
@@ -105,7 +105,7 @@ export class Measuring {
           fileOf: (path) => {
             if (path.startsWith(SOURCE)) return this.#model.files.get(path.slice(SOURCE.length));
             const [run = '', key = ''] = path.split('/');
-            return leaves.runs.get(run)?.get(key);
+            return fragments.runs.get(run)?.get(key);
           },
           isBad: (layer, chunk) => {
             const number = layerNumber(layer);
@@ -184,7 +184,7 @@ export class Measuring {
   }
 
   #ports(life: Life, { network, kernels }: CoordinatorPorts): MeasurePorts {
-    const { process, build, leaves, offer } = life;
+    const { process, build, fragments, offer } = life;
     const { chunks, workers } = this.#scenario;
     return {
       openFile: async () => ({
@@ -207,7 +207,7 @@ export class Measuring {
       multiplicationsPerSecond: async () => offer.bytesPerSecond,
       measurements: this.#kept.openFor(process, build),
       finished: { find: async () => undefined, keep: async () => undefined },
-      store: leaves.openFor(process),
+      store: fragments.openFor(process),
       drawNumber: () => this.#world.dice.between(0, 2 ** 31 - 1),
     };
   }

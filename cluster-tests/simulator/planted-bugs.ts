@@ -7,7 +7,7 @@
  */
 
 import type { ConnectedPeer, Links, NetworkListener } from '../../daemon/ports.ts';
-import { leafKey } from '../../daemon/roles/proof/leaf-digests.ts';
+import { fragmentKey } from '../../daemon/roles/proof/fragment-digests.ts';
 import type { PeerMessage } from '../../proto/peer-messages.ts';
 import { type HolderPorts, nothingPlanted, type OwnKernels, type Plant } from './daemons.ts';
 import { calmNetwork, type NetworkTrouble } from './false-network.ts';
@@ -264,7 +264,7 @@ function deafToBreaks(network: Links): Links {
 
 function trustStore({ network, kernels, store }: HolderPorts): HolderPorts {
   const trust = new Trust(kernels);
-  const leaves = new Map<string, readonly Uint8Array[]>();
+  const fragments = new Map<string, readonly Uint8Array[]>();
   return {
     kernels: trust.kernels,
     network: {
@@ -273,7 +273,7 @@ function trustStore({ network, kernels, store }: HolderPorts): HolderPorts {
         listenTo(network, listener, (message) => {
           if (message.kind !== 'call' || message.request.kind !== 'lease') return message;
           for (const piece of message.request.pieces)
-            leaves.set(leafKey(sha256, piece), piece.leaves);
+            fragments.set(fragmentKey(sha256, piece), piece.fragments);
           return message;
         }),
     },
@@ -283,8 +283,8 @@ function trustStore({ network, kernels, store }: HolderPorts): HolderPorts {
       },
       read: async (run, key, into) => {
         const isThere = await store.read(run, key, into);
-        // The models of these seeds have one leaf a piece.
-        if (isThere) trust.believe(into, leaves.get(key)?.[0]);
+        // The models of these seeds have one fragment a piece.
+        if (isThere) trust.believe(into, fragments.get(key)?.[0]);
         return isThere;
       },
       readPart: (run, key, offset, into) => store.readPart(run, key, offset, into),

@@ -184,19 +184,19 @@ export class Cluster implements LocalCluster {
     const { hello, mdns, offer } = this.#options;
     const peer = this.#membership.self;
     return {
-      ...viewCluster(this.#membership, this.#meeting.bell !== undefined),
+      ...viewCluster(this.#membership, this.#meeting.waiting !== undefined),
       // The coordinator has removed it already, but nobody else has.
       ...(this.#isLeaving && { state: 'member' }),
       name: hello.name,
       fingerprint: this.#fingerprintOf(peer),
-      listens: (this.#clusterNode.node ?? this.#meeting.bell?.node)?.addresses() ?? [],
+      listens: (this.#clusterNode.node ?? this.#meeting.waiting?.node)?.addresses() ?? [],
       mdns,
       members: viewMembers(this.#membership, this.#network.peers(), { peer, hello }, (member) => ({
         addresses: this.#addressesOf(member),
         ...this.#absences.of(member),
       })),
       nearby: this.#meeting.machines().map(viewNearby),
-      offers: (this.#meeting.bell?.doorbell.offers() ?? []).map(viewNearby),
+      offers: (this.#meeting.waiting?.lobby.offers() ?? []).map(viewNearby),
       ...(offer?.view && { package: offer.view }),
       trouble: this.#trouble,
     };

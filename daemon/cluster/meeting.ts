@@ -4,7 +4,7 @@
  *   coordinator: browse, offerWords ──▶ machines that wait ──▶ approve ──▶ a token for each
  *   the other:   wait ──▶ coordinators that offer ──▶ approve ──▶ member
  *
- * Read next: roles/membership/nearby.ts and doorbell.ts, the messages between the two.
+ * Read next: roles/membership/nearby.ts and lobby.ts, the messages between the two.
  */
 
 import type { Approved } from '../../proto/cluster.ts';
@@ -18,13 +18,13 @@ import { clusterFaults } from '../core/membership/faults.ts';
 import { decodeToken, type InviteToken } from '../core/membership/token.ts';
 import type { Clock } from '../ports.ts';
 import type { Admission } from '../roles/membership/admission.ts';
-import { chooseByName, Doorbell } from '../roles/membership/doorbell.ts';
 import { adoptAnswer, checkInvite, joinRequest } from '../roles/membership/joining.ts';
+import { chooseByName, Lobby } from '../roles/membership/lobby.ts';
 import type { Membership } from '../roles/membership/membership.ts';
 import { APPROVAL_TTL_MS, Nearby } from '../roles/membership/nearby.ts';
 import type { NodeBasis, StartNode } from './cluster-node.ts';
 import { listenFaults } from './listen-faults.ts';
-import { openBrowser, openDoorbell } from './nearby-nodes.ts';
+import { openBrowser, openLobby } from './nearby-nodes.ts';
 import type { Reach } from './reach.ts';
 
 interface MeetingOptions {
@@ -46,10 +46,10 @@ interface MeetingOptions {
   readonly onTrouble: (error: unknown) => void;
 }
 
-interface Bell {
+interface Waiting {
   /** By which it is found; undefined on the own network. */
   readonly words: string | undefined;
-  readonly doorbell: Doorbell;
+  readonly lobby: Lobby;
   readonly node: PeerNode;
   close(): Promise<void>;
 }
@@ -57,15 +57,15 @@ interface Bell {
 export class Meeting {
   readonly #options: MeetingOptions;
   readonly #browsers = new Browsers();
-  #bell: Bell | undefined;
+  #waiting: Waiting | undefined;
 
   constructor(options: MeetingOptions) {
     this.#options = options;
   }
 
   /** Exists while this machine waits for a coordinator. */
-  get bell(): Pick<Bell, 'doorbell' | 'node'> | undefined {
-    return this.#bell;
+  get waiting(): Pick<Waiting, 'lobby' | 'node'> | undefined {
+    return this.#waiting;
   }
 
   machines(): ReturnType<Browsers['machines']> {
@@ -73,7 +73,7 @@ export class Meeting {
   }
 
   async wait(words?: string): Promise<void> {
-    if (this.#bell !== undefined && this.#bell.words === words) return;
+    if (this.#waiting !== undefined && this.#waiting.words === words) return;
     const { membership, clock, hello, reach, internet, basis } = this.#options;
     const isMember = membership.roleOf(membership.self) !== undefined;
     if (isMember) throw new FaultError(clusterFaults.otherCluster);
@@ -90,7 +90,7 @@ export class Meeting {
       },
       failed: (error) => void this.#ringAgain(error, words),
     });
-    const doorbell = new Doorbell({
+    const lobby = new Lobby({
       name: hello.name,
       sha256,
       now: () => clock.now(),
@@ -103,16 +103,16 @@ export class Meeting {
     await this.close();
     const startNode = key === undefined ? this.#options.startNode : this.#options.startMember;
     const options = { startNode, basis, sha256, key };
-    const node = await reach.open((listen) => openDoorbell(options, listen, doorbell));
+    const node = await reach.open((listen) => openLobby(options, listen, lobby));
     const place =
       node
         .addresses()
         .map(plainAddress)
         .find((each) => each && isPlace(each)) ?? '';
     const endMeeting = key && internet.meet(key, { self: node.self, place });
-    this.#bell = {
+    this.#waiting = {
       words,
-      doorbell,
+      lobby,
       node,
       close: async () => {
         await endMeeting?.();
@@ -149,8 +149,8 @@ export class Meeting {
   }
 
   approve(which: string): Approved {
-    if (this.#bell !== undefined) {
-      const { name, fingerprint } = this.#bell.doorbell.approve(which);
+    if (this.#waiting !== undefined) {
+      const { name, fingerprint } = this.#waiting.lobby.approve(which);
       return { name, fingerprint, isOneSided: false };
     }
     const { name, fingerprint } = this.#browsers.approve(which);
@@ -158,9 +158,9 @@ export class Meeting {
   }
 
   async close(): Promise<void> {
-    const bell = this.#bell;
-    this.#bell = undefined;
-    await bell?.close();
+    const waiting = this.#waiting;
+    this.#waiting = undefined;
+    await waiting?.close();
     await this.#browsers.close();
   }
 

@@ -1,7 +1,7 @@
 /**
  * Nearby nodes: the node of a machine that waits for an invite, and the node that looks for such machines.
  *
- *   openDoorbell ── mDNS, a key that everybody knows ──▶ openBrowser
+ *   openLobby ── mDNS, a key that everybody knows ──▶ openBrowser
  *
  * Neither belongs to a cluster: both have a single protocol, for strangers.
  */
@@ -9,11 +9,11 @@
 import type { PeerNode } from '../adapters/network/peer-node.ts';
 import type { Sha256 } from '../core/ids/unit-id.ts';
 import {
-  DOORBELL_PHRASE,
-  DOORBELL_SERVICE,
-  type Doorbell,
+  LOBBY_PHRASE,
+  LOBBY_SERVICE,
+  type Lobby,
   OFFER_PROTOCOL,
-} from '../roles/membership/doorbell.ts';
+} from '../roles/membership/lobby.ts';
 import type { Nearby } from '../roles/membership/nearby.ts';
 import type { NodeBasis, StartNode } from './cluster-node.ts';
 
@@ -26,13 +26,13 @@ interface BellOptions {
 }
 
 /** Announces this machine, and answers everybody who calls. */
-export async function openDoorbell(
+export async function openLobby(
   options: BellOptions,
   listen: readonly string[],
-  doorbell: Doorbell,
+  lobby: Lobby,
 ): Promise<PeerNode> {
   const node = await startBell(options, listen, true);
-  node.answer(OFFER_PROTOCOL, 'strangers', async (from, request) => doorbell.answer(from, request));
+  node.answer(OFFER_PROTOCOL, 'strangers', async (from, request) => lobby.answer(from, request));
   return node;
 }
 
@@ -66,13 +66,13 @@ function startBell(
   listen: readonly string[],
   admits: boolean,
 ): Promise<PeerNode> {
-  const key = own ?? sha256(new TextEncoder().encode(DOORBELL_PHRASE));
+  const key = own ?? sha256(new TextEncoder().encode(LOBBY_PHRASE));
   return startNode({
     ...basis,
     networkKeys: [{ epoch: 0, key }],
     listen,
     mdns: own === undefined,
-    serviceTag: DOORBELL_SERVICE,
+    serviceTag: LOBBY_SERVICE,
     roleOf: () => undefined,
     admitsStrangers: () => admits,
   });

@@ -9,7 +9,7 @@
 import { lstat, readdir, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { HeldItem } from '../../../proto/held-data.ts';
-import type { HeldData, LeafStore } from '../../ports.ts';
+import type { FragmentStore, HeldData } from '../../ports.ts';
 import { namesIn } from './file-access.ts';
 import { isFolderInUse } from './folders-in-use.ts';
 
@@ -24,7 +24,7 @@ const QUIET_SECONDS = 3600;
 /** @param store counts the files that it has for others, if there is one */
 export function openHeldData(
   directory: string,
-  store?: Pick<LeafStore, 'drop'> | undefined,
+  store?: Pick<FragmentStore, 'drop'> | undefined,
 ): HeldData {
   return {
     list: async (idleSecondsMin = 0) => {

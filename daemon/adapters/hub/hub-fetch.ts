@@ -3,11 +3,11 @@
  *
  *   HubRepository ──▶ fetchFiles ──▶ HubStore   (read next: hub-store.ts)
  *
- * Memory: one leaf for each connection, whatever the size of the files.
+ * Memory: one fragment for each connection, whatever the size of the files.
  */
 
 import { setMaxListeners } from 'node:events';
-import { LEAF_BYTES } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
 import type { HubFile } from './hub-file.ts';
 import type { HubRange, HubRepository } from './hub-repository.ts';
 import type { HubStore } from './hub-store.ts';
@@ -15,7 +15,7 @@ import type { HubStore } from './hub-store.ts';
 // One connection rarely fills a fast line, and hubs refuse many.
 const CONNECTIONS = 6;
 // Large enough to need few requests, small enough that the last ones end together.
-const RANGE_BYTES_MAX: number = 32 * LEAF_BYTES;
+const RANGE_BYTES_MAX: number = 32 * FRAGMENT_BYTES;
 
 export interface FetchOptions {
   /** Called with the number of new bytes on the disk. */
@@ -67,7 +67,7 @@ export async function fetchFiles(
   if (failures.length > 0) throw failures[0];
 }
 
-/** Downloads one range of whole leaves. */
+/** Downloads one range of whole fragments. */
 export async function fetchRange(
   repository: HubRepository,
   store: HubStore,
@@ -75,19 +75,19 @@ export async function fetchRange(
   range: HubRange,
   { onBytes, signal }: FetchOptions,
 ): Promise<void> {
-  const buffer = new Uint8Array(Math.min(LEAF_BYTES, range.bytes));
+  const buffer = new Uint8Array(Math.min(FRAGMENT_BYTES, range.bytes));
   const end = range.offset + range.bytes;
   let start = range.offset;
   let filled = 0;
   const take = async (part: Uint8Array): Promise<void> => {
     for (let taken = 0; taken < part.length; ) {
-      const leafBytes = Math.min(LEAF_BYTES, end - start);
-      const piece = part.subarray(taken, taken + leafBytes - filled);
+      const fragmentBytes = Math.min(FRAGMENT_BYTES, end - start);
+      const piece = part.subarray(taken, taken + fragmentBytes - filled);
       buffer.set(piece, filled);
       taken += piece.length;
       filled += piece.length;
-      if (filled < leafBytes) continue;
-      await store.writeLeaf(file, start / LEAF_BYTES, buffer.subarray(0, filled));
+      if (filled < fragmentBytes) continue;
+      await store.writeFragment(file, start / FRAGMENT_BYTES, buffer.subarray(0, filled));
       onBytes(filled);
       start += filled;
       filled = 0;

@@ -39,7 +39,7 @@ function pattern(bytes: number, seed: number): Uint8Array {
   return content;
 }
 
-// A leaf and a bit, several leaves: every kind of border.
+// A fragment and a bit, several fragments: every kind of border.
 const contents = {
   '.gitattributes': '*.safetensors filter=lfs',
   'config.json': CONFIG,
@@ -273,7 +273,9 @@ describe('the address of a file', () => {
 
 describe('trouble that passes', () => {
   const cases: Record<string, TroubleCase> = {
-    'a connection that breaks in a leaf': { trouble: { kind: 'close', afterBytes: MIB + 70_000 } },
+    'a connection that breaks in a fragment': {
+      trouble: { kind: 'close', afterBytes: MIB + 70_000 },
+    },
     'one that breaks before the first byte': { trouble: { kind: 'close', afterBytes: 0 } },
     'more breaks than attempts in a row, each a bit further': {
       trouble: { kind: 'close', afterBytes: 300_000 },
@@ -343,7 +345,7 @@ describe('trouble that passes', () => {
   });
 });
 
-test('any run of troubles that pass ends in the bytes, and no leaf is asked for twice', async () => {
+test('any run of troubles that pass ends in the bytes, and no fragment is asked for twice', async () => {
   const passing = fc.oneof(
     fc.record({ kind: fc.constant('close' as const), afterBytes: fc.nat(2 * MIB) }),
     fc.record({ kind: fc.constant('status' as const), status: fc.constantFrom(403, 429, 503) }),

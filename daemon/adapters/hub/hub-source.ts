@@ -4,7 +4,7 @@
  *   org/name@revision ──▶ openHubSource ──▶ Source (ports.ts) at one commit
  *
  * Small files are downloaded whole, and compared with their digest before use. Of
- * tensor files only the leaves with headers are downloaded at first. When there is a plan,
+ * tensor files only the fragments with headers are downloaded at first. When there is a plan,
  * `fetch` downloads the rest of the files that it needs, and compares each with its digest. No
  * byte is downloaded twice, even after an interruption. Read next: hub-store.ts, hub-repository.ts.
  */
@@ -13,7 +13,7 @@ import { dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import type { HubName } from '../../../proto/hub-name.ts';
 import { Mutex } from '../../../proto/mutex.ts';
-import { LEAF_BYTES } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
 import type { RemoteFiles, Source, SourceEntry } from '../../ports.ts';
 import {
   isPartOf,
@@ -123,7 +123,7 @@ class HubSource implements Source {
     // Headers are read before there is a plan; the plan's download compares the whole file.
     const isTensorFile = TENSOR_FILE.test(file);
     if (isTensorFile && !(await this.#store.isWhole(entry))) {
-      await this.#turns.run(() => this.#readLeaves(entry, offset, into, signal));
+      await this.#turns.run(() => this.#readFragments(entry, offset, into, signal));
       return;
     }
     if (!isTensorFile && !this.#verified.has(entry)) {
@@ -144,12 +144,12 @@ class HubSource implements Source {
       await (await this.#whole()).read(file, offset, into, signal);
       return;
     }
-    const first = Math.floor(offset / LEAF_BYTES);
-    const last = Math.ceil((offset + into.length) / LEAF_BYTES) - 1;
+    const first = Math.floor(offset / FRAGMENT_BYTES);
+    const last = Math.ceil((offset + into.length) / FRAGMENT_BYTES) - 1;
     const isKept = await this.#turns.run(async () => {
       let isHere = true;
-      for (let leaf = first; isHere && leaf <= last; leaf++) {
-        isHere = await this.#store.hasLeaf(entry, leaf);
+      for (let fragment = first; isHere && fragment <= last; fragment++) {
+        isHere = await this.#store.hasFragment(entry, fragment);
       }
       if (isHere) await this.#store.readPart(entry, offset, into);
       await this.#store.release(entry);
@@ -203,21 +203,21 @@ class HubSource implements Source {
     this.#local = undefined;
   }
 
-  /** Downloads the needed leaves of an incomplete tensor file, and stores them. */
-  async #readLeaves(
+  /** Downloads the needed fragments of an incomplete tensor file, and stores them. */
+  async #readFragments(
     file: HubFile,
     offset: number,
     into: Uint8Array,
     signal: AbortSignal | undefined,
   ): Promise<void> {
-    const first = Math.floor(offset / LEAF_BYTES);
-    const end = Math.ceil((offset + into.length) / LEAF_BYTES);
+    const first = Math.floor(offset / FRAGMENT_BYTES);
+    const end = Math.ceil((offset + into.length) / FRAGMENT_BYTES);
     try {
-      for (let leaf = first; leaf < end; leaf++) {
-        const offset = leaf * LEAF_BYTES;
-        while (leaf < end && !(await this.#store.hasLeaf(file, leaf))) leaf++;
+      for (let fragment = first; fragment < end; fragment++) {
+        const offset = fragment * FRAGMENT_BYTES;
+        while (fragment < end && !(await this.#store.hasFragment(file, fragment))) fragment++;
         // One request for all that are missing side by side.
-        const bytes = Math.min(leaf * LEAF_BYTES, file.bytes) - offset;
+        const bytes = Math.min(fragment * FRAGMENT_BYTES, file.bytes) - offset;
         const options = { onBytes: () => undefined, signal };
         if (bytes > 0) {
           await fetchRange(this.#repository, this.#store, file, { offset, bytes }, options);
@@ -232,7 +232,7 @@ class HubSource implements Source {
   async #missingBytes(wanted: readonly string[]): Promise<number> {
     let bytes = 0;
     for (const file of wanted.map((name) => this.#file(name))) {
-      const ranges = await this.#store.missing(file, LEAF_BYTES);
+      const ranges = await this.#store.missing(file, FRAGMENT_BYTES);
       bytes += ranges.reduce((sum, range) => sum + range.bytes, 0);
       await this.#store.release(file);
     }

@@ -1,11 +1,11 @@
 /**
- * Hub store: the downloaded files of one commit on this machine's disk, leaf by leaf.
+ * Hub store: the downloaded files of one commit on this machine's disk, fragment by fragment.
  *
- *   leaves ──▶ parts/<file>.part + parts/<file>.leaves ──▶ complete and verified ──▶ files/<file>
+ *   fragments ──▶ parts/<file>.part + parts/<file>.leaves ──▶ complete and verified ──▶ files/<file>
  *
  * A file moves to `files` only when its digest is that of the repository. The list of finished
- * leaves has one number a line, and is written after the leaves are synced: if a crash tears its
- * end off, those leaves are downloaded again. Read next: hub-source.ts.
+ * fragments has one number a line, and is written after the fragments are synced: if a crash tears its
+ * end off, those fragments are downloaded again. Read next: hub-source.ts.
  */
 
 import { createReadStream } from 'node:fs';
@@ -24,7 +24,7 @@ import {
 import { dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import { Mutex } from '../../../proto/mutex.ts';
-import { LEAF_BYTES } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
 import { codeOf, systemFault, systemFaults } from '../../../proto/system-faults.ts';
 import { fill, freeBytes, sizeOf } from '../disk/file-access.ts';
 import { releaseFolder, takeFolder } from '../disk/folders-in-use.ts';
@@ -35,10 +35,10 @@ import { hubFaults } from './hub-faults.ts';
 import type { HubFile } from './hub-file.ts';
 import type { HubRange } from './hub-repository.ts';
 
-// The most leaves that are downloaded again after a crash, and the longest time.
-const COMMIT_LEAVES = 64;
+// The most fragments that are downloaded again after a crash, and the longest time.
+const COMMIT_FRAGMENTS = 64;
 const COMMIT_MS = 2_000;
-// The limit of a list of leaves: that of a file of 16 TiB, one number a line.
+// The limit of a list of fragments: that of a file of 16 TiB, one number a line.
 const LIST_BYTES_MAX = 256 << 20;
 // Room for the system and for journals, as core/estimate/fit.ts reserves it for outputs.
 const RESERVE_BYTES = 64 << 20;
@@ -102,27 +102,27 @@ export class HubStore {
     return found?.isSymbolicLink() === true;
   }
 
-  /** The missing parts of a file, in ranges of whole leaves. */
+  /** The missing parts of a file, in ranges of whole fragments. */
   async missing(file: HubFile, bytesMax: number): Promise<HubRange[]> {
     return (await this.isWhole(file)) ? [] : (await this.#part(file)).missing(bytesMax);
   }
 
-  async hasLeaf(file: HubFile, leaf: number): Promise<boolean> {
-    return (await this.#part(file)).has(leaf);
+  async hasFragment(file: HubFile, fragment: number): Promise<boolean> {
+    return (await this.#part(file)).has(fragment);
   }
 
-  /** @param bytes of one leaf; the buffer is free again when the promise has resolved */
-  async writeLeaf(file: HubFile, leaf: number, bytes: Uint8Array): Promise<void> {
-    await (await this.#part(file)).write(leaf, bytes);
+  /** @param bytes of one fragment; the buffer is free again when the promise has resolved */
+  async writeFragment(file: HubFile, fragment: number, bytes: Uint8Array): Promise<void> {
+    await (await this.#part(file)).write(fragment, bytes);
   }
 
-  /** Reads bytes of stored leaves. */
+  /** Reads bytes of stored fragments. */
   async readPart(file: HubFile, offset: number, into: Uint8Array): Promise<void> {
     await (await this.#part(file)).read(offset, into);
   }
 
   /**
-   * Verifies a file whose leaves are all here, and gives it its name.
+   * Verifies a file whose fragments are all here, and gives it its name.
    * @throws FaultError QD-2514 if it differs; then it is deleted
    */
   async finish(file: HubFile, signal?: AbortSignal): Promise<void> {
@@ -221,7 +221,7 @@ class PartFile {
   readonly #file: HubFile;
   readonly #data: FileHandle;
   readonly #list: FileHandle;
-  readonly #leaves: Set<number>;
+  readonly #fragments: Set<number>;
   #listBytes: number;
   #unsaid: number[] = [];
   #committedMs: number = performance.now();
@@ -238,13 +238,15 @@ class PartFile {
     const list = await open(listPath, isSame ? 'r+' : 'w+', 0o600);
     await list.truncate(whole.length);
     if (!isSame) await list.write(head, 0);
-    const leafCount = Math.ceil(file.bytes / LEAF_BYTES);
+    const fragmentCount = Math.ceil(file.bytes / FRAGMENT_BYTES);
     const numbers = whole.slice(head.length).split('\n').filter(Boolean).map(Number);
-    const leaves = new Set(numbers.filter((leaf) => Number.isInteger(leaf) && leaf < leafCount));
+    const fragments = new Set(
+      numbers.filter((fragment) => Number.isInteger(fragment) && fragment < fragmentCount),
+    );
     const { size } = await data.stat();
-    const isThere = (leaf: number): boolean => leafEnd(file, leaf) <= size;
+    const isThere = (fragment: number): boolean => fragmentEnd(file, fragment) <= size;
     const opened = { path, listPath, data, list, listBytes: whole.length };
-    return new PartFile(file, opened, new Set([...leaves].filter(isThere)));
+    return new PartFile(file, opened, new Set([...fragments].filter(isThere)));
   }
 
   constructor(
@@ -256,7 +258,7 @@ class PartFile {
       readonly list: FileHandle;
       readonly listBytes: number;
     },
-    leaves: Set<number>,
+    fragments: Set<number>,
   ) {
     this.#file = file;
     this.path = opened.path;
@@ -264,19 +266,19 @@ class PartFile {
     this.#data = opened.data;
     this.#list = opened.list;
     this.#listBytes = opened.listBytes;
-    this.#leaves = leaves;
+    this.#fragments = fragments;
   }
 
-  has(leaf: number): boolean {
-    return this.#leaves.has(leaf);
+  has(fragment: number): boolean {
+    return this.#fragments.has(fragment);
   }
 
   missing(bytesMax: number): HubRange[] {
     const ranges: HubRange[] = [];
-    for (let offset = 0; offset < this.#file.bytes; offset += LEAF_BYTES) {
-      const leaf = offset / LEAF_BYTES;
-      if (this.#leaves.has(leaf)) continue;
-      const bytes = leafEnd(this.#file, leaf) - offset;
+    for (let offset = 0; offset < this.#file.bytes; offset += FRAGMENT_BYTES) {
+      const fragment = offset / FRAGMENT_BYTES;
+      if (this.#fragments.has(fragment)) continue;
+      const bytes = fragmentEnd(this.#file, fragment) - offset;
       const last = ranges.at(-1);
       if (
         last !== undefined &&
@@ -289,14 +291,14 @@ class PartFile {
     return ranges;
   }
 
-  async write(leaf: number, bytes: Uint8Array): Promise<void> {
+  async write(fragment: number, bytes: Uint8Array): Promise<void> {
     await stored(this.#file.file, async () => {
-      await this.#data.write(bytes, 0, bytes.length, leaf * LEAF_BYTES);
+      await this.#data.write(bytes, 0, bytes.length, fragment * FRAGMENT_BYTES);
     });
-    this.#leaves.add(leaf);
-    this.#unsaid.push(leaf);
+    this.#fragments.add(fragment);
+    this.#unsaid.push(fragment);
     const isDue = performance.now() - this.#committedMs >= COMMIT_MS;
-    if (isDue || this.#unsaid.length >= COMMIT_LEAVES) await this.commit();
+    if (isDue || this.#unsaid.length >= COMMIT_FRAGMENTS) await this.commit();
   }
 
   async read(offset: number, into: Uint8Array): Promise<void> {
@@ -304,19 +306,19 @@ class PartFile {
     throw new FaultError(hubFaults.storeFailed, { file: this.#file.file, why: 'it ends early' });
   }
 
-  /** Makes the written leaves durable, then lists them. */
+  /** Makes the written fragments durable, then lists them. */
   commit(): Promise<void> {
     return this.#commits.run(() => this.#commit());
   }
 
   async #commit(): Promise<void> {
-    const leaves = this.#unsaid;
-    if (leaves.length === 0) return;
+    const fragments = this.#unsaid;
+    if (fragments.length === 0) return;
     this.#unsaid = [];
     this.#committedMs = performance.now();
     await stored(this.#file.file, async () => {
       await this.#data.datasync();
-      const lines = `${leaves.join('\n')}\n`;
+      const lines = `${fragments.join('\n')}\n`;
       await this.#list.write(lines, this.#listBytes);
       this.#listBytes += lines.length;
       await this.#list.datasync();
@@ -330,8 +332,8 @@ class PartFile {
   }
 }
 
-function leafEnd({ bytes }: HubFile, leaf: number): number {
-  return Math.min(bytes, (leaf + 1) * LEAF_BYTES);
+function fragmentEnd({ bytes }: HubFile, fragment: number): number {
+  return Math.min(bytes, (fragment + 1) * FRAGMENT_BYTES);
 }
 
 async function readList(path: string): Promise<string> {

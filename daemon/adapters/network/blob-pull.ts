@@ -9,7 +9,7 @@
 
 import { setMaxListeners } from 'node:events';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import { type BlobName, LEAF_BYTES, type PeerId } from '../../../proto/peer-messages.ts';
+import { type BlobName, FRAGMENT_BYTES, type PeerId } from '../../../proto/peer-messages.ts';
 import { BLOCKS_ASKED_MAX } from './block-limits.ts';
 import type { BlockStream } from './block-stream.ts';
 import type { BlockStreamPool } from './block-stream-pool.ts';
@@ -70,7 +70,7 @@ class Pull {
       barrenStreams: 0,
       lost: undefined,
     }));
-    this.#left = Math.ceil(options.blob.bytes / LEAF_BYTES);
+    this.#left = Math.ceil(options.blob.bytes / FRAGMENT_BYTES);
     this.#waiting = Array.from({ length: this.#left }, (_, index) => index).reverse();
   }
 
@@ -142,8 +142,8 @@ class Pull {
 
   async #fetch(stream: BlockStream, source: Source, block: number): Promise<boolean> {
     const { blob, into, digests, sha256, refused } = this.#options;
-    const offset = block * LEAF_BYTES;
-    const bytes = Math.min(LEAF_BYTES, blob.bytes - offset);
+    const offset = block * FRAGMENT_BYTES;
+    const bytes = Math.min(FRAGMENT_BYTES, blob.bytes - offset);
     const place = into.subarray(offset, offset + bytes);
     const known = digests?.[block];
     const isDigestKnown = known !== undefined;

@@ -18,7 +18,7 @@ import {
   madeNode,
   until,
 } from '../../../cluster-tests/made-nodes.ts';
-import { type BlobName, LEAF_BYTES } from '../../../proto/peer-messages.ts';
+import { type BlobName, FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
 import type { PeerNode } from './peer-node.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quantd-bundle-'));
@@ -98,7 +98,7 @@ test('a node from a bundle pulls, gives and answers', async () => {
   node.network.listen({ message: (_, { kind }) => heard.push(kind) });
   node.network.send(peer, { kind: 'release', id: 0 });
   await until(() => heard.length === 1);
-  const into = new Uint8Array(5 * LEAF_BYTES + 1).fill(7);
+  const into = new Uint8Array(5 * FRAGMENT_BYTES + 1).fill(7);
   await node.network.pull([peer], blobOf(into.length), into, {
     signal: new AbortController().signal,
   });
@@ -110,12 +110,12 @@ test('a process that is killed in the middle of pulls and messages is only gone'
   const gone: string[] = [];
   node.network.listen({ disconnected: (who) => gone.push(who) });
   const controller = new AbortController();
-  const into = new Uint8Array(64 * LEAF_BYTES);
+  const into = new Uint8Array(64 * FRAGMENT_BYTES);
   const pulls = Array.from({ length: 3 }, () =>
     node.network.pull([peer], blobOf(into.length), into, { signal: controller.signal }),
   );
   const ended = Promise.allSettled(pulls);
-  await until(() => (node.counters().receivedBytes.get(peer) ?? 0) > 4 * LEAF_BYTES);
+  await until(() => (node.counters().receivedBytes.get(peer) ?? 0) > 4 * FRAGMENT_BYTES);
   const records = [new Uint8Array(2000)];
   for (let count = 0; count < 100; count++) {
     node.network.send(peer, { kind: 'members', records });

@@ -19,7 +19,7 @@ import {
   encodePeerMessage,
   FRAME_BYTES_MAX,
 } from '../../../proto/peer-codec.ts';
-import { LEAF_BYTES, type PeerMessage } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES, type PeerMessage } from '../../../proto/peer-messages.ts';
 import type { PeerNode } from './peer-node.ts';
 
 const CONTROL = '/quantd/control/1';
@@ -179,10 +179,10 @@ describe('on the streams of blocks', () => {
           kind: 'extent',
           run: '0'.repeat(32),
           unit: '0'.repeat(64),
-          bytes: 64 * LEAF_BYTES,
+          bytes: 64 * FRAGMENT_BYTES,
         },
         offset,
-        bytes: LEAF_BYTES,
+        bytes: FRAGMENT_BYTES,
         isDigestKnown: false,
       }),
     );
@@ -218,7 +218,7 @@ describe('on the streams of blocks', () => {
       },
     });
     const stream = await open(met, BLOCKS);
-    for (let block = 0; block < 20; block++) stream.send(request(block * LEAF_BYTES));
+    for (let block = 0; block < 20; block++) stream.send(request(block * FRAGMENT_BYTES));
     await until(() => stream.status === 'reset');
     expect(read).toBeLessThanOrEqual(4);
     expect(met.target.network.peers()).toHaveLength(1);
@@ -261,7 +261,7 @@ describe('on the streams of blocks', () => {
       const stream = await open(met, BLOCKS);
       streams.push(stream);
       stream.pause();
-      for (let block = 0; block < 4; block++) stream.send(request(block * LEAF_BYTES));
+      for (let block = 0; block < 4; block++) stream.send(request(block * FRAGMENT_BYTES));
     }
     await pause(700);
     expect(read).toBe(32);
@@ -269,7 +269,7 @@ describe('on the streams of blocks', () => {
     // What the window takes counts as answered, and it is never opened again: four blocks in it and
     // four ahead are all that there is a way to ask for.
     for (const stream of streams) {
-      for (let block = 4; block < 12; block++) stream.send(request(block * LEAF_BYTES));
+      for (let block = 4; block < 12; block++) stream.send(request(block * FRAGMENT_BYTES));
     }
     await until(() => streams.every(({ status }) => status === 'reset'));
     expect(read).toBeLessThanOrEqual(64);

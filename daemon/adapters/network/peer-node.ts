@@ -13,7 +13,7 @@ import { multiaddr } from '@multiformats/multiaddr';
 import { assert } from '../../../proto/assert.ts';
 import {
   type BlobName,
-  LEAF_BYTES,
+  FRAGMENT_BYTES,
   type PeerId,
   type PeerMessage,
   type SumsHeld,
@@ -268,7 +268,7 @@ export class PeerNode {
         { digests, signal }: { digests?: readonly Uint8Array[]; signal: AbortSignal },
       ) => {
         assert(into.length === blob.bytes, 'the memory has the length of the blob');
-        const blocks = Math.ceil(blob.bytes / LEAF_BYTES);
+        const blocks = Math.ceil(blob.bytes / FRAGMENT_BYTES);
         assert(digests === undefined || digests.length === blocks, 'each block has its digest');
         await pullBlob({
           pool: this.#pool,

@@ -9,7 +9,7 @@ import {
   until,
 } from '../../../cluster-tests/made-nodes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { type BlobName, LEAF_BYTES } from '../../../proto/peer-messages.ts';
+import { type BlobName, FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
 import type { BlobProvider } from '../../ports.ts';
 import { BlockStream } from './block-stream.ts';
 import type { PeerNode } from './peer-node.ts';
@@ -42,10 +42,10 @@ const blobOf = (bytes: number): BlobName => ({
 });
 
 async function digestsOf(blob: Uint8Array): Promise<Uint8Array[]> {
-  const blocks = Math.ceil(blob.length / LEAF_BYTES);
+  const blocks = Math.ceil(blob.length / FRAGMENT_BYTES);
   return Promise.all(
     Array.from({ length: blocks }, (_, index) =>
-      sha256(blob.subarray(index * LEAF_BYTES, (index + 1) * LEAF_BYTES)),
+      sha256(blob.subarray(index * FRAGMENT_BYTES, (index + 1) * FRAGMENT_BYTES)),
     ),
   );
 }
@@ -68,7 +68,7 @@ describe('a blob comes whole', () => {
     const [first, second] = await star(2);
     if (second === undefined) throw new Error('a second node');
     const opened = vi.spyOn(BlockStream, 'open');
-    const blob = randomBytes(20 * LEAF_BYTES + 12_345);
+    const blob = randomBytes(20 * FRAGMENT_BYTES + 12_345);
     const sent: number[] = [];
     second.network.serve({
       ...serving(blob),
@@ -96,20 +96,22 @@ describe('a blob comes whole', () => {
 
   test('from several at once, each giving a part', async () => {
     const [first, ...others] = await star(4);
-    const blob = randomBytes(24 * LEAF_BYTES);
+    const blob = randomBytes(24 * FRAGMENT_BYTES);
     for (const other of others) other.network.serve(serving(blob));
     const into = new Uint8Array(blob.length);
     const sources = others.map(({ self }) => self);
     await first.network.pull(sources, blobOf(blob.length), into, { signal: never });
     expect(Buffer.compare(into, blob)).toBe(0);
     const { receivedBytes } = first.counters();
-    expect(sources.filter((peer) => (receivedBytes.get(peer) ?? 0) > LEAF_BYTES)).toEqual(sources);
+    expect(sources.filter((peer) => (receivedBytes.get(peer) ?? 0) > FRAGMENT_BYTES)).toEqual(
+      sources,
+    );
   });
 
   test('many pulls at a time', async () => {
     const [first, second] = await star(2);
     if (second === undefined) throw new Error('a second node');
-    const blob = randomBytes(2 * LEAF_BYTES + 1);
+    const blob = randomBytes(2 * FRAGMENT_BYTES + 1);
     second.network.serve(serving(blob));
     const pulls = Array.from({ length: 30 }, async () => {
       const into = new Uint8Array(blob.length);
@@ -124,7 +126,7 @@ describe('a source that is wrong', () => {
   test('a spoiled block comes from the other one, and is counted', async () => {
     const [first, liar, honest] = await star(3);
     if (!liar || !honest) throw new Error('three nodes');
-    const blob = randomBytes(8 * LEAF_BYTES);
+    const blob = randomBytes(8 * FRAGMENT_BYTES);
     liar.network.serve(
       spoiling(blob, (bytes) => {
         bytes[5] = (bytes[5] ?? 0) ^ 1;
@@ -145,7 +147,7 @@ describe('a source that is wrong', () => {
   test('if all sources are wrong, the pull fails and names them', async () => {
     const [first, liar, empty] = await star(3);
     if (!liar || !empty) throw new Error('three nodes');
-    const blob = randomBytes(2 * LEAF_BYTES);
+    const blob = randomBytes(2 * FRAGMENT_BYTES);
     liar.network.serve(spoiling(blob, (bytes) => bytes.fill(0)));
     const pull = first.network.pull(
       [liar.self, empty.self],
@@ -169,7 +171,7 @@ describe('a source that is wrong', () => {
   test('a provider that throws ends its stream, not the node', async () => {
     const [first, broken, honest] = await star(3);
     if (!broken || !honest) throw new Error('three nodes');
-    const blob = randomBytes(6 * LEAF_BYTES);
+    const blob = randomBytes(6 * FRAGMENT_BYTES);
     broken.network.serve(
       spoiling(blob, () => {
         throw new Error('the disk is gone');
@@ -188,7 +190,7 @@ describe('a source that goes away', () => {
   test('the other one finishes what it began', async () => {
     const [first, dying, staying] = await star(3);
     if (!dying || !staying) throw new Error('three nodes');
-    const blob = randomBytes(16 * LEAF_BYTES);
+    const blob = randomBytes(16 * FRAGMENT_BYTES);
     let served = 0;
     dying.network.serve(
       spoiling(blob, (bytes) => {
@@ -222,7 +224,7 @@ describe('a source that goes away', () => {
     if (address === undefined) throw new Error('the second node listens');
     first.keep(b.peer, [address]);
     await connected(first, b.peer);
-    const blob = randomBytes(12 * LEAF_BYTES);
+    const blob = randomBytes(12 * FRAGMENT_BYTES);
     const asked: number[] = [];
     let stopped: Promise<void> | undefined;
     second.network.serve(
@@ -254,7 +256,7 @@ describe('a source that goes away', () => {
   test('an aborted pull leaves the memory alone', async () => {
     const [first, second] = await star(2);
     if (second === undefined) throw new Error('a second node');
-    const blob = randomBytes(16 * LEAF_BYTES);
+    const blob = randomBytes(16 * FRAGMENT_BYTES);
     const controller = new AbortController();
     let served = 0;
     second.network.serve(

@@ -14,7 +14,7 @@ export interface KeyPair {
 }
 
 /** An encrypted stream to the holder of a key: open, data, drain, end, error, close. */
-export interface HoleSocket extends EventEmitter {
+export interface DhtSocket extends EventEmitter {
   readonly rawStream: { readonly remoteHost: string; readonly remotePort: number } | null;
   readonly remotePublicKey: Buffer;
   readonly destroying: boolean;
@@ -25,7 +25,7 @@ export interface HoleSocket extends EventEmitter {
   destroy(error?: Error): void;
 }
 
-export interface HoleServer {
+export interface DhtServer {
   /** The nodes that know this machine; empty if no node has answered. */
   readonly relayAddresses: readonly object[];
   listen(keyPair: KeyPair): Promise<unknown>;
@@ -44,15 +44,15 @@ export interface Directory {
       /** Called when both routers are known; whether to go on. */
       readonly holepunch?: () => boolean;
     },
-  ): HoleSocket;
+  ): DhtSocket;
   createServer(
     options: {
       /** Whether a caller is refused without an answer. */
       readonly firewall: (caller: Buffer) => boolean;
       readonly reusableSocket: boolean;
     },
-    accept: (socket: HoleSocket) => void,
-  ): HoleServer;
+    accept: (socket: DhtSocket) => void,
+  ): DhtServer;
   destroy(options?: { force: boolean }): Promise<void>;
 }
 
@@ -74,7 +74,7 @@ interface Discovery {
 }
 
 interface Swarm extends EventEmitter {
-  readonly connections: ReadonlySet<HoleSocket>;
+  readonly connections: ReadonlySet<DhtSocket>;
   join(topic: Buffer, sides: { server: boolean; client: boolean }): Discovery;
   /** Also destroys its directory. */
   destroy(options: { force: boolean }): Promise<void>;
@@ -87,13 +87,13 @@ export type Hyperswarm = new (options: {
   readonly firewall: (key: Buffer) => boolean;
 }) => Swarm;
 
-export interface HolePackages {
+export interface DhtPackages {
   readonly hyperdht: Hyperdht;
   readonly hyperswarm: Hyperswarm;
 }
 
 /** Nothing of them is in memory before. @throws FaultError `notHere` */
-export async function loadHyperdht(): Promise<HolePackages> {
+export async function loadHyperdht(): Promise<DhtPackages> {
   try {
     const { default: hyperdht } = await import('hyperdht');
     const { default: hyperswarm } = await import('hyperswarm');

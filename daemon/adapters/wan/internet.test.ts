@@ -10,7 +10,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { makeDirectory, type TestDirectory } from '../../../cluster-tests/directory.ts';
 import { connected, madeIdentities, madeKey, madeNode } from '../../../cluster-tests/made-nodes.ts';
 import { pullFromPlaced } from '../../../cluster-tests/placed-nodes.ts';
-import { type HoleSocket, loadHyperdht } from './hyperdht.ts';
+import { type DhtSocket, loadHyperdht } from './hyperdht.ts';
 import { Internet, type InternetOptions } from './internet.ts';
 import { callerSeed } from './place.ts';
 
@@ -106,7 +106,7 @@ test('who has no network key gets no connection and no address, and who has it m
     ...{ ephemeral: true, randomPunchInterval: 5000 },
   });
   const [, key = ''] = /\/hole\/([0-9a-f]+)/.exec(node.addresses()[0] ?? '') ?? [];
-  const call = (keyPair: ReturnType<typeof Hyperdht.keyPair>): HoleSocket =>
+  const call = (keyPair: ReturnType<typeof Hyperdht.keyPair>): DhtSocket =>
     caller.connect(Buffer.from(key, 'hex'), { keyPair, reusableSocket: false });
   try {
     const refused = call(Hyperdht.keyPair(callerSeed(madeKey(2))));

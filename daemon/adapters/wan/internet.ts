@@ -11,11 +11,11 @@ import { lookup } from 'node:dns/promises';
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { NodeOptions } from '../network/peer-node.ts';
+import { DhtTransport } from './dht-transport.ts';
 import { wanFaults } from './faults.ts';
-import { HoleTransport } from './hole-transport.ts';
 import {
+  type DhtPackages,
   type Directory,
-  type HolePackages,
   type Hyperdht,
   type KeyPair,
   loadHyperdht,
@@ -47,7 +47,7 @@ interface Expecting {
   readonly found: (peer: string, place: string) => void;
 }
 
-interface Open extends HolePackages {
+interface Open extends DhtPackages {
   readonly directory: Directory;
   readonly nodes: readonly string[];
   /** See Punches. */
@@ -120,7 +120,7 @@ export class Internet {
       listen: options.listen.length > 0 ? [...options.listen, place] : [],
       transports: [
         ({ logger }) =>
-          new HoleTransport(
+          new DhtTransport(
             {
               directory,
               punches,

@@ -5,7 +5,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { makeDirectory, type TestDirectory } from '../../../cluster-tests/directory.ts';
-import { type Directory, type HoleSocket, loadHyperdht } from './hyperdht.ts';
+import { type DhtSocket, type Directory, loadHyperdht } from './hyperdht.ts';
 import { expectOthers, sayPlace } from './meeting.ts';
 import { topicOf } from './place.ts';
 
@@ -31,7 +31,7 @@ test('words lead to who has told them, and a stranger at their topic is not call
   const stranger = new hyperswarm({
     ...{ dht: open(), keyPair: hyperdht.keyPair(new Uint8Array(32).fill(1)), firewall },
   });
-  stranger.on('connection', (socket: HoleSocket) => socket.on('error', () => undefined));
+  stranger.on('connection', (socket: DhtSocket) => socket.on('error', () => undefined));
   const parts = { hyperdht, hyperswarm, key };
   const ends = [(): Promise<void> => stranger.destroy({ force: true })];
   try {

@@ -7,7 +7,7 @@
  * that follow from the words. What is told here is checked later, by the Noise between the two nodes.
  */
 
-import type { Directory, HoleSocket, Hyperdht, Hyperswarm } from './hyperdht.ts';
+import type { DhtSocket, Directory, Hyperdht, Hyperswarm } from './hyperdht.ts';
 import { callerSeed, hostSeed, topicOf } from './place.ts';
 
 // A peer id and the address in the directory.
@@ -36,7 +36,7 @@ export function expectOthers(
   const { publicKey } = hyperdht.keyPair(callerSeed(key));
   const keyPair = hyperdht.keyPair(hostSeed(key));
   const swarm = new hyperswarm({ dht, keyPair, firewall: (caller) => !publicKey.equals(caller) });
-  swarm.on('connection', (socket: HoleSocket) => {
+  swarm.on('connection', (socket: DhtSocket) => {
     let text = '';
     socket.on('error', () => undefined);
     socket.on('data', (data: Uint8Array) => {
@@ -65,7 +65,7 @@ export function sayPlace(
     // A failure does not matter: the next search replaces this one.
     if (swarm.connections.size === 0) discovery.refresh().catch(() => undefined);
   }, LOOK_AGAIN_MS);
-  swarm.on('connection', (socket: HoleSocket) => {
+  swarm.on('connection', (socket: DhtSocket) => {
     socket.on('error', () => undefined);
     socket.write(Buffer.from(`${self} ${place}\n`));
   });

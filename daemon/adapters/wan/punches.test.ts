@@ -2,7 +2,7 @@
 
 import { EventEmitter } from 'node:events';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import type { HoleSocket } from './hyperdht.ts';
+import type { DhtSocket } from './hyperdht.ts';
 import { Punches } from './punches.ts';
 
 beforeEach(() => {
@@ -18,7 +18,7 @@ function makeCalls(ends: readonly ('busy' | 'shut' | 'open')[]): {
   count(): number;
 } {
   let count = 0;
-  const connect = (_: string, __: boolean, onBegun: () => void): HoleSocket => {
+  const connect = (_: string, __: boolean, onBegun: () => void): DhtSocket => {
     const socket = Object.assign(new EventEmitter(), { destroy: () => undefined });
     const end = ends[count++];
     if (end === 'busy') onBegun();
@@ -26,7 +26,7 @@ function makeCalls(ends: readonly ('busy' | 'shut' | 'open')[]): {
       if (end === 'open') socket.emit('open');
       else socket.emit('error', new Error(end));
     }, 100);
-    return socket as unknown as HoleSocket;
+    return socket as unknown as DhtSocket;
   };
   return { punches: new Punches({ connect, known: new Set() }), count: () => count };
 }

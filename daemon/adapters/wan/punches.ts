@@ -6,7 +6,7 @@
  * If a router gives each packet another port, hole punching may take half a minute; a dial has seconds.
  */
 
-import type { HoleSocket } from './hyperdht.ts';
+import type { DhtSocket } from './hyperdht.ts';
 
 /** With one such router it takes up to 35 s. */
 const PUNCH_MS_MAX = 60_000;
@@ -23,24 +23,24 @@ interface PunchParts {
    * @param isReusable uses the way that an earlier connection has opened, and leaves it open for later ones
    * @param onBegun called if both routers allow a way, before it is opened
    */
-  readonly connect: (key: string, isReusable: boolean, onBegun: () => void) => HoleSocket;
+  readonly connect: (key: string, isReusable: boolean, onBegun: () => void) => DhtSocket;
   /** Places that were reached before, by this node or an earlier one of the same directory. */
   readonly known: Set<string>;
 }
 
 export class Punches {
   readonly #parts: PunchParts;
-  readonly #open = new Map<string, Promise<HoleSocket>>();
+  readonly #open = new Map<string, Promise<DhtSocket>>();
 
   constructor(parts: PunchParts) {
     this.#parts = parts;
   }
 
   /** The stream belongs to the caller alone. @throws the directory's error, or the reason of the signal */
-  async take(key: string, signal: AbortSignal): Promise<HoleSocket> {
+  async take(key: string, signal: AbortSignal): Promise<DhtSocket> {
     signal.throwIfAborted();
     const punch = this.#open.get(key) ?? this.#begin(key);
-    const socket = await new Promise<HoleSocket>((resolve, reject) => {
+    const socket = await new Promise<DhtSocket>((resolve, reject) => {
       const stop = (): void => reject(signal.reason);
       signal.addEventListener('abort', stop, { once: true });
       punch.then(resolve, reject).finally(() => signal.removeEventListener('abort', stop));
@@ -50,7 +50,7 @@ export class Punches {
     return socket;
   }
 
-  #begin(key: string): Promise<HoleSocket> {
+  #begin(key: string): Promise<DhtSocket> {
     const punch = this.#punch(key);
     const forget = (): void => {
       if (this.#open.get(key) === punch) this.#open.delete(key);
@@ -65,7 +65,7 @@ export class Punches {
     return punch;
   }
 
-  async #punch(key: string): Promise<HoleSocket> {
+  async #punch(key: string): Promise<DhtSocket> {
     const { connect, known } = this.#parts;
     const isKnown = known.delete(key);
     const former = isKnown
@@ -80,7 +80,7 @@ export class Punches {
   }
 
   /** The other machine may be opening a way for somebody else. */
-  async #openWhenFree(key: string, isReusable: boolean): Promise<HoleSocket> {
+  async #openWhenFree(key: string, isReusable: boolean): Promise<DhtSocket> {
     const endMs = performance.now() + PUNCH_MS_MAX;
     for (;;) {
       let begunMs = Number.NEGATIVE_INFINITY;
@@ -100,7 +100,7 @@ export class Punches {
   }
 }
 
-function opened(socket: HoleSocket, milliseconds: number): Promise<HoleSocket> {
+function opened(socket: DhtSocket, milliseconds: number): Promise<DhtSocket> {
   return new Promise((resolve, reject) => {
     const late = setTimeout(() => socket.destroy(new Error('no way was found')), milliseconds);
     socket.once('open', () => {

@@ -14,11 +14,11 @@ import type { ImportanceMatrix, MatrixEntry } from './importance-matrix.ts';
 import { numberBytes, readNumbers } from './weights.ts';
 
 /** The events of a measurement that a release writes into its card. */
-export type ToldOfMatrix = Extract<RunEvent, { type: 'coverage' | 'perplexity' }>;
+export type MatrixEvent = Extract<RunEvent, { type: 'coverage' | 'perplexity' }>;
 
 export interface FinishedMatrix {
   readonly matrix: Omit<ImportanceMatrix, 'datasets'>;
-  readonly told: readonly ToldOfMatrix[];
+  readonly told: readonly MatrixEvent[];
 }
 
 interface Head extends Omit<FinishedMatrix['matrix'], 'entries'> {

@@ -8,7 +8,7 @@
  */
 
 import { assert } from '../../../proto/assert.ts';
-import { LEAF_BYTES } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { TensorName, Weight } from '../models/forward.ts';
 import { cutRowGroups, scalingOf, sourceRowBytes, tensorRows } from '../models/row-groups.ts';
@@ -84,9 +84,9 @@ function inTurn(
   return pieces;
 }
 
-/** How many leaves a piece has, the last one shorter. */
-export function leavesOf({ bytes }: Pick<LayerPiece, 'bytes'>): number {
-  return Math.ceil(bytes / LEAF_BYTES);
+/** How many fragments a piece has, the last one shorter. */
+export function fragmentsOf({ bytes }: Pick<LayerPiece, 'bytes'>): number {
+  return Math.ceil(bytes / FRAGMENT_BYTES);
 }
 
 /** Source bytes of some weights; a piece that two tensors share counts once. */

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { mostOf } from '../../../proto/peer-codec.ts';
-import { LEAF_BYTES, type Lease, type SourcePiece } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES, type Lease, type SourcePiece } from '../../../proto/peer-messages.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { TaskExtentIndex } from './extent-list.ts';
@@ -51,9 +51,9 @@ function samplePlan(columns: number, rows: number, slices: number): Plan {
   });
 }
 
-// No piece is longer than a leaf.
-const leaves = Array.from({ length: 8 }, () => [new Uint8Array(32)]);
-const terms = { run: '0'.repeat(32), sources: ['p'], assemblers: ['q'], leaves };
+// No piece is longer than a fragment.
+const fragments = Array.from({ length: 8 }, () => [new Uint8Array(32)]);
+const terms = { run: '0'.repeat(32), sources: ['p'], assemblers: ['q'], fragments };
 
 test('a lease names no more machines with outputs than a message may', () => {
   const assemblers = Array.from(
@@ -153,9 +153,9 @@ test('so is one for numbers of eight bits, whose factors go with every row group
   });
   expect(plan.tasks.map(({ group }) => group.ranges.at(-1))).toEqual([factors, factors, factors]);
   for (const [index, task] of plan.tasks.entries()) {
-    const leavesOf = ({ bytes }: { readonly bytes: number }): Uint8Array[] =>
-      Array.from({ length: Math.ceil(bytes / LEAF_BYTES) }, () => new Uint8Array(32));
-    const leased = { ...terms, leaves: task.group.ranges.map(leavesOf) };
+    const fragmentsOf = ({ bytes }: { readonly bytes: number }): Uint8Array[] =>
+      Array.from({ length: Math.ceil(bytes / FRAGMENT_BYTES) }, () => new Uint8Array(32));
+    const leased = { ...terms, fragments: task.group.ranges.map(fragmentsOf) };
     const sent = leaseOf(plan, index, [0 as TaskExtentIndex], leased);
     const read = readLease(sent, sha256);
     expect(read.group).toEqual(task.group);
@@ -189,8 +189,11 @@ test.each<[string, Partial<Lease>]>([
   ['a type that is none', { element: 'toString' }],
   ['rows that are no whole blocks', { element: 'Q4_K', shape: [100, 4, 2] }],
   ['fewer source bytes than the rows have', { pieces: [] }],
-  ['a leaf too few', changed(() => ({ leaves: [] }))],
-  ['a leaf too many', changed(({ leaves }) => ({ leaves: [...leaves, ...leaves] }))],
+  ['a fragment too few', changed(() => ({ fragments: [] }))],
+  [
+    'a fragment too many',
+    changed(({ fragments }) => ({ fragments: [...fragments, ...fragments] })),
+  ],
   ['a piece that ends above 2^53', changed(() => ({ offset: Number.MAX_SAFE_INTEGER }))],
   ['no extents', { extents: [] }],
   ['an extent of another length', { extents: longer }],

@@ -1,7 +1,7 @@
 /**
  * Leased task: a task as it crosses the wire, and back.
  *
- *   Task + leaf digests ──▶ leaseOf ──▶ Lease ──▶ readLease ──▶ Task   (on another machine)
+ *   Task + fragment digests ──▶ leaseOf ──▶ Lease ──▶ readLease ──▶ Task   (on another machine)
  *
  * What arrives is only a claim. The receiver computes the unit ids from the parameters itself, so
  * that no bytes can be made under the id of others, and checks every length that it will allocate.
@@ -9,7 +9,7 @@
 
 import { mostOf } from '../../../proto/peer-codec.ts';
 import {
-  LEAF_BYTES,
+  FRAGMENT_BYTES,
   type Lease,
   type LeasedExtent,
   type PeerId,
@@ -48,9 +48,9 @@ interface LeaseTerms {
   readonly sources: readonly PeerId[];
   /** Machines that may pull the results, other than the coordinator. */
   readonly assemblers: readonly PeerId[];
-  /** For each range of the task's row group the digests of its leaves. */
-  readonly leaves: readonly (readonly Uint8Array[])[];
-  /** The hub from which the peer downloads the ranges: then nobody knows their leaves yet. */
+  /** For each range of the task's row group the digests of its fragments. */
+  readonly fragments: readonly (readonly Uint8Array[])[];
+  /** The hub from which the peer downloads the ranges: then nobody knows their fragments yet. */
   readonly origin?: SourceOrigin;
 }
 
@@ -59,7 +59,7 @@ export function leaseOf(
   plan: Plan,
   index: number,
   wanted: readonly TaskExtentIndex[],
-  { run, sources, assemblers, leaves, origin }: LeaseTerms,
+  { run, sources, assemblers, fragments, origin }: LeaseTerms,
 ): Lease {
   const task = plan.tasks[index];
   if (task === undefined) throw new Error(`the plan has no task ${index}`);
@@ -89,7 +89,7 @@ export function leaseOf(
       fileDigest: digestOf(plan.fileDigests, file),
       offset,
       bytes,
-      leaves: leaves[at] ?? [],
+      fragments: fragments[at] ?? [],
     })),
     sources,
     extents: leased,
@@ -142,11 +142,14 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
     lease.rows * (sourceRowBytes(tensor, columns) + scaleBytes(tensor, columns)) + factors;
   demand(sourceBytes <= SOURCE_BYTES_MAX, 'too many source bytes');
   demand(headRows === undefined || hasWholeHeads(lease, headRows), 'rows that are no whole heads');
-  for (const { offset, bytes, leaves } of lease.pieces) {
+  for (const { offset, bytes, fragments } of lease.pieces) {
     demand(offset <= Number.MAX_SAFE_INTEGER - bytes, 'a piece that ends above 2^53');
-    // A lease with an origin has no leaves for pieces that the worker downloads.
-    const isBare = lease.origin !== undefined && leaves.length === 0;
-    demand(isBare || leaves.length === Math.ceil(bytes / LEAF_BYTES), 'leaves for other bytes');
+    // A lease with an origin has no fragments for pieces that the worker downloads.
+    const isBare = lease.origin !== undefined && fragments.length === 0;
+    demand(
+      isBare || fragments.length === Math.ceil(bytes / FRAGMENT_BYTES),
+      'fragments for other bytes',
+    );
   }
   const found = lease.pieces.reduce((sum, { bytes }) => sum + bytes, 0);
   demand(found === sourceBytes, 'pieces of another length than the rows');

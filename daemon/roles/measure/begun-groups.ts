@@ -10,12 +10,12 @@ import { joinBytes } from '../../../proto/bytes.ts';
 import { DIGEST_BYTES, type RunId } from '../../../proto/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { MeasuredModel } from '../../core/models/measured-model.ts';
-import type { Kernels, LeafStore } from '../../ports.ts';
+import type { FragmentStore, Kernels } from '../../ports.ts';
 import { gather, scatter, stateBytes } from './stage-io.ts';
 import type { StageIo, StageResult, StageRunner, StageTask } from './stage-runner.ts';
 
 export interface BegunPorts {
-  readonly store: LeafStore;
+  readonly store: FragmentStore;
   readonly kernels: Pick<Kernels, 'sha256'>;
   readonly sha256: Sha256;
 }

@@ -14,7 +14,7 @@ import {
   decodeFinished,
   encodeFinished,
   type FinishedMatrix,
-  type ToldOfMatrix,
+  type MatrixEvent,
 } from '../../core/importance/finished-matrix.ts';
 import type { FinishedFiles, Kernels } from '../../ports.ts';
 
@@ -80,6 +80,6 @@ export async function keepChecked(
   await finished.keep(name, joinBytes([digest, body])).catch(() => undefined);
 }
 
-export function isToldOfMatrix(event: RunEvent): event is ToldOfMatrix {
+export function isMatrixEvent(event: RunEvent): event is MatrixEvent {
   return event.type === 'coverage' || event.type === 'perplexity';
 }

@@ -2,12 +2,12 @@
 
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
-import type { Clock, LeafStore } from '../../ports.ts';
+import type { Clock, FragmentStore } from '../../ports.ts';
 import { KeptBlobs } from './kept-blobs.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 
-class Memory implements LeafStore {
+class Memory implements FragmentStore {
   readonly kept = new Map<string, Uint8Array>();
 
   get bytes(): number {

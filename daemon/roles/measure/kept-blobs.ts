@@ -7,7 +7,7 @@
 import type { StateBlob, SumsBlob } from '../../../proto/peer-messages.ts';
 import { Waiters } from '../../../proto/waiters.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
-import type { Clock, LeafStore } from '../../ports.ts';
+import type { Clock, FragmentStore } from '../../ports.ts';
 import { Turns } from '../shared/turns.ts';
 
 export type KeptBlob = StateBlob | SumsBlob;
@@ -16,13 +16,13 @@ export type KeptBlob = StateBlob | SumsBlob;
 const WAIT_MS = 4000;
 
 export class KeptBlobs {
-  readonly #ports: { store: LeafStore; clock: Clock; sha256: Sha256 };
+  readonly #ports: { store: FragmentStore; clock: Clock; sha256: Sha256 };
   /** How many leases have made each: it stays until all have released it. */
   readonly #makers = new Map<string, number>();
   readonly #waiting = new Waiters();
   readonly #turns = new Turns();
 
-  constructor(ports: { store: LeafStore; clock: Clock; sha256: Sha256 }) {
+  constructor(ports: { store: FragmentStore; clock: Clock; sha256: Sha256 }) {
     this.#ports = ports;
   }
 

@@ -7,7 +7,7 @@
 import type { BlobName, PeerId, StateBlob } from '../../../proto/peer-messages.ts';
 import type { BlobProvider, Network } from '../../ports.ts';
 import { partOf } from '../shared/machines.ts';
-import { LayerLeaves } from './layer-leaves.ts';
+import { LayerFragments } from './layer-fragments.ts';
 import type { OwnStage } from './own-stage.ts';
 import type { Measuring } from './prepare-measure.ts';
 import { gather, stateBytes } from './stage-io.ts';
@@ -20,13 +20,15 @@ interface MeasureBlobsParts extends Omit<Measuring, 'front'>, Pick<OwnStage, 'fr
   readonly sourcesFor: (peer: PeerId, state: StateBlob) => readonly PeerId[];
 }
 
-export function measureBlobs(parts: MeasureBlobsParts): BlobProvider & Pick<LayerLeaves, 'allow'> {
+export function measureBlobs(
+  parts: MeasureBlobsParts,
+): BlobProvider & Pick<LayerFragments, 'allow'> {
   const { network, model, front, kept, calibration, sourcesFor } = parts;
-  const leaves = new LayerLeaves(parts);
+  const fragments = new LayerFragments(parts);
   const relay = new StateRelay(network, parts.stop.signal);
   const whole = async (peer: PeerId, blob: BlobName): Promise<Uint8Array | undefined> => {
     if (blob.kind === 'description') return parts.description;
-    if (blob.kind === 'layer-leaves') return await leaves.of(peer, blob.layer);
+    if (blob.kind === 'layer-fragments') return await fragments.of(peer, blob.layer);
     if (blob.kind === 'layer-inputs') return gather(await front.inputs(blob.layer, blob.chunk));
     if (blob.kind !== 'state') return undefined;
     if (stateBytes(model.cuts[blob.boundary] ?? [], model.positions) !== blob.bytes)
@@ -36,11 +38,11 @@ export function measureBlobs(parts: MeasureBlobsParts): BlobProvider & Pick<Laye
     return sources.length === 0 ? undefined : await relay.read(blob, sources);
   };
   return {
-    allow: (lease) => leaves.allow(lease),
+    allow: (lease) => fragments.allow(lease),
     read: async ({ peer }, blob, ...part) => {
       const { chunks, reserve } = calibration;
       if ('chunk' in blob && blob.chunk >= chunks.length + reserve.length) return undefined;
-      if (blob.kind === 'source') return await leaves.readSource(blob, ...part);
+      if (blob.kind === 'source') return await fragments.readSource(blob, ...part);
       const isOwn = blob.kind === 'state' && sourcesFor(peer, blob).includes(network.self);
       return isOwn
         ? await kept.read(blob, ...part)

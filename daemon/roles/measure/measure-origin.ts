@@ -14,9 +14,9 @@ import { type Field, hex, runId } from '../../core/ids/unit-id.ts';
 import { type FilePiece, pieceKey, piecesByFile } from '../../core/plan/file-segments.ts';
 import type { DurableFiles, Network, Source } from '../../ports.ts';
 import { FileChains } from '../proof/file-chains.ts';
-import { LeafDigests } from '../proof/leaf-digests.ts';
+import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { ownPieces, type ProofPorts, segmentsOf, sharedOf } from '../proof/open-proof.ts';
-import { isSameLeaves } from '../proof/origin-pieces.ts';
+import { isSameFragments } from '../proof/origin-pieces.ts';
 import { PieceRecords } from '../proof/piece-records.ts';
 import { recordsId } from './earlier-sums.ts';
 import type { SumsStore } from './sums-store.ts';
@@ -83,10 +83,10 @@ export async function settleSums(wanted: MeasuredPieces, ports: ProofPorts): Pro
   const files = await recordFiles(wanted.id, ports);
   if ((await files.list()).length > 0) {
     const records = await PieceRecords.open(files, ports.sha256, ports.clock);
-    const leaves = new LeafDigests(wanted.source, ports.kernels);
+    const fragments = new FragmentDigests(wanted.source, ports.kernels);
     for (const piece of usedFor(wanted)) {
-      const used = records.get(piece)?.leaves;
-      if (used !== undefined && isSameLeaves(used, await leaves.of(piece))) continue;
+      const used = records.get(piece)?.fragments;
+      if (used !== undefined && isSameFragments(used, await fragments.of(piece))) continue;
       await wanted.store.clear();
       break;
     }

@@ -17,7 +17,7 @@ import {
   type ExpertCounts,
   expertCounts,
 } from '../../core/importance/coverage.ts';
-import type { ToldOfMatrix } from '../../core/importance/finished-matrix.ts';
+import type { MatrixEvent } from '../../core/importance/finished-matrix.ts';
 import { toBinary32 } from '../../core/importance/fixed-point.ts';
 import {
   type ImportanceMatrix,
@@ -31,9 +31,9 @@ import type { MeasuredModel } from '../../core/models/measured-model.ts';
 import { lossStatistic } from '../../core/models/measured-model.ts';
 import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts';
 import type { FileChains } from '../proof/file-chains.ts';
-import { LeafDigests } from '../proof/leaf-digests.ts';
+import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { runFaults } from '../shared/faults.ts';
-import { findFinished, finishedId, isToldOfMatrix, keepFinished } from './finished-matrices.ts';
+import { findFinished, finishedId, isMatrixEvent, keepFinished } from './finished-matrices.ts';
 import { MeasureCoordinator, type MeasureShare } from './measure-coordinator.ts';
 import {
   type BeginningMeasurement,
@@ -61,7 +61,7 @@ export interface Measured {
   readonly shares: readonly MeasureShare[];
   /** The layers whose weights each machine has now. */
   readonly holds: ReadonlyMap<PeerId, ReadonlySet<number>>;
-  readonly leaves: LeafDigests;
+  readonly fragments: FragmentDigests;
   /** The closed chains, if machines have downloaded the weights themselves and outputs follow. */
   readonly chains: FileChains | undefined;
   /** Stores the matrix, and deletes everything that would resume the measurement. */
@@ -94,15 +94,15 @@ export async function measure(
   const others = ports.network?.peers().length ?? 0;
   const room = measuringRoom(prepared.model, calibration.chunks.length, others);
   await request.onBegin?.({ calibration, ...room });
-  const told: ToldOfMatrix[] = [];
+  const told: MatrixEvent[] = [];
   const noting = (event: RunEvent): void => {
-    if (isToldOfMatrix(event)) told.push(event);
+    if (isMatrixEvent(event)) told.push(event);
     report(event);
   };
   const fetching = await openFetching(request, prepared, ports, telling);
   const { source, calibration: options } = request;
-  const leaves = new LeafDigests(source, ports.kernels);
-  const measuring = { ...prepared, ...fetching, source, calibration, options, leaves };
+  const fragments = new FragmentDigests(source, ports.kernels);
+  const measuring = { ...prepared, ...fetching, source, calibration, options, fragments };
   telling.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
   const measured = await measureAll(measuring, ports, { ...telling, report: noting });
   const forget = async (): Promise<void> => {
@@ -118,7 +118,7 @@ export async function measureAll(
   ports: MeasurePorts,
   telling: MeasureTelling,
 ): Promise<Omit<Measured, 'forget'>> {
-  const { run, model, calibration, leaves } = of;
+  const { run, model, calibration, fragments } = of;
   const { report, drain, goesOn } = telling;
   const coordinator = new MeasureCoordinator(of, ports, telling);
   let isSealed: boolean | undefined = false;
@@ -145,7 +145,7 @@ export async function measureAll(
     const sumsBytes = peers.reduce((sum, share) => sum + share.sumsBytes, 0);
     if (peers.length > 0) report({ type: 'measured', peers, stateBytes, sumsBytes });
     await coordinator.own.stage.begun.drop();
-    return { matrix, run, shares, holds, leaves, chains };
+    return { matrix, run, shares, holds, fragments, chains };
   } finally {
     // If the bytes are worthless, every machine deletes them.
     await coordinator.close(of.chains?.isWorthless || isSealed);

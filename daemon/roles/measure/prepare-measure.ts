@@ -27,8 +27,8 @@ import type {
   DurableFolders,
   FinishedFiles,
   ForwardKernels,
+  FragmentStore,
   Kernels,
-  LeafStore,
   Network,
   Source,
   WeightPiece,
@@ -38,7 +38,7 @@ import { fetchSource } from '../inputs/fetch-source.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import { readHeaders } from '../inputs/read-headers.ts';
 import type { FileChains } from '../proof/file-chains.ts';
-import type { LeafDigests } from '../proof/leaf-digests.ts';
+import type { FragmentDigests } from '../proof/fragment-digests.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
@@ -57,7 +57,7 @@ export interface MeasureTools {
   /** Matrices of earlier runs. */
   readonly finished: FinishedFiles;
   /** Stores states, for other machines and for this one after an interruption. */
-  readonly store: LeafStore;
+  readonly store: FragmentStore;
   /** Bytes of weights that fit into memory, beside the memory for tasks. */
   readonly cacheBytes: number;
   /** Draws another number below 2^31 each time. */
@@ -137,7 +137,7 @@ export interface Measuring extends Prepared, Fetching {
   readonly place?: (piece: LayerPiece) => Promise<WeightPiece>;
   readonly calibration: Calibration;
   readonly options: Pick<CalibrationRequest, 'replicas' | 'waveChunks' | 'minExpertTokens'>;
-  readonly leaves: LeafDigests;
+  readonly fragments: FragmentDigests;
   /** As that of a ModelFront. */
   readonly reference?: (chunk: number) => Promise<Float32Array>;
   /** Thrown for a chunk whose numbers are not finite, which is otherwise left out. */

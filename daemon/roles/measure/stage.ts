@@ -7,6 +7,7 @@
  * machines for it.
  */
 
+import { assert } from '../../../proto/assert.ts';
 import type {
   LayerInputsBlob,
   PeerId,
@@ -18,18 +19,26 @@ import type {
 } from '../../../proto/peer-messages.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
-import type { Forward } from '../../core/models/forward.ts';
+import type { ModelTensor } from '../../core/models/family.ts';
+import type { Forward, Layer } from '../../core/models/forward.ts';
 import type { MeasuredModel } from '../../core/models/measured-model.ts';
 import { rotationsOf } from '../../core/models/rotation.ts';
-import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
-import type { Clock, ForwardKernels, Links, Work } from '../../ports.ts';
+import { sourceBytesOf, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
+import type {
+  Clock,
+  ForwardKernels,
+  Links,
+  PreparedLayer,
+  RotationAngles,
+  WeightPiece,
+  Work,
+} from '../../ports.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { BegunGroups, type BegunPorts } from './begun-groups.ts';
 import type { KeptBlob, KeptBlobs } from './kept-blobs.ts';
 import type { ModelFront } from './model-front.ts';
 import { bytesOfNumbers, gather, scatter, stateBytes } from './stage-io.ts';
 import { type StageIo, StageRunner } from './stage-runner.ts';
-import { StageWeights, type StageWeightsParts } from './stage-weights.ts';
 
 export interface StagePorts extends BegunPorts {
   /** Undefined if this machine measures alone. */
@@ -214,4 +223,63 @@ function checkLease(lease: StageLease, { layers, cuts }: MeasuredModel): StageLe
   const isInside = collect.every((layer) => layer >= from && layer < to);
   if (isStage && isInside && chunks.length > 0) return lease;
   throw new Error('the lease is for no stage of the model');
+}
+
+// Stage weights: layers in memory, ready to run.
+// Weights stay mapped: the system drops pages that nobody needs.
+
+interface StageWeightsParts {
+  /** Every measured layer, the head included if it is measured. */
+  readonly layers: readonly Layer[];
+  readonly tensors: ReadonlyMap<string, ModelTensor>;
+  readonly fileDigests: ReadonlyMap<string, string>;
+  readonly angles: readonly RotationAngles[];
+  readonly kernels: ForwardKernels;
+  /** Resolves with the places of one layer's weights, once they are on this machine's disk. */
+  readonly locate: (
+    layer: number,
+    sources: readonly WeightSource[],
+    signal: AbortSignal,
+  ) => Promise<readonly (readonly WeightPiece[])[]>;
+}
+
+class StageWeights {
+  readonly #parts: StageWeightsParts;
+  readonly #closing = new AbortController();
+  readonly #prepared = new Map<number, Promise<PreparedLayer>>();
+
+  constructor(parts: StageWeightsParts) {
+    this.#parts = parts;
+  }
+
+  /**
+   * The layer, mapped once; after a failure the next call tries again. No lease can cancel it: if one
+   * ends while its weights arrive, another of the same stage usually follows.
+   */
+  layer(index: number): Promise<PreparedLayer> {
+    const known = this.#prepared.get(index);
+    if (known !== undefined) return known;
+    const preparing = this.#prepare(index, this.#closing.signal);
+    this.#prepared.set(index, preparing);
+    preparing.catch(() => this.#prepared.delete(index));
+    return preparing;
+  }
+
+  close(): void {
+    this.#closing.abort();
+    for (const preparing of this.#prepared.values()) {
+      preparing.then((layer) => layer.close()).catch(() => undefined);
+    }
+    this.#prepared.clear();
+  }
+
+  async #prepare(index: number, signal: AbortSignal): Promise<PreparedLayer> {
+    const { layers, tensors, fileDigests, angles, kernels, locate } = this.#parts;
+    const layer = layers[index];
+    assert(layer !== undefined, `there is no layer ${index} to prepare`);
+    const sources = weightSources(layer.weights, tensors, fileDigests);
+    const pieces = await locate(index, sources, signal);
+    const placed = layer.weights.map((weight, at) => ({ weight, pieces: pieces[at] ?? [] }));
+    return await kernels.prepareLayer(layer, placed, angles, signal);
+  }
 }

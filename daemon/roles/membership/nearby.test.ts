@@ -1,5 +1,5 @@
 /**
- * Goal: no token moves before both owners have agreed, whatever strangers say. Method: a doorbell
+ * Goal: no token moves before both owners have agreed, whatever strangers say. Method: a lobby
  * and a coordinator joined by calls, and a clock that is turned by hand.
  */
 
@@ -11,7 +11,7 @@ import { networkFaults } from '../../adapters/network/faults.ts';
 import { decodeOfferAnswer, encodeOfferRequest } from '../../core/membership/offer-messages.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import type { Clock } from '../../ports.ts';
-import { Doorbell } from './doorbell.ts';
+import { Lobby } from './lobby.ts';
 import { Nearby } from './nearby.ts';
 
 const { sha256 } = cryptography;
@@ -56,14 +56,14 @@ const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
 const bytes = (said: string): Uint8Array => new TextEncoder().encode(said);
 
 function pair(clock: HandClock): {
-  doorbell: Doorbell;
+  lobby: Lobby;
   nearby: Nearby;
   tokens: string[];
   answers: string[];
 } {
   const tokens: string[] = [];
   const answers: string[] = [];
-  const doorbell = new Doorbell({
+  const lobby = new Lobby({
     ...{ name: 'tower', sha256, now: () => clock.now() },
     join: (token, from) => {
       tokens.push(`${token} from ${from}`);
@@ -73,30 +73,30 @@ function pair(clock: HandClock): {
   });
   const nearby = new Nearby({
     ...{ name: 'nas', sha256, clock, isMember: () => false },
-    ask: async (_, request) => doorbell.answer(coordinator, request),
+    ask: async (_, request) => lobby.answer(coordinator, request),
     makeToken: async (peer) => `token for ${peer}`,
     admit: async (peer, request, addresses) =>
       bytes(`${peer} at ${addresses} said ${text(request)}`),
   });
-  return { doorbell, nearby, tokens, answers };
+  return { lobby, nearby, tokens, answers };
 }
 
 test('a token moves when both have agreed, in either order of looking', async () => {
   const clock = new HandClock();
-  const { doorbell, nearby, tokens, answers } = pair(clock);
+  const { lobby, nearby, tokens, answers } = pair(clock);
   nearby.discovered(box, ['/ip4/10.0.0.2/tcp/1']);
   await clock.pass(10_000);
   expect(nearby.machines()).toMatchObject([{ name: 'tower', offered: false }]);
   // Being looked at is no offer.
-  expect(doorbell.offers()).toEqual([]);
-  expect(() => doorbell.approve('nas')).toThrow('QD-8238');
+  expect(lobby.offers()).toEqual([]);
+  expect(() => lobby.approve('nas')).toThrow('QD-8238');
 
   nearby.approve('tower');
   await clock.pass(5000);
-  expect(doorbell.offers()).toMatchObject([{ name: 'nas', agreed: false }]);
+  expect(lobby.offers()).toMatchObject([{ name: 'nas', agreed: false }]);
   expect(tokens).toEqual([]);
 
-  doorbell.approve('nas');
+  lobby.approve('nas');
   await clock.pass(3000);
   expect(tokens).toEqual([`token for ${box} from ${coordinator}`]);
   expect(answers).toEqual([`${box} at /ip4/10.0.0.2/tcp/1 said let me in`]);
@@ -118,19 +118,19 @@ test('no sequence of rings brings a token in but from who was approved', () => {
   fc.assert(
     fc.property(fc.array(anyRing, { maxLength: 20 }), (rings) => {
       const clock = new HandClock();
-      const { doorbell, tokens, answers } = pair(clock);
+      const { lobby, tokens, answers } = pair(clock);
       let isApproved = false;
       const expected = { token: 0, answer: 0 };
       for (const { from, request, approves } of rings) {
         const { kind } = request;
         const isTaken = isApproved && from === coordinator;
         if (isTaken && (kind === 'token' || kind === 'answer')) expected[kind]++;
-        const answer = decodeOfferAnswer(doorbell.answer(from, encodeOfferRequest(request)));
+        const answer = decodeOfferAnswer(lobby.answer(from, encodeOfferRequest(request)));
         if (answer.kind === 'agreed') expect([isApproved, from]).toEqual([true, coordinator]);
-        const offer = doorbell.offers().find(({ peer }) => peer === coordinator);
+        const offer = lobby.offers().find(({ peer }) => peer === coordinator);
         // The owner compares fingerprints, since names prove nothing.
         if (approves && offer !== undefined) {
-          doorbell.approve(offer.fingerprint);
+          lobby.approve(offer.fingerprint);
           isApproved = true;
         }
       }
@@ -142,36 +142,36 @@ test('no sequence of rings brings a token in but from who was approved', () => {
 
 test('two of one name are told apart by their fingerprints', () => {
   const clock = new HandClock();
-  const { doorbell } = pair(clock);
+  const { lobby } = pair(clock);
   for (const from of [coordinator, stranger]) {
-    doorbell.answer(from, encodeOfferRequest({ kind: 'offer', name: 'nas' }));
+    lobby.answer(from, encodeOfferRequest({ kind: 'offer', name: 'nas' }));
   }
-  expect(() => doorbell.approve('nas')).toThrow('QD-8236');
-  const [first] = doorbell.offers();
-  expect(doorbell.approve(first?.fingerprint ?? '')).toMatchObject({ peer: coordinator });
+  expect(() => lobby.approve('nas')).toThrow('QD-8236');
+  const [first] = lobby.offers();
+  expect(lobby.approve(first?.fingerprint ?? '')).toMatchObject({ peer: coordinator });
 });
 
 test('a machine that rings without end fills no list, and a silent one is forgotten', async () => {
   const clock = new HandClock();
-  const { doorbell } = pair(clock);
+  const { lobby } = pair(clock);
   for (let n = 0; n < 300; n++) {
     const from = peerIdOf(new Uint8Array(32).fill(n % 256).fill(n >> 8, 0, 1));
-    doorbell.answer(from, encodeOfferRequest({ kind: 'offer', name: `n${n}` }));
+    lobby.answer(from, encodeOfferRequest({ kind: 'offer', name: `n${n}` }));
   }
-  expect(doorbell.offers()).toHaveLength(32);
+  expect(lobby.offers()).toHaveLength(32);
   await clock.pass(20_000);
-  expect(doorbell.offers()).toEqual([]);
+  expect(lobby.offers()).toEqual([]);
 });
 
 test('a machine that goes away is no longer shown, and is when it is back', async () => {
   const clock = new HandClock();
   let isThere = true;
-  const { doorbell } = pair(clock);
+  const { lobby } = pair(clock);
   const nearby = new Nearby({
     ...{ name: 'nas', sha256, clock, isMember: () => false },
     ask: async (_, request) => {
       if (!isThere) throw new FaultError(networkFaults.unreachable, { why: 'no answer' });
-      return doorbell.answer(coordinator, request);
+      return lobby.answer(coordinator, request);
     },
     makeToken: async () => '',
     admit: async () => new Uint8Array(),

@@ -4,7 +4,7 @@
  *   found by mDNS ──▶ who? ──▶ shown ──▶ approve ──▶ offer … agreed ──▶ token ──▶ it asks ──▶ admitted
  *
  * quantd offers nothing before the owner here has approved, and sends no token before the owner
- * there has. Read next: doorbell.ts, the other side.
+ * there has. Read next: lobby.ts, the other side.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -19,7 +19,7 @@ import {
 } from '../../core/membership/offer-messages.ts';
 import { fingerprintOf, publicKeyOf } from '../../core/membership/peer-id.ts';
 import type { Clock } from '../../ports.ts';
-import { chooseByName } from './doorbell.ts';
+import { chooseByName } from './lobby.ts';
 
 // Anyone can announce names on a local network, and a person reads the list.
 const MACHINES_MAX = 64;

@@ -13,7 +13,7 @@ import {
   firstState,
   pieceKey,
 } from '../../core/plan/file-segments.ts';
-import type { DurableFiles, LeafStore } from '../../ports.ts';
+import type { DurableFiles, FragmentStore } from '../../ports.ts';
 import { FileChains } from './file-chains.ts';
 import { OriginPieces, type OriginReader, type PieceHasher } from './origin-pieces.ts';
 import { PieceRecords } from './piece-records.ts';
@@ -55,7 +55,7 @@ async function chainsOf(): Promise<{
     put: async (_, key, bytes) => void kept.set(key, bytes.slice()),
     remove: async (_, key) => void kept.delete(key),
     drop: async () => void dropped.push('store'),
-  } as Partial<LeafStore> as LeafStore;
+  } as Partial<FragmentStore> as FragmentStore;
   const hasher: PieceHasher = {
     sha256: async (bytes) => sha256(bytes),
     sha256Pieces: async ({ path, chain = firstState() }) => {
@@ -88,7 +88,7 @@ async function chainsOf(): Promise<{
   return { chains, kept, fetched, dropped };
 }
 
-const leavesOf = ({ offset, bytes }: FilePiece): Uint8Array[] => [
+const fragmentsOf = ({ offset, bytes }: FilePiece): Uint8Array[] => [
   sha256(FILE.subarray(offset, offset + bytes)),
 ];
 
@@ -98,12 +98,12 @@ test('a piece for all is fetched once, and given from the own disk; others are n
     throw error;
   });
   await chains.keep(OWN);
-  expect(await chains.kept(OWN)).toEqual(leavesOf(OWN));
+  expect(await chains.kept(OWN)).toEqual(fragmentsOf(OWN));
   expect(await chains.kept(LAYER)).toBeUndefined();
   const into = new Uint8Array(30);
   await chains.relay('a', 50, into);
   expect(into).toEqual(FILE.slice(50, 80));
-  chains.note('peer', LAYER, leavesOf(LAYER));
+  chains.note('peer', LAYER, fragmentsOf(LAYER));
   await chains.closed();
   expect(chains.isClosed).toBe(true);
   expect(fetched.filter((offset) => offset === OWN.offset || offset === 50)).toEqual([OWN.offset]);
@@ -116,18 +116,18 @@ test('bytes that an earlier process has kept and a crash has torn are fetched ag
   await chains.keep(OWN);
   const again = await chainsOf();
   for (const [key, bytes] of kept) again.kept.set(key, bytes);
-  expect(await again.chains.kept(OWN)).toEqual(leavesOf(OWN));
+  expect(await again.chains.kept(OWN)).toEqual(fragmentsOf(OWN));
   expect([fetched.length, again.fetched.length]).toEqual([1, 0]);
   const torn = await chainsOf();
   for (const [key, bytes] of kept) torn.kept.set(key, bytes.slice().fill(0, 5));
-  expect(await torn.chains.kept(OWN)).toEqual(leavesOf(OWN));
+  expect(await torn.chains.kept(OWN)).toEqual(fragmentsOf(OWN));
   expect(torn.fetched.length).toBe(1);
 });
 
 test('if machines have used different bytes, the sums are deleted before their records', async () => {
   const { chains, dropped } = await chainsOf();
-  chains.note('peer', LAYER, leavesOf(LAYER));
-  expect(() => chains.note('other', LAYER, leavesOf(OWN))).toThrow(/QD-6801/);
+  chains.note('peer', LAYER, fragmentsOf(LAYER));
+  expect(() => chains.note('other', LAYER, fragmentsOf(OWN))).toThrow(/QD-6801/);
   expect(chains.isWorthless).toBe(true);
   await chains.end(false);
   expect(dropped).toEqual(['sums', 'records', 'store']);
@@ -137,6 +137,6 @@ test('a piece that two tasks want at once is fetched once', async () => {
   const { chains, fetched } = await chainsOf();
   const buffers = [new Uint8Array(LAYER.bytes), new Uint8Array(LAYER.bytes)];
   await Promise.all(buffers.map((into) => chains.provide(LAYER, into)));
-  expect(buffers.map((bytes) => [sha256(bytes)])).toEqual([leavesOf(LAYER), leavesOf(LAYER)]);
+  expect(buffers.map((bytes) => [sha256(bytes)])).toEqual([fragmentsOf(LAYER), fragmentsOf(LAYER)]);
   expect(fetched).toHaveLength(1);
 });

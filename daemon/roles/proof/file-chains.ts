@@ -1,10 +1,10 @@
 /**
  * File chains: prove that what machines have downloaded of a repository's files is what it lists.
  *
- *   pieces, their leaves, who stores them ──▶ SHA-256 of each file, piece by piece ──▶ closed, or a fault
+ *   pieces, their fragments, who stores them ──▶ SHA-256 of each file, piece by piece ──▶ closed, or a fault
  *
- * A machine that uses a piece reports its leaves. The state of SHA-256 goes through each file in byte
- * order: each holder continues it over the bytes that it stores, and reports their leaves, so
+ * A machine that uses a piece reports its fragments. The state of SHA-256 goes through each file in byte
+ * order: each holder continues it over the bytes that it stores, and reports their fragments, so
  * that the used bytes and the hashed ones are the same. Pieces that nobody stores are downloaded here
  * only to be hashed.
  *
@@ -30,13 +30,13 @@ import {
   pieceKey,
 } from '../../core/plan/file-segments.ts';
 import { digestOf } from '../../core/plan/plan.ts';
-import type { LeafStore, Network, PieceDigests } from '../../ports.ts';
+import type { FragmentStore, Network, PieceDigests } from '../../ports.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import {
   type ChainLink,
   digestAt,
-  isSameLeaves,
-  leafSizes,
+  fragmentSizes,
+  isSameFragments,
   type OriginPieces,
   type OriginReader,
   type PieceHasher,
@@ -53,7 +53,7 @@ export interface FileChainsParts {
   readonly pieces: OriginPieces;
   readonly reader: OriginReader;
   readonly records: PieceRecords;
-  readonly store: LeafStore;
+  readonly store: FragmentStore;
   readonly hasher: Pick<PieceHasher, 'sha256Pieces'>;
   readonly network: Pick<Network, 'peers' | 'pull' | 'send'>;
   readonly sha256: Sha256;
@@ -168,7 +168,7 @@ export class FileChains {
   async provide(piece: FilePiece, into: Uint8Array, signal?: AbortSignal): Promise<Uint8Array[]> {
     const { pieces, run, origin } = this.#parts;
     const until = signal ?? this.#stop.signal;
-    return [...(await pieces.provide(run, origin, piece, into, undefined, until)).leaves];
+    return [...(await pieces.provide(run, origin, piece, into, undefined, until)).fragments];
   }
 
   /**
@@ -191,22 +191,22 @@ export class FileChains {
     }
   }
 
-  /** The leaves of a piece that this machine stores for everyone; undefined for others. */
+  /** The fragments of a piece that this machine stores for everyone; undefined for others. */
   async kept(piece: FilePiece): Promise<readonly Uint8Array[] | undefined> {
     const { records } = this.#parts;
     const isHere = records.get(piece)?.holders.includes(LOCAL_PEER) === true;
     if (!isHere && !this.#isOwn(piece)) return undefined;
     // A crash may have torn a file of an earlier process, so it is read once before others may use it.
     await this.#take(piece);
-    return records.get(piece)?.leaves;
+    return records.get(piece)?.fragments;
   }
 
   /**
-   * Records that a machine has used a piece with these leaves, and probably stores it.
+   * Records that a machine has used a piece with these fragments, and probably stores it.
    * @throws FaultError if another machine has used other bytes
    */
-  note(peer: PeerId, piece: FilePiece, leaves: readonly Uint8Array[]): void {
-    if (this.#parts.records.add(piece, leaves, peer)) return;
+  note(peer: PeerId, piece: FilePiece, fragments: readonly Uint8Array[]): void {
+    if (this.#parts.records.add(piece, fragments, peer)) return;
     throw this.open(piece.file, 'machines used different versions of it', piece.offset);
   }
 
@@ -253,7 +253,7 @@ export class FileChains {
       signal.throwIfAborted();
       const into = new Uint8Array(piece.bytes);
       const found = await pieces.provide(run, origin, piece, into, undefined, signal);
-      this.note(LOCAL_PEER, piece, found.leaves);
+      this.note(LOCAL_PEER, piece, found.fragments);
       return found.unkept;
     } finally {
       giveBack();
@@ -284,11 +284,12 @@ export class FileChains {
   async #pass(piece: FilePiece, record: PieceRecord, state: Uint8Array): Promise<Uint8Array> {
     for (const holder of record.holders) {
       const link = await this.#ask(holder, piece, state);
-      if (link !== undefined && isSameLeaves(link.leaves, record.leaves)) return link.state;
+      if (link !== undefined && isSameFragments(link.fragments, record.fragments))
+        return link.state;
     }
     for (let attempt = 1; attempt <= FETCH_ATTEMPTS_MAX; attempt++) {
       const { pieces, chain } = await this.#fetch(piece, state);
-      if (isSameLeaves(pieces, record.leaves)) return chain;
+      if (isSameFragments(pieces, record.fragments)) return chain;
     }
     throw this.open(piece.file, 'the hub now sends other data than was used', piece.offset);
   }
@@ -299,7 +300,7 @@ export class FileChains {
     // An offline holder may stay offline; the hub is there.
     if (!network.peers().some(({ peer }) => peer === holder)) return undefined;
     const { fileDigest, offset, bytes: pieceBytes } = piece;
-    const count = leafSizes(pieceBytes).length;
+    const count = fragmentSizes(pieceBytes).length;
     const into = new Uint8Array(SHA256_STATE_BYTES + count * DIGEST_BYTES);
     const place = { fileDigest, offset, pieceBytes, state, bytes: into.length };
     const { signal } = this.#stop;
@@ -309,10 +310,10 @@ export class FileChains {
       signal.throwIfAborted();
       return undefined;
     }
-    const leaves = into.subarray(SHA256_STATE_BYTES);
+    const fragments = into.subarray(SHA256_STATE_BYTES);
     return {
       state: into.subarray(0, SHA256_STATE_BYTES),
-      leaves: Array.from({ length: count }, (_, index) => digestAt(leaves, index)),
+      fragments: Array.from({ length: count }, (_, index) => digestAt(fragments, index)),
     };
   }
 
@@ -337,7 +338,7 @@ export class FileChains {
     const key = hex(sha256(new TextEncoder().encode(`to be hashed ${this.#temporary++}`)));
     await store.put(run, key, bytes);
     try {
-      const job = { path: store.path(run, key), offset: 0, pieces: leafSizes(bytes.length) };
+      const job = { path: store.path(run, key), offset: 0, pieces: fragmentSizes(bytes.length) };
       return await hasher.sha256Pieces({ ...job, chain: state });
     } finally {
       await store.remove(run, key);

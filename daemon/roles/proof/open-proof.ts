@@ -24,7 +24,7 @@ import type {
   Clock,
   DurableFiles,
   DurableFolders,
-  LeafStore,
+  FragmentStore,
   Network,
   Source,
 } from '../../ports.ts';
@@ -34,10 +34,10 @@ import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import { isWorking } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import type { FileChains } from './file-chains.ts';
+import { FragmentDigests } from './fragment-digests.ts';
 import { keepRight } from './keep-right.ts';
-import { LeafDigests } from './leaf-digests.ts';
 import {
-  isSameLeaves,
+  isSameFragments,
   OriginPieces,
   type OriginReader,
   type PieceHasher,
@@ -49,7 +49,7 @@ export interface ProofPorts {
   readonly kernels: PieceHasher;
   readonly sha256: Sha256;
   readonly clock: Clock;
-  readonly store: LeafStore | undefined;
+  readonly store: FragmentStore | undefined;
   /** Small files in the data directory. */
   readonly measurements: Pick<DurableFolders, 'open'>;
 }
@@ -105,7 +105,7 @@ async function goOnWith(
   for (const piece of [...sourcePieces(plan).values()].flat()) {
     assert(chains.has(piece), `${piece.file} is proven as it is cut`);
   }
-  await settle(proven, ports, async (piece) => chains.records.get(piece)?.leaves);
+  await settle(proven, ports, async (piece) => chains.records.get(piece)?.fragments);
   return new SourceProof(plan, chains);
 }
 
@@ -139,7 +139,7 @@ interface Shared {
   readonly origin: SourceOrigin;
   readonly reader: OriginReader;
   readonly network: Network;
-  readonly store: LeafStore;
+  readonly store: FragmentStore;
 }
 
 /**
@@ -173,24 +173,24 @@ export function ownPieces(
 
 /** With the whole, verified source here, makes again what an earlier run made from other bytes. */
 export async function settleSource(proven: ProvenRun, ports: ProofPorts): Promise<void> {
-  const leaves = new LeafDigests(proven.source, ports.kernels);
-  await settle(proven, ports, (piece) => leaves.of(piece));
+  const fragments = new FragmentDigests(proven.source, ports.kernels);
+  await settle(proven, ports, (piece) => fragments.of(piece));
 }
 
-/** @param leavesOf the proven leaves of a piece, as far as they are known */
+/** @param fragmentsOf the proven fragments of a piece, as far as they are known */
 async function settle(
   proven: ProvenRun,
   ports: ProofPorts,
-  leavesOf: (piece: FilePiece) => Promise<readonly Uint8Array[] | undefined>,
+  fragmentsOf: (piece: FilePiece) => Promise<readonly Uint8Array[] | undefined>,
 ): Promise<void> {
   const { plan, release, assemblers } = proven;
   const files = await openFiles(release, ports);
   if ((await files.list()).length > 0) {
     const records = await PieceRecords.open(files, ports.sha256, ports.clock);
     const isRight = async (piece: FilePiece): Promise<boolean> => {
-      const used = records.get(piece)?.leaves;
-      const right = used && (await leavesOf(piece));
-      return used !== undefined && right !== undefined && isSameLeaves(used, right);
+      const used = records.get(piece)?.fragments;
+      const right = used && (await fragmentsOf(piece));
+      return used !== undefined && right !== undefined && isSameFragments(used, right);
     };
     const right = new Set<number>();
     for (const task of plan.tasks.keys()) {

@@ -1,10 +1,10 @@
 /**
  * Origin pieces: downloads parts of a repository's files, and stores them on this machine.
  *
- *   piece ──▶ own store, else the hub, else the coordinator ──▶ bytes and their leaves
+ *   piece ──▶ own store, else the hub, else the coordinator ──▶ bytes and their fragments
  *   piece, state of SHA-256 before it ──▶ the state after it, from the stored bytes
  *
- * Nobody knows the right leaves in advance. This machine reports them to the coordinator, which has
+ * Nobody knows the right fragments in advance. This machine reports them to the coordinator, which has
  * the SHA-256 of the file computed over all pieces before anything is sealed. Read next: source-proof.ts.
  */
 
@@ -12,14 +12,14 @@ import { joinBytes } from '../../../proto/bytes.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import {
   DIGEST_BYTES,
-  LEAF_BYTES,
+  FRAGMENT_BYTES,
   type RunId,
   type SourceOrigin,
 } from '../../../proto/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { FilePiece } from '../../core/plan/file-segments.ts';
-import type { Clock, LeafStore, PieceDigests } from '../../ports.ts';
-import { leafKey } from './leaf-digests.ts';
+import type { Clock, FragmentStore, PieceDigests } from '../../ports.ts';
+import { fragmentKey } from './fragment-digests.ts';
 
 /** Reads ranges of a repository's files at one commit, and stores nothing. */
 export interface OriginReader {
@@ -55,7 +55,7 @@ export interface PieceHasher {
 export type PiecePlace = Pick<FilePiece, 'fileDigest' | 'offset' | 'bytes'>;
 
 interface OriginPiecesParts {
-  readonly store: LeafStore;
+  readonly store: FragmentStore;
   readonly hasher: PieceHasher;
   readonly sha256: Sha256;
   readonly clock: Clock;
@@ -63,7 +63,7 @@ interface OriginPiecesParts {
 }
 
 export interface Fetched {
-  readonly leaves: readonly Uint8Array[];
+  readonly fragments: readonly Uint8Array[];
   /** Why the piece did not come from the hub. */
   readonly detour?: string;
   /** The error of the disk, if the piece is not stored. */
@@ -72,7 +72,7 @@ export interface Fetched {
 
 export interface ChainLink {
   readonly state: Uint8Array;
-  readonly leaves: readonly Uint8Array[];
+  readonly fragments: readonly Uint8Array[];
 }
 
 interface OpenedOrigin {
@@ -123,13 +123,13 @@ export class OriginPieces {
     ...[run, origin, piece, into, detour, signal]: Parameters<OriginPieces['provide']>
   ): Promise<Fetched> {
     const kept = await this.#readKept(run, piece, into);
-    if (kept !== undefined) return { leaves: kept };
+    if (kept !== undefined) return { fragments: kept };
     const why = await this.#fetch(origin, piece, into, signal, detour !== undefined);
     if (why !== undefined) await detour?.(signal);
-    const leaves = await this.#leavesOf(into);
-    const fetched = { leaves, detour: why };
+    const fragments = await this.#fragmentsOf(into);
+    const fetched = { fragments, detour: why };
     try {
-      await this.#keep(run, piece, into, leaves);
+      await this.#keep(run, piece, into, fragments);
       return fetched;
     } catch (unkept) {
       // Without room, whoever continues the chain downloads the piece again.
@@ -140,7 +140,7 @@ export class OriginPieces {
 
   /** The name of a piece in the store. */
   key(piece: PiecePlace): string {
-    return leafKey(this.#parts.sha256, piece);
+    return fragmentKey(this.#parts.sha256, piece);
   }
 
   /** The path of a stored piece. */
@@ -151,10 +151,10 @@ export class OriginPieces {
   /** The chain through a stored piece; undefined if it is missing or incomplete. */
   async chain(run: RunId, piece: PiecePlace, state: Uint8Array): Promise<ChainLink | undefined> {
     const path = this.path(run, piece);
-    const job = { path, offset: 0, pieces: leafSizes(piece.bytes), chain: state };
+    const job = { path, offset: 0, pieces: fragmentSizes(piece.bytes), chain: state };
     try {
       const found = await this.#parts.hasher.sha256Pieces(job);
-      return { state: found.chain, leaves: found.pieces };
+      return { state: found.chain, fragments: found.pieces };
     } catch {
       return undefined;
     }
@@ -163,7 +163,7 @@ export class OriginPieces {
   /** Deletes the stored piece. */
   async forget(run: RunId, piece: PiecePlace): Promise<void> {
     const { store, sha256 } = this.#parts;
-    await store.remove(run, leafKey(sha256, piece));
+    await store.remove(run, fragmentKey(sha256, piece));
     await store.remove(run, digestsKey(sha256, piece));
   }
 
@@ -174,30 +174,30 @@ export class OriginPieces {
     into: Uint8Array,
   ): Promise<Uint8Array[] | undefined> {
     const { store, sha256 } = this.#parts;
-    const told = new Uint8Array(leafSizes(piece.bytes).length * DIGEST_BYTES);
+    const told = new Uint8Array(fragmentSizes(piece.bytes).length * DIGEST_BYTES);
     if (!(await store.read(run, digestsKey(sha256, piece), told))) return undefined;
-    if (!(await store.read(run, leafKey(sha256, piece), into))) return undefined;
-    const leaves = await this.#leavesOf(into);
-    const kept = leaves.map((_, index) => digestAt(told, index));
-    return isSameLeaves(leaves, kept) ? leaves : undefined;
+    if (!(await store.read(run, fragmentKey(sha256, piece), into))) return undefined;
+    const fragments = await this.#fragmentsOf(into);
+    const kept = fragments.map((_, index) => digestAt(told, index));
+    return isSameFragments(fragments, kept) ? fragments : undefined;
   }
 
   async #keep(
     run: RunId,
     piece: FilePiece,
     bytes: Uint8Array,
-    leaves: readonly Uint8Array[],
+    fragments: readonly Uint8Array[],
   ): Promise<void> {
     const { store, sha256 } = this.#parts;
-    await store.put(run, leafKey(sha256, piece), bytes);
-    await store.put(run, digestsKey(sha256, piece), joinBytes(leaves));
+    await store.put(run, fragmentKey(sha256, piece), bytes);
+    await store.put(run, digestsKey(sha256, piece), joinBytes(fragments));
   }
 
-  #leavesOf(bytes: Uint8Array): Promise<Uint8Array[]> {
+  #fragmentsOf(bytes: Uint8Array): Promise<Uint8Array[]> {
     const { hasher } = this.#parts;
     let at = 0;
     return Promise.all(
-      leafSizes(bytes.length).map((size) => {
+      fragmentSizes(bytes.length).map((size) => {
         at += size;
         return hasher.sha256(bytes.subarray(at - size, at));
       }),
@@ -255,10 +255,10 @@ export class OriginPieces {
   }
 }
 
-/** The length of each leaf of a piece. */
-export function leafSizes(bytes: number): number[] {
-  return Array.from({ length: Math.ceil(bytes / LEAF_BYTES) }, (_, index) =>
-    Math.min(LEAF_BYTES, bytes - index * LEAF_BYTES),
+/** The length of each fragment of a piece. */
+export function fragmentSizes(bytes: number): number[] {
+  return Array.from({ length: Math.ceil(bytes / FRAGMENT_BYTES) }, (_, index) =>
+    Math.min(FRAGMENT_BYTES, bytes - index * FRAGMENT_BYTES),
   );
 }
 
@@ -266,13 +266,16 @@ export function digestAt(digests: Uint8Array, index: number): Uint8Array {
   return digests.subarray(index * DIGEST_BYTES, (index + 1) * DIGEST_BYTES);
 }
 
-/** Whether both have the same leaves in the same order. */
-export function isSameLeaves(some: readonly Uint8Array[], others: readonly Uint8Array[]): boolean {
+/** Whether both have the same fragments in the same order. */
+export function isSameFragments(
+  some: readonly Uint8Array[],
+  others: readonly Uint8Array[],
+): boolean {
   return some.map(hex).join() === others.map(hex).join();
 }
 
-function digestsKey(sha256: Sha256, piece: Parameters<typeof leafKey>[1]): string {
-  return hex(sha256(new TextEncoder().encode(`leaves of ${leafKey(sha256, piece)}`)));
+function digestsKey(sha256: Sha256, piece: Parameters<typeof fragmentKey>[1]): string {
+  return hex(sha256(new TextEncoder().encode(`leaves of ${fragmentKey(sha256, piece)}`)));
 }
 
 function sentenceOf(error: unknown): string {

@@ -29,13 +29,13 @@ test('records that could not be written are written with the next', async () => 
     },
   };
   const pieceAt = (offset: number) => ({ fileDigest: 'ab'.repeat(32), offset, bytes: 10 });
-  const leaves = [sha256(new Uint8Array(1))];
+  const fragments = [sha256(new Uint8Array(1))];
   const records = await PieceRecords.open(disk, sha256, clock);
 
   isFull = true;
-  records.add(pieceAt(0), leaves, 'a');
+  records.add(pieceAt(0), fragments, 'a');
   writeDue();
-  records.add(pieceAt(10), leaves, 'b');
+  records.add(pieceAt(10), fragments, 'b');
   await expect(records.write()).rejects.toThrow('no room');
   isFull = false;
   await records.write();

@@ -1,7 +1,7 @@
 /**
  * Piece records: which bytes of a repository a run has used, as its machines report them.
  *
- *   piece, its leaves, who stores it ──▶ PieceRecords ──▶ files in the data directory
+ *   piece, its fragments, who stores it ──▶ PieceRecords ──▶ files in the data directory
  *
  * A record that a crash loses costs only time: extents from unrecorded pieces are made
  * again. So records are written once a second. Read next: source-proof.ts.
@@ -13,15 +13,15 @@ import { Waiters } from '../../../proto/waiters.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { Clock, DurableFiles } from '../../ports.ts';
-import { isSameLeaves, type PiecePlace } from './origin-pieces.ts';
+import { isSameFragments, type PiecePlace } from './origin-pieces.ts';
 
 export interface PieceRecord extends PiecePlace {
-  readonly leaves: readonly Uint8Array[];
+  readonly fragments: readonly Uint8Array[];
   /** Machines that store the piece, as far as known. */
   readonly holders: readonly PeerId[];
 }
 
-/** The written form: file digest, offset, bytes, leaves and holder. */
+/** The written form: file digest, offset, bytes, fragments and holder. */
 type Line = readonly [string, number, number, string, PeerId];
 
 const WRITE_MS = 1000;
@@ -52,8 +52,9 @@ export class PieceRecords {
     for (const name of records.#names) {
       for (const line of linesOf(await files.read(name))) {
         const place = { fileDigest: line[0], offset: line[1], bytes: line[2] };
-        const leaves = line[3].match(/.{64}/g)?.map((leaf) => Buffer.from(leaf, 'hex')) ?? [];
-        if (!records.#note(place, leaves, line[4])) doubtful.add(pieceKey(place));
+        const fragments =
+          line[3].match(/.{64}/g)?.map((fragment) => Buffer.from(fragment, 'hex')) ?? [];
+        if (!records.#note(place, fragments, line[4])) doubtful.add(pieceKey(place));
       }
     }
     for (const key of doubtful) records.#records.delete(key);
@@ -79,12 +80,12 @@ export class PieceRecords {
   }
 
   /** @returns false if the piece has been used with other bytes */
-  add(place: PiecePlace, leaves: readonly Uint8Array[], holder: PeerId): boolean {
+  add(place: PiecePlace, fragments: readonly Uint8Array[], holder: PeerId): boolean {
     const known = this.get(place);
-    if (known?.holders.includes(holder)) return isSameLeaves(known.leaves, leaves);
-    if (!this.#note(place, leaves, holder)) return false;
+    if (known?.holders.includes(holder)) return isSameFragments(known.fragments, fragments);
+    if (!this.#note(place, fragments, holder)) return false;
     const { fileDigest, offset, bytes } = place;
-    this.#unwritten.push([fileDigest, offset, bytes, leaves.map(hex).join(''), holder]);
+    this.#unwritten.push([fileDigest, offset, bytes, fragments.map(hex).join(''), holder]);
     // After a failure the next write includes these records; whoever waits for it gets its error.
     this.#cancelTimer ??= this.#clock.after(
       WRITE_MS,
@@ -107,9 +108,9 @@ export class PieceRecords {
     const gone = [...this.#records.values()].filter((record) => record.fileDigest === fileDigest);
     for (const record of gone) this.#records.delete(pieceKey(record));
     const before = [...this.#names];
-    const lines = [...this.#records.values()].flatMap(({ leaves, holders, ...place }) => {
+    const lines = [...this.#records.values()].flatMap(({ fragments, holders, ...place }) => {
       const { offset, bytes } = place;
-      const text = leaves.map(hex).join('');
+      const text = fragments.map(hex).join('');
       return holders.map((holder): Line => [place.fileDigest, offset, bytes, text, holder]);
     });
     // Until the old files are deleted they count; then the chain does not close again.
@@ -124,12 +125,12 @@ export class PieceRecords {
     await this.#writing.run(() => this.#files.drop());
   }
 
-  #note(place: PiecePlace, leaves: readonly Uint8Array[], holder: PeerId): boolean {
+  #note(place: PiecePlace, fragments: readonly Uint8Array[], holder: PeerId): boolean {
     const known = this.get(place);
-    if (known !== undefined && !isSameLeaves(known.leaves, leaves)) return false;
+    if (known !== undefined && !isSameFragments(known.fragments, fragments)) return false;
     const holders = [...(known?.holders ?? []), holder];
     const { fileDigest, offset, bytes } = place;
-    this.#records.set(pieceKey(place), { fileDigest, offset, bytes, leaves, holders });
+    this.#records.set(pieceKey(place), { fileDigest, offset, bytes, fragments, holders });
     return true;
   }
 
@@ -170,7 +171,7 @@ function linesOf(bytes: Uint8Array | undefined): Line[] {
 
 function isLine(line: unknown): line is Line {
   if (!Array.isArray(line)) return false;
-  const [file, offset, bytes, leaves, holder]: unknown[] = line;
-  const texts = [file, leaves].every((text) => typeof text === 'string' && HEX.test(text));
+  const [file, offset, bytes, fragments, holder]: unknown[] = line;
+  const texts = [file, fragments].every((text) => typeof text === 'string' && HEX.test(text));
   return texts && [offset, bytes].every(Number.isSafeInteger) && typeof holder === 'string';
 }

@@ -9,7 +9,7 @@ import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { hashInPieces } from '../../../cluster-tests/hub/chain-hash.ts';
-import { LEAF_BYTES, type PeerMessage } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES, type PeerMessage } from '../../../proto/peer-messages.ts';
 import {
   fileSegments,
   firstState,
@@ -17,7 +17,7 @@ import {
   taskPieces,
 } from '../../core/plan/file-segments.ts';
 import { type Plan, planRun } from '../../core/plan/plan.ts';
-import type { DurableFiles, LeafStore } from '../../ports.ts';
+import type { DurableFiles, FragmentStore } from '../../ports.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { OriginPieces, type OriginReader, type PieceHasher } from './origin-pieces.ts';
 import { PieceRecords } from './piece-records.ts';
@@ -32,7 +32,7 @@ const clock = { now: () => 0, after: () => () => undefined };
 class Machine {
   readonly kept = new Map<string, Uint8Array>();
   readonly pieces: OriginPieces;
-  readonly store: LeafStore = {
+  readonly store: FragmentStore = {
     bytes: 0,
     read: async (_, key, into) => {
       const found = this.kept.get(key);
@@ -45,7 +45,7 @@ class Machine {
     put: async (_, key, bytes) => void this.kept.set(key, bytes.slice()),
     remove: async (_, key) => void this.kept.delete(key),
     drop: async () => this.kept.clear(),
-  } as LeafStore;
+  } as FragmentStore;
   readonly hasher: PieceHasher = {
     sha256: async (bytes) => sha256(bytes),
     sha256Pieces: async ({ path, pieces, chain = firstState() }) => {
@@ -164,7 +164,7 @@ async function play(
         const piece = { fileDigest, offset, bytes: pieceBytes };
         const link = await machines.get(peer)?.pieces.chain(RUN, piece, state);
         if (link === undefined) throw new Error('absent');
-        into.set(Buffer.concat([link.state, ...link.leaves]));
+        into.set(Buffer.concat([link.state, ...link.fragments]));
       },
     },
   });
@@ -188,17 +188,17 @@ async function use(
   tamper: (kept: Map<string, Uint8Array>) => void,
 ): Promise<void> {
   const { signal } = new AbortController();
-  const leaves: Uint8Array[] = [];
+  const fragments: Uint8Array[] = [];
   for (const piece of taskPieces(plan, task)) {
     const into = new Uint8Array(piece.bytes);
     if (user === LOCAL_PEER) await proof.read(piece.file, piece.offset, into);
     else {
       const pieces = machines.get(user)?.pieces;
       const found = await pieces?.provide(RUN, ORIGIN, piece, into, undefined, signal);
-      leaves.push(...(found?.leaves ?? []));
+      fragments.push(...(found?.fragments ?? []));
     }
   }
-  if (user !== LOCAL_PEER) expect(proof.claim(user, task, leaves)).toBe(true);
+  if (user !== LOCAL_PEER) expect(proof.claim(user, task, fragments)).toBe(true);
   tamper(machines.get(user)?.kept ?? new Map());
   proof.used(user, task);
 }
@@ -289,17 +289,17 @@ test.each(['a', LOCAL_PEER])(
 );
 
 test('a kept file that has changed is fetched again', async () => {
-  const bytes = Uint8Array.from({ length: LEAF_BYTES + 5 }, (_, index) => index % 251);
+  const bytes = Uint8Array.from({ length: FRAGMENT_BYTES + 5 }, (_, index) => index % 251);
   const machine = new Machine(readerOf(new Map([['a', bytes]])));
   const piece = { file: 'a', fileDigest: digestOf(bytes), offset: 3, bytes: bytes.length - 3 };
   const { signal } = new AbortController();
   const into = new Uint8Array(piece.bytes);
   const first = await machine.pieces.provide(RUN, ORIGIN, piece, into, undefined, signal);
-  expect(first.leaves.length).toBe(2);
+  expect(first.fragments.length).toBe(2);
   const largest = [...machine.kept.values()].find(({ length }) => length === piece.bytes);
   largest?.fill(0, 100, 200);
   const link = await machine.pieces.chain(RUN, piece, firstState());
-  expect(link?.leaves).not.toEqual(first.leaves);
+  expect(link?.fragments).not.toEqual(first.fragments);
   const again = await machine.pieces.provide(RUN, ORIGIN, piece, into, undefined, signal);
   expect(again).toEqual(first);
   expect(Buffer.compare(into, bytes.subarray(3))).toBe(0);
@@ -320,7 +320,7 @@ test('a machine that cannot reach the hub asks another one, and tries the hub ag
     const into = new Uint8Array(8);
     const detour = async (): Promise<void> => void into.fill(7);
     const found = await machine.pieces.provide(RUN, ORIGIN, piece, into, detour, signal);
-    expect(found).toEqual({ leaves: [sha256(into)], detour: 'no way' });
+    expect(found).toEqual({ fragments: [sha256(into)], detour: 'no way' });
   }
   expect(tries).toBe(1);
 });

@@ -2,7 +2,7 @@
  * Source proof: lets a plan use only proven bytes, although machines download their parts of a repository
  * themselves.
  *
- *   tasks, and the leaves that they have used ──▶ FileChains ──▶ closed, or a fault
+ *   tasks, and the fragments that they have used ──▶ FileChains ──▶ closed, or a fault
  *
  * No output is sealed before every file has matched its digest. If this run has measured before, its
  * chains are closed already, and the pieces that are used now must match them.
@@ -19,7 +19,7 @@ import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { FileChains, type FileChainsParts } from './file-chains.ts';
 import { keepRight } from './keep-right.ts';
-import { leafSizes } from './origin-pieces.ts';
+import { fragmentSizes } from './origin-pieces.ts';
 
 interface SourceProofParts extends Omit<FileChainsParts, 'fileDigests'> {
   readonly plan: Plan;
@@ -31,7 +31,7 @@ export class SourceProof implements Pick<Source, 'read'> {
   /** Whether the stored extents were made from bytes that had been proven before. */
   readonly #isProven: boolean;
   readonly #pieceOf = new Map<string, FilePiece>();
-  /** By peer and piece: the leaves that peers report, until their results are used. */
+  /** By peer and piece: the fragments that peers report, until their results are used. */
   readonly #claims = new Map<string, readonly Uint8Array[]>();
 
   /** @param chains of the plan's files, if a measurement has closed them */
@@ -54,22 +54,22 @@ export class SourceProof implements Pick<Source, 'read'> {
   async read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void> {
     const piece = this.#pieceOf.get(placeOf(file, { offset, bytes: into.length }));
     if (piece === undefined) throw new Error(`the plan reads no such piece of ${file}`);
-    const leaves = await this.chains.provide(piece, into, signal);
-    this.#claims.set(claimKey(LOCAL_PEER, piece), leaves);
+    const fragments = await this.chains.provide(piece, into, signal);
+    this.#claims.set(claimKey(LOCAL_PEER, piece), fragments);
   }
 
   /**
-   * Notes the leaves of the pieces from which a peer has made a task.
-   * @returns whether there is a leaf for each MiB of them
+   * Notes the fragments of the pieces from which a peer has made a task.
+   * @returns whether there is a fragment for each MiB of them
    */
-  claim(peer: PeerId, task: number, leaves: readonly Uint8Array[]): boolean {
+  claim(peer: PeerId, task: number, fragments: readonly Uint8Array[]): boolean {
     const pieces = taskPieces(this.#plan, task);
-    const counts = pieces.map(({ bytes }) => leafSizes(bytes).length);
-    if (counts.reduce((sum, count) => sum + count, 0) !== leaves.length) return false;
+    const counts = pieces.map(({ bytes }) => fragmentSizes(bytes).length);
+    if (counts.reduce((sum, count) => sum + count, 0) !== fragments.length) return false;
     let at = 0;
     for (const [index, piece] of pieces.entries()) {
       const count = counts[index] ?? 0;
-      this.#claims.set(claimKey(peer, piece), leaves.slice(at, at + count));
+      this.#claims.set(claimKey(peer, piece), fragments.slice(at, at + count));
       at += count;
     }
     return true;
@@ -81,9 +81,9 @@ export class SourceProof implements Pick<Source, 'read'> {
    */
   used(peer: PeerId, task: number): void {
     for (const piece of taskPieces(this.#plan, task)) {
-      const leaves = this.#claims.get(claimKey(peer, piece));
-      if (leaves === undefined) throw this.chains.open(piece.file, 'nobody says what was used');
-      this.chains.note(peer, piece, leaves);
+      const fragments = this.#claims.get(claimKey(peer, piece));
+      if (fragments === undefined) throw this.chains.open(piece.file, 'nobody says what was used');
+      this.chains.note(peer, piece, fragments);
     }
   }
 

@@ -5,7 +5,7 @@ import type { Attestation } from '../../core/plan/attestation.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Clock, Kernels, Network, Source } from '../../ports.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
-import type { LeafDigests } from '../proof/leaf-digests.ts';
+import type { FragmentDigests } from '../proof/fragment-digests.ts';
 import type { SourceProof } from '../proof/source-proof.ts';
 import type { Offer, PlannedShare } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
@@ -30,7 +30,7 @@ export interface CoordinatorParts {
   /** Layers whose weights each peer stores, because it has measured them. */
   readonly holds?: ReadonlyMap<PeerId, ReadonlySet<number>>;
   /** Digests of the source that are known already. */
-  readonly leaves?: LeafDigests;
+  readonly fragments?: FragmentDigests;
   /** Bytes of each peer's disk that outputs take. */
   readonly outputBytes?: ReadonlyMap<PeerId, number>;
   /** Needed if each machine downloads its part of the source itself. */

@@ -21,7 +21,7 @@ import { Schedule, type ScheduleEffect, type ScheduleEvent } from '../../core/sc
 import type { BlobProvider, Work } from '../../ports.ts';
 import { COMMIT_BYTES } from '../outputs/assembler.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
-import { LeafDigests } from '../proof/leaf-digests.ts';
+import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { Answer } from '../shared/answer.ts';
 import { every } from '../shared/every.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
@@ -273,9 +273,9 @@ export class Coordinator {
     signal: AbortSignal,
   ): Promise<void> {
     const { proof, onAttested } = this.#parts;
-    const { signature, leaves = [], detour } = answer;
+    const { signature, fragments = [], detour } = answer;
     this.#machines.detour(peer, detour);
-    if (peer !== LOCAL_PEER && proof?.claim(peer, task, leaves) === false) {
+    if (peer !== LOCAL_PEER && proof?.claim(peer, task, fragments) === false) {
       throw new RefusedError('it does not say what it fetched');
     }
     proof?.used(peer, task);
@@ -392,30 +392,30 @@ export class Coordinator {
 
 class TaskLeases implements BlobProvider {
   readonly #parts: CoordinatorParts;
-  readonly #leaves: LeafDigests;
+  readonly #fragments: FragmentDigests;
   readonly #pieces = new Map<string, FilePiece>();
   readonly #weights = new Map<string, Float32Array>();
 
   constructor(parts: CoordinatorParts) {
     this.#parts = parts;
-    this.#leaves = parts.leaves ?? new LeafDigests(parts.source, parts.kernels);
+    this.#fragments = parts.fragments ?? new FragmentDigests(parts.source, parts.kernels);
   }
 
   async leaseFor(peer: PeerId, index: number, extents: readonly TaskExtentIndex[]): Promise<Lease> {
     const { plan, cluster, proof, assemblers } = this.#parts;
     const { importance, extents: all } = plan.tasks[index] ?? {};
     if (importance !== undefined) this.#weights.set(hex(importance.digest), importance.values);
-    const leaves: (readonly Uint8Array[])[] = [];
+    const fragments: (readonly Uint8Array[])[] = [];
     // This machine reads the source itself, and needs no digests of it.
     for (const piece of peer === LOCAL_PEER ? [] : taskPieces(plan, index)) {
-      leaves.push((await (proof ? proof.chains.kept(piece) : this.#leaves.of(piece))) ?? []);
+      fragments.push((await (proof ? proof.chains.kept(piece) : this.#fragments.of(piece))) ?? []);
       this.#pieces.set(pieceKey(piece), piece);
     }
     const placements = extents.flatMap((extent) => all?.[extent]?.placements ?? []);
     return leaseOf(plan, index, extents, {
       run: cluster?.run ?? '',
       sources: [cluster?.network.self ?? LOCAL_PEER],
-      leaves,
+      fragments,
       origin: proof?.chains.origin,
       assemblers: [...new Set(placements.flatMap(({ output }) => assemblers[output]?.peer ?? []))],
     });

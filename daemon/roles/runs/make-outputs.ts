@@ -77,7 +77,7 @@ export async function makeOutputs(making: Making): Promise<Made> {
         onMismatch: (found) => report(mismatchEvent(found)),
       },
       holds: measured?.holds,
-      leaves: measured?.leaves,
+      fragments: measured?.fragments,
       onAttested: making.onAttested,
       onNotice,
       onPlaced: (peers) => {

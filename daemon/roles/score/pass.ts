@@ -20,7 +20,7 @@ import {
   type Prepared,
   preparePass,
 } from '../measure/prepare-measure.ts';
-import { LeafDigests } from '../proof/leaf-digests.ts';
+import { FragmentDigests } from '../proof/fragment-digests.ts';
 
 /** The source or a file. Only one is used at a time, since a repository can be open only once. */
 export interface Scored {
@@ -61,13 +61,19 @@ export async function prepareScored(
 /** @throws FaultError QD-5313: without some chunks, files could not be compared with each other */
 export async function runPass(
   file: string,
-  of: Omit<Measuring, 'calibration' | 'options' | 'leaves'>,
+  of: Omit<Measuring, 'calibration' | 'options' | 'fragments'>,
   { calibration, ports, telling, steps }: Scoring,
 ): Promise<void> {
   const waveChunks = ports.network?.peers().length ? POOL_WAVE_CHUNKS : undefined;
-  const leaves = new LeafDigests(of.source, ports.kernels);
+  const fragments = new FragmentDigests(of.source, ports.kernels);
   const badChunk = new FaultError(scoreFaults.notFinite, { file });
-  const measuring = { ...of, calibration, leaves, badChunk, options: { replicas: 1, waveChunks } };
+  const measuring = {
+    ...of,
+    calibration,
+    fragments,
+    badChunk,
+    options: { replicas: 1, waveChunks },
+  };
   // The same table of machines for each file would hide the scores.
   const report: MeasureTelling['report'] = (event) =>
     event.type === 'layers' || telling.report(event);

@@ -14,7 +14,7 @@ import { OF_SOURCE } from '../../core/score/passes.ts';
 import type { Source } from '../../ports.ts';
 import { openFetching, type Prepared } from '../measure/prepare-measure.ts';
 import { SumsStore } from '../measure/sums-store.ts';
-import { leafKey } from '../proof/leaf-digests.ts';
+import { fragmentKey } from '../proof/fragment-digests.ts';
 import { type Known, listsOf, runPass, type Scored, type Scoring } from './pass.ts';
 
 export interface ScoredSource extends Scored, Known {
@@ -41,7 +41,7 @@ export async function openReference(
   const pieces = weightSources(forward.head.weights, tensors, fileDigests).flatMap(
     (each) => each.pieces,
   );
-  const nameOf = (piece: LayerPiece): string => leafKey(ports.sha256, piece);
+  const nameOf = (piece: LayerPiece): string => fragmentKey(ports.sha256, piece);
   const folder = runId(ports.sha256, ['output matrix', prepared.id]);
   const copy = await ports.measurements.open(folder);
   const copied = await copy.list();

@@ -26,7 +26,7 @@ import { openGguf } from '../inputs/open-gguf.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import type { MeasurePorts, MeasureTelling, Prepared } from '../measure/prepare-measure.ts';
 import { SumsStore } from '../measure/sums-store.ts';
-import { leafKey } from '../proof/leaf-digests.ts';
+import { fragmentKey } from '../proof/fragment-digests.ts';
 import { Progress } from '../shared/progress.ts';
 import { type Known, listsOf, prepareScored, runPass, type Scored, type Scoring } from './pass.ts';
 import { openReference, type Reference, type ScoredSource } from './reference.ts';
@@ -173,7 +173,7 @@ async function compare(
       if (file.startsWith(OF_SOURCE)) return { path: reference.pathOf(piece), offset: 0, rows };
       if (own.path !== undefined) return { path: own.path(file), offset, rows };
       // The file lies on another machine: this one stores what its own layers need.
-      const key = leafKey(ports.sha256, piece);
+      const key = fragmentKey(ports.sha256, piece);
       if (!copies.has(key)) copies.set(key, copy(key, piece));
       await copies.get(key);
       return { path: ports.store.path(run, key), offset: 0, rows };

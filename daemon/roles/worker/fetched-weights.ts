@@ -1,9 +1,9 @@
 /**
  * Fetched weights: brings a layer's weights from a hub to this machine's disk.
  *
- *   pieces of a layer ──▶ own store, else the hub, else the coordinator ──▶ leaves reported ──▶ paths
+ *   pieces of a layer ──▶ own store, else the hub, else the coordinator ──▶ fragments reported ──▶ paths
  *
- * No layer runs before the coordinator has recorded the leaves of exactly these bytes, so that its sums
+ * No layer runs before the coordinator has recorded the fragments of exactly these bytes, so that its sums
  * can always be traced to them. pulled-weights.ts does the same for a source that
  * the coordinator has. Read next: origin-pieces.ts.
  */
@@ -27,8 +27,8 @@ interface FetchedWeightsParts extends PullPorts {
 
 export class FetchedWeights {
   readonly #parts: FetchedWeightsParts;
-  /** Leaves of the pieces that this process has downloaded, or has read again and found complete. */
-  readonly #leaves = new Map<string, readonly Uint8Array[]>();
+  /** Fragments of the pieces that this process has downloaded, or has read again and found complete. */
+  readonly #fragments = new Map<string, readonly Uint8Array[]>();
   readonly #layers = new Map<number, readonly LayerPiece[]>();
   /** Why some pieces did not come from the hub. */
   detour: string | undefined;
@@ -45,17 +45,19 @@ export class FetchedWeights {
   ): Promise<WeightPiece[][]> {
     const { run, origins } = this.#parts;
     const pieces = sources.flatMap((source) => source.pieces);
-    const waiting = pieces.filter((piece) => !this.#leaves.has(pieceKey(piece)));
+    const waiting = pieces.filter((piece) => !this.#fragments.has(pieceKey(piece)));
     await provideAll(waiting, (piece, into) => this.#provide(piece, into, signal));
     this.#layers.set(layer, pieces);
     await this.#tell(layer, signal);
     return placedPieces(sources, (piece) => origins.path(run, piece));
   }
 
-  /** The leaves of a layer that is here: 32 bytes each, in the order of its weights. */
-  leaves(layer: number): Uint8Array | undefined {
+  /** The fragments of a layer that is here: 32 bytes each, in the order of its weights. */
+  fragments(layer: number): Uint8Array | undefined {
     const pieces = this.#layers.get(layer);
-    return pieces && joinBytes(pieces.flatMap((piece) => this.#leaves.get(pieceKey(piece)) ?? []));
+    return (
+      pieces && joinBytes(pieces.flatMap((piece) => this.#fragments.get(pieceKey(piece)) ?? []))
+    );
   }
 
   /** @param into a buffer of the piece's length, which may be overwritten afterwards */
@@ -63,26 +65,26 @@ export class FetchedWeights {
     signal.throwIfAborted();
     const { run, origin, origins, coordinator } = this.#parts;
     // A layer may name a piece twice.
-    if (this.#leaves.has(pieceKey(piece))) return;
+    if (this.#fragments.has(pieceKey(piece))) return;
     const from = { run, sources: [coordinator] };
     const detour = (stop: AbortSignal): Promise<void> =>
-      pullPiece(this.#parts, from, { ...piece, leaves: [] }, into, stop);
+      pullPiece(this.#parts, from, { ...piece, fragments: [] }, into, stop);
     const found = await origins.provide(run, origin, piece, into, detour, signal);
     if (found.unkept !== undefined) throw found.unkept;
     this.detour = found.detour ?? this.detour;
-    this.#leaves.set(pieceKey(piece), found.leaves);
+    this.#fragments.set(pieceKey(piece), found.fragments);
   }
 
   /**
-   * Asks for the leaves that the run has of the layer. If it has none of this machine, the coordinator
+   * Asks for the fragments that the run has of the layer. If it has none of this machine, the coordinator
    * first asks back for them.
    */
   async #tell(layer: number, signal: AbortSignal): Promise<void> {
     const { run, network, coordinator, clock } = this.#parts;
-    const own = this.leaves(layer) ?? new Uint8Array(0);
+    const own = this.fragments(layer) ?? new Uint8Array(0);
     if (own.length === 0) return;
     const said = new Uint8Array(own.length);
-    const blob = { kind: 'layer-leaves', run, layer, bytes: said.length } as const;
+    const blob = { kind: 'layer-fragments', run, layer, bytes: said.length } as const;
     await tryAgain(() => network.pull([coordinator], blob, said, { signal }), clock, signal);
     if (hex(said) !== hex(own)) throw new Error('the run knows other bytes of these weights');
   }

@@ -10,7 +10,7 @@ import type { Lease, SourcePiece } from '../../../proto/peer-messages.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import { readLease } from '../../core/plan/leased-task.ts';
 import type { Work } from '../../ports.ts';
-import { leafKey } from '../proof/leaf-digests.ts';
+import { fragmentKey } from '../proof/fragment-digests.ts';
 import type { Fetched, OriginPieces } from '../proof/origin-pieces.ts';
 import type { TaskMaker } from '../quantize/task-maker.ts';
 import { pullChecked } from '../shared/try-again.ts';
@@ -66,7 +66,7 @@ export async function makeLease(
         kind: 'lease',
         made,
         signature: ports.sign(attestedBytes(made)),
-        leaves: lease.origin && used.flatMap(({ leaves }) => leaves),
+        fragments: lease.origin && used.flatMap(({ fragments }) => fragments),
         detour: used.find(({ detour }) => detour !== undefined)?.detour,
       });
     });
@@ -104,12 +104,13 @@ async function readPiece(
   signal: AbortSignal,
 ): Promise<Fetched> {
   const { run, origin } = lease;
-  if (origin !== undefined && piece.leaves.length === 0) {
+  if (origin !== undefined && piece.fragments.length === 0) {
     const detour = (stop: AbortSignal) => pullPiece(ports, lease, piece, into, stop);
     return await ports.origins.provide(run, origin, piece, into, detour, signal);
   }
   const isNew = await takePiece(ports, lease, piece, into, signal);
   // With an origin the coordinator stores this piece, so this machine does not store it a second time.
-  if (isNew && origin === undefined) await ports.store.put(run, leafKey(ports.sha256, piece), into);
-  return { leaves: piece.leaves };
+  if (isNew && origin === undefined)
+    await ports.store.put(run, fragmentKey(ports.sha256, piece), into);
+  return { fragments: piece.fragments };
 }

@@ -1,15 +1,15 @@
 /**
  * Pulled weights: pulls a layer's weights from the coordinator to this machine's disk, once.
  *
- *   pieces of a layer ──▶ digests of their leaves ──▶ own store, else pulled into it ──▶ paths
+ *   pieces of a layer ──▶ digests of their fragments ──▶ own store, else pulled into it ──▶ paths
  *
  * Quantizing uses the same pieces under the same names, so no source byte crosses the network twice.
  */
 
 import { DIGEST_BYTES } from '../../../proto/peer-messages.ts';
-import { type LayerPiece, leavesOf, type WeightSource } from '../../core/plan/layer-source.ts';
+import { fragmentsOf, type LayerPiece, type WeightSource } from '../../core/plan/layer-source.ts';
 import type { WeightPiece } from '../../ports.ts';
-import { leafKey } from '../proof/leaf-digests.ts';
+import { fragmentKey } from '../proof/fragment-digests.ts';
 import { tryAgain } from '../shared/try-again.ts';
 import {
   type From,
@@ -22,7 +22,7 @@ import {
 interface Checked extends LayerPiece {
   /** Its name in the store. */
   readonly key: string;
-  readonly leaves: readonly Uint8Array[];
+  readonly fragments: readonly Uint8Array[];
 }
 
 export class PulledWeights {
@@ -41,32 +41,32 @@ export class PulledWeights {
     signal: AbortSignal,
   ): Promise<WeightPiece[][]> {
     const pieces = sources.flatMap((source) => source.pieces);
-    const checked = await this.#withLeaves(layer, pieces, signal);
+    const checked = await this.#withFragments(layer, pieces, signal);
     const waiting = checked.filter(({ key }) => !this.#checked.has(key));
     await provideAll(waiting, (piece, into) => this.#provide(piece, into, signal));
     const { run, store, sha256 } = this.#parts;
-    return placedPieces(sources, (piece) => store.path(run, leafKey(sha256, piece)));
+    return placedPieces(sources, (piece) => store.path(run, fragmentKey(sha256, piece)));
   }
 
-  async #withLeaves(
+  async #withFragments(
     layer: number,
     pieces: readonly LayerPiece[],
     signal: AbortSignal,
   ): Promise<Checked[]> {
     const { run, network, sources, clock } = this.#parts;
-    const count = pieces.reduce((sum, piece) => sum + leavesOf(piece), 0);
+    const count = pieces.reduce((sum, piece) => sum + fragmentsOf(piece), 0);
     const digests = new Uint8Array(count * DIGEST_BYTES);
-    const blob = { kind: 'layer-leaves', run, layer, bytes: digests.length } as const;
+    const blob = { kind: 'layer-fragments', run, layer, bytes: digests.length } as const;
     if (digests.length > 0) {
       await tryAgain(() => network.pull(sources, blob, digests, { signal }), clock, signal);
     }
     let at = 0;
     return pieces.map((piece) => {
-      const leaves = Array.from({ length: leavesOf(piece) }, () => {
+      const fragments = Array.from({ length: fragmentsOf(piece) }, () => {
         at += DIGEST_BYTES;
         return digests.slice(at - DIGEST_BYTES, at);
       });
-      return { ...piece, key: leafKey(this.#parts.sha256, piece), leaves };
+      return { ...piece, key: fragmentKey(this.#parts.sha256, piece), fragments };
     });
   }
 

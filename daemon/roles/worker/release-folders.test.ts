@@ -1,6 +1,6 @@
 /**
  * Goal: outputs of others take no more of this machine's disk than it offers, and give it back.
- * Method: real folders and the real store of leaves, with files that somebody else writes.
+ * Method: real folders and the real store of fragments, with files that somebody else writes.
  */
 
 import { existsSync } from 'node:fs';
@@ -8,8 +8,8 @@ import { mkdtemp, rm, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { DiskFragmentStore } from '../../adapters/disk/fragment-store.ts';
 import { openHeldOutputs } from '../../adapters/disk/held-outputs.ts';
-import { DiskLeafStore } from '../../adapters/disk/leaf-store.ts';
 import { ReleaseFolders } from './release-folders.ts';
 
 const OFFERED = 1000;
@@ -21,7 +21,7 @@ const noHasher = {
 };
 
 let directory: string;
-let store: DiskLeafStore;
+let store: DiskFragmentStore;
 let folders: ReleaseFolders;
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'quantd-folders-'));
@@ -31,7 +31,7 @@ afterEach(() => rm(directory, { recursive: true, force: true }));
 
 /** What a process does when it starts. */
 async function begin(): Promise<void> {
-  store = await DiskLeafStore.open(join(directory, 'leaves'), OFFERED);
+  store = await DiskFragmentStore.open(join(directory, 'leaves'), OFFERED);
   folders = new ReleaseFolders(openHeldOutputs(join(directory, 'outputs'), noHasher), store);
   await folders.begin();
 }
@@ -55,19 +55,19 @@ async function grow(file: string, bytes: number, release = RELEASE): Promise<str
   return path;
 }
 
-test('outputs and leaves share what is offered, also after a restart', async () => {
+test('outputs and fragments share what is offered, also after a restart', async () => {
   await grow('one.gguf', 600);
   await expect(folders.demandRoom(wanted('two.gguf', 401))).rejects.toThrow('QD-6003');
   await store.put(RUN, RUN, new Uint8Array(400));
   await expect(store.put(RUN, OTHER, new Uint8Array(1))).rejects.toThrow('QD-8302');
   await begin();
   await expect(store.put(RUN, OTHER, new Uint8Array(1))).rejects.toThrow('QD-8302');
-  // What it has already needs no more room; leaves of its own run are not dropped for another.
+  // What it has already needs no more room; fragments of its own run are not dropped for another.
   await folders.demandRoom(wanted('one.gguf', 600));
   await expect(folders.demandRoom(wanted('two.gguf', 1))).rejects.toThrow('QD-6003');
 });
 
-test('leaves that another run left give way', async () => {
+test('fragments that another run left give way', async () => {
   await store.put(OTHER, OTHER, new Uint8Array(900));
   await grow('one.gguf', 600);
   expect(store.bytes).toBe(0);

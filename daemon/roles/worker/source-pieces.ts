@@ -1,13 +1,13 @@
 /**
  * Source pieces: pulls pieces of a source from other machines, and stores them on this one's disk.
  *
- *   piece ──▶ own store, compared with its leaves, else pulled into it        pieces ──▶ provideAll ──▶ placedPieces
+ *   piece ──▶ own store, compared with its fragments, else pulled into it        pieces ──▶ provideAll ──▶ placedPieces
  *
  * Read next: make-lease.ts (for quantizing), pulled-weights.ts and fetched-weights.ts (for measuring).
  */
 
 import {
-  LEAF_BYTES,
+  FRAGMENT_BYTES,
   type PeerId,
   type RunId,
   type SourcePiece,
@@ -15,8 +15,8 @@ import {
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
-import type { Clock, Kernels, LeafStore, Network, WeightPiece } from '../../ports.ts';
-import { leafKey } from '../proof/leaf-digests.ts';
+import type { Clock, FragmentStore, Kernels, Network, WeightPiece } from '../../ports.ts';
+import { fragmentKey } from '../proof/fragment-digests.ts';
 import { tryAgain } from '../shared/try-again.ts';
 
 export interface PullPorts {
@@ -25,7 +25,7 @@ export interface PullPorts {
 }
 
 export interface PiecePorts extends PullPorts {
-  readonly store: LeafStore;
+  readonly store: FragmentStore;
   readonly kernels: Pick<Kernels, 'sha256'>;
   readonly sha256: Sha256;
 }
@@ -36,7 +36,7 @@ export interface From {
   readonly sources: readonly PeerId[];
 }
 
-/** Without leaves if they are unknown. */
+/** Without fragments if they are unknown. */
 type Piece = Omit<SourcePiece, 'file'>;
 
 // While one piece is written, the next arrives.
@@ -73,12 +73,12 @@ export function placedPieces(
 export async function pullPiece(
   { network, clock }: PullPorts,
   { run, sources }: From,
-  { fileDigest, offset, bytes, leaves }: Piece,
+  { fileDigest, offset, bytes, fragments }: Piece,
   into: Uint8Array,
   signal: AbortSignal,
 ): Promise<void> {
   const blob = { kind: 'source', run, fileDigest, offset, bytes } as const;
-  const digests = leaves.length > 0 ? { digests: leaves } : {};
+  const digests = fragments.length > 0 ? { digests: fragments } : {};
   await tryAgain(() => network.pull(sources, blob, into, { ...digests, signal }), clock, signal);
 }
 
@@ -92,12 +92,12 @@ export async function takePiece(
 ): Promise<boolean> {
   const { store, kernels, sha256 } = ports;
   // A crash may have torn a stored piece, or the disk changed it.
-  const isRight = async (leaf: Uint8Array, index: number): Promise<boolean> => {
-    const part = into.subarray(index * LEAF_BYTES, (index + 1) * LEAF_BYTES);
-    return hex(await kernels.sha256(part)) === hex(leaf);
+  const isRight = async (fragment: Uint8Array, index: number): Promise<boolean> => {
+    const part = into.subarray(index * FRAGMENT_BYTES, (index + 1) * FRAGMENT_BYTES);
+    return hex(await kernels.sha256(part)) === hex(fragment);
   };
-  const isHere = await store.read(from.run, leafKey(sha256, piece), into);
-  if (isHere && (await Promise.all(piece.leaves.map(isRight))).every(Boolean)) return false;
+  const isHere = await store.read(from.run, fragmentKey(sha256, piece), into);
+  if (isHere && (await Promise.all(piece.fragments.map(isRight))).every(Boolean)) return false;
   await pullPiece(ports, from, piece, into, signal);
   return true;
 }

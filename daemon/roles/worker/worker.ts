@@ -207,11 +207,11 @@ export class Worker {
         : this.#find(to, blob.run);
     if (shared === undefined) return undefined;
     if (blob.kind === 'state' || blob.kind === 'sums') return await kept.read(blob, ...part);
-    if (blob.kind === 'layer-leaves')
-      return partOf(shared.fetched?.leaves(blob.layer), blob.bytes, ...part);
+    if (blob.kind === 'layer-fragments')
+      return partOf(shared.fetched?.fragments(blob.layer), blob.bytes, ...part);
     if (blob.kind !== 'chain') return undefined;
     const link = await origins.chain(blob.run, { ...blob, bytes: blob.pieceBytes }, blob.state);
-    return partOf(link && joinBytes([link.state, ...link.leaves]), blob.bytes, ...part);
+    return partOf(link && joinBytes([link.state, ...link.fragments]), blob.bytes, ...part);
   }
 
   /** @param to undefined for this machine */

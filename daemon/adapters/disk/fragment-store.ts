@@ -1,5 +1,5 @@
 /**
- * Leaf store: source bytes, states and sums on this machine's disk, for the runs of others.
+ * Fragment store: source bytes, states and sums on this machine's disk, for the runs of others.
  *
  *   DIR/<run>/<key>      one file for each piece, complete or (after a crash) torn
  *
@@ -12,10 +12,10 @@ import { mkdir, open, readdir, rename, rm, stat, writeFile } from 'node:fs/promi
 import { join } from 'node:path';
 import { assert } from '../../../proto/assert.ts';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
-import type { LeafStore, OfferedDisk } from '../../ports.ts';
+import type { FragmentStore, OfferedDisk } from '../../ports.ts';
 import { fill, sizeOf } from './file-access.ts';
 
-const leafStoreFaults = {
+const fragmentStoreFaults = {
   full: {
     code: 'QD-8302',
     exit: exitCodes.environment,
@@ -32,7 +32,7 @@ interface KeptRun {
 // Ids and keys are digests that quantd has made; nothing else may become part of a path.
 const NAME = /^[0-9a-f]{32,64}$/;
 
-export class DiskLeafStore implements LeafStore, OfferedDisk {
+export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   readonly #directory: string;
   readonly #bytesMax: number;
   readonly #runs = new Map<string, KeptRun>();
@@ -45,8 +45,8 @@ export class DiskLeafStore implements LeafStore, OfferedDisk {
   }
 
   /** Opens the store of an earlier process in `directory`, which is made if needed. */
-  static async open(directory: string, bytesMax: number): Promise<DiskLeafStore> {
-    const store = new DiskLeafStore(directory, bytesMax);
+  static async open(directory: string, bytesMax: number): Promise<DiskFragmentStore> {
+    const store = new DiskFragmentStore(directory, bytesMax);
     await mkdir(directory, { recursive: true, mode: 0o700 });
     for (const run of await readdir(directory)) {
       const path = join(directory, run);
@@ -97,7 +97,7 @@ export class DiskLeafStore implements LeafStore, OfferedDisk {
       kept.bytes -= bytes;
       await rm(partial, { force: true });
       const why = reasonOf(error);
-      throw new FaultError(leafStoreFaults.full, { why }, { cause: error });
+      throw new FaultError(fragmentStoreFaults.full, { why }, { cause: error });
     }
   }
 
@@ -136,7 +136,7 @@ export class DiskLeafStore implements LeafStore, OfferedDisk {
 
   async #demandRoom(run: string, bytes: number): Promise<void> {
     if (await this.makeRoom(run, bytes)) return;
-    throw new FaultError(leafStoreFaults.full, {
+    throw new FaultError(fragmentStoreFaults.full, {
       why: `${this.#bytesMax} bytes are offered and ${this.bytes + this.#reservedBytes} of them taken`,
     });
   }

@@ -1,10 +1,10 @@
 /**
- * Layer leaves: serves the coordinator's source to workers, and records what they have downloaded.
+ * Layer fragments: serves the coordinator's source to workers, and records what they have downloaded.
  *
- *   layer-leaves and source blobs ◀── own source, or the asker's own digests, after they are recorded
+ *   layer-fragments and source blobs ◀── own source, or the asker's own digests, after they are recorded
  *
  * If the source is here, its digests count. If machines download weights themselves, a worker that asks for
- * a layer's leaves is first asked for its own: so it runs nothing on weights that are not recorded.
+ * a layer's fragments is first asked for its own: so it runs nothing on weights that are not recorded.
  * Read next: measure-blobs.ts; pulled-weights.ts and fetched-weights.ts are the other end.
  */
 
@@ -16,25 +16,25 @@ import {
   type StageLease,
 } from '../../../proto/peer-messages.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
-import { type LayerPiece, leavesOf } from '../../core/plan/layer-source.ts';
+import { fragmentsOf, type LayerPiece } from '../../core/plan/layer-source.ts';
 import type { Network } from '../../ports.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { digestAt } from '../proof/origin-pieces.ts';
 import type { Measuring } from './prepare-measure.ts';
 
-interface LayerLeavesParts
-  extends Pick<Measuring, 'run' | 'source' | 'leaves' | 'chains' | 'weights'> {
+interface LayerFragmentsParts
+  extends Pick<Measuring, 'run' | 'source' | 'fragments' | 'chains' | 'weights'> {
   readonly network: Pick<Network, 'pull'>;
   /** Aborted when the measurement fails or is closed. */
   readonly stop: AbortController;
 }
 
-export class LayerLeaves {
-  readonly #parts: LayerLeavesParts;
+export class LayerFragments {
+  readonly #parts: LayerFragmentsParts;
   /** Pieces that may be pulled: those of layers that somebody has asked for. */
   readonly #pieces = new Map<string, LayerPiece>();
 
-  constructor(parts: LayerLeavesParts) {
+  constructor(parts: LayerFragmentsParts) {
     this.#parts = parts;
   }
 
@@ -44,12 +44,12 @@ export class LayerLeaves {
     for (let layer = from; layer < to; layer++) this.#allowed(layer);
   }
 
-  /** The digests of a layer's leaves; undefined if the peer does not report what it has. */
+  /** The digests of a layer's fragments; undefined if the peer does not report what it has. */
   async of(peer: PeerId, layer: number): Promise<Uint8Array | undefined> {
-    const { chains, leaves } = this.#parts;
+    const { chains, fragments } = this.#parts;
     if (chains !== undefined) return await this.#told(peer, layer, chains);
     const digests: Uint8Array[] = [];
-    for (const piece of this.#allowed(layer)) digests.push(...(await leaves.of(piece)));
+    for (const piece of this.#allowed(layer)) digests.push(...(await fragments.of(piece)));
     return joinBytes(digests);
   }
 
@@ -85,11 +85,11 @@ export class LayerLeaves {
       let at = 0;
       for (const piece of this.#piecesOf(layer)) {
         const first = at;
-        at += leavesOf(piece);
-        const leaves = Array.from({ length: at - first }, (_, leaf) =>
-          digestAt(told, first + leaf),
+        at += fragmentsOf(piece);
+        const fragments = Array.from({ length: at - first }, (_, fragment) =>
+          digestAt(told, first + fragment),
         );
-        chains.note(peer, piece, leaves);
+        chains.note(peer, piece, fragments);
       }
       await chains.records.write();
       return told;
@@ -101,10 +101,10 @@ export class LayerLeaves {
 
   async #ask(peer: PeerId, layer: number): Promise<Uint8Array | undefined> {
     const { network, run } = this.#parts;
-    const count = this.#piecesOf(layer).reduce((sum, piece) => sum + leavesOf(piece), 0);
+    const count = this.#piecesOf(layer).reduce((sum, piece) => sum + fragmentsOf(piece), 0);
     const told = new Uint8Array(count * DIGEST_BYTES);
     if (told.length === 0) return told;
-    const blob = { kind: 'layer-leaves', run, layer, bytes: told.length } as const;
+    const blob = { kind: 'layer-fragments', run, layer, bytes: told.length } as const;
     try {
       await network.pull([peer], blob, told, { signal: this.#parts.stop.signal });
       return told;

@@ -1,17 +1,17 @@
 /**
- * False leaf store: source bytes on the disk of one machine, never synced.
+ * False fragment store: source bytes on the disk of one machine, never synced.
  *
  * After a power cut some of them are gone and some are torn, and nothing says which.
  */
 
 import { diskFaults } from '../../daemon/adapters/disk/output-faults.ts';
-import type { LeafStore, OfferedDisk } from '../../daemon/ports.ts';
+import type { FragmentStore, OfferedDisk } from '../../daemon/ports.ts';
 import { joinBytes } from '../../proto/bytes.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { Dice } from './dice.ts';
 import type { Process } from './world.ts';
 
-export class LeafDisk {
+export class FragmentDisk {
   readonly runs: Map<string, Map<string, Uint8Array>> = new Map();
   readonly bytesMax: number;
   fullUntilMs = 0;
@@ -29,22 +29,22 @@ export class LeafDisk {
 
   get bytes(): number {
     let sum = 0;
-    for (const leaves of this.runs.values())
-      for (const { length } of leaves.values()) sum += length;
+    for (const fragments of this.runs.values())
+      for (const { length } of fragments.values()) sum += length;
     return sum;
   }
 
   cut(): void {
-    for (const leaves of this.runs.values()) {
-      for (const [key, bytes] of leaves) {
+    for (const fragments of this.runs.values()) {
+      for (const [key, bytes] of fragments) {
         const fate = this.#dice.pick(['kept', 'lost', 'torn']);
-        if (fate === 'lost') leaves.delete(key);
+        if (fate === 'lost') fragments.delete(key);
         if (fate === 'torn') bytes.fill(0, this.#dice.between(0, bytes.length - 1));
       }
     }
   }
 
-  openFor(process: Process): LeafStore {
+  openFor(process: Process): FragmentStore {
     const step = <T>(what: string, work: () => T): Promise<T> =>
       process.later(this.#dice.skewed(0, 10), `store: ${what}`, work);
     const disk = this;
@@ -100,14 +100,14 @@ export class LeafDisk {
   }
 
   #put(run: string, key: string, bytes: Uint8Array): void {
-    const leaves = this.runs.get(run) ?? new Map<string, Uint8Array>();
-    const before = leaves.get(key)?.length ?? 0;
+    const fragments = this.runs.get(run) ?? new Map<string, Uint8Array>();
+    const before = fragments.get(key)?.length ?? 0;
     if (this.bytes - before + bytes.length + this.reservedBytes > this.bytesMax) {
       this.refusals++;
       throw new FaultError(diskFaults.diskFull);
     }
-    this.runs.set(run, leaves);
-    leaves.set(key, bytes.slice());
+    this.runs.set(run, fragments);
+    fragments.set(key, bytes.slice());
     this.bytesPeak = Math.max(this.bytesPeak, this.bytes);
   }
 }

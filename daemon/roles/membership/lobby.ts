@@ -1,5 +1,5 @@
 /**
- * Doorbell: lets this machine wait nearby for a coordinator, without an invite.
+ * Lobby: lets this machine wait nearby for a coordinator, without an invite.
  *
  *   offer from a peer ──▶ shown to the owner ──▶ approve ──▶ the peer's token ──▶ request to join
  *
@@ -16,9 +16,9 @@ import { fingerprintOf } from '../../core/membership/peer-id.ts';
 
 /** The protocol, and the service name in mDNS while this machine waits. */
 export const OFFER_PROTOCOL = '/quantd/offer/1';
-export const DOORBELL_SERVICE = '_quantd._udp.local';
+export const LOBBY_SERVICE = '_quantd._udp.local';
 /** Everybody knows this key: it protects nothing but this protocol. */
-export const DOORBELL_PHRASE = 'quantd doorbell 1';
+export const LOBBY_PHRASE = 'quantd doorbell 1';
 
 // More coordinators than a local network has; a person reads the list.
 const OFFERS_MAX = 32;
@@ -33,7 +33,7 @@ interface Offer {
   readonly agreed: boolean;
 }
 
-interface DoorbellPorts {
+interface LobbyPorts {
   readonly name: string;
   readonly sha256: Sha256;
   readonly now: () => number;
@@ -43,11 +43,11 @@ interface DoorbellPorts {
   answered(answer: Uint8Array): void;
 }
 
-export class Doorbell {
-  readonly #ports: DoorbellPorts;
+export class Lobby {
+  readonly #ports: LobbyPorts;
   readonly #offers = new Map<PeerId, Offer & { readonly heardMs: number }>();
 
-  constructor(ports: DoorbellPorts) {
+  constructor(ports: LobbyPorts) {
     this.#ports = ports;
   }
 

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { expect, test } from 'vitest';
-import { holeError } from './hole-transport.ts';
+import { dhtError } from './dht-transport.ts';
 
 // Of the errors that hyperdht's calls end with, those about the way to the other machine.
 const connect = readFileSync(createRequire(import.meta.url).resolve('hyperdht/lib/connect.js'));
@@ -14,6 +14,6 @@ test('hyperdht has such errors', () => {
 test.each([...codes].filter((code) => /^[A-Z_]+$/.test(code) && !/REPLY$/.test(code)))(
   '%s comes with what the user can do',
   (code) => {
-    expect(holeError({ code }, true)).toMatchObject({ hint: expect.stringMatching(/\?|forward/) });
+    expect(dhtError({ code }, true)).toMatchObject({ hint: expect.stringMatching(/\?|forward/) });
   },
 );

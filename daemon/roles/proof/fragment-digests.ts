@@ -1,22 +1,22 @@
 /**
- * Leaf digests: the SHA-256 of each leaf of the coordinator's source.
+ * Fragment digests: the SHA-256 of each fragment of the coordinator's source.
  *
- *   piece of a file ──▶ SHA-256 of each of its leaves, read once
+ *   piece of a file ──▶ SHA-256 of each of its fragments, read once
  */
 
 import { Mutex } from '../../../proto/mutex.ts';
-import { LEAF_BYTES } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { type FilePiece, pieceKey } from '../../core/plan/file-segments.ts';
 import type { Kernels, Source } from '../../ports.ts';
 
-export class LeafDigests {
+export class FragmentDigests {
   readonly #source: Pick<Source, 'read'>;
   readonly #kernels: Pick<Kernels, 'sha256'>;
   readonly #known = new Map<string, Promise<Uint8Array[]>>();
-  /** Reads one piece at a time, leaf by leaf. */
+  /** Reads one piece at a time, fragment by fragment. */
   readonly #hashing = new Mutex();
-  readonly #buffer = new Uint8Array(LEAF_BYTES);
+  readonly #buffer = new Uint8Array(FRAGMENT_BYTES);
 
   constructor(source: Pick<Source, 'read'>, kernels: Pick<Kernels, 'sha256'>) {
     this.#source = source;
@@ -34,16 +34,16 @@ export class LeafDigests {
 
   async #hash({ file, offset, bytes }: FilePiece): Promise<Uint8Array[]> {
     const digests: Uint8Array[] = [];
-    for (let at = 0; at < bytes; at += LEAF_BYTES) {
-      const leaf = this.#buffer.subarray(0, Math.min(LEAF_BYTES, bytes - at));
-      await this.#source.read(file, offset + at, leaf);
-      digests.push(await this.#kernels.sha256(leaf));
+    for (let at = 0; at < bytes; at += FRAGMENT_BYTES) {
+      const fragment = this.#buffer.subarray(0, Math.min(FRAGMENT_BYTES, bytes - at));
+      await this.#source.read(file, offset + at, fragment);
+      digests.push(await this.#kernels.sha256(fragment));
     }
     return digests;
   }
 }
 
 /** The name of a piece in the store, the same for every run of the same source. */
-export function leafKey(sha256: Sha256, piece: Omit<FilePiece, 'file'>): string {
+export function fragmentKey(sha256: Sha256, piece: Omit<FilePiece, 'file'>): string {
   return hex(sha256(new TextEncoder().encode(pieceKey(piece))));
 }

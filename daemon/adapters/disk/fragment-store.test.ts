@@ -2,23 +2,23 @@ import { mkdtempSync, readdirSync, rmSync, statSync, truncateSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { DiskLeafStore } from './leaf-store.ts';
+import { DiskFragmentStore } from './fragment-store.ts';
 
 const run = 'a'.repeat(32);
 const other = 'b'.repeat(32);
 const key = (digit: string): string => digit.repeat(64);
 let directory: string;
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), 'quantd-leaves-'));
+  directory = mkdtempSync(join(tmpdir(), 'quantd-fragments-'));
 });
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
 const bytes = (length: number, value: number): Uint8Array => new Uint8Array(length).fill(value);
 
 test('stored data is read back, also by the next process', async () => {
-  const store = await DiskLeafStore.open(directory, 1000);
+  const store = await DiskFragmentStore.open(directory, 1000);
   await store.put(run, key('1'), bytes(100, 7));
-  const again = await DiskLeafStore.open(directory, 1000);
+  const again = await DiskFragmentStore.open(directory, 1000);
   const into = new Uint8Array(100);
   expect(await again.read(run, key('1'), into)).toBe(true);
   expect(into).toEqual(bytes(100, 7));
@@ -26,7 +26,7 @@ test('stored data is read back, also by the next process', async () => {
 });
 
 test('data that is absent, torn or of another length counts as missing', async () => {
-  const store = await DiskLeafStore.open(directory, 1000);
+  const store = await DiskFragmentStore.open(directory, 1000);
   await store.put(run, key('1'), bytes(100, 7));
   truncateSync(join(directory, run, key('1')), 99);
   expect(await store.read(run, key('1'), new Uint8Array(100))).toBe(false);
@@ -35,7 +35,7 @@ test('data that is absent, torn or of another length counts as missing', async (
 });
 
 test('a piece put twice counts once', async () => {
-  const store = await DiskLeafStore.open(directory, 1000);
+  const store = await DiskFragmentStore.open(directory, 1000);
   await store.put(run, key('1'), bytes(100, 7));
   await store.put(run, key('1'), bytes(100, 8));
   expect(store.bytes).toBe(100);
@@ -43,7 +43,7 @@ test('a piece put twice counts once', async () => {
 });
 
 test('a run has no more than was offered, and older runs make room for it', async () => {
-  const store = await DiskLeafStore.open(directory, 250);
+  const store = await DiskFragmentStore.open(directory, 250);
   await store.put(other, key('1'), bytes(100, 1));
   await store.put(run, key('1'), bytes(100, 1));
   await store.put(run, key('2'), bytes(100, 1));
@@ -54,7 +54,7 @@ test('a run has no more than was offered, and older runs make room for it', asyn
 });
 
 test('a dropped run and what is not of the store are gone', async () => {
-  const store = await DiskLeafStore.open(directory, 1000);
+  const store = await DiskFragmentStore.open(directory, 1000);
   await store.put(run, key('1'), bytes(100, 7));
   await store.drop(run);
   expect(store.bytes).toBe(0);
@@ -62,12 +62,12 @@ test('a dropped run and what is not of the store are gone', async () => {
   writeFileSync(join(directory, 'stray'), 'x');
   await store.put(run, key('2'), bytes(10, 7));
   writeFileSync(join(directory, run, `${key('2')}.0.part`), 'half');
-  const again = await DiskLeafStore.open(directory, 1000);
+  const again = await DiskFragmentStore.open(directory, 1000);
   expect(readdirSync(directory)).toEqual([run]);
   expect(again.bytes).toBe(statSync(join(directory, run, key('2'))).size);
 });
 
 test('a name that could leave the directory is refused', async () => {
-  const store = await DiskLeafStore.open(directory, 1000);
+  const store = await DiskFragmentStore.open(directory, 1000);
   await expect(store.put('../escape', key('1'), bytes(1, 1))).rejects.toThrow('no name');
 });

@@ -1,5 +1,5 @@
 /**
- * Hole transport: libp2p over streams that were opened through routers by hole punching.
+ * DHT transport: libp2p over streams that were opened through routers by hole punching.
  *
  *   /hole/KEY ──▶ directory ──▶ punch ──▶ Noise with the network key, yamux … as over TCP
  *
@@ -22,7 +22,7 @@ import {
 import { AbstractMultiaddrConnection } from '@libp2p/utils';
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr';
 import { WayError } from '../network/dial-error.ts';
-import type { Directory, HoleServer, HoleSocket, KeyPair } from './hyperdht.ts';
+import type { DhtServer, DhtSocket, Directory, KeyPair } from './hyperdht.ts';
 import { keyIn } from './place.ts';
 import type { Punches } from './punches.ts';
 
@@ -35,7 +35,7 @@ const LOOK_MS = 5000;
 /** For the last bytes of a stream, and for withdrawing an announcement, which else expires. */
 const CLOSE_MS_MAX = 1000;
 
-interface HoleOptions {
+interface DhtOptions {
   readonly directory: Directory;
   readonly punches: Punches;
   /** The key under which the directory lists this machine. */
@@ -46,14 +46,14 @@ interface HoleOptions {
   readonly onHeard: (isHeard: boolean) => void;
 }
 
-export class HoleTransport implements Transport {
+export class DhtTransport implements Transport {
   readonly [transportSymbol] = true;
   readonly [Symbol.toStringTag] = 'quantd-hole';
-  readonly #options: HoleOptions;
+  readonly #options: DhtOptions;
   readonly #log: Logger;
   #refresh: () => void = () => undefined;
 
-  constructor(options: HoleOptions, log: Logger) {
+  constructor(options: DhtOptions, log: Logger) {
     this.#options = options;
     this.#log = log;
   }
@@ -62,7 +62,7 @@ export class HoleTransport implements Transport {
     const key = keyIn(address) ?? '';
     const { punches, directory } = this.#options;
     const socket = await punches.take(key, options.signal).catch((error: unknown) => {
-      throw holeError(error, directory.stats.requests.responses > 0);
+      throw dhtError(error, directory.stats.requests.responses > 0);
     });
     const connection = this.#wrap(socket, address, 'outbound');
     try {
@@ -76,7 +76,7 @@ export class HoleTransport implements Transport {
   createListener({ upgrader }: CreateListenerOptions): Listener {
     const { directory, own, callers, onHeard } = this.#options;
     const stop = new AbortController();
-    const accept = (socket: HoleSocket): void => {
+    const accept = (socket: DhtSocket): void => {
       const { remoteHost = '0.0.0.0', remotePort = 0 } = socket.rawStream ?? {};
       // The sender's address, by which new connections are limited.
       const from = multiaddr(`/ip4/${remoteHost}/udp/${remotePort}`);
@@ -96,7 +96,7 @@ export class HoleTransport implements Transport {
       accept,
     );
     this.#refresh = () => server.refresh();
-    return new HoleListener(server, own, onHeard, () => stop.abort());
+    return new DhtListener(server, own, onHeard, () => stop.abort());
   }
 
   listenFilter(addresses: Multiaddr[]): Multiaddr[] {
@@ -108,18 +108,18 @@ export class HoleTransport implements Transport {
   }
 
   #wrap(
-    socket: HoleSocket,
+    socket: DhtSocket,
     remoteAddr: Multiaddr,
     direction: 'inbound' | 'outbound',
-  ): HoleConnection {
+  ): DhtConnection {
     // A lost link may mean that this machine's own address has changed, which nothing reports.
     socket.once('close', () => this.#refresh());
-    return new HoleConnection({ socket, remoteAddr, direction, log: this.#log });
+    return new DhtConnection({ socket, remoteAddr, direction, log: this.#log });
   }
 }
 
-class HoleListener extends TypedEventEmitter<ListenerEvents> implements Listener {
-  readonly #server: HoleServer;
+class DhtListener extends TypedEventEmitter<ListenerEvents> implements Listener {
+  readonly #server: DhtServer;
   readonly #own: KeyPair;
   readonly #onHeard: (isHeard: boolean) => void;
   readonly #stop: () => void;
@@ -127,7 +127,7 @@ class HoleListener extends TypedEventEmitter<ListenerEvents> implements Listener
   #looking: NodeJS.Timeout | undefined;
 
   constructor(
-    server: HoleServer,
+    server: DhtServer,
     own: KeyPair,
     onHeard: (isHeard: boolean) => void,
     stop: () => void,
@@ -174,19 +174,19 @@ class HoleListener extends TypedEventEmitter<ListenerEvents> implements Listener
   }
 }
 
-// Hole connection: gives a stream through routers the interface of a libp2p connection.
+// DHT connection: gives a stream through routers the interface of a libp2p connection.
 
-interface HoleConnectionInit {
-  readonly socket: HoleSocket;
+interface DhtConnectionInit {
+  readonly socket: DhtSocket;
   readonly remoteAddr: Multiaddr;
   readonly direction: MessageStreamDirection;
   readonly log: Logger;
 }
 
-class HoleConnection extends AbstractMultiaddrConnection {
-  readonly #socket: HoleSocket;
+class DhtConnection extends AbstractMultiaddrConnection {
+  readonly #socket: DhtSocket;
 
-  constructor({ socket, ...init }: HoleConnectionInit) {
+  constructor({ socket, ...init }: DhtConnectionInit) {
     super(init);
     this.#socket = socket;
     socket.on('data', (data: Uint8Array) => this.onData(data));
@@ -230,7 +230,7 @@ class HoleConnection extends AbstractMultiaddrConnection {
   }
 }
 
-// Hole error: says why the directory led to no connection, and what the user can do.
+// DHT error: says why the directory led to no connection, and what the user can do.
 
 const FORWARD = 'forward a TCP port on one of them, and use --listen and --announce there';
 const BLOCKED = ['the two routers let no packets of the other through', FORWARD] as const;
@@ -261,7 +261,7 @@ const unanswered = [
  * What hyperdht says, for people; anything else as it is.
  * @param isHeard whether any node of the directory has ever answered
  */
-export function holeError(cause: unknown, isHeard: boolean): unknown {
+export function dhtError(cause: unknown, isHeard: boolean): unknown {
   const code = (cause as { readonly code?: unknown } | undefined)?.code;
   const way = typeof code === 'string' ? ways[code] : undefined;
   if (way === undefined) return cause;
