@@ -21,7 +21,7 @@ export class Account {
   /** Of an older program, which machines may have when they begin. */
   readonly #older: ReadonlyMap<string, Uint8Array>;
   /** Files of that which have their names on the coordinator's disk. */
-  readonly #olderNamed = new Set<string>();
+  readonly #olderNamed = new Map<string, { disk: string }>();
   /** By disk: files that have their names there now. */
   readonly named: Map<string, Set<string>> = new Map();
   /** Bytes that left a machine for another, by kind of blob. */
@@ -45,7 +45,8 @@ export class Account {
       // The power failed: what still has its name is told next.
       cut: () => {
         this.named.delete(disk);
-        this.#olderNamed.clear();
+        for (const [file, on] of this.#olderNamed)
+          if (on.disk === disk) this.#olderNamed.delete(file);
       },
       removed: (file) => this.named.get(disk)?.delete(file),
     };
@@ -62,7 +63,7 @@ export class Account {
     if (expected === undefined) throw new Violation(`${file} is no output`);
     const older = this.#older.get(file);
     if (older !== undefined && firstDifference(older, bytes) === undefined) {
-      this.#olderNamed.add(file);
+      this.#olderNamed.set(file, { disk });
       return;
     }
     this.#olderNamed.delete(file);
