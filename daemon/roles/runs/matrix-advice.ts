@@ -28,7 +28,9 @@ export async function adviseMatrix(run: PlannedRun): Promise<void> {
       0,
     );
     const others = ports.network()?.peers().filter(isWorking) ?? [];
-    const own = await ports.multiplicationsPerSecond();
+    // The benchmark needs a file. A full disk costs the advice, not the finished run.
+    const own = await ports.multiplicationsPerSecond().catch(() => undefined);
+    if (own === undefined) return;
     const speed = others.reduce((sum, { hello }) => sum + hello.multiplicationsPerSecond, own);
     const types = [...new Set(gaining.map(({ name }) => name))];
     report({ type: 'matrix-advice', types, seconds: (TOKENS * work) / (LAYER_SHARE * speed) });
