@@ -2,11 +2,13 @@
 import { basename, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
+import { generateProto } from './generate-proto.mjs';
 
 export const root = fileURLToPath(new URL('..', import.meta.url));
 
 /** The exports of a file below cluster-tests/. */
 export async function load(file) {
+  generateProto();
   const outfile = join(root, 'build/tests', `${basename(file, '.ts')}.mjs`);
   await build({
     entryPoints: [join(root, 'cluster-tests', file)],
