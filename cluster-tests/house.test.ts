@@ -7,6 +7,8 @@ import { describe, expect, test } from 'vitest';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const LINES_MAX = 500;
+/** Of daemon, cli and proto without tests. Whoever raises it says in the commit what a user gets for it. */
+const LINES_BUDGET = 74_800;
 
 function filesBelow(directory: string, ending: RegExp): string[] {
   return readdirSync(join(root, directory), { recursive: true, withFileTypes: true })
@@ -39,6 +41,12 @@ test('there is code to look at', () => {
 test(`no file has more than ${LINES_MAX} lines`, () => {
   const long = code.filter((file) => read(file).split('\n').length > LINES_MAX);
   expect(long).toEqual([]);
+});
+
+test('the program stays within its budget of lines', () => {
+  const program = typescript.filter((file) => !/^cluster-tests\/|\.test\.ts$/.test(file));
+  const lines = program.reduce((sum, file) => sum + read(file).split('\n').length - 1, 0);
+  expect(lines).toBeLessThanOrEqual(LINES_BUDGET);
 });
 
 test('every file begins by saying what it is for', () => {
