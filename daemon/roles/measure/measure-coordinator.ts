@@ -368,7 +368,7 @@ export class MeasureCoordinator {
     if (!this.stop.signal.aborted) this.#telling.report({ type: 'notice', text });
   }
 
-  /** Fragments chunks out of every layer: their group is measured again without them. */
+  /** Leaves chunks out of every layer: their group is measured again without them. */
   async #void(group: number, bad: readonly number[]): Promise<void> {
     const news = bad.filter(
       (at) => Math.floor(at / GROUP_CHUNKS) === group && !this.leftOut.has(at),

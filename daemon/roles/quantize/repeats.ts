@@ -135,7 +135,7 @@ export class Repeats {
     if (other && differing(first.made, other.made)) await this.#settle(task, [first, other]);
   }
 
-  /** Undefined if another machine refuses, fragments or takes too long. */
+  /** Undefined if another machine refuses, leaves or takes too long. */
   async #ask(peer: PeerId, task: number): Promise<Signed | undefined> {
     const { machines, clock, make } = this.#ports;
     const late = new AbortController();
