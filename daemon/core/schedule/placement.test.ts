@@ -100,3 +100,14 @@ test('the layer stands in the name of a tensor, or there is none', () => {
   expect(layerOf('token_embd.weight')).toBeUndefined();
   expect(layerOf('xblk.1.weight')).toBeUndefined();
 });
+
+test('workers get the same tasks in whichever order they have connected', () => {
+  const tasks = [0, 1, 2, 3, 4, 5].map((layer) => task(`blk.${layer}.ffn_up.weight`, 8));
+  const placed = (...names: string[]) =>
+    placeTasks(
+      tasks,
+      all(tasks),
+      names.map((peer) => ({ peer, speed: 1, roomBytes: 1e9 })),
+    );
+  expect(placed('local', 'b', 'a')).toEqual(placed('local', 'a', 'b'));
+});

@@ -79,7 +79,9 @@ export function placeTasks(
 }
 
 function sharesOf(peers: readonly PlacedPeer[], totalBytes: number): Share[] {
-  const working = peers.filter(({ speed }) => speed > 0);
+  // Behind the coordinator by id, not by who connected first: a resumed run gives each the source that it has.
+  const others = peers.slice(1).sort((a, b) => (a.peer < b.peer ? -1 : 1));
+  const working = [...peers.slice(0, 1), ...others].filter(({ speed }) => speed > 0);
   const weights = levelSpeeds(working.map(({ speed }) => speed));
   const total = weights.reduce((sum, weight) => sum + weight, 0);
   return working.map(({ peer, roomBytes }, index) => ({
