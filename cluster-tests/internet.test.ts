@@ -50,6 +50,7 @@ function usedOf({ pid }: Daemon): { udp: string[]; isLoaded: boolean } {
 
 /** The first changes what starts with this machine. */
 const UNUSED = ['service', 'help'];
+const NO_HUB = ['--hub-url', 'http://127.0.0.1:1'];
 
 /** Each command as people use it, in an order in which one makes what the next needs. */
 function everyCommand(at: (name: string) => string): string[][] {
@@ -75,6 +76,11 @@ function everyCommand(at: (name: string) => string): string[][] {
       name,
     ]),
     ['revoke', 'bench'],
+    ['convert', 'fixtures/tiny-gemma4', '--type', 'F16', '--out', at('scored.gguf')],
+    ['score', 'fixtures/tiny-gemma4', at('scored.gguf'), '--chunks', '2'],
+    ['choose', 'fixtures/tiny-gemma4'],
+    ['completions', 'bash'],
+    ['bugreport', '--dry-run', ...NO_HUB],
   ];
 }
 
@@ -130,8 +136,8 @@ test('no command asks a directory, or has what it takes in memory, unless it is 
     used.add(words[0] ?? '');
     await mustRunQuantd(words, { data: nas.data, environment });
   }
-  // Some of these are refused, as there is no such run or machine.
-  for (const words of [['cancel', '99'], ['approve', 'nobody'], ['leave']]) {
+  // Some of these are refused, as there is no such run, machine or hub.
+  for (const words of [['cancel', '99'], ['approve', 'nobody'], ['doctor', ...NO_HUB], ['leave']]) {
     used.add(words[0] ?? '');
     await runQuantd(words, { data: at('bench'), environment });
   }
