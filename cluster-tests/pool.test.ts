@@ -77,14 +77,12 @@ function startCoordinator(): Promise<Daemon> {
 }
 
 async function startWorkers(coordinator: Daemon, names: readonly string[]): Promise<Daemon[]> {
-  const workers = await Promise.all(
-    names.map((name) =>
-      startDaemon(['join', coordinator.token, '--name', name, '--threads', String(THREADS)], {
-        data: freshData(name),
-        environment: SLOW,
-      }),
-    ),
-  );
+  // One after the other: each measures its speed as it starts, and all connect from one address.
+  const workers: Daemon[] = [];
+  for (const name of names) {
+    const words = ['join', coordinator.token, '--name', name, '--threads', String(THREADS)];
+    workers.push(await startDaemon(words, { data: freshData(name), environment: SLOW }));
+  }
   const isWhole = (view: Parameters<typeof connectedNames>[0]): boolean =>
     names.every((name) => connectedNames(view).includes(name));
   await untilCluster(coordinator, isWhole, `connected to ${names.join(', ')}`);
