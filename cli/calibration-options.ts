@@ -46,6 +46,7 @@ export function withCalibrationOptions<A extends unknown[], O extends OptionValu
     )
     .option('--parse-special', 'read the names of special tokens in a text as special tokens')
     .option('--process-output', 'measure output.weight too')
+    .option('--tied-output', 'measure the input of tied embeddings, for mixes alone')
     .option('--ppl', 'print the perplexity of the text')
     .option(
       '--min-expert-tokens <n>',
@@ -100,6 +101,7 @@ function requestOf(
     ctx: options.ctx ?? 512,
     fromChunk: options.fromChunk ?? options.chunk ?? 0,
     processOutput: options.processOutput ?? false,
+    tiedOutput: options.tiedOutput,
     ppl: options.ppl ?? false,
     replicas: options.replicas ?? 1,
     chunks,

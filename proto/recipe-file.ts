@@ -29,9 +29,10 @@ const line = z
   .min(1)
   .regex(/^[^\p{Cc}\p{Cf}\p{Cs}\u2028\u2029]*$/u, 'holds a character that cannot be printed');
 const type = z.string().min(1).max(TYPE_CHARACTERS_MAX);
+const note = line.max(NOTE_CHARACTERS_MAX).optional();
 // An output may have as many together with those of the mixes that it uses.
 const tensors = z
-  .array(z.strictObject({ pattern: z.string().min(1).max(PATTERN_CHARACTERS_MAX), type }))
+  .array(z.strictObject({ pattern: z.string().min(1).max(PATTERN_CHARACTERS_MAX), type, why: note }))
   .max(PATTERNS_MAX);
 const mixName = z
   .string()
@@ -59,7 +60,9 @@ export const recipeFileOutput = z.strictObject({
   'token-embedding': type.optional(),
   'leave-output-tensor': z.boolean().optional(),
   pure: z.boolean().optional(),
-  note: line.max(NOTE_CHARACTERS_MAX).optional(),
+  /** Whether tied embeddings take the importance of the output matrix. */
+  'weigh-embeddings': z.boolean().optional(),
+  note,
 });
 
 const ways = calibrationRequest.shape;
@@ -73,6 +76,7 @@ export const recipeFileCalibration = z.strictObject({
   chunks: ways.chunks,
   'from-chunk': ways.fromChunk.unwrap().optional(),
   'process-output': z.boolean().optional(),
+  'tied-output': ways.tiedOutput,
   'min-expert-tokens': ways.minExpertTokens,
 });
 

@@ -100,6 +100,8 @@ export const calibrationRequest = z.strictObject({
   fromChunk: z.number().int().min(0).max(COUNT_MAX).default(0),
   /** Whether to measure the input of the output matrix too. */
   processOutput: z.boolean().default(false),
+  /** Whether to measure the input of tied embeddings, as an entry that only mixes use. */
+  tiedOutput: z.literal(true).optional(),
   /** Whether to report the perplexity of the text. */
   ppl: z.boolean().default(false),
   /** Adds groups of chunks until every expert has seen so many tokens; needs `chunks`. */

@@ -8,11 +8,15 @@
  * both mean the same. docs/imatrix.md lists what is not as it should be.
  */
 
+import { outputTensor, tokenEmbedding } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { type Importance, sentence, weightsWanted } from './importance.ts';
 import { weightsOf } from './weights.ts';
 
 export type WeightedTensor = Pick<ModelTensor, 'name' | 'originalName' | 'shape'>;
+
+/** In place of a tensor's name: embeddings as the output matrix. */
+export const TIED = 'tied embeddings';
 
 interface FittedWeights {
   /** The name in the output, which pruning of layers may have changed. */
@@ -26,7 +30,7 @@ interface FittedWeights {
 export class TensorFit {
   readonly #file: string;
   /** By the name in the matrix's file. */
-  readonly #wanted: ReadonlyMap<string, WeightedTensor>;
+  readonly #wanted: Map<string, WeightedTensor>;
   readonly #misfits = new Map<string, { values: number; wanted: number }>();
   readonly #unknown: string[] = [];
   readonly #unmeasured: string[] = [];
@@ -35,6 +39,9 @@ export class TensorFit {
   constructor(file: string, tensors: readonly WeightedTensor[]) {
     this.#file = file;
     this.#wanted = new Map(tensors.map((tensor) => [tensor.originalName ?? tensor.name, tensor]));
+    const embedding = this.#wanted.get(tokenEmbedding);
+    if (embedding === undefined || this.#wanted.has(outputTensor)) return;
+    this.#wanted.set(outputTensor, { name: TIED, shape: embedding.shape });
   }
 
   /**

@@ -35,6 +35,8 @@ export interface Importance {
   readonly chunks: number;
   /** By tensor name: the entries with the right size. */
   readonly tensors: ReadonlyMap<string, TensorImportance>;
+  /** The entry of the output matrix in a model whose embeddings are that matrix too. */
+  readonly tied?: TensorImportance;
   /** By tensor name: entries with another size than their tensor. */
   readonly misfits: ReadonlyMap<string, { readonly values: number; readonly wanted: number }>;
   /** Sentences for the user about the file. */

@@ -103,7 +103,8 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
 
 function readHead(value: unknown): HeadWishes {
   if (!isRecord(value)) throw broken('head');
-  return { perplexity: value['perplexity'] === true, output: value['output'] === true };
+  const tied = value['tied'] === true || undefined;
+  return { perplexity: value['perplexity'] === true, output: value['output'] === true, tied };
 }
 
 const empty: JsonObject = {};

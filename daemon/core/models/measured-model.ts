@@ -8,6 +8,8 @@
  */
 
 import { assert } from '../../../proto/assert.ts';
+import type { CalibrationRequest } from '../../../proto/requests.ts';
+import { outputTensor, tokenEmbedding } from './categories.ts';
 import type { Forward, Layer, Register, StateRegister, Statistic } from './forward.ts';
 
 export interface MeasuredModel {
@@ -35,6 +37,17 @@ export interface HeadWishes {
   readonly perplexity: boolean;
   /** The statistic of the output matrix too. */
   readonly output: boolean;
+  /** That statistic of tied embeddings, under the name of the output matrix, which no ordinary type looks for. */
+  readonly tied?: true;
+}
+
+export function headWishesOf(
+  { ppl, processOutput, tiedOutput }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput'>,
+  { head }: Forward,
+): HeadWishes {
+  const isTied = head.statistics.some(({ names }) => names.includes(tokenEmbedding));
+  const tied = isTied && !processOutput ? tiedOutput : undefined;
+  return { perplexity: ppl, output: processOutput, tied };
 }
 
 /** Σ loss and Σ loss² over the tokens that count: no entry of an importance matrix. */
@@ -71,7 +84,11 @@ function withoutInputs(
 }
 
 /** The head without what nobody asks for; undefined where that is everything. */
-function headOf(head: Layer, { perplexity, output }: HeadWishes): Layer | undefined {
+function headOf(head: Layer, { perplexity, output, tied }: HeadWishes): Layer | undefined {
+  if (tied) {
+    const statistics = head.statistics.map((each) => ({ ...each, names: [outputTensor] }));
+    return headOf({ ...head, statistics }, { perplexity, output: true });
+  }
   if (perplexity && output) return head;
   if (perplexity) {
     const operations = head.operations.filter(({ kind }) => kind !== 'collect');

@@ -14,7 +14,7 @@ import type { KeyValue } from '../gguf/metadata.ts';
 import { withoutLastOnes } from '../gguf/tensor-size.ts';
 import { checkSizes, type Importance } from '../importance/importance.ts';
 import { type Compat, importanceKeys } from '../importance/importance-keys.ts';
-import type { TypeAssignment } from '../models/categories.ts';
+import { type TypeAssignment, tokenEmbedding } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
 import { checkSources, leavePackedExperts } from '../models/gguf-source.ts';
 import { estimateData } from '../recipe/estimate.ts';
@@ -97,7 +97,7 @@ export function planOutputs(
     sourceType: storedType(tensor, native),
   }));
   const importanceText = importance === undefined ? [] : importanceKeys(importance, options.compat);
-  return outputs.flatMap(({ name, ftype, options: choices }) => {
+  return outputs.flatMap(({ name, ftype, options: choices, weighsEmbeddings }) => {
     const wanted = assignTypes({
       shape: model.shape,
       tensors: recipeTensors,
@@ -105,7 +105,8 @@ export function planOutputs(
       options: choices,
       hasImportance: importance !== undefined,
     });
-    const measured = new Set(importance?.tensors.keys());
+    const tied = weighsEmbeddings ? importance?.tied : undefined;
+    const measured = new Set([...(importance?.tensors.keys() ?? []), ...(tied ? [tokenEmbedding] : [])]);
     const packed = leavePackedExperts(wanted, recipeTensors, leavesPackedExperts);
     const { assignments, raised } = raiseMtpLayers(
       packed.assignments,
@@ -136,6 +137,7 @@ export function planOutputs(
       formerFiles: formerFiles(shard.file, modelName, formerNames),
       name,
       notices,
+      tied,
     });
     const partOf = (shard: Shard): OutputPlan => ({
       ...planOf(shard),

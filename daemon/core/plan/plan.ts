@@ -15,6 +15,7 @@ import { canonicalJson } from '../ids/canonical.ts';
 import { type Field, outputId, type Sha256, type UnitId, unitId } from '../ids/unit-id.ts';
 import { sliceOf, type TensorImportance, usesImportance } from '../importance/importance.ts';
 import { numberBytes } from '../importance/weights.ts';
+import { tokenEmbedding } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
 import {
   cutRowGroups,
@@ -42,6 +43,8 @@ export interface OutputRequest {
   readonly layout: GgufLayout;
   /** The type of each tensor, by name. */
   readonly types: ReadonlyMap<string, BlockTypeName>;
+  /** The importance of its token embeddings, in place of that of other outputs. */
+  readonly tied?: TensorImportance;
 }
 
 /** The index of an extent in an output. */
@@ -126,7 +129,9 @@ interface PlanRequest {
 
 export function planRun(request: PlanRequest): Plan {
   const drafts = request.tensors.flatMap((tensor) =>
-    cutRowGroups(tensor).map((group) => draftTask(tensor, group, request)),
+    byImportance(tensor, request).flatMap((part) =>
+      cutRowGroups(tensor).map((group) => draftTask(tensor, group, part)),
+    ),
   );
   const tasks = drafts.sort(request.order === 'source' ? bySource : byPlace(request.outputs));
   return {
@@ -137,12 +142,24 @@ export function planRun(request: PlanRequest): Plan {
   };
 }
 
+/** A task has one importance, so outputs that weigh a tensor otherwise get tasks of their own. */
+function byImportance({ name }: ModelTensor, request: PlanRequest): PlanRequest[] {
+  const weighing = request.outputs.filter(({ tied }) => tied !== undefined);
+  const tied = weighing[0]?.tied;
+  if (name !== tokenEmbedding || tied === undefined) return [request];
+  const own = { ...request, outputs: weighing, importance: new Map([[name, tied]]) };
+  const outputs = request.outputs.filter((output) => !weighing.includes(output));
+  return outputs.length === 0 ? [own] : [own, { ...request, outputs }];
+}
+
 /** The bytes to read for a row group: none for generated numbers. */
 function rangeBytes({ ranges }: RowGroup): number {
   return ranges.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 
 interface DraftTask extends Task {
+  /** Those that take its extents. */
+  readonly outputs: readonly OutputRequest[];
   readonly extents: TaskExtents<Extent & { readonly placements: Placement[] }>;
 }
 
@@ -182,7 +199,8 @@ function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): 
     slice !== undefined && [...types].some(isWeighted)
       ? { values: slice.weights, digest: slice.digest }
       : undefined;
-  return { tensor, group, columns, extents: taskExtents(extents), memoryBytes, importance };
+  const { outputs } = request;
+  return { tensor, group, columns, extents: taskExtents(extents), memoryBytes, importance, outputs };
 }
 
 /** Whether the weights of a tensor's columns change the blocks of `type` made of `source`. */
@@ -262,7 +280,7 @@ function placeExtents(
   const placed = tasks.flatMap((task, taskIndex) => {
     const type = output.types.get(task.tensor.name);
     const extent = task.extents.find((candidate) => candidate.type === type);
-    if (type === undefined || extent === undefined) return [];
+    if (type === undefined || extent === undefined || !task.outputs.includes(output)) return [];
     const start = starts.get(task.tensor.name);
     assert(start !== undefined, `the layout of ${output.file} has no ${task.tensor.name}`);
     const offset = start + task.group.rowStart * rowBytes(type, task.columns);

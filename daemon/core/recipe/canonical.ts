@@ -49,7 +49,8 @@ export function recipeDigest(recipe: Recipe, sha256: Sha256): string {
   return hex(sha256(encoder.encode(canonicalRecipe(recipe))));
 }
 
-function plainOutput({ name, ftype, options, note }: RecipeOutput): RecipeFileOutput {
+function plainOutput(output: RecipeOutput): RecipeFileOutput {
+  const { name, ftype, options, note, weighsEmbeddings } = output;
   const { tensorTypes, outputTensorType, tokenEmbeddingType, leaveOutputTensor, pure } = options;
   return {
     name,
@@ -57,12 +58,13 @@ function plainOutput({ name, ftype, options, note }: RecipeOutput): RecipeFileOu
     ...(tensorTypes.length === 0
       ? {}
       : {
-          tensors: tensorTypes.map(({ pattern, type }) => ({ pattern: lowerCase(pattern), type })),
+          tensors: tensorTypes.map(({ pattern, type, why }) => ({ pattern: lowerCase(pattern), type, ...(why && { why }) })),
         }),
     ...(outputTensorType === undefined ? {} : { 'output-tensor': outputTensorType }),
     ...(tokenEmbeddingType === undefined ? {} : { 'token-embedding': tokenEmbeddingType }),
     ...(leaveOutputTensor ? { 'leave-output-tensor': true } : {}),
     ...(pure ? { pure } : {}),
+    ...(weighsEmbeddings ? { 'weigh-embeddings': true } : {}),
     ...(note === undefined ? {} : { note }),
   };
 }

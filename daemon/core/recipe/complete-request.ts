@@ -46,7 +46,10 @@ export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined
     checkNoOptions(request);
   }
   const outputs = [...(file?.outputs ?? []), ...outputsOfOptions(request)];
-  const calibration = joinCalibrations(request, file?.calibration);
+  const joined = joinCalibrations(request, file?.calibration);
+  const needsTied = outputs.some(({ weighsEmbeddings }) => weighsEmbeddings);
+  const calibration =
+    joined && needsTied ? calibrationRequest.parse({ ...joined, tiedOutput: true }) : joined;
   return {
     request: { ...request, calibration, ...(file === undefined ? {} : { recipe: inline(file) }) },
     recipe: {
@@ -104,6 +107,8 @@ function isContradiction(
   // Which text it is, is said on the command line, unless the recipe says it.
   if (field === 'default') return stated.default && !asked.default;
   if (field === 'mixed') return stated.mixed === true && asked.mixed !== true;
+  // It changes no other entry.
+  if (field === 'tiedOutput') return false;
   // An option with its default value says nothing.
   return asked[field] !== defaultCalibration[field] && asked[field] !== stated[field];
 }

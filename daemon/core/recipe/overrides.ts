@@ -15,6 +15,8 @@ export interface TensorType {
   /** Found anywhere in the name unless it is anchored. */
   readonly pattern: string;
   readonly type: BlockTypeName;
+  /** For people. */
+  readonly why?: string;
 }
 
 export interface CompiledOverride {

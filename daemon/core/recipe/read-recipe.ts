@@ -108,11 +108,11 @@ class Reader {
   }
 
   #tensorTypes(tensors: RecipeFileOutput['tensors'], path: Path): readonly TensorType[] {
-    return (tensors ?? []).flatMap(({ pattern, type }, index) => {
+    return (tensors ?? []).flatMap(({ pattern, type, why }, index) => {
       const entry = [...path, index];
       const known = this.#at([...entry, 'type'], () => parseBlockType(type));
       const found = this.#at([...entry, 'pattern'], () => tensorTypeOf(pattern, known ?? 'F16'));
-      return found === undefined ? [] : [found];
+      return found === undefined ? [] : [{ ...found, why }];
     });
   }
 
@@ -152,7 +152,7 @@ class Reader {
       outputTensorType,
       tokenEmbeddingType,
     };
-    return [{ name, ftype, options, note }];
+    return [{ name, ftype, options, note, weighsEmbeddings: output['weigh-embeddings'] }];
   }
 
   #type(output: RecipeFileOutput, key: 'output-tensor' | 'token-embedding', path: Path) {

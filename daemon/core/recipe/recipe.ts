@@ -17,6 +17,8 @@ export interface RecipeOutput {
   /** Its rules decide where no pattern matches; it becomes `general.file_type`. */
   readonly ftype: Ftype;
   readonly options: RecipeOptions;
+  /** Whether tied embeddings take the importance of the output matrix. */
+  readonly weighsEmbeddings?: boolean;
   /** The line about it in a model card. */
   readonly note?: string;
 }
@@ -49,6 +51,7 @@ export const calibrationKeys = {
   chunks: 'chunks',
   fromChunk: 'from-chunk',
   processOutput: 'process-output',
+  tiedOutput: 'tied-output',
   minExpertTokens: 'min-expert-tokens',
 } as const satisfies Record<keyof RecipeCalibration, keyof RecipeFileCalibration>;
 

@@ -17,9 +17,7 @@ export function renderRecipe({ recipe, name, calibration, output }: RecipeFile):
 }
 
 function outputLines({ tensors, use, ...keys }: RecipeFileOutput): string[] {
-  const entries = (tensors ?? []).map(
-    ({ pattern, type }) => `  { pattern = ${valueText(pattern)}, type = ${valueText(type)} },`,
-  );
+  const entries = (tensors ?? []).map((entry) => `  { ${keyLines(entry).join(', ')} },`);
   return [...keyLines(keys), ...(entries.length === 0 ? [] : ['tensors = [', ...entries, ']'])];
 }
 

@@ -19,7 +19,7 @@ import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import { forwardOf } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
-import { measuredModel } from '../models/measured-model.ts';
+import { headWishesOf, measuredModel } from '../models/measured-model.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { elementsOf } from '../models/size-label.ts';
 import { digestOver, digestsOf, usedOperations } from '../plan/used-kernels.ts';
@@ -92,9 +92,9 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
 
 function measuringOperations({ calibration, checkpoint }: LockFacts): Iterable<string> {
   if (calibration === undefined || checkpoint === undefined) return [];
-  const { ppl: perplexity, processOutput: output } = calibration.options;
   const forward = forwardOf(checkpoint);
-  const measured = measuredModel(forward, calibration.chunkTokens, { perplexity, output });
+  const head = headWishesOf(calibration.options, forward);
+  const measured = measuredModel(forward, calibration.chunkTokens, head);
   return usedOperations(forward, measured.layers);
 }
 

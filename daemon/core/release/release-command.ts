@@ -108,6 +108,7 @@ function matrixWords({ calibration, imatrix }: PureLock, { at, isNamed }: Places
     ...flag('--no-chat', isPlain),
     ...flag('--parse-special', options.parseSpecial),
     ...flag('--process-output', options.processOutput),
+    ...flag('--tied-output', options.tiedOutput === true),
     ...flag('--ppl', options.ppl),
   ];
 }

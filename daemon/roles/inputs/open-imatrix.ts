@@ -14,7 +14,7 @@ import {
   type EntryFilters,
   type ImportanceEntry,
 } from '../../core/importance/entries.ts';
-import { TensorFit, type WeightedTensor } from '../../core/importance/fit-tensors.ts';
+import { TensorFit, TIED, type WeightedTensor } from '../../core/importance/fit-tensors.ts';
 import type { Importance, TensorImportance } from '../../core/importance/importance.ts';
 import {
   baseNameOf,
@@ -116,6 +116,8 @@ async function importanceFrom<E extends { readonly name: string }>(
     const { tensor, weights, slices } = weighted;
     fitted.set(tensor, { weights, digests: await digestsOf(weights, slices, kernels) });
   }
+  const tied = fitted.get(TIED);
+  fitted.delete(TIED);
   return {
     file,
     given,
@@ -123,6 +125,7 @@ async function importanceFrom<E extends { readonly name: string }>(
     dataset: source.datasets[0],
     chunks: source.chunks,
     tensors: fitted,
+    tied,
     ...fit.findings(),
   };
 }

@@ -16,7 +16,7 @@ import {
 import { forwardOf } from '../../core/models/families.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { whyNotMeasured } from '../../core/models/gguf-checkpoint.ts';
-import { measuredModel } from '../../core/models/measured-model.ts';
+import { headWishesOf, measuredModel } from '../../core/models/measured-model.ts';
 import type { Source } from '../../ports.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { type Measured, measure, type Reused } from './measure.ts';
@@ -93,8 +93,9 @@ export function unmeasuredMatrix(
   request: CalibrationRequest,
   calibration: Pick<Calibration, 'datasets' | 'chunks' | 'chunkTokens'>,
 ): ImportanceMatrix {
-  const head = { perplexity: false, output: request.processOutput };
-  const model = measuredModel(forwardOf(measuredOf(described)), request.ctx, head);
+  const forward = forwardOf(measuredOf(described));
+  const head = headWishesOf({ ...request, ppl: false }, forward);
+  const model = measuredModel(forward, request.ctx, head);
   return {
     entries: sortedByName(model.statistics.flat().flatMap(emptyEntries)),
     datasets: calibration.datasets,

@@ -16,7 +16,7 @@ import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
 import { CONTRACT, type Field, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { encodeDescription, type PassWishes } from '../../core/models/description.ts';
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
-import { measuredModel } from '../../core/models/measured-model.ts';
+import { headWishesOf, measuredModel } from '../../core/models/measured-model.ts';
 import { arithmeticOf, isAsReleased } from '../../core/plan/arithmetic.ts';
 import { tensorPieces } from '../../core/plan/file-segments.ts';
 import { type LayerPiece, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
@@ -154,9 +154,8 @@ export async function prepare(
   const { source, checkpoint, described, fileDigests, purpose } = request;
   if (source.path === undefined) throw new FaultError(measureFaults.gguf);
   const { chunkTokens } = calibration;
-  const { ppl, processOutput } = request.calibration;
-  const head = { perplexity: ppl, output: processOutput };
   const forward = forwardOf(checkpoint);
+  const head = headWishesOf(request.calibration, forward);
   const model = measuredModel(forward, chunkTokens, head);
   const description = await describePass(request, { positions: chunkTokens, head });
   // A reranker is measured with its whole head, of which the outputs have two rows.

@@ -46,7 +46,8 @@ export function placesIn({ outputs }: Plan): PlaceOf {
 }
 
 /** The same in two plans of the same outputs, whatever the digests of the source. */
-const keyOf = ({ tensor, group }: Task): string => `${group.rowStart} ${tensor.name}`;
+const keyOf = ({ tensor, group, extents }: Task): string =>
+  `${group.rowStart} ${tensor.name} ${extents[0]?.placements[0]?.output}`;
 
 export class TaskMaker {
   readonly #kernels: Kernels;

@@ -18,7 +18,7 @@ import type { EstimateOffer, MeasuringWork, QuantizeCosts } from '../../core/est
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import type { Forward, Weight } from '../../core/models/forward.ts';
-import { type MeasuredModel, measuredModel } from '../../core/models/measured-model.ts';
+import { headWishesOf, type MeasuredModel, measuredModel } from '../../core/models/measured-model.ts';
 import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
@@ -134,9 +134,9 @@ async function measuringOf(
 ): Promise<MeasuringWork | undefined> {
   const { measured: checkpointOf, whole } = described;
   if (calibration === undefined || checkpointOf === undefined) return undefined;
-  const { ctx: positions, ppl, processOutput, replicas } = calibration.request;
+  const { ctx: positions, replicas } = calibration.request;
   const forward = computed(forwardOf(checkpointOf()));
-  const measured = measuredModel(forward, positions, { perplexity: ppl, output: processOutput });
+  const measured = measuredModel(forward, positions, headWishesOf(calibration.request, forward));
   const tensors = new Map(whole.tensors.map((tensor) => [tensor.name, tensor]));
   const sources = (weights: readonly Weight[]): ReturnType<typeof weightSources> =>
     weightSources(weights, tensors, plan.fileDigests);

@@ -10,11 +10,13 @@ import type { Calibration } from '../../core/calibration/chunks.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { encodeDat, encodeGguf } from '../../core/importance/encode-imatrix.ts';
 import type { ImportanceIndex } from '../../core/importance/entries.ts';
-import type { ImportanceMatrix } from '../../core/importance/importance-matrix.ts';
+import type { ImportanceMatrix, MatrixEntry } from '../../core/importance/importance-matrix.ts';
+import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { isHidden } from '../../core/importance/text-names.ts';
+import { outputTensor } from '../../core/models/categories.ts';
 import type { Kernels, OutputDirectory } from '../../ports.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
-import { withMatrix } from '../inputs/read-imatrix.ts';
+import { readMatrix, withMatrix } from '../inputs/read-imatrix.ts';
 import { outputFaults } from '../shared/faults.ts';
 
 interface ImatrixPlace {
@@ -31,7 +33,7 @@ interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
 
 /**
  * Leaves the file as it is if it has the same matrix already, and replaces one that only names the texts
- * otherwise.
+ * otherwise, or differs in having an entry for the output matrix.
  * @param measuredAt when an earlier run has measured it
  * @throws FaultError if another file has this name
  */
@@ -52,9 +54,9 @@ export async function writeImatrix(
     await file.close();
     if (found !== sha256) {
       if (isThere && !overwrite) {
-        const datasets = await datasetsIn({ path: `${place}/${name}`, file: name }, openFile);
-        const renamed = datasets && encoded({ ...matrix, datasets }, format);
-        const isSame = renamed && hex(await kernels.sha256(renamed)) === found;
+        const at = { path: `${place}/${name}`, file: name };
+        const there = await asThere(matrix, at, openFile);
+        const isSame = there && hex(await kernels.sha256(encoded(there, format))) === found;
         if (isSame !== true) throw new FaultError(outputFaults.otherPlan, { file: name });
       }
       file = await directory.open(name, bytes, { overwrite: true });
@@ -83,13 +85,19 @@ function encoded(matrix: ImportanceMatrix, format: ImatrixPlace['format']): Uint
   return format === 'dat' ? encodeDat(matrix) : encodeGguf(matrix);
 }
 
-/** Undefined if the file is no importance matrix. */
-async function datasetsIn(
+/** The matrix with the file's texts and entry for the output matrix; undefined if the file is no matrix. */
+async function asThere(
+  matrix: ImportanceMatrix,
   at: { readonly path: string; readonly file: string },
   openFile: WritePorts['openFile'],
-): Promise<readonly string[] | undefined> {
+): Promise<ImportanceMatrix | undefined> {
   try {
-    return await withMatrix(openFile, at, async ({ index }) => index.datasets);
+    const { datasets, entries: all } = mergeMatrices([await readMatrix(openFile, at)]);
+    const isOutput = ({ name }: MatrixEntry): boolean => name === outputTensor;
+    const others = matrix.entries.filter((entry) => !isOutput(entry));
+    const isInBoth = all.some(isOutput) && others.length < matrix.entries.length;
+    const entries = isInBoth ? matrix.entries : [...others, ...all.filter(isOutput)];
+    return { ...matrix, datasets, entries };
   } catch (error) {
     if (error instanceof FaultError) return undefined;
     throw error;
