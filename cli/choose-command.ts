@@ -5,14 +5,14 @@
  */
 
 import { totalmem } from 'node:os';
-import { type Command, InvalidArgumentError } from 'commander';
+import type { Command } from 'commander';
 import type { ChoiceReport } from '../proto/choice.ts';
 import { exitCodes } from '../proto/fault.ts';
 import { shellWord } from '../proto/written-text.ts';
 import { connect } from './daemon.ts';
 import { bytesText, countText, print, printJson, tableText } from './format.ts';
-import { wholeNumber } from './option-values.ts';
 import { withShared } from './shared-options.ts';
+import { contextTokens, memorySize } from './size-options.ts';
 import { sourceFields, withHubOptions } from './source-options.ts';
 
 // The rest is for the system and other programs.
@@ -28,7 +28,11 @@ export function addChooseCommand(program: Command): void {
       "free memory of the machine that will run it, such as 8GB (default: 3/4 of this machine's)",
       memorySize,
     )
-    .option('--fits-ctx <tokens>', 'context that must fit too, such as 32k (default: 8k)', tokens)
+    .option(
+      '--fits-ctx <tokens>',
+      'context that must fit too, such as 32k (default: 8k)',
+      contextTokens,
+    )
     .addHelpText('after', '\nIt reads only headers, and exits with 3 if no type fits.');
   withShared(withHubOptions(command)).action(async (source, options) => {
     const fitsBytes = options.fits ?? Math.floor(totalmem() * FREE_SHARE);
@@ -40,18 +44,6 @@ export function addChooseCommand(program: Command): void {
     else print([...tableLines(report, options.fits), '', ...adviceLines(source, report)]);
     if (best === undefined) process.exitCode = exitCodes.environment;
   });
-}
-
-/** The gigabytes of memory are binary, however they are written. */
-function memorySize(text: string): number {
-  const [, number, unit = ''] = /^(\d{1,6}(?:\.\d{1,3})?) ?([MGT])(?:i?B)?$/i.exec(text) ?? [];
-  const bytes = Math.floor(Number(number) * 1024 ** (2 + 'MGT'.indexOf(unit.toUpperCase())));
-  if (bytes > 0 && Number.isSafeInteger(bytes)) return bytes;
-  throw new InvalidArgumentError('Write it with its unit, such as 8GB, 5.5GB or 800MB.');
-}
-
-function tokens(text: string): number {
-  return wholeNumber(1)(text.replace(/^(\d{1,6})k$/i, (_, count) => String(count * 1024)));
 }
 
 function tableLines(report: ChoiceReport, fits: number | undefined): string[] {

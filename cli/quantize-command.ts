@@ -22,7 +22,14 @@ import {
 } from './option-values.ts';
 import { showPlan } from './plan-command.ts';
 import { scoreChunksOf, withScoringOptions } from './score-command.ts';
-import { type OptionsOf, withDaemonOptions, withQueueOptions } from './shared-options.ts';
+import {
+  type None,
+  type OptionsOf,
+  withDaemonOptions,
+  withGroup,
+  withQueueOptions,
+} from './shared-options.ts';
+import { sizesOf, withSizeOptions } from './size-options.ts';
 import { sourceFields, withSourceOptions } from './source-options.ts';
 import { submit } from './submit.ts';
 
@@ -89,11 +96,22 @@ export function addConvertCommand(program: Command): void {
 
 /** SOURCE, and every option that describes the outputs. */
 export function withRecipeOptions(command: Command) {
-  const described = command
-    .argument(
-      '<source>',
-      'checkpoint directory, a GGUF (any part of a split one), or org/name[@revision] of a hub',
+  const sourced = command.argument(
+    '<source>',
+    'checkpoint directory, a GGUF (any part of a split one), or org/name[@revision] of a hub',
+  );
+  const described = withGroup(withGroup(sourced, withOutputOptions), withSizeOptions);
+  const measured = withGroup(described, withCalibrationOptions<[], None>);
+  return withSourceOptions(measured)
+    .option(
+      '--pool-outputs',
+      'write the outputs to the disks of all machines, then collect them here',
     )
+    .option('--leave', 'write them there and leave them there');
+}
+
+function withOutputOptions(command: Command) {
+  return command
     .option('--type <types>', 'Q4_K_M,Q8_0,… (repeatable)', list, [])
     .option('--recipe <file>', 'take the outputs from a recipe (docs/recipe.md); --type adds more')
     .option(
@@ -150,18 +168,15 @@ export function withRecipeOptions(command: Command) {
       metadataFile,
     )
     .option('--compat <tool>', 'llama-quantize: write the same header as that tool, too');
-  return withSourceOptions(withCalibrationOptions(described))
-    .option(
-      '--pool-outputs',
-      'write the outputs to the disks of all machines, then collect them here',
-    )
-    .option('--leave', 'write them there and leave them there');
 }
 
 /** `--out` may name one output as a file; an existing directory is one whatever its name ends in. */
-function placeOf({ out, type, recipe }: QuantizeOptions): Pick<QuantizeRequest, 'out' | 'file'> {
+function placeOf(
+  { out, type, recipe }: QuantizeOptions,
+  mixes = 0,
+): Pick<QuantizeRequest, 'out' | 'file'> {
   const path = resolve(out);
-  const isOne = type.length === 1 && recipe === undefined && /[^/]\.gguf$/.test(out);
+  const isOne = type.length + mixes === 1 && recipe === undefined && /[^/]\.gguf$/.test(out);
   if (!isOne || statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) {
     return { out: path, file: undefined };
   }
@@ -173,12 +188,16 @@ export function quantizeRequest(
   options: QuantizeOptions,
   command: Command,
 ): Omit<QuantizeRequest, 'dryRun'> {
+  const sizes = sizesOf(options, command);
+  const needsText =
+    sizes !== undefined && options.imatrix === undefined && options.recipe === undefined;
   return {
     kind: 'quantize',
     ...sourceFields(source, options),
     types: options.type,
+    sizes,
     recipe: options.recipe === undefined ? undefined : givenFile(options.recipe),
-    ...placeOf(options),
+    ...placeOf(options, sizes?.length),
     name: options.name,
     overwrite: options.overwrite ?? false,
     tensorTypes: [...options.tensorTypeFile, ...options.tensorType],
@@ -192,7 +211,7 @@ export function quantizeRequest(
     splitMaxBytes: options.splitMaxSize,
     pruneLayers: options.pruneLayers,
     imatrix: options.imatrix === undefined ? undefined : givenFile(options.imatrix),
-    calibration: calibrationOf(options, false, command),
+    calibration: calibrationOf(options, needsText, command),
     shareCalibration: options.shareCalibration,
     includeWeights: options.includeWeights,
     excludeWeights: options.excludeWeights,

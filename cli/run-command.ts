@@ -19,6 +19,7 @@ import {
   renderMeasured,
   renderPerplexity,
 } from './measure-view.ts';
+import { renderMix } from './mix-view.ts';
 import { withOwnName } from './own-name.ts';
 import {
   renderAssembly,
@@ -324,6 +325,8 @@ function toldLines(event: RunEvent, width: number): readonly string[] {
       return ['another daemon takes the run over'];
     case 'repository':
       return [renderRepository(event)];
+    case 'mix':
+      return renderMix(event);
     case 'layers':
       return renderLayers(event);
     case 'estimate':

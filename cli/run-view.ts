@@ -123,6 +123,7 @@ const stages = {
   fetch: 'fetching the source',
   fingerprint: 'hashing the source',
   measure: 'measuring',
+  search: 'searching for a mix',
   quantize: 'quantizing',
   copy: 'copying',
   verify: 'reading back',
@@ -144,9 +145,13 @@ export function renderProgress(progress: EventOf<'progress'>, width: number): st
     stages[stage].padEnd(19),
     `[${'#'.repeat(filled)}${'.'.repeat(BAR_WIDTH - filled)}]`,
     `${(share * 100).toFixed(0).padStart(3)} %`,
-    stage === 'measure' || stage === 'score'
-      ? stepsText(progress)
-      : `${bytesText(bytesPerSecond)}/s`,
+    ...(stage === 'search'
+      ? []
+      : [
+          stage === 'measure' || stage === 'score'
+            ? stepsText(progress)
+            : `${bytesText(bytesPerSecond)}/s`,
+        ]),
     secondsLeft === undefined ? '' : `${secondsText(secondsLeft)} left`,
   ];
   return parts.join('  ').trimEnd().slice(0, width);

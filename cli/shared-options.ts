@@ -10,6 +10,14 @@ export type OptionsOf<Add extends (command: never) => { opts(): unknown }> = Ret
 export type None = Record<never, never>;
 export type Shared = OptionsOf<typeof withShared<[], None>>;
 
+/** Adds a group of options whose types are inferred apart: the compiler gives up on a chain of some sixty. */
+export function withGroup<A extends unknown[], O extends OptionValues, More extends OptionValues>(
+  command: Command<A, O>,
+  add: (command: Command) => Command<[], More>,
+): Command<A, O & More> {
+  return add(command as unknown as Command) as unknown as Command<A, O & More>;
+}
+
 export const dataOption = () =>
   new Option('--data <dir>', "the daemon's data directory").env('QUANTD_DATA');
 export const jsonOption = () => new Option('--json', 'print one JSON object per line');

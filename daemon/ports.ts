@@ -147,6 +147,8 @@ export interface LayerJob {
   readonly scratch: Uint8Array;
   /** The layer's sums over the group, to which the wave's are added; without it nothing is collected. */
   readonly sums?: Uint8Array;
+  /** Weights with `blocks` that this wave multiplies by as Q4_0 would hold them, by name. */
+  readonly rounded?: readonly string[];
 }
 
 export interface LayerResult {
@@ -188,7 +190,13 @@ export interface ForwardKernels {
    * (tokens × width): the row of `table` of each token, times `factor`.
    * @throws FaultError as `prepareLayer`, for these rows
    */
-  embed(table: PlacedWeight, tokens: Int32Array, factor: number, into: Float32Array): Promise<void>;
+  embed(
+    table: PlacedWeight,
+    tokens: Int32Array,
+    factor: number,
+    into: Float32Array,
+    isRounded?: boolean,
+  ): Promise<void>;
   close(): void;
 }
 

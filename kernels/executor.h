@@ -28,6 +28,8 @@ struct WaveRequest {
   uint8_t* scratch;
   // Of SumsBytes, at any alignment; null where nothing is collected.
   uint8_t* sums;
+  // Indexes of the weights that this wave multiplies by as Q4_0 would hold them.
+  std::vector<size_t> rounded;
 };
 
 struct WaveReply {

@@ -29,6 +29,16 @@ void Narrow(const float* __restrict from, uint16_t* __restrict into) {
   }
 }
 
+// To Q4_0 and back, DET-1.md §11. Rows that are no whole blocks stay.
+void Round(const Kernels& kernels, size_t rows, size_t columns, float* values) {
+  const auto& format = kFormats[kQ4_0];
+  if (columns % format.block_elements != 0) return;
+  thread_local std::vector<uint8_t> blocks;
+  blocks.resize(rows * columns / format.block_elements * format.block_bytes);
+  kernels.make[kQ4_0].plain(values, rows, columns, nullptr, blocks.data());
+  kernels.dequantize[kQ4_0](blocks.data(), rows * columns, values);
+}
+
 // How many factors the rows have.
 size_t CountFactors(const WeightSpec& spec, const FactorsSpec& factors) {
   return CeilDivide(factors.rows, spec.block_rows) * CeilDivide(spec.columns, spec.block_columns);
@@ -125,6 +135,7 @@ const uint8_t* LoadedWeight::Decode(const StoredRows& stored, size_t first, size
   const size_t numbers = CeilDivide(count * columns, kNarrowed) * kNarrowed;
   if (wide.size() < numbers) wide.resize(numbers);
   ReadRows(*kernels_, stored, first, count, wide.data());
+  if (is_rounded) Round(*kernels_, count, columns, wide.data());
   const float* const from = wide.data();
   if (type == WeightType::kF32) return reinterpret_cast<const uint8_t*>(from);
   if (narrow.size() < numbers) narrow.resize(numbers);
@@ -341,6 +352,8 @@ LoadReply Embed(const EmbedRequest& request, const Kernels& kernels, const Forwa
       const size_t element = token * columns + bad;
       if (!reply.not_finite || element < reply.element) reply.element = element;
       reply.not_finite = true;
+    } else if (request.is_rounded) {
+      Round(kernels, 1, columns, into);
     }
     forward.scale(request.factor, columns, into);
   };

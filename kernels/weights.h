@@ -28,6 +28,8 @@ class LoadedWeight {
   WeightType type = WeightType::kF32;
   size_t columns = 0;
   size_t row_bytes = 0;
+  // Whether coded rows are given as Q4_0 would hold them. Each wave sets it before it runs.
+  mutable bool is_rounded = false;
 
   // The numbers of a vector, aligned.
   const float* Values() const { return values_.data(); }
@@ -99,6 +101,7 @@ struct EmbedRequest {
   WeightSpec table;  // One matrix.
   std::vector<uint32_t> tokens;  // Each below its rows.
   float factor;
+  bool is_rounded;  // As that of a LoadedWeight.
   float* into;  // (tokens, columns)
 };
 

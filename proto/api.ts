@@ -19,7 +19,7 @@ import type { FaultMessage } from './fault.ts';
 import type { ImportanceStatistics } from './importance-statistics.ts';
 import type { PublishPlan } from './publish-plan.ts';
 import type { CalledModel } from './requests.ts';
-import type { FileScore } from './score.ts';
+import type { Figure, FileScore } from './score.ts';
 import type { ReproduceReport, VerifyReport } from './verify.ts';
 
 /** Version of every line that `--json` prints. */
@@ -48,13 +48,14 @@ export interface PeerWork {
 
 /**
  * The stages of a run, one after the other: `fetch` only if SOURCE is a repository, `measure` only
- * with a calibration, `digest` (of every tensor) only for a release, `collect` if other machines
+ * with a calibration, `search` only for mixes, `digest` (of every tensor) only for a release, `collect` if other machines
  * have written outputs. `stopping` is the last one of a run that was told to end.
  */
 export type StageName =
   | 'fetch'
   | 'fingerprint'
   | 'measure'
+  | 'search'
   | 'quantize'
   | 'copy'
   | 'publish'
@@ -289,6 +290,21 @@ export type RunEvent =
     }
   /** How far a file is from its source; `bytes` counts all its parts. */
   | ({ readonly type: 'score'; readonly file: string; readonly bytes: number } & FileScore)
+  /** The search for a mix has ended. */
+  | {
+      readonly type: 'mix';
+      readonly name: string;
+      readonly bytes: number;
+      readonly bytesAsked: number;
+      /** The KL divergence of the source with one group of tensors in Q4_0. */
+      readonly probes: readonly { readonly label: string; readonly kld: number }[];
+      /** A single one is not scored. */
+      readonly finalists: readonly { readonly way: string; readonly kld?: Figure }[];
+      /** That of the best. */
+      readonly way: string;
+      /** The path of its recipe; a release has one for all outputs. */
+      readonly recipe?: string;
+    }
   /** These outputs would be better with an importance matrix, which takes about so long. */
   | { readonly type: 'matrix-advice'; readonly types: readonly string[]; readonly seconds: number }
   /** An importance matrix was written. */

@@ -56,6 +56,7 @@ export const wishes = quantizeRequest
     calibration: true,
     dryRun: true,
     assembly: true,
+    sizes: true,
   })
   .extend({
     name: text,

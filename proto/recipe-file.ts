@@ -32,7 +32,9 @@ const type = z.string().min(1).max(TYPE_CHARACTERS_MAX);
 const note = line.max(NOTE_CHARACTERS_MAX).optional();
 // An output may have as many together with those of the mixes that it uses.
 const tensors = z
-  .array(z.strictObject({ pattern: z.string().min(1).max(PATTERN_CHARACTERS_MAX), type, why: note }))
+  .array(
+    z.strictObject({ pattern: z.string().min(1).max(PATTERN_CHARACTERS_MAX), type, why: note }),
+  )
   .max(PATTERNS_MAX);
 const mixName = z
   .string()

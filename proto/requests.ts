@@ -121,11 +121,22 @@ const shareCalibration = z.boolean().optional();
 // A base name; the part of a split output adds 15 characters.
 const outputFile = z.string().regex(/^[^/\\\p{Cc}]{1,230}\.gguf$/u);
 
+const byteCount = z.number().int().min(1).max(Number.MAX_SAFE_INTEGER);
+/** That of a file; that of the file of an ftype; or the memory that runs it with so many tokens of context. */
+const mixSize = z.union([
+  z.strictObject({ bytes: byteCount }),
+  z.strictObject({ type: text }),
+  z.strictObject({ fitsBytes: byteCount, context: count.optional() }),
+]);
+export type MixSize = z.infer<typeof mixSize>;
+
 export const quantizeRequest = z.strictObject({
   ...common,
   kind: z.literal('quantize'),
   /** Names of ftypes, as llama-quantize spells them; one output for each, after those of the recipe. */
   types: z.array(text).max(TYPES_MAX).default([]),
+  /** The best mix of each size is searched for, and becomes an output of the recipe. */
+  sizes: z.array(mixSize).min(1).max(TYPES_MAX).optional(),
   /** The file of a recipe, or its content (proto/recipe-file.ts); one output for each that it lists. */
   recipe: z
     .union([namedFile, z.strictObject({ plain: z.record(z.string(), z.unknown()) })])

@@ -74,14 +74,14 @@ export function loadForward({ planRegisters, ...options }: ForwardOptions): Forw
       const spec = specOf(layer, weights, tables, named);
       try {
         const number = await cancellable(native, signal, () => native.prepare(spec));
-        return preparedLayer(native, number, layer, named.states);
+        return preparedLayer(native, number, layer, named);
       } catch (error) {
         throw loadFault(error, weights);
       }
     },
-    embed: async (table, tokens, factor, into) => {
+    embed: async (table, tokens, factor, into, isRounded) => {
       try {
-        await native.embed({ table: weightSpec(table), tokens, factor, into });
+        await native.embed({ table: weightSpec(table), tokens, factor, into, isRounded });
       } catch (error) {
         throw loadFault(error, [table]);
       }
@@ -94,7 +94,7 @@ function preparedLayer(
   native: NativeForward,
   number: number,
   layer: Layer,
-  states: readonly string[],
+  { states, weight }: Numbers,
 ): PreparedLayer {
   return {
     scratchBytes: (chunks, positions) => native.scratchBytes(number, chunks, positions),
@@ -105,7 +105,7 @@ function preparedLayer(
         return numbers;
       });
       try {
-        const wave = { ...job, layer: number, state: rows };
+        const wave = { ...job, layer: number, state: rows, rounded: job.rounded?.map(weight) };
         return { bad: await cancellable(native, signal, () => native.run(wave)) };
       } catch (error) {
         if (!(error instanceof Error && 'shrunk' in error)) throw error;

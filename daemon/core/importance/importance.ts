@@ -22,6 +22,8 @@ export interface TensorImportance {
   readonly weights: Float32Array;
   /** SHA-256 of the binary32 bytes, little endian, of each slice. */
   readonly digests: readonly Uint8Array[];
+  /** Of the slice that has seen fewest, if the matrix tells. */
+  readonly tokensMin?: number;
 }
 
 export interface Importance {

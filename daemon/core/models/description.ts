@@ -31,6 +31,8 @@ export interface PassWishes {
   readonly head: HeadWishes | 'score';
   /** Of a file that is scored: the description of its source. */
   readonly against?: Uint8Array;
+  /** Of a source that is compared with itself: as those of a MeasuredModel. */
+  readonly probes?: readonly (readonly string[])[];
 }
 
 interface Description extends PassWishes {
@@ -50,7 +52,7 @@ const NAME = 'description';
 const encoder = new TextEncoder();
 
 export function encodeDescription(description: Description): Uint8Array {
-  const { config, files, positions, head } = description;
+  const { config, files, positions, head, probes } = description;
   const text = (bytes: Uint8Array): string => parseTextFile(NAME, bytes);
   const listed = files.map(({ file, bytes, digest, header }) => {
     const lists = header instanceof Uint8Array ? { header: text(header) } : { tensors: header };
@@ -58,7 +60,7 @@ export function encodeDescription(description: Description): Uint8Array {
   });
   const against = description.against && text(description.against);
   return encoder.encode(
-    JSON.stringify({ positions, head, config: text(config), files: listed, against }),
+    JSON.stringify({ positions, head, config: text(config), files: listed, against, probes }),
   );
 }
 
@@ -71,7 +73,7 @@ const DIGEST = /^[0-9a-f]{64}$/;
  * @throws FaultError if they are not a description, or do not describe a checkpoint
  */
 export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
-  const { positions, head, config, files, against } = parseJsonFile(NAME, bytes);
+  const { positions, head, config, files, against, probes } = parseJsonFile(NAME, bytes);
   const isCount = typeof positions === 'number' && Number.isInteger(positions);
   if (!isCount || positions < 1 || positions > POSITIONS_MAX) throw broken('positions');
   if (typeof config !== 'string') throw broken('config');
@@ -98,7 +100,18 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
     positions,
     head: head === 'score' ? head : readHead(head),
     against: typeof against === 'string' ? encoder.encode(against) : undefined,
+    probes: probes === undefined ? undefined : readProbes(probes),
   };
+}
+
+// Of a search for a mix; far more than it has.
+const PROBES_MAX = 256;
+
+function readProbes(value: unknown): string[][] {
+  const isNames = (probe: unknown): probe is string[] =>
+    Array.isArray(probe) && probe.every((name) => typeof name === 'string');
+  if (Array.isArray(value) && value.length <= PROBES_MAX && value.every(isNames)) return value;
+  throw broken('probes');
 }
 
 function readHead(value: unknown): HeadWishes {

@@ -9,8 +9,17 @@
 
 import { assert } from '../../../proto/assert.ts';
 import type { CalibrationRequest } from '../../../proto/requests.ts';
+import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { outputTensor, tokenEmbedding } from './categories.ts';
-import type { Forward, Layer, Register, StateRegister, Statistic } from './forward.ts';
+import type {
+  Forward,
+  Layer,
+  Register,
+  StateRegister,
+  Statistic,
+  TensorName,
+  Weight,
+} from './forward.ts';
 
 export interface MeasuredModel {
   /** Those of the model, then the head where it is measured. */
@@ -25,6 +34,18 @@ export interface MeasuredModel {
   readonly loss?: { readonly layer: number; readonly register: Register };
   /** Set in a pass of a score: nothing is summed, and the head lists this register for each token that counts. */
   readonly listed?: StateRegister;
+  /** Set in a pass of probes: the tensors that are rounded for the chunks of each group. */
+  readonly probes?: readonly (readonly TensorName[])[];
+}
+
+/** The names of those weights that are rounded for a chunk. */
+export function roundedOf(
+  { probes }: MeasuredModel,
+  chunk: number,
+  weights: readonly Weight[],
+): TensorName[] {
+  const probe = probes?.[Math.floor(chunk / GROUP_CHUNKS)] ?? [];
+  return weights.map(({ tensor }) => tensor).filter((tensor) => probe.includes(tensor));
 }
 
 /** A token counts if half a chunk stands before it and one token behind it, as in llama-perplexity. */
@@ -42,7 +63,11 @@ export interface HeadWishes {
 }
 
 export function headWishesOf(
-  { ppl, processOutput, tiedOutput }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput'>,
+  {
+    ppl,
+    processOutput,
+    tiedOutput,
+  }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput'>,
   { head }: Forward,
 ): HeadWishes {
   const isTied = head.statistics.some(({ names }) => names.includes(tokenEmbedding));

@@ -94,17 +94,23 @@ export function cutRowGroups(tensor: ModelTensor): RowGroup[] {
   for (let first = 0; first < slices * rowsPerSlice; first += together) {
     for (let rowStart = first; rowStart < first + together; rowStart += rowsMax) {
       const rows = Math.min(rowsMax, first + together - rowStart);
-      const factors = factorsOf(tensor, rowStart, rows);
-      const bytes = rows * bytesPerRow;
-      groups.push({
-        rowStart,
-        rows,
-        sourceBytes: factors.reduce((sum, range) => sum + range.bytes, bytes),
-        ranges: [...rangesOf(tensor, rowStart * bytesPerRow, bytes), ...factors],
-      });
+      groups.push(rowGroupAt(tensor, rowStart, rows));
     }
   }
   return groups;
+}
+
+/** The rows must be of one matrix, and of a transposed one all. */
+export function rowGroupAt(tensor: ModelTensor, rowStart: number, rows: number): RowGroup {
+  const bytesPerRow = sourceRowBytes(tensor, tensorRows(tensor.shape, tensor.headRows).columns);
+  const factors = factorsOf(tensor, rowStart, rows);
+  const bytes = rows * bytesPerRow;
+  return {
+    rowStart,
+    rows,
+    sourceBytes: factors.reduce((sum, range) => sum + range.bytes, bytes),
+    ranges: [...rangesOf(tensor, rowStart * bytesPerRow, bytes), ...factors],
+  };
 }
 
 function factorsOf(tensor: ModelTensor, rowStart: number, rows: number): readonly SourceRange[] {

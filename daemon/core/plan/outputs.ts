@@ -106,7 +106,7 @@ export function planOutputs(
       hasImportance: importance !== undefined,
     });
     const tied = weighsEmbeddings ? importance?.tied : undefined;
-    const measured = new Set([...(importance?.tensors.keys() ?? []), ...(tied ? [tokenEmbedding] : [])]);
+    const measured = measuredOf(importance, tied);
     const packed = leavePackedExperts(wanted, recipeTensors, leavesPackedExperts);
     const { assignments, raised } = raiseMtpLayers(
       packed.assignments,
@@ -119,8 +119,7 @@ export function planOutputs(
     if (importance !== undefined) checkSizes(importance, recipeTensors, changes);
     const missing = missingImportance(changes, tensors, ftype, measured);
     if (!options.dryRun) checkImportance(changes, tensors, ftype, measured);
-    const needs = missing === undefined ? [] : [`${missing.why}, which need importance`];
-    const notices = [...needs, ...packed.kept, ...raised];
+    const notices = [...needsOf(missing), ...packed.kept, ...raised];
     const metadata = mergeMetadata(
       [
         ...model.general,
@@ -150,6 +149,14 @@ export function planOutputs(
     const parts = partsOf(whole, metadata, options);
     return parts.length > 1 ? cutBy(stem, tensors, metadata, parts).map(partOf) : [whole];
   });
+}
+
+function needsOf(missing: ReturnType<typeof missingImportance>): string[] {
+  return missing === undefined ? [] : [`${missing.why}, which need importance`];
+}
+
+function measuredOf(importance: Importance | undefined, tied: Importance['tied']): Set<string> {
+  return new Set([...(importance?.tensors.keys() ?? []), ...(tied ? [tokenEmbedding] : [])]);
 }
 
 /** How many tensors each part of an output has; one part where it is not to be cut. */

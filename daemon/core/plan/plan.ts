@@ -200,7 +200,15 @@ function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): 
       ? { values: slice.weights, digest: slice.digest }
       : undefined;
   const { outputs } = request;
-  return { tensor, group, columns, extents: taskExtents(extents), memoryBytes, importance, outputs };
+  return {
+    tensor,
+    group,
+    columns,
+    extents: taskExtents(extents),
+    memoryBytes,
+    importance,
+    outputs,
+  };
 }
 
 /** Whether the weights of a tensor's columns change the blocks of `type` made of `source`. */

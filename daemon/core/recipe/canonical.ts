@@ -58,7 +58,11 @@ function plainOutput(output: RecipeOutput): RecipeFileOutput {
     ...(tensorTypes.length === 0
       ? {}
       : {
-          tensors: tensorTypes.map(({ pattern, type, why }) => ({ pattern: lowerCase(pattern), type, ...(why && { why }) })),
+          tensors: tensorTypes.map(({ pattern, type, why }) => ({
+            pattern: lowerCase(pattern),
+            type,
+            ...(why && { why }),
+          })),
         }),
     ...(outputTensorType === undefined ? {} : { 'output-tensor': outputTensorType }),
     ...(tokenEmbeddingType === undefined ? {} : { 'token-embedding': tokenEmbeddingType }),

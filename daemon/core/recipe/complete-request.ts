@@ -27,6 +27,8 @@ import {
 import { recipeFileFaults as faults } from './recipe-file-faults.ts';
 import type { RecipeOptions } from './type-rules.ts';
 
+const defaultText = calibrationRequest.parse({ default: true, mixed: true });
+
 export interface CompleteRequest {
   /** It has the complete calibration, and the recipe itself in place of a file. */
   readonly request: QuantizeRequest;
@@ -42,12 +44,16 @@ export interface CompleteRequest {
 export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined): CompleteRequest {
   const { recipe: _, ...request } = asked;
   if (request.types.length === 0) {
-    if (file === undefined) throw new FaultError(faults.nothingAsked);
+    if (file === undefined && request.sizes === undefined)
+      throw new FaultError(faults.nothingAsked);
     checkNoOptions(request);
   }
   const outputs = [...(file?.outputs ?? []), ...outputsOfOptions(request)];
-  const joined = joinCalibrations(request, file?.calibration);
-  const needsTied = outputs.some(({ weighsEmbeddings }) => weighsEmbeddings);
+  const isSearched = request.sizes !== undefined;
+  const needsText = isSearched && request.imatrix === undefined;
+  const joined =
+    joinCalibrations(request, file?.calibration) ?? (needsText ? defaultText : undefined);
+  const needsTied = isSearched || outputs.some(({ weighsEmbeddings }) => weighsEmbeddings);
   const calibration =
     joined && needsTied ? calibrationRequest.parse({ ...joined, tiedOutput: true }) : joined;
   return {
@@ -58,6 +64,19 @@ export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined
       ...(calibration === undefined ? {} : { calibration: recipeCalibration(calibration) }),
     },
   };
+}
+
+/** The request with the mixes that were found for its sizes, in place of outputs with their names. */
+export function withMixes(
+  { request, recipe }: CompleteRequest,
+  mixes: readonly RecipeOutput[],
+): CompleteRequest {
+  const stated = recipe.outputs.slice(0, recipe.outputs.length - outputsOfOptions(request).length);
+  const others = stated.filter(({ name }) => mixes.every((mix) => mix.name !== name));
+  return completeRequest(
+    { ...request, sizes: undefined },
+    { name: recipe.name, outputs: [...others, ...mixes] },
+  );
 }
 
 /** How is measured is the request's own by now. */

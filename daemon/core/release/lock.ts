@@ -114,6 +114,7 @@ export function wishesOf(
     calibration,
     dryRun,
     assembly,
+    sizes,
     ...wishes
   } = request;
   const isAsTyped = called === undefined || (called.from === 'option' && called.id === name);

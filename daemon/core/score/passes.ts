@@ -21,6 +21,9 @@ export const OF_SOURCE = '/source/';
 /** A score has one group, which the machines of a pool would otherwise run one after the other. */
 export const POOL_WAVE_CHUNKS = 4;
 
+/** What a probe rounds its tensors to, without importance: it is quick, and fits all rows. */
+export const PROBE_TYPE = 'Q4_0';
+
 /** All that a machine needs to run layers. */
 export interface Pass {
   readonly forward: Forward;
@@ -35,12 +38,15 @@ export interface Pass {
  * @throws FaultError if it describes no model of a known family
  */
 export function passOf(description: Uint8Array): Pass {
-  const { checkpoint, fileDigests, positions, head, against } = decodeDescription(description);
+  const { checkpoint, fileDigests, positions, head, against, probes } =
+    decodeDescription(description);
   const forward = head === 'score' ? unrounded(forwardOf(checkpoint)) : forwardOf(checkpoint);
   const tensors = new Map(tensorsOf(checkpoint).map((tensor) => [tensor.name, tensor]));
   if (head !== 'score') {
     return { forward, model: measuredModel(forward, positions, head), tensors, fileDigests };
   }
+  if (probes !== undefined)
+    return probingPass({ forward, tensors, fileDigests }, positions, probes);
   if (against === undefined) {
     return { forward, model: scoredModel(forward, positions), tensors, fileDigests };
   }
@@ -53,6 +59,24 @@ export function passOf(description: Uint8Array): Pass {
   const digests = new Map(fileDigests);
   for (const [file, digest] of source.fileDigests) digests.set(`${OF_SOURCE}${file}`, digest);
   return { forward, model: scoredModel(forward, positions, other), tensors, fileDigests: digests };
+}
+
+/** The source against itself. Only rows that are decoded can be rounded, so all of a probe count as blocks. */
+function probingPass(
+  source: Omit<Pass, 'model'>,
+  positions: number,
+  probes: NonNullable<MeasuredModel['probes']>,
+): Pass {
+  const probed = new Set(probes.flat());
+  const forward = withWeights(source.forward, (weight) =>
+    probed.has(weight.tensor) ? widened(weight) : weight,
+  );
+  const tensors = new Map(source.tensors);
+  const { weight } = lossOf(forward.head);
+  const matrix = tensors.get(weight);
+  if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, matrix);
+  const model = { ...scoredModel(forward, positions, source.forward), probes };
+  return { ...source, forward, model, tensors };
 }
 
 function ofSource({ source, ...tensor }: ModelTensor): ModelTensor {
@@ -96,9 +120,15 @@ export function listOf(
 
 /** Products with BF16 round their inputs, and those with blocks do not: so all are in binary32. */
 export function unrounded(forward: Forward): Forward {
-  const widened = (weight: Weight): Weight =>
-    weight.type === 'BF16' ? { ...weight, type: 'F32', blocks: weight.blocks ?? 'BF16' } : weight;
-  const of = (layer: Layer): Layer => ({ ...layer, weights: layer.weights.map(widened) });
+  return withWeights(forward, (weight) => (weight.type === 'BF16' ? widened(weight) : weight));
+}
+
+function widened(weight: Weight): Weight {
+  return { ...weight, type: 'F32', blocks: weight.blocks ?? weight.type };
+}
+
+function withWeights(forward: Forward, change: (weight: Weight) => Weight): Forward {
+  const of = (layer: Layer): Layer => ({ ...layer, weights: layer.weights.map(change) });
   const front = { ...forward.front, layer: of(forward.front.layer) };
   return { ...forward, front, layers: forward.layers.map(of), head: of(forward.head) };
 }

@@ -111,10 +111,12 @@ async function importanceFrom<E extends { readonly name: string }>(
   const fitted = new Map<string, TensorImportance>();
   for (const entry of entries) {
     const sums = await source.sums(entry);
-    const weighted = fit.fit(entry.name, sums, await source.divisor(entry));
+    const divisor = await source.divisor(entry);
+    const weighted = fit.fit(entry.name, sums, divisor);
     if (weighted === undefined) continue;
     const { tensor, weights, slices } = weighted;
-    fitted.set(tensor, { weights, digests: await digestsOf(weights, slices, kernels) });
+    const tokensMin = typeof divisor === 'number' ? undefined : divisor.toSorted()[0];
+    fitted.set(tensor, { weights, digests: await digestsOf(weights, slices, kernels), tokensMin });
   }
   const tied = fitted.get(TIED);
   fitted.delete(TIED);

@@ -8,7 +8,7 @@
 
 import { assert } from '../../../proto/assert.ts';
 import type { Forward, Register } from '../../core/models/forward.ts';
-import { countedOf, type MeasuredModel } from '../../core/models/measured-model.ts';
+import { countedOf, type MeasuredModel, roundedOf } from '../../core/models/measured-model.ts';
 import type { ForwardKernels, PlacedWeight, PreparedLayer } from '../../ports.ts';
 
 export interface ModelFrontParts {
@@ -118,7 +118,7 @@ export class ModelFront {
   }
 
   async #make(chunk: number): Promise<Registers> {
-    const { forward, kernels, tokens, place } = this.#parts;
+    const { forward, model, kernels, tokens, place } = this.#parts;
     const { lookups, layer } = forward.front;
     const ids = tokens(chunk);
     const positions = ids.length;
@@ -129,7 +129,8 @@ export class ModelFront {
     for (const { into, table, factor } of lookups) {
       const rows = registers.get(into);
       assert(rows !== undefined, `the front reads ${into}`);
-      await kernels.embed(await place(table.tensor), ids, factor, rows);
+      const isRounded = roundedOf(model, chunk, [table]).length > 0;
+      await kernels.embed(await place(table.tensor), ids, factor, rows, isRounded);
     }
     if (layer.operations.length > 0) {
       const prepared = await this.#prepare();

@@ -11,7 +11,7 @@ import { assert } from '../../../proto/assert.ts';
 import { Credit } from '../../../proto/credit.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import type { Layer, Register, StateRegister, Statistic } from '../../core/models/forward.ts';
-import { countedOf, type MeasuredModel } from '../../core/models/measured-model.ts';
+import { countedOf, type MeasuredModel, roundedOf } from '../../core/models/measured-model.ts';
 import { listOf } from '../../core/score/passes.ts';
 import type { Clock, LayerJob, PreparedLayer } from '../../ports.ts';
 import { LossSums } from './loss-sums.ts';
@@ -373,7 +373,9 @@ export class StageRunner {
       const [view] = this.#views(wave, [named], at, chunks);
       if (view !== undefined) state.set(register, view);
     }
-    return { chunks, positions: this.#parts.model.positions, state, scratch: this.#scratch };
+    const { model } = this.#parts;
+    const rounded = roundedOf(model, wave.chunks[at] ?? 0, layer.weights);
+    return { chunks, positions: model.positions, state, scratch: this.#scratch, rounded };
   }
 }
 

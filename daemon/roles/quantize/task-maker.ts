@@ -18,6 +18,8 @@ import type { Kernels, QuantizeJob, QuantizeResult, Source } from '../../ports.t
 import { numberFaults } from '../shared/faults.ts';
 import type { Offer } from '../shared/offers.ts';
 
+type Rows = Pick<Task, 'tensor' | 'group' | 'columns'>;
+
 interface Target {
   readonly extent: Extent;
   readonly index: TaskExtentIndex;
@@ -47,7 +49,7 @@ export function placesIn({ outputs }: Plan): PlaceOf {
 
 /** The same in two plans of the same outputs, whatever the digests of the source. */
 const keyOf = ({ tensor, group, extents }: Task): string =>
-  `${group.rowStart} ${tensor.name} ${extents[0]?.placements[0]?.output}`;
+  `${group.rowStart} ${tensor.name} ${[...extents][0]?.placements[0]?.output}`;
 
 export class TaskMaker {
   readonly #kernels: Kernels;
@@ -110,6 +112,32 @@ export class TaskMaker {
     } finally {
       this.#idle.push(arena);
     }
+  }
+
+  /** The rows of a matrix as binary32, in the order of the source. */
+  async numbers(
+    tensor: Task['tensor'],
+    group: Task['group'],
+    from: Pick<Source, 'read'>,
+    signal: AbortSignal,
+  ): Promise<Float32Array> {
+    const { columns } = tensorRows(tensor.shape);
+    const task = { tensor: { ...tensor, headRows: undefined }, group, columns };
+    const source = new Uint8Array(group.sourceBytes);
+    await this.#read(task, from, source, signal);
+    const numbers = new Float32Array(group.rows * columns);
+    const targets = [{ type: blockTypes.F32.id, into: new Uint8Array(numbers.buffer) }];
+    const job = {
+      source,
+      ...elementOf(task),
+      form: formOf(tensor),
+      rows: group.rows,
+      columns,
+      targets,
+    };
+    const result = await this.#kernels.quantize(job);
+    if (!result.ok) throw numberFault(task, result, undefined);
+    return numbers;
   }
 
   #takeArena(task: Task): ArrayBuffer {
@@ -188,7 +216,7 @@ export class TaskMaker {
   }
 
   async #read(
-    task: Task,
+    task: Rows,
     source: Pick<Source, 'read'>,
     into: Uint8Array,
     signal: AbortSignal,
@@ -212,7 +240,7 @@ export class TaskMaker {
 }
 
 /** How the kernels read the source. */
-function elementOf({ tensor, group }: Task): Pick<QuantizeJob, 'element' | 'scaling'> {
+function elementOf({ tensor, group }: Rows): Pick<QuantizeJob, 'element' | 'scaling'> {
   const scaling = scalingOf(tensor);
   if (scaling === undefined) return { element: sourceType(tensor) };
   const { type, rows, columns } = scaling;
@@ -234,7 +262,7 @@ function isPlainNumber(type: BlockTypeName): boolean {
 }
 
 function numberFault(
-  task: Task,
+  task: Rows,
   result: Extract<QuantizeResult, { ok: false }>,
   type: string | undefined,
 ): FaultError {

@@ -104,10 +104,10 @@ export class ReleaseInputs {
    * @throws FaultError changed if a text has changed since the measurement
    */
   async putTexts(
+    request: ReleaseRequest['calibration'],
     told: EventOf<'calibration'> | undefined,
     folder: DigestedFolder,
   ): Promise<LockedCalibration | undefined> {
-    const { calibration: request } = this.#request;
     if (request === undefined || told === undefined) return undefined;
     const paths = request.default
       ? [`${this.#ports.textDirectory}/${defaultDataset(request)}`]

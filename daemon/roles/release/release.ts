@@ -53,7 +53,6 @@ import { checkNames, type InputPorts, ReleaseInputs } from './release-inputs.ts'
 import { scoreOutputs } from './score-outputs.ts';
 
 export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {
-  readonly openFolder: (directory: string) => FolderFiles;
   /** The key of this machine; made if there is none. */
   readonly identity: () => Promise<Identity>;
   readonly startDigest: () => RunningDigest;
@@ -208,10 +207,11 @@ class ReleaseMaker {
   }
 
   async finish(made: FinishedRun): Promise<void> {
-    const { described, place, source } = made;
+    const { request, described, place, source } = made;
+    assert(request.kind === 'quantize', 'a release quantizes');
     const { openFolder, kernels, build, selfTests, sha256 } = this.#ports;
     const folder = new DigestedFolder(openFolder(place), kernels);
-    const calibration = await this.#inputs.putTexts(this.#calibration, folder);
+    const calibration = await this.#inputs.putTexts(request.calibration, this.#calibration, folder);
     if (calibration?.privateTexts !== undefined && this.#making.former === undefined) {
       const text =
         'your calibration text is not in the release, nor its name: --share-calibration adds both';
@@ -224,7 +224,7 @@ class ReleaseMaker {
     const rebuilt = await this.#gatherClaims(outputs, folder.raw);
     // What the user has asked for, which is absent where an earlier version did not ask.
     const { shareCalibration } = this.#request;
-    const wishes = wishesOf({ ...this.quantize, shareCalibration }, described);
+    const wishes = wishesOf({ ...request, shareCalibration }, described);
     if (wishes.recipe !== undefined)
       await folder.put(RECIPE_FILE, renderRecipe(wishes.recipe.plain));
     const lock = pureLockOf({

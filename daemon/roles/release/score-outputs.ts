@@ -1,6 +1,5 @@
 /** Score outputs: gives the outputs of a release their scores, on whatever machines they lie. */
 
-import { assert } from '../../../proto/assert.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { LockedOutput, PureLock } from '../../../proto/lockfile.ts';
 import { Mutex } from '../../../proto/mutex.ts';
@@ -9,7 +8,7 @@ import { canonicalJson } from '../../core/ids/canonical.ts';
 import type { Source } from '../../ports.ts';
 import type { FinishedRun } from '../runs/run.ts';
 import type { RunPorts, Telling } from '../runs/run-ports.ts';
-import { knownOf, type Scored, scoreFiles } from '../score/score-files.ts';
+import { knownOf, type Scored, scoreFiles, sealedSource } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
 import { LeftReader } from './left-reader.ts';
 
@@ -99,26 +98,20 @@ function sourceOf(
   ports: RunPorts,
   drain: AbortSignal,
 ): Source {
-  const [first] = parts;
-  assert(first !== undefined, 'an output has a file');
   const far = { network: ports.network(), clock: ports.clock };
   const readers = new Map(
     left.outputs.map((output) => [output.file, new LeftReader(output, left.release, far)]),
   );
-  const path = (file: string): string => `${place}/${file}`;
+  const here = sealedSource(parts, place, ports);
   const turn = new Mutex();
   return {
-    named: first.file,
-    ...(parts.every(({ file }) => !readers.has(file)) && { path }),
-    list: async () => parts,
-    digest: async (file) => parts.find((part) => part.file === file)?.sha256 ?? '',
-    read: async (file, offset, into) => {
+    ...here,
+    path: parts.some(({ file }) => readers.has(file)) ? undefined : here.path,
+    read: (file, offset, into) => {
       const reader = readers.get(file);
-      if (reader !== undefined) return await turn.run(() => reader.read(offset, into, drain));
-      const here = await ports.openFile(path(file));
-      await here.read(offset, into).finally(() => here.close());
+      return reader
+        ? turn.run(() => reader.read(offset, into, drain))
+        : here.read(file, offset, into);
     },
-    checkUnchanged: async () => undefined,
-    close: async () => undefined,
   };
 }

@@ -8,11 +8,20 @@
  * importance is known. Read next: run-importance.ts.
  */
 
+import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests.ts';
 import { missingRoom, type WrittenPart } from '../../core/estimate/room.ts';
+import type { Importance } from '../../core/importance/importance.ts';
+import { mixFaults } from '../../core/mix/faults.ts';
+import { unmeasuredMix } from '../../core/mix/finalists.ts';
+import { FINALISTS_MAX } from '../../core/mix/probes.ts';
+import { bytesOf, type Mixing, type Target, targetsOf } from '../../core/mix/targets.ts';
+import { forwardOf } from '../../core/models/families.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
+import { whyNotScored } from '../../core/score/comparable.ts';
 import { wantedFiles } from '../inputs/fingerprint.ts';
+import { measuredOf } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
 import { hasOtherTensors } from '../outputs/find-former.ts';
 import { outputFaults } from '../shared/faults.ts';
@@ -48,6 +57,39 @@ export async function checkFirst(
   return parts;
 }
 
+export function isSearched(request: ModelRequest): boolean {
+  return request.kind === 'quantize' && request.sizes !== undefined;
+}
+
+/** @throws FaultError if no mix can be searched for, or none has a size of the request */
+export function mixingOf(run: Run, importance: Importance): { mixing: Mixing; targets: Target[] } {
+  const { request, described, outputsWith } = run;
+  assert(request.kind === 'quantize', 'only a quantization has sizes');
+  const isPruned = request.pruneLayers.length > 0;
+  const why = isPruned ? 'with --prune-layers it is another model' : whyNotScored(described.whole);
+  if (why !== undefined) throw new FaultError(mixFaults.unmixable, { why });
+  const forward = forwardOf(measuredOf(described));
+  const plan: Mixing['plan'] = (output) => outputsWith(importance, output);
+  const mixing = { model: described.model, forward, importance, plan };
+  return { mixing, targets: targetsOf(request.sizes ?? [], mixing) };
+}
+
+/** The mixes of a run, or the finalists of one of them if those are larger. @throws as mixingOf */
+export async function searchParts(
+  run: Run,
+  importance: Importance,
+): Promise<readonly WrittenPart[]> {
+  if (!isSearched(run.request)) return [];
+  const { mixing, targets } = mixingOf(run, importance);
+  const files = targets.flatMap((target) => mixing.plan(unmeasuredMix(target, mixing)));
+  const room = await run.ports.roomOf(run.place, filesOf(files));
+  // With a file of a mix there, its search has ended.
+  if (room?.allocatedBytes) return [];
+  const sizes = targets.map(({ bytes }) => bytes);
+  const bytes = Math.max(FINALISTS_MAX * Math.max(...sizes), bytesOf(files));
+  return [{ name: 'finalists', bytes, disk: await diskOf(run.place, run.ports) }];
+}
+
 /** @throws FaultError notEnoughDisk */
 export function demandRoom(parts: readonly WrittenPart[]): void {
   const why = missingRoom(parts);
@@ -72,7 +114,10 @@ export async function sourceParts(
   ports: RunPorts,
 ): Promise<readonly WrittenPart[]> {
   // As open-proof.ts decides: each machine downloads its own part, and none all of it.
-  const isApart = request.keepSource !== true && (ports.network()?.peers().length ?? 0) > 0;
+  const isApart =
+    request.keepSource !== true &&
+    !isSearched(request) &&
+    (ports.network()?.peers().length ?? 0) > 0;
   if (source.remote === undefined || isApart) return [];
   const files = wantedFiles(described.model, described.files).map(({ file }) => file);
   const bytes = await source.remote.missingBytes(files);

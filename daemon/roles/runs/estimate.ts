@@ -18,7 +18,11 @@ import type { EstimateOffer, MeasuringWork, QuantizeCosts } from '../../core/est
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import type { Forward, Weight } from '../../core/models/forward.ts';
-import { headWishesOf, type MeasuredModel, measuredModel } from '../../core/models/measured-model.ts';
+import {
+  headWishesOf,
+  type MeasuredModel,
+  measuredModel,
+} from '../../core/models/measured-model.ts';
 import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';

@@ -5,16 +5,18 @@
  */
 
 import type { QuantizeRequest } from '../../../proto/requests.ts';
+import type { WrittenPart } from '../../core/estimate/room.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import type { ImportanceMatrix } from '../../core/importance/importance-matrix.ts';
 import { datasetsOf, hideNames, matrixName } from '../../core/importance/text-names.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
+import { fetchSource } from '../inputs/fetch-source.ts';
 import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts';
 import { openImatrix, useMatrix } from '../inputs/open-imatrix.ts';
 import type { Measured } from '../measure/measure.ts';
 import { measureSource, unmeasuredMatrix } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
-import { checkFirst, demandRoom, measuringParts } from './check-first.ts';
+import { checkFirst, demandRoom, isSearched, measuringParts, searchParts } from './check-first.ts';
 import type { EstimatedRun } from './estimate.ts';
 import type { Run, RunPorts } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
@@ -35,13 +37,7 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   if (request.kind !== 'quantize') return { importance: undefined };
   const { model } = described;
   const { calibration, imatrix, dryRun } = request;
-  if (imatrix !== undefined) {
-    const file = { ...imatrix, filters: filtersOf(request) };
-    const importance = await openImatrix(file, model.tensors, ports);
-    // A tool whose header is wanted writes the names.
-    const isNamed = request.shareCalibration ?? request.compat !== undefined;
-    return { importance: isNamed ? importance : withoutNames(importance, described) };
-  }
+  if (imatrix !== undefined) return { importance: await given(run, request, imatrix) };
   if (calibration === undefined) return { importance: undefined };
   if (dryRun) {
     const opened = await openCalibration(calibration, model, ports, drain);
@@ -54,18 +50,21 @@ export async function importanceOf(run: Run): Promise<Weighed> {
     return { importance, calibration: { request: calibration, chunks } };
   }
   const calibrated = { ...request, calibration };
-  const telling = { report, progress, drain, goesOn: true };
+  // A search sends the weights to the machines anew, from a source that is all here.
+  const goesOn = !isSearched(request);
+  const telling = { report, progress, drain, goesOn };
   const { overwrite } = request;
   const file = matrixName(described.name);
   const into = { directory: place, file, format: 'gguf', overwrite } as const;
   // The outputs as they will be; only the numbers of their importance are still unknown.
   const blank = unmeasuredMatrix(described, calibration, NO_TEXT);
-  const parts = await checkFirst(run, run.outputsWith(await use(blank, request, described, ports)));
+  const parts = await checkWith(run, await use(blank, request, described, ports));
   const onBegin = async (measurement: BeginningMeasurement): Promise<void> => {
     await checkImatrixPlace(into, measurement.calibration, ports);
     demandRoom([...parts, ...(await measuringParts(place, measurement, ports))]);
   };
   const fileDigests = await run.digests();
+  if (!goesOn) await fetchSource(source, described, progress, drain);
   const measured = await measureSource(calibrated, described, fileDigests, source, {
     ports,
     telling,
@@ -75,11 +74,39 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   try {
     report(await writeImatrix(matrix, into, ports, measuredAt));
     const importance = await use(matrix, request, described, ports);
-    return measured.measuredAt === undefined ? { importance, measured } : { importance };
+    if (measured.measuredAt !== undefined) return { importance };
+    if (goesOn) return { importance, measured };
+    await measured.forget();
+    return { importance };
   } catch (error) {
     if (measured.measuredAt === undefined) await measured.chains?.end(false);
     throw error;
   }
+}
+
+async function given(
+  run: Run,
+  request: QuantizeRequest,
+  file: NonNullable<QuantizeRequest['imatrix']>,
+): Promise<Importance> {
+  const { described, ports } = run;
+  const read = await openImatrix(
+    { ...file, filters: filtersOf(request) },
+    described.model.tensors,
+    ports,
+  );
+  // A tool whose header is wanted writes the names.
+  const isNamed = request.shareCalibration ?? request.compat !== undefined;
+  const importance = isNamed ? read : withoutNames(read, described);
+  if (isSearched(request) && !request.dryRun) await checkWith(run, importance);
+  return importance;
+}
+
+async function checkWith(run: Run, importance: Importance): Promise<readonly WrittenPart[]> {
+  const searching = await searchParts(run, importance);
+  const parts = [...(await checkFirst(run, run.outputsWith(importance))), ...searching];
+  demandRoom(parts);
+  return parts;
 }
 
 function filtersOf({ includeWeights, excludeWeights }: QuantizeRequest) {

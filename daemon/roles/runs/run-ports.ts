@@ -8,9 +8,11 @@ import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { Plan } from '../../core/plan/plan.ts';
+import type { RecipeOutput } from '../../core/recipe/recipe.ts';
 import type {
   Clock,
   DurableFolders,
+  FolderFiles,
   Kernels,
   Network,
   OutputDirectory,
@@ -68,6 +70,7 @@ export interface RunPorts
   readonly isSigned: (peer: PeerId, message: Uint8Array, signature: Uint8Array) => boolean;
   /** Records which machine has which output, by plan. */
   readonly placements: Pick<DurableFolders, 'list' | 'open'>;
+  readonly openFolder: (directory: string) => FolderFiles;
   readonly openOutputs: (directory: string) => Promise<OutputDirectory>;
   /** The members of the cluster; undefined for a daemon that belongs to none. */
   readonly network: () => Network | undefined;
@@ -98,8 +101,11 @@ export interface Run extends Telling {
   readonly former: readonly string[];
   /** Hashes the files of the source, when it is first called. */
   readonly digests: () => Promise<ReadonlyMap<string, string>>;
-  /** Types and headers depend on the importance. */
-  readonly outputsWith: (importance: Importance | undefined) => readonly OutputPlan[];
+  /** Types and headers depend on the importance. @param trial an output in place of the recipe's; nothing refuses it for lack of importance */
+  readonly outputsWith: (
+    importance: Importance | undefined,
+    trial?: RecipeOutput,
+  ) => readonly OutputPlan[];
 }
 
 export interface PlannedRun extends Run {

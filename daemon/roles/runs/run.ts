@@ -1,7 +1,7 @@
 /**
  * Run: carries out one request of the user, from its source to its sealed outputs.
  *
- *   check ──▶ open the source ──▶ measure ──▶ plan ──▶ quantize and seal ──▶ forget what is no longer needed
+ *   check ──▶ open the source ──▶ measure ──▶ search ──▶ plan ──▶ quantize and seal ──▶ forget what is no longer needed
  */
 
 import type { Report } from '../../../proto/api.ts';
@@ -17,8 +17,9 @@ import {
   planOutputs,
 } from '../../core/plan/outputs.ts';
 import { planRun, type TaskOrder } from '../../core/plan/plan.ts';
+import { type CompleteRequest, withMixes } from '../../core/recipe/complete-request.ts';
 import { parseFtype } from '../../core/recipe/ftypes.ts';
-import type { Recipe } from '../../core/recipe/recipe.ts';
+import type { RecipeOutput } from '../../core/recipe/recipe.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { tellRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
@@ -37,6 +38,7 @@ import { adviseMatrix } from './matrix-advice.ts';
 import { type ChoosePlaces, placesOf } from './output-places.ts';
 import { importanceOf } from './run-importance.ts';
 import type { PlannedRun, Run, RunPorts } from './run-ports.ts';
+import { searchMixes } from './search-mixes.ts';
 
 /** What a release adds to the run that makes its files. */
 interface RunHooks {
@@ -72,13 +74,20 @@ export async function run(
   const source = await ports.openSource(request.source, { ...request, signal: drain });
   let chains: FileChains | undefined;
   try {
-    const opened = await open({ request, source, ports, report, drain }, wishes, hooks);
+    const { opened, withFound } = await open(
+      { request, source, ports, report, drain },
+      wishes,
+      hooks,
+    );
 
     const { importance, measured, calibration } = await importanceOf(opened);
     chains = measured?.chains;
 
+    // A release has one recipe for all its outputs.
+    const mixes = await searchMixes(opened, importance, hooks.finish === undefined);
+
     const maker = new TaskMaker(ports.kernels);
-    const planned = await plan(opened, importance, maker);
+    const planned = await plan(withFound(mixes), importance, maker);
 
     let made: Made | undefined;
     if (isDryRun(request)) {
@@ -102,8 +111,7 @@ export async function run(
 }
 
 /** The outputs that a quantization wants, as far as they are known without its source. */
-interface Wishes {
-  readonly recipe: Recipe;
+interface Wishes extends CompleteRequest {
   readonly options: Omit<OutputOptions, 'importance'>;
 }
 
@@ -115,7 +123,7 @@ async function check(
   const read = asked.kind === 'quantize' ? await openRecipe(asked, ports) : undefined;
   const request = read?.request ?? asked;
   checkRunRequest(request);
-  return { request, wishes: read && { recipe: read.recipe, options: optionsOf(read.request) } };
+  return { request, wishes: read && { ...read, options: optionsOf(read.request) } };
 }
 
 /** Reads the headers of the source, and finds the directory of the outputs. */
@@ -123,7 +131,7 @@ async function open(
   begun: Pick<Run, 'request' | 'source' | 'ports' | 'report' | 'drain'>,
   asked: Wishes | undefined,
   hooks: RunHooks,
-): Promise<Run> {
+): Promise<{ readonly opened: Run; readonly withFound: (mixes: readonly RecipeOutput[]) => Run }> {
   const { request, source, ports, report, drain } = begun;
   const progress = new Progress(ports.clock, report);
   const described = await describeSource(source, request, { ...ports, progress }, drain);
@@ -133,18 +141,28 @@ async function open(
   for (const text of notices) report({ type: 'notice', text });
   const { place, former, formerNames } = placesOf(request, described, source, ports, hooks.place);
   const wishes = hooks.complete ? (await check(await hooks.complete(place), ports)).wishes : asked;
-  const outputsWith: Run['outputsWith'] = (importance) => {
-    if (request.kind === 'convert') {
-      return [planConversion(model, ports.splitPath(request.out).file, parseFtype(request.type))];
-    }
-    assert(wishes !== undefined, 'a quantization has its wishes');
-    const { recipe, options } = wishes;
-    return planOutputs(model, name, recipe.outputs, { ...options, formerNames, importance });
-  };
+  const outputsOf =
+    (wanted: Wishes | undefined): Run['outputsWith'] =>
+    (importance, trial) => {
+      if (request.kind === 'convert') {
+        return [planConversion(model, ports.splitPath(request.out).file, parseFtype(request.type))];
+      }
+      assert(wanted !== undefined, 'a quantization has its wishes');
+      const options = { ...wanted.options, formerNames, importance };
+      if (trial !== undefined)
+        return planOutputs(model, name, [trial], { ...options, dryRun: true });
+      return planOutputs(model, name, wanted.recipe.outputs, options);
+    };
   // A measurement includes the layers that the outputs leave out.
   const read = isCalibrated(request) ? whole : model;
   const digests = once(() => fingerprint(source, read, files, progress, drain));
-  return { ...begun, progress, described, place, former, digests, outputsWith };
+  const runOf = (wanted: Wishes | undefined): Run => {
+    const own = { request: wanted?.request ?? request, outputsWith: outputsOf(wanted) };
+    return { ...begun, ...own, progress, described, place, former, digests };
+  };
+  const withFound = (mixes: readonly RecipeOutput[]): Run =>
+    runOf(wishes && mixes.length > 0 ? { ...wishes, ...withMixes(wishes, mixes) } : wishes);
+  return { opened: runOf(wishes), withFound };
 }
 
 /** Chooses the types, checks that the outputs can be written, and hashes the source for the ids. */

@@ -7,6 +7,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
+import type { PassWishes } from '../../core/models/description.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { listOf, POOL_WAVE_CHUNKS, passOf } from '../../core/score/passes.ts';
 import type { Source } from '../../ports.ts';
@@ -46,14 +47,14 @@ export interface Scoring {
   readonly steps: MeasureTelling['progress'];
 }
 
-/** @param against the description of the source, if this is a file */
+/** @param compared nothing for the source's own pass */
 export async function prepareScored(
   known: Known & { readonly source: Source },
   { calibration, ports, telling }: Scoring,
-  against?: Uint8Array,
+  compared?: Pick<PassWishes, 'against' | 'probes'>,
 ): Promise<Prepared> {
   const positions = calibration.chunkTokens;
-  const description = await describePass(known, { positions, head: 'score', against });
+  const description = await describePass(known, { positions, head: 'score', ...compared });
   const pass = { ...passOf(description), description, purpose: 'score' };
   return await preparePass(pass, calibration, ports, telling.report);
 }

@@ -16,12 +16,12 @@ import { checkSameModel, whyNotScored } from '../../core/score/comparable.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { type ComparedChunk, scoreOf } from '../../core/score/figures.ts';
 import { OF_SOURCE } from '../../core/score/passes.ts';
-import type { Source, WeightPiece } from '../../ports.ts';
+import type { Source, SourceEntry, WeightPiece } from '../../ports.ts';
 import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
 import { checkpointOfGguf, type DescribedSource } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
-import { openCalibration } from '../inputs/open-calibration.ts';
+import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import type { MeasurePorts, MeasureTelling, Prepared } from '../measure/prepare-measure.ts';
@@ -35,11 +35,13 @@ export type { Scored } from './pass.ts';
 
 type Telling = Omit<MeasureTelling, 'goesOn'>;
 
+type Text = Pick<OpenedCalibration, 'calibration' | 'kinds' | 'notices'>;
+
 interface ScoreWishes {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
   /** Without files, the text that comes with quantd for it. */
-  readonly text: Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx' | 'mixed'>>;
+  readonly text: Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx' | 'mixed'>> | Text;
 }
 
 interface CheckedFile {
@@ -64,17 +66,8 @@ export async function scoreFiles(
   telling: Telling,
 ): Promise<FileScore[]> {
   const { report, drain } = telling;
-  const own = {
-    files: [{ path: `${ports.textDirectory}/evaluation.jsonl`, given: 'default' }],
-    mixed: true,
-  };
-  const request = calibrationRequest.parse({
-    ...text,
-    recognize: true,
-    ...(!text.files?.length && own),
-  });
-  const { calibration, kinds, notices } = await openCalibration(
-    request,
+  const { calibration, kinds, notices } = await openText(
+    text,
     source.described.model,
     ports,
     drain,
@@ -90,7 +83,9 @@ export async function scoreFiles(
   for (const scored of files) {
     await scored.use(async (open) => {
       const known = await readFile(scored.name, open, source.described.model, telling);
-      const prepared = await prepareScored({ ...known, source: open }, scoring, first.description);
+      const prepared = await prepareScored({ ...known, source: open }, scoring, {
+        against: first.description,
+      });
       const id = runId(ports.sha256, ['score', FORMAT, first.id, prepared.id, ...kinds]);
       const found = await findChecked(id, ports);
       const earlier = found && fileScore.parse(JSON.parse(new TextDecoder().decode(found.bytes)));
@@ -118,6 +113,42 @@ export async function scoreFiles(
   await reference?.drop();
   for (const pass of [first, ...checked.map(({ prepared }) => prepared)]) await pass.files.drop();
   return scores;
+}
+
+async function openText(
+  text: ScoreWishes['text'],
+  model: Model,
+  ports: MeasurePorts,
+  drain: AbortSignal,
+): Promise<Text> {
+  if ('calibration' in text) return text;
+  const own = {
+    files: [{ path: `${ports.textDirectory}/evaluation.jsonl`, given: 'default' }],
+    mixed: true,
+  };
+  const request = { ...text, recognize: true, ...(!text.files?.length && own) };
+  return await openCalibration(calibrationRequest.parse(request), model, ports, drain);
+}
+
+/** The parts of one output in a directory, whose digests are known. */
+export function sealedSource(
+  parts: readonly (SourceEntry & { readonly sha256: string })[],
+  place: string,
+  { openFile }: Pick<MeasurePorts, 'openFile'>,
+): Source {
+  const path = (file: string): string => `${place}/${file}`;
+  return {
+    named: parts[0]?.file,
+    path,
+    list: async () => parts,
+    digest: async (file) => parts.find((part) => part.file === file)?.sha256 ?? '',
+    read: async (file, offset, into) => {
+      const here = await openFile(path(file));
+      await here.read(offset, into).finally(() => here.close());
+    },
+    checkUnchanged: async () => undefined,
+    close: async () => undefined,
+  };
 }
 
 /** @throws FaultError QD-5311 */

@@ -1,0 +1,63 @@
+/**
+ * Errors: how much a type changes a tensor, from a sample of its rows.
+ *
+ *   tensor ──▶ sampleOf ──▶ rows ──▶ (quantized, and read again) ──▶ ErrorSums ──▶ a relative error
+ */
+
+import type { ModelTensor } from '../models/family.ts';
+import { matrixRows, type RowGroup, rowGroupAt, tensorRows } from '../models/row-groups.ts';
+import { formOf } from '../models/stored-form.ts';
+
+/** So many runs of so many rows: errors of neighbouring types differ by far more than that of the sample. */
+const RUNS = 16;
+export const RUN_ROWS = 4;
+// A few tokens can give a column thousands of times the importance of the others.
+const GIANT_TIMES = 64;
+
+/** Of a transposed matrix a group has all rows, of which the first count. */
+export function sampleOf(tensor: ModelTensor): RowGroup[] {
+  const { rowsPerSlice, slices } = tensorRows(tensor.shape);
+  const together = matrixRows(tensor);
+  const rows = formOf(tensor)?.isTransposed ? together : Math.min(RUN_ROWS, together);
+  const starts = Array.from({ length: RUNS }, (_, run) => {
+    const matrix = Math.floor((run * slices * rowsPerSlice) / together / RUNS);
+    return matrix * together + Math.floor(((together - rows) * (2 * run + 1)) / (2 * RUNS));
+  });
+  return [...new Set(starts)].map((start) => rowGroupAt(tensor, start, rows));
+}
+
+/** The importance with its giants cut down; without any, all columns count alike. */
+export function weighingOf(importance: Float32Array | undefined, columns: number): Weighing {
+  const whole = importance ?? new Float32Array(columns).fill(1);
+  const most = GIANT_TIMES * (whole.toSorted()[columns >> 1] ?? 0);
+  return [whole, whole.map((weight) => Math.min(weight, most))];
+}
+
+type Weighing = readonly [whole: Float32Array, cut: Float32Array];
+
+/**
+ * Quantizers keep giant columns nearly exact, so by the importance alone such a tensor would seem fine
+ * in any type, while ordinary tokens suffer. The error is the mean of that by both weighings.
+ */
+export class ErrorSums {
+  readonly #sums = [0, 1].map(() => ({ errors: 0, squares: 0 }));
+
+  add(rows: Float32Array, rounded: Float32Array, weighing: Weighing): void {
+    for (const [index, sums] of this.#sums.entries()) {
+      const weights = weighing[index] ?? [];
+      for (let at = 0; at < rows.length; at++) {
+        const [value, weight] = [rows[at] ?? 0, weights[at % weights.length] ?? 0];
+        const error = (rounded[at] ?? 0) - value;
+        sums.errors += weight * error * error;
+        sums.squares += weight * value * value;
+      }
+    }
+  }
+
+  get error(): number {
+    return this.#sums.reduce(
+      (sum, { errors, squares }) => sum + (squares && errors / squares / 2),
+      0,
+    );
+  }
+}

@@ -1,0 +1,30 @@
+/** Faults of mixes. */
+
+import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+
+export const mixFaults = {
+  tooSmall: {
+    code: 'QD-5601',
+    exit: exitCodes.input,
+    what: 'no mix of this model is so small',
+    hint: 'give a larger --size or --fits, or a shorter --fits-ctx; quantd choose SOURCE lists what each type needs',
+  },
+  tooLarge: {
+    code: 'QD-5602',
+    exit: exitCodes.input,
+    what: 'no mix of this model is so large',
+    hint: 'give a smaller --size, or take --type Q8_0',
+  },
+  unmixable: {
+    code: 'QD-5603',
+    exit: exitCodes.input,
+    what: 'no mix can be searched for',
+    hint: 'take --type; quantd choose SOURCE --fits SIZE says which one fits',
+  },
+  sameName: {
+    code: 'QD-5604',
+    exit: exitCodes.usage,
+    what: 'two mixes would have the same name',
+    hint: 'give sizes that are further apart, or make the mixes in two directories',
+  },
+} as const satisfies Record<string, FaultKind>;

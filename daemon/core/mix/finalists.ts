@@ -1,0 +1,181 @@
+/**
+ * Finalists: the few mixes of a size that measurements speak for, as outputs of a recipe.
+ *
+ *   divergence of each probe + error of each tensor in each type ──▶ costs ──▶ allocate.ts ──▶ RecipeOutput
+ */
+
+import { assert } from '../../../proto/assert.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import { sizeText } from '../estimate/size-text.ts';
+import type { BlockTypeName } from '../gguf/block-types.ts';
+import { elementsOf } from '../models/size-label.ts';
+import type { TensorType } from '../recipe/overrides.ts';
+import type { RecipeOutput } from '../recipe/recipe.ts';
+import { defaultOptions } from '../recipe/type-rules.ts';
+import { allocate, type Choice } from './allocate.ts';
+import { mixFaults } from './faults.ts';
+import type { Probe } from './probes.ts';
+import { bitsOf, bytesOf, type Mixing, SLACK, type Target, tensorBytes } from './targets.ts';
+
+export interface MeasuredProbe extends Probe {
+  /** From the source. */
+  readonly divergence: number;
+}
+
+export interface TensorErrors {
+  /** Rounded as in a probe. */
+  readonly probe: number;
+  /** Infinite if the type cannot hold its numbers. */
+  readonly types: ReadonlyMap<BlockTypeName, number>;
+}
+
+export interface Measurements {
+  readonly probes: readonly MeasuredProbe[];
+  /** By tensor name. */
+  readonly errors: ReadonlyMap<string, TensorErrors>;
+}
+
+export interface Finalist {
+  /** How it takes the measurements. */
+  readonly way: string;
+  readonly output: RecipeOutput;
+}
+
+interface Totals {
+  readonly divergence: number;
+  readonly error: number;
+}
+
+/** Totals of a probe, of all probes of its kind, and of all, scaled to as many weights as the probe has. */
+type Way = (own: Totals, kind: Totals, all: Totals) => number;
+
+// A probe has few tokens, so two finalists trust it less.
+const ways: Readonly<Record<string, Way>> = {
+  'as measured': (own) => own.divergence / own.error,
+  'layers alike': (_, kind) => kind.divergence / kind.error,
+  'halfway to even': (own, _, all) => Math.sqrt(own.divergence * all.divergence) / own.error,
+};
+
+/** Ways that come to the same mix give one finalist. */
+export function finalistsOf(target: Target, measured: Measurements, mixing: Mixing): Finalist[] {
+  const byTypes = new Map<string, Finalist>();
+  for (const [way, slopeOf] of Object.entries(ways)) {
+    const output = mixOf(target, costsOf(target, measured, slopeOf), mixing);
+    const key = output.options.tensorTypes.map(({ type }) => type).join();
+    if (!byTypes.has(key)) byTypes.set(key, { way, output });
+  }
+  return [...byTypes.values()];
+}
+
+/** A mix of the right size for a plan: every weight counts alike, and each bit quarters the error. */
+export function unmeasuredMix(target: Target, mixing: Mixing): RecipeOutput {
+  const costs = target.free.map(({ tensor, types }) => ({
+    label: 'not measured',
+    choices: types.map((type) => {
+      const cost = elementsOf(tensor.shape) * 4 ** -bitsOf(type);
+      return { type, cost, bytes: tensorBytes(tensor, type) };
+    }),
+  }));
+  return mixOf(target, costs, mixing);
+}
+
+interface Costs {
+  readonly label: string;
+  readonly choices: readonly (Choice & { readonly type: BlockTypeName })[];
+}
+
+/** A tensor costs its error times what a unit of error has cost in its probe. */
+function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Way): Costs[] {
+  const sizes = new Map(free.map(({ tensor }) => [tensor.name, elementsOf(tensor.shape)]));
+  const sumOf = <Item>(items: readonly Item[], of: (item: Item) => number | undefined): number =>
+    items.reduce((sum, item) => sum + (of(item) ?? 0), 0);
+  const namesOf = (some: readonly Probe[]): string[] => some.flatMap(({ tensors }) => tensors);
+  const weightsOf = (some: readonly Probe[]): number =>
+    sumOf(namesOf(some), (name) => sizes.get(name));
+  const known = new Map(
+    probes.flatMap((probe) => {
+      const totalsOf = (some: readonly MeasuredProbe[]): Totals => {
+        const share = weightsOf([probe]) / weightsOf(some);
+        return {
+          divergence: share * sumOf(some, ({ divergence }) => divergence),
+          error: share * sumOf(namesOf(some), (name) => errors.get(name)?.probe),
+        };
+      };
+      const [own, kind] = [
+        totalsOf([probe]),
+        totalsOf(probes.filter((one) => one.kind === probe.kind)),
+      ];
+      // Tensors that rounding leaves as they are tell nothing.
+      const slope = own.error > 0 ? slopeOf(own, kind, totalsOf(probes)) : 0;
+      return probe.tensors.map((name) => [name, { slope, label: probe.label }] as const);
+    }),
+  );
+  return free.map(({ tensor, types }) => {
+    const { slope = 0, label = '' } = known.get(tensor.name) ?? {};
+    const errorOf = (type: BlockTypeName): number => errors.get(tensor.name)?.types.get(type) ?? 0;
+    const able = types.filter((type) => Number.isFinite(errorOf(type)));
+    // If no type can, making the file names the number that is too large.
+    const choices = (able.length > 0 ? able : types).map((type) => {
+      return { type, bytes: tensorBytes(tensor, type), cost: slope * errorOf(type) };
+    });
+    return { label, choices };
+  });
+}
+
+/** Headers and padding depend a little on the types, so the budget is corrected until the files fit. */
+function mixOf(target: Target, costs: readonly Costs[], { plan }: Mixing): RecipeOutput {
+  const items = costs.map(({ choices }) => choices);
+  const smallest = outputOf(target, costs, []);
+  let room = target.bytes - bytesOf(plan(smallest));
+  const least = items.reduce((sum, [first]) => sum + (first?.bytes ?? 0), 0);
+  while (room >= 0) {
+    const output = outputOf(
+      target,
+      costs,
+      allocate(items, least + room, (SLACK * target.bytes) / 2),
+    );
+    const over = bytesOf(plan(output)) - target.bytes;
+    if (over <= 0) return output;
+    const used = output.options.tensorTypes.reduce((sum, { type }, at) => {
+      return sum + (items[at]?.find((choice) => choice.type === type)?.bytes ?? 0);
+    }, 0);
+    room = used - least - over;
+  }
+  if (bytesOf(plan(smallest)) <= target.bytes) return smallest;
+  throw new FaultError(mixFaults.tooSmall, {
+    why: `the smallest has ${bytesOf(plan(smallest))} bytes`,
+  });
+}
+
+function outputOf(
+  target: Target,
+  costs: readonly Costs[],
+  chosen: readonly number[],
+): RecipeOutput {
+  const { name, ftype, free, fixed } = target;
+  const patternOf = (tensor: string): string => `^${tensor.replaceAll('.', '\\.')}$`;
+  const searched = free.map(({ tensor, isGuarded }, at): TensorType => {
+    const { label = '', choices = [] } = costs[at] ?? {};
+    const index = chosen[at] ?? 0;
+    const own = choices[index];
+    assert(own !== undefined, 'a tensor has a type');
+    const beside = [choices[index - 1], choices[index + 1]].flatMap((other) => {
+      if (other === undefined) return [];
+      const more = other.bytes - own.bytes;
+      return `${other.type} ${other.cost.toPrecision(2)} with ${sizeText(Math.abs(more))} ${more < 0 ? 'less' : 'more'}`;
+    });
+    const guard =
+      isGuarded && index === 0 ? ['some experts have seen too few tokens for less'] : [];
+    const why = [
+      `${label}: adds ${own.cost.toPrecision(2)} to the KL divergence`,
+      ...beside,
+      ...guard,
+    ];
+    return { pattern: patternOf(tensor.name), type: own.type, why: why.join('; ') };
+  });
+  const others = [...fixed].map(([tensor, type]) => {
+    return { pattern: patternOf(tensor), type, why: 'not searched: as in the ordinary type' };
+  });
+  const options = { ...defaultOptions, tensorTypes: [...searched, ...others] };
+  return { name, ftype, options, weighsEmbeddings: true };
+}

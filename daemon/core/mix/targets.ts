@@ -1,0 +1,183 @@
+/**
+ * Targets: what is known of a mix before anything is measured: its size, its name, and the types it may use.
+ *
+ *   sizes of the request + model ──▶ targetsOf ──▶ Target of each  (read next: finalists.ts)
+ */
+
+import { assert } from '../../../proto/assert.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import type { MixSize } from '../../../proto/requests.ts';
+import { contextOf, FITS_CONTEXT, memoryBytes } from '../advice/memory.ts';
+import { sizeText } from '../estimate/size-text.ts';
+import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
+import type { Importance, TensorImportance } from '../importance/importance.ts';
+import { isOfExperts, mayBeQuantized, tokenEmbedding } from '../models/categories.ts';
+import type { Model, ModelTensor } from '../models/family.ts';
+import type { Forward } from '../models/forward.ts';
+import { sourceType } from '../models/row-groups.ts';
+import { elementsOf } from '../models/size-label.ts';
+import type { OutputPlan } from '../plan/outputs.ts';
+import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
+import type { RecipeOutput } from '../recipe/recipe.ts';
+import { defaultOptions } from '../recipe/type-rules.ts';
+import { mixFaults } from './faults.ts';
+
+export interface Mixing {
+  readonly model: Model;
+  readonly forward: Forward;
+  readonly importance: Importance;
+  /** The files of an output, as the run would write them. */
+  readonly plan: (output: RecipeOutput) => readonly OutputPlan[];
+}
+
+/** A tensor whose type the search chooses. */
+export interface FreeTensor {
+  readonly tensor: ModelTensor;
+  readonly importance: TensorImportance | undefined;
+  /** The smallest first. */
+  readonly types: readonly BlockTypeName[];
+  /** Whether smaller types are left out, since some of its experts have hardly seen a token. */
+  readonly isGuarded: boolean;
+}
+
+export interface Target {
+  readonly name: string;
+  /** The ordinary type that is nearest in size. */
+  readonly ftype: Ftype;
+  /** Of all its files together. */
+  readonly bytes: number;
+  readonly free: readonly FreeTensor[];
+  /** The types of matrices that no token passes, such as those of an MTP layer. */
+  readonly fixed: ReadonlyMap<string, BlockTypeName>;
+  readonly notices: readonly string[];
+}
+
+// Of two with the same size the first gives its name.
+const NAMES =
+  'Q8_0 Q6_K Q5_K_M Q5_K_S Q4_K_M Q4_K_S IQ4_XS Q3_K_M Q3_K_L Q3_K_S IQ3_XXS Q2_K IQ2_M IQ2_S IQ2_XS IQ2_XXS';
+const WIDE_TYPES = ['Q2_K', 'Q3_K', 'IQ4_XS', 'Q4_K', 'Q5_K', 'Q6_K', 'Q8_0'] as const;
+// Slow to make and to run, so only for files below Q3_K_S. They need importance.
+const GRID_TYPES = ['IQ2_XXS', 'IQ2_XS', 'IQ2_S', 'IQ3_XXS', 'IQ3_S'] as const;
+const NARROW_TYPES = ['IQ4_NL', 'Q4_1', 'Q5_0', 'Q5_1', 'Q8_0'] as const;
+// With fewer tokens an expert's importance is chance, as `coverage` events count it.
+const SEEN_TOKENS = 32;
+// From this type on, wrong importance does little harm.
+const SAFE_TYPE = 'IQ4_XS';
+
+/** The share of its size that a mix may leave unused. */
+export const SLACK = 0.005;
+
+/** @throws FaultError if a size is out of reach, or two have one name */
+export function targetsOf(sizes: readonly MixSize[], mixing: Mixing): Target[] {
+  const ordinary = NAMES.split(' ').map((name) => ordinaryOf(name, mixing));
+  const targets = sizes.map((size) => targetOf(size, ordinary, mixing));
+  const twice = targets.find(({ name }, at) => targets.findIndex((one) => one.name === name) < at);
+  if (twice !== undefined) throw new FaultError(mixFaults.sameName, { why: twice.name });
+  return targets;
+}
+
+interface Ordinary {
+  readonly ftype: Ftype;
+  readonly bytes: number;
+  readonly types: ReadonlyMap<string, BlockTypeName>;
+}
+
+function ordinaryOf(name: string, { plan }: Mixing): Ordinary {
+  const ftype = parseFtype(name);
+  const files = plan({ name: ftype.name, ftype, options: defaultOptions });
+  return { ftype, bytes: bytesOf(files), types: new Map(files.flatMap(({ types }) => [...types])) };
+}
+
+export function bytesOf(files: readonly OutputPlan[]): number {
+  return files.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
+}
+
+/** The bytes of the file, and the memory that is needed beside it. */
+function bytesAsked(size: MixSize, mixing: Mixing): { asked: number; beside: number } {
+  if ('type' in size) return { asked: ordinaryOf(size.type, mixing).bytes, beside: 0 };
+  if ('bytes' in size) return { asked: size.bytes, beside: 0 };
+  const { model } = mixing;
+  const beside = memoryBytes(model, 0, size.context ?? contextOf(model, FITS_CONTEXT));
+  return { asked: size.fitsBytes - beside, beside };
+}
+
+function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing): Target {
+  const { asked, beside } = bytesAsked(size, mixing);
+  const bySize = ordinary.toSorted((a, b) => b.bytes - a.bytes);
+  const [largest, smallest] = [bySize[0], bySize.at(-1)];
+  assert(largest !== undefined && smallest !== undefined, 'there are ordinary types');
+  const below = bySize.find(({ bytes }) => bytes <= asked);
+  if (below === undefined) {
+    const memory = beside > 0 ? `, and needs ${sizeText(smallest.bytes + beside)} of memory` : '';
+    const why = `${smallest.ftype.name} has ${sizeText(smallest.bytes)}${memory}`;
+    throw new FaultError(mixFaults.tooSmall, { why });
+  }
+  const isAbove = largest.bytes < asked * (1 - SLACK);
+  if (isAbove && beside === 0) {
+    const why = `${largest.ftype.name} has ${sizeText(largest.bytes)}`;
+    throw new FaultError(mixFaults.tooLarge, { why });
+  }
+  const bytes = Math.min(asked, largest.bytes);
+  const off = (one: Ordinary): number => Math.abs(one.bytes - bytes);
+  const nearest = ordinary.reduce((best, one) => (off(one) < off(best) ? one : best));
+  const ftype = 'type' in size ? parseFtype(size.type) : nearest.ftype;
+  const isSmall = ordinary.some((one) => one.ftype.name === 'Q3_K_S' && bytes < one.bytes);
+  const notices = isAbove ? ['even Q8_0 fits this memory, so the mix has its size'] : [];
+  return { name: `${ftype.name}_MIX`, ftype, bytes, notices, ...tensorsOf(below, isSmall, mixing) };
+}
+
+/** @param below the largest ordinary type that fits: with its types the mix fits too */
+function tensorsOf(
+  below: Ordinary,
+  isSmall: boolean,
+  mixing: Mixing,
+): Pick<Target, 'free' | 'fixed'> {
+  const { model, forward, importance: matrix } = mixing;
+  const { front, layers, head } = forward;
+  const weights = [
+    ...front.lookups.map(({ table }) => table),
+    ...[...layers, head].flatMap((layer) => layer.weights),
+  ];
+  const passed = new Set(weights.flatMap(({ tensor, joined }) => [tensor, joined]));
+  const free: FreeTensor[] = [];
+  const fixed = new Map<string, BlockTypeName>();
+  for (const tensor of model.tensors) {
+    const { name, shape } = tensor;
+    const ordinary = below.types.get(name);
+    if (ordinary === undefined || ordinary === sourceType(tensor)) continue;
+    if (!mayBeQuantized(name, shape, model.shape.architecture)) continue;
+    if (!passed.has(name) || !blockTypes[ordinary].quantized) {
+      fixed.set(name, ordinary);
+      continue;
+    }
+    const importance = (name === tokenEmbedding && matrix.tied) || matrix.tensors.get(name);
+    free.push(freeTensor(tensor, importance, ordinary, isSmall));
+  }
+  return { free, fixed };
+}
+
+function freeTensor(
+  tensor: ModelTensor,
+  importance: TensorImportance | undefined,
+  ordinary: BlockTypeName,
+  isSmall: boolean,
+): FreeTensor {
+  const isWide = (tensor.shape[0] ?? 0) % blockTypes.Q4_K.blockElements === 0;
+  const grids = isWide && isSmall && importance ? GRID_TYPES : [];
+  const all = [...grids, ...(isWide ? WIDE_TYPES : NARROW_TYPES)];
+  const isUnseen = isOfExperts(tensor.name) && (importance?.tokensMin ?? SEEN_TOKENS) < SEEN_TOKENS;
+  const least = isUnseen ? Math.min(bitsOf(SAFE_TYPE), bitsOf(ordinary)) : 0;
+  const safe = all.filter((type) => bitsOf(type) >= least);
+  const isSmaller = safe.every((type) => bitsOf(ordinary) < bitsOf(type));
+  const types = [...(isSmaller ? [ordinary] : []), ...safe].sort((a, b) => bitsOf(a) - bitsOf(b));
+  return { tensor, importance, types, isGuarded: safe.length < all.length };
+}
+
+export function bitsOf(type: BlockTypeName): number {
+  const { blockElements } = blockTypes[type];
+  return (8 * rowBytes(type, blockElements)) / blockElements;
+}
+
+export function tensorBytes({ shape }: ModelTensor, type: BlockTypeName): number {
+  return (elementsOf(shape) * bitsOf(type)) / 8;
+}

@@ -1,0 +1,73 @@
+/**
+ * Sample errors: quantizes a few rows of a tensor to each type, and compares them with the source.
+ *
+ *   core/mix/errors.ts says which rows ──▶ binary32 ──▶ blocks of each type ──▶ binary32 ──▶ TensorErrors
+ */
+
+import { type BlockTypeName, blockTypes, rowBytes } from '../../core/gguf/block-types.ts';
+import { sliceOf, usesImportance } from '../../core/importance/importance.ts';
+import { ErrorSums, RUN_ROWS, sampleOf, weighingOf } from '../../core/mix/errors.ts';
+import type { TensorErrors } from '../../core/mix/finalists.ts';
+import type { FreeTensor } from '../../core/mix/targets.ts';
+import { tensorRows } from '../../core/models/row-groups.ts';
+import { PROBE_TYPE } from '../../core/score/passes.ts';
+import type { Kernels, Source } from '../../ports.ts';
+import { TaskMaker } from './task-maker.ts';
+
+/** @throws FaultError if the source cannot be read, or has a number that is not finite */
+export async function sampleErrors(
+  { tensor, importance, types }: Omit<FreeTensor, 'isGuarded'>,
+  { source, kernels }: { readonly source: Source; readonly kernels: Kernels },
+  signal: AbortSignal,
+): Promise<TensorErrors> {
+  const { columns, rowsPerSlice } = tensorRows(tensor.shape);
+  const maker = new TaskMaker(kernels);
+  const probe = new ErrorSums();
+  const sums = new Map(types.map((type) => [type, new ErrorSums()]));
+  const unable = new Set<BlockTypeName>();
+  for (const group of sampleOf(tensor)) {
+    const rows = (await maker.numbers(tensor, group, source, signal)).subarray(
+      0,
+      RUN_ROWS * columns,
+    );
+    const weights = sliceOf(importance, Math.floor(group.rowStart / rowsPerSlice))?.weights;
+    const [plain, ...rounded] = await Promise.all([
+      roundedTo(PROBE_TYPE, { rows, columns }, kernels),
+      ...types.map((type) => roundedTo(type, { rows, columns, weights }, kernels)),
+    ]);
+    const weighing = weighingOf(weights, columns);
+    if (plain !== undefined) probe.add(rows, plain, weighing);
+    for (const [at, type] of types.entries()) {
+      const numbers = rounded[at];
+      if (numbers === undefined) unable.add(type);
+      else sums.get(type)?.add(rows, numbers, weighing);
+    }
+  }
+  const errors = [...sums].map(
+    ([type, { error }]) => [type, unable.has(type) ? Infinity : error] as const,
+  );
+  return { probe: probe.error, types: new Map(errors) };
+}
+
+/** Undefined if the type cannot hold the numbers. */
+async function roundedTo(
+  type: BlockTypeName,
+  of: { readonly rows: Float32Array; readonly columns: number; readonly weights?: Float32Array },
+  kernels: Kernels,
+): Promise<Float32Array | undefined> {
+  const { columns } = of;
+  const shape = { rows: of.rows.length / columns, columns };
+  const blocks = new Uint8Array(shape.rows * rowBytes(type, columns));
+  const made = await kernels.quantize({
+    ...shape,
+    source: new Uint8Array(of.rows.buffer, of.rows.byteOffset, of.rows.byteLength),
+    element: 'F32',
+    importance: usesImportance(type) ? of.weights : undefined,
+    targets: [{ type: blockTypes[type].id, into: blocks }],
+  });
+  if (!made.ok) return undefined;
+  const rounded = new Float32Array(of.rows.length);
+  const targets = [{ type: blockTypes.F32.id, into: new Uint8Array(rounded.buffer) }];
+  await kernels.quantize({ ...shape, source: blocks, element: type, targets });
+  return rounded;
+}
