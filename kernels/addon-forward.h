@@ -91,7 +91,7 @@ class RunTask : public ForwardTask {
   RunTask(Napi::Env env, const ForwardTools& tools, const PreparedLayers& layers)
       : ForwardTask(env, tools), layers_(layers) {}
 
-  // {layer, chunks, positions, state: in the order of its registers, scratch, sums?}
+  // {layer, chunks, positions, state: in the order of its registers, scratch, sums?, rounded?}
   std::string Read(const Napi::Value& argument) {
     Fields fields(argument);
     const size_t number = fields.Whole("layer");
@@ -159,6 +159,14 @@ class RunTask : public ForwardTask {
     if (scratch.size < wanted) return "scratch is too short";
     request_.scratch = scratch.data;
     if (!Take(memory, scratch)) return "scratch overlaps another buffer of the job";
+    const auto read_rounded = [&](const Napi::Value& entry) {
+      size_t& index = request_.rounded.emplace_back();
+      return ReadWhole(entry, 0, layer_->spec.weights.size() - 1.0, index) &&
+             layer_->spec.weights[index].IsCoded();
+    };
+    if (fields.Has("rounded") && !ReadList(fields.Get("rounded"), read_rounded)) {
+      return "rounded names no coded weights";
+    }
     const Napi::Value wanted_sums = fields.Get("sums");
     if (wanted_sums.IsUndefined()) return "";
     Bytes sums = {};
@@ -190,7 +198,7 @@ class EmbedTask : public ForwardTask {
  public:
   using ForwardTask::ForwardTask;
 
-  // {table, tokens, factor, into}
+  // {table, tokens, factor, into, isRounded?}
   std::string Read(const Napi::Value& argument) {
     Fields fields(argument);
     if (!ReadWeight(fields.Get("table"), request_.table)) return "table does not fit";
@@ -200,6 +208,7 @@ class EmbedTask : public ForwardTask {
     const std::string wrong = CheckLayer(layer);
     if (!wrong.empty()) return wrong;
     request_.factor = fields.Real("factor");
+    request_.is_rounded = fields.Has("isRounded") && fields.Truth("isRounded");
     if (!fields.fits || request_.table.matrices != 1 || request_.table.IsEightBit() ||
         !request_.table.form.IsPlain() || request_.table.joined != kNone) {
       return "table or factor does not fit";

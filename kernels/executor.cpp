@@ -402,6 +402,8 @@ WaveReply RunLayer(const PreparedLayer& layer, const Kernels& kernels,
   WaveReply reply;
   reply.file_shrunk = !layer.loaded.AreWhole();
   if (reply.file_shrunk) return reply;
+  for (const LoadedWeight& weight : layer.loaded.weights) weight.is_rounded = false;
+  for (const size_t index : request.rounded) layer.loaded.weights[index].is_rounded = true;
   const Wave wave = WaveOf(layer, forward, team.size(), request.chunks, request.positions);
   Arena arena(AlignUp(request.scratch));
   WaveMemory memory(arena, wave);
