@@ -118,7 +118,7 @@ bool ReadForm(const Napi::Value& value, StoredForm& form) {
   form.is_odd = fields.Flag("isOdd");
   form.is_transposed = fields.Flag("isTransposed");
   form.has_scales_apart = fields.Flag("hasScalesApart");
-  form.change = fields.OneOf<Change>("change", {"", "plus-one", "negative-exp"});
+  form.change = fields.OneOf<Change>("change", {"", "plus-one", "negative-exp", "softplus"});
   if (fields.Has("groups")) {
     form.groups = fields.Whole("groups", kWidthMax);
     form.run = fields.Whole("run", kWidthMax);

@@ -22,6 +22,18 @@ float NegativeExp(float x) {
   return static_cast<float>(-power);
 }
 
+// ln(1 + e^x), DET-1.md §14. What is not finite stays so.
+float Softplus(float x) {
+  if (!(x <= 20.0f && x > -__builtin_inff())) return x;
+  double rest = -NegativeExp(x);
+  int halvings = 0;
+  for (; rest >= 1; ++halvings) rest = (rest - 1) / 2;
+  const double z = rest / (2 + rest);
+  double series = 0;
+  for (int k = 39; k > 0; k -= 2) series = 1.0 / k + series * (z * z);
+  return static_cast<float>(halvings * 0.6931471805599453 + 2 * z * series);
+}
+
 // Column by column, so that a transposed matrix is read along its cache lines.
 template <size_t kBytes>
 void GatherElements(const StoredRows& stored, size_t first, size_t count, uint8_t* into) {
@@ -127,7 +139,9 @@ void ReadRows(const Kernels& kernels, const StoredRows& stored, size_t first, si
   }
   if (form.change == Change::kNone) return;
   for (size_t i = 0; i < count * columns; ++i) {
-    into[i] = form.change == Change::kPlusOne ? into[i] + 1.0f : NegativeExp(into[i]);
+    into[i] = form.change == Change::kPlusOne    ? into[i] + 1.0f
+              : form.change == Change::kSoftplus ? Softplus(into[i])
+                                                 : NegativeExp(into[i]);
   }
 }
 

@@ -12,7 +12,7 @@
 namespace quantd {
 
 enum class Alternating : uint32_t { kNothing, kRows, kColumns };
-enum class Change : uint32_t { kNone, kPlusOne, kNegativeExp };
+enum class Change : uint32_t { kNone, kPlusOne, kNegativeExp, kSoftplus };
 
 struct StoredForm {
   // The source has twice the rows or columns: the even ones count, or the odd ones.

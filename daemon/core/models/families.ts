@@ -9,10 +9,12 @@
 import { FaultError } from '../../../proto/fault.ts';
 import type { CalledModel, GivenMetadata } from '../../../proto/requests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
-import type { DescribeOptions, Model, ModelFamily, ModelTensor } from './family.ts';
+import type { ConfigReader } from '../checkpoint/config.ts';
+import type { Described, DescribeOptions, Model, ModelFamily, ModelTensor } from './family.ts';
 import { modelFaults } from './faults.ts';
 import type { Forward } from './forward.ts';
 import { gemma4 } from './gemma4.ts';
+import { gemma4Assistant } from './gemma4-assistant.ts';
 import { generalKeys } from './general-keys.ts';
 import { gptOss } from './gpt-oss.ts';
 import { llama } from './llama.ts';
@@ -25,9 +27,11 @@ import { qwen3Moe } from './qwen3-moe.ts';
 import { qwen35, qwen35Moe } from './qwen35.ts';
 import { countElements, sizeLabel } from './size-label.ts';
 import { smollm3 } from './smollm3.ts';
+import { otherTowers } from './tensor-table.ts';
 
 const families: readonly ModelFamily[] = [
   gemma4,
+  gemma4Assistant,
   gptOss,
   llama,
   mistral3,
@@ -55,15 +59,48 @@ interface ModelOptions extends DescribeOptions {
 export function describeModel(
   checkpoint: Checkpoint,
   name: string,
-  { from = 'option', card, metadata, ...options }: ModelOptions = {},
+  options: ModelOptions = {},
 ): Model {
-  const purpose = purposeOf(checkpoint, { name, card });
+  const purpose = purposeOf(checkpoint, { name, card: options.card });
   const described = withPurpose(
     familyOf(checkpoint).describe(withQuestion(checkpoint, purpose), options),
     purpose,
   );
+  return withGeneral(described, checkpoint, name, options);
+}
+
+/**
+ * Describes the towers of the checkpoint as the model of an mmproj file.
+ *
+ * @throws FaultError QD-2310 if it has none, or none that this version knows; else what the family finds
+ */
+export function describeTowers(
+  checkpoint: Checkpoint,
+  name: string,
+  options: ModelOptions & { readonly processor: ConfigReader },
+): Model {
+  const family = familyOf(checkpoint);
+  const described = hasTowers(checkpoint) && family.towers?.(checkpoint, options.processor);
+  if (described && described.tensors.length > 0) {
+    return withGeneral(described, checkpoint, name, options);
+  }
+  const why = hasTowers(checkpoint)
+    ? `this version does not know these towers of ${family.architecture}`
+    : 'the checkpoint has no towers for pictures or sound';
+  throw new FaultError(modelFaults.noTowers, { why });
+}
+
+export function hasTowers({ tensors, unusable }: Checkpoint): boolean {
+  return [...tensors.keys(), ...unusable.keys()].some((name) => otherTowers.pattern.test(name));
+}
+
+function withGeneral(
+  described: Described,
+  { generationConfig }: Checkpoint,
+  name: string,
+  { from = 'option', card, metadata }: ModelOptions,
+): Model {
   const { shape, tensors } = described;
-  const { generationConfig } = checkpoint;
   const general = generalKeys({
     architecture: shape.architecture,
     name,

@@ -13,6 +13,7 @@ import type {
   SourceTensor,
   UnusableTensor,
 } from '../checkpoint/checkpoint.ts';
+import type { ConfigReader } from '../checkpoint/config.ts';
 import type { JsonObject } from '../checkpoint/json.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
@@ -50,6 +51,8 @@ export interface ModelTensor {
   readonly originalName?: string;
   /** Elements per dimension, fastest first, 1 to 4 of them. */
   readonly shape: readonly number[];
+  /** The shape in the file, if its rows are not those that are read. Only towers have one. */
+  readonly writtenShape?: readonly number[];
   /** Whether converted files always have it as F32 (norms, router, scales). */
   readonly keepF32: boolean;
   /**
@@ -120,4 +123,9 @@ export interface ModelFamily {
    * @throws FaultError as `describe` does
    */
   tensors(checkpoint: Checkpoint): readonly ModelTensor[];
+  /**
+   * The parts that read pictures and sound, if this version can make an mmproj file of them.
+   * @throws FaultError as `describe` does
+   */
+  towers?(checkpoint: Checkpoint, processor: ConfigReader): Described;
 }

@@ -62,6 +62,24 @@ export const modelFaults = {
     what: '--metadata has a key or a kind of value that is not one of `general.*`',
     hint: 'docs/formats/gguf.md lists them; any other key is set with --override-kv KEY=TYPE:VALUE',
   },
+  noTowers: {
+    code: 'QD-2310',
+    exit: exitCodes.input,
+    what: 'no such mmproj file can be made',
+    hint: "leave it out with --mmproj none, or make it with llama.cpp's convert_hf_to_gguf.py --mmproj",
+  },
+  headAlone: {
+    code: 'QD-2311',
+    exit: exitCodes.input,
+    what: 'an MTP head computes nothing without its model, so it cannot be measured or scored',
+    hint: 'quantize it without --calibration, or give it to the release of its model: --mtp HEAD',
+  },
+  otherHead: {
+    code: 'QD-2312',
+    exit: exitCodes.input,
+    what: '--mtp names no MTP head of this model',
+    hint: 'the head of google/NAME is google/NAME-assistant',
+  },
   unsupportedConfig: {
     code: 'QD-2307',
     exit: exitCodes.input,

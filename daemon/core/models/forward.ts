@@ -225,7 +225,7 @@ export interface StoredForm {
   readonly groups?: number;
   readonly run?: number;
   /** Of each number. §14 */
-  readonly change?: 'plus-one' | 'negative-exp';
+  readonly change?: 'plus-one' | 'negative-exp' | 'softplus';
 }
 
 export interface Weight {

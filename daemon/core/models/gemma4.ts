@@ -17,6 +17,7 @@ import type { Described, ModelFamily, ModelTensor } from './family.ts';
 import type { Forward } from './forward.ts';
 import { type Gemma4Config, readGemma4Config } from './gemma4-config.ts';
 import { gemma4Forward } from './gemma4-forward.ts';
+import { describeGemma4Towers } from './gemma4-towers.ts';
 import type { GgufFacts } from './gguf-facts.ts';
 import { bools, f32, i32s, u32 } from './key-values.ts';
 import {
@@ -41,6 +42,11 @@ export const gemma4: ModelFamily = {
   forward,
   configOf: (facts) => gemma4ConfigOf(facts, 'Gemma4ForCausalLM'),
   tensors: (checkpoint) => tensorsOf(readGemma4Config(checkpoint.config), checkpoint).tensors,
+  towers: (checkpoint, processor) => {
+    const { config } = checkpoint;
+    const model = { isUnified: isUnified(config), textWidth: readGemma4Config(config).hidden };
+    return describeGemma4Towers(checkpoint, model, processor);
+  },
 };
 
 /** What divides the angle of a pair that full attention does not rotate: it leaves an angle of 0. */
@@ -61,7 +67,7 @@ function describe(checkpoint: Checkpoint): Described {
     },
     tensors,
     parameters: [
-      ...parameters(config),
+      ...parameters(config, ARCHITECTURE),
       ...(isUnified(checkpoint.config) ? suppressedTokens(checkpoint, config.vocabulary) : []),
     ],
     vocabulary: describeVocabulary(checkpoint, config.vocabulary, tokenizerKind),
@@ -128,7 +134,7 @@ const layer = (row: Row): Row => {
 };
 
 /** Kept in F32: what has one dimension, the router, and what does not end in `.weight`. */
-const tensorTable: readonly Row[] = [
+export const tensorTable: readonly Row[] = [
   matrix('model.embed_tokens.weight', 'token_embd.weight', (c) => [c.vocabulary, c.hidden]),
   matrix('lm_head.weight', 'output.weight', (c) => (c.tied ? undefined : [c.vocabulary, c.hidden])),
   kept('model.norm.weight', 'output_norm.weight', hidden),
@@ -220,7 +226,7 @@ const tensorTable: readonly Row[] = [
  * What the angles of full attention are divided by, one number per pair of dimensions: 1 for the
  * share that turns, then NO_ROTATION. Loaders refuse a file without it.
  */
-function ropeFactors({ headDimFull, rotatedFraction }: Gemma4Config): ModelTensor {
+export function ropeFactors({ headDimFull, rotatedFraction }: Gemma4Config): ModelTensor {
   const pairs = headDimFull / 2;
   const rotated = Math.floor((headDimFull * rotatedFraction) / 2);
   const factors = new Float32Array(pairs).fill(1, 0, rotated).fill(NO_ROTATION, rotated);
@@ -235,8 +241,8 @@ function ropeFactors({ headDimFull, rotatedFraction }: Gemma4Config): ModelTenso
 // ── Metadata ────────────────────────────────────────────────────────────────────────────────────
 
 /** In the order of llama.cpp's own converter. */
-function parameters(config: Gemma4Config): KeyValue[] {
-  const key = (name: string): string => `${ARCHITECTURE}.${name}`;
+export function parameters(config: Gemma4Config, architecture: string): KeyValue[] {
+  const key = (name: string): string => `${architecture}.${name}`;
   const { moe } = config;
   const ofExperts = (keys: (experts: NonNullable<typeof moe>) => KeyValue[]): KeyValue[] =>
     moe === null ? [] : keys(moe);
@@ -275,7 +281,7 @@ function parameters(config: Gemma4Config): KeyValue[] {
   ];
 }
 
-const tokenizerKind: TokenizerKind = {
+export const tokenizerKind: TokenizerKind = {
   model: ARCHITECTURE,
   // Markers that a chat program must see in the output, so they are not CONTROL.
   userDefined: new Set([

@@ -38,7 +38,7 @@ export function generalKeys(identity: Identity): KeyValue[] {
     keys.map((key) => card.entries(key)).find(({ length }) => length > 0) ?? [];
   const keys = [
     str('general.architecture', identity.architecture),
-    str('general.type', 'model'),
+    str('general.type', identity.architecture === 'clip' ? 'mmproj' : 'model'),
     ...samplingKeys(identity.generationConfig ?? {}, given),
     ...textKeys(identity, card, given),
     ...relatives(
