@@ -113,13 +113,13 @@ export class SumsStore {
   }
 
   /**
-   * Deletes the sums of a group in every layer, unless they leave out these bad chunks already. If an
+   * Deletes the sums of a group in every layer, unless they leave out the given chunks already. If an
    * earlier process has joined them with other groups, those go too.
    */
-  drop(group: number, leftOut: readonly number[]): Promise<void> {
+  drop(group: number, leftOut?: readonly number[]): Promise<void> {
     return this.#turn.run(async () => {
       for (const stored of this.#stored.filter(({ groups }) => groups.includes(group))) {
-        if (!isSame(leftOutOf(group, stored), leftOut)) await this.#remove(stored);
+        if (!leftOut || !isSame(leftOutOf(group, stored), leftOut)) await this.#remove(stored);
       }
     });
   }
