@@ -173,6 +173,9 @@ class RunTask : public ForwardTask {
     const std::string bad = ReadBytes(wanted_sums, sums);
     if (!bad.empty()) return "sums " + bad;
     if (sums.size != SumsBytes(layer_->spec)) return "sums has a wrong length";
+    if (reinterpret_cast<uintptr_t>(sums.data) % sizeof(float) != 0 && HasMoments(layer_->spec)) {
+      return "sums is not aligned";
+    }
     request_.sums = sums.data;
     return Take(wanted_sums, sums) ? "" : "sums overlaps another buffer of the job";
   }

@@ -198,6 +198,7 @@ bool ReadExperts(Fields& fields, ExpertsStep& step) {
   step.gate_bias = fields.AtOrNone("gateBias");
   step.up_bias = fields.AtOrNone("upBias");
   step.down_bias = fields.AtOrNone("downBias");
+  step.hidden = fields.AtOrNone("hidden");
   size_t count = 0;
   return ReadList(fields.Get("statistics"), [&](const Napi::Value& entry) {
            size_t index = 0;
@@ -225,6 +226,8 @@ bool ReadStep(const Napi::Value& value, Step& step) {
     step = ProductStep{f.At("into"), f.At("from"), f.At("weight")};
   } else if (kind == "collect") {
     step = CollectStep{f.At("from"), f.At("statistic")};
+  } else if (kind == "moments") {
+    step = MomentsStep{f.At("from"), f.At("statistic"), f.AtOrNone("hidden")};
   } else if (kind == "rotate") {
     step = RotateStep{f.At("into"), f.Whole("width", kWidthMax), f.At("table")};
   } else if (kind == "unpair") {
@@ -277,6 +280,7 @@ bool ReadRegister(const Napi::Value& value, RegisterSpec& spec) {
 bool ReadStatistic(const Napi::Value& value, StatisticSpec& spec) {
   Fields fields(value);
   spec = {fields.Whole("matrices", kWidthMax), fields.Whole("columns", kWidthMax)};
+  if (fields.Has("moments")) spec.moments = fields.Whole("moments", kWidthMax);
   return fields.fits;
 }
 

@@ -20,7 +20,7 @@
 namespace quantd {
 namespace {
 
-// Every type wanted of one row group; there are fewer formats than this.
+// Every type wanted of one row group, plain and refined; there are fewer than this.
 constexpr uint32_t kTargetsMax = 64;
 // Row groups have a few MiB; this only keeps every product of sizes far from 2^64.
 constexpr double kElementsMax = 1099511627776.0;  // 2^40.
@@ -90,6 +90,8 @@ class QuantizeTask : public Promised {
     std::vector<Bytes> taken = {source};
     const std::string weightless = ReadImportance(job.Get("importance"), taken);
     if (!weightless.empty()) return "importance " + weightless;
+    const std::string momentless = ReadMoments(job.Get("moments"), taken);
+    if (!momentless.empty()) return "moments " + momentless;
     return ReadTargets(job.Get("targets"), taken);
   }
 
@@ -188,6 +190,20 @@ class QuantizeTask : public Promised {
     return "";
   }
 
+  // Whatever their numbers are, blocks stay sound.
+  std::string ReadMoments(const Napi::Value& value, std::vector<Bytes>& taken) {
+    if (value.IsUndefined()) return "";
+    Bytes moments = {};
+    const std::string wrong = ReadBytes(value, moments);
+    if (!wrong.empty()) return wrong;
+    if (request_.columns > kWeightedColumnsMax) return "is too long";
+    if (moments.size != MomentsBytes(request_.columns)) return "has a wrong length";
+    request_.moments = moments.data;
+    taken.push_back(moments);
+    Keep(value, moments);
+    return "";
+  }
+
   std::string ReadTargets(const Napi::Value& value, std::vector<Bytes>& taken) {
     if (!value.IsArray()) return "targets is no array";
     const auto list = value.As<Napi::Array>();
@@ -212,6 +228,9 @@ class QuantizeTask : public Promised {
     if (FindQuantizer(kernels_, target.format, weighted) == nullptr) {
       return weighted ? "type has no kernel for importance" : "type has no kernel without importance";
     }
+    target.is_refined = Fields(value).Flag("isRefined");
+    if (target.is_refined && request_.moments == nullptr) return "is refined without moments";
+    if (target.is_refined && !IsRefinable(target.format)) return "type cannot be refined";
     Bytes into = {};
     const Napi::Value array = entry.Get("into");
     const std::string wrong = ReadBytes(array, into);

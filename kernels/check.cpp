@@ -281,6 +281,8 @@ void PrintHashes() {
   }
   HashFarValues(scalar::kKernels, hash);
   PrintHash(kFarValues, true, hash);
+  HashRefined(scalar::kKernels, hash);
+  PrintHash(kRefined, true, hash);
 }
 
 void PrintFloatHashes() {

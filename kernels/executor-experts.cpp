@@ -92,7 +92,7 @@ ExpertSteps::ExpertSteps(Arena& arena, const Wave& wave) : collect_(arena, wave)
   packed_down_ = arena.Take<uint8_t>(sizes_.down_bytes);
 }
 
-void ExpertSteps::Run(RunningWave& wave, const ExpertsStep& step) {
+void ExpertSteps::Run(RunningWave& wave, const ExpertsStep& step, MomentSteps& moments) {
   const Shape shape = ShapeOf(wave, step);
   float* const into = wave.Rows(step.into);
   wave.ForTokens(shape.hidden, [&](size_t first, size_t count) {
@@ -102,6 +102,7 @@ void ExpertSteps::Run(RunningWave& wave, const ExpertsStep& step) {
   for (size_t pair = 0; pair < pair_count_ && !wave.stop.load();) {
     pair = PlanBatch(shape, pair);
     RunBatch(wave, step, shape);
+    if (step.hidden != kNone && wave.sums != nullptr) AddMoments(wave, step, shape, moments);
   }
 }
 
@@ -288,6 +289,25 @@ void ExpertSteps::Collect(RunningWave& wave, Index statistic, size_t columns, co
   });
   for (size_t s = 0; s < segment_count_; ++s) {
     AddCount(wave, statistic, segments_[s].expert, segments_[s].count);
+  }
+}
+
+// An expert can make a giant of a token, so its own share counts with the hidden state.
+void ExpertSteps::AddMoments(RunningWave& wave, const ExpertsStep& step, const Shape& shape,
+                             MomentSteps& moments) {
+  const Segment& last = segments_[segment_count_ - 1];
+  for (size_t p = segments_[0].pair; p < last.pair + last.pairs; ++p) {
+    const Pair& pair = pairs_[p];
+    const float* const rows = gated_ + (pair.first - first_row_) * shape.inner;
+    moments.Add(wave, step.statistics[1], pair.expert, rows, pair.count, [&](size_t t) {
+      const size_t row = pair.first + t;
+      const size_t token = token_of_[row];
+      size_t at = token * step.used;
+      while (row_of_[at] != row) ++at;
+      return MomentSteps::Weight(wave.Rows(step.hidden) + token * shape.hidden, shape.hidden,
+                                 out_ + (row - first_row_) * shape.hidden,
+                                 wave.Rows(step.routing)[2 * at + 1]);
+    });
   }
 }
 

@@ -8,7 +8,7 @@
 #ifndef QUANTD_EXECUTOR_EXPERTS_H_
 #define QUANTD_EXECUTOR_EXPERTS_H_
 
-#include "wave.h"
+#include "executor-moments.h"
 
 namespace quantd {
 
@@ -17,7 +17,7 @@ class ExpertSteps {
   // Memory for every step of this kind in the layer.
   ExpertSteps(Arena& arena, const Wave& wave);
 
-  void Run(RunningWave& wave, const ExpertsStep& step);
+  void Run(RunningWave& wave, const ExpertsStep& step, MomentSteps& moments);
 
  private:
   // Rows of one chunk that go to one expert; `first` among all sorted rows.
@@ -90,6 +90,8 @@ class ExpertSteps {
   // of(row of the batch): where its numbers lie.
   template <typename RowOf>
   void Collect(RunningWave& wave, Index statistic, size_t columns, const RowOf& of);
+  void AddMoments(RunningWave& wave, const ExpertsStep& step, const Shape& shape,
+                  MomentSteps& moments);
   void Combine(RunningWave& wave, const ExpertsStep& step, const Shape& shape);
   Sizes sizes_;
   uint32_t* token_of_ = nullptr;  // By sorted row.

@@ -6,6 +6,7 @@
 
 #include "executor-compare.h"
 #include "executor-experts.h"
+#include "executor-moments.h"
 #include "executor-products.h"
 #include "fixed-point.h"
 #include "wave.h"
@@ -26,6 +27,7 @@ struct WaveMemory {
   size_t attention_numbers;  // A member.
   float* attention;          // (members, attention_numbers)
   ExpertSteps experts;
+  MomentSteps moments;
 
   WaveMemory(Arena& arena, const Wave& wave)
       : registers(arena.Take<float>(wave.layer.spec.scratch_width * wave.tokens)),
@@ -34,7 +36,8 @@ struct WaveMemory {
         compare(arena, wave),
         attention_numbers(AttentionNumbers(wave)),
         attention(arena.Take<float>(wave.members * attention_numbers)),
-        experts(arena, wave) {}
+        experts(arena, wave),
+        moments(arena, wave) {}
 
   static size_t AttentionNumbers(const Wave& wave) {
     size_t most = 0;
@@ -129,6 +132,8 @@ class LayerRun {
     });
     AddCount(wave_, step.statistic, 0, wave_.tokens);
   }
+
+  void operator()(const MomentsStep& step) { memory_.moments.Run(wave_, step); }
 
   void operator()(const RotateStep& step) {
     const TableSpec& table = wave_.layer.spec.tables[step.table];
@@ -268,7 +273,7 @@ class LayerRun {
   }
 
   void operator()(const ExpertsStep& step) {
-    memory_.experts.Run(wave_, step);
+    memory_.experts.Run(wave_, step, memory_.moments);
     Written(step.into);
   }
 

@@ -20,6 +20,9 @@ using QuantizeFunction = size_t(const float* values, size_t rows, size_t columns
 using DequantizeFunction = void(const uint8_t* blocks, size_t count, float* into);
 using FindFunction = size_t(const uint8_t* source, size_t count);
 
+// refine-descent.cpp
+void Descend(const DescentRequest& request);
+
 }  // namespace quantd::QUANTD_ISA
 
 #include "affine.h"

@@ -1,5 +1,8 @@
 #include "job.h"
 
+#include <algorithm>
+
+#include "forward-dispatch.h"
 #include "numbers.h"
 #include "stopwatch.h"
 
@@ -182,6 +185,22 @@ void ReadSpan(const Kernels& kernels, const QuantizeRequest& request, const Span
   }
 }
 
+// Chooses the finished blocks of a target again, some rows at a time.
+void Refine(const Kernels& kernels, const QuantizeRequest& request, const Target& target,
+            const std::function<bool()>& goes_on) {
+  const Format& format = kFormats[target.format];
+  const size_t row_bytes = request.columns / format.block_elements * format.block_bytes;
+  std::vector<float> values(std::min(kRefinedRows, request.rows) * request.columns);
+  for (size_t first = 0; first < request.rows && goes_on(); first += kRefinedRows) {
+    const size_t rows = std::min(kRefinedRows, request.rows - first);
+    ReadSpan(kernels, request, {first * request.columns, rows, request.columns}, values.data());
+    RefineRows(kernels, *PickForward(kernels.isa),
+               {target.format, rows, request.columns, request.moments, values.data(),
+                target.into + first * row_bytes},
+               goes_on);
+  }
+}
+
 }  // namespace
 
 size_t FindBadBlock(const Kernels& kernels, uint32_t index, const uint8_t* blocks, size_t count) {
@@ -218,8 +237,22 @@ QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
   bool failed = false;
   Failure failure = {};
   Digesting digesting(codes, request.targets.size());
+  const auto digest = [&](const Span& span) {
+    const Stopwatch hashing;
+    HashSpan(codes.sha256, request, span, digesting.hashes);
+    SumSpan(request, span, digesting);
+    hash_seconds += hashing.Seconds();
+  };
+  const auto goes_on = [&] {
+    if (between != nullptr) {
+      const Stopwatch elsewhere;
+      between->Run();
+      other_seconds += elsewhere.Seconds();
+    }
+    return !stop.load(std::memory_order_relaxed);
+  };
   for (size_t start = 0; start < count;) {
-    if (stop.load(std::memory_order_relaxed)) return fail(Outcome::kStopped, 0, 0);
+    if (!goes_on()) return fail(Outcome::kStopped, 0, 0);
     const Span span = NextSpan(request, start);
     const size_t size = span.rows * span.columns;
     if (scratch.size() < size) scratch.resize(size);
@@ -231,20 +264,17 @@ QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
     if (!failed) {
       failed = !MakeSpan(kernels, request, span, scratch.data(), failure);
     }
-    if (!failed) {
-      const Stopwatch hashing;
-      HashSpan(codes.sha256, request, span, digesting.hashes);
-      SumSpan(request, span, digesting);
-      hash_seconds += hashing.Seconds();
-    }
-    if (between != nullptr) {
-      const Stopwatch elsewhere;
-      between->Run();
-      other_seconds += elsewhere.Seconds();
-    }
+    if (!failed && request.moments == nullptr) digest(span);
     start += size;
   }
   if (failed) return fail(failure.outcome, failure.element, failure.target);
+  if (request.moments != nullptr) {
+    for (const Target& target : request.targets) {
+      if (target.is_refined) Refine(kernels, request, target, goes_on);
+    }
+    if (!goes_on()) return fail(Outcome::kStopped, 0, 0);
+    digest({0, request.rows, request.columns});
+  }
 
   const double seconds = running.Seconds() - other_seconds;
   if (seconds > 0) reply.hash_share = hash_seconds / seconds;

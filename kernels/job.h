@@ -13,6 +13,7 @@
 
 #include "checksum.h"
 #include "kernels.h"
+#include "refine.h"
 #include "sha256.h"
 #include "stored-rows.h"
 
@@ -29,6 +30,7 @@ inline constexpr size_t kWeightedColumnsMax = 1 << 20;
 struct Target {
   uint32_t format;  // Index into kFormats.
   uint8_t* into;    // Exactly the bytes of the rows in this format.
+  bool is_refined = false;  // Only if the format IsRefinable and the request has moments.
 };
 
 struct QuantizeRequest {
@@ -49,6 +51,8 @@ struct QuantizeRequest {
   size_t grid_row = 0;
   // Not together with head_rows. Scales that lie apart follow the rows.
   StoredForm form = {};
+  // Of MomentsBytes, or null. Where they are given, columns <= kWeightedColumnsMax.
+  const uint8_t* moments = nullptr;
 };
 
 struct Digest {

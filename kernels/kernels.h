@@ -30,6 +30,22 @@ using DequantizeBlocks = void (*)(const uint8_t* blocks, size_t count, float* in
 // The index of the first element that is infinite or NaN; `count` when there is none.
 using FindNonFinite = size_t (*)(const uint8_t* source, size_t count);
 
+// Numbers from one row of a square of moments to the next: no power of two, for the caches.
+inline constexpr size_t kRefinedStride = kBlockElementsMax + 16;
+
+// A run of at most kBlockElementsMax columns of some rows, whose blocks are chosen again (refine.h).
+struct DescentRequest {
+  uint32_t format;
+  size_t rows;
+  size_t columns;
+  const float* moments;  // (columns, kRefinedStride): of these columns with each other.
+  const float* slopes;   // (rows, kBlockElementsMax): the errors of whole rows times the moments.
+  float* errors;         // (rows, error_stride); they follow the blocks.
+  size_t error_stride;
+  uint8_t* blocks;
+  size_t row_bytes;
+};
+
 // How the blocks of a format are made; often both are the same function. Null: there is no such
 // kernel. Formats that ignore importance have no weighted one, formats that require it no plain.
 struct Quantizer {
@@ -42,6 +58,7 @@ struct Kernels {
   Quantizer make[kFormatCount];
   DequantizeBlocks dequantize[kFormatCount];
   FindNonFinite find_non_finite[kPlainCount];
+  void (*descend)(const DescentRequest& request);
 };
 
 // One namespace per instruction set: the same sources, compiled with other flags.

@@ -1,7 +1,12 @@
 #include "layer.h"
 
+#include "refine.h"
+
 namespace quantd {
 namespace {
+
+// Numbers of one statistic: 16 GiB.
+constexpr size_t kMomentsMax = size_t{1} << 32;
 
 constexpr char kBadRegister[] = "names a register that does not exist";
 constexpr char kBadWeight[] = "names a weight that does not exist";
@@ -43,6 +48,13 @@ class StepCheck {
   const char* operator()(const CollectStep& step) const {
     if (!HasRegisters({step.from})) return kBadRegister;
     return CheckStatistic(step.statistic, 1, Width(step.from));
+  }
+  const char* operator()(const MomentsStep& step) const {
+    if (!HasRegisters({step.from})) return kBadRegister;
+    if (step.hidden != kNone && !HasRegisters({step.hidden})) return kBadRegister;
+    if (step.statistic >= layer_.statistics.size()) return kBadStatistic;
+    const StatisticSpec& spec = layer_.statistics[step.statistic];
+    return spec.moments == 1 && spec.columns == Width(step.from) ? nullptr : kBadStatistic;
   }
   const char* operator()(const RotateStep& step) const {
     if (!HasRegisters({step.into})) return kBadRegister;
@@ -132,7 +144,12 @@ class StepCheck {
     if (down.rows != hidden || !fits(step.down_bias, hidden)) return kBadShape;
     if (step.statistics[0] == step.statistics[1]) return kBadStatistic;
     const char* const first = CheckStatistic(step.statistics[0], experts, hidden);
-    return first != nullptr ? first : CheckStatistic(step.statistics[1], experts, inner);
+    if (first != nullptr) return first;
+    const char* const second = CheckStatistic(step.statistics[1], experts, inner);
+    if (second != nullptr || step.hidden == kNone) return second;
+    if (!HasRegisters({step.hidden})) return kBadRegister;
+    if (Width(step.hidden) != hidden) return kBadWidth;
+    return layer_.statistics[step.statistics[1]].moments == experts ? nullptr : kBadStatistic;
   }
   const char* operator()(const AddStep& step) const {
     if (!HasRegisters({step.into, step.left, step.right})) return kBadRegister;
@@ -250,7 +267,8 @@ std::string CheckParts(const LayerSpec& layer) {
   }
   for (size_t i = 0; i < layer.statistics.size(); ++i) {
     const StatisticSpec& spec = layer.statistics[i];
-    if (!IsBetween(spec.matrices, 1, kWidthMax) || !IsBetween(spec.columns, 1, kWidthMax)) {
+    if (!IsBetween(spec.matrices, 1, kWidthMax) || !IsBetween(spec.columns, 1, kWidthMax) ||
+        spec.moments > spec.matrices || MomentsNumbers(spec) > kMomentsMax) {
       return At("statistics", i, "does not fit");
     }
   }
@@ -323,10 +341,16 @@ std::string CheckWave(const LayerSpec& layer, size_t chunks, size_t positions) {
   return "";
 }
 
+size_t MomentsNumbers(const StatisticSpec& spec) {
+  const size_t span = MomentsSpan(spec.columns);
+  return spec.moments * (1 + spec.columns / span * Triangle(span) + Triangle(spec.columns % span));
+}
+
 size_t SumsBytes(const LayerSpec& layer) {
   size_t bytes = 0;
   for (const StatisticSpec& spec : layer.statistics) {
     bytes += spec.matrices * spec.columns * 16 + spec.matrices * sizeof(uint64_t);
+    bytes += MomentsNumbers(spec) * sizeof(float);
   }
   return bytes;
 }

@@ -94,6 +94,7 @@ struct WeightSpec {
 struct StatisticSpec {
   size_t matrices;
   size_t columns;
+  size_t moments = 0;  // How many matrices have moments: none, one for all, or each.
 };
 
 struct TableSpec {
@@ -130,6 +131,12 @@ struct ProductStep {
 struct CollectStep {
   Index from;
   Index statistic;
+};
+// Tokens count by the size of `hidden`, or alike if that is kNone.
+struct MomentsStep {
+  Index from;
+  Index statistic;
+  Index hidden;
 };
 // Of each head as many pairs as the table has.
 struct RotateStep {
@@ -205,6 +212,8 @@ struct ExpertsStep {
   Index gate_bias = kNone;
   Index up_bias = kNone;
   Index down_bias = kNone;
+  // Set if what enters `down` has moments; as that of a MomentsStep, before the experts are added.
+  Index hidden = kNone;
 };
 struct AddStep {
   Index into;
@@ -234,7 +243,8 @@ struct CompareStep {
 
 using Step = std::variant<NormStep, ScaleStep, MultiplyStep, BiasStep, ProductStep, CollectStep,
                           RotateStep, UnpairStep, AttentionStep, GateStep, RouteStep, ExpertsStep,
-                          TakeStep, ConvolveStep, DeltaStep, AddStep, LossStep, CompareStep>;
+                          TakeStep, ConvolveStep, DeltaStep, AddStep, LossStep, CompareStep,
+                          MomentsStep>;
 
 struct LayerSpec {
   std::vector<RegisterSpec> registers;
@@ -255,7 +265,18 @@ std::string CheckLayer(const LayerSpec& layer);
 // The same for a wave of so many chunks and positions.
 std::string CheckWave(const LayerSpec& layer, size_t chunks, size_t positions);
 
-// Bytes of the sums and counts of a layer.
+// Of the moments of a statistic: for each matrix its tokens, and the lower triangle of each span.
+size_t MomentsNumbers(const StatisticSpec& spec);
+
+// Only then its sums must be aligned, as binary32 numbers are.
+inline bool HasMoments(const LayerSpec& layer) {
+  for (const StatisticSpec& spec : layer.statistics) {
+    if (spec.moments > 0) return true;
+  }
+  return false;
+}
+
+// Bytes of the sums, counts and moments of a layer.
 size_t SumsBytes(const LayerSpec& layer);
 
 // Whether a copy of the weight in binary32 is wanted: of what some step reads as a vector (a norm's,

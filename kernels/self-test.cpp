@@ -156,6 +156,37 @@ void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
   WriteHex(digest, hash);
 }
 
+void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
+  constexpr size_t kRows = 2;
+  constexpr size_t kWidth = 2 * kBlockElementsMax;
+  const FloatState controlled;
+  // Inputs that share a part with their neighbours, and with all others.
+  std::vector<uint8_t> moments(MomentsBytes(kWidth));
+  for (size_t i = 0; i < kWidth; ++i) {
+    for (size_t j = 0; j < kWidth; ++j) {
+      const float near = 1.0f / static_cast<float>(1 + (i > j ? i - j : j - i));
+      StoreU16(&moments[2 * (i * kWidth + j)], Bfloat16FromFloat(0.25f + near));
+    }
+  }
+  float values[kRows * kWidth];
+  FillSample(kBellSample, 1, kRows * kWidth, values);
+  const Sha256Code code = {"scalar", Sha256CompressScalar};
+  Sha256 state;
+  Sha256Start(state);
+  for (uint32_t format = 0; format < kFormatCount; ++format) {
+    if (!IsRefinable(format)) continue;
+    uint8_t blocks[kRows * kWidth];
+    FindQuantizer(kernels, format, false)(values, kRows, kWidth, nullptr, blocks);
+    RefineRows(kernels, *FindForward(kernels.isa),
+               {format, kRows, kWidth, moments.data(), values, blocks}, [] { return true; });
+    const Format& row = kFormats[format];
+    Sha256Update(code, state, blocks, kRows * kWidth / row.block_elements * row.block_bytes);
+  }
+  uint8_t digest[kSha256Bytes];
+  Sha256Finish(code, state, digest);
+  WriteHex(digest, hash);
+}
+
 void HashDequantizer(DequantizeBlocks dequantize, uint32_t format,
                      char hash[2 * kSha256Bytes + 1]) {
   const FloatState controlled;
@@ -198,7 +229,12 @@ const char* RunSelfTest(const Kernels& kernels) {
     if (!AreStoredFloats(kFormats[format].name, hash)) return kFormats[format].name;
   }
   const ForwardKernels* const forward = PickForward(kernels.isa);
-  return forward == nullptr ? nullptr : RunForwardSelfTest(*forward);
+  if (forward == nullptr) return nullptr;
+  const char* const wrong = RunForwardSelfTest(*forward);
+  if (wrong != nullptr) return wrong;
+  char refined[2 * kSha256Bytes + 1];
+  HashRefined(kernels, refined);
+  return IsStored(kRefined, true, refined) ? nullptr : kRefined;
 }
 
 }  // namespace quantd

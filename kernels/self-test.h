@@ -20,6 +20,11 @@ inline constexpr char kFarValues[] = "far values";
 // others. It stands apart because 0.1.0 makes other blocks of these alone.
 void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
+inline constexpr char kRefined[] = "refined";
+
+// SHA-256 of refined blocks of every format that has them.
+void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
+
 // SHA-256 of the floats that random blocks of a format stand for.
 void HashDequantizer(DequantizeBlocks dequantize, uint32_t format,
                      char hash[2 * kSha256Bytes + 1]);

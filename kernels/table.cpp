@@ -71,6 +71,7 @@ const Kernels kKernels = {
         DequantizeQ2_0,
     },
     {FindNonFiniteF32, FindNonFiniteF16, FindNonFiniteBF16},
+    Descend,
 };
 
 }  // namespace quantd::QUANTD_ISA

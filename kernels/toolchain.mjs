@@ -25,6 +25,7 @@ const kernelSources = [
   'codebook-iq1',
   'codebook-iq2',
   'codebook-iq3',
+  'refine-descent',
   // The other way round.
   'dequantize',
   'dequantize-codebooks',
@@ -40,11 +41,12 @@ const forwardSources = [
 const commonSources = [
   ...['codebooks', 'sha256', 'checksum', 'dispatch', 'samples', 'self-test', 'job'],
   ...['forward-dispatch', 'products-self-test', 'fixed-point', 'forward-self-test', 'stored-rows'],
+  'refine',
 ];
 /** The forward pass over a layer, for the addon and whatever measures it. */
 const executorSources = [
   ...['team', 'mapped-file', 'layer', 'weights'],
-  ...['executor', 'executor-products', 'executor-experts', 'executor-compare'],
+  ...['executor', 'executor-products', 'executor-experts', 'executor-compare', 'executor-moments'],
 ];
 export const addonSources = [
   ...['pool', 'read-ahead', 'piece-hash', 'file-hash', ...executorSources, 'addon'],
