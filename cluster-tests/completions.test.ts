@@ -5,13 +5,13 @@ import { symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { TYPES } from '../cli/completions.ts';
-import { ftypes } from '../daemon/core/recipe/ftypes.ts';
+import { expertMixes, ftypes } from '../daemon/core/recipe/ftypes.ts';
 import { launcher } from './built.ts';
 import { whyFails } from './privileges.ts';
 import { makeScratch } from './quantd.ts';
 
 test('the types that are offered are those that there are', () => {
-  expect(TYPES).toEqual(ftypes.map(({ name }) => name));
+  expect(TYPES).toEqual([...ftypes, ...expertMixes].map(({ name }) => name));
 });
 
 const shells = [

@@ -3,6 +3,7 @@
  *
  *   POST /v1/recipes/check ──▶ RecipeReport
  *   POST /v1/recipes/show  ──▶ ShippedRecipe
+ *   POST /v1/recipes/from  ──▶ ShippedRecipe
  *   POST /v1/recipes/choose ──▶ ChoiceReport (choice.ts)
  *   GET /v1/recipes        ──▶ RecipeListing[]
  */
@@ -24,6 +25,8 @@ export const recipeShowRequest = z.strictObject({
   /** Name, alias or number of an ftype. */
   ftype: text,
 });
+/** `source` is a GGUF. */
+export const recipeFromRequest = z.strictObject({ source: text, hub: hubAccess.optional() });
 export const chooseRequest = z.strictObject({
   source: text,
   hub: hubAccess.optional(),
@@ -33,4 +36,5 @@ export const chooseRequest = z.strictObject({
 });
 
 export type ChooseRequest = z.infer<typeof chooseRequest>;
+export type RecipeFromRequest = z.infer<typeof recipeFromRequest>;
 export type RecipeCheckRequest = z.infer<typeof recipeCheckRequest>;

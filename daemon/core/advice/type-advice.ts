@@ -40,12 +40,17 @@ export const typeAdvice: Readonly<Record<FtypeName, string>> = {
   IQ1_M: 'for experiments with the largest models',
   IQ1_S: 'for experiments; smaller than IQ1_M',
   Q1_0: 'only for models that were trained with two values',
+  Q6_K_MOE: 'for models with experts: very close to the original',
+  Q5_K_M_MOE: 'for models with experts: closer and larger than Q5_K_M',
+  Q4_K_M_MOE: 'for models with experts: closer and larger than Q4_K_M',
+  IQ4_XS_MOE: 'for models with experts and less memory',
+  Q3_K_M_MOE: 'for models with experts and little memory',
   COPY: 'the types of its source',
 };
 
 /** For the shapes of Llama 3 8B; for a type that is meant for experts, with 128 of them in each layer. */
 export function typicalBits(ftype: Ftype): number {
-  const experts = ftype.name === 'MXFP4_MOE' ? 128 : 0;
+  const experts = ftype.name.endsWith('_MOE') ? 128 : 0;
   const shape = { architecture: 'llama', layers: 32, heads: 32, kvHeads: 8, experts };
   const tensor = (name: string, ...elements: number[]) =>
     ({ name: `${name}.weight`, shape: elements, sourceType: 'BF16' }) as const;

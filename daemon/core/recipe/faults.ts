@@ -45,6 +45,18 @@ export const recipeFaults = {
     what: 'a type needs an importance matrix, and there is none',
     hint: 'add --calibration default, which measures one first; or give one that covers these tensors: --imatrix FILE',
   },
+  noExperts: {
+    code: 'QD-4109',
+    exit: exitCodes.usage,
+    what: 'this mix lowers only experts, and the model has none',
+    hint: 'take the type without _MOE',
+  },
+  noGguf: {
+    code: 'QD-4110',
+    exit: exitCodes.input,
+    what: 'a checkpoint has no recipe',
+    hint: 'name a GGUF: FILE.gguf or org/name/file.gguf',
+  },
   kernelMissing: {
     code: 'QD-4108',
     exit: exitCodes.usage,

@@ -61,7 +61,23 @@ const rows = {
   Q1_0: { id: 40, type: 'Q1_0' },
 } as const satisfies Record<string, FtypeRow>;
 
-export type FtypeName = keyof typeof rows | 'COPY';
+interface ExpertTypes {
+  /** Of the down projections; gate and up have the default type. */
+  readonly down: BlockTypeName;
+  /** Of gate and up in the one layer that gets more bits. */
+  readonly finer?: BlockTypeName;
+}
+
+// Mixes for models with experts (expert-rule.ts). Each has the number of the ftype in its name.
+const mixRows = {
+  Q6_K_MOE: { id: 18, type: 'Q6_K', experts: { down: 'Q8_0' } },
+  Q5_K_M_MOE: { id: 17, type: 'Q5_K', experts: { down: 'Q8_0' } },
+  Q4_K_M_MOE: { id: 15, type: 'Q4_K', experts: { down: 'Q5_1' } },
+  IQ4_XS_MOE: { id: 30, type: 'IQ3_S', experts: { down: 'IQ4_NL', finer: 'IQ4_XS' } },
+  Q3_K_M_MOE: { id: 12, type: 'IQ3_XXS', experts: { down: 'IQ4_NL', finer: 'IQ4_XS' } },
+} as const satisfies Record<string, FtypeRow & { readonly experts: ExpertTypes }>;
+
+export type FtypeName = keyof typeof rows | keyof typeof mixRows | 'COPY';
 
 export interface Ftype {
   readonly name: FtypeName;
@@ -70,12 +86,14 @@ export interface Ftype {
   /** The type of tensors that no rule matches. */
   readonly type: BlockTypeName;
   readonly aliases: readonly string[];
+  /** Set for a mix that llama.cpp does not have. */
+  readonly experts?: ExpertTypes;
 }
 
 // `Object.entries` widens the keys it has just been given.
 const entries = Object.entries(rows) as readonly [FtypeName, FtypeRow][];
 
-/** Every ftype, roughly from the largest file to the smallest. */
+/** Every ftype of llama.cpp, roughly from the largest file to the smallest. */
 export const ftypes: readonly Ftype[] = entries.map(([name, { id, type, aliases }]) => ({
   name,
   id,
@@ -83,11 +101,17 @@ export const ftypes: readonly Ftype[] = entries.map(([name, { id, type, aliases 
   aliases: aliases ?? [],
 }));
 
+export const expertMixes: readonly Ftype[] = Object.entries(mixRows).map(([name, row]) => ({
+  ...row,
+  name: name as FtypeName,
+  aliases: [],
+}));
+
 /** Every tensor keeps its type, and `general.file_type` its value. It has no number. */
 const copy: Ftype = { name: 'COPY', id: -1, type: 'F32', aliases: [] };
 
 const byText = new Map<string, Ftype>([
-  [copy.name, copy],
+  ...[copy, ...expertMixes].map((ftype) => [ftype.name, ftype] as const),
   ...ftypes.flatMap((ftype) =>
     [ftype.name, ...ftype.aliases, String(ftype.id)].map((text) => [text, ftype] as const),
   ),
@@ -104,7 +128,7 @@ const typesByName = new Map<string, BlockTypeName>(
 export function parseFtype(text: string): Ftype {
   const ftype = byText.get(text.toUpperCase());
   if (ftype !== undefined) return ftype;
-  const names = [...ftypes, copy].map(({ name }) => name);
+  const names = [...ftypes, ...expertMixes, copy].map(({ name }) => name);
   throw new FaultError(recipeFaults.unknownFtype, { why: explainUnknown(text, names) });
 }
 

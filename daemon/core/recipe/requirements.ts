@@ -130,6 +130,9 @@ interface FtypeRequirements {
 
 /** The needs of an ftype for a usual model, which follow from the rules and the kernels. */
 export function requirementsOf(ftype: Ftype): FtypeRequirements {
+  if (ftype.experts !== undefined) {
+    return { missingTypes: [], needsImportance: coarseTypes.includes(ftype.type) };
+  }
   const assignments = assignTypes({
     shape: usualShape,
     tensors: usualTensors,

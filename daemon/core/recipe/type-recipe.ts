@@ -48,6 +48,11 @@ const sentences: Readonly<Record<FtypeName, string>> = {
   IQ1_M: '1 bit and a little more, with scales of their own for small groups',
   IQ1_S: '1 bit and a little more',
   Q1_0: 'two values in 1 bit, for models that were trained with them',
+  Q6_K_MOE: 'gate and up of experts in Q6_K, everything else in Q8_0',
+  Q5_K_M_MOE: 'gate and up of experts in Q5_K, everything else in Q8_0',
+  Q4_K_M_MOE: 'gate and up of experts in Q4_K, their down in Q5_1, everything else in Q8_0',
+  IQ4_XS_MOE: 'gate and up of experts in IQ3_S, their down in IQ4_NL, everything else in Q8_0',
+  Q3_K_M_MOE: 'gate and up of experts in IQ3_XXS, their down in IQ4_NL, everything else in Q8_0',
   COPY: 'every tensor as its source has it',
 };
 
@@ -68,8 +73,12 @@ export function typeRecipe(ftype: Ftype): string {
     '',
     '[[output]]',
     `name = "${name}" # <model>-${name}.gguf`,
-    `ftype = "${name}"${name === 'COPY' ? '' : ` # general.file_type ${id}; what no rule names becomes ${type}`}`,
-    'rules = "llama.cpp" # which tensors get another type, by what they are and where they stand',
+    `ftype = "${name}"${name === 'COPY' || ftype.experts ? '' : ` # general.file_type ${id}; what no rule names becomes ${type}`}`,
+    ...(ftype.experts === undefined
+      ? [
+          'rules = "llama.cpp" # which tensors get another type, by what they are and where they stand',
+        ]
+      : []),
     '',
   ].join('\n');
 }

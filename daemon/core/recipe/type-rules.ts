@@ -22,6 +22,7 @@ import {
   tokenEmbedding,
 } from '../models/categories.ts';
 import type { ModelShape } from '../models/family.ts';
+import { type ExpertRule, expertRule } from './expert-rule.ts';
 import { recipeFaults } from './faults.ts';
 import type { Ftype } from './ftypes.ts';
 import { Mixture } from './mixture.ts';
@@ -68,6 +69,7 @@ interface Rules {
   readonly overrides: readonly CompiledOverride[];
   readonly tied: boolean;
   readonly mixture: Mixture;
+  readonly experts: ExpertRule | undefined;
 }
 
 /** The type for a tensor before its row length is checked. */
@@ -78,7 +80,7 @@ interface Wish {
 
 /**
  * The type of each tensor, in the order of `tensors`; its rows are whole blocks of it.
- * @throws FaultError badPattern, rowDoesNotFit, layerUnknown
+ * @throws FaultError badPattern, rowDoesNotFit, layerUnknown, noExperts
  */
 export function assignTypes(request: TypeRequest): readonly TypeAssignment[] {
   const { tensors, shape, ftype, options, hasImportance } = request;
@@ -94,6 +96,7 @@ export function assignTypes(request: TypeRequest): readonly TypeAssignment[] {
     overrides: compileOverrides(options.tensorTypes),
     tied,
     mixture: new Mixture({ shape, hasImportance, valueLike, tied }, ftype),
+    experts: expertRule(ftype, tensors),
   };
   return tensors.map((tensor) => assignType(tensor, rules));
 }
@@ -135,7 +138,7 @@ function ruledType({ name, shape }: RecipeTensor, category: Category, rules: Rul
   if (tied && category === 'embedding' && options.outputTensorType !== undefined) {
     return { type: options.outputTensorType, reason: 'override' };
   }
-  const type = mixture.typeFor(name, shape, category);
+  const type = rules.experts?.(name) ?? mixture.typeFor(name, shape, category);
   return { type, reason: type === ftype.type ? 'default' : 'mixture' };
 }
 

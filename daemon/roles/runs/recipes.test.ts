@@ -18,7 +18,7 @@ import { parseCompat } from '../../core/importance/importance-keys.ts';
 import { planOutputs } from '../../core/plan/outputs.ts';
 import { canonicalRecipe } from '../../core/recipe/canonical.ts';
 import { completeRequest } from '../../core/recipe/complete-request.ts';
-import { ftypes } from '../../core/recipe/ftypes.ts';
+import { expertMixes, ftypes } from '../../core/recipe/ftypes.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
 import { requirementsOf } from '../../core/recipe/requirements.ts';
 import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
@@ -66,7 +66,7 @@ test('the recipe of a type makes to the byte of the header what --type makes', a
     ['tiny-gemma4', 'tiny-gemma4-e', 'tiny-gemma4-k'].map(described),
   );
   let compared = 0;
-  for (const { name } of ftypes) {
+  for (const { name } of [...ftypes, ...expertMixes]) {
     const path = join(scratch, `${name}.toml`);
     writeFileSync(path, showRecipe(name).text);
     const { recipe } = await openRecipe(asked({ recipe: { path, given: path } }), ports);
@@ -79,7 +79,7 @@ test('the recipe of a type makes to the byte of the header what --type makes', a
       compared++;
     }
   }
-  expect(compared).toBe(35 * 3);
+  expect(compared).toBe(40 * 3);
 });
 
 /** Of each output its file and everything in front of its tensors' bytes, types included. */
@@ -95,7 +95,9 @@ function attempt<T>(work: () => T): T | string {
 }
 
 test('a recipe of a type says in its comments what the tables say', () => {
-  expect(listRecipes().map(({ name }) => name)).toEqual(ftypes.map(({ name }) => name));
+  expect(listRecipes().map(({ name }) => name)).toEqual(
+    [...ftypes, ...expertMixes].map(({ name }) => name),
+  );
   for (const ftype of ftypes) {
     const { name, id, type, aliases } = ftype;
     const { ftype: shown, text } = showRecipe(String(id));

@@ -14,7 +14,11 @@ import type {
   RecipeReport,
   ShippedRecipe,
 } from '../../../proto/recipe-report.ts';
-import type { ChooseRequest, RecipeCheckRequest } from '../../../proto/recipe-requests.ts';
+import type {
+  ChooseRequest,
+  RecipeCheckRequest,
+  RecipeFromRequest,
+} from '../../../proto/recipe-requests.ts';
 import { calibrationRequest, type HubAccess, quantizeRequest } from '../../../proto/requests.ts';
 import { chooseType } from '../../core/advice/choose-type.ts';
 import { typeAdvice, typicalBits } from '../../core/advice/type-advice.ts';
@@ -22,9 +26,11 @@ import type { Importance } from '../../core/importance/importance.ts';
 import { parseCompat } from '../../core/importance/importance-keys.ts';
 import { planOutputs } from '../../core/plan/outputs.ts';
 import { plainRecipe, recipeDigest } from '../../core/recipe/canonical.ts';
-import { ftypes, parseFtype } from '../../core/recipe/ftypes.ts';
+import { recipeFaults } from '../../core/recipe/faults.ts';
+import { expertMixes, ftypes, parseFtype } from '../../core/recipe/ftypes.ts';
 import { idlePatterns } from '../../core/recipe/pattern-uses.ts';
 import { defaultCalibration, type Recipe, type RecipeOutput } from '../../core/recipe/recipe.ts';
+import { recipeFrom } from '../../core/recipe/recipe-from.ts';
 import { requirementsOf } from '../../core/recipe/requirements.ts';
 import { typeGroups } from '../../core/recipe/type-groups.ts';
 import { typeRecipe } from '../../core/recipe/type-recipe.ts';
@@ -41,9 +47,9 @@ export interface RecipesPorts
   readonly kernels: Pick<Kernels, 'sha256'>;
 }
 
-/** All ftypes, roughly from the largest file to the smallest. */
+/** All ftypes, roughly from the largest file to the smallest; then the mixes for experts. */
 export function listRecipes(): RecipeListing[] {
-  return ftypes.map((ftype) => {
+  return [...ftypes, ...expertMixes].map((ftype) => {
     const { name, id, aliases, type } = ftype;
     const { needsImportance } = requirementsOf(ftype);
     const bitsPerWeight = typicalBits(ftype);
@@ -58,6 +64,20 @@ export function listRecipes(): RecipeListing[] {
 export function showRecipe(text: string): ShippedRecipe {
   const ftype = parseFtype(text);
   return { ftype: ftype.name, text: typeRecipe(ftype) };
+}
+
+/**
+ * The recipe of a GGUF, from its header.
+ * @throws FaultError if it cannot be read
+ */
+export async function recipeOfFile(
+  request: RecipeFromRequest,
+  ports: RecipesPorts,
+  signal: AbortSignal,
+): Promise<ShippedRecipe> {
+  const { model, checkpoint } = await describe(request, ports, signal);
+  if (checkpoint !== undefined) throw new FaultError(recipeFaults.noGguf);
+  return recipeFrom(model);
 }
 
 /**

@@ -1,0 +1,107 @@
+/**
+ * Recipe from: the recipe that gives the tensors of a model the types that they have in a GGUF.
+ *
+ *   Model of a GGUF ──▶ recipeFrom ──▶ TOML
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import { RECIPE_SCHEMA } from '../../../proto/recipe-file.ts';
+import type { ShippedRecipe } from '../../../proto/recipe-report.ts';
+import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
+import { quantizedOrder } from '../gguf/layout.ts';
+import { layerOf, mayBeQuantized } from '../models/categories.ts';
+import type { Model } from '../models/family.ts';
+import { sourceType } from '../models/row-groups.ts';
+import { elementsOf } from '../models/size-label.ts';
+import { expertMixes, type Ftype, ftypes, parseFtype } from './ftypes.ts';
+import type { TensorType } from './overrides.ts';
+import { renderRecipe } from './render-recipe.ts';
+import { assignTypes, defaultOptions } from './type-rules.ts';
+
+interface Found {
+  readonly name: string;
+  readonly shape: readonly number[];
+  readonly sourceType: BlockTypeName;
+}
+
+export function recipeFrom(model: Model): ShippedRecipe {
+  const all = quantizedOrder(model.tensors).map((tensor) => ({
+    ...tensor,
+    sourceType: sourceType(tensor),
+  }));
+  const isFree = ({ name, shape }: Found): boolean =>
+    mayBeQuantized(name, shape, model.shape.architecture);
+  const stated = ftypeOf(model, all);
+  const builtIn = [stated, ...expertMixes].find((ftype) => gives(ftype, model, all));
+  // Patterns do nothing in a file of plain numbers.
+  const ftype = builtIn ?? (blockTypes[stated.type].quantized ? stated : parseFtype('Q8_0'));
+  // The name that the file has is its maker's.
+  const output = builtIn
+    ? { name: ftype.name, ftype: ftype.name }
+    : { name: `${ftype.name}_CUSTOM`, ftype: ftype.name, tensors: patternsOf(all.filter(isFree)) };
+  const fixed = all.filter((tensor) => !isFree(tensor) && blockTypes[tensor.sourceType].quantized);
+  const text = [
+    builtIn
+      ? `# The file has the types of ${ftype.name}.`
+      : '# The types of the file, tensor by tensor. They fit models with its names and number of layers.',
+    '# A header does not tell the calibration: with another one the numbers differ.',
+    ...(fixed.length === 0
+      ? []
+      : [`# ${fixed.length} tensors are quantized in the file that no recipe quantizes.`]),
+    renderRecipe({ recipe: RECIPE_SCHEMA, output: [output] }),
+  ].join('\n');
+  return { ftype: ftype.name, text };
+}
+
+/** What the file says; if that is none of ours, the ftype of its largest tensor. */
+function ftypeOf({ fileType }: Model, tensors: readonly Found[]): Ftype {
+  const [largest] = tensors.toSorted((a, b) => elementsOf(b.shape) - elementsOf(a.shape));
+  return (
+    ftypes.find(({ id }) => id === fileType?.value.value) ??
+    ftypes.find(({ type }) => type === largest?.sourceType) ??
+    parseFtype('Q8_0')
+  );
+}
+
+/** Whether the rules give these types, with an importance matrix and without. */
+function gives(ftype: Ftype, { shape }: Model, tensors: readonly Found[]): boolean {
+  try {
+    return [false, true].every((hasImportance) =>
+      assignTypes({ shape, tensors, ftype, options: defaultOptions, hasImportance }).every(
+        ({ type }, index) => type === tensors[index]?.sourceType,
+      ),
+    );
+  } catch (error) {
+    if (error instanceof FaultError) return false;
+    throw error;
+  }
+}
+
+// Their numbers fit the longest pattern.
+const LAYERS_NAMED_MAX = 64;
+
+/** For each name its rarer types with their layers, then the usual one for all others. */
+function patternsOf(tensors: readonly Found[]): TensorType[] {
+  const names = new Map<string, Map<BlockTypeName, (number | undefined)[]>>();
+  for (const { name, sourceType: type } of tensors) {
+    const layer = layerOf(name);
+    // Patterns cannot name capitals, nor should a stranger's name be taken for a pattern.
+    const plain = name.replace(/[^a-z0-9_]/g, (letter) => (letter === '.' ? '\\.' : '.'));
+    const pattern = `^${layer === undefined ? plain : plain.replace(/\d+/, '\\d+')}$`;
+    const types = names.get(pattern) ?? new Map<BlockTypeName, (number | undefined)[]>();
+    const layers = types.get(type) ?? [];
+    layers.push(layer);
+    names.set(pattern, types.set(type, layers));
+  }
+  return [...names].flatMap(([pattern, types]) =>
+    [...types]
+      .sort(([, a], [, b]) => a.length - b.length)
+      .flatMap(([type, layers], index) => {
+        if (index === types.size - 1) return [{ pattern, type }];
+        return Array.from({ length: Math.ceil(layers.length / LAYERS_NAMED_MAX) }, (_, part) => {
+          const some = layers.slice(part * LAYERS_NAMED_MAX, (part + 1) * LAYERS_NAMED_MAX);
+          return { pattern: pattern.replace('\\d+', `(${some.join('|')})`), type };
+        });
+      }),
+  );
+}
