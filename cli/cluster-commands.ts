@@ -5,8 +5,9 @@
  */
 
 import { type Command, Option } from 'commander';
-import type { Revoked } from '../proto/cluster.ts';
+import type { Left, Revoked } from '../proto/cluster.ts';
 import { FaultError } from '../proto/fault.ts';
+import type { Client } from './client.ts';
 import { type ClusterClient, clusterClient } from './cluster-client.ts';
 import {
   renderApproved,
@@ -135,9 +136,11 @@ function addMemberCommands(program: Command): void {
     });
   withShared(program.command('leave').description('leave the cluster'))
     .option('--end', 'end the cluster that this machine created, for all its members')
-    .action(async ({ end = false, ...options }) => {
-      await withAny(options, async (cluster) => {
-        const left = await cluster.leave(end);
+    .option('--after-task', 'first finish the tasks that this machine has, and take no others')
+    .action(async ({ end = false, afterTask, ...options }) => {
+      if (afterTask && options.json !== true) print(['finishing the present tasks']);
+      await withAny(options, async (_, client) => {
+        const left = (await client.ask('POST', '/v1/cluster/leave', { end, afterTask })) as Left;
         const { freed } = left;
         if (options.json === true) return printJson({ type: 'left', ...left });
         const away = 'the coordinator could not be reached: it shows this machine as away';
@@ -163,13 +166,13 @@ async function withRunning(
 /** Uses the running daemon, or starts one that knows the cluster but accepts no connections. */
 async function withAny(
   options: Shared,
-  work: (cluster: ClusterClient) => Promise<void>,
+  work: (cluster: ClusterClient, client: Client) => Promise<void>,
 ): Promise<void> {
   const running = await makeWay(dataDirectory(options.data), isBusy);
-  if (running !== undefined) return await work(clusterClient(running.client));
+  if (running !== undefined) return await work(clusterClient(running.client), running.client);
   const connection = await connectOwn({ ...options, words: ['--peering', 'join'] });
   try {
-    await work(clusterClient(connection.client));
+    await work(clusterClient(connection.client), connection.client);
   } finally {
     await connection.close();
   }

@@ -217,7 +217,7 @@ function connection(member: MemberView): string {
 // Install line: the command that installs this quantd on a machine with none or another version.
 
 /** Downloads, checks and installs quantd, then runs `next`. */
-function installLine({ url, sha256 }: PackageView, next: string): string {
+export function installLine({ url, sha256 }: PackageView, next: string): string {
   const name = new URL(url).pathname.slice(1);
   const check = `echo '${sha256}  ${name}' | sha256sum -c`;
   return `curl -fO '${url}' && ${check} && npm install -g ./${name} && ${next}`;

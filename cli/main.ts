@@ -5,6 +5,7 @@
 import { Command, CommanderError, Help } from 'commander';
 import { type Build, buildText } from '../proto/build.ts';
 import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../proto/fault.ts';
+import type { Overview } from '../proto/overview.ts';
 import { addBugreportCommand } from './bugreport-command.ts';
 import { addChooseCommand } from './choose-command.ts';
 import { addCleanCommand } from './clean-command.ts';
@@ -12,6 +13,7 @@ import { ReportedFault } from './client.ts';
 import { addClusterCommands } from './cluster-commands.ts';
 import { addCompletionsCommand } from './completions.ts';
 import { connect, dataDirectory, findDaemon } from './daemon.ts';
+import { addDashboardCommand } from './dashboard-command.ts';
 import { addDoctorCommand } from './doctor-command.ts';
 import { renderFault } from './fault-view.ts';
 import { commandFaults } from './faults.ts';
@@ -20,6 +22,7 @@ import { addGgufCommands } from './gguf-commands.ts';
 import { addImatrixCommand } from './imatrix-command.ts';
 import { renderInspect } from './inspect-view.ts';
 import { addLogsCommand } from './logs-command.ts';
+import { renderOverview } from './overview-view.ts';
 import { withPages } from './pages.ts';
 import { addPublishCommand } from './publish-command.ts';
 import { addConvertCommand, addPlanCommand, addQuantizeCommand } from './quantize-command.ts';
@@ -89,7 +92,7 @@ withShared(withHubOptions(inspect)).action(async (file, options) => {
 
 program
   .command('status')
-  .description('show what the daemon is doing')
+  .description('show what the daemon, its run and its machines are doing')
   .addOption(dataOption())
   .addOption(jsonOption())
   .action(async (options) => {
@@ -97,12 +100,19 @@ program
     const { client, status } = (await findDaemon(directory)) ?? {};
     // A daemon that was started before an upgrade may not know this request.
     const held = await client?.clean({ dryRun: true }).catch(() => undefined);
+    const asked = client?.ask('GET', '/v1/overview') as Promise<Overview> | undefined;
+    const overview = await asked?.catch(() => undefined);
     if (options.json === true)
-      printJson({ type: 'status', running: status !== undefined, ...status, held });
-    else print(renderStatus(status, directory, held));
+      printJson({ type: 'status', running: status !== undefined, ...status, held, overview });
+    else
+      print([
+        ...renderStatus(status, directory, held),
+        ...(overview ? renderOverview(overview) : []),
+      ]);
     if (status === undefined) process.exitCode = exitCodes.environment;
   });
 
+addDashboardCommand(program);
 addRunsCommands(program);
 addServiceCommands(program);
 addChooseCommand(program);

@@ -5,6 +5,7 @@
  */
 
 import type { EventOf } from '../proto/api.ts';
+import { stageWords } from '../proto/stage-words.ts';
 import { shellWord } from '../proto/written-text.ts';
 import { bytesText, countedText, countText, secondsText, tableText } from './format.ts';
 
@@ -119,30 +120,15 @@ function hereText({ threads, isa }: EventOf<'plan'>): string {
   return `${countedText(threads, 'thread')} · ${isa}`;
 }
 
-const stages = {
-  fetch: 'fetching the source',
-  fingerprint: 'hashing the source',
-  measure: 'measuring',
-  search: 'searching for a mix',
-  quantize: 'quantizing',
-  copy: 'copying',
-  verify: 'reading back',
-  collect: 'collecting outputs',
-  publish: 'sending',
-  digest: 'digesting tensors',
-  score: 'scoring',
-  spot: 'making again',
-} as const;
-
 const BAR_WIDTH = 24;
 
 export function renderProgress(progress: EventOf<'progress'>, width: number): string {
-  const { stage, bytesDone, bytesTotal, bytesPerSecond, secondsLeft } = progress;
+  const { stage, bytesDone, bytesTotal, bytesPerSecond } = progress;
   const share = bytesTotal > 0 ? Math.min(1, bytesDone / bytesTotal) : 1;
   const filled = Math.round(share * BAR_WIDTH);
   if (stage === 'stopping') return `stopping at ${(share * 100).toFixed(0)} %`.slice(0, width);
   const parts = [
-    stages[stage].padEnd(19),
+    stageWords(stage).padEnd(19),
     `[${'#'.repeat(filled)}${'.'.repeat(BAR_WIDTH - filled)}]`,
     `${(share * 100).toFixed(0).padStart(3)} %`,
     ...(stage === 'search'
@@ -152,9 +138,16 @@ export function renderProgress(progress: EventOf<'progress'>, width: number): st
             ? stepsText(progress)
             : `${bytesText(bytesPerSecond)}/s`,
         ]),
-    secondsLeft === undefined ? '' : `${secondsText(secondsLeft)} left`,
+    timeText(progress),
   ];
-  return parts.join('  ').trimEnd().slice(0, width);
+  const line = parts.join('  ').trimEnd();
+  // In a narrow terminal the bar gives way to the time.
+  return (line.length > width ? parts.toSpliced(1, 1).join('  ').trimEnd() : line).slice(0, width);
+}
+
+function timeText({ secondsLeft, stageSecondsLeft }: EventOf<'progress'>): string {
+  if (secondsLeft !== undefined) return `${secondsText(secondsLeft)} left`;
+  return stageSecondsLeft === undefined ? '' : `${secondsText(stageSecondsLeft)} for this stage`;
 }
 
 /** Progress of a measurement, which counts chunks times layers. */

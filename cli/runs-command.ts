@@ -7,12 +7,12 @@
 import { hostname } from 'node:os';
 import { isAbsolute, relative } from 'node:path';
 import { type Command, InvalidArgumentError } from 'commander';
+import { linesOf, type RunLine } from '../proto/run-lines.ts';
 import { hasEnded, type RunRecord } from '../proto/run-record.ts';
 import { connect, dataDirectory, findDaemon } from './daemon.ts';
 import { print, printJson, secondsText, tableText } from './format.ts';
 import { followRun, showEvents } from './run-command.ts';
 import { readRuns, readStory } from './run-files.ts';
-import { linesOf, type RunLine } from './run-lines.ts';
 import { type Shared, withShared } from './shared-options.ts';
 
 // A screen has room for so many runs that have ended.

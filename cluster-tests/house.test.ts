@@ -18,7 +18,7 @@ function filesBelow(directory: string, ending: RegExp): string[] {
 
 const read = (file: string): string => readFileSync(join(root, file), 'utf8');
 const typescript = ['proto', 'daemon', 'cli', 'cluster-tests'].flatMap((folder) =>
-  filesBelow(folder, /\.ts$/),
+  filesBelow(folder, /\.tsx?$/),
 );
 const native = filesBelow('kernels', /\.(cpp|h)$/);
 const scripts = [...filesBelow('scripts', /\.mjs$/), ...filesBelow('kernels', /\.mjs$/)];
@@ -100,6 +100,9 @@ describe('layers', () => {
       'cli: @commander-js/extra-typings',
       'cli: commander',
       'cli: log-update',
+      'cli: preact',
+      'cli: preact/hooks',
+      'cli: uplot',
       'proto: protobufjs/minimal.js',
       'proto: zod',
     ]);
@@ -217,7 +220,7 @@ test('no code is left half done', () => {
 
 test('the number of runtime packages is raised on purpose', () => {
   const { dependencies } = JSON.parse(read('package.json')) as { dependencies: object };
-  expect(Object.keys(dependencies)).toHaveLength(34);
+  expect(Object.keys(dependencies)).toHaveLength(36);
 });
 
 test('versions are exact', () => {

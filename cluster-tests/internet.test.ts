@@ -72,6 +72,7 @@ function everyCommand(at: (name: string) => string): string[][] {
     ['reproduce', at('release/tiny-GGUF/quantd.lock.json'), '--source', tiny],
     ['publish', at('release/tiny-GGUF'), ...hub],
     ['recipe', 'list'],
+    ['dashboard'],
     ...['status', 'runs', 'attach', 'invite', 'invites', 'peers', 'logs', 'clean'].map((name) => [
       name,
     ]),

@@ -24,6 +24,7 @@ import { RUNS_FOLDER } from '../proto/run-record.ts';
 import type { SelfTests } from '../proto/self-tests.ts';
 import { printable, printableLines } from '../proto/written-text.ts';
 import { serveLocalApi } from './adapters/api/local-api.ts';
+import { type PageFiles, PageServer } from './adapters/api/page-server.ts';
 import { loadIdentity } from './adapters/disk/cluster-store.ts';
 import { openDataDirectory } from './adapters/disk/data-directory.ts';
 import { keptName, openDurableFolders } from './adapters/disk/durable-files.ts';
@@ -48,6 +49,9 @@ import type { Sha256 } from './core/ids/unit-id.ts';
 import { cleanName } from './core/membership/names.ts';
 import { planRegisters } from './core/models/registers.ts';
 import { Lifetime } from './lifetime.ts';
+import { Leaving } from './overview/leaving.ts';
+import { Overviews } from './overview/overviews.ts';
+import { OwnUsage } from './overview/own-usage.ts';
 import type { Clock } from './ports.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { type OpenOrigin, OriginPieces } from './roles/proof/origin-pieces.ts';
@@ -68,6 +72,7 @@ const clock: Clock = {
 };
 
 declare const QUANTD_BUILD: Build;
+declare const QUANTD_PAGE: PageFiles;
 declare const QUANTD_SELF_TESTS: SelfTests;
 
 async function main(): Promise<void> {
@@ -107,22 +112,19 @@ function openLog({ dataDirectory, name, logsMessages, hub }: Settings): LogFile 
   return log;
 }
 
-async function begin(
-  settings: Settings,
-  lock: Lock,
-  log: LogFile,
-  notices: readonly string[],
-): Promise<void> {
-  for (const { path } of await dropAbandoned(openHeldData(settings.dataDirectory))) {
-    log.write('info', `${path} is removed: it was not continued for a month`);
-  }
-  const kernels = loadKernels({
-    addonPath: settings.addonPath,
-    // A machine that computes nothing for others still hashes, and makes its own runs.
-    threads: Math.max(1, settings.threads),
-    isa: settings.isa,
-  });
-  const openForward = forwardOpener(settings);
+/** Everything that carries out runs, for this machine and for others. */
+async function openWork(settings: Settings, log: LogFile) {
+  const usage = new OwnUsage(clock, settings.threads);
+  const kernels = usage.timeQuantizing(
+    loadKernels({
+      addonPath: settings.addonPath,
+      // A machine that computes nothing for others still hashes, and makes its own runs.
+      threads: Math.max(1, settings.threads),
+      isa: settings.isa,
+    }),
+  );
+  const openForward: MeasureTools['openForward'] = (threads) =>
+    usage.timeLayers(forwardOpener(settings)(threads));
   const multiplicationsPerSecond = multiplyingSpeed(settings, openForward, clock);
   const opened = await openPeering(settings, {
     kernels,
@@ -135,11 +137,13 @@ async function begin(
   const tools = await measureTools(settings, opened?.hello, forwardTools);
   const ports = { settings, kernels, clock, sha256, tools };
   const network = opened && withCalls(opened.cluster.network, clock);
-  const working = opened && (await workForOthers(opened, ports));
+  const leaving = new Leaving();
+  const working = opened && (await workForOthers(opened, leaving, ports));
+  const helps = () => working?.worker.helps ?? [];
   const service = new Service({
     ...ports,
     log,
-    helps: () => working?.worker.helps ?? [],
+    helps,
     records: await openRunRecords(join(settings.dataDirectory, RUNS_FOLDER)),
     peers: opened && {
       network: () => (opened.cluster.isCoordinator ? network : undefined),
@@ -147,6 +151,25 @@ async function begin(
       multiplicationsPerSecond: opened.hello.multiplicationsPerSecond,
     },
   });
+  const overviews = new Overviews({
+    ...{ settings, clock, service, usage, leaving, cluster: opened?.cluster },
+    diskBytes: () => tools.store.takenBytes,
+    helped: () => helps().map(({ machine }) => machine),
+  });
+  return { kernels, opened, working, service, overviews };
+}
+
+async function begin(
+  settings: Settings,
+  lock: Lock,
+  log: LogFile,
+  notices: readonly string[],
+): Promise<void> {
+  for (const { path } of await dropAbandoned(openHeldData(settings.dataDirectory))) {
+    log.write('info', `${path} is removed: it was not continued for a month`);
+  }
+  const { kernels, opened, working, service, overviews } = await openWork(settings, log);
+  const page = new PageServer(settings.dataDirectory, QUANTD_PAGE);
   const path = socketPath(settings.dataDirectory);
   const { idleSeconds, isChild } = settings;
   const lifetime = new Lifetime({
@@ -158,6 +181,8 @@ async function begin(
   });
   const server = await serveLocalApi(path, service, {
     cluster: opened?.cluster,
+    overviews,
+    page,
     log,
     onRequest: () => lifetime.touch(),
     end: () => {
@@ -169,6 +194,8 @@ async function begin(
   const stop = once(async () => {
     lifetime.stop();
     await service.close(isReplaced);
+    await page.close();
+    overviews.close();
     await working?.stop();
     await opened?.cluster.close();
     await closeServer(server);
@@ -281,6 +308,7 @@ interface WorkerPorts {
 /** Begins to work for runs of other machines. */
 async function workForOthers(
   { cluster }: { cluster: Cluster },
+  leaving: Leaving,
   { settings, tools, ...ports }: WorkerPorts,
 ): Promise<{ worker: Worker; stop: () => Promise<void> }> {
   const { store } = tools;
@@ -291,7 +319,7 @@ async function workForOthers(
   const outputs = openHeldOutputs(join(settings.dataDirectory, 'outputs'), ports.kernels);
   const own = { network, sign, origins, outputs, disk: store, memoryBytes: settings.ramBytes };
   const worker = new Worker({ ...ports, ...tools, ...own });
-  const works = new Works(network, ports.clock, worker.methods);
+  const works = new Works(network, ports.clock, leaving.guard(worker.methods));
   const stopWorker = await worker.start();
   return { worker, stop: () => works.stop().then(stopWorker) };
 }

@@ -13,7 +13,7 @@ import { exitCodes, FaultError } from '../proto/fault.ts';
 import type { CleanReport, CleanRequest } from '../proto/held-data.ts';
 import type { InspectReport } from '../proto/inspect.ts';
 import type { HubAccess, RunRequest } from '../proto/requests.ts';
-import { placeOf, type RunRecord } from '../proto/run-record.ts';
+import { isTrial, placeOf, RUNS_FOLDER, type RunRecord } from '../proto/run-record.ts';
 import { messageOf } from './adapters/api/api-faults.ts';
 import type { LocalRecipes } from './adapters/api/recipe-api.ts';
 import { loadIdentity } from './adapters/disk/cluster-store.ts';
@@ -25,6 +25,7 @@ import { type LogFile, wordsOf } from './adapters/disk/log-file.ts';
 import { openOutputDirectory, outputRoom } from './adapters/disk/output-files.ts';
 import { openRebuildFolder } from './adapters/disk/rebuild-folder.ts';
 import { openReleaseFolder } from './adapters/disk/release-folder.ts';
+import { readStory } from './adapters/disk/run-records.ts';
 import { openSource, openSourceFile } from './adapters/disk/source-directory.ts';
 import { openPublishTarget } from './adapters/hub/hub-publish.ts';
 import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
@@ -34,6 +35,7 @@ import { openTextTokenizer } from './adapters/text/text-tokenizer.ts';
 import { parseToml } from './adapters/text/toml.ts';
 import type { Sha256 } from './core/ids/unit-id.ts';
 import { publicKeyOf } from './core/membership/peer-id.ts';
+import { Watches } from './overview/watches.ts';
 import type { Clock, LocalService, Log, Network } from './ports.ts';
 import type { RunRecords } from './queue-port.ts';
 import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
@@ -74,6 +76,7 @@ interface ServicePeers {
 export class Service implements LocalService {
   readonly recipes: LocalRecipes;
   readonly runs: RunQueue;
+  readonly watches: Watches;
   readonly #settings: Settings;
   readonly #kernels: Addon;
   readonly #log: LogFile;
@@ -150,7 +153,25 @@ export class Service implements LocalService {
       selfTests: settings.selfTests,
     };
     this.recipes = recipesOf(this.#ports);
+    this.watches = this.#openWatches();
     this.runs = this.#openQueue(options);
+  }
+
+  get runsDirectory(): string {
+    return join(this.#settings.dataDirectory, RUNS_FOLDER);
+  }
+
+  #openWatches(): Watches {
+    const { clock, offer, network } = this.#ports;
+    const others = (): number[] =>
+      network()
+        ?.peers()
+        .map(({ hello }) => hello.bytesPerSecond) ?? [];
+    return new Watches({
+      clock,
+      speed: () => others().reduce((sum, speed) => sum + speed, offer.bytesPerSecond),
+      readStory: (run) => readStory(this.runsDirectory, run),
+    });
   }
 
   #openQueue({ records, log }: ServiceOptions): RunQueue {
@@ -174,9 +195,10 @@ export class Service implements LocalService {
     drain: AbortSignal,
   ): Promise<void> {
     const costs = new Costs(this.#ports, () => this.#kernels.spent());
+    const watch = this.watches.begin(run, request, () => costs.now(), report);
     const note = (event: RunEvent): void => {
       if (event.type === 'notice') this.#log.write('warn', event.text, { run });
-      report(costs.complete(event));
+      watch.tell(costs.complete(event));
     };
     const startMs = performance.now();
     if ('hub' in request) this.#log.hide(request.hub?.token);
@@ -186,7 +208,7 @@ export class Service implements LocalService {
       report({ type: 'notice', text: `the log cannot be written: ${loss}` });
     }
     try {
-      await startRun(request, { ...this.#ports, ...costs.ports }, note, drain);
+      await startRun(request, { ...this.#ports, ...costs.ports, watch }, note, drain);
       const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
       this.#log.write('info', `${request.kind} is done after ${seconds} s`, { run });
     } catch (error) {
@@ -194,6 +216,8 @@ export class Service implements LocalService {
       const level = isWanted ? 'info' : 'error';
       this.#log.write(level, `${request.kind} has ended: ${wordsOf(error)}`, { run });
       throw error;
+    } finally {
+      this.watches.end(run, !isTrial(request));
     }
   }
 
@@ -235,16 +259,20 @@ export class Service implements LocalService {
       manner: this.#settings.manner,
       helps: joinHelps(this.#helps()),
       eventLoopDelayMs: Math.max(0, eventLoopDelayMs),
-      runs: this.runs.records.map(({ run, request, state, progress }) => ({
-        run,
-        kind: request.kind,
-        source: placeOf(request),
-        stage: state === 'waits' ? 'waits' : 'plan',
-        bytesDone: 0,
-        bytesTotal: 0,
-        ...progress,
-      })),
+      runs: this.liveRuns(),
     };
+  }
+
+  liveRuns(): Status['runs'] {
+    return this.runs.records.map(({ run, request, state, progress }) => ({
+      run,
+      kind: request.kind,
+      source: placeOf(request),
+      stage: state === 'waits' ? 'waits' : 'plan',
+      bytesDone: 0,
+      bytesTotal: 0,
+      ...progress,
+    }));
   }
 
   /**

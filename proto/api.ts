@@ -187,6 +187,8 @@ export type RunEvent =
         readonly bytesDone: number;
         /** Tensors in another type, because their rows do not fit the blocks of the wanted one. */
         readonly fallbacks: number;
+        /** The smallest usual memory in which llama.cpp runs it (docs/choose.md). */
+        readonly fitsGb?: number;
       })[];
       readonly isa: string;
       readonly threads: number;
@@ -209,8 +211,10 @@ export type RunEvent =
       readonly bytesDone: number;
       readonly bytesTotal: number;
       readonly bytesPerSecond: number;
-      /** Undefined until there is enough to estimate it. */
+      /** For the whole run; undefined while that is unknown. */
       readonly secondsLeft?: number;
+      /** For this stage alone, only while the other is unknown. */
+      readonly stageSecondsLeft?: number;
     }
   /** The texts of a measurement. */
   | {

@@ -29,6 +29,8 @@ export const whichRequest = z.strictObject({ which: text });
 export const leaveRequest = z.strictObject({
   /** Whether the cluster owner ends the cluster for all its members. */
   end: z.boolean(),
+  /** Whether the machine first finishes the tasks that it has. */
+  afterTask: z.boolean().optional(),
 });
 
 export type InviteRequest = z.infer<typeof inviteRequest>;

@@ -15,6 +15,7 @@ import { fileURLToPath } from 'node:url';
 import { readSelfTests } from '../kernels/self-tests.mjs';
 import { copyNativeParts, nativeParts, thisPlatform } from './native-parts.mjs';
 import { readNotice } from './notice.mjs';
+import { bundlePage } from './page.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const NODE_MIN = [20, 20];
@@ -109,6 +110,7 @@ export async function bundle(
   const { generateProto } = await import('./generate-proto.mjs');
   generateProto();
   const { build } = await import('esbuild');
+  const page = await bundlePage(root);
   const { metafile } = await build({
     absWorkingDir: root,
     entryPoints: { cli: 'cli/main.ts', daemon: 'daemon/main.ts', doctor: 'daemon/doctor/main.ts' },
@@ -127,6 +129,7 @@ export async function bundle(
     plugins: [nativeParts],
     define: {
       QUANTD_BUILD: JSON.stringify(buildOfCheckout()),
+      QUANTD_PAGE: JSON.stringify(page.files),
       QUANTD_SELF_TESTS: JSON.stringify(readSelfTests()),
     },
     // Packages of the older module kind call `require` for what Node brings along.
@@ -134,7 +137,10 @@ export async function bundle(
       js: "import { createRequire as quantdRequire } from 'node:module'; const require = quantdRequire(import.meta.url);",
     },
   });
-  writeFileSync(`${into}/NOTICE`, readNotice(root, Object.keys(metafile.inputs)));
+  writeFileSync(
+    `${into}/NOTICE`,
+    readNotice(root, [...Object.keys(metafile.inputs), ...page.inputs]),
+  );
   removeOldChunks(`${into}/chunks`);
   copyNativeParts(root, into, platforms);
   cpSync(`${root}/daemon/texts`, `${into}/texts`, { recursive: true });

@@ -15,6 +15,7 @@ await part('set-up', () => setup({ dev: true, isas: 'all' }));
 await part('packages', () => {
   provide(['ip'], ['iproute2']);
   if (long) provide(['tmux', 'zsh', 'fish'], ['tmux', 'zsh', 'fish']);
+  if (long) provide(['chromium'], ['chromium', 'fonts-dejavu-core']);
   // A drive that knows no sockets.
   if (long) provide(['mount.exfat-fuse', 'mkfs.exfat'], ['exfat-fuse', 'exfatprogs']);
   if (long) provide(['debootstrap', 'nft'], ['debootstrap', 'nftables']);

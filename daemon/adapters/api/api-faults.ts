@@ -23,6 +23,12 @@ export const apiFaults = {
     what: 'the data directory is on a drive without sockets, which commands need to reach the daemon',
     hint: 'choose one on a disk of this machine: --data DIR, or QUANTD_DATA',
   },
+  noPagePort: {
+    code: 'QD-7005',
+    exit: exitCodes.environment,
+    what: 'the page cannot be served at this port',
+    hint: 'without --port, quantd dashboard takes a free one',
+  },
   withoutCluster: {
     code: 'QD-8271',
     exit: exitCodes.environment,

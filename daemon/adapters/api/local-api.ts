@@ -3,7 +3,7 @@
  *
  *   socket in the data directory ──▶ proto/api.ts requests ──▶ LocalService (ports.ts)
  *
- * Other users cannot open the socket's directory, and there is no other way in.
+ * Other users cannot open the socket's directory, and the only other way in is the page (page-server.ts).
  */
 
 import { chmod, rm } from 'node:fs/promises';
@@ -31,6 +31,8 @@ import { systemWords } from '../../../proto/system-faults.ts';
 import type { LocalService, Log } from '../../ports.ts';
 import type { LocalRuns, Submitted } from '../../queue-port.ts';
 import { apiFaults, messageOf, parseBody } from './api-faults.ts';
+import { type LocalOverviews, overviewRoutes } from './overview-api.ts';
+import type { PageServer } from './page-server.ts';
 import { type LocalRecipes, recipeRoutes } from './recipe-api.ts';
 
 // Above a request whose lists are all as long as allowed.
@@ -39,6 +41,8 @@ const BODY_BYTES_MAX = 2 * 1024 * 1024;
 interface ApiParts {
   /** Undefined if the daemon belongs to no network. */
   readonly cluster: LocalCluster | undefined;
+  readonly overviews: LocalOverviews;
+  readonly page: PageServer;
   readonly log: Log;
   /** Called before each request, and again while its answer takes long. */
   readonly onRequest: () => Promise<void>;
@@ -50,7 +54,7 @@ interface ApiParts {
 export async function serveLocalApi(
   path: string,
   service: LocalService & { readonly recipes: LocalRecipes; readonly runs: LocalRuns },
-  { cluster, log, onRequest, end }: ApiParts,
+  { cluster, overviews, page, log, onRequest, end }: ApiParts,
 ): Promise<Server> {
   const { runs } = service;
   const app = new Hono();
@@ -97,8 +101,14 @@ export async function serveLocalApi(
   app.route('/v1/recipes', recipeRoutes(service.recipes));
   const ofOthers = cleanRequest.parse({ forOthers: true });
   const free = async (): Promise<CleanReport['freed']> => (await service.clean(ofOthers)).freed;
-  app.route('/v1/cluster', clusterRoutes(cluster, free));
+  app.route('/v1/cluster', clusterRoutes(cluster, overviews, free));
+  app.route('/v1', overviewRoutes(overviews, page));
+  const server = await listen(app, path);
+  await page.begin((...asked) => app.request(...asked));
+  return server;
+}
 
+async function listen(app: Hono, path: string): Promise<Server> {
   await rm(path, { force: true });
   const server = createAdaptorServer({ fetch: app.fetch }) as Server;
   await new Promise<void>((resolve, reject) => {
@@ -163,6 +173,7 @@ function streamRun(
 /** Routes below /v1/cluster; without a cluster each answers with a fault. */
 function clusterRoutes(
   cluster: LocalCluster | undefined,
+  overviews: LocalOverviews,
   free: () => Promise<Left['freed']>,
 ): Hono {
   const app = new Hono();
@@ -192,6 +203,9 @@ function clusterRoutes(
   post('/resume', resumeRequest, (held, { at }) => held.resume(at));
   post('/nearby', nearbyRequest, (held, { words }) => held.waitNearby(words));
   post('/approve', whichRequest, (held, { which }) => held.approve(which));
-  post('/leave', leaveRequest, (held, { end }) => held.leave(end, free));
+  post('/leave', leaveRequest, (held, { end, afterTask }) => {
+    const leave = (): Promise<Left> => held.leave(end, free);
+    return afterTask === true ? overviews.afterTasks(leave) : leave();
+  });
   return app;
 }

@@ -9,6 +9,7 @@ import {
   hasEnded,
   LAST_RUN_FILE,
   parseRecord,
+  type RunRecord,
   recordFileName,
   recordNumbers,
   storyFileName,
@@ -40,6 +41,20 @@ export async function openRunRecords(directory: string): Promise<RunRecords> {
     spend: (run) => write(LAST_RUN_FILE, `${run}\n`),
     tell: (run, events) => write(storyFileName(run), linesOf(events)),
   };
+}
+
+/** The records with the highest numbers, ascending. */
+export async function readLatestRecords(directory: string, most: number): Promise<RunRecord[]> {
+  const files = openDurableFiles(directory);
+  const numbers = recordNumbers(await files.list()).slice(-most);
+  const texts = await Promise.all(numbers.map((run) => readText(files, recordFileName(run))));
+  return texts.flatMap((text) => parseRecord(text) ?? []);
+}
+
+/** The events of a run that has ended; none if the daemon was killed. */
+export async function readStory(directory: string, run: number): Promise<RunEvent[]> {
+  const text = await readText(openDurableFiles(directory), storyFileName(run));
+  return text.split('\n').flatMap((line) => (line === '' ? [] : (JSON.parse(line) as RunEvent)));
 }
 
 function linesOf(events: readonly RunEvent[]): string {

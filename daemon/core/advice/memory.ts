@@ -12,6 +12,11 @@ import type { Model } from '../models/family.ts';
 /** Tokens of context with which a file must fit, unless the user says otherwise. */
 export const FITS_CONTEXT = 8192;
 
+// Memory is sold in these sizes, and its gigabytes are binary.
+export const MACHINES_GB = [
+  1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 192, 256, 384, 512, 1024,
+];
+
 // Keys and values are binary16 unless a user asks for less.
 const ELEMENT_BYTES = 2;
 // llama.cpp computes so many tokens at once, and allocates its cache in steps of 256 positions.
@@ -26,6 +31,12 @@ export type Sized = Pick<Model, 'general' | 'parameters' | 'tensors'> & {
 
 export function memoryBytes(model: Sized, fileBytes: number, context: number): number {
   return fileBytes + cacheBytes(model, context) + bufferBytes(model, context) + PROGRAM_BYTES;
+}
+
+/** The smallest usual memory that runs the file, as the model card counts it. */
+export function fitsGb(model: Sized, fileBytes: number): number | undefined {
+  const bytes = memoryBytes(model, fileBytes, contextOf(model, FITS_CONTEXT));
+  return MACHINES_GB.find((size) => bytes <= size * 1024 ** 3);
 }
 
 /** `wanted`, or the longest context that the model was trained for if that is shorter. */

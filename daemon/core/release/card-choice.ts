@@ -7,7 +7,7 @@
 import type { Figure } from '../../../proto/score.ts';
 import { markdownText } from '../../../proto/written-text.ts';
 import { bestWithin, IQ_OR_K, verdictOf } from '../advice/choice.ts';
-import { contextOf, FITS_CONTEXT, memoryBytes, type Sized } from '../advice/memory.ts';
+import { contextOf, FITS_CONTEXT, MACHINES_GB, memoryBytes, type Sized } from '../advice/memory.ts';
 import { typeAdvice } from '../advice/type-advice.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
@@ -15,8 +15,6 @@ import { PICTURE_FILE, pictureOf } from './card-picture.ts';
 import type { CardRow } from './card-rows.ts';
 
 const CONTEXTS = [4096, 32_768];
-// Memory is sold in these sizes, and its gigabytes are binary.
-const MACHINES_GB = [1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 192, 256, 384, 512, 1024];
 
 export function choiceSection(rows: readonly CardRow[], model: Sized): string {
   const context = contextOf(model, FITS_CONTEXT);

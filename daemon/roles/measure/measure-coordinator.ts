@@ -28,9 +28,11 @@ import { introduce } from '../shared/introduce.ts';
 import { type Machine, Machines, type Share } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { TaskGroup } from '../shared/task-group.ts';
+import type { Watched } from '../shared/watch.ts';
 import { layerCosts } from './layer-costs.ts';
 import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
+import { measureSight } from './measure-sight.ts';
 import { type OwnStage, openOwnStage } from './own-stage.ts';
 import type { MeasurePorts, MeasureTelling, Measuring } from './prepare-measure.ts';
 import { stateBytes } from './stage-io.ts';
@@ -55,7 +57,7 @@ interface Given {
 
 export class MeasureCoordinator {
   readonly #of: Measuring;
-  readonly #ports: MeasurePorts;
+  readonly #ports: MeasurePorts & Watched;
   readonly #telling: MeasureTelling;
   readonly #measurement: Measurement;
   readonly #blobs: ReturnType<typeof measureBlobs> | undefined;
@@ -132,6 +134,7 @@ export class MeasureCoordinator {
       this.#telling.progress.addEarlier(this.#groups[sums.group] ?? 0);
     }
     this.machines.start();
+    this.#ports.watch?.show(measureSight(this.#measurement, this.machines));
     await this.#untilFinished();
   }
 
@@ -154,6 +157,7 @@ export class MeasureCoordinator {
 
   /** Ends what runs: begun-groups.ts knows how far it was. @param isSealed as Machines.stop */
   async close(isSealed: boolean | undefined): Promise<void> {
+    this.#ports.watch?.show(undefined);
     this.stop.abort();
     this.machines.stop(isSealed);
     await this.#busy.ended();

@@ -86,3 +86,10 @@ export interface OutputAssembler {
   /** The user stops the run: it fails at once if the output's machine is offline. */
   drain?(): void;
 }
+
+/** The bytes of its extents that are durable. */
+export function storedBytes(assembler: OutputAssembler | undefined): number {
+  if (assembler === undefined) return 0;
+  const { extents } = assembler.output;
+  return assembler.storedExtents().reduce((sum, extent) => sum + (extents[extent]?.bytes ?? 0), 0);
+}

@@ -9,6 +9,7 @@ import type { FragmentDigests } from '../proof/fragment-digests.ts';
 import type { SourceProof } from '../proof/source-proof.ts';
 import type { Offer, PlannedShare } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
+import type { Watched } from '../shared/watch.ts';
 import type { RepeatWishes } from './repeats.ts';
 import type { TaskMaker } from './task-maker.ts';
 
@@ -17,7 +18,7 @@ export interface OwnWork {
   readonly made: readonly MadeUnit[];
 }
 
-export interface CoordinatorParts {
+export interface CoordinatorParts extends Watched {
   readonly plan: Plan;
   readonly source: Pick<Source, 'read'>;
   readonly offer: Offer;

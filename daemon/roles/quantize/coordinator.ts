@@ -29,6 +29,7 @@ import { Machines, partOf, type Share } from '../shared/machines.ts';
 import { LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
 import { TaskGroup } from '../shared/task-group.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
+import { QuantizeSight } from './quantize-sight.ts';
 import { Repeats } from './repeats.ts';
 import { type Made, Results } from './results.ts';
 
@@ -47,6 +48,7 @@ export class Coordinator {
   readonly #parts: CoordinatorParts;
   readonly #schedule: Schedule;
   readonly #machines: Machines<Lease, typeof COUNTS>;
+  readonly #sight: QuantizeSight;
   readonly #leases: TaskLeases;
   readonly #results: Results;
   readonly #repeats: Repeats | undefined;
@@ -86,6 +88,7 @@ export class Coordinator {
       onLeft: (peer) => this.#feed({ kind: 'peer-left', peer }),
       onNotice,
     });
+    this.#sight = new QuantizeSight(parts, this.#schedule, this.#machines);
     if (cluster === undefined || repeats === undefined) return;
     this.#repeats = new Repeats({
       ...parts,
@@ -103,7 +106,7 @@ export class Coordinator {
    * and kept, and the run throws the fault `interrupted`.
    */
   async run(drain: AbortSignal): Promise<void> {
-    const { plan, assemblers, progress, proof, clock } = this.#parts;
+    const { plan, assemblers, progress, proof, clock, watch } = this.#parts;
     const isSealed = (): boolean => assemblers.every((assembler) => assembler.isSealed);
     const onDrain = (): void => this.#feed({ kind: 'drain' });
     drain.addEventListener('abort', onDrain, { once: true });
@@ -118,6 +121,7 @@ export class Coordinator {
       progress.begin('quantize', this.#bytesToMake());
       proof?.chains.start((error) => this.#stop.abort(error));
       this.#join();
+      watch?.show(this.#sight);
       if (drain.aborted) onDrain();
       await this.#ended.promise.catch(() => undefined);
       proof?.chains.stop(new FaultError(runFaults.interrupted));
@@ -126,6 +130,7 @@ export class Coordinator {
       await this.#commitWhereDue().catch((error: unknown) => this.#stop.abort(error));
       this.#stop.signal.throwIfAborted();
     } finally {
+      watch?.show(undefined);
       stopTicking();
       drain.removeEventListener('abort', onDrain);
       this.#machines.stop(isSealed() || proof?.chains.isWorthless === true);
@@ -199,7 +204,9 @@ export class Coordinator {
 
   #feed(event: ScheduleEvent): void {
     if (this.#stop.signal.aborted) return;
-    for (const effect of this.#schedule.step(event, this.#parts.clock.now())) {
+    const effects = this.#schedule.step(event, this.#parts.clock.now());
+    this.#sight.note(event);
+    for (const effect of effects) {
       if (effect.kind === 'lease') this.#busy.add(this.#lease(effect));
       else if (effect.kind === 'release') this.#calls.get(`${effect.peer} ${effect.task}`)?.abort();
       else if (effect.kind === 'seal') this.#busy.add(this.#seal(effect.output));

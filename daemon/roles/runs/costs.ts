@@ -51,13 +51,13 @@ export class Costs {
 
   #begin(name: Stage): void {
     this.#end();
-    this.#stage = { name, before: this.#now() };
+    this.#stage = { name, before: this.now() };
   }
 
   #end(): void {
     if (this.#stage === undefined) return;
     const { name, before } = this.#stage;
-    const now = this.#now();
+    const now = this.now();
     this.#stages.push({
       stage: name,
       seconds: now.seconds - before.seconds,
@@ -71,7 +71,8 @@ export class Costs {
     this.#stage = undefined;
   }
 
-  #now(): Omit<StageCosts, 'stage'> {
+  /** Of the whole run so far; the seconds of threads are those of all runs. */
+  now(): Omit<StageCosts, 'stage'> {
     const { compute, hash, digest, wait } = this.#spent();
     return {
       seconds: this.#clock.now() / 1000,
@@ -107,7 +108,7 @@ export class Costs {
 }
 
 /** The same port, with these methods around its own; everything else stays as it is. */
-function within<Port extends object>(port: Port, around: Partial<Port>): Port {
+export function within<Port extends object>(port: Port, around: Partial<Port>): Port {
   return new Proxy(port, {
     get: (_, key) => {
       const found: unknown = Reflect.get(Object.hasOwn(around, key) ? around : port, key);
@@ -117,7 +118,7 @@ function within<Port extends object>(port: Port, around: Partial<Port>): Port {
 }
 
 /** Counts the seconds during which at least one operation was active. */
-class Busy {
+export class Busy {
   readonly #clock: Clock;
   #count = 0;
   #sinceMs = 0;

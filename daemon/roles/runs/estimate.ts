@@ -14,7 +14,12 @@ import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { estimateRun } from '../../core/estimate/estimate-run.ts';
 import { scratchBytesMost } from '../../core/estimate/layer-memory.ts';
-import type { EstimateOffer, MeasuringWork, QuantizeCosts } from '../../core/estimate/request.ts';
+import type {
+  EstimateOffer,
+  EstimateRequest,
+  MeasuringWork,
+  QuantizeCosts,
+} from '../../core/estimate/request.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import type { Forward, Weight } from '../../core/models/forward.ts';
@@ -43,6 +48,10 @@ export interface EstimatedRun extends PlannedRun {
 }
 
 export async function estimate(run: EstimatedRun): Promise<RunEvent> {
+  return { type: 'estimate', ...estimateRun(await estimateRequest(run)) };
+}
+
+export async function estimateRequest(run: EstimatedRun): Promise<EstimateRequest> {
   const { plan, outputs, described, place, source, ports } = run;
   const { kernels } = ports;
   const clock = busyClock(ports, 'kernels');
@@ -55,7 +64,7 @@ export async function estimate(run: EstimatedRun): Promise<RunEvent> {
   const isFetchedApart = downloadBytes > 0 && !run.request.keepSource && peers.length > 1;
   const room = await ports.roomOf(place, filesOf(outputs));
   const data = isFetchedApart ? undefined : await ports.roomOf(ports.dataDirectory, []);
-  const request = {
+  return {
     plan,
     names: outputs.map(({ name }) => name),
     peers,
@@ -72,7 +81,6 @@ export async function estimate(run: EstimatedRun): Promise<RunEvent> {
     isSpread: isLeft(run),
     room: room && { ...room, otherBytes: data?.disk === room.disk ? downloadBytes : 0 },
   };
-  return { type: 'estimate', ...estimateRun(request) };
 }
 
 /** The kernels for measuring have threads of their own, whose time only the process counts. */

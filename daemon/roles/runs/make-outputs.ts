@@ -6,6 +6,7 @@
 
 import type { OutputSummary, PeerWork, RunEvent } from '../../../proto/api.ts';
 import type { LeftRecord } from '../../../proto/left-record.ts';
+import { fitsGb } from '../../core/advice/memory.ts';
 import { hex, runId } from '../../core/ids/unit-id.ts';
 import { elementsOf } from '../../core/models/size-label.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
@@ -15,7 +16,7 @@ import type { Measured } from '../measure/measure.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
 import { openAssemblers, type TakingOver } from '../outputs/open-assemblers.ts';
-import type { OutputAssembler } from '../outputs/output-assembler.ts';
+import { type OutputAssembler, storedBytes } from '../outputs/output-assembler.ts';
 import { PlacementRecord, placedBefore } from '../outputs/placement-record.ts';
 import { provideSource } from '../proof/open-proof.ts';
 import { Coordinator, type CoordinatorParts } from '../quantize/coordinator.ts';
@@ -69,6 +70,7 @@ export async function makeOutputs(making: Making): Promise<Made> {
       assemblers,
       outputBytes,
       progress,
+      watch: ports.watch,
       proof,
       clock: ports.clock,
       cluster: network && { network, run, isSigned: ports.isSigned },
@@ -197,6 +199,9 @@ export function planEvent(
   const { model, name, called } = described;
   const { kernels, offer } = ports;
   const elements = model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0);
+  // The parts of a split output are loaded together.
+  const bytesOf = (type: string): number =>
+    outputs.reduce((sum, one) => sum + (one.name === type ? one.layout.fileBytes : 0), 0);
   return {
     type: 'plan',
     model: name,
@@ -209,17 +214,12 @@ export function planEvent(
     units: plan.tasks.reduce((sum, { extents }) => sum + extents.length, 0),
     outputs: outputs.map((output, index) => ({
       ...summary(output),
-      bytesDone: bytesDone(assemblers[index]),
+      bytesDone: storedBytes(assemblers[index]),
+      fitsGb: fitsGb(model, bytesOf(output.name)),
       fallbacks: output.fallbacks,
     })),
     isa: kernels.info.isa,
     // Without an offer this machine still hashes, but has no worker threads.
     threads: offer.bytesPerSecond > 0 ? kernels.info.threads : 0,
   };
-}
-
-function bytesDone(assembler: OutputAssembler | undefined): number {
-  if (assembler === undefined) return 0;
-  const { extents } = assembler.output;
-  return assembler.storedExtents().reduce((sum, extent) => sum + (extents[extent]?.bytes ?? 0), 0);
 }

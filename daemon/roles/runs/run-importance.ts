@@ -18,6 +18,7 @@ import { measureSource, unmeasuredMatrix } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
 import { checkFirst, demandRoom, isSearched, measuringParts, searchParts } from './check-first.ts';
 import type { EstimatedRun } from './estimate.ts';
+import { forecast } from './forecast.ts';
 import type { Run, RunPorts } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 
@@ -58,10 +59,13 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   const into = { directory: place, file, format: 'gguf', overwrite } as const;
   // The outputs as they will be; only the numbers of their importance are still unknown.
   const blank = unmeasuredMatrix(described, calibration, NO_TEXT);
-  const parts = await checkWith(run, await use(blank, request, described, ports));
+  const unmeasured = await use(blank, request, described, ports);
+  const parts = await checkWith(run, unmeasured);
   const onBegin = async (measurement: BeginningMeasurement): Promise<void> => {
     await checkImatrixPlace(into, measurement.calibration, ports);
     demandRoom([...parts, ...(await measuringParts(place, measurement, ports))]);
+    const chunks = measurement.calibration.chunks.length;
+    await forecast(run, unmeasured, { request: calibration, chunks });
   };
   const fileDigests = await run.digests();
   if (!goesOn) await fetchSource(source, described, progress, drain);

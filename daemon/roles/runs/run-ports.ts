@@ -27,6 +27,7 @@ import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { RepeatWishes } from '../quantize/repeats.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
+import type { Watched } from '../shared/watch.ts';
 
 /** Receives the events of a run, and can end it. */
 export interface Telling {
@@ -45,6 +46,7 @@ export interface SourceOptions {
 
 export interface RunPorts
   extends MeasureTools,
+    Watched,
     Pick<CalibrationPorts, 'openTokenizer' | 'openTemplate' | 'textDirectory'>,
     Pick<RecipePorts, 'parseToml'>,
     DescribePorts {

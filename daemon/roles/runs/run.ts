@@ -32,6 +32,7 @@ import { once } from '../shared/once.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { checkFirst, filesOf } from './check-first.ts';
 import { estimate } from './estimate.ts';
+import { forecast } from './forecast.ts';
 import { makeImatrix } from './make-imatrix.ts';
 import { type Made, makeOutputs, planEvent } from './make-outputs.ts';
 import { adviseMatrix } from './matrix-advice.ts';
@@ -82,6 +83,7 @@ export async function run(
 
     const { importance, measured, calibration } = await importanceOf(opened);
     chains = measured?.chains;
+    if (!isDryRun(request)) await forecast(opened, importance);
 
     // A release has one recipe for all its outputs.
     const mixes = await searchMixes(opened, importance, hooks.finish === undefined);

@@ -9,9 +9,16 @@
 import { assert } from '../../../proto/assert.ts';
 import { RefusedError } from '../../../proto/peer-faults.ts';
 import type { PeerId, Request, RunId } from '../../../proto/peer-messages.ts';
+import type { Doing } from '../../core/overview/sight.ts';
 import type { BlobProvider, CallOptions, ConnectedPeer, Network, Work } from '../../ports.ts';
 import { faultOf } from './faults.ts';
 import { isWorking, LOCAL_PEER } from './offers.ts';
+
+interface OpenCall<Asked> {
+  readonly request: Asked;
+  /** Whether only its results are still needed. */
+  isAnswered: boolean;
+}
 
 /** A machine for as long as one link lasts. */
 export interface Machine<Asked extends Request> {
@@ -20,6 +27,7 @@ export interface Machine<Asked extends Request> {
   readonly connected?: ConnectedPeer;
   /** Aborted when it has left the run, or the run is over. */
   readonly gone: AbortSignal;
+  readonly calls: ReadonlySet<OpenCall<Asked>>;
   call(request: Asked, options: CallOptions<Asked> & { signal: AbortSignal }): Promise<unknown>;
   /** Sends the changes that were made to the request of an open call. */
   amend(request: Asked): void;
@@ -54,6 +62,8 @@ export class Machines<Asked extends Request, Counts> {
   readonly #here = new Map<PeerId, Machine<Asked> & { readonly leave: AbortController }>();
   readonly #shares = new Map<PeerId, Share & Counts>();
   readonly #notices = new Map<string, string>();
+  /** Why a machine has refused, until it answers a call. */
+  readonly #refusals = new Map<PeerId, string>();
   #stops: (() => void)[] = [];
   /** Machines that get no more work in this run. */
   readonly expelled = new Set<PeerId>();
@@ -141,6 +151,18 @@ export class Machines<Asked extends Request, Counts> {
     return share;
   }
 
+  /** What each machine does. @param ofStage knows it, unless a machine has refused or is expelled */
+  doings(ofStage: (peer: PeerId, calls: readonly OpenCall<Asked>[]) => Doing): Map<PeerId, Doing> {
+    const doings = new Map<PeerId, Doing>();
+    for (const { peer, calls } of this.#here.values()) {
+      const refusal = calls.size === 0 ? this.#refusals.get(peer) : undefined;
+      doings.set(peer, refusal === undefined ? ofStage(peer, [...calls]) : { waitsFor: refusal });
+    }
+    for (const peer of this.expelled)
+      doings.set(peer, { waitsFor: 'has made wrong blocks, and gets no more work of this run' });
+    return doings;
+  }
+
   /** The shares of the other machines. */
   shares(): (Share & Counts)[] {
     return [...this.#shares.values()].slice(1).map((share) => ({ ...share }));
@@ -153,6 +175,7 @@ export class Machines<Asked extends Request, Counts> {
   refused(peer: PeerId, what: string, error: unknown): void {
     if (!(error instanceof RefusedError)) throw error;
     if (error.fault?.code.startsWith('QD-52')) throw faultOf(error.fault);
+    this.#refusals.set(peer, `${what}: ${error.message}`);
     if (this.#notices.get(`${peer} ${what}`) !== error.message)
       this.#notice(peer, what, error.message);
   }
@@ -168,10 +191,25 @@ export class Machines<Asked extends Request, Counts> {
     this.#parts.onNotice(`${this.share(peer).name} ${what}: ${why}`);
   }
 
-  #add(name: string, joining: Omit<Machine<Asked>, 'gone'>): Machine<Asked> {
+  #add(name: string, joining: Omit<Machine<Asked>, 'gone' | 'calls'>): Machine<Asked> {
     const { peer } = joining;
     const leave = new AbortController();
-    const machine = { ...joining, leave, gone: leave.signal };
+    const calls = new Set<OpenCall<Asked>>();
+    const call: Machine<Asked>['call'] = (request, options) => {
+      const open = { request, isAnswered: false };
+      calls.add(open);
+      const use: typeof options.use = (answer) => {
+        open.isAnswered = true;
+        this.#refusals.delete(peer);
+        return options.use?.(answer);
+      };
+      const called = joining.call(request, { ...options, use });
+      const close = (): boolean => calls.delete(open);
+      called.then(close, close);
+      return called;
+    };
+    const machine = { ...joining, call, calls, leave, gone: leave.signal };
+    this.#refusals.delete(peer);
     const share = { peer, name, leases: 0, sourceBytes: 0, ...this.#parts.counts };
     this.#shares.set(peer, this.#shares.get(peer) ?? share);
     this.#here.set(peer, machine);

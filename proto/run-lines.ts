@@ -4,10 +4,10 @@
  *   records, runs of the daemon ──▶ linesOf ──▶ a RunLine each
  */
 
-import type { Status } from '../proto/api.ts';
-import type { FaultMessage } from '../proto/fault.ts';
-import type { RunRequest } from '../proto/requests.ts';
-import { isAhead, placeOf, type RunProgress, type RunRecord } from '../proto/run-record.ts';
+import type { Status } from './api.ts';
+import type { FaultMessage } from './fault.ts';
+import type { RunRequest } from './requests.ts';
+import { isAhead, placeOf, type RunProgress, type RunRecord } from './run-record.ts';
 
 /** `cut off`: the daemon was killed, and the next one continues the run. */
 type Standing = RunRecord['state'] | 'cut off';

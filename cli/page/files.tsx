@@ -1,0 +1,79 @@
+/** Files: the outputs of a run as they grow, and the map of the model's tensors. */
+
+import type { MapRow, OutputLine, RunView } from '../../proto/overview.ts';
+import { coverageText, fitsText, outputText, scoreText } from '../overview-view.ts';
+
+export function Files({ run }: { run: RunView }) {
+  const coverage = coverageText(run);
+  return (
+    <section aria-labelledby="files">
+      <h2 id="files">Files</h2>
+      <ul class="rows">
+        {run.outputs.map((output) => (
+          <File key={output.file} output={output} />
+        ))}
+      </ul>
+      {coverage && <p class="next quiet">Calibration: {coverage}</p>}
+    </section>
+  );
+}
+
+function File({ output }: { output: OutputLine }) {
+  const { file, state, bytes, bytesDone } = output;
+  return (
+    <li>
+      <div class="head">
+        <h3>{file}</h3>
+        <p class="quiet">{fitsText(output)}</p>
+      </div>
+      {state === 'grows' && <progress value={bytesDone} max={bytes} aria-label={file} />}
+      <p class={state === 'sealed' ? 'sealed' : 'quiet'}>{outputText(output)}</p>
+      {output.score && <p>{scoreText(output)}</p>}
+    </li>
+  );
+}
+
+const cellWords: Readonly<Record<string, string>> = { o: 'waiting', w: 'begun', '#': 'done' };
+
+export function Tensors({ rows }: { rows: readonly MapRow[] }) {
+  const all = rows.flatMap(({ cells }) => [...cells.replaceAll('.', '')]);
+  const count = (cell: string): number => all.filter((one) => one === cell).length;
+  const layers = Math.max(...rows.map(({ cells }) => cells.length));
+  return (
+    <section aria-labelledby="tensors">
+      <h2 id="tensors">Tensors</h2>
+      <div class="map" role="img" aria-label={`${count('#')} of ${all.length} tensors are done`}>
+        {rows.map((row) => (
+          <Row key={row.name} row={row} />
+        ))}
+        <span />
+        <div class="ends">
+          <span>layer 0</span>
+          <span>{layers - 1}</span>
+        </div>
+      </div>
+      <p class="key quiet">
+        {['#', 'w', 'o'].map((cell) => (
+          <span key={cell}>
+            <i class={cellWords[cell]} /> {count(cell)} {cellWords[cell]}
+          </span>
+        ))}
+      </p>
+    </section>
+  );
+}
+
+function Row({ row: { name, cells } }: { row: MapRow }) {
+  const titleOf = (cell: string, layer: number): string | undefined =>
+    cellWords[cell] && `${name}${cells.length > 1 ? `, layer ${layer}` : ''}: ${cellWords[cell]}`;
+  return (
+    <>
+      <span>{name}</span>
+      <div>
+        {[...cells].map((cell, layer) => (
+          <i key={layer} class={cellWords[cell]} title={titleOf(cell, layer)} />
+        ))}
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,71 @@
+/** Speed: a chart of how fast the present stage has been. */
+
+import { useEffect, useRef } from 'preact/hooks';
+import uPlot from 'uplot';
+import type { RunView } from '../../proto/overview.ts';
+import { countsSteps, stageWords } from '../../proto/stage-words.ts';
+import { bytesText, secondsText } from '../format.ts';
+
+const HEIGHT = 132;
+
+export function Speed({ speeds, stage }: { speeds: RunView['speeds']; stage: string }) {
+  const place = useRef<HTMLDivElement>(null);
+  const chart = useRef<uPlot>(null);
+  const isSteps = countsSteps(stage);
+  useEffect(() => {
+    const element = place.current;
+    if (element === null) return;
+    const made = new uPlot(optionsOf(element, isSteps), [[], []], element);
+    const sizes = new ResizeObserver(() =>
+      made.setSize({ width: element.clientWidth, height: HEIGHT }),
+    );
+    sizes.observe(element);
+    chart.current = made;
+    return () => {
+      sizes.disconnect();
+      made.destroy();
+    };
+  }, [isSteps]);
+  useEffect(() => {
+    chart.current?.setData([speeds.map(([at]) => at), speeds.map(([, speed]) => speed)]);
+  }, [speeds]);
+  const now = `${stageWords(stage)} at ${speedText(speeds.at(-1)?.[1] ?? 0, isSteps)}`;
+  return (
+    <figure>
+      <div ref={place} class="chart" aria-hidden="true" />
+      <figcaption>{now}</figcaption>
+    </figure>
+  );
+}
+
+function speedText(speed: number, isSteps: boolean): string {
+  return isSteps ? `${speed} steps/s` : `${bytesText(speed)}/s`;
+}
+
+function optionsOf(element: HTMLElement, isSteps: boolean): uPlot.Options {
+  // Asked for each drawing, since the theme may change.
+  const colour = (name: string) => () => getComputedStyle(element).getPropertyValue(name);
+  const axis = { stroke: colour('--quiet'), ticks: { show: false }, font: '12px system-ui' };
+  const binary = Array.from({ length: 40 }, (_, power) => 2 ** power);
+  const clock = [1, 2, 5, 10, 30, 60, 120, 300, 600, 1800, 3600, 7200, 21_600, 86_400];
+  return {
+    width: element.clientWidth,
+    height: HEIGHT,
+    padding: [8, 20, 0, 0],
+    cursor: { show: false },
+    legend: { show: false },
+    scales: { x: { time: false }, y: { range: (_, __, most) => [0, 1.1 * most || 1] } },
+    series: [{}, { stroke: colour('--go'), fill: colour('--go-pale'), points: { show: false } }],
+    axes: [
+      {
+        ...{ ...axis, grid: { show: false }, size: 22, space: 80, incrs: clock },
+        values: (_, all) => all.map((at) => secondsText(at).replace(/\.0| 00 [sm]$/, '')),
+      },
+      {
+        ...{ ...axis, grid: { stroke: colour('--line'), width: 1 }, size: 76, space: 28 },
+        ...(isSteps ? {} : { incrs: binary }),
+        values: (_, all) => all.map((speed) => speedText(speed, isSteps)),
+      },
+    ],
+  };
+}

@@ -1,0 +1,189 @@
+/**
+ * Page server: serves the page to a browser of this machine, once `quantd dashboard` has asked for it.
+ *
+ *   http://127.0.0.1:PORT/TOKEN/ ──▶ Host, Origin and token are checked ──▶ the page's files,
+ *                                    the overview each second, a few actions of the local API
+ *
+ * Every user of the machine can reach the port, and every site can make a browser call it. The token is in the
+ * path, not in a cookie, which a browser would send to all ports.
+ */
+
+import { randomBytes, timingSafeEqual } from 'node:crypto';
+import { readFile, rm, stat, writeFile } from 'node:fs/promises';
+import type { Server } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { createAdaptorServer } from '@hono/node-server';
+import { type Context, Hono } from 'hono';
+import { streamSSE } from 'hono/streaming';
+import * as z from 'zod';
+import { FaultError } from '../../../proto/fault.ts';
+import type { PageAddress } from '../../../proto/overview.ts';
+import { systemWords } from '../../../proto/system-faults.ts';
+import { apiFaults } from './api-faults.ts';
+
+/** By name; scripts/page.mjs makes them. */
+export type PageFiles = Readonly<Record<string, { readonly type: string; readonly text: string }>>;
+type Ask = (path: string, init?: RequestInit) => Response | Promise<Response>;
+
+const HOST = '127.0.0.1';
+const TOKEN_BYTES = 24;
+const STATE_MS = 1000;
+const PAGES_MAX = 16;
+// A browser has started by then, and so has a daemon that takes over.
+const SOON_MS = 60_000;
+/** In the data directory: the address of an open page, from a daemon that ends to the next one. */
+const HANDED_FILE = 'page';
+const handed = z.object({ port: z.number().int().min(1), token: z.string().regex(/^[\w-]{32}$/) });
+
+const HEADERS = {
+  'content-security-policy':
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+  'referrer-policy': 'same-origin',
+  'x-content-type-options': 'nosniff',
+  'cross-origin-resource-policy': 'same-origin',
+  'cross-origin-opener-policy': 'same-origin',
+  'cache-control': 'no-store',
+};
+const REFUSAL = 'This is not the address of the page. quantd dashboard prints it.\n';
+
+const newToken = (): string => randomBytes(TOKEN_BYTES).toString('base64url');
+
+export class PageServer {
+  readonly #files: PageFiles;
+  readonly #handedPath: string;
+  /** By port: a second one only if the user has named it. */
+  readonly #servers = new Map<number, Server>();
+  #ask: Ask = () => new Response(null, { status: 503 });
+  #token = newToken();
+  #once: { readonly token: string; readonly untilMs: number } | undefined;
+  /** The port of each open page. */
+  readonly #pages = new Set<{ readonly port: number }>();
+
+  constructor(dataDirectory: string, files: PageFiles) {
+    this.#files = files;
+    this.#handedPath = join(dataDirectory, HANDED_FILE);
+  }
+
+  /** Goes on serving a page that was open a moment ago. @param ask the local API */
+  async begin(ask: Ask): Promise<void> {
+    this.#ask = ask;
+    try {
+      const { mtimeMs } = await stat(this.#handedPath);
+      const text = await readFile(this.#handedPath, 'utf8');
+      await rm(this.#handedPath);
+      if (Date.now() - mtimeMs > SOON_MS) return;
+      const { port, token } = handed.parse(JSON.parse(text));
+      await this.#listen(port);
+      this.#token = token;
+    } catch {
+      // Usually there is none. Otherwise the page says how to get a new address.
+    }
+  }
+
+  /** @throws FaultError if the port is taken */
+  async open(wanted: number | undefined): Promise<PageAddress> {
+    const known = [...this.#servers.keys()].find((port) => port === (wanted ?? port));
+    const port = known ?? (await this.#listen(wanted ?? 0));
+    this.#once = { token: newToken(), untilMs: Date.now() + SOON_MS };
+    const at = (token: string): string => `http://${HOST}:${port}/${token}/`;
+    return { url: at(this.#token), once: at(this.#once.token) };
+  }
+
+  async close(): Promise<void> {
+    const [page] = this.#pages;
+    for (const server of this.#servers.values()) server.close().closeAllConnections();
+    if (page === undefined) return;
+    const text = JSON.stringify({ port: page.port, token: this.#token });
+    await writeFile(this.#handedPath, text, { mode: 0o600 }).catch(() => undefined);
+  }
+
+  #listen(wanted: number): Promise<number> {
+    const portOf = (): number => (server.address() as AddressInfo | null)?.port ?? 0;
+    const server = createAdaptorServer({ fetch: this.#routes(portOf).fetch }) as Server;
+    return new Promise((resolve, reject) => {
+      server.once('error', (cause) => {
+        const why = `${HOST}:${wanted}: ${systemWords(cause)}`;
+        reject(new FaultError(apiFaults.noPagePort, { why }, { cause }));
+      });
+      server.listen(wanted, HOST, () => {
+        this.#servers.set(portOf(), server);
+        resolve(portOf());
+      });
+    });
+  }
+
+  #routes(portOf: () => number): Hono {
+    const app = new Hono();
+    app.use(async (context, next) => {
+      for (const [name, value] of Object.entries(HEADERS)) context.header(name, value);
+      const [, token = '', rest] = context.req.path.split('/');
+      if (!isOwn(context, portOf())) return context.text(REFUSAL, 403);
+      const isKnown = isSame(token, this.#token);
+      if (isKnown && rest !== undefined) return await next();
+      if (isKnown || this.#spendOnce(token)) return context.redirect(`/${this.#token}/`);
+      return context.text(REFUSAL, 403);
+    });
+    app.get('/:token/state', (context) => this.#stream(context, portOf()));
+    for (const [name, { type, text }] of Object.entries(this.#files)) {
+      const path = `/:token/${name === 'index.html' ? '' : name}`;
+      app.get(path, (context) => context.body(text, 200, { 'content-type': type }));
+    }
+    // The page can do this and nothing else, and its requests have no body.
+    const act = (path: string, to: (which: string) => [string, string, object?]): void => {
+      app.post(`/:token/${path}`, async (context) => {
+        const [method, target, body] = to(context.req.param('which') ?? '');
+        const answer = await this.#ask(target, { method, body: JSON.stringify(body) });
+        const json = { 'content-type': 'application/json' };
+        return context.body((await answer.text()) || '{}', answer.ok ? 200 : 400, json);
+      });
+    };
+    const invite = { uses: 1, ttlSeconds: 86_400, role: 'worker' };
+    act('cancel/:which{[0-9]+}', (run) => ['DELETE', `/v1/runs/${run}`]);
+    act('continue/:which{[0-9]+}', (run) => ['POST', `/v1/runs/${run}/continue`]);
+    act('approve/:which', (which) => ['POST', '/v1/cluster/approve', { which }]);
+    act('invite', () => ['POST', '/v1/cluster/invites', invite]);
+    act('leave', () => ['POST', '/v1/cluster/leave', { end: false, afterTask: true }]);
+    return app;
+  }
+
+  #spendOnce(token: string): boolean {
+    const once = this.#once;
+    if (once === undefined || Date.now() > once.untilMs || !isSame(token, once.token)) return false;
+    this.#once = undefined;
+    return true;
+  }
+
+  /** Its requests to the local API also keep the daemon from ending. */
+  #stream(context: Context, port: number): Response {
+    if (this.#pages.size >= PAGES_MAX) return context.text(`${PAGES_MAX} pages are open\n`, 429);
+    // Nobody would end the stream of an answer without a body.
+    if (context.req.method === 'HEAD') return context.body(null);
+    const page = { port };
+    this.#pages.add(page);
+    return streamSSE(context, async (events) => {
+      try {
+        while (!events.aborted) {
+          const answer = await this.#ask('/v1/overview');
+          if (answer.ok) await events.writeSSE({ data: await answer.text(), retry: STATE_MS });
+          await events.sleep(STATE_MS);
+        }
+      } finally {
+        this.#pages.delete(page);
+      }
+    });
+  }
+}
+
+/** Whether the request names this server, and comes from its page or from no page at all. */
+function isOwn({ req }: Context, port: number): boolean {
+  const [host, origin] = [req.header('host'), req.header('origin')];
+  const ending = port === 80 ? '' : `:${port}`;
+  if (host !== `${HOST}${ending}` && host !== `localhost${ending}`) return false;
+  return origin === undefined ? req.method !== 'POST' : origin === `http://${host}`;
+}
+
+function isSame(given: string, token: string): boolean {
+  const [one, other] = [Buffer.from(given), Buffer.from(token)];
+  return one.length === other.length && timingSafeEqual(one, other);
+}

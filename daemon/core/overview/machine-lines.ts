@@ -1,0 +1,109 @@
+/**
+ * Machine lines: what each machine does, or why it does nothing.
+ *
+ *   members, their usage, the run's stage and sight ──▶ machineLines ──▶ a line each
+ */
+
+import type { ClusterView, MemberView, NearbyView } from '../../../proto/cluster.ts';
+import type { EstimatedPeer } from '../../../proto/estimate.ts';
+import type { MachineLine } from '../../../proto/overview.ts';
+import type { Usage } from '../../../proto/peer-messages.ts';
+import { stageWords } from '../../../proto/stage-words.ts';
+import type { Doing } from './sight.ts';
+
+export interface RunNow {
+  /** Undefined before its first one. */
+  readonly stage: string | undefined;
+  /** Undefined in a stage that the run's machine carries out alone. */
+  readonly doings: ReadonlyMap<string, Doing> | undefined;
+  readonly needs: readonly EstimatedPeer[];
+}
+
+export interface MachineFacts {
+  readonly cluster: Pick<ClusterView, 'name' | 'state' | 'members' | 'nearby' | 'offers'>;
+  readonly usageOf: (member: MemberView) => Omit<Usage, 'kind' | 'wantsOverview'> | undefined;
+  readonly run: RunNow | undefined;
+}
+
+/** `since` is set where the facts know it. */
+export type UntimedLine = Omit<MachineLine, 'since'> & { readonly since?: string };
+type Standing = Pick<UntimedLine, 'state' | 'why' | 'since'>;
+
+// A machine that has work and computes for less of its time waits.
+const WORKING_SHARE = 0.15;
+
+export function machineLines(facts: MachineFacts): UntimedLine[] {
+  const { members, nearby, offers } = facts.cluster;
+  return [
+    ...members.map((member) => memberLine(member, facts)),
+    ...nearby.map((machine) => askingLine(machine, 'asks to be let in')),
+    ...offers.map((machine) => askingLine(machine, 'invites this machine into its cluster')),
+  ];
+}
+
+function askingLine({ name, fingerprint, isApproved, why }: NearbyView, asks: string): UntimedLine {
+  const approved = 'is approved here, and its owner must approve there too';
+  return {
+    ...{ name, fingerprint, state: 'asks', isLeaving: false, memory: {}, disk: {} },
+    why:
+      why !== undefined ? `${asks}, and cannot be reached: ${why}` : isApproved ? approved : asks,
+    mayApprove: !isApproved && why === undefined,
+  };
+}
+
+function memberLine(member: MemberView, facts: MachineFacts): UntimedLine {
+  const { name, fingerprint, isSelf, isConnected } = member;
+  const usage = isConnected ? facts.usageOf(member) : undefined;
+  const needs = facts.run?.needs.find((one) => (one.isLocal ? isSelf : one.name === name));
+  const needed = isConnected ? needs : undefined;
+  // The outputs of a run grow where its user says, not in the offered space.
+  const offered = isSelf && needed ? (needed.diskOffered ?? undefined) : member.diskBytes;
+  return {
+    ...{ name, fingerprint, isLeaving: usage?.isLeaving ?? false, mayApprove: false },
+    ...(isConnected ? standingOf(member, usage?.computing, facts) : absenceOf(member)),
+    memory: { offered: member.ramBytes, used: usage?.memoryBytes, needed: needed?.ramBytes },
+    disk: { offered, used: usage?.diskBytes, needed: needed?.diskBytes },
+  };
+}
+
+function absenceOf({ why, lastSeen }: MemberView): Standing {
+  const known = lastSeen === undefined ? 'has not connected yet' : 'its connection has ended';
+  const reason = why === undefined ? known : `${known}: ${why}`;
+  return { state: 'away', why: reason, since: lastSeen };
+}
+
+function standingOf(
+  member: MemberView,
+  computing: number | undefined,
+  { run, cluster }: MachineFacts,
+): Standing {
+  const waits = (why: string): Standing => ({ state: 'waits', why });
+  const { isSelf, threads } = member;
+  const isComputing = (computing ?? 1) >= WORKING_SHARE;
+  if (run === undefined) return idleStanding(member, computing, cluster.state);
+  const stage = stageWords(run.stage);
+  if (isSelf && (run.doings === undefined || threads === 0)) {
+    const why = run.doings === undefined ? stage : 'giving out work, and storing the results';
+    return { state: 'works', why };
+  }
+  if (!isSelf && cluster.state !== 'coordinator' && !run.doings?.has(member.peer))
+    return waits('has no part in this run');
+  if (threads === 0) return waits('offers no threads (--threads 0)');
+  if (run.doings === undefined) return waits(`${cluster.name} is ${stage}`);
+  const doing = run.doings.get(isSelf ? 'local' : member.peer);
+  if (doing?.work !== undefined && isComputing) return { state: 'works', why: doing.work };
+  return waits(doing?.waitsFor ?? 'has no part in this run');
+}
+
+function idleStanding(
+  { isSelf }: MemberView,
+  computing: number | undefined,
+  role: ClusterView['state'],
+): Standing {
+  if (!isSelf && role !== 'coordinator')
+    return { state: 'waits', why: 'is connected; only the coordinator knows more' };
+  // A member may make runs of its own.
+  if (!isSelf && computing !== undefined && computing >= WORKING_SHARE)
+    return { state: 'works', why: 'computing, but not for a run of this machine' };
+  return { state: 'waits', why: 'there is no run' };
+}

@@ -1,0 +1,39 @@
+/** Leaving: lets a machine finish the tasks that it has, and take no others. */
+
+import type { Request } from '../../proto/peer-messages.ts';
+import type { Method, Methods } from '../ports.ts';
+
+export class Leaving {
+  readonly #running = new Set<Promise<unknown>>();
+  #leavers = 0;
+
+  get isLeaving(): boolean {
+    return this.#leavers > 0;
+  }
+
+  /** The same methods, which refuse tasks and layers while the machine is leaving. */
+  guard({ lease, stage, ...others }: Methods): Methods {
+    return { ...others, lease: lease && this.#guard(lease), stage: stage && this.#guard(stage) };
+  }
+
+  /** Calls `leave` when the coordinators have all that the present tasks make. */
+  async afterTasks<Result>(leave: () => Promise<Result>): Promise<Result> {
+    this.#leavers++;
+    try {
+      await Promise.allSettled(this.#running);
+      return await leave();
+    } finally {
+      this.#leavers--;
+    }
+  }
+
+  #guard<Asked extends Request>(method: Method<Asked>): Method<Asked> {
+    const run: Method<Asked>['run'] = async (work) => {
+      if (this.isLeaving) throw new Error('it leaves the cluster after its tasks');
+      const running = Promise.resolve(method.run(work));
+      this.#running.add(running);
+      await running.finally(() => this.#running.delete(running));
+    };
+    return { ...method, run };
+  }
+}

@@ -1,0 +1,265 @@
+/**
+ * Overviews: makes the one state that the page, `quantd status` and its JSON show.
+ *
+ *   cluster, usage of machines, records and watches of runs ──▶ Overview
+ *   on a worker: the machines and the run of its coordinator (exchange.ts)
+ */
+
+import { basename } from 'node:path';
+import type { Status } from '../../proto/api.ts';
+import type { ClusterView, Left, MemberView } from '../../proto/cluster.ts';
+import { FaultError } from '../../proto/fault.ts';
+import type { MachineLine, Overview, RunView, SharedOverview } from '../../proto/overview.ts';
+import { linesOf, type RunLine } from '../../proto/run-lines.ts';
+import { isTrial, type RunRecord, takesTurns } from '../../proto/run-record.ts';
+import type { LocalOverviews } from '../adapters/api/overview-api.ts';
+import { readLatestRecords } from '../adapters/disk/run-records.ts';
+import type { Cluster } from '../cluster/cluster.ts';
+import { limitOf } from '../core/overview/limit.ts';
+import { machineLines, type UntimedLine } from '../core/overview/machine-lines.ts';
+import type { Clock } from '../ports.ts';
+import { queueFaults } from '../roles/queue/queue-faults.ts';
+import type { RunQueue } from '../roles/queue/run-queue.ts';
+import { every } from '../roles/shared/every.ts';
+import { LOCAL_PEER } from '../roles/shared/offers.ts';
+import type { Settings } from '../settings.ts';
+import { Exchange } from './exchange.ts';
+import type { Leaving } from './leaving.ts';
+import type { OwnUsage } from './own-usage.ts';
+import { viewRun, type Watched, type Watches } from './watches.ts';
+
+interface OverviewParts {
+  readonly settings: Settings;
+  readonly clock: Clock;
+  /** Undefined if the daemon belongs to no network. */
+  readonly cluster: Cluster | undefined;
+  readonly service: {
+    readonly runs: RunQueue;
+    readonly watches: Watches;
+    readonly runsDirectory: string;
+    liveRuns(): Status['runs'];
+  };
+  readonly usage: OwnUsage;
+  readonly leaving: Leaving;
+  /** Bytes that the runs of others take of the offered disk. */
+  readonly diskBytes: () => number;
+  /** The names of the coordinators that this machine works for. */
+  readonly helped: () => readonly string[];
+}
+
+interface KnownRun {
+  readonly record: RunRecord;
+  readonly line: RunLine;
+}
+
+const TICK_MS = 1000;
+// `quantd runs` has the others.
+const RUNS_SHOWN = 10;
+
+export class Overviews implements LocalOverviews {
+  readonly #parts: OverviewParts;
+  readonly #exchange: Exchange | undefined;
+  readonly #stopTicking: () => void;
+  /** By fingerprint: what each machine does, and since when. */
+  #since = new Map<string, { readonly what: string; readonly since: string }>();
+  /** The coordinator that this machine has worked for last, unless it has had a run since. */
+  #followed: string | undefined;
+
+  constructor(parts: OverviewParts) {
+    const { cluster, clock } = parts;
+    this.#parts = parts;
+    this.#exchange =
+      cluster &&
+      new Exchange({
+        links: cluster.network,
+        clock,
+        usage: () => this.#ownUsage(),
+        shared: () => (cluster.isCoordinator ? this.#shared() : undefined),
+      });
+    this.#stopTicking = every(clock, TICK_MS, () => this.#tick());
+  }
+
+  close(): void {
+    this.#stopTicking();
+    this.#exchange?.close();
+  }
+
+  async overview(): Promise<Overview> {
+    const far = await this.#askCoordinator();
+    const runs = await this.#runs();
+    const { machines, run } = far?.shared ?? (await this.#own(runs));
+    const { name, fingerprint, state: role, members, trouble } = this.#view();
+    const isReached = members.some(({ isSelf, addresses }) => isSelf && addresses.length > 0);
+    return {
+      ...{ name, fingerprint, role, from: far?.from, machines, run, trouble },
+      mayInvite: role === 'coordinator' && isReached,
+      runs: runs
+        .map(({ line, record }) => ({ ...line, mayContinue: mayContinue(record) }))
+        .reverse(),
+    };
+  }
+
+  async continue(run: number): Promise<void> {
+    const record = (await this.#runs()).find(({ line }) => line.run === run)?.record;
+    if (record === undefined || !mayContinue(record))
+      throw new FaultError(queueFaults.noSuchRun, { why: `run ${run}` });
+    const { request, isBeside, notify, state, hasReplaced } = record;
+    // A failed run begins anew, and must not replace what it has made.
+    const isKept = state === 'failed' && hasReplaced === true && 'overwrite' in request;
+    const wanted = isKept ? { ...request, overwrite: false } : request;
+    await this.#parts.service.runs.submit(wanted, { isBeside, notify });
+  }
+
+  afterTasks(leave: () => Promise<Left>): Promise<Left> {
+    return this.#parts.leaving.afterTasks(leave);
+  }
+
+  #tick(): void {
+    const { usage, service, helped } = this.#parts;
+    usage.tick();
+    service.watches.tick();
+    this.#exchange?.tick();
+    this.#followed = this.#running() ? undefined : (helped()[0] ?? this.#followed);
+    this.#machines(this.#running());
+  }
+
+  /** Undefined if this machine shows its own run, or its coordinator does not answer. */
+  async #askCoordinator(): Promise<{ from: string; shared: SharedOverview } | undefined> {
+    const { members, cluster } = this.#view();
+    const others = members.filter((one) => one.role === 'coordinator' && one.isConnected);
+    const asked =
+      others.find(({ name }) => name === this.#followed) ??
+      others.find(({ fingerprint }) => fingerprint === cluster);
+    if (asked === undefined || asked.isSelf || this.#running() !== undefined) return undefined;
+    const shared = await this.#exchange?.ask(asked.peer);
+    return shared && { from: asked.name, shared };
+  }
+
+  /** Without what is the coordinator's own affair: paths, notices, and runs that take no workers. */
+  async #shared(): Promise<SharedOverview> {
+    const runs = (await this.#runs()).filter(({ record }) => takesWorkers(record));
+    const { machines, run } = await this.#own(runs);
+    const { name } = this.#view();
+    const fault = run?.fault && {
+      code: run.fault.code,
+      what: run.fault.what,
+      hint: `on ${name}: quantd attach ${run.run}`,
+    };
+    const outputs =
+      run?.outputs.map((output) => ({ ...output, file: basename(output.file) })) ?? [];
+    return {
+      machines: machines.map((machine) => ({ ...machine, mayApprove: false })),
+      run: run && { ...run, outputs, fault, notices: [] },
+    };
+  }
+
+  async #own(runs: readonly KnownRun[]): Promise<SharedOverview> {
+    const { watches } = this.#parts.service;
+    const running = this.#running();
+    const latest = runs.toSorted((a, b) => a.line.since.localeCompare(b.line.since)).at(-1);
+    const shown = runs.find(({ line }) => line.run === running?.run) ?? latest;
+    if (shown === undefined) return { machines: this.#machines(running) };
+    const { record, line } = shown;
+    const story = await watches.storyOf(line.run);
+    const watched = watches.of(line.run);
+    const machines = this.#machines(running);
+    const run = {
+      ...viewRun(record, line, story),
+      limit: watched && line.stage !== null ? this.#limit(line.stage, watched) : null,
+      speeds: watched?.watch.speeds ?? [],
+    };
+    return { machines, run };
+  }
+
+  #limit(stage: string, { watch: { sight }, load }: Watched): RunView['limit'] {
+    const { name, members } = this.#view();
+    const doings = sight?.machines();
+    const isShared = doings !== undefined && stage !== 'verify';
+    const working = members.filter(({ peer, isSelf, threads }) => {
+      return threads !== 0 && doings?.has(isSelf ? LOCAL_PEER : peer);
+    });
+    const machines = working.map((member) => {
+      const { computing = 0 } = this.#usageOf(member) ?? {};
+      return { name: member.name, isLocal: member.isSelf, computing };
+    });
+    return limitOf({
+      ...{ stage, name, disk: load.of('disk'), stuck: sight?.stuck() },
+      processor: Math.max(load.of('hashing'), this.#parts.usage.now.computing),
+      machines: isShared ? machines : undefined,
+    });
+  }
+
+  #machines(record: RunRecord | undefined): MachineLine[] {
+    const watch = record && this.#parts.service.watches.of(record.run)?.watch;
+    const stage = record?.progress?.stage;
+    const doings = stage === 'verify' ? undefined : watch?.sight?.machines();
+    const run = record && { stage, doings, needs: watch?.forecast?.estimate.peers ?? [] };
+    const own = watch?.story.outputs(stage).filter(({ machine }) => machine === undefined) ?? [];
+    const outputBytes = own.reduce((sum, { bytesDone }) => sum + bytesDone, 0);
+    const usageOf = (member: MemberView) => this.#usageOf(member, outputBytes);
+    return this.#timed(machineLines({ cluster: this.#view(), usageOf, run }));
+  }
+
+  #timed(lines: readonly UntimedLine[]): MachineLine[] {
+    const [before, now] = [this.#since, new Date().toISOString()];
+    this.#since = new Map();
+    return lines.map((line) => {
+      const [known, what] = [before.get(line.fingerprint), `${line.state} ${line.why}`];
+      const since = line.since ?? (known?.what === what ? known.since : now);
+      this.#since.set(line.fingerprint, { what, since });
+      return { ...line, since };
+    });
+  }
+
+  #usageOf({ peer, isSelf }: MemberView, outputBytes = 0) {
+    return isSelf ? this.#ownUsage(outputBytes) : this.#exchange?.usageOf(peer);
+  }
+
+  #ownUsage(outputBytes = 0) {
+    const { usage, diskBytes, leaving } = this.#parts;
+    return { ...usage.now, diskBytes: diskBytes() + outputBytes, isLeaving: leaving.isLeaving };
+  }
+
+  /** A machine in no cluster is the only member of its own. */
+  #view(): ClusterView {
+    const { name, threads, ramBytes, diskBytes } = this.#parts.settings;
+    const view: ClusterView = this.#parts.cluster?.view() ?? {
+      ...{ state: 'none', name, fingerprint: '', listens: [], mdns: false },
+      ...{ members: [], nearby: [], offers: [] },
+    };
+    if (view.members.some(({ isSelf }) => isSelf)) return view;
+    const self: MemberView = {
+      ...{ peer: '', name: view.name, fingerprint: view.fingerprint, role: 'coordinator' },
+      ...{ isSelf: true, isConnected: true, addresses: [], threads, ramBytes, diskBytes },
+    };
+    return { ...view, members: [self] };
+  }
+
+  #held(): RunRecord[] {
+    return this.#parts.service.runs.records.filter(({ request }) => !isTrial(request));
+  }
+
+  /** Of several, the one that has the machines. */
+  #running(): RunRecord | undefined {
+    const running = this.#held().filter(({ state }) => state === 'runs');
+    return running.find(takesWorkers) ?? running[0];
+  }
+
+  /** Sorted by number. */
+  async #runs(): Promise<KnownRun[]> {
+    // Also before the files are read, so that a run that ends meanwhile does not seem cut off.
+    const before = this.#held();
+    const written = await readLatestRecords(this.#parts.service.runsDirectory, RUNS_SHOWN);
+    const held = this.#held();
+    if (before.some(({ run }) => !held.some((one) => one.run === run))) return await this.#runs();
+    const all = new Map([...written, ...held].map((record) => [record.run, record]));
+    const records = [...all.values()].sort((a, b) => a.run - b.run);
+    const lines = linesOf(records, this.#parts.service.liveRuns(), new Date());
+    return records.flatMap((record, at) => (lines[at] ? { record, line: lines[at] } : []));
+  }
+}
+
+const takesWorkers = (record: RunRecord): boolean => takesTurns({ ...record, isBeside: false });
+
+const mayContinue = (record: RunRecord): boolean =>
+  takesWorkers(record) && ['paused', 'stopped', 'failed'].includes(record.state);

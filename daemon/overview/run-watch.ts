@@ -1,0 +1,193 @@
+/**
+ * Run watch: follows one run, gives its progress the time left, and keeps what an overview shows of it.
+ *
+ *   RunEvents + Watch (roles/shared/watch.ts) ──▶ RunWatch ──▶ RunEvents with `secondsLeft`, and a RunView
+ */
+
+import type { EventOf, Report, RunEvent } from '../../proto/api.ts';
+import type { OutputLine, RunView } from '../../proto/overview.ts';
+import { TimeLeft } from '../core/estimate/time-left.ts';
+import type { Sight } from '../core/overview/sight.ts';
+import type { Forecast, Watch } from '../roles/shared/watch.ts';
+
+type Progress = EventOf<'progress'>;
+
+interface WatchParts {
+  /** Of a clock that never jumps. */
+  readonly seconds: () => number;
+  /** What the machines that are here offer together, as Hello.bytesPerSecond. */
+  readonly speed: () => number;
+  /** Whether a run without an estimate has nothing long to do after this stage. */
+  readonly isLast: (stage: string) => boolean;
+  readonly report: Report;
+}
+
+const NOTICES_MAX = 8;
+const SPEEDS_MAX = 120;
+
+export class RunWatch implements Watch {
+  readonly #parts: WatchParts;
+  #forecast: (Forecast & { readonly timeLeft: TimeLeft; readonly speed: number }) | undefined;
+  #sight: Sight | undefined;
+  /** As the stage has reported it, and the time left that was told with it. */
+  #progress: Progress | undefined;
+  #told: number | undefined;
+  /** What the stage had done when; they get sparser as it goes on. */
+  #marks: { readonly seconds: number; readonly done: number }[] = [];
+  #markSeconds = 1;
+  readonly story = new Story();
+
+  constructor(parts: WatchParts) {
+    this.#parts = parts;
+  }
+
+  get forecast(): Forecast | undefined {
+    return this.#forecast;
+  }
+
+  expect(forecast: Forecast): void {
+    const timeLeft = new TimeLeft(forecast.estimate.stages);
+    this.#forecast = { ...forecast, timeLeft, speed: this.#parts.speed() };
+  }
+
+  get sight(): Sight | undefined {
+    return this.#sight;
+  }
+
+  show(sight: Sight | undefined): void {
+    this.look();
+    this.#sight = sight;
+  }
+
+  /** Brings the story up to what the stage's coordinator sees. */
+  look(): void {
+    // The files of a search are none of the run's.
+    if (this.#progress?.stage === 'search') return;
+    this.story.tensors = this.#sight?.tensors?.() ?? this.story.tensors;
+    this.story.outputBytes = this.#sight?.outputBytes?.() ?? this.story.outputBytes;
+  }
+
+  /** Reports the event; progress with the time left of the whole run. */
+  tell(event: RunEvent): void {
+    this.story.note(event);
+    if (event.type !== 'progress') {
+      this.#parts.report(event);
+      return;
+    }
+    if (event.stage !== this.#progress?.stage) [this.#marks, this.#markSeconds] = [[], 1];
+    this.#progress = event;
+    this.#report(event, this.#secondsLeft(event));
+  }
+
+  /** Called each second: the time left also changes while nothing gets done. */
+  tick(): void {
+    const progress = this.#progress;
+    if (progress === undefined) return;
+    const left = this.#secondsLeft(progress);
+    if (wholeOf(left) !== wholeOf(this.#told)) this.#report(progress, left);
+    const seconds = this.#parts.seconds();
+    const last = this.#marks.at(-1);
+    if (last !== undefined && seconds - last.seconds < 0.9 * this.#markSeconds) return;
+    this.#marks.push({ seconds, done: progress.bytesDone });
+    if (this.#marks.length <= SPEEDS_MAX) return;
+    this.#marks = this.#marks.filter((_, at) => at % 2 === 0);
+    this.#markSeconds *= 2;
+  }
+
+  /** Each over five marks, since a task or a wave may take longer than one. */
+  get speeds(): RunView['speeds'] {
+    const [first, ...later] = this.#marks;
+    return later.map(({ seconds, done }, at) => {
+      const from = this.#marks[Math.max(0, at - 4)] ?? { seconds: 0, done: 0 };
+      const speed = Math.max(0, done - from.done) / (seconds - from.seconds);
+      return [Math.round(seconds - (first?.seconds ?? 0)), Number(speed.toPrecision(3))];
+    });
+  }
+
+  #report({ secondsLeft: own, ...progress }: Progress, secondsLeft: number | undefined): void {
+    this.#told = secondsLeft;
+    const isUnknown = secondsLeft === undefined && this.#sight?.stuck() === undefined;
+    this.#parts.report({ ...progress, secondsLeft, stageSecondsLeft: isUnknown ? own : undefined });
+  }
+
+  #secondsLeft({ stage, bytesDone, bytesTotal, secondsLeft }: Progress): number | undefined {
+    const isStuck = this.#sight?.stuck() !== undefined;
+    if (this.#forecast === undefined)
+      return this.#parts.isLast(stage) && !isStuck ? secondsLeft : undefined;
+    const { timeLeft, secondsOf, speed } = this.#forecast;
+    // Tasks of the same size take very different times in different types.
+    const weighed = stage === 'quantize' ? this.#sight?.share?.(secondsOf) : undefined;
+    return timeLeft.after({
+      seconds: this.#parts.seconds(),
+      stage,
+      share: weighed ?? (bytesTotal > 0 ? Math.min(1, bytesDone / bytesTotal) : 1),
+      stageSecondsLeft: secondsLeft,
+      power: isStuck ? 0 : speed > 0 ? this.#parts.speed() / speed : 1,
+    });
+  }
+}
+
+const wholeOf = (seconds: number | undefined): number | undefined => seconds && Math.round(seconds);
+
+/** What the events of a run have said, also of one that an earlier daemon has carried out. */
+export class Story {
+  model: string | undefined;
+  tensors: RunView['tensors'] = [];
+  outputBytes: readonly number[] = [];
+  coverage: RunView['coverage'];
+  notices: string[] = [];
+  readonly #outputs = new Map<string, OutputLine>();
+
+  note(event: RunEvent): void {
+    if (event.type === 'plan') {
+      this.model = event.model;
+      for (const { file, bytes, bytesDone, fitsGb } of event.outputs)
+        this.#change(file, { bytes, bytesDone, fitsGb });
+    } else if (event.type === 'assembly') {
+      for (const { file, machine } of event.outputs)
+        this.#change(file, { machine: machine === 'local' ? undefined : machine });
+    } else if (event.type === 'output') {
+      const { file, bytes, machine } = event;
+      this.#change(file, { bytes, bytesDone: bytes, state: 'sealed', machine });
+    } else if (event.type === 'score') {
+      const { file, bytes, all } = event;
+      const given = this.#outputs.has(file) ? {} : ({ bytes, state: 'given' } as const);
+      this.#change(file, { ...given, score: { kld: all.kld.value, sameTop: all.sameTop.value } });
+    } else if (event.type === 'coverage') this.coverage = coverageOf(event);
+    else this.notices = [...this.notices, ...noticesOf(event)].slice(-NOTICES_MAX);
+  }
+
+  /** @param stage undefined once the run has ended */
+  outputs(stage: string | null | undefined): OutputLine[] {
+    const state = stage === undefined ? 'unfinished' : 'grows';
+    const isRead = stage === 'verify' || stage === 'collect';
+    return [...this.#outputs.values()].map((output, at) => {
+      if (output.state !== 'grows') return output;
+      const bytesDone = this.outputBytes[at] ?? output.bytesDone;
+      const isMade = isRead && this.tensors.length > 0 && this.tensors.every(isDone);
+      return { ...output, bytesDone, state: isMade ? 'verifying' : state };
+    });
+  }
+
+  #change(file: string, change: Partial<OutputLine>): void {
+    const known = this.#outputs.get(file) ?? { file, bytes: 0, bytesDone: 0, state: 'grows' };
+    this.#outputs.set(file, { ...known, ...change });
+  }
+}
+
+const isDone = ({ cells }: RunView['tensors'][number]): boolean => !/[ow]/.test(cells);
+
+function noticesOf(event: RunEvent): string[] {
+  if (event.type === 'mismatch')
+    return [`${event.name} made wrong blocks of ${event.tensor}: its memory may be damaged`];
+  return event.type === 'notice' ? [event.text] : [];
+}
+
+function coverageOf({ floor, layers }: EventOf<'coverage'>): RunView['coverage'] {
+  return {
+    floor,
+    experts: layers.reduce((sum, { experts }) => sum + experts, 0),
+    below: layers.reduce((sum, { belowFloor }) => sum + belowFloor, 0),
+    least: Math.min(...layers.map(({ least }) => least)),
+  };
+}

@@ -1,0 +1,102 @@
+/**
+ * Watches: the runs of this daemon, as an overview shows them.
+ *
+ *   records, a RunWatch for each run that goes on, stories of the others ──▶ RunView
+ */
+
+import { basename } from 'node:path';
+import type { Report, RunEvent, StageCosts } from '../../proto/api.ts';
+import type { RunView } from '../../proto/overview.ts';
+import type { RunRequest } from '../../proto/requests.ts';
+import type { RunLine } from '../../proto/run-lines.ts';
+import type { RunRecord } from '../../proto/run-record.ts';
+import type { Clock } from '../ports.ts';
+import { Shares } from './own-usage.ts';
+import { RunWatch, Story } from './run-watch.ts';
+
+export interface Watched {
+  readonly watch: RunWatch;
+  /** Of the last seconds on this machine. */
+  readonly load: Shares<'disk' | 'hashing'>;
+  readonly costs: () => Omit<StageCosts, 'stage'>;
+}
+
+interface WatchesParts {
+  readonly clock: Clock;
+  /** What the machines that are here offer together. */
+  readonly speed: () => number;
+  /** The events of a run that has ended. */
+  readonly readStory: (run: number) => Promise<readonly RunEvent[]>;
+}
+
+// After these stages a run without an estimate has nothing long to do.
+const LAST_STAGES = new Set(['quantize', 'verify', 'collect', 'score', 'spot', 'publish']);
+
+export class Watches {
+  readonly #parts: WatchesParts;
+  readonly #running = new Map<number, Watched>();
+  /** Of the run that has ended last, or was looked at last. */
+  #ended: { readonly run: number; readonly story: Story } | undefined;
+
+  constructor(parts: WatchesParts) {
+    this.#parts = parts;
+  }
+
+  begin(run: number, { kind }: RunRequest, costs: Watched['costs'], report: Report): RunWatch {
+    const { clock, speed } = this.#parts;
+    const isLast = (stage: string): boolean =>
+      LAST_STAGES.has(stage) || (kind === 'imatrix' && stage === 'measure');
+    const watch = new RunWatch({ seconds: () => clock.now() / 1000, speed, isLast, report });
+    this.#running.set(run, { watch, costs, load: new Shares() });
+    return watch;
+  }
+
+  /** @param isShown false for a run that only plans */
+  end(run: number, isShown: boolean): void {
+    const story = this.#running.get(run)?.watch.story;
+    if (story !== undefined && isShown) this.#ended = { run, story };
+    this.#running.delete(run);
+  }
+
+  of(run: number): Watched | undefined {
+    return this.#running.get(run);
+  }
+
+  tick(): void {
+    for (const { watch, load, costs } of this.#running.values()) {
+      const { seconds, readSeconds, writeSeconds, syncSeconds, hashThreadSeconds } = costs();
+      const disk = readSeconds + writeSeconds + syncSeconds;
+      load.add({ seconds, disk, hashing: hashThreadSeconds });
+      watch.tick();
+    }
+  }
+
+  async storyOf(run: number): Promise<Story> {
+    const watch = this.of(run)?.watch;
+    watch?.look();
+    if (watch !== undefined) return watch.story;
+    if (this.#ended?.run === run) return this.#ended.story;
+    const story = new Story();
+    for (const event of await this.#parts.readStory(run)) story.note(event);
+    this.#ended = { run, story };
+    return story;
+  }
+}
+
+export function viewRun(
+  { progress, fault }: RunRecord,
+  { run, kind, source, state, why, seconds, stage, secondsLeft }: RunLine,
+  story: Story,
+): Omit<RunView, 'limit' | 'speeds'> {
+  const { bytesDone = 0, bytesTotal: total = 0 } = state === 'done' ? {} : (progress ?? {});
+  const { model = basename(source), tensors, coverage, notices } = story;
+  const isFailed = state === 'failed' && fault !== undefined;
+  return {
+    ...{ run, kind, model, state, seconds, stage, secondsLeft, tensors, coverage, notices },
+    why: isFailed ? null : why,
+    left: Math.max(0, total - bytesDone),
+    total,
+    outputs: story.outputs(state === 'runs' ? stage : undefined),
+    fault: isFailed ? fault : undefined,
+  };
+}

@@ -1,0 +1,46 @@
+/** Forecast: the estimate of `quantd plan`, from which the time left of a real run starts. */
+
+import { estimateRun, withScoring } from '../../core/estimate/estimate-run.ts';
+import { taskSeconds } from '../../core/estimate/request.ts';
+import type { Importance } from '../../core/importance/importance.ts';
+import { unmeasuredMix } from '../../core/mix/finalists.ts';
+import type { OutputPlan } from '../../core/plan/outputs.ts';
+import { planRun } from '../../core/plan/plan.ts';
+import { isSearched, mixingOf } from './check-first.ts';
+import { type EstimatedRun, estimateRequest } from './estimate.ts';
+import type { Run } from './run-ports.ts';
+
+// Timing the machine takes longer than quantizing a smaller source.
+const SOURCE_BYTES_MIN = 32 * 1024 * 1024;
+
+/** Only the first call of a run counts. */
+export async function forecast(
+  run: Run,
+  importance: Importance | undefined,
+  calibration?: EstimatedRun['calibration'],
+): Promise<void> {
+  const { described, ports } = run;
+  const { watch, sha256, selfTests } = ports;
+  const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
+  if (watch === undefined || watch.forecast !== undefined || sourceBytes < SOURCE_BYTES_MIN) return;
+  const outputs = [...run.outputsWith(importance), ...mixesOf(run, importance)];
+  const fileDigests = new Map(described.files.map(({ file }) => [file, 'not read']));
+  const wanted = { tensors: described.model.tensors, outputs, importance: importance?.tensors };
+  const plan = planRun({ ...wanted, sha256, selfTests, order: 'source', fileDigests });
+  // Timing needs a file. A full disk costs the time left, not the run.
+  const request = await estimateRequest({ ...run, outputs, plan, calibration }).catch(
+    () => undefined,
+  );
+  if (request === undefined) return;
+  watch.expect({
+    estimate: withScoring(estimateRun(request)),
+    secondsOf: (task) => taskSeconds(task, request.costs),
+  });
+}
+
+/** Outputs of the sizes that a search will find types for. */
+function mixesOf(run: Run, importance: Importance | undefined): OutputPlan[] {
+  if (importance === undefined || !isSearched(run.request)) return [];
+  const { mixing, targets } = mixingOf(run, importance);
+  return targets.flatMap((target) => mixing.plan(unmeasuredMix(target, mixing)));
+}

@@ -1,0 +1,23 @@
+/** Watch: what a run shows beside its events, to whoever looks at it. Read next: daemon/overview/. */
+
+import type { RunEstimate } from '../../../proto/estimate.ts';
+import type { Sight } from '../../core/overview/sight.ts';
+import type { Task } from '../../core/plan/plan.ts';
+
+export interface Forecast {
+  readonly estimate: RunEstimate;
+  readonly secondsOf: (task: Task) => number;
+}
+
+export interface Watch {
+  readonly forecast: Forecast | undefined;
+  /** Called once, before the first long stage. */
+  expect(forecast: Forecast): void;
+  /** Called when a stage has got its machines, and with undefined at its end. */
+  show(sight: Sight | undefined): void;
+}
+
+export interface Watched {
+  /** Undefined if nobody can look. */
+  readonly watch?: Watch;
+}
