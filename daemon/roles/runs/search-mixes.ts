@@ -288,8 +288,13 @@ class Search {
   async #remove(files: readonly { readonly file: string }[]): Promise<void> {
     const directory = await this.#run.ports.openOutputs(this.#run.place);
     try {
-      for (const { file } of files)
+      for (const { file } of files) {
+        const there = await directory.open(file, 0, { overwrite: false });
+        await there.close();
+        // Overwriting removes only what is unfinished.
+        if (there.state === 'sealed') await directory.unseal(file);
         await (await directory.open(file, 0, { overwrite: true })).close();
+      }
     } finally {
       await directory.close();
     }

@@ -1,0 +1,264 @@
+/**
+ * Goal: `--size` and `--fits` make a file of that size, better than the ordinary type, which its recipe makes again.
+ * Method: whole processes on small trained models. llama.cpp makes the same tensors of the recipe's types.
+ */
+
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { parse } from 'smol-toml';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
+import { parseBlockType } from '../../daemon/core/recipe/ftypes.ts';
+import type { EventOf, RunEvent } from '../../proto/api.ts';
+import type { ChoiceReport } from '../../proto/choice.ts';
+import { recipeFile } from '../../proto/recipe-file.ts';
+import { root } from '../built.ts';
+import { endDaemons } from '../cluster.ts';
+import { startRun } from '../cluster-run.ts';
+import { startHub } from '../hub/loopback-hub.ts';
+import { directoryRepository } from '../hub/repository.ts';
+import { startCoordinator, startWorkers } from '../measure-run.ts';
+import { readGguf } from '../oracle/gguf-file.ts';
+import { openOracle, whyNoOracle } from '../oracle/llama.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../quantd.ts';
+import { scoresOf } from '../score/llama-score.ts';
+
+const SOURCE = 'fixtures/tiny-gemma4';
+const SMALL = 'fixtures/published/qwen3-moe';
+const TEXT = ['--calibration', 'default', '--chunks', '16', '--ctx', '64', '--name', 'm'];
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let mix: EventOf<'mix'>;
+const at = (name: string): string => join(scratch.path, name);
+const made = (name: string, out = 'out'): string => at(`${out}/m-${name}.gguf`);
+const mixOf = (events: readonly { type?: unknown }[]): EventOf<'mix'> =>
+  events.find(({ type }) => type === 'mix') as EventOf<'mix'>;
+const tensorsOf = async (path: string): Promise<Map<string, Buffer>> =>
+  new Map((await readGguf(path)).tensors.map(({ name, bytes }) => [name, bytes]));
+
+async function run(...words: string[]): Promise<Record<string, unknown>[]> {
+  return parseEvents(await mustRunQuantd([...words, '--solo', '--json'], { data: at('data') }));
+}
+
+/** The names of the tensors whose bytes differ. */
+async function differing(one: string, other: string): Promise<string[]> {
+  const others = await tensorsOf(other);
+  return [...(await tensorsOf(one))].flatMap(([name, bytes]) =>
+    others.get(name)?.equals(bytes) ? [] : name,
+  );
+}
+
+beforeAll(async () => {
+  scratch = await makeScratch('mix');
+  // The plain file comes first: the mix then needs a matrix with one more entry in its directory.
+  await run('quantize', SOURCE, ...TEXT, '--type', 'Q3_K_M', '--out', at('out'));
+  mix = mixOf(await run('quantize', SOURCE, ...TEXT, '--size', 'Q3_K_M', '--out', at('out')));
+});
+afterAll(async () => {
+  await endDaemons();
+  await scratch.remove();
+});
+
+test('it has the size, and no finalist stays', () => {
+  const { size } = statSync(made('Q3_K_M_MIX'));
+  expect(mix).toMatchObject({ bytes: size, bytesAsked: statSync(made('Q3_K_M')).size });
+  expect(size).toBeLessThanOrEqual(mix.bytesAsked);
+  expect(size).toBeGreaterThanOrEqual(0.995 * mix.bytesAsked);
+  expect(readdirSync(at('out')).sort()).toEqual([
+    '.quantd',
+    'm-Q3_K_M.gguf',
+    'm-Q3_K_M_MIX.gguf',
+    'm-Q3_K_M_MIX.toml',
+    'm-imatrix.gguf',
+  ]);
+  const best = mix.finalists.toSorted((a, b) => Number(a.kld?.value) - Number(b.kld?.value));
+  expect(best.length).toBeGreaterThan(1);
+  expect(mix.way).toBe(best[0]?.way);
+});
+
+test('it is nearer to its model than the ordinary type, on text that it has not seen', async () => {
+  const files = [made('Q3_K_M'), made('Q3_K_M_MIX')];
+  const [plain, mixed] = scoresOf(await run('score', SOURCE, ...files, '--ctx', '128'));
+  expect(mixed?.all.kld.value).toBeLessThan(0.8 * Number(plain?.all.kld.value));
+});
+
+test('its recipe makes it again, and an ordinary type beside it keeps its blocks', async () => {
+  const words = ['--recipe', String(mix.recipe), '--type', 'Q3_K_M', '--name', 'm'];
+  await run('quantize', SOURCE, ...words, '--out', at('again'));
+  expect(readFileSync(made('Q3_K_M_MIX', 'again')).equals(readFileSync(made('Q3_K_M_MIX')))).toBe(
+    true,
+  );
+  expect(await differing(made('Q3_K_M', 'again'), made('Q3_K_M'))).toEqual([]);
+});
+
+test.skipIf(whyNoOracle() !== undefined)(
+  'llama.cpp makes its tensors of the recipe, with the tied entry',
+  async () => {
+    const [output] = recipeFile.parse(parse(readFileSync(String(mix.recipe), 'utf8'))).output;
+    const lines = output?.tensors ?? [];
+    expect(
+      lines.filter(({ why }) => !/adds [\d.e-]+ to the KL divergence/.test(why ?? '')),
+    ).toEqual([]);
+    const tensorTypes = lines.map(({ pattern, type }) => ({
+      pattern,
+      type: blockTypes[parseBlockType(type)].id,
+    }));
+    const matrix = await tensorsOf(at('out/m-imatrix.gguf'));
+    const numbers = (name: string): Float32Array =>
+      new Float32Array(new Uint8Array(matrix.get(name) ?? []).buffer);
+    const names = [...matrix.keys()].flatMap((key) => /^(.*)\.in_sum2$/.exec(key)?.[1] ?? []);
+    expect(names).toContain('output.weight');
+    const importance = names.map((name) => {
+      const [sums, counts] = [numbers(`${name}.in_sum2`), numbers(`${name}.counts`)];
+      const countAt = (index: number): number =>
+        Number(counts[Math.floor((index * counts.length) / sums.length)]);
+      const weights = sums.map((sum, index) => (countAt(index) > 0 ? sum / countAt(index) : 1));
+      return { name: name === 'output.weight' ? 'token_embd.weight' : name, weights };
+    });
+    await run('convert', SOURCE, '--type', 'BF16', '--name', 'm', '--out', at('m.gguf'));
+    const oracle = openOracle();
+    onTestFinished(() => oracle.close());
+    await oracle.quantize({
+      input: at('m.gguf'),
+      output: at('theirs.gguf'),
+      ftype: 'Q3_K_M',
+      tensorTypes,
+      importance,
+    });
+    expect(await differing(at('theirs.gguf'), made('Q3_K_M_MIX'))).toEqual([]);
+  },
+);
+
+test('the same command measures nothing again, and leaves an edited recipe alone', async () => {
+  const edited = `# mine\n${readFileSync(String(mix.recipe), 'utf8')}`;
+  writeFileSync(String(mix.recipe), edited);
+  const events = await run('quantize', SOURCE, ...TEXT, '--size', 'Q3_K_M', '--out', at('out'));
+  expect(mixOf(events)).toMatchObject({ finalists: mix.finalists, probes: mix.probes });
+  expect(
+    events.filter(({ stage, bytesPerSecond }) => stage === 'search' && bytesPerSecond !== 0),
+  ).toEqual([]);
+  expect(readFileSync(String(mix.recipe), 'utf8')).toBe(edited);
+});
+
+test.each([
+  [['--size', '1kB'], /QD-5601.*IQ2_XXS has/s],
+  [['--fits', '64MB'], /QD-5601.*of memory/s],
+  [['--size', '15GiB'], /QD-5602.*Q8_0 has/s],
+  [['--size', 'Q4_K_M,q4_k'], /QD-5604/],
+  [['--size', 'Q4_K_M', '--prune-layers', '1'], /QD-5603/],
+  [['--size', '3 apples'], /15GiB/],
+  [['--type', 'Q8_0', '--fits-ctx', '2k'], /needs --fits/],
+])('%j is refused before anything is measured', async (words, message) => {
+  const { stdout, stderr } = await runQuantd([
+    'quantize',
+    SMALL,
+    ...words,
+    '--out',
+    at('no'),
+    '--solo',
+  ]);
+  expect(stderr).toMatch(message);
+  expect(stdout).not.toMatch(/^measure/m);
+});
+
+describe('more', { tags: 'long' }, () => {
+  test('a probe has the divergence of a file with its tensors in Q4_0', async () => {
+    const text = ['--ctx', '64', '--chunks', '16'];
+    const words = ['quantize', SMALL, '--name', 'm'];
+    const { probes } = mixOf(
+      await run(
+        ...words,
+        '--size',
+        'Q5_K_M',
+        '--calibration',
+        'LICENSE',
+        ...text,
+        '--out',
+        at('probed'),
+      ),
+    );
+    const groups = {
+      token_embd: '^token_embd',
+      'gate and up of experts, layer 1': 'blk\\.1\\.ffn_(gate|up)_exps',
+    };
+    for (const [label, pattern] of Object.entries(groups)) {
+      const types = [
+        '--type',
+        'Q4_0',
+        '--tensor-type',
+        `${pattern}=q4_0`,
+        '--tensor-type',
+        '.=bf16',
+      ];
+      await run(...words, ...types, '--out', at('probe.gguf'), '--overwrite');
+      const [score] = scoresOf(
+        await run('score', SMALL, at('probe.gguf'), '--text', 'LICENSE', ...text),
+      );
+      const { kld = 0 } = probes.find((probe) => probe.label === label) ?? {};
+      expect(kld / Number(score?.all.kld.value)).toBeCloseTo(1, 2);
+    }
+  });
+
+  test('what --fits plans takes the memory that choose counts', async () => {
+    const [choice] = parseEvents(
+      await mustRunQuantd(['choose', SOURCE, '--fits-ctx', '2k', '--json']),
+    ) as unknown as ChoiceReport[];
+    const { bytes = 0, memoryBytes = 0 } =
+      choice?.types.find(({ ftype }) => ftype === 'Q5_K_M') ?? {};
+    const fits = ['--fits', `${(memoryBytes / 2 ** 20).toFixed(3)}MB`, '--fits-ctx', '2k'];
+    const events = (await run('plan', SOURCE, ...fits)) as unknown as RunEvent[];
+    const [output] = events.find((event) => event.type === 'plan')?.outputs ?? [];
+    expect(output?.file).toMatch(/-Q5_K_M_MIX\.gguf$/);
+    expect(Number(output?.bytes) / bytes).toBeCloseTo(1, 2);
+    const stages = events.find((event) => event.type === 'estimate')?.stages;
+    expect(stages).toContainEqual({ stage: 'search', seconds: expect.any(Number) });
+  });
+
+  test.each([
+    'published/qwen35',
+    'published/qwen35-moe',
+    'published/gpt-oss',
+    'published/qwen3-fp8',
+    'tiny-gemma4-e',
+  ])('%s', async (name) => {
+    const words = [...TEXT, '--size', 'Q5_K_M', '--out', at(name)];
+    const found = mixOf(await run('quantize', `fixtures/${name}`, ...words));
+    expect(found.bytes).toBeLessThanOrEqual(found.bytesAsked);
+    expect(found.bytes).toBeGreaterThanOrEqual(0.995 * found.bytesAsked);
+    expect(found.probes.filter(({ kld }) => !(kld > 0))).toEqual([]);
+  });
+
+  test('a pool finds the mix of one machine; a release keeps it, and is made again', async () => {
+    const hub = await startHub(await directoryRepository(join(root, SMALL), { name: 'org/model' }));
+    onTestFinished(() => hub.close());
+    const nas = await startCoordinator(scratch.path);
+    await startWorkers(scratch.path, nas, [{ name: 'a' }, { name: 'b', threads: 2 }]);
+    const release = async (...words: string[]): Promise<readonly RunEvent[]> => {
+      const all = ['release', 'org/model', ...TEXT, ...words, '--out', at('pool'), '--json'];
+      const running = startRun(all, nas.data, { HF_ENDPOINT: hub.url });
+      await running.done;
+      return running.events;
+    };
+    const pooled = mixOf(await release('--size', 'Q5_K_M'));
+    const alone = mixOf(
+      await run('quantize', SMALL, ...TEXT, '--size', 'Q5_K_M', '--out', at('alone')),
+    );
+    expect([pooled.probes, pooled.finalists]).toEqual([alone.probes, alone.finalists]);
+    await release('--type', 'Q5_K_M');
+    const folder = at('pool/m-GGUF');
+    expect(await differing(made('Q5_K_M_MIX', 'pool/m-GGUF'), made('Q5_K_M_MIX', 'alone'))).toEqual(
+      [],
+    );
+    expect(readFileSync(`${folder}/README.md`, 'utf8')).toContain('m-Q5_K_M_MIX.gguf');
+    await mustRunQuantd(['verify', folder, '--source', SMALL, '--solo']);
+    const again = await mustRunQuantd([
+      'reproduce',
+      `${folder}/quantd.lock.json`,
+      '--source',
+      SMALL,
+      '--solo',
+      '--json',
+    ]);
+    expect(mixOf(parseEvents(again))).toBeUndefined();
+  });
+});
