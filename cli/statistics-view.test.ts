@@ -16,6 +16,10 @@ const tensor: TensorStatistics = {
   evenness: 86.2,
   outliers: 3.125,
   similarity: 0.98765,
+  stats: {
+    ...{ sum_sq: 1234.567, mean: -0.01, elements: 2816, std_deviation: 0.5 },
+    ...{ skewness: 1.5, kurtosis: 20.25, h_norm: 86.2, gain: 1.25, l2_dist: 3, cossim: 0.5 },
+  },
 };
 const { similarity: _, layer: __, ...apart } = tensor;
 const statistics: ImportanceStatistics = {
@@ -25,8 +29,8 @@ const statistics: ImportanceStatistics = {
   chunkSize: 512,
   tensors: [tensor, { ...apart, tensor: 'output.weight', columns: 4 }],
   layers: [
-    { layer: 0, sum: 12, outliers: 1 },
-    { layer: 1, sum: 1234.567, outliers: 3.125, similarity: 0.98765 },
+    { layer: 0, sum: 12, outliers: 1, stats: {} },
+    { layer: 1, sum: 1234.567, outliers: 3.125, similarity: 0.98765, stats: { gain: 1.25 } },
   ],
 };
 
@@ -41,6 +45,14 @@ test('statistics read like this', () => {
     'Layer  Σ(Act²)     ZD  CosSim',
     '    0    12.00  1.00%       -',
     '    1  1234.57  3.13%  0.9877',
+    '',
+    'Layer     Mean  StdDev  Skew   Kurt  H Norm  ∑ E[A²]    Gain  L2 Dist  CosSim  PCC  Cov  Tensor',
+    '    1  -0.0100  0.5000  1.50  20.25  86.20%  1234.57  1.2500   3.0000  0.5000    -    -  blk.1.attn_q.weight',
+    '    -  -0.0100  0.5000  1.50  20.25  86.20%  1234.57  1.2500   3.0000  0.5000    -    -  output.weight',
+    '',
+    'Layer  ∑ E[A²]    Gain  L2 Dist  CosSim  PCC  Cov',
+    '    0    12.00       -        -       -    -    -',
+    '    1  1234.57  1.2500        -       -    -    -',
   ]);
 });
 

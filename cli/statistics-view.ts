@@ -8,6 +8,7 @@
  */
 
 import type {
+  Distances,
   ImportanceStatistics,
   LayerStatistics,
   TensorStatistics,
@@ -35,19 +36,50 @@ const HEADINGS = [
   'Tensor',
 ] as const;
 
-/** The lines: what file it is, its tensors, its layers. */
+// Those of today's llama-imatrix.
+const SPREAD_HEADINGS = ['Layer', 'Mean', 'StdDev', 'Skew', 'Kurt', 'H Norm', '∑ E[A²]'];
+const DISTANCE_HEADINGS = ['Gain', 'L2 Dist', 'CosSim', 'PCC', 'Cov'];
+
+/** The lines: what file it is, then its tensors and its layers by the older columns and by today's. */
 export function renderStatistics(statistics: ImportanceStatistics, width: number): string[] {
   const { file, datasets, chunks, chunkSize, tensors, layers } = statistics;
   const of = datasets.length === 0 ? 'texts that it does not name' : datasets.join(', ');
-  const numbers = HEADINGS.slice(0, -1).map((_, column) => column);
   const lines = [
     `${file} · ${chunks} chunks of ${chunkSize} tokens · made of ${of}`,
     '',
-    ...tableText([HEADINGS, ...tensors.map(tensorRow)], numbers),
+    ...tableOf(HEADINGS, tensors.map(tensorRow)),
     '',
-    ...tableText([['Layer', 'Σ(Act²)', 'ZD', 'CosSim'], ...layers.map(layerRow)], [0, 1, 2, 3]),
+    ...tableOf(['Layer', 'Σ(Act²)', 'ZD', 'CosSim'], layers.map(layerRow)),
+    '',
+    ...tableOf([...SPREAD_HEADINGS, ...DISTANCE_HEADINGS, 'Tensor'], tensors.map(statsRow)),
+    '',
+    ...tableOf(
+      ['Layer', '∑ E[A²]', ...DISTANCE_HEADINGS],
+      layers.map(({ layer, sum, stats }) => [String(layer), sum.toFixed(2), ...distances(stats)]),
+    ),
   ];
   return lines.map((line) => cut(printable(line), Math.max(width, WIDTH_MIN)));
+}
+
+function tableOf(headings: readonly string[], rows: readonly string[][]): string[] {
+  const numbers = [...headings.keys()].filter((column) => headings[column] !== 'Tensor');
+  return tableText([headings, ...rows], numbers);
+}
+
+function statsRow({ layer, tensor, stats }: TensorStatistics): string[] {
+  return [
+    String(layer ?? '-'),
+    ...[stats.mean, stats.std_deviation].map((value) => value.toFixed(4)),
+    ...[stats.skewness, stats.kurtosis].map((value) => value.toFixed(2)),
+    percentText(stats.h_norm),
+    stats.sum_sq.toFixed(2),
+    ...distances(stats),
+    tensor,
+  ];
+}
+
+function distances({ gain, l2_dist, cossim, pearson, covariance }: Partial<Distances>): string[] {
+  return [gain, l2_dist, cossim, pearson, covariance].map(similarityText);
 }
 
 // The name comes last: it is the widest, and the one that can be cut without loss.

@@ -3,8 +3,28 @@
  *
  *   daemon/core/importance/show-statistics.ts ──▶ ImportanceStatistics ──▶ cli/statistics-view.ts
  *
- * All are computed from the mean squares of columns that some token has reached.
+ * All but `stats` are computed from the mean squares of columns that some token has reached.
  */
+
+/** The numbers of today's llama-imatrix, by their names in a file; docs/imatrix.md has the formulas. */
+export interface EntryStats extends Partial<Distances> {
+  readonly sum_sq: number;
+  readonly mean: number;
+  readonly elements: number;
+  readonly std_deviation: number;
+  readonly skewness: number;
+  readonly kurtosis: number;
+  readonly h_norm: number;
+}
+
+/** From the same tensor in the nearest earlier layer. */
+export interface Distances {
+  readonly gain: number;
+  readonly l2_dist: number;
+  readonly cossim: number;
+  readonly pearson: number;
+  readonly covariance: number;
+}
 
 export interface TensorStatistics {
   readonly tensor: string;
@@ -28,6 +48,7 @@ export interface TensorStatistics {
   readonly outliers: number;
   /** The cosine with the same tensor one layer before; absent if that has another size or does not exist. */
   readonly similarity?: number;
+  readonly stats: EntryStats;
 }
 
 /** Means over a layer's tensors, weighted by their number of columns. */
@@ -35,8 +56,9 @@ export interface LayerStatistics {
   readonly layer: number;
   readonly sum: number;
   readonly outliers: number;
-  /** Over the tensors that have one. */
+  /** These over the tensors that have them. */
   readonly similarity?: number;
+  readonly stats: Partial<Distances>;
 }
 
 export interface ImportanceStatistics {

@@ -11,30 +11,42 @@ import { joinBytes } from '../../../proto/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
+import { strings } from '../models/key-values.ts';
+import { STATS_SCHEMA, statsOf } from './entry-stats.ts';
 import { importanceFaults } from './faults.ts';
 import {
   baseNameOf,
+  hasSigned,
   type ImportanceMatrix,
   type MatrixEntry,
   sortedByName,
 } from './importance-matrix.ts';
 import { numberBytes } from './weights.ts';
 
-/** The newer form, sums and counts as they are. */
+/** The newer form, sums and counts as they are; a matrix with signed sums also gets its stats. */
 export function encodeGguf(matrix: ImportanceMatrix): Uint8Array {
   return joinBytes([...ggufPieces(matrix)]);
 }
 
+const NAN = [0x00, 0x00, 0xc0, 0x7f];
+
 /** The header, then each tensor with its padding. */
 function* ggufPieces(matrix: ImportanceMatrix): Generator<Uint8Array> {
-  const numbers = sortedByName(matrix.entries).flatMap(
-    ({ name, columns, matrices, sums, counts }) => [
+  const stats = hasSigned(matrix) ? statsOf(matrix.entries) : undefined;
+  const numbers = sortedByName(matrix.entries).flatMap((entry) => {
+    const { name, columns, matrices, sums, signed, counts } = entry;
+    const own = stats?.get(name);
+    const twelve = own && Float32Array.from(STATS_SCHEMA, (key) => own[key] ?? Number.NaN);
+    return [
       { name: `${name}.in_sum2`, shape: [columns, matrices], values: sums },
       { name: `${name}.counts`, shape: [1, matrices], values: Float32Array.from(counts) },
-    ],
-  );
+      ...(signed ? [{ name: `${name}.in_sum`, shape: [columns, matrices], values: signed }] : []),
+      ...(twelve ? [{ name: `${name}.stats`, shape: [twelve.length], values: twelve }] : []),
+    ];
+  });
+  const schema = stats ? [strings('imatrix.stats_schema', STATS_SCHEMA)] : [];
   const { header, tensors, fileBytes } = layoutGguf({
-    metadata: metadataOf(matrix),
+    metadata: [...metadataOf(matrix), ...schema],
     tensors: numbers.map(({ name, shape }) => ({ name, shape, type: 'F32' })),
   });
   yield header;
@@ -42,6 +54,8 @@ function* ggufPieces(matrix: ImportanceMatrix): Generator<Uint8Array> {
     const start = tensors[index]?.offset ?? fileBytes;
     const piece = new Uint8Array((tensors[index + 1]?.offset ?? fileBytes) - start);
     piece.set(numberBytes(values));
+    // Processors differ in the bits of a NaN.
+    for (let i = 0; i < values.length; i++) if (Number.isNaN(values[i])) piece.set(NAN, 4 * i);
     yield piece;
   }
 }

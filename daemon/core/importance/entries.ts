@@ -23,6 +23,8 @@ export interface ImportanceEntry {
   readonly name: string;
   /** Sums of squares, slice after slice, each of as many columns. */
   readonly sums: NumberRange;
+  /** As many sums with their signs; older files have none. */
+  readonly signed?: NumberRange;
   /** How many tokens each slice has seen; or one number of calls that divides every sum. */
   readonly divisor:
     | { readonly kind: 'counts'; readonly range: NumberRange }

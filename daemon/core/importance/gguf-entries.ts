@@ -4,7 +4,7 @@
  *   GgufFile (gguf/reader.ts) ──▶ indexGguf ──▶ ImportanceIndex
  *
  * Of each tensor NAME there are `NAME.in_sum2`, the sums of squares, and `NAME.counts`, the tokens
- * seen by each slice. Newer files hold more of each; other endings are passed over.
+ * seen by each slice. Newer files have `NAME.in_sum`, the sums with signs; other endings are passed over.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -21,6 +21,7 @@ import {
 import { importanceFaults } from './faults.ts';
 
 const SUMS = '.in_sum2';
+const SIGNED = '.in_sum';
 const COUNTS = '.counts';
 
 /**
@@ -62,6 +63,7 @@ function badKey(
 
 function entriesOf(file: string, tensors: readonly PlacedTensor[]): ImportanceEntry[] {
   const sums = endingIn(tensors, SUMS);
+  const signedSums = endingIn(tensors, SIGNED);
   const counts = endingIn(tensors, COUNTS);
   const alone = [...counts.keys()].find((name) => !sums.has(name));
   if (alone !== undefined) {
@@ -75,9 +77,11 @@ function entriesOf(file: string, tensors: readonly PlacedTensor[]): ImportanceEn
     if (count === undefined) {
       throw new FaultError(importanceFaults.unpaired, { file, tensor: name, why: 'only sums' });
     }
+    const signed = signedSums.get(name);
     const entry: ImportanceEntry = {
       name,
       sums: rangeOf(file, name, sum),
+      ...(signed && { signed: rangeOf(file, name, signed) }),
       divisor: { kind: 'counts', range: rangeOf(file, name, count) },
     };
     checkSizes(file, entry);
@@ -108,7 +112,11 @@ function rangeOf(file: string, tensor: string, { type, offset, bytes }: PlacedTe
   return { offset, count };
 }
 
-function checkSizes(file: string, { name, sums, divisor }: ImportanceEntry): void {
+function checkSizes(file: string, { name, sums, signed, divisor }: ImportanceEntry): void {
+  if (signed !== undefined && signed.count !== sums.count) {
+    const why = `${signed.count} sums with signs for ${sums.count} sums of squares`;
+    throw new FaultError(importanceFaults.badEntrySize, { file, tensor: name, why });
+  }
   if (divisor.kind !== 'counts' || sums.count % divisor.range.count === 0) return;
   const why = `${sums.count} sums for ${divisor.range.count} counts`;
   throw new FaultError(importanceFaults.badEntrySize, { file, tensor: name, why });

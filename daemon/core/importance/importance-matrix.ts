@@ -14,6 +14,8 @@ export interface MatrixEntry {
   readonly matrices: number;
   /** (matrices, columns) sums of squares. */
   readonly sums: Float32Array;
+  /** The sums of the same numbers with their signs; older files have none. */
+  readonly signed?: Float32Array;
   /** How many rows each matrix has seen. */
   readonly counts: readonly number[];
 }
@@ -26,6 +28,15 @@ export interface ImportanceMatrix {
   readonly chunkCount: number;
   /** Tokens a chunk. */
   readonly chunkSize: number;
+}
+
+export function hasSigned({ entries }: Pick<ImportanceMatrix, 'entries'>): boolean {
+  return entries.some(({ signed }) => signed !== undefined);
+}
+
+/** The matrix as older files have it. */
+export function withoutSigned(matrix: ImportanceMatrix): ImportanceMatrix {
+  return { ...matrix, entries: matrix.entries.map(({ signed, ...entry }) => entry) };
 }
 
 /** Sorted by the bytes of their names, as in every file. */

@@ -20,6 +20,7 @@ export interface MatrixFile {
   readonly entries: readonly {
     readonly name: string;
     readonly sums: Float32Array;
+    readonly signed?: Float32Array;
     /** One a slice; or a number of calls, where 0 and less mean that the sums are weights already. */
     readonly divisor: Float32Array | number;
   }[];
@@ -37,6 +38,8 @@ const CHUNKS_MAX = 2 ** 32 - 1;
 /** An entry that grows; its numbers are its own. */
 interface Growing {
   readonly sums: Float32Array;
+  /** Lost if one of its parts has none. */
+  signed?: Float32Array;
   counts: readonly number[];
 }
 
@@ -66,9 +69,8 @@ export function mergeMatrices(
     }
     chunkCount += Math.ceil((chunksOf(matrix) * (matrix.chunkSize ?? chunkSize)) / chunkSize);
   }
-  for (const { name, sums, counts } of measured?.entries ?? []) {
-    addEntry(merged, 'the calibration', name, { sums, counts });
-  }
+  for (const entry of measured?.entries ?? [])
+    addEntry(merged, 'the calibration', entry.name, entry);
   chunkCount += measured?.chunkCount ?? 0;
   if (chunkCount > CHUNKS_MAX) {
     throw new FaultError(importanceFaults.mergedCount, { why: `${chunkCount} chunks` });
@@ -76,9 +78,16 @@ export function mergeMatrices(
   const datasets = [...files, ...(measured === undefined ? [] : [measured])].flatMap(
     (matrix) => matrix.datasets,
   );
-  const entries = [...merged].map(([name, { sums, counts }]): MatrixEntry => {
+  const entries = [...merged].map(([name, { sums, signed, counts }]): MatrixEntry => {
     const matrices = counts.length;
-    return { name, columns: sums.length / matrices, matrices, sums, counts };
+    return {
+      name,
+      columns: sums.length / matrices,
+      matrices,
+      sums,
+      counts,
+      ...(signed && { signed }),
+    };
   });
   return { entries: sortedByName(entries), datasets, chunkCount, chunkSize };
 }
@@ -86,14 +95,14 @@ export function mergeMatrices(
 /** The older form holds means for each call; a call is a chunk. */
 function countedOf(
   file: string,
-  { name, sums, divisor }: MatrixFile['entries'][number],
+  { name, sums, signed, divisor }: MatrixFile['entries'][number],
   chunkSize: number,
 ): Growing {
   if (typeof divisor !== 'number') {
     const counts = [...divisor];
     const odd = counts.find((count) => !isCount(count));
     if (odd !== undefined) throw badCount(file, name, `${odd}`);
-    return { sums, counts };
+    return { sums, signed, counts };
   }
   const count = Math.max(1, divisor) * chunkSize;
   if (!isCount(count)) throw badCount(file, name, `${divisor} calls of ${chunkSize} tokens`);
@@ -119,10 +128,14 @@ function addEntry(
   merged: Map<string, Growing>,
   file: string,
   name: string,
-  { sums, counts }: Growing,
+  { sums, signed, counts }: Growing,
 ): void {
   const present = merged.get(name);
-  const into = present ?? { sums: new Float32Array(sums.length), counts: counts.map(() => 0) };
+  const into = present ?? {
+    sums: new Float32Array(sums.length),
+    signed: signed && new Float32Array(sums.length),
+    counts: counts.map(() => 0),
+  };
   if (present === undefined) merged.set(name, into);
   const slices = slicesOf(into.counts, counts);
   if (slices === undefined || into.sums.length !== sums.length) {
@@ -130,7 +143,9 @@ function addEntry(
     const why = `${size({ sums, counts })}, elsewhere ${size(into)}`;
     throw new FaultError(importanceFaults.entriesDiffer, { file, tensor: name, why });
   }
-  addSums(file, name, into.sums, { sums, counts });
+  addSums(file, name, into.sums, { sums, counts }, 0);
+  if (signed === undefined) into.signed = undefined;
+  else if (into.signed) addSums(file, name, into.signed, { sums: signed, counts }, -Infinity);
   // One count for several slices is a count of each of them.
   into.counts = Array.from(
     { length: slices },
@@ -149,6 +164,7 @@ function addSums(
   tensor: string,
   into: Float32Array,
   { sums, counts }: Growing,
+  least: number,
 ): void {
   const columns = sums.length / counts.length;
   for (let i = 0; i < sums.length; i++) {
@@ -157,7 +173,7 @@ function addSums(
     const added = sums[i] ?? 0;
     const sum = Math.fround((into[i] ?? 0) + added);
     into[i] = sum;
-    if (added >= 0 && sum < Infinity) continue;
+    if (added >= least && Number.isFinite(sum)) continue;
     const why = `${added} in column ${i % columns} of slice ${Math.floor(i / columns)}`;
     throw new FaultError(importanceFaults.badWeight, { file, tensor, why });
   }

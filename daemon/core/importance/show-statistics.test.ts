@@ -22,6 +22,7 @@ test('the numbers of a tensor', () => {
   expect(tensors).toEqual([
     {
       tensor: 'output.weight',
+      stats: expect.objectContaining({ sum_sq: 8, mean: 2, elements: 4 }),
       columns: 4,
       sum: 8,
       least: 1,
@@ -63,8 +64,14 @@ test('tensors are compared with the layer before, and layers are their means', (
     ['output.weight', undefined],
   ]);
   expect(layers).toEqual([
-    { layer: 9, sum: (6 * 6 + 2 * 7) / 8, outliers: 0 },
-    { layer: 10, sum: 3, outliers: 0, similarity: 0.8 },
+    { layer: 9, sum: (6 * 6 + 2 * 7) / 8, outliers: 0, stats: {} },
+    {
+      layer: 10,
+      sum: 3,
+      outliers: 0,
+      similarity: 0.8,
+      stats: expect.objectContaining({ cossim: 0.8, l2_dist: 3 }),
+    },
   ]);
 });
 

@@ -12,6 +12,7 @@ import type {
   LayerStatistics,
   TensorStatistics,
 } from '../../../proto/importance-statistics.ts';
+import { statsOf } from './entry-stats.ts';
 import { type ImportanceMatrix, type MatrixEntry, sortedByName } from './importance-matrix.ts';
 
 // Below it a column is as good as unused.
@@ -21,8 +22,10 @@ const ACTIVE_LEAST = 1e-5;
 export function statisticsOf(file: string, matrix: ImportanceMatrix): ImportanceStatistics {
   const { datasets, chunkCount, chunkSize } = matrix;
   const means = new Map(matrix.entries.map((entry) => [entry.name, meanSquares(entry)]));
-  const tensors = sortedByName(matrix.entries)
-    .map((entry) => statisticsOfTensor(entry, means))
+  const tensors = sortedByName(
+    [...statsOf(matrix.entries)].map(([name, stats]) => ({ name, stats })),
+  )
+    .map(({ name, stats }) => ({ ...statisticsOfTensor(name, means), stats }))
     // Sorting is stable, so within a layer the names stay sorted.
     .sort((a, b) => placeOf(a) - placeOf(b));
   const layers = new Map<number, TensorStatistics[]>();
@@ -69,9 +72,9 @@ function meanSquares({ columns, sums, counts }: MatrixEntry): MeanSquares {
 const LAYER_PATTERN = /^blk\.(\d{1,9})\.(.*)$/s;
 
 function statisticsOfTensor(
-  { name }: MatrixEntry,
+  name: string,
   means: ReadonlyMap<string, MeanSquares>,
-): TensorStatistics {
+): Omit<TensorStatistics, 'stats'> {
   const [, digits, rest] = LAYER_PATTERN.exec(name) ?? [];
   const layer = digits === undefined ? undefined : Number(digits);
   const own = means.get(name);
@@ -80,7 +83,9 @@ function statisticsOfTensor(
   return { tensor: name, layer, ...spread(own?.reached ?? new Float64Array()), similarity };
 }
 
-function spread(values: Float64Array): Omit<TensorStatistics, 'tensor' | 'layer' | 'similarity'> {
+function spread(
+  values: Float64Array,
+): Omit<TensorStatistics, 'tensor' | 'layer' | 'similarity' | 'stats'> {
   const columns = values.length;
   if (columns === 0) {
     const nothing = { sum: 0, least: 0, most: 0, mean: 0, deviation: 0 };
@@ -141,10 +146,17 @@ function cosine(a: Float64Array, b: Float64Array): number | undefined {
   return sizes > 0 ? dot / sizes : undefined;
 }
 
+const DISTANCES = ['gain', 'l2_dist', 'cossim', 'pearson', 'covariance'] as const;
+
 function statisticsOfLayer(layer: number, tensors: readonly TensorStatistics[]): LayerStatistics {
   const similar = tensors.filter(({ similarity }) => similarity !== undefined);
+  const distances = DISTANCES.flatMap((key) => {
+    const having = tensors.filter(({ stats }) => stats[key] !== undefined);
+    return having.length === 0 ? [] : [[key, weightedMean(having, ({ stats }) => stats[key] ?? 0)]];
+  });
   return {
     layer,
+    stats: Object.fromEntries(distances),
     sum: weightedMean(tensors, ({ sum }) => sum),
     outliers: weightedMean(tensors, ({ outliers }) => outliers),
     ...(similar.length === 0

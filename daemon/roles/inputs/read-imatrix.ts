@@ -76,7 +76,8 @@ export async function readMatrix(
     const entries: MatrixFile['entries'][number][] = [];
     for (const entry of index.entries) {
       const { name, sums } = entry;
-      entries.push({ name, sums: await numbers(sums), divisor: await divisor(entry) });
+      const signed = entry.signed && (await numbers(entry.signed));
+      entries.push({ name, sums: await numbers(sums), signed, divisor: await divisor(entry) });
     }
     return { file: at.file, entries, datasets, chunks, chunkSize };
   });
