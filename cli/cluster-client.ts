@@ -26,6 +26,7 @@ export function clusterClient(client: Client): ClusterClient {
     waitNearby: (words) => post('nearby', { words }),
     makeWords: () => post('words'),
     approve: (which) => post('approve', { which }),
+    agree: (asked) => post('agree', asked),
     leave: (end) => post('leave', { end }),
   };
 }

@@ -16,6 +16,7 @@ import type {
   Revoked,
 } from '../proto/cluster.ts';
 import { bytesText, secondsText, tableText } from './format.ts';
+import { guestChanges, guestLines, visitLines } from './guest-view.ts';
 
 const states = {
   none: 'in no cluster',
@@ -44,6 +45,8 @@ export function renderPeers(view: ClusterView): string[] {
     ...(rows.length > 0 ? tableText([header, ...rows], [5, 6, 7]) : []),
     ...view.members.filter(({ why }) => why !== undefined).map(absenceLine),
     ...upgradeLines(view),
+    ...guestLines(view.guests),
+    ...visitLines(view),
     ...renderNearby(view),
   ];
 }
@@ -150,9 +153,20 @@ function expiryText({ expires }: InviteView, nowMs: number): string {
   return seconds > 0 ? `in ${secondsText(seconds)}` : `${secondsText(-seconds)} ago`;
 }
 
+const invited = {
+  worker: 'other machine',
+  coordinator: 'machine that may start runs, too',
+  guest: 'machine that somebody lends you',
+} as const satisfies Record<InviteMade['role'], string>;
+
+const GUEST_LINES = [
+  'Guests of one invite never confirm each other and are put out together: give each person their own.',
+  'They download the model themselves, without a token: they cannot help with a gated, private or local one.',
+];
+
 /** The commands to type on another machine, and how long the invite is valid. */
 export function renderInvite(invite: InviteMade, nowMs: number): string[] {
-  const which = invite.role === 'worker' ? 'other machine' : 'machine that may start runs, too';
+  const which = invited[invite.role];
   const uses = invite.uses === 1 ? 'one machine' : `${invite.uses} machines`;
   return [
     `Run this on each ${which}, and paste the invite below when it asks for it:`,
@@ -164,6 +178,7 @@ export function renderInvite(invite: InviteMade, nowMs: number): string[] {
     '',
     `  ${invite.token}`,
     '',
+    ...(invite.role === 'guest' ? GUEST_LINES : []),
     ...(invite.package === undefined ? [] : fetchLines(invite.package)),
   ];
 }
@@ -201,6 +216,7 @@ export function renderChange(before: ClusterView | undefined, after: ClusterView
   return [
     ...changed.map((member) => `${member.name} (${member.fingerprint}) is ${connection(member)}`),
     ...gone.map(({ name, fingerprint }) => `${name} (${fingerprint}) left the cluster`),
+    ...guestChanges(before, after),
     ...renderNearby(after).filter((line) => !known.has(line)),
     ...(before !== undefined && before.state !== after.state
       ? [`this machine is now: ${states[after.state]}`]

@@ -10,12 +10,15 @@ import type { Command, OptionValues } from 'commander';
 import type { Status } from '../proto/api.ts';
 import type { ClusterView } from '../proto/cluster.ts';
 import { exitCodes, FaultError } from '../proto/fault.ts';
+import { GUEST_OPTIONS, type GuestOptions } from '../proto/guest-options.ts';
 import { Client } from './client.ts';
 import { type ClusterClient, clusterClient } from './cluster-client.ts';
 import { renderChange } from './cluster-view.ts';
 import { bundledDaemon, dataDirectory, readiness, startDaemon } from './daemon.ts';
 import { commandFaults } from './faults.ts';
 import { print, printJson } from './format.ts';
+import { hearYes } from './guest-commands.ts';
+import { visitLines } from './guest-view.ts';
 import { HelpLines } from './help-lines.ts';
 import { collect } from './option-values.ts';
 import { dataOption, jsonOption, type None, type OptionsOf } from './shared-options.ts';
@@ -46,7 +49,9 @@ export function withMachineOptions<A extends unknown[], O extends OptionValues>(
     .addOption(jsonOption());
 }
 
-export interface ForegroundOptions extends OptionsOf<typeof withMachineOptions<[], None>> {
+export interface ForegroundOptions
+  extends OptionsOf<typeof withMachineOptions<[], None>>,
+    GuestOptions {
   readonly repeat?: string;
   /** Commander sets this to false for --no-invite. */
   readonly invite?: boolean;
@@ -130,7 +135,9 @@ export async function startForeground(
 export function machineWords(options: ForegroundOptions): string[] {
   const values = ['name', 'ram', 'disk', 'threads', 'repeat', 'listen', 'announce', 'dht'] as const;
   return [
-    ...values.flatMap((key) => [options[key] ?? []].flat().map((value) => `--${key}=${value}`)),
+    ...[...values, ...GUEST_OPTIONS].flatMap((key) =>
+      [options[key] ?? []].flat().map((value) => `--${key}=${value}`),
+    ),
     ...(options.lan === true ? ['--lan'] : []),
     ...(options.internet === true || options.word !== undefined ? ['--internet'] : []),
   ];
@@ -155,7 +162,9 @@ export async function followCluster(
     isOver = true;
   };
   ended.then(over, over);
-  let before = first;
+  // A question that is there already has to be shown too.
+  let before: ClusterView | undefined = first && { ...first, visit: first.visit && { asked: [] } };
+  const stopHearing = hearYes(cluster, () => before, json);
   const helping = await HelpLines.open(client, json);
   try {
     while (!isOver) {
@@ -175,12 +184,15 @@ export async function followCluster(
     }
     return await ended;
   } finally {
+    stopHearing();
     helping.end();
   }
 }
 
 function tellChange(before: ClusterView | undefined, after: ClusterView, json: boolean): void {
-  const lines = renderChange(before, after);
+  const known = before === undefined ? [] : visitLines(before);
+  const news = visitLines(after).filter((line) => !known.includes(line));
+  const lines = [...renderChange(before, after), ...news];
   if (lines.length > 0 && json) printJson({ type: 'cluster', ...after });
   else if (lines.length > 0) print(lines);
 }

@@ -7,6 +7,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ClusterView, Joined } from '../proto/cluster.ts';
 import { FaultError } from '../proto/fault.ts';
+import { GUEST_OPTIONS } from '../proto/guest-options.ts';
 import { shellWord } from '../proto/written-text.ts';
 import { type ClusterClient, clusterClient } from './cluster-client.ts';
 import { firewallLines, isPlace } from './cluster-view.ts';
@@ -55,6 +56,12 @@ export async function runJoin(words: readonly string[], options: JoinOptions): P
     }
   }
   if (running !== undefined) {
+    if (GUEST_OPTIONS.some((option) => options[option] !== undefined)) {
+      throw new FaultError(commandFaults.badUsage, {
+        why: 'a daemon is running, whose limits as a guest cannot be changed',
+        hint: 'end it first, with Ctrl-C where it runs; then run this command again',
+      });
+    }
     // The daemon keeps running where it was started.
     const cluster = clusterClient(running.client);
     await checkDirectory(cluster, options);
@@ -179,7 +186,9 @@ function joinedText({ coordinator, fingerprint, role, seconds, waitsFor }: Joine
   }
   return [
     `joined ${coordinator} (${fingerprint}) as ${role} in ${seconds.toFixed(1)} s`,
-    'This machine receives weights and texts of the runs that it helps with. Ctrl-C stops it,',
+    role === 'guest'
+      ? 'This machine fetches and computes nothing until you agree to a model. Ctrl-C stops it,'
+      : 'This machine receives weights and texts of the runs that it helps with. Ctrl-C stops it,',
     'quantd join resumes, quantd leave ends the membership.',
   ];
 }

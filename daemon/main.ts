@@ -27,7 +27,7 @@ import { serveLocalApi } from './adapters/api/local-api.ts';
 import { type PageFiles, PageServer } from './adapters/api/page-server.ts';
 import { loadIdentity } from './adapters/disk/cluster-store.ts';
 import { openDataDirectory } from './adapters/disk/data-directory.ts';
-import { keptName, openDurableFolders } from './adapters/disk/durable-files.ts';
+import { keptName, openDurableFiles, openDurableFolders } from './adapters/disk/durable-files.ts';
 import { openFinishedFiles } from './adapters/disk/finished-files.ts';
 import { DiskFragmentStore } from './adapters/disk/fragment-store.ts';
 import { openHeldData } from './adapters/disk/held-data.ts';
@@ -36,15 +36,18 @@ import type { Lock } from './adapters/disk/lock-file.ts';
 import { LogFile, wordsOf } from './adapters/disk/log-file.ts';
 import { openRunRecords } from './adapters/disk/run-records.ts';
 import { withWeights } from './adapters/disk/weights-file.ts';
-import { openHubOrigin } from './adapters/hub/hub-origin.ts';
+import { openHubOrigin, withoutToken } from './adapters/hub/hub-origin.ts';
 import { loadForward } from './adapters/native/forward.ts';
 import { type Addon, loadFileLock, loadKernels } from './adapters/native/kernels.ts';
 import { withCalls } from './adapters/network/calls.ts';
 import { isLateStreamError } from './adapters/network/late-stream-errors.ts';
 import { Works } from './adapters/network/works.ts';
-import type { Cluster } from './cluster/cluster.ts';
 import type { StartNode } from './cluster/cluster-node.ts';
-import { type OpenClusterOptions, openCluster } from './cluster/open-cluster.ts';
+import {
+  type OpenClusterOptions,
+  type OpenedCluster,
+  openCluster,
+} from './cluster/open-cluster.ts';
 import type { Sha256 } from './core/ids/unit-id.ts';
 import { cleanName } from './core/membership/names.ts';
 import { planRegisters } from './core/models/registers.ts';
@@ -53,8 +56,9 @@ import { Leaving } from './overview/leaving.ts';
 import { Overviews } from './overview/overviews.ts';
 import { OwnUsage } from './overview/own-usage.ts';
 import type { Clock } from './ports.ts';
+import { GuestBook } from './roles/guests/book.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
-import { type OpenOrigin, OriginPieces } from './roles/proof/origin-pieces.ts';
+import { OriginPieces } from './roles/proof/origin-pieces.ts';
 import { dropAbandoned } from './roles/runs/clean.ts';
 import { benchmarkMultiplying, multipliedWeights } from './roles/shared/benchmark-products.ts';
 import { once } from './roles/shared/once.ts';
@@ -126,7 +130,9 @@ async function openWork(settings: Settings, log: LogFile) {
   const openForward: MeasureTools['openForward'] = (threads) =>
     usage.timeLayers(forwardOpener(settings)(threads));
   const multiplicationsPerSecond = multiplyingSpeed(settings, openForward, clock);
+  const book = await GuestBook.open(openDurableFiles(settings.dataDirectory));
   const opened = await openPeering(settings, {
+    book,
     kernels,
     sha256,
     clock,
@@ -144,6 +150,7 @@ async function openWork(settings: Settings, log: LogFile) {
     ...ports,
     log,
     helps,
+    hall: { book, door: opened?.guests.door },
     records: await openRunRecords(join(settings.dataDirectory, RUNS_FOLDER)),
     peers: opened && {
       network: () => (opened.cluster.isCoordinator ? network : undefined),
@@ -259,7 +266,7 @@ function leaveAfter(stop: () => Promise<void>, log: LogFile): void {
 async function openPeering(
   settings: Settings,
   ports: Omit<OpenClusterOptions, 'settings' | 'peering' | 'startNode'>,
-): Promise<{ cluster: Cluster; hello: Hello } | undefined> {
+): Promise<OpenedCluster | undefined> {
   const { peering } = settings;
   if (peering === undefined) return undefined;
   // Loaded only if needed: most commands need no network.
@@ -307,19 +314,26 @@ interface WorkerPorts {
 
 /** Begins to work for runs of other machines. */
 async function workForOthers(
-  { cluster }: { cluster: Cluster },
+  { cluster, guests }: OpenedCluster,
   leaving: Leaving,
   { settings, tools, ...ports }: WorkerPorts,
 ): Promise<{ worker: Worker; stop: () => Promise<void> }> {
   const { store } = tools;
   const { sign } = await loadIdentity(settings.dataDirectory);
-  const openOrigin: OpenOrigin = (origin, signal) => openHubOrigin(origin, settings.hub, signal);
+  const openOrigin = guests.worker.origin(
+    (origin, signal) => openHubOrigin(origin, settings.hub, signal),
+    (origin, signal) => openHubOrigin(origin, withoutToken(settings.hub), signal),
+  );
   const origins = new OriginPieces({ ...ports, store, hasher: ports.kernels, openOrigin });
-  const { network } = cluster;
+  const network = guests.worker.links(cluster.network);
   const outputs = openHeldOutputs(join(settings.dataDirectory, 'outputs'), ports.kernels);
   const own = { network, sign, origins, outputs, disk: store, memoryBytes: settings.ramBytes };
   const worker = new Worker({ ...ports, ...tools, ...own });
-  const works = new Works(network, ports.clock, leaving.guard(worker.methods));
+  const works = new Works(
+    network,
+    ports.clock,
+    guests.worker.methods(leaving.guard(worker.methods)),
+  );
   const stopWorker = await worker.start();
   return { worker, stop: () => works.stop().then(stopWorker) };
 }

@@ -38,6 +38,7 @@ import { publicKeyOf } from './core/membership/peer-id.ts';
 import { Watches } from './overview/watches.ts';
 import type { Clock, LocalService, Log, Network } from './ports.ts';
 import type { RunRecords } from './queue-port.ts';
+import type { Hall } from './roles/guests/hall.ts';
 import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { RunQueue } from './roles/queue/run-queue.ts';
@@ -60,6 +61,7 @@ interface ServiceOptions {
   /** Undefined if the daemon belongs to no network. */
   readonly peers: ServicePeers | undefined;
   readonly tools: MeasureTools;
+  readonly hall?: Hall;
   readonly log: LogFile;
   readonly records: RunRecords;
   /** What this machine has done for runs of others; a machine may be there several times. */
@@ -95,6 +97,7 @@ export class Service implements LocalService {
       kernels.sha256File(path, signal);
     this.#ports = {
       ...tools,
+      hall: options.hall,
       openSource: (
         source: string,
         { hub: access = {}, keepSource: keep = false, signal }: SourceOptions = {},

@@ -8,6 +8,7 @@ import { availableParallelism, hostname, totalmem } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../proto/fault.ts';
+import { type GuestOptions, parseGuestOptions } from '../proto/guest-options.ts';
 import { accessOfEnvironment } from '../proto/hub-access.ts';
 import type { HubAccess } from '../proto/requests.ts';
 import { LISTEN_MAX, parseAnnounced, parseListen } from './cluster/listen-addresses.ts';
@@ -32,8 +33,6 @@ export interface Settings extends MachineSettings {
   readonly repeatShare: number;
   /** The instruction set that the user forces; otherwise the best of this CPU. */
   readonly isa: string | undefined;
-  /** The only hub from which it downloads for runs of others, with this user's token. */
-  readonly hub: HubAccess;
   /** Whether the log has every message between machines. */
   readonly logsMessages: boolean;
   /** Whether a command has started it for itself: then it ends when standard input does. */
@@ -91,6 +90,7 @@ export function parseSettings(
     repeatShare: parseShare(values.repeat),
     isa: environment['QUANTD_ISA'],
     hub: parseHub(environment),
+    asGuest: parseGuestOptions(values, bad),
     logsMessages: parseLog(environment['QUANTD_LOG']),
     isChild: values.child ?? false,
     idleSeconds: values.idle === undefined ? undefined : Number(values.idle),
@@ -130,17 +130,18 @@ export function parseLog(wanted = ''): boolean {
 }
 
 type Named = 'addon' | 'data' | 'name' | 'ram' | 'disk' | 'threads' | 'peering' | 'idle' | 'manner';
-type Values = Partial<Record<Named, string>> & {
-  child?: boolean;
-  resume?: boolean;
-  lan?: boolean;
-  'new-identity'?: boolean;
-  listen?: string[];
-  announce?: string[];
-  internet?: boolean;
-  repeat?: string;
-  dht?: string[];
-};
+type Values = Partial<Record<Named, string>> &
+  GuestOptions & {
+    child?: boolean;
+    resume?: boolean;
+    lan?: boolean;
+    'new-identity'?: boolean;
+    listen?: string[];
+    announce?: string[];
+    internet?: boolean;
+    repeat?: string;
+    dht?: string[];
+  };
 
 function readArguments(argv: readonly string[]): { values: Values } {
   try {
@@ -165,6 +166,12 @@ function readArguments(argv: readonly string[]): { values: Values } {
         internet: { type: 'boolean' },
         repeat: { type: 'string' },
         dht: { type: 'string', multiple: true },
+        upload: { type: 'string' },
+        download: { type: 'string' },
+        hours: { type: 'string' },
+        busy: { type: 'string' },
+        credit: { type: 'string' },
+        agree: { type: 'string', multiple: true },
       },
     });
   } catch (error) {

@@ -24,7 +24,7 @@ const hexBytes = (bytes: number): z.ZodString =>
     .regex(/^[0-9a-f]*$/);
 const time = z.number().int().min(0);
 const peer = z.string().min(1).max(64);
-const role = z.enum(['coordinator', 'worker']);
+const role = z.enum(['coordinator', 'worker', 'guest']);
 
 export const clusterFile = z.strictObject({
   version: z.literal(CLUSTER_FILE_VERSION),

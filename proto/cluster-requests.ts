@@ -15,7 +15,9 @@ const at = z.array(text).max(4).optional();
 export const inviteRequest = z.strictObject({
   uses: z.number().int().min(1).max(1000),
   ttlSeconds: z.number().int().min(1).max(TTL_SECONDS_MAX),
-  role: z.enum(['worker', 'coordinator']),
+  role: z.enum(['worker', 'coordinator', 'guest']),
+  /** The model that guests are to help with, which must be open to all. */
+  model: text.optional(),
   /** More addresses of this machine, for joiners. */
   announce: at,
 });
@@ -25,6 +27,13 @@ export const resumeRequest = z.strictObject({ at });
 export const nearbyRequest = z.strictObject({ words: z.string().max(256).optional() });
 /** Name, fingerprint, or the id of an invite. */
 export const whichRequest = z.strictObject({ which: text });
+
+export const agreeRequest = z.strictObject({
+  hubUrl: z.string().max(512),
+  repository: text,
+  commit: text,
+  bytes: z.number().int().min(0),
+});
 
 export const leaveRequest = z.strictObject({
   /** Whether the cluster owner ends the cluster for all its members. */

@@ -12,12 +12,14 @@
  *   POST /v1/cluster/nearby    NearbyRequest ──▶ ClusterView: waits for the offer of a coordinator
  *   POST /v1/cluster/words     ──▶ WordsMade, by which others find this coordinator
  *   POST /v1/cluster/approve   WhichRequest ──▶ Approved
+ *   POST /v1/cluster/agree     AgreeRequest, on a guest
  *   POST /v1/cluster/leave     LeaveRequest ──▶ Left
  *
  * Read next: cluster-requests.ts.
  */
 
 import type { FaultMessage } from './fault.ts';
+import type { GuestsView, VisitView } from './guests.ts';
 import type { HeldItem } from './held-data.ts';
 import type { MemberRole, PeerId } from './peer-messages.ts';
 
@@ -74,7 +76,12 @@ export interface ClusterView {
   readonly epoch?: number;
   readonly listens: readonly string[];
   readonly mdns: boolean;
+  /** Without guests. */
   readonly members: readonly MemberView[];
+  /** On a cluster owner that has or had some. */
+  readonly guests?: readonly GuestsView[];
+  /** On a guest. */
+  readonly visit?: VisitView;
   /** Machines that wait for this coordinator. */
   readonly nearby: readonly NearbyView[];
   /** Coordinators that offer membership to this machine. */
@@ -127,7 +134,7 @@ export interface InviteMade extends InviteView {
 }
 
 export interface Revoked {
-  readonly kind: 'member' | 'invite';
+  readonly kind: 'member' | 'invite' | 'guest';
   /** The names of the removed members, or the invite's id. */
   readonly which: string;
   /** The number of open invites that ended with the network key. */

@@ -16,6 +16,7 @@ import type {
   WordsMade,
 } from './cluster.ts';
 import type { InviteRequest } from './cluster-requests.ts';
+import type { AskedView } from './guests.ts';
 
 /** Every method may throw a FaultError. */
 export interface LocalCluster {
@@ -37,6 +38,8 @@ export interface LocalCluster {
   /** Makes words, by which machines in other homes find this one. */
   makeWords(): Promise<WordsMade>;
   approve(which: string): Approved;
+  /** Lets a guest help with a model. */
+  agree(asked: AskedView): Promise<void>;
   /**
    * `end`: whether a cluster owner leaves although there are other members. `free` deletes what this
    * machine stores for others.

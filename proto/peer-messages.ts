@@ -15,8 +15,11 @@ export type ResultOf<Asked extends Request> = Asked['kind'] extends Result['kind
 /** A libp2p peer id as text: it contains a public key, so nobody else can use it. */
 export type PeerId = string;
 
-/** The role of a member: a worker takes leases, a coordinator also gives them. */
-export type MemberRole = 'coordinator' | 'worker';
+/** The role of a member: a worker takes leases, a coordinator also gives them, a guest is not trusted. */
+export type MemberRole = 'coordinator' | 'worker' | 'guest';
+
+/** The epoch of the guests' network key, which never changes; those of the home count from 1. */
+export const GUEST_EPOCH = 0;
 
 /** 32 hexadecimal digits: the beginning of the digest of the run's outputs. Equal runs have equal ids. */
 export type RunId = string;

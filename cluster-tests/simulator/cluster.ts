@@ -9,6 +9,8 @@
 
 import { withCalls } from '../../daemon/adapters/network/calls.ts';
 import type { Plan } from '../../daemon/core/plan/plan.ts';
+import type { Guests, Lending } from '../../daemon/roles/guests/lending.ts';
+import { partOfLinks } from '../../daemon/roles/membership/part-of-links.ts';
 import { PlacementRecord } from '../../daemon/roles/outputs/placement-record.ts';
 import { outputFaults, runFaults } from '../../daemon/roles/shared/faults.ts';
 import { FaultError } from '../../proto/fault.ts';
@@ -29,6 +31,7 @@ import type { Measuring } from './measuring.ts';
 import type { InventedModel } from './model.ts';
 import type { PlannedMisfortune, Scenario } from './scenario.ts';
 import { Violation } from './violation.ts';
+import type { Visitors } from './visitors.ts';
 import { Died, type Process, type World } from './world.ts';
 
 // From the end of all trouble to the last sealed output: some time-outs one after the other.
@@ -50,6 +53,7 @@ interface ClusterParts {
   readonly scenario: Scenario;
   readonly plant: Plant;
   readonly measuring?: Measuring;
+  readonly visitors?: Visitors;
 }
 
 export class Cluster {
@@ -59,6 +63,7 @@ export class Cluster {
   readonly #scenario: Scenario;
   readonly #plant: Plant;
   readonly #measuring: Measuring | undefined;
+  readonly #visitors: Visitors | undefined;
   readonly #account: Account;
   readonly #leases: LeaseAccount;
   readonly #network: FalseNetwork;
@@ -76,7 +81,8 @@ export class Cluster {
   /** The codes of what ended runs before the good one. */
   readonly faults: string[] = [];
 
-  constructor({ world, model, scenario, plant, measuring }: ClusterParts) {
+  constructor({ world, model, scenario, plant, measuring, visitors }: ClusterParts) {
+    this.#visitors = visitors;
     this.#world = world;
     this.#dice = world.dice;
     this.#model = model;
@@ -98,7 +104,7 @@ export class Cluster {
     this.#network = new FalseNetwork(world, {
       sent: (blob, bytes) => this.#account.seeSent(blob, bytes),
       said: (from, to, message) => {
-        if (from === COORDINATOR) this.#leases.seeSaid(to, message);
+        if (from === COORDINATOR && !visitors?.isGuest(to)) this.#leases.seeSaid(to, message);
       },
       parted: (self, other) => {
         if (self === COORDINATOR) this.#leases.seeParted(other);
@@ -143,15 +149,17 @@ export class Cluster {
     const isCoordinator = index === 0;
     const name = isCoordinator ? COORDINATOR : peerIdOf(`worker${index}`);
     const disk = this.#watchedDisk(index, name);
-    const { speed, offer } =
+    const invented =
       this.#measuring?.inventMachine(isCoordinator) ?? this.#inventMachine(name, isCoordinator);
+    const { speed, offer } = this.#visitors?.equip(index, name, invented) ?? invented;
+    const role = isCoordinator ? 'coordinator' : this.#visitors?.has(index) ? 'guest' : 'worker';
     const fragments = new FragmentDisk(this.#dice, offer.diskBytes);
     // What is repeated is leased beside the rest, and waits at its worker until there is memory.
     const memoryBytes = this.#scenario.repeats > 0 ? Number.POSITIVE_INFINITY : offer.ramBytes;
     if (!isCoordinator) this.#leases.addWorker(name, memoryBytes);
     const live = async (process: Process): Promise<void> => {
       const build = this.#buildOf(index);
-      const { hello, ...peer } = peerOf(name, isCoordinator ? 'coordinator' : 'worker', offer);
+      const { hello, ...peer } = peerOf(name, role, offer);
       const { far, damaged } = this.#scenario;
       const named = {
         ...peer,
@@ -179,6 +187,9 @@ export class Cluster {
   }
 
   #hold(life: Life): Promise<() => number> {
+    if (this.#visitors?.has(life.machine)) {
+      return this.#visitors.visit(life, this.#measuring?.toolsOf(life));
+    }
     const plan = this.#scenario.outputs && this.#model.plan;
     return hold(life, { plant: this.#plant, plan, stages: this.#measuring?.toolsOf(life) });
   }
@@ -248,10 +259,12 @@ export class Cluster {
     const machine = this.#machines[0];
     this.#drain = new AbortController();
     this.#isThrownAway = false;
-    this.#leases.clear();
     const { name } = life.process;
     try {
-      await this.#command(life, this.#drain.signal);
+      const home = { ...life, network: partOfLinks(life.network, 'home') };
+      const { signal } = this.#drain;
+      await (this.#visitors?.command(life, (...guests) => this.#command(home, signal, ...guests)) ??
+        this.#command(life, signal));
       this.#world.tell(() => `${name} has done all`);
       this.#isDone = true;
     } catch (error) {
@@ -267,16 +280,24 @@ export class Cluster {
     }
   }
 
-  async #command(life: Life, drain: AbortSignal): Promise<void> {
+  async #command(
+    life: Life,
+    drain: AbortSignal,
+    lending?: Lending,
+    forTasks?: () => Promise<Guests>,
+  ): Promise<void> {
     const { process, network, build } = life;
+    // It may begin again, and measure after it has quantized.
+    this.#leases.clear();
     const planted = this.#plant.coordinator({ network, kernels: kernelsOf(life) });
     const ports = { ...planted, network: withCalls(planted.network, process.clock) };
-    const found = await this.#measuring?.measure(life, ports, drain);
+    const found = await this.#measuring?.measure(life, { ...ports, lending }, drain);
     if (this.#model.outputs.length === 0) return;
     const { plan } = found ?? this.#model;
     const isOlder = build.salt !== 0;
     await coordinate(life, {
       ...{ ...ports, drain, plant: this.#plant, pool: this.#poolOf(process) },
+      ...(forTasks && { guests: await forTasks() }),
       plan: isOlder ? olderPlan(plan) : plan,
       ...(found && { measured: found.measured }),
       source: falseSource(process, this.#dice, this.#model.files),

@@ -11,9 +11,11 @@ import type {
   FragmentStore,
   Kernels,
   Links,
+  Methods,
   Network,
   Source,
 } from '../../daemon/ports.ts';
+import type { Guests } from '../../daemon/roles/guests/lending.ts';
 import type { Measured } from '../../daemon/roles/measure/measure.ts';
 import { Assembler } from '../../daemon/roles/outputs/assembler.ts';
 import { finishOutputs } from '../../daemon/roles/outputs/collect-outputs.ts';
@@ -99,6 +101,7 @@ interface QuantizeParts extends CoordinatorPorts {
   readonly pool: Pool | undefined;
   /** For it, just now. */
   readonly measured?: Measured;
+  readonly guests?: Guests;
   readonly plant: Plant;
 }
 
@@ -136,6 +139,7 @@ export async function coordinate(
       ...(repeats.share > 0 && { repeats }),
       ...(measured && { holds: measured.holds, fragments: measured.fragments }),
       proof: measured?.chains && new SourceProof(plan, measured.chains),
+      guests: ports.guests,
       offer: offerOf(offer),
       maker: new TaskMaker(kernels),
       checkSource: () => source.checkUnchanged(),
@@ -161,12 +165,12 @@ export function offerOf({ threads, ramBytes, bytesPerSecond }: Life['offer']): O
 }
 
 /** Of the length of a real one, and as quickly made as a digest. */
-function falseSignature(peer: string, message: Uint8Array): Uint8Array {
+export function falseSignature(peer: string, message: Uint8Array): Uint8Array {
   const digest = sha256(Buffer.concat([Buffer.from(peer), message]));
   return Buffer.concat([digest, digest]);
 }
 
-function isSigned(peer: string, message: Uint8Array, signature: Uint8Array): boolean {
+export function isSigned(peer: string, message: Uint8Array, signature: Uint8Array): boolean {
   return Buffer.compare(falseSignature(peer, message), signature) === 0;
 }
 
@@ -179,6 +183,8 @@ interface HoldParts {
   /** Where outputs may grow here too. */
   readonly plan?: Plan | undefined;
   readonly stages?: StageTools | undefined;
+  /** Changes them, for a guest. */
+  readonly methods?: (methods: Methods) => Methods;
 }
 
 /** What a machine measures with, and fetches from a hub. */
@@ -187,7 +193,10 @@ export interface StageTools extends Pick<WorkerParts, 'openForward' | 'cacheByte
 }
 
 /** One `quantd join`; it ends with its process. @returns how many calls it works on */
-export async function hold(life: Life, { plant, plan, stages }: HoldParts): Promise<() => number> {
+export async function hold(
+  life: Life,
+  { plant, plan, stages, methods }: HoldParts,
+): Promise<() => number> {
   const { process, fragments, disk, offer } = life;
   const { clock } = process;
   const own = {
@@ -211,7 +220,7 @@ export async function hold(life: Life, { plant, plan, stages }: HoldParts): Prom
     outputs: falseHeldOutputs(disk, process, plan ? runIdOf(plan) : ''),
     disk: fragments.offeredTo(process),
   });
-  const works = new Works(ports.network, clock, worker.methods);
+  const works = new Works(ports.network, clock, methods?.(worker.methods) ?? worker.methods);
   await worker.start();
   return () => works.size;
 }

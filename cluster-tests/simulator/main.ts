@@ -1,25 +1,35 @@
 /**
  * Main: runs seeds from the command line.
  *
- *   npm run simulate -- [--measure | --pooled] [--seed N] [--count N] [--from N]
+ *   npm run simulate -- [--measure | --pooled] [--guests] [--seed N] [--count N] [--from N]
  *
  * One seed is told event by event; of many only those that fail.
  */
 
 import { parseArgs } from 'node:util';
-import { type Outcome, simulate, simulateMeasure, simulatePooled } from './simulate.ts';
+import {
+  type Outcome,
+  simulate,
+  simulateGuests,
+  simulateMeasure,
+  simulatePooled,
+} from './simulate.ts';
 
 const { values } = parseArgs({
   options: {
     measure: { type: 'boolean', default: false },
     pooled: { type: 'boolean', default: false },
+    guests: { type: 'boolean', default: false },
     seed: { type: 'string' },
     from: { type: 'string', default: '1' },
     count: { type: 'string', default: '1000' },
   },
 });
 const quantize = values.pooled ? simulatePooled : simulate;
-const play = values.measure ? simulateMeasure : quantize;
+const guests = [{ owner: 'a' }, { owner: 'b' }, { owner: 'x', lies: 0.2 }, { owner: 'y', lies: 1 }];
+const withGuests = (seed: number, options = {}): Promise<Outcome> =>
+  simulateGuests(seed, { ...options, guests, measures: values.measure });
+const play = values.guests ? withGuests : values.measure ? simulateMeasure : quantize;
 
 if (values.seed !== undefined) {
   const outcome = await play(Number(values.seed), { traced: true });

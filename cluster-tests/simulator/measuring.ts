@@ -5,6 +5,7 @@
  */
 
 import type { MatrixEntry } from '../../daemon/core/importance/importance-matrix.ts';
+import type { GuestPorts } from '../../daemon/roles/guests/lending.ts';
 import { measure } from '../../daemon/roles/measure/measure.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
@@ -117,7 +118,7 @@ export class Measuring {
   }
 
   /** The first half of a run; the other, if there is one, quantizes with what it returns. */
-  async measure(life: Life, own: CoordinatorPorts, drain: AbortSignal) {
+  async measure(life: Life, own: CoordinatorPorts & GuestPorts, drain: AbortSignal) {
     const { process, build } = life;
     const { checkpoint, model, fileDigests, files } = this.#model;
     const { hub, quantizes } = this.#scenario;
@@ -127,7 +128,7 @@ export class Measuring {
       this.#world.tell(() => `${process.name} says: ${event.text}`);
     };
     const progress = new Progress(process.clock, report);
-    const ports = this.#ports(life, own);
+    const ports = { ...this.#ports(life, own), lending: own.lending };
     await this.#untilShared(life);
     const source = {
       ...falseSource(process, this.#world.dice, files),
@@ -137,7 +138,12 @@ export class Measuring {
     const described = { model, files: checkpoint.files };
     const request = { source, checkpoint, described, fileDigests, keepSource: false };
     const measured = await measure(
-      { ...request, calibration: this.#calibration(), purpose: 'simulated', isNamed: false },
+      {
+        ...request,
+        calibration: this.#calibration(),
+        purpose: 'simulated',
+        isNamed: !!own.lending,
+      },
       ports,
       { report, progress, drain, goesOn: quantizes },
     );

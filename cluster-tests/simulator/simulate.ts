@@ -21,6 +21,7 @@ import {
   type Scenario,
 } from './scenario.ts';
 import { Violation } from './violation.ts';
+import { Visitors, type Visits } from './visitors.ts';
 import { World } from './world.ts';
 
 export interface Outcome {
@@ -87,6 +88,49 @@ export async function simulateMeasure(
   const outcome = await play(seed, { ...options, scenario, model, world, measuring });
   const { passed, measuredMs } = measuring;
   return { ...outcome, passed, measuredMs };
+}
+
+export interface GuestOptions extends Visits, SimulateOptions<Scenario> {
+  readonly measures?: boolean;
+}
+
+/** A home of one or two slow machines, with guests; what goes wrong besides follows from the seed. */
+export async function simulateGuests(
+  seed: number,
+  options: GuestOptions,
+): Promise<Outcome & { readonly visitors: Visitors }> {
+  const dice = diceOf(seed);
+  const workers = (seed % 2) + options.guests.length;
+  const scenario = {
+    ...inventMeasureScenario(dice),
+    ...({
+      kind: 'troubled',
+      coordinatorWorks: true,
+      workers,
+      startsMs: [],
+      tightDisk: false,
+    } as const),
+    ...{
+      older: undefined,
+      damaged: undefined,
+      frail: undefined,
+      far: undefined,
+      outputs: undefined,
+    },
+    ...{ chunks: 16 * dice.between(6, 10), chunkMs: 20, slow: { machine: 0, times: 10 } },
+    ...{ hub: { flips: 0, hasNoWay: [] }, quantizes: seed % 4 > 1 },
+    ...options.scenario,
+  };
+  const world = new World(dice, options.traced);
+  const measuring = options.measures
+    ? new Measuring(world, await worldModel(), scenario)
+    : undefined;
+  const model = (await measuring?.expectedModel()) ?? inventModel(dice, false);
+  const visitors = new Visitors(world, model, options, workers + 1);
+  return {
+    ...(await play(seed, { ...options, scenario, model, world, measuring, visitors })),
+    visitors,
+  };
 }
 
 async function play(

@@ -7,6 +7,7 @@
  */
 
 import { Mutex } from '../../proto/mutex.ts';
+import { GUEST_EPOCH } from '../../proto/peer-messages.ts';
 import type { AskTarget, NodeOptions, PeerNode } from '../adapters/network/peer-node.ts';
 import type { ClusterState, NetworkKey } from '../core/membership/cluster-state.ts';
 import type { Admission } from '../roles/membership/admission.ts';
@@ -51,6 +52,7 @@ export class ClusterNode {
   #epoch = 0;
   /** Members that the node knows, with their addresses. */
   #kept = new Map<string, readonly string[]>();
+  #guests: ReadonlySet<string> = new Set();
   #isPaused = true;
   readonly #settling = new Mutex();
   readonly #stopFollowing: () => void;
@@ -119,25 +121,29 @@ export class ClusterNode {
 
   async #start(state: ClusterState): Promise<void> {
     const { membership, admission, network, basis, startNode, mdns } = this.#options;
-    const node = await this.#options.openPort((listen) =>
+    const start = (listen: readonly string[]): Promise<PeerNode> =>
       startNode({
         ...basis,
         networkKeys: keysToOpen(membership, state),
         listen,
-        mdns,
+        mdns: mdns && !membership.isGuest,
         serviceTag: serviceTag(membership, state.cluster),
         roleOf: (peer) => membership.roleOf(peer),
+        ownerOf: membership.isOwner ? (peer) => membership.ownerOf(peer) : undefined,
         admitsStrangers: () => admission.isOpen,
         onRefused: this.#options.onRefused,
         onUnreachable: this.#options.onUnreachable,
         onTwin: this.#options.onTwin,
-      }),
-    );
+      });
+    // On a guest nothing listens.
+    const node = await (membership.isGuest ? start([]) : this.#options.openPort(start));
     this.#node = node;
     this.#cluster = state.cluster;
     this.#epoch = newestKey(state).epoch;
     this.#kept = new Map();
-    node.answer(JOIN_PROTOCOL, 'strangers', (from, request) => admission.answerJoin(from, request));
+    node.answer(JOIN_PROTOCOL, 'strangers', (from, request) =>
+      admission.answerJoin(from, request, node.epochOf(from) === GUEST_EPOCH),
+    );
     node.answer(LEAVE_PROTOCOL, 'members', async (from) => {
       if (membership.isOwner) await admission.release(from);
       return new Uint8Array();
@@ -156,7 +162,13 @@ export class ClusterNode {
   #keepMembers(): void {
     const { membership } = this.#options;
     const { state, roster } = membership.require();
-    const members = new Set([state.cluster, ...roster.members().map(({ peer }) => peer)]);
+    const all = roster.members().map(({ peer }) => peer);
+    // Guests call, and are never called.
+    const guests = new Set(all.filter((peer) => membership.ownerOf(peer) !== undefined));
+    for (const peer of this.#guests) if (!membership.roleOf(peer)) this.#node?.forget(peer);
+    this.#guests = guests;
+    const home = all.filter((peer) => !guests.has(peer) && membership.roleOf(peer));
+    const members = new Set([state.cluster, ...home]);
     members.delete(membership.self);
     for (const peer of this.#kept.keys()) if (!members.has(peer)) this.#node?.forget(peer);
     const before = this.#kept;
@@ -169,7 +181,7 @@ export class ClusterNode {
 
 /** Members that were offline still have old keys, and only the cluster owner may admit them. */
 function keysToOpen(membership: Membership, state: ClusterState): readonly NetworkKey[] {
-  return membership.isOwner ? state.networkKeys : [newestKey(state)];
+  return membership.isOwner ? [...state.networkKeys, membership.guestKey] : [newestKey(state)];
 }
 
 /** The name of the cluster in mDNS: means nothing to strangers, and survives a change of the key. */

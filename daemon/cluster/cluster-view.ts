@@ -41,7 +41,8 @@ export function viewMembers(
   if (state === undefined) return [];
   const { roster } = membership.require();
   const hellos = new Map([own, ...connected].map(({ peer, hello }) => [peer, hello]));
-  return roster.members().map((record): MemberView => {
+  const shown = roster.members().filter(({ peer, role }) => role !== 'guest' || peer === own.peer);
+  return shown.map((record): MemberView => {
     const hello = hellos.get(record.peer);
     const { addresses, why, version, lastSeenMs } = knownOf(record.peer);
     return {

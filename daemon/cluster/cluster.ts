@@ -21,12 +21,13 @@ import type {
 } from '../../proto/cluster.ts';
 import type { InviteRequest } from '../../proto/cluster-requests.ts';
 import { FaultError, type FaultMessage, reasonOf } from '../../proto/fault.ts';
+import type { AskedView } from '../../proto/guests.ts';
 import type { LocalCluster } from '../../proto/local-cluster.ts';
 import type { Hello } from '../../proto/peer-messages.ts';
 import type { Internet } from '../adapters/wan/internet.ts';
 import { isPlace, plainAddress } from '../core/membership/address.ts';
 import { clusterFaults } from '../core/membership/faults.ts';
-import { inviteState } from '../core/membership/ledger.ts';
+import { isOpenToHome } from '../core/membership/ledger.ts';
 import { fingerprintOf } from '../core/membership/peer-id.ts';
 import type { AdmitRecord } from '../core/membership/records.ts';
 import { decodeToken, TOKEN_ADDRESSES_MAX } from '../core/membership/token.ts';
@@ -35,12 +36,12 @@ import { Admission, type Departed } from '../roles/membership/admission.ts';
 import { checkInvite } from '../roles/membership/joining.ts';
 import { MemberExchange } from '../roles/membership/member-exchange.ts';
 import type { Membership } from '../roles/membership/membership.ts';
-import { StableNetwork } from '../roles/membership/stable-network.ts';
 import { Absences, twinText } from './absences.ts';
 import { askedAddresses } from './asked-addresses.ts';
 import { checkLinks } from './checkup.ts';
 import { ClusterNode, type NodeBasis, type StartNode, serviceTag } from './cluster-node.ts';
 import { viewCluster, viewInvite, viewMembers, viewNearby } from './cluster-view.ts';
+import { addressesForGuests, type Guests } from './guests.ts';
 import { attemptJoin } from './join-attempt.ts';
 import { Meeting } from './meeting.ts';
 import type { PackageOffer } from './package-offer.ts';
@@ -60,6 +61,7 @@ const LOOK_MS = 5000;
 
 interface ClusterOptions {
   readonly membership: Membership;
+  readonly guests: Guests;
   readonly startNode: StartNode;
   readonly hello: Hello;
   readonly clock: Clock;
@@ -78,7 +80,8 @@ export class Cluster implements LocalCluster {
   readonly #options: ClusterOptions;
   readonly #membership: Membership;
   readonly #admission: Admission;
-  readonly #network: StableNetwork;
+  /** Has no guests. */
+  readonly #network: Links;
   readonly #absences: Absences;
   readonly #clusterNode: ClusterNode;
   readonly #exchange: MemberExchange;
@@ -99,7 +102,7 @@ export class Cluster implements LocalCluster {
     this.#begunMs = options.clock.now();
     this.#membership = membership;
     this.#admission = new Admission(membership, hello.version);
-    this.#network = new StableNetwork(membership.self);
+    this.#network = options.guests.home;
     this.#absences = new Absences(this.#network, membership.ports.wallClock);
     this.#basis = { identity: membership.ports.identity.privateKey, hello, sha256, log };
     logMembers(membership, log);
@@ -107,7 +110,7 @@ export class Cluster implements LocalCluster {
     this.#clusterNode = new ClusterNode({
       membership,
       admission: this.#admission,
-      network: this.#network,
+      network: options.guests.all,
       startNode: this.#startMember,
       basis: this.#basis,
       mdns,
@@ -172,6 +175,7 @@ export class Cluster implements LocalCluster {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#stopLooking();
+    this.#options.guests.close();
     await this.#meeting.close();
     await this.#options.offer?.follow([]);
     this.#exchange.close();
@@ -190,7 +194,8 @@ export class Cluster implements LocalCluster {
       name: hello.name,
       fingerprint: this.#fingerprintOf(peer),
       listens: (this.#clusterNode.node ?? this.#meeting.waiting?.node)?.addresses() ?? [],
-      mdns,
+      mdns: mdns && !this.#membership.isGuest,
+      ...this.#options.guests.view(),
       members: viewMembers(this.#membership, this.#network.peers(), { peer, hello }, (member) => ({
         addresses: this.#addressesOf(member),
         ...this.#absences.of(member),
@@ -216,11 +221,19 @@ export class Cluster implements LocalCluster {
     return state.invites.map((invite) => viewInvite(invite, context));
   }
 
-  async invite({ role, uses, ttlSeconds, announce = [] }: InviteRequest): Promise<InviteMade> {
+  async invite({
+    role,
+    uses,
+    ttlSeconds,
+    announce = [],
+    model,
+  }: InviteRequest): Promise<InviteMade> {
+    await this.#options.guests.checkModel(model);
     const announced = await askedAddresses(announce);
     await this.#followNetworks();
     const all = [...new Set([...announced, ...this.#tokenAddresses()])];
-    const addresses = all.slice(0, TOKEN_ADDRESSES_MAX);
+    const told = role === 'guest' ? addressesForGuests(announced, all) : all;
+    const addresses = told.slice(0, TOKEN_ADDRESSES_MAX);
     const { token, invite } = await this.#admission.invite({
       role,
       uses,
@@ -228,7 +241,7 @@ export class Cluster implements LocalCluster {
       addresses,
     });
     await this.#offerPackage();
-    const served = this.#options.offer?.view;
+    const served = role === 'guest' ? undefined : this.#options.offer?.view;
     const view = viewInvite(invite, this.#membership.inviteContext());
     const needsInternet = addresses.some(isPlace) && !addresses.every(isPlace);
     return {
@@ -245,7 +258,14 @@ export class Cluster implements LocalCluster {
       await this.#admission.revokeInvite(found.invite.id);
       return { kind: 'invite', which: found.invite.id, invitesEnded: 0 };
     }
-    return this.#revokeMembers([found.member]);
+    const { peer, name } = found.member;
+    if (this.#membership.roleOf(peer) !== 'guest') return this.#revokeMembers([found.member]);
+    await this.#admission.release(peer);
+    return { kind: 'guest', which: name, invitesEnded: 0 };
+  }
+
+  agree(asked: AskedView): Promise<void> {
+    return this.#options.guests.worker.agree(asked);
   }
 
   async revokeAway(): Promise<Revoked> {
@@ -255,7 +275,7 @@ export class Cluster implements LocalCluster {
       throw new FaultError(clusterFaults.stillComing);
     }
     const here = new Set([state.cluster, ...this.#network.peers().map(({ peer }) => peer)]);
-    const away = roster.members().filter(({ peer }) => !here.has(peer));
+    const away = roster.members().filter(({ peer, role }) => !here.has(peer) && role !== 'guest');
     if (away.length === 0) throw new FaultError(clusterFaults.nobodyAway);
     return this.#revokeMembers(away);
   }
@@ -263,7 +283,7 @@ export class Cluster implements LocalCluster {
   async #revokeMembers(members: readonly Departed[]): Promise<Revoked> {
     const context = this.#membership.inviteContext();
     const { invites } = this.#membership.require().state;
-    const open = invites.filter((invite) => inviteState(invite, context) === 'open');
+    const open = invites.filter((invite) => isOpenToHome(invite, context));
     await this.#admission.revokeMembers(members.map(({ peer }) => peer));
     const which = members.map(({ name }) => name).join(', ');
     return { kind: 'member', which, invitesEnded: open.length };
@@ -273,6 +293,7 @@ export class Cluster implements LocalCluster {
     const { sha256 } = this.#membership.ports.cryptography;
     const read = decodeToken(text, sha256, this.#membership.ports.wallClock());
     checkInvite(this.#membership, read);
+    this.#options.guests.checkRole(read.role === 'guest');
     const addresses = [...new Set([...(await askedAddresses(at)), ...read.addresses])];
     const token = { ...read, addresses };
     const startMs = this.#options.clock.now();
@@ -297,6 +318,7 @@ export class Cluster implements LocalCluster {
     if (!isMember || this.#membership.isOwner) {
       throw new FaultError(clusterFaults.nothingToResume);
     }
+    this.#options.guests.checkRole(this.#membership.isGuest);
     const { cluster } = this.#membership.require().state;
     await this.#membership.learnAddresses(cluster, await askedAddresses(at));
     await this.#begin();
@@ -305,6 +327,7 @@ export class Cluster implements LocalCluster {
   }
 
   async waitNearby(words?: string): Promise<void> {
+    this.#options.guests.checkRole(false);
     await this.#meeting.wait(words);
   }
 
@@ -340,7 +363,7 @@ export class Cluster implements LocalCluster {
 
   async #followNetworks(): Promise<void> {
     const { node } = this.#clusterNode;
-    if (node === undefined) return;
+    if (node === undefined || this.#membership.isGuest) return;
     await this.#options.reach.follow(node);
     this.#whereabouts.refresh();
     await this.#offerPackage();
@@ -353,7 +376,7 @@ export class Cluster implements LocalCluster {
     const { state, roster } = this.#membership.require();
     const context = this.#membership.inviteContext();
     const isWanted =
-      state.invites.some((invite) => inviteState(invite, context) === 'open') ||
+      state.invites.some((invite) => isOpenToHome(invite, context)) ||
       roster.members().some(({ peer }) => {
         const { version } = this.#absences.of(peer);
         return version !== undefined && isOlder(version, hello.version);
@@ -411,7 +434,7 @@ export class Cluster implements LocalCluster {
       ...(isGreeted ? {} : { waitsFor: why }),
       coordinator: roster.member(state.cluster)?.name ?? this.#fingerprintOf(state.cluster),
       fingerprint: this.#fingerprintOf(state.cluster),
-      role: roster.roleOf(this.#membership.self) ?? 'worker',
+      role: this.#membership.roleOf(this.#membership.self) ?? 'worker',
       seconds: (this.#options.clock.now() - startMs) / 1000,
     };
   }

@@ -7,7 +7,9 @@
 import { statfs } from 'node:fs/promises';
 import type { Build } from '../../proto/build.ts';
 import { buildOf } from '../../proto/build.ts';
+import type { GuestSettings } from '../../proto/guest-options.ts';
 import type { Hello } from '../../proto/peer-messages.ts';
+import type { HubAccess } from '../../proto/requests.ts';
 import type { SelfTests } from '../../proto/self-tests.ts';
 import { printable } from '../../proto/written-text.ts';
 import {
@@ -16,15 +18,20 @@ import {
   setIdentityAside,
 } from '../adapters/disk/cluster-store.ts';
 import { cryptography } from '../adapters/disk/cryptography.ts';
+import { openDurableFiles } from '../adapters/disk/durable-files.ts';
+import { transportFor, withoutToken } from '../adapters/hub/hub-origin.ts';
 import { Internet } from '../adapters/wan/internet.ts';
 import { CONTRACT, type Sha256 } from '../core/ids/unit-id.ts';
 import { cleanName } from '../core/membership/names.ts';
 import { programDigest } from '../core/plan/used-kernels.ts';
 import type { Clock, Kernels, Log } from '../ports.ts';
+import type { GuestBook } from '../roles/guests/book.ts';
 import { Membership } from '../roles/membership/membership.ts';
 import { benchmarkSpeed } from '../roles/shared/benchmark-speed.ts';
+import { GuestWorker } from '../roles/worker/guest-worker.ts';
 import { Cluster } from './cluster.ts';
 import type { StartNode } from './cluster-node.ts';
+import { Guests } from './guests.ts';
 import { PackageOffer } from './package-offer.ts';
 import type { Peering } from './reach.ts';
 import { Reach } from './reach.ts';
@@ -43,6 +50,9 @@ export interface MachineSettings extends Build {
   readonly buildDirectory: string;
   /** The results that the self-tests of the built kernels must have. */
   readonly selfTests: SelfTests;
+  /** The only hub from which it downloads for runs of others; with this user's token, unless it is a guest. */
+  readonly hub: HubAccess;
+  readonly asGuest: GuestSettings;
 }
 
 export interface OpenClusterOptions {
@@ -53,14 +63,19 @@ export interface OpenClusterOptions {
   readonly clock: Clock;
   readonly startNode: StartNode;
   readonly log: Log;
+  readonly book: GuestBook;
   /** See Hello. */
   readonly multiplicationsPerSecond: () => Promise<number>;
 }
 
+export interface OpenedCluster {
+  readonly cluster: Cluster;
+  readonly hello: Hello;
+  readonly guests: Guests;
+}
+
 /** The cluster, not started yet, and the greeting that this machine sends. */
-export async function openCluster(
-  options: OpenClusterOptions,
-): Promise<{ cluster: Cluster; hello: Hello }> {
+export async function openCluster(options: OpenClusterOptions): Promise<OpenedCluster> {
   const { settings, peering, kernels, sha256, clock, startNode, log } = options;
   const { dataDirectory } = settings;
   if (peering.hasNewIdentity) await setIdentityAside(dataDirectory);
@@ -93,8 +108,10 @@ export async function openCluster(
   const internet = new Internet({ ...peering.internet, say: complain });
   // An announced address leads to one port only, so the package cannot be served there.
   const isOffering = peering.begins === 'up' && peering.lan && peering.announce.length === 0;
+  const guests = await openGuests(options, membership);
   const cluster = new Cluster({
     membership,
+    guests,
     startNode,
     hello,
     clock,
@@ -108,7 +125,21 @@ export async function openCluster(
     log,
     complain,
   });
-  return { cluster, hello };
+  return { cluster, hello, guests };
+}
+
+async function openGuests(
+  { settings, clock, sha256, book }: OpenClusterOptions,
+  membership: Membership,
+): Promise<Guests> {
+  const { asGuest: wishes, hub, version, dataDirectory } = settings;
+  const worker = await GuestWorker.open({
+    ...{ wishes, clock, sha256, files: openDurableFiles(dataDirectory) },
+    isGuest: () => membership.isGuest,
+    sign: (message) => membership.ports.identity.sign(message),
+    checkHub: (origin) => transportFor(origin, withoutToken(hub)),
+  });
+  return new Guests({ membership, book, worker, wishes, hub, version, clock });
 }
 
 /** Other programs need room too. */

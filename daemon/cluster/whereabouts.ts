@@ -54,7 +54,7 @@ export class Whereabouts {
   /** If the coordinator was in a local network, mDNS looks for its new address there. */
   unreachable(peer: PeerId): void {
     const { membership, node } = this.#options;
-    if (peer !== membership.state?.cluster) return;
+    if (peer !== membership.state?.cluster || membership.isGuest) return;
     const known = membership.state.addresses[peer] ?? [];
     if (known.some((address) => isPrivate(hostOf(address)))) node()?.seek();
   }
@@ -67,6 +67,8 @@ export class Whereabouts {
   }
 
   #hear(from: PeerId, message: PeerMessage): void {
+    // A guest calls only where its user's token leads.
+    if (this.#options.membership.isGuest) return;
     // Addresses of other machines come from the coordinator of a run, and are for that run alone.
     if (message.kind === 'meet' && message.peer === from) this.#learn(from, message.addresses);
   }

@@ -3,6 +3,7 @@
 import type { Report } from '../../proto/api.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { RunRequest } from '../../proto/requests.ts';
+import { type GuestPorts, Lending } from './guests/lending.ts';
 import { type PublishPorts, publish } from './release/publish.ts';
 import { type ReleasePorts, release } from './release/release.ts';
 import { type ReproducePorts, reproduce } from './release/reproduce.ts';
@@ -12,7 +13,10 @@ import { run } from './runs/run.ts';
 import { scoreRun } from './score/score-run.ts';
 import { runFaults } from './shared/faults.ts';
 
-export type StartPorts = ReleasePorts & VerifyPorts & ReproducePorts & PublishPorts;
+export type StartPorts = ReleasePorts & VerifyPorts & ReproducePorts & PublishPorts & GuestPorts;
+
+// Others take none; in particular `reproduce` must not depend on anybody's word.
+const WITH_GUESTS: readonly RunRequest['kind'][] = ['quantize', 'imatrix', 'release'];
 
 /**
  * Resolves when the run has made everything.
@@ -24,8 +28,13 @@ export async function startRun(
   report: Report,
   drain: AbortSignal,
 ): Promise<void> {
+  const { hall } = ports;
+  const onNotice = (text: string): void => report({ type: 'notice', text });
   try {
-    await carryOut(request, ports, report, drain);
+    if (hall !== undefined && WITH_GUESTS.includes(request.kind)) {
+      const lending = new Lending({ ...ports, hall, onNotice });
+      await lending.carry(() => carryOut(request, { ...ports, lending }, report, drain));
+    } else await carryOut(request, ports, report, drain);
   } catch (error) {
     // A read from a disk or hub that was called off throws the signal's own reason.
     if (!drain.aborted || error instanceof FaultError) throw error;

@@ -16,6 +16,7 @@ import { stream } from 'hono/streaming';
 import { EVENT_VERSION, type RunEvent } from '../../../proto/api.ts';
 import type { Left } from '../../../proto/cluster.ts';
 import {
+  agreeRequest,
   inviteRequest,
   joinRequest,
   leaveRequest,
@@ -203,6 +204,7 @@ function clusterRoutes(
   post('/resume', resumeRequest, (held, { at }) => held.resume(at));
   post('/nearby', nearbyRequest, (held, { words }) => held.waitNearby(words));
   post('/approve', whichRequest, (held, { which }) => held.approve(which));
+  post('/agree', agreeRequest, (held, asked) => held.agree(asked));
   post('/leave', leaveRequest, (held, { end, afterTask }) => {
     const leave = (): Promise<Left> => held.leave(end, free);
     return afterTask === true ? overviews.afterTasks(leave) : leave();

@@ -10,9 +10,12 @@
  */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import type { HubName } from '../../../proto/hub-name.ts';
 import type { SourceOrigin } from '../../../proto/peer-messages.ts';
 import type { HubAccess } from '../../../proto/requests.ts';
+import { hubFaults } from './hub-faults.ts';
 import { type HubRepository, readInto } from './hub-repository.ts';
+import type { HubTransport } from './hub-transport.ts';
 import { transportOf } from './open-hub.ts';
 import { openHubRepository } from './open-repository.ts';
 
@@ -45,16 +48,43 @@ export async function openHubOrigin(
 ): Promise<{
   read(file: AskedFile, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
 }> {
-  const transport = transportOf(origin.repository, access);
-  if (transport.hubUrl !== origin.hubUrl) {
-    const why = `${origin.hubUrl}, where this machine fetches from ${transport.hubUrl}`;
-    throw new FaultError(hubOriginFaults.otherHub, { why });
-  }
+  const transport = transportFor(origin, access);
   const repository = await openHubRepository(transport, { revision: origin.commit }, signal);
   return {
     read: async (asked, offset, into, stop) =>
       readInto(repository, wantedFile(repository, asked, offset + into.length), offset, into, stop),
   };
+}
+
+/** @throws FaultError QD-6803 */
+export function transportFor(origin: SourceOrigin, access: HubAccess): HubTransport {
+  const transport = transportOf(origin.repository, access);
+  if (transport.hubUrl === origin.hubUrl) return transport;
+  const why = `${origin.hubUrl}, where this machine fetches from ${transport.hubUrl}`;
+  throw new FaultError(hubOriginFaults.otherHub, { why });
+}
+
+export function withoutToken({ token, login, ...access }: HubAccess): HubAccess {
+  return access;
+}
+
+const CLOSED: ReadonlySet<FaultKind> = new Set([
+  ...[hubFaults.repositoryMissing, hubFaults.tokenWanted],
+  ...[hubFaults.licenceNotAccepted, hubFaults.forbidden],
+]);
+
+/** Whether the hub gives a repository's weights to anybody. @throws FaultError QD-25xx if it does not say */
+export async function isPublic(name: HubName, access: HubAccess): Promise<boolean> {
+  const transport = transportOf(name.repository, withoutToken(access));
+  try {
+    const { commit, files } = await openHubRepository(transport, name);
+    const weights = [...files.keys()].find((file) => /\.(safetensors|gguf)$/.test(file));
+    await transport.head(commit, name.file ?? weights ?? 'config.json', undefined);
+    return true;
+  } catch (error) {
+    if (error instanceof FaultError && CLOSED.has(error.kind)) return false;
+    throw error;
+  }
 }
 
 function wantedFile(

@@ -21,6 +21,7 @@ import type { BlobProvider, ConnectedPeer } from '../../ports.ts';
 import { BLOCK_STREAMS_MAX, BLOCKS_ASKED_MAX } from './block-limits.ts';
 import { type Chunk, received, sendAll } from './byte-streams.ts';
 import type { ControlLinks } from './control-links.ts';
+import type { GuestBudget } from './guest-places.ts';
 import type { Tally } from './tally.ts';
 
 /** Bytes for all peers together that are read, but not sent yet. */
@@ -38,6 +39,7 @@ interface ServerOptions {
   readonly links: ControlLinks;
   readonly sha256: (bytes: Uint8Array) => Promise<Uint8Array>;
   readonly sent: Tally;
+  readonly guests?: GuestBudget;
 }
 
 interface Block {
@@ -90,7 +92,7 @@ export class BlobServer {
   /** @throws if the peer may have nothing at all */
   async read(peer: PeerId, request: BlockRequest): Promise<Block> {
     const { blob, offset, bytes, isDigestKnown } = request;
-    const release = await this.#budget.take(bytes);
+    const release = await (this.#options.guests?.take(peer, bytes) ?? this.#budget.take(bytes));
     try {
       const to = await this.#member(peer);
       for (const { provider } of this.#providers) {

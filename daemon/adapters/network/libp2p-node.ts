@@ -26,10 +26,11 @@ import type { Multiaddr } from '@multiformats/multiaddr';
 import { createLibp2p, type Libp2pOptions } from 'libp2p';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import { FRAME_BYTES_MAX } from '../../../proto/peer-codec.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import { GUEST_EPOCH, type PeerId } from '../../../proto/peer-messages.ts';
 import { type Discovered, discovery, Seeker } from './discovery.ts';
 import { networkFaults } from './faults.ts';
 import type { Gate } from './gate.ts';
+import { GUEST_CONNECTIONS_MAX, limitGuests } from './guest-places.ts';
 import type { NetworkKey, NodeOptions } from './node-options.ts';
 import { RaceDial } from './race-dial.ts';
 import { drawAgent } from './twins.ts';
@@ -88,14 +89,23 @@ export async function makeLibp2p(
   discovered: Discovered,
 ): Promise<MadeNode> {
   const { encrypters, epochs } = keyedHandshakes(options.networkKeys);
+  const { ownerOf } = options;
+  const hasGuestKey = ({ encryption = '' }: Connection): boolean =>
+    epochs.get(encryption) === GUEST_EPOCH;
   const admitsInbound = (peer: PeerId): boolean => {
     if (gate.roleOf(peer) !== undefined) return true;
     const known = (id: { toString(): string }): boolean => gate.roleOf(id.toString()) !== undefined;
-    const strangers = libp2p.getConnections().filter(({ remotePeer }) => !known(remotePeer));
+    const strangers = libp2p
+      .getConnections()
+      .filter((each) => !known(each.remotePeer) && !hasGuestKey(each));
     return gate.admitsInbound(peer) && strangers.length < STRANGERS_MAX;
   };
   const libp2p: QuantdLibp2p = await createLibp2p<Services>({
     ...limits,
+    connectionManager: {
+      ...limits.connectionManager,
+      maxConnections: CONNECTIONS_MAX + (ownerOf ? GUEST_CONNECTIONS_MAX : 0),
+    },
     start: false,
     nodeInfo: { userAgent: drawAgent() },
     privateKey: identityOf(options.identity),
@@ -124,6 +134,7 @@ export async function makeLibp2p(
       seeker: (components) => new Seeker(components, options.serviceTag, discovered),
     },
   });
+  if (ownerOf) limitGuests(libp2p, ownerOf, hasGuestKey);
   const { transports } = libp2p.services;
   const race = new RaceDial((address, dialling) => transports.dial(address, dialling));
   return { libp2p, race, epochs };
@@ -188,7 +199,6 @@ const muxing = {
 
 const limits: Pick<Libp2pOptions, 'connectionManager' | 'connectionMonitor'> = {
   connectionManager: {
-    maxConnections: CONNECTIONS_MAX,
     maxIncomingPendingConnections: PENDING_CONNECTIONS_MAX,
     inboundConnectionThreshold: CONNECTIONS_PER_SECOND_MAX,
     inboundUpgradeTimeout: UPGRADE_MS_MAX,
@@ -235,8 +245,9 @@ function identityOf(identity: Uint8Array): PrivateKey {
 type Registrar = GossipSubComponents['registrar'];
 
 function membersOnly(registrar: Registrar, gate: Gate): Registrar {
+  // Identify would tell a guest all addresses of this machine.
   const isMember = (peer: { toString(): string }): boolean =>
-    gate.roleOf(peer.toString()) !== undefined;
+    (gate.roleOf(peer.toString()) ?? 'guest') !== 'guest';
   return {
     handle: (protocol, handler, options) =>
       registrar.handle(

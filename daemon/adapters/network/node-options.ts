@@ -25,6 +25,8 @@ export interface NodeOptions {
   readonly hello: Hello;
   /** The role of a member, undefined for others: looked up on every connection and stream. */
   readonly roleOf: (peer: PeerId) => MemberRole | undefined;
+  /** The invite that a guest came with; only for a node that has the guests' key. */
+  readonly ownerOf?: (peer: PeerId) => string | undefined;
   /** Whether strangers may connect now, and use the protocols that are open to them. */
   readonly admitsStrangers: () => boolean;
   /** SHA-256, if possible on other threads; the bytes do not change until it resolves. */

@@ -28,6 +28,7 @@ import { CONTROL_PROTOCOL, ControlLinks, connectionsTo } from './control-links.t
 import type { Discovered } from './discovery.ts';
 import { Gate } from './gate.ts';
 import { gossip, onGossip } from './gossip.ts';
+import { GuestBudget } from './guest-places.ts';
 import { guardLateStreamErrors } from './late-stream-errors.ts';
 import { type MadeNode, makeLibp2p, startLibp2p } from './libp2p-node.ts';
 import { LinkMeters } from './link-meters.ts';
@@ -118,7 +119,8 @@ export class PeerNode {
     });
     this.#questions = new Questions(libp2p, node.race, gate);
     this.#pool = new BlockStreamPool(this.#links, this.#received);
-    this.#server = new BlobServer({ links: this.#links, sha256, sent: this.#sent });
+    const guests = new GuestBudget(options.ownerOf);
+    this.#server = new BlobServer({ links: this.#links, sha256, sent: this.#sent, guests });
     discovered.add((peer, addresses) => this.#redial.discovered(peer, addresses));
     const once = { maxInboundStreams: 2, maxOutboundStreams: 2 };
     // Both protocols are registered when `handle` returns; it rejects only for a protocol that has a handler.

@@ -219,3 +219,24 @@ export const clusterFaults = {
     hint: 'revoke one that is gone: quantd peers, quantd revoke NAME',
   },
 } as const satisfies Record<string, FaultKind>;
+
+export const guestFaults = {
+  cannotHelp: {
+    code: 'QD-8502',
+    exit: exitCodes.usage,
+    what: 'guests cannot help with this model: they download it themselves, without a token',
+    hint: 'invite people whom you trust, and who have access: quantd invite --role worker',
+  },
+  noGuest: {
+    code: 'QD-8503',
+    exit: exitCodes.usage,
+    what: 'the options of a guest are given, but this invite or membership is not that of a guest',
+    hint: 'ask for an invite of quantd invite --role guest; a worker has no such limits, and uses your hub token',
+  },
+  isMember: {
+    code: 'QD-8504',
+    exit: exitCodes.usage,
+    what: 'a machine of the home cannot become a guest',
+    hint: 'leave first: quantd leave',
+  },
+} as const satisfies Record<string, FaultKind>;

@@ -44,9 +44,13 @@ export interface InviteContext {
 
 export function inviteState(invite: Invite, context: InviteContext): InviteState {
   if (context.roster.isInviteRevoked(invite.id)) return 'revoked';
-  if (invite.epoch !== context.epoch) return 'outdated';
+  if (invite.role !== 'guest' && invite.epoch !== context.epoch) return 'outdated';
   if (invite.expiresMs <= context.nowMs) return 'expired';
   return usesLeft(invite) > 0 ? 'open' : 'spent';
+}
+
+export function isOpenToHome(invite: Invite, context: InviteContext): boolean {
+  return invite.role !== 'guest' && inviteState(invite, context) === 'open';
 }
 
 export function usesLeft({ uses, spentBy }: Invite): number {
@@ -73,6 +77,10 @@ export function spendInvite(invite: Invite, peer: PeerId, context: InviteContext
   const again = invite.spentBy.includes(peer);
   // A member that missed the answer can ask again, even after the invite has ended.
   const isRepeated = again && context.roster.member(peer)?.invite === invite.id;
+  // The key of guests stays when one is removed, so the invite itself has to keep it out.
+  if (again && !isRepeated && invite.role === 'guest' && state !== 'revoked') {
+    throw new FaultError(joinFaults.inviteSpent);
+  }
   const isForgiven = (again && state === 'spent') || (isRepeated && state === 'expired');
   if (state !== 'open' && !isForgiven) throw new FaultError(refusals[state]);
   return again ? invite : { ...invite, spentBy: [...invite.spentBy, peer] };

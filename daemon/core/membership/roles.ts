@@ -3,7 +3,7 @@
 import type { MemberRole } from '../../../proto/peer-messages.ts';
 import type { ByteReader, ByteWriter } from './byte-cursor.ts';
 
-const roles: readonly MemberRole[] = ['worker', 'coordinator'];
+const roles: readonly MemberRole[] = ['worker', 'coordinator', 'guest'];
 
 export function writeRole(writer: ByteWriter, role: MemberRole): void {
   writer.u8(roles.indexOf(role));

@@ -6,8 +6,8 @@
  * A unit's id covers its inputs and the contract, so that id and digest say the whole of it.
  */
 
-import type { MadeUnit, PeerId } from '../../../proto/peer-messages.ts';
-import { hex } from '../ids/unit-id.ts';
+import type { MadeUnit, PeerId, StageLease } from '../../../proto/peer-messages.ts';
+import { hex, type Sha256 } from '../ids/unit-id.ts';
 
 // So that no signature of another purpose can be taken for one of these.
 const DOMAIN = 'quantd attestation 1\n';
@@ -22,4 +22,16 @@ export interface Attestation {
 export function attestedBytes(made: readonly MadeUnit[]): Uint8Array {
   const lines = made.map(({ unit, digest }) => `${unit} ${hex(digest)}\n`);
   return new TextEncoder().encode(`${DOMAIN}${lines.join('')}`);
+}
+
+/** The sums of a stage lease as units. The id of a run covers the model, the texts and the arithmetic. */
+export function signedSums(
+  sha256: Sha256,
+  { run, chunks, collect }: Pick<StageLease, 'run' | 'chunks' | 'collect'>,
+  digests: readonly Uint8Array[],
+): MadeUnit[] {
+  return digests.map((digest, at) => {
+    const name = `sums of run ${run}, chunks ${chunks}, layer ${collect[at]}`;
+    return { unit: hex(sha256(new TextEncoder().encode(name))), digest };
+  });
 }

@@ -62,6 +62,8 @@ export type MeasurementEvent =
   | { readonly kind: 'link-measured'; readonly peer: PeerId; readonly link: LinkSpeed }
   /** Adds groups after the last one, each with so many chunks. */
   | { readonly kind: 'more-groups'; readonly groups: readonly number[] }
+  /** Guests measure these groups now: the stages begin them only when no others are left. */
+  | { readonly kind: 'groups-lent'; readonly groups: readonly number[] }
   /** Time has passed: closed peers may get leases again. */
   | { readonly kind: 'tick' };
 

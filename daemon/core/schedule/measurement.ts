@@ -56,6 +56,7 @@ export class Measurement {
   readonly #lostWork = new LostWork();
   readonly #placing: Placing;
   #effects: MeasurementEffect[] = [];
+  #lent: readonly number[] = [];
   #nowMs = 0;
   #hasBegun = false;
   #isFinished = false;
@@ -104,6 +105,14 @@ export class Measurement {
     return this.#group(group).excluded;
   }
 
+  /** The groups of which nothing is begun, stored or excluded. */
+  get untouched(): number[] {
+    return this.#groups.flatMap((group, index) => {
+      const isBegun = !group.isFresh || this.#lacking.some((_, layer) => group.hasStored(layer));
+      return isBegun || group.excluded.length > 0 ? [] : index;
+    });
+  }
+
   /** Pairs of layer and group whose sums are not stored. */
   get missing(): number {
     return this.#lacking.reduce((sum, groups) => sum + groups, 0);
@@ -136,6 +145,9 @@ export class Measurement {
       case 'more-groups':
         this.#addGroups(event.groups);
         this.#placeIfWorth();
+        break;
+      case 'groups-lent':
+        this.#lent = event.groups;
         break;
       case 'tick':
         this.#openAgain();
@@ -356,24 +368,29 @@ export class Measurement {
     const leasesMax = [...staged].map((id) => this.#peers.get(id)?.leasesMax ?? 0);
     const begunMax = leasesMax.reduce((sum, leases) => sum + leases + GROUPS_BEYOND_LEASES, 0);
     let fresh = this.#groups.filter(({ isFresh }) => isFresh).length;
+    const lent = this.#lent.filter((index) => this.#group(index).isFresh);
+    // Nobody waits for a guest: the last that was lent has the longest way to go.
+    if (lent.length === fresh) lent.pop();
     let isFull = false;
-    this.#groups.forEach((group, index) => {
-      const { isFresh, isComplete } = group;
-      const taker = isFresh
-        ? this.#placing.takerOf(fresh - 1, (id) => this.#isIdle(id))
-        : undefined;
-      if (isComplete || (isFresh && taker === undefined && (isFull || begun >= begunMax))) return;
-      const stages = taker === undefined ? this.#placing.stages : [taker];
-      for (const range of group.ranges(stages)) this.#give(index, group, range);
-      if (!isFresh) return;
-      // All fresh groups begin at the same stage: if one finds no peer there, none does.
-      if (group.isFresh) {
-        isFull = true;
-        return;
-      }
-      begun++;
-      fresh--;
-    });
+    [...this.#groups.entries()]
+      .filter(([index]) => !lent.includes(index))
+      .forEach(([index, group]) => {
+        const { isFresh, isComplete } = group;
+        const taker = isFresh
+          ? this.#placing.takerOf(fresh - 1, (id) => this.#isIdle(id))
+          : undefined;
+        if (isComplete || (isFresh && taker === undefined && (isFull || begun >= begunMax))) return;
+        const stages = taker === undefined ? this.#placing.stages : [taker];
+        for (const range of group.ranges(stages)) this.#give(index, group, range);
+        if (!isFresh) return;
+        // All fresh groups begin at the same stage: if one finds no peer there, none does.
+        if (group.isFresh) {
+          isFull = true;
+          return;
+        }
+        begun++;
+        fresh--;
+      });
     if (fresh === 0) this.#takeBack();
   }
 

@@ -21,6 +21,7 @@ import type {
   StateInput,
 } from '../../core/schedule/measurement-events.ts';
 import type { ConnectedPeer, LinkSpeed } from '../../ports.ts';
+import type { Guests } from '../guests/lending.ts';
 import { Answer } from '../shared/answer.ts';
 import { every } from '../shared/every.ts';
 import { runFaults } from '../shared/faults.ts';
@@ -30,6 +31,7 @@ import { LOCAL_PEER } from '../shared/offers.ts';
 import { TaskGroup } from '../shared/task-group.ts';
 import type { Watched } from '../shared/watch.ts';
 import { layerCosts } from './layer-costs.ts';
+import { LentGroups } from './lent-groups.ts';
 import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
 import { measureSight } from './measure-sight.ts';
@@ -62,6 +64,7 @@ export class MeasureCoordinator {
   readonly #measurement: Measurement;
   readonly #blobs: ReturnType<typeof measureBlobs> | undefined;
   readonly #intake: SumsIntake;
+  readonly #lent: LentGroups | undefined;
   readonly #description: Uint8Array;
   readonly #busy = new TaskGroup((error) => this.stop.abort(error));
   readonly #given = new Map<number, Given>();
@@ -78,7 +81,7 @@ export class MeasureCoordinator {
   /** Bytes of states that leases have pulled from other machines. */
   stateBytes = 0;
 
-  constructor(of: Measuring, ports: MeasurePorts, telling: MeasureTelling) {
+  constructor(of: Measuring, ports: MeasurePorts, telling: MeasureTelling, guests?: Guests) {
     const { model, run } = of;
     const { network } = ports;
     this.#of = of;
@@ -97,6 +100,7 @@ export class MeasureCoordinator {
       ...of,
       ports,
       leftOutOf: (group) => (group < this.#groups.length ? this.#leftOutOf(group) : undefined),
+      onMade: (...sums) => this.#lent?.homeMade(...sums),
       onStored: (sums) => this.#stored(sums),
       onPulled: (peer, bytes) => {
         this.machines.share(peer).sumsBytes += bytes;
@@ -117,6 +121,14 @@ export class MeasureCoordinator {
       onLeft: (peer) => this.#feed({ kind: 'peer-left', peer }),
       onNotice: (text) => this.#notice(text),
     });
+    this.#lent =
+      guests &&
+      new LentGroups({
+        ...{ ...guests, of, ports, progress: telling.progress, stop: this.stop },
+        ...{ measurement: this.#measurement, groups: this.#groups, blobs: this.#blobs },
+        store: (...sums) => this.#intake.put(...sums),
+        onLent: (groups) => this.#feed({ kind: 'groups-lent', groups }),
+      });
   }
 
   /** The layers whose weights each peer has got. */
@@ -134,6 +146,7 @@ export class MeasureCoordinator {
       this.#telling.progress.addEarlier(this.#groups[sums.group] ?? 0);
     }
     this.machines.start();
+    this.#lent?.start();
     this.#ports.watch?.show(measureSight(this.#measurement, this.machines));
     await this.#untilFinished();
   }
@@ -160,6 +173,7 @@ export class MeasureCoordinator {
     this.#ports.watch?.show(undefined);
     this.stop.abort();
     this.machines.stop(isSealed);
+    await this.#lent?.stop(isSealed);
     await this.#busy.ended();
     this.own.close();
   }
@@ -182,6 +196,7 @@ export class MeasureCoordinator {
     await this.#finished.promise.catch(() => undefined);
     stopTicking();
     stopListening?.();
+    if (this.#measurement.missing === 0) await this.#lent?.check();
     this.stop.signal.throwIfAborted();
     if (this.#measurement.missing === 0) return;
     throw new FaultError(runFaults.interrupted, { why: 'not all layers were measured' });

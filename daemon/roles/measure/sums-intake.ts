@@ -23,6 +23,8 @@ interface SumsIntakeParts extends Pick<Measuring, 'run' | 'model' | 'store'> {
   readonly ports: MeasurePorts;
   /** The chunks of a group that are left out; undefined if there is no such group. */
   readonly leftOutOf: (group: number) => readonly number[] | undefined;
+  /** Called before sums of a member are stored. */
+  readonly onMade?: (of: SumsOf, bytes: Uint8Array) => Promise<void> | undefined;
   readonly onStored: (sums: SumsOf) => void;
   readonly onPulled: (peer: PeerId, bytes: number) => void;
 }
@@ -74,8 +76,14 @@ export class SumsIntake {
     });
   }
 
-  /** Stores the sums, unless other chunks of the group have turned out bad since. */
   async store(of: SumsOf, bytes: Uint8Array): Promise<void> {
+    const told = this.#parts.onMade?.(of, bytes);
+    if (told !== undefined) await told;
+    await this.put(of, bytes);
+  }
+
+  /** Stores the sums, unless other chunks of the group have turned out bad since. */
+  async put(of: SumsOf, bytes: Uint8Array): Promise<void> {
     const { store, leftOutOf, model, onStored } = this.#parts;
     const { layer, group, leftOut } = of;
     if (!this.#isWanted(of)) return;

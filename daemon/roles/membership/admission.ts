@@ -10,8 +10,8 @@ import { isOlder, UPGRADE } from '../../../proto/build.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { MemberRole, PeerId } from '../../../proto/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
-import type { ClusterState } from '../../core/membership/cluster-state.ts';
-import { clusterFaults, joinFaults } from '../../core/membership/faults.ts';
+import type { ClusterState, NetworkKey } from '../../core/membership/cluster-state.ts';
+import { clusterFaults, guestFaults, joinFaults } from '../../core/membership/faults.ts';
 import {
   decodeJoinRequest,
   encodeJoinAnswer,
@@ -40,6 +40,7 @@ import { type Membership, newestKey, withKey } from './membership.ts';
 /** The purpose in the key that is derived from a token's secret; only that key is stored. */
 export const VERIFIER_PURPOSE = 'quantd-invite-1';
 // The cluster owner connects to every member, and all records must fit into the smallest machine.
+// Guests are counted apart, so that they never take the places of the home.
 const MEMBERS_MAX = 256;
 
 type RecordBody = MemberRecord extends infer R
@@ -65,6 +66,7 @@ export interface Departed {
 export class Admission {
   readonly #membership: Membership;
   readonly #attempts: AttemptLimit;
+  readonly #guestAttempts: AttemptLimit;
   readonly #version: string;
 
   /** @param version of quantd, which joiners must have too */
@@ -72,6 +74,7 @@ export class Admission {
     this.#version = version;
     this.#membership = membership;
     this.#attempts = new AttemptLimit(membership.ports.wallClock);
+    this.#guestAttempts = new AttemptLimit(membership.ports.wallClock);
   }
 
   /** Whether strangers may connect. */
@@ -93,7 +96,7 @@ export class Admission {
     }
     const id = cryptography.random(INVITE_ID_BYTES);
     const secret = cryptography.random(SECRET_BYTES);
-    const { epoch, key } = newestKey(state);
+    const { epoch, key } = this.#keyFor(options.role);
     const nowMs = wallClock();
     const invite: Invite = {
       id: hex(id),
@@ -133,10 +136,14 @@ export class Admission {
   /**
    * Answers a request to join by `joiner`, whose key the handshake has proven. Without a proof of the
    * invite it reveals nothing about it.
+   * @param hasGuestKey then attempts count by invite, and never against the home
    */
-  async answerJoin(joiner: PeerId, bytes: Uint8Array): Promise<Uint8Array> {
+  async answerJoin(joiner: PeerId, bytes: Uint8Array, hasGuestKey = false): Promise<Uint8Array> {
     try {
-      if (!this.#attempts.admits(joiner)) throw new FaultError(joinFaults.tooManyAttempts);
+      const isAllowed = hasGuestKey
+        ? this.#guestAttempts.admits(decodeJoinRequest(bytes).invite)
+        : this.#attempts.admits(joiner);
+      if (!isAllowed) throw new FaultError(joinFaults.tooManyAttempts);
       return await this.#admit(joiner, decodeJoinRequest(bytes));
     } catch (error) {
       if (!(error instanceof FaultError)) throw error;
@@ -155,7 +162,12 @@ export class Admission {
       const spent = spendInvite(invite, joiner, this.#membership.inviteContext());
       // A member that asks again gets the same answer; nothing changes.
       if (spent === invite && roster.member(joiner)?.invite === invite.id) return state;
-      if (roster.members().length >= MEMBERS_MAX) throw new FaultError(clusterFaults.membersMax);
+      const isGuest = invite.role === 'guest';
+      const alike = roster.members().filter(({ role }) => (role === 'guest') === isGuest);
+      if (isGuest && (roster.roleOf(joiner) ?? 'guest') !== 'guest') {
+        throw new FaultError(guestFaults.isMember);
+      }
+      if (alike.length >= MEMBERS_MAX) throw new FaultError(clusterFaults.membersMax);
       const record = this.#sealed(roster, {
         kind: 'admit',
         peer: joiner,
@@ -167,10 +179,15 @@ export class Admission {
       const invites = state.invites.map((other) => (other === invite ? spent : other));
       return { ...state, invites, records: roster.records() };
     });
-    const { state, roster } = this.#membership.require();
+    const { roster } = this.#membership.require();
     // Members send each other the remaining records.
     const records = [joiner, this.#membership.self].flatMap((peer) => roster.recordOf(peer) ?? []);
-    return encodeJoinAnswer({ kind: 'admitted', records, networkKey: newestKey(state) });
+    const networkKey = this.#keyFor(roster.roleOf(joiner) ?? 'guest');
+    return encodeJoinAnswer({ kind: 'admitted', records, networkKey });
+  }
+
+  #keyFor(role: MemberRole): NetworkKey {
+    return role === 'guest' ? this.#membership.guestKey : newestKey(this.#owned().state);
   }
 
   #provenInvite(state: ClusterState, joiner: PeerId, request: JoinRequest): Invite {
@@ -211,7 +228,19 @@ export class Admission {
     });
   }
 
-  /** A member has left the cluster, and has deleted the network key. */
+  /** Ends an invite for guests, and removes all that came with it. The keys stay. */
+  async putOut(invite: string): Promise<void> {
+    await this.#change((state, roster) => {
+      roster.merge(this.#sealed(roster, { kind: 'revoke-invite', invite }));
+      for (const { peer, role, invite: own } of roster.members()) {
+        if (role !== 'guest' || own !== invite) continue;
+        roster.merge(this.#sealed(roster, { kind: 'revoke', peer }));
+      }
+      return { ...state, records: roster.records() };
+    });
+  }
+
+  /** A member has left the cluster, and has deleted the network key; or a guest is removed. */
   async release(peer: PeerId): Promise<void> {
     if (peer === this.#membership.self) return;
     await this.#change((state, roster) => {
@@ -281,7 +310,10 @@ function without(state: ClusterState, peer: PeerId): ClusterState {
 
 /** The faults that a coordinator may answer with, by code. */
 export const answerFaults: ReadonlyMap<string, FaultKind> = new Map(
-  [...Object.values(joinFaults), clusterFaults.membersMax].map((kind) => [kind.code, kind]),
+  [...Object.values(joinFaults), clusterFaults.membersMax, guestFaults.isMember].map((kind) => [
+    kind.code,
+    kind,
+  ]),
 );
 
 // Attempt limit: limits the attempts of strangers, of each and of all together.

@@ -8,9 +8,10 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { GUEST_EPOCH } from '../../../proto/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { NetworkKey } from '../../core/membership/cluster-state.ts';
-import { clusterFaults, joinFaults } from '../../core/membership/faults.ts';
+import { clusterFaults, guestFaults, joinFaults } from '../../core/membership/faults.ts';
 import {
   decodeJoinAnswer,
   encodeJoinRequest,
@@ -32,7 +33,12 @@ import type { Membership } from './membership.ts';
 export function checkInvite(membership: Membership, token: InviteToken): void {
   if (token.coordinator === membership.self) throw new FaultError(clusterFaults.ownInvite);
   const { state } = membership;
-  if (state === undefined || state.cluster === token.cluster) return;
+  if (state === undefined) return;
+  if (state.cluster === token.cluster) {
+    const role = membership.roleOf(membership.self) ?? 'guest';
+    if (token.role === 'guest' && role !== 'guest') throw new FaultError(guestFaults.isMember);
+    return;
+  }
   const { roster } = membership.require();
   const isAlone = membership.isOwner && roster.members().length <= 1;
   const isOut = roster.roleOf(membership.self) === undefined;
@@ -77,11 +83,14 @@ export async function adoptAnswer(
     throw new FaultError(joinFaults.badAnswer, { why: 'it does not say that this is a member' });
   }
   await membership.update((state) => {
-    const before = state?.cluster === token.cluster ? state : undefined;
+    const isGuest = token.role === 'guest';
+    const before = state?.cluster === token.cluster && !isGuest ? state : undefined;
     // Known revocations and newer keys stay.
     for (const old of before?.records ?? []) roster.merge(old);
     const known = before?.networkKeys ?? [];
-    const networkKeys = withNewest(known, answer.networkKey);
+    const networkKeys = isGuest
+      ? [{ epoch: GUEST_EPOCH, key: token.networkKey }]
+      : withNewest(known, answer.networkKey);
     return {
       cluster: token.cluster,
       networkKeys,

@@ -65,7 +65,10 @@ export class MemberExchange {
 
   #tellRecords(to: PeerId): void {
     const { roster } = this.#membership.require();
-    for (const records of batches(roster.records())) {
+    // The other machines of the home know no guests, and so let none in.
+    const guests = roster.members().filter(({ role }) => role === 'guest');
+    const kept = new Set(guests.map(({ peer }) => roster.recordOf(peer)));
+    for (const records of batches(roster.records().filter((record) => !kept.has(record)))) {
       this.#ports.network.send(to, { kind: 'members', records });
     }
   }

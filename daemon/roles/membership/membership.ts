@@ -12,7 +12,7 @@ import { assert } from '../../../proto/assert.ts';
 import { MEMBER_ADDRESSES_MAX, NETWORK_KEYS_MAX } from '../../../proto/cluster-file.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { Mutex } from '../../../proto/mutex.ts';
-import type { MemberRole, PeerId } from '../../../proto/peer-messages.ts';
+import { GUEST_EPOCH, type MemberRole, type PeerId } from '../../../proto/peer-messages.ts';
 import {
   type ClusterState,
   type NetworkKey,
@@ -77,7 +77,27 @@ export class Membership {
 
   /** The role by the records; looked up on every connection. */
   roleOf(peer: PeerId): MemberRole | undefined {
-    return this.#roster?.roleOf(peer);
+    const role = this.#roster?.roleOf(peer);
+    if (!this.isGuest || peer === this.#state?.cluster) return role;
+    return role && peer === this.self ? 'guest' : undefined;
+  }
+
+  /** By the token that the user gave: no later record or key of a stranger lifts the guards. */
+  get isGuest(): boolean {
+    return this.#state !== undefined && newestKey(this.#state).epoch === GUEST_EPOCH;
+  }
+
+  /** The invite that a guest came with. */
+  ownerOf(peer: PeerId): string | undefined {
+    const member = this.#roster?.member(peer);
+    return member?.role === 'guest' ? member.invite : undefined;
+  }
+
+  /** Derived from this machine's identity, so no other machine of the home can open it. */
+  get guestKey(): NetworkKey {
+    const { cryptography, identity } = this.ports;
+    const key = cryptography.deriveKey(identity.privateKey, new Uint8Array(), 'quantd-guests-1');
+    return { epoch: GUEST_EPOCH, key };
   }
 
   /** What decides about invites now. */
@@ -156,7 +176,9 @@ export class Membership {
   takeKey(key: NetworkKey): Promise<void> {
     assert(key.key.length === NETWORK_KEY_BYTES, 'a network key has 32 bytes');
     return this.update((state) =>
-      state === undefined || key.epoch <= newestKey(state).epoch ? state : withKey(state, key),
+      state === undefined || this.isGuest || key.epoch <= newestKey(state).epoch
+        ? state
+        : withKey(state, key),
     );
   }
 

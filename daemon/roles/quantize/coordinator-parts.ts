@@ -4,6 +4,7 @@ import type { MadeUnit, PeerId } from '../../../proto/peer-messages.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Clock, Kernels, Network, Source } from '../../ports.ts';
+import type { Guests } from '../guests/lending.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import type { FragmentDigests } from '../proof/fragment-digests.ts';
 import type { SourceProof } from '../proof/source-proof.ts';
@@ -44,6 +45,8 @@ export interface CoordinatorParts extends Watched {
   };
   /** Which tasks a second machine repeats; undefined for none. */
   readonly repeats?: RepeatWishes;
+  /** Undefined for a run that takes no guests. */
+  readonly guests?: Guests;
   /** Called for each written extent, with the signature of another machine or none for this one. */
   readonly onAttested?: (attestation: Attestation | OwnWork) => void;
   /** Called before an output is sealed. Throws if the source has changed since the plan. */

@@ -29,6 +29,7 @@ import { Machines, partOf, type Share } from '../shared/machines.ts';
 import { LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
 import { TaskGroup } from '../shared/task-group.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
+import { LentTasks } from './lent-tasks.ts';
 import { QuantizeSight } from './quantize-sight.ts';
 import { Repeats } from './repeats.ts';
 import { type Made, Results } from './results.ts';
@@ -52,6 +53,7 @@ export class Coordinator {
   readonly #leases: TaskLeases;
   readonly #results: Results;
   readonly #repeats: Repeats | undefined;
+  readonly #lent: LentTasks | undefined;
   /** A failure ends the leasing; running work ends by itself, so that no write is torn. */
   readonly #busy = new TaskGroup((error) => this.#stop.abort(error));
   readonly #stop = new AbortController();
@@ -89,6 +91,21 @@ export class Coordinator {
       onNotice,
     });
     this.#sight = new QuantizeSight(parts, this.#schedule, this.#machines);
+    this.#lent =
+      parts.guests &&
+      new LentTasks({
+        ...{ ...parts, ...parts.guests, schedule: this.#schedule, stop: this.#stop },
+        results: this.#results,
+        makeHere: (task, extents, signal = this.#stop.signal) =>
+          this.#make(LOCAL_PEER, task, extents, signal, (made) =>
+            this.#write(LOCAL_PEER, task, made, signal),
+          ),
+        onMade: (...made) => {
+          this.#answered(...made);
+          this.#busy.add(this.#commitWhereDue());
+        },
+        onLost: (output, extents) => this.#feed({ kind: 'extents-lost', output, extents }),
+      });
     if (cluster === undefined || repeats === undefined) return;
     this.#repeats = new Repeats({
       ...parts,
@@ -121,9 +138,11 @@ export class Coordinator {
       progress.begin('quantize', this.#bytesToMake());
       proof?.chains.start((error) => this.#stop.abort(error));
       this.#join();
+      this.#lent?.start();
       watch?.show(this.#sight);
       if (drain.aborted) onDrain();
       await this.#ended.promise.catch(() => undefined);
+      await this.#lent?.stop(isSealed());
       proof?.chains.stop(new FaultError(runFaults.interrupted));
       await this.#busy.ended();
       // After a failure, too, what is written is kept.
@@ -287,6 +306,7 @@ export class Coordinator {
     }
     proof?.used(peer, task);
     const made = answer.made.map(({ unit, digest }) => ({ unit, digest }));
+    this.#lent?.homeMade(task, made);
     try {
       await this.#results.write(peer, task, answer.made, signal);
     } finally {
@@ -302,7 +322,8 @@ export class Coordinator {
     // While an extent was written to one output, another may have lost it.
     const extents = leased.filter((at) => all[at] && this.#results.isHeld(all[at]));
     if (extents.length > 0) {
-      const share = this.#machines.share(peer);
+      // What guests have made is counted in their book.
+      const share = this.#machines.here.has(peer) ? this.#machines.share(peer) : { ...COUNTS };
       share.tasks++;
       share.units += extents.length;
       for (const extent of extents) share.resultBytes += all[extent]?.bytes ?? 0;
@@ -368,11 +389,15 @@ export class Coordinator {
     this.#parts.progress.begin('verify', bytes);
   }
 
+  async #spoils(output: number): Promise<boolean | undefined> {
+    return (await this.#repeats?.spoils(output)) || (await this.#lent?.spoils(output));
+  }
+
   async #seal(output: number): Promise<void> {
     const { assemblers, progress, proof, checkSource, onSealed } = this.#parts;
     const assembler = assemblers[output];
     if (assembler === undefined) throw new Error(`the plan has no output ${output}`);
-    if (await this.#repeats?.spoils(output)) return;
+    if (await this.#spoils(output)) return;
     await checkSource();
     await proof?.chains.closed();
     // Meanwhile its machine may have lost extents: the schedule asks again when they are made.
@@ -389,7 +414,7 @@ export class Coordinator {
       return;
     }
     // Meanwhile a machine may have been found damaged. An output elsewhere is sealed by now.
-    if (!assembler.isSealed && (await this.#repeats?.spoils(output))) return;
+    if (!assembler.isSealed && (await this.#spoils(output))) return;
     onSealed(output, await assembler.seal());
     this.#feed({ kind: 'sealed', output });
   }

@@ -12,6 +12,7 @@ import { elementsOf } from '../../core/models/size-label.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { encodeAttestation } from '../../core/release/attestations.ts';
 import type { OutputDirectory } from '../../ports.ts';
+import type { Guests } from '../guests/lending.ts';
 import type { Measured } from '../measure/measure.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
@@ -78,6 +79,7 @@ export async function makeOutputs(making: Making): Promise<Made> {
         ...ports.repeats,
         onMismatch: (found) => report(mismatchEvent(found)),
       },
+      guests: await guestsOf(making),
       holds: measured?.holds,
       fragments: measured?.fragments,
       onAttested: making.onAttested,
@@ -103,6 +105,11 @@ export async function makeOutputs(making: Making): Promise<Made> {
     await opened?.close();
     await directory.close();
   }
+}
+
+async function guestsOf({ plan, source, described, ports }: Making): Promise<Guests | undefined> {
+  const units = plan.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit));
+  return await ports.lending?.open(source, described.files, units);
 }
 
 /** `release` is the same for every run of the same outputs, so that machines recognize one that resumes. */

@@ -18,6 +18,7 @@ import type {
   OutputDirectory,
   Source,
 } from '../../ports.ts';
+import type { GuestPorts } from '../guests/lending.ts';
 import type { DescribedSource, DescribePorts } from '../inputs/describe-source.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
@@ -46,6 +47,7 @@ export interface SourceOptions {
 
 export interface RunPorts
   extends MeasureTools,
+    GuestPorts,
     Watched,
     Pick<CalibrationPorts, 'openTokenizer' | 'openTemplate' | 'textDirectory'>,
     Pick<RecipePorts, 'parseToml'>,

@@ -1,0 +1,109 @@
+/**
+ * Chances: how often a wrong result is left when liars are among twenty owners.
+ *
+ *   liars, jobs, seed ──▶ the real Twice, Lending and GuestBook; machines that only sign ──▶ wrong results
+ *
+ * Without disks and networks, so that runs of thousands of jobs are quick. The home is one of the twenty.
+ */
+
+import { attestedBytes } from '../../daemon/core/plan/attestation.ts';
+import type { Network } from '../../daemon/ports.ts';
+import { GuestBook } from '../../daemon/roles/guests/book.ts';
+import { Lending } from '../../daemon/roles/guests/lending.ts';
+import { type Job, Twice } from '../../daemon/roles/guests/twice.ts';
+import type { Lease, LeaseAnswer, MadeUnit } from '../../proto/peer-messages.ts';
+import { falseSignature, isSigned } from './daemons.ts';
+import { diceOf } from './dice.ts';
+import { peerOf } from './false-network.ts';
+import { keptFiles } from './kept-files.ts';
+import { sha256 } from './sha256.ts';
+import { Process, World } from './world.ts';
+
+export interface Liars {
+  readonly count: number;
+  readonly isGang: boolean;
+  /** `one`: a single lie of them all; `each`: one of each; or a share of their results. */
+  readonly lies: 'one' | 'each' | number;
+  /** In place of chance. */
+  readonly draws?: number;
+}
+
+const GUESTS = 19;
+const ORIGIN = { hubUrl: 'hub', repository: 'org/world', commit: 'ab' };
+const OFFER = { threads: 1, ramBytes: 1, diskBytes: 1, bytesPerSecond: 1 };
+
+const madeOf = (job: number, lie: number): MadeUnit[] => [
+  { unit: job.toString(16).padStart(64, '0'), digest: Uint8Array.of(lie) },
+];
+
+/** @returns the wrong results that nobody has withdrawn */
+export async function wrongResults(liars: Liars, jobs: number, seed: number): Promise<number> {
+  const world = new World(diceOf(seed));
+  const { clock } = new Process(world, 'home');
+  const door = {
+    ...{ network: guestsOf(world, liars), ownerOf: (peer: string) => peer, isSigned },
+    ...{ putOut: async () => undefined, isPublic: async () => true },
+    draw: () => liars.draws ?? world.dice.between(0, 999_999) / 1e6,
+    sign: (message: Uint8Array) => falseSignature('home', message),
+  };
+  const lending = new Lending({
+    ...{ hall: { book: new GuestBook(keptFiles(new Map())), door }, clock, sha256 },
+    ...{ measurements: { open: async () => keptFiles(new Map()) }, onNotice: () => undefined },
+  });
+  const waiting = Array.from({ length: jobs }, (_, job) => job);
+  const units = waiting.flatMap((job) => madeOf(job, 0).map(({ unit }) => unit));
+  const { ask } = await lending.open({ remote: ORIGIN }, [], units);
+  const jobOf = (index: number): Job<Lease> => ({
+    ...{
+      index,
+      what: '',
+      request: { kind: 'lease', task: index } as Lease,
+      units: [units[index] ?? ''],
+    },
+    ...{ claimOf: (answer) => answer, seconds: () => 1, read: async () => undefined },
+    take: async () => undefined,
+    toHome: async () => void clock.after(100, () => twice.homeMade(index, madeOf(index, 0))),
+  });
+  const next = () => (waiting.length > 0 ? jobOf(waiting.pop() ?? 0) : undefined);
+  const kind = { run: '', ask, atOnce: 1, roomOf: () => 4, next, stop: new AbortController() };
+  const twice: Twice<Lease> = new Twice({ ...kind, fitting: (seats) => seats }, lending, door);
+  twice.start();
+  while (waiting.length > 0) await world.pass(1000);
+  await world.pass(10_000);
+  await twice.stop(true);
+  kind.stop.signal.throwIfAborted();
+  return lending.standing.filter(({ isSame, first }) => isSame && first.units[0]?.[1] !== '00')
+    .length;
+}
+
+/** Guests 0 to count − 1 lie, and only as first makers or to confirm their gang. */
+function guestsOf(world: World, { count, isGang, lies }: Liars): Network {
+  const { dice } = world;
+  const firsts = new Map<number, number>();
+  const lied = new Set<number>();
+  const lieOf = (guest: number, job: number): number => {
+    const first = firsts.get(job);
+    if (first !== undefined) return isGang && guest < count ? first : 0;
+    const isDue = lies === 'one' ? lied.size === 0 : !lied.has(guest);
+    const isLie = guest < count && (typeof lies === 'number' ? dice.chance(lies) : isDue);
+    if (isLie) lied.add(guest);
+    firsts.set(job, Number(isLie));
+    return Number(isLie);
+  };
+  const call = async (
+    to: string,
+    asked: Lease,
+    { use }: { use?: (made: LeaseAnswer) => unknown },
+  ) => {
+    if (asked.kind !== 'lease') return {};
+    const made = madeOf(asked.task, lieOf(Number(to), asked.task));
+    await new Promise<void>((done) => world.at(dice.between(50, 150), undefined, 'made', done));
+    return await use?.({ kind: 'lease', made, signature: falseSignature(to, attestedBytes(made)) });
+  };
+  const listen: Network['listen'] = ({ connected }) => {
+    for (let guest = 0; guest < GUESTS; guest++) connected?.(peerOf(String(guest), 'guest', OFFER));
+    return () => undefined;
+  };
+  const nothing = (): void => undefined;
+  return { self: 'home', call, listen, amend: nothing, serve: () => nothing } as unknown as Network;
+}

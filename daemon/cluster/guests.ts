@@ -1,0 +1,137 @@
+/**
+ * Guests: keeps the guests of a cluster owner apart from its home, and shows them.
+ *
+ *   all links ──▶ home: for every other role
+ *            └──▶ guests ──▶ Door, for roles/guests/ alone
+ *
+ * On a guest's own machine it has the worker with its guards, and makes the pauses.
+ */
+
+import { randomInt } from 'node:crypto';
+import type { ClusterView } from '../../proto/cluster.ts';
+import { FaultError } from '../../proto/fault.ts';
+import type { GuestsView, GuestView } from '../../proto/guests.ts';
+import { parseHubName } from '../../proto/hub-name.ts';
+import type { PeerId } from '../../proto/peer-messages.ts';
+import type { HubAccess } from '../../proto/requests.ts';
+import { isPublic } from '../adapters/hub/hub-origin.ts';
+import { withCalls } from '../adapters/network/calls.ts';
+import { guestFaults } from '../core/membership/faults.ts';
+import { fingerprintOf, publicKeyOf } from '../core/membership/peer-id.ts';
+import { Roster } from '../core/membership/roster.ts';
+import type { Clock, Links } from '../ports.ts';
+import type { GuestBook } from '../roles/guests/book.ts';
+import type { Door } from '../roles/guests/hall.ts';
+import { Admission } from '../roles/membership/admission.ts';
+import type { Membership } from '../roles/membership/membership.ts';
+import { partOfLinks } from '../roles/membership/part-of-links.ts';
+import { StableNetwork } from '../roles/membership/stable-network.ts';
+import type { GuestWorker } from '../roles/worker/guest-worker.ts';
+import { hostOf, isLoopback, isPrivate } from './listen-addresses.ts';
+import { type PauseWishes, watchPauses } from './pauses.ts';
+
+interface GuestsParts {
+  readonly membership: Membership;
+  readonly book: GuestBook;
+  readonly worker: GuestWorker;
+  readonly wishes: PauseWishes & { readonly isGiven: boolean };
+  readonly hub: HubAccess;
+  readonly version: string;
+  readonly clock: Clock;
+}
+
+const DRAWS = 2 ** 32;
+
+export class Guests {
+  readonly all: StableNetwork;
+  readonly home: Links;
+  readonly door: Door;
+  readonly worker: GuestWorker;
+  readonly close: () => void;
+  readonly #parts: GuestsParts;
+
+  constructor(parts: GuestsParts) {
+    const { membership, worker, wishes, hub, version, clock } = parts;
+    const { identity, cryptography } = membership.ports;
+    this.#parts = parts;
+    this.worker = worker;
+    this.all = new StableNetwork(membership.self);
+    this.home = partOfLinks(this.all, 'home');
+    const network = withCalls(partOfLinks(this.all, 'guests'), clock);
+    this.door = {
+      network,
+      ownerOf: (peer) => membership.ownerOf(peer),
+      putOut: (owner) => new Admission(membership, version).putOut(owner),
+      isPublic: ({ hubUrl: url, repository, commit }, file) =>
+        isPublic({ repository, revision: commit, file }, { ...hub, url }),
+      draw: () => randomInt(DRAWS) / DRAWS,
+      sign: (message) => identity.sign(message),
+      isSigned: (peer, message, signature) =>
+        cryptography.verify(publicKeyOf(peer) ?? new Uint8Array(), message, signature),
+    };
+    // The only record that a guest hears after joining is the one that removes it.
+    membership.onWritten(({ cluster, records }) => {
+      if (network.peers().length === 0) return;
+      const roster = new Roster(cluster, cryptography.verify, records);
+      for (const { peer } of network.peers()) {
+        const record = roster.roleOf(peer) === undefined && roster.recordOf(peer);
+        if (record) network.send(peer, { kind: 'members', records: [record] });
+      }
+    });
+    this.close = watchPauses(wishes, clock, () => membership.isGuest, worker.pause.bind(worker));
+  }
+
+  view(): Pick<ClusterView, 'guests' | 'visit'> {
+    const { membership, book } = this.#parts;
+    if (membership.isGuest) return { visit: this.worker.view };
+    const members = membership.isOwner ? membership.require().roster.members() : [];
+    const guests = members.filter(({ role }) => role === 'guest');
+    const here = new Set(this.door.network.peers().map(({ peer }) => peer));
+    const owners = new Set([...guests.map(({ invite }) => invite), ...Object.keys(book.entries)]);
+    const views = [...owners].map((invite): GuestsView => {
+      const { machines = {}, out } = book.entries[invite] ?? {};
+      const own = guests.filter((guest) => guest.invite === invite);
+      const idle = own.map(({ peer, name }) => [peer, { name, done: 0, confirmed: 0 }] as const);
+      const stateOf = (peer: PeerId): GuestView['state'] => {
+        if (out !== undefined) return 'out';
+        return membership.ownerOf(peer) !== invite ? 'left' : here.has(peer) ? 'connected' : 'away';
+      };
+      const all = [...new Map([...idle, ...Object.entries(machines)])].map(([peer, counts]) => ({
+        ...counts,
+        fingerprint: fingerprintOf(peer, membership.ports.cryptography.sha256),
+        state: stateOf(peer),
+        waiting: book.waiting.get(peer) ?? 0,
+      }));
+      return { invite, machines: all, out };
+    });
+    return membership.isOwner && views.length > 0 ? { guests: views } : {};
+  }
+
+  /** @throws FaultError if a stranger cannot download the model */
+  async checkModel(model: string | undefined): Promise<void> {
+    if (model === undefined) return;
+    const name = parseHubName(model);
+    if (name !== undefined && (await isPublic(name, this.#parts.hub))) return;
+    const why = name === undefined ? 'is no repository of a hub' : 'is gated, private or missing';
+    throw new FaultError(guestFaults.cannotHelp, { why: `${model} ${why}` });
+  }
+
+  /** A user who sets the limits of a guest must not become a member that has none. */
+  checkRole(isGuest: boolean): void {
+    if (this.#parts.wishes.isGiven && !isGuest) throw new FaultError(guestFaults.noGuest);
+  }
+}
+
+/** For an invite: those that say nothing about the home's network, unless no other leads here. */
+export function addressesForGuests(
+  announced: readonly string[],
+  addresses: readonly string[],
+): readonly string[] {
+  const outer = addresses.filter(
+    (address) =>
+      announced.includes(address) ||
+      address.includes('/hole/') ||
+      !(isLoopback(address) || isPrivate(hostOf(address))),
+  );
+  return outer.length > 0 ? outer : addresses;
+}

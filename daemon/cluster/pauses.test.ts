@@ -1,0 +1,57 @@
+/** Goal: a guest pauses when its user would want it to, and its options mean what they say. */
+
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { type GuestOptions, parseGuestOptions } from '../../proto/guest-options.ts';
+import { onBattery, whyPause } from './pauses.ts';
+
+const parse = (options: GuestOptions) => parseGuestOptions(options, (option) => new Error(option));
+const idle = { hour: 12, isOnBattery: false, othersShare: 0 };
+
+test('hours may pass midnight', () => {
+  const working = (hours: string): number[] =>
+    [...Array(24).keys()].filter((hour) => !whyPause(parse({ hours }), { ...idle, hour }));
+  expect(working('22-2')).toEqual([0, 1, 22, 23]);
+  expect(working('9-11')).toEqual([9, 10]);
+  expect(working('23-24')).toEqual([23]);
+});
+
+test('it pauses on battery, and while others use more than half of the processor', () => {
+  expect(whyPause(parse({}), { ...idle, isOnBattery: true })).toBe('on battery');
+  expect(whyPause(parse({}), { ...idle, othersShare: 0.5 })).toBeUndefined();
+  expect(whyPause(parse({}), { ...idle, othersShare: 0.51 })).toMatch(/other programs/);
+  expect(whyPause(parse({ busy: '100' }), { ...idle, othersShare: 1 })).toBeUndefined();
+});
+
+test('speeds are bits, and what is no option is refused', () => {
+  expect(parse({ upload: '20Mbit', download: '1Gbit/s' })).toMatchObject({
+    upload: 2.5e6,
+    download: 125e6,
+  });
+  const wrong = [{ upload: '20' }, { upload: '20MB' }, { download: '0.5Mbit' }, { hours: '7-7' }];
+  for (const options of [
+    ...wrong,
+    { hours: '22-25' },
+    { busy: '101' },
+    { credit: 'a\nb' },
+    { agree: ['a'] },
+  ]) {
+    expect(() => parse(options)).toThrow(`--${Object.keys(options)}`);
+  }
+});
+
+test.runIf(process.platform === 'linux')('the battery of a mouse does not count', async () => {
+  const supplies = mkdtempSync(join(tmpdir(), 'quantd-power-'));
+  const add = (name: string, facts: string): void => {
+    mkdirSync(join(supplies, name), { recursive: true });
+    writeFileSync(join(supplies, name, 'uevent'), facts);
+  };
+  add('hidpp_battery_0', 'POWER_SUPPLY_STATUS=Discharging\nPOWER_SUPPLY_SCOPE=Device\n');
+  add('BAT0', 'POWER_SUPPLY_STATUS=Charging\n');
+  expect(await onBattery(supplies)).toBe(false);
+  add('BAT0', 'POWER_SUPPLY_STATUS=Discharging\n');
+  expect(await onBattery(supplies)).toBe(true);
+  rmSync(supplies, { recursive: true });
+});

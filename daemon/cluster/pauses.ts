@@ -1,0 +1,87 @@
+/**
+ * Pauses: decides when a guest takes no work: outside its hours, on battery, or while its machine is in use.
+ *
+ *   clock, power supply, processor times ──▶ whyPause, every ten seconds
+ */
+
+import { execFile } from 'node:child_process';
+import { readdir, readFile } from 'node:fs/promises';
+import { cpus } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import type { Clock } from '../ports.ts';
+import { every } from '../roles/shared/every.ts';
+
+export interface PauseWishes {
+  /** From the first hour until the second, by the machine's own time. */
+  readonly hours?: readonly [number, number] | undefined;
+  /** The share of the processor above which other programs get all of it. */
+  readonly busyShare: number;
+}
+
+interface Conditions {
+  readonly hour: number;
+  readonly isOnBattery: boolean;
+  readonly othersShare: number;
+}
+
+// Long enough that the start of a program is no reason to drop work.
+const LOOK_MS = 10_000;
+
+/** The words behind "it pauses"; undefined if it works. */
+export function whyPause({ hours, busyShare }: PauseWishes, now: Conditions): string | undefined {
+  const [from, to] = hours ?? [0, 24];
+  const isTime = from < to ? now.hour >= from && now.hour < to : now.hour >= from || now.hour < to;
+  if (!isTime) return 'outside its hours';
+  if (now.isOnBattery) return 'on battery';
+  return now.othersShare > busyShare ? 'while other programs use the processor' : undefined;
+}
+
+/** @returns what ends it */
+export function watchPauses(
+  wishes: PauseWishes,
+  clock: Clock,
+  isGuest: () => boolean,
+  pause: (why: string | undefined) => void,
+): () => void {
+  let before = processorTimes();
+  let isOnBattery = false;
+  const tell = (othersShare: number): void =>
+    pause(whyPause(wishes, { hour: new Date().getHours(), isOnBattery, othersShare }));
+  const look = async (othersShare: number): Promise<void> => {
+    isOnBattery = await onBattery();
+    tell(othersShare);
+  };
+  tell(0);
+  if (isGuest()) void look(0);
+  return every(clock, LOOK_MS, () => {
+    const [now, last] = [processorTimes(), before];
+    before = now;
+    const share = (now.othersMs - last.othersMs) / Math.max(1, now.allMs - last.allMs);
+    if (isGuest()) void look(Math.min(1, share));
+  });
+}
+
+function processorTimes(): { readonly allMs: number; readonly othersMs: number } {
+  const { user, system } = process.cpuUsage();
+  let [busyMs, idleMs] = [0, 0];
+  for (const { times } of cpus()) {
+    busyMs += times.user + times.nice + times.sys + times.irq;
+    idleMs += times.idle;
+  }
+  return { allMs: busyMs + idleMs, othersMs: busyMs - (user + system) / 1000 };
+}
+
+/** Never rejects: a machine that does not say has no battery. */
+export async function onBattery(supplies = '/sys/class/power_supply'): Promise<boolean> {
+  if (process.platform === 'darwin') {
+    const said = await promisify(execFile)('/usr/bin/pmset', ['-g', 'batt']).catch(() => undefined);
+    return said?.stdout.includes("'Battery Power'") === true;
+  }
+  for (const supply of await readdir(supplies).catch(() => [])) {
+    const facts = await readFile(join(supplies, supply, 'uevent'), 'utf8').catch(() => '');
+    // The battery of a mouse has the scope Device.
+    if (/_STATUS=Discharging$/m.test(facts) && !/_SCOPE=Device$/m.test(facts)) return true;
+  }
+  return false;
+}

@@ -1,0 +1,110 @@
+/** Goal: a guest does only what its user has agreed to, whatever a coordinator asks. */
+
+import { expect, test } from 'vitest';
+import { diceOf } from '../../../cluster-tests/simulator/dice.ts';
+import { keptFiles } from '../../../cluster-tests/simulator/kept-files.ts';
+import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
+import { Process, World } from '../../../cluster-tests/simulator/world.ts';
+import type { Ask, Lease, Request } from '../../../proto/peer-messages.ts';
+import type { BlobProvider, Links, Method, Methods } from '../../ports.ts';
+import { type GuestWishes, GuestWorker } from './guest-worker.ts';
+
+const origin = { hubUrl: 'http://hub', repository: 'org/name', commit: 'ab'.repeat(20) };
+const ask: Ask = { kind: 'ask', origin, bytes: 1000 };
+const lease = { kind: 'lease', origin } as Lease;
+const endless = { most: 1, run: () => new Promise<void>(() => undefined) };
+const FILE = { file: 'a', fileDigest: '' };
+
+async function guestWith(wishes: Partial<GuestWishes> = {}, kept = new Map<string, Uint8Array>()) {
+  const world = new World(diceOf(1));
+  const guest = await GuestWorker.open({
+    ...{ wishes: { agreed: [], ...wishes }, isGuest: () => true, sha256, files: keptFiles(kept) },
+    ...{ clock: new Process(world, 'guest').clock, sign: sha256, checkHub: () => undefined },
+  });
+  const methods = guest.methods({ lease: endless, assemble: endless, write: endless });
+  /** @returns what has become of the call so far */
+  const call = (request: Request): (() => Promise<string>) => {
+    let state = 'waits';
+    const answer = async (): Promise<void> => {
+      state = 'answered';
+    };
+    const work = {
+      caller: '',
+      request,
+      answer,
+      part: answer,
+      signal: new AbortController().signal,
+    };
+    (methods[request.kind] as Method<Request>).run(work).catch((error: Error) => {
+      state = error.message;
+    });
+    return () => world.pass(1).then(() => state);
+  };
+  return { guest, world, call, methods: methods as Methods };
+}
+
+test('it waits for its user once for each commit and size, and holds no outputs', async () => {
+  const kept = new Map<string, Uint8Array>();
+  const { guest, call, methods } = await guestWith({}, kept);
+  expect([methods.assemble, methods.write]).toEqual([undefined, undefined]);
+  const asked = call(ask);
+  expect([await asked(), await call(lease)()]).toEqual([
+    'waits',
+    expect.stringMatching(/not agreed/),
+  ]);
+  expect(guest.view.asked).toEqual([{ ...origin, bytes: 1000 }]);
+  await guest.agree({ ...origin, bytes: 1000 });
+  expect([await asked(), await call(lease)()]).toEqual(['answered', 'waits']);
+
+  const later = await guestWith({}, kept);
+  const other = { ...origin, commit: 'cd'.repeat(20) };
+  expect(await later.call(ask)()).toBe('answered');
+  expect(await later.call({ ...ask, bytes: 1001 })()).toBe('waits');
+  expect(await later.call({ ...ask, origin: other })()).toBe('waits');
+  expect(await later.call({ ...lease, origin: other })()).toMatch(/not agreed/);
+  expect(await later.call({ ...lease, origin: undefined })()).toMatch(/not agreed/);
+});
+
+test('a pause ends its work, and it takes the next when the pause is over', async () => {
+  const { guest, call } = await guestWith({ agreed: ['org/name'] });
+  expect(await call(ask)()).toBe('answered');
+  const working = call(lease);
+  guest.pause('on battery');
+  const again = call(ask);
+  expect([await working(), await again()]).toEqual(['it pauses on battery', 'waits']);
+  guest.pause(undefined);
+  expect(await again()).toBe('answered');
+});
+
+test('it downloads without a token, no more than was shown, and no faster than allowed', async () => {
+  const { guest, world } = await guestWith({ download: 100 });
+  await guest.agree({ ...origin, bytes: 1000 });
+  const readMs: number[] = [];
+  const open = guest.origin(
+    () => Promise.reject(new Error('with the token')),
+    async () => ({ read: async () => void readMs.push(world.nowMs) }),
+  );
+  const reader = await open(origin, new AbortController().signal);
+  for (const offset of [0, 300, 600]) void reader.read(FILE, offset, new Uint8Array(300));
+  await world.pass(10_000);
+  expect(readMs).toEqual([0, 3000, 6000]);
+  await expect(reader.read({ ...FILE, file: 'b' }, 0, new Uint8Array(101))).rejects.toThrow(
+    /more than/,
+  );
+});
+
+test('it sends no faster than allowed', async () => {
+  const { guest, world } = await guestWith({ upload: 1000 });
+  const served: BlobProvider[] = [];
+  const links = guest.links({
+    serve: (provider: BlobProvider) => served.push(provider),
+  } as unknown as Links);
+  links.serve({ read: async () => new Uint8Array(500) });
+  const sentMs: number[] = [];
+  const blob = { kind: 'extent', run: '', unit: '', bytes: 1500 } as const;
+  for (const offset of [0, 500, 1000]) {
+    void served[0]?.read({} as never, blob, offset, 500).then(() => sentMs.push(world.nowMs));
+  }
+  await world.pass(10_000);
+  expect(sentMs).toEqual([0, 500, 1000]);
+});

@@ -1,0 +1,232 @@
+/**
+ * Guest worker: lets this machine work for a stranger, as far as its user has agreed.
+ *
+ *   ask ──▶ shown to the user ──▶ agreed ──▶ leases of that repository and commit, within the limits
+ *
+ * It wraps the methods, the links and the hub of worker.ts, and leaves them as they are while this
+ * machine is no guest.
+ */
+
+import type { AskedView, VisitView } from '../../../proto/guests.ts';
+import type { Ask, Lease, SourceOrigin, StageLease } from '../../../proto/peer-messages.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
+import { attestedBytes, signedSums } from '../../core/plan/attestation.ts';
+import type { Clock, DurableFiles, Links, Method, Methods, Work } from '../../ports.ts';
+import type { OpenOrigin } from '../proof/origin-pieces.ts';
+import { Answer } from '../shared/answer.ts';
+
+/** What the user of a guest has said. */
+export interface GuestWishes {
+  /** Repositories for which nobody is asked. */
+  readonly agreed: readonly string[];
+  readonly credit?: string | undefined;
+  /** Bytes a second. */
+  readonly upload?: number | undefined;
+  readonly download?: number | undefined;
+}
+
+interface GuestWorkerParts {
+  readonly wishes: GuestWishes;
+  readonly isGuest: () => boolean;
+  readonly clock: Clock;
+  readonly sha256: Sha256;
+  readonly sign: (message: Uint8Array) => Uint8Array;
+  /** Keeps the agreements. */
+  readonly files: Pick<DurableFiles, 'read' | 'write'>;
+  /** @throws FaultError if this machine does not download from that hub */
+  readonly checkHub: (origin: SourceOrigin) => void;
+}
+
+const FILE = 'agreed';
+// A coordinator has few runs at a time, and a person reads each question.
+const ASKS_MAX = 4;
+
+const keyOf = ({ hubUrl, repository, commit }: SourceOrigin): string =>
+  `${hubUrl}/${repository}@${commit}`;
+
+export class GuestWorker {
+  readonly #parts: GuestWorkerParts;
+  /** By repository and commit: the bytes that were shown. */
+  readonly #agreed: Map<string, number>;
+  readonly #asked = new Set<Ask>();
+  /** Called when an agreement comes, or a pause begins or ends. */
+  readonly #watchers = new Set<() => void>();
+  readonly #up: Pace;
+  readonly #down: Pace;
+  #pause: string | undefined;
+
+  private constructor(parts: GuestWorkerParts, agreed: Map<string, number>) {
+    this.#parts = parts;
+    this.#agreed = agreed;
+    this.#up = new Pace(parts.clock, parts.wishes.upload);
+    this.#down = new Pace(parts.clock, parts.wishes.download);
+  }
+
+  static async open(parts: GuestWorkerParts): Promise<GuestWorker> {
+    const text = new TextDecoder().decode(await parts.files.read(FILE));
+    const lines = [...text.matchAll(/^(\d+) (\S+)$/gm)];
+    return new GuestWorker(
+      parts,
+      new Map(lines.map(([, bytes, key = '']) => [key, Number(bytes)])),
+    );
+  }
+
+  get view(): VisitView {
+    const open = [...this.#asked].filter((ask) => !this.#isAgreed(ask));
+    return { asked: open.map(({ origin, bytes }) => ({ ...origin, bytes })), pause: this.#pause };
+  }
+
+  /** Agrees to exactly what was shown. */
+  async agree(asked: AskedView): Promise<void> {
+    this.#agreed.set(keyOf(asked), asked.bytes);
+    const lines = [...this.#agreed].map(([key, bytes]) => `${bytes} ${key}\n`);
+    await this.#parts.files.write(FILE, new TextEncoder().encode(lines.join('')));
+    for (const look of this.#watchers) look();
+  }
+
+  /** @param why undefined ends the pause */
+  pause(why: string | undefined): void {
+    this.#pause = why;
+    for (const look of this.#watchers) look();
+  }
+
+  /** A guest has only these methods; in particular it holds no outputs. */
+  methods(all: Methods): Methods {
+    const { run, lease, stage } = all;
+    const own: Methods = {
+      ask: { most: ASKS_MAX, run: (work) => this.#answer(work) },
+      run,
+      lease: lease && { ...lease, run: (work) => this.#work(lease, work) },
+      stage: stage && { ...stage, run: (work) => this.#work(stage, work) },
+    };
+    const get = (_: Methods, kind: keyof Methods) => (this.#parts.isGuest() ? own : all)[kind];
+    return new Proxy(all, { get });
+  }
+
+  /** With the limits of the line; a guest is told no addresses, and spreads no gossip. */
+  links(links: Links): Links {
+    const { isGuest } = this.#parts;
+    return {
+      self: links.self,
+      peers: () => links.peers(),
+      listen: (listener) => links.listen(listener),
+      send: (to, message) => links.send(to, message),
+      addressesOf: (peer) => links.addressesOf(peer),
+      meet: (peer, addresses) => isGuest() || links.meet(peer, addresses),
+      hint: (message) => isGuest() || links.hint(message),
+      pull: async (sources, blob, into, options) => {
+        if (isGuest()) await this.#down.pass(blob.bytes);
+        await links.pull(sources, blob, into, options);
+      },
+      serve: (provider) =>
+        links.serve({
+          ...provider,
+          read: async (to, blob, ...part) => {
+            if (isGuest() && blob.kind === 'output') return undefined;
+            const bytes = await provider.read(to, blob, ...part);
+            if (isGuest() && bytes !== undefined) await this.#up.pass(bytes.length);
+            return bytes;
+          },
+        }),
+    };
+  }
+
+  /** @param withoutToken opens a repository like a stranger */
+  origin(withToken: OpenOrigin, withoutToken: OpenOrigin): OpenOrigin {
+    return async (origin, signal) => {
+      const { isGuest } = this.#parts;
+      const wasGuest = isGuest();
+      const reader = await (wasGuest ? withoutToken : withToken)(origin, signal);
+      // By file: the last byte that was read. Together they cannot be more than was shown.
+      const ends = new Map<string, number>();
+      return {
+        read: async (file, offset, into, stop) => {
+          if (isGuest()) {
+            // A daemon may have been a member of another cluster before.
+            if (!wasGuest)
+              throw new Error('start quantd join again: it has opened this with a token');
+            ends.set(file.file, Math.max(ends.get(file.file) ?? 0, offset + into.length));
+            const bytes = [...ends.values()].reduce((sum, end) => sum + end, 0);
+            if (bytes > (this.#agreed.get(keyOf(origin)) ?? 0)) {
+              throw new Error('that is more than its user has agreed to');
+            }
+            await this.#down.pass(into.length);
+          }
+          await reader.read(file, offset, into, stop);
+        },
+      };
+    };
+  }
+
+  #isAgreed({ origin, bytes }: Ask): boolean {
+    return bytes <= (this.#agreed.get(keyOf(origin)) ?? -1);
+  }
+
+  /** Answers when the user has agreed, and the machine does not pause. */
+  async #answer(work: Work<Ask>): Promise<void> {
+    const { wishes, checkHub } = this.#parts;
+    const { request: ask } = work;
+    const { origin, bytes } = ask;
+    checkHub(origin);
+    if (wishes.agreed.includes(origin.repository) && !this.#isAgreed(ask)) {
+      await this.agree({ ...origin, bytes });
+    }
+    const ready = new Answer<void>(work.signal);
+    const look = (): void => {
+      if (this.#isAgreed(ask) && this.#pause === undefined) ready.resolve();
+    };
+    this.#asked.add(ask);
+    this.#watchers.add(look);
+    look();
+    await ready.promise.finally(() => {
+      this.#asked.delete(ask);
+      this.#watchers.delete(look);
+    });
+    const { credit, upload, download } = wishes;
+    await work.answer({ kind: 'ask', credit, upload, download });
+  }
+
+  /** A pause ends the work with a refusal, unless its result is there. */
+  async #work<Asked extends Lease | StageLease>(method: Method<Asked>, work: Work<Asked>) {
+    const { sha256, sign } = this.#parts;
+    const request: Lease | StageLease = work.request;
+    if (request.origin === undefined || !this.#agreed.has(keyOf(request.origin))) {
+      throw new Error('its user has not agreed to this model');
+    }
+    if (this.#pause !== undefined) throw new Error(`it pauses ${this.#pause}`);
+    const paused = new Answer<void>();
+    const look = (): void => {
+      if (this.#pause !== undefined) paused.reject(new Error(`it pauses ${this.#pause}`));
+    };
+    this.#watchers.add(look);
+    const answer: Work<Asked>['answer'] = (result) => {
+      this.#watchers.delete(look);
+      if (request.kind !== 'stage' || !('sums' in result)) return work.answer(result);
+      const signature = sign(attestedBytes(signedSums(sha256, request, result.sums)));
+      return work.answer({ ...result, signature });
+    };
+    // Nobody follows the steps of a guest.
+    const ran = method.run({ ...work, answer, part: () => undefined });
+    await Promise.race([ran, paused.promise]).finally(() => this.#watchers.delete(look));
+  }
+}
+
+/** Spreads bytes over time: each part waits until those before it would have passed. */
+class Pace {
+  readonly #clock: Clock;
+  readonly #bytesPerSecond: number | undefined;
+  #freeMs = Number.NEGATIVE_INFINITY;
+
+  constructor(clock: Clock, bytesPerSecond: number | undefined) {
+    this.#clock = clock;
+    this.#bytesPerSecond = bytesPerSecond;
+  }
+
+  async pass(bytes: number): Promise<void> {
+    if (this.#bytesPerSecond === undefined) return;
+    const nowMs = this.#clock.now();
+    const waitMs = Math.max(0, this.#freeMs - nowMs);
+    this.#freeMs = nowMs + waitMs + (1000 * bytes) / this.#bytesPerSecond;
+    await new Promise<void>((resolve) => this.#clock.after(waitMs, resolve));
+  }
+}
