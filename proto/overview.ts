@@ -29,7 +29,7 @@ const room = z.object({
 const machineLine = z.object({
   name: text,
   fingerprint: text,
-  state: z.enum(['works', 'waits', 'away', 'asks']),
+  state: z.enum(['works', 'waits', 'idle', 'away', 'asks']),
   /** What it does, or why it does nothing. */
   why: text,
   /** ISO 8601: since when that is so. */
@@ -77,6 +77,7 @@ const runView = z.object({
   why: text.nullable(),
   /** How long it has run. */
   seconds: amount,
+  /** null before the first one, and between two. */
   stage: text.nullable(),
   /** Of the stage: bytes, or steps while it measures and scores. */
   left: amount,
@@ -119,6 +120,8 @@ export interface Overview extends SharedOverview {
   readonly from?: string;
   /** Whether this machine can invite others, and they can connect. */
   readonly mayInvite: boolean;
+  /** The ids of its invites that can still be used. */
+  readonly invites: readonly string[];
   /** Why joining or a connection has failed. */
   readonly trouble?: RunView['fault'];
   /** The latest runs of this machine, the newest first. */

@@ -71,8 +71,10 @@ function Room({ name, room }: { name: string; room: MachineLine['memory'] }) {
   );
 }
 
-function NextMachine({ overview: { mayInvite, role, from } }: { overview: Overview }) {
-  const [invite, setInvite] = useState<InviteMade>();
+function NextMachine({ overview: { mayInvite, invites, role, from } }: { overview: Overview }) {
+  const [made, setMade] = useState<InviteMade>();
+  // It goes when it is used, revoked or expired.
+  const invite = made && invites.includes(made.id) ? made : undefined;
   if (role === 'member') {
     return (
       <p class="next quiet">
@@ -91,7 +93,7 @@ function NextMachine({ overview: { mayInvite, role, from } }: { overview: Overvi
   const join = `echo ${invite?.token} | quantd join -`;
   return (
     <div class="next">
-      <Action path="invite" onAnswer={(made) => setInvite(made as InviteMade)}>
+      <Action path="invite" onAnswer={(answer) => setMade(answer as InviteMade)}>
         Add a machine
       </Action>
       {invite && (

@@ -69,7 +69,7 @@ function Sections({ overview }: { overview: Overview }) {
   return (
     <>
       {trouble && <Fault fault={trouble} />}
-      {run ? <Run run={run} own={own} /> : <NoRun from={from} />}
+      {run ? <Run run={run} own={own} /> : <NoRun overview={overview} />}
       <div class="columns">
         <Machines overview={overview} />
         {run && run.outputs.length + run.tensors.length > 0 && (

@@ -48,7 +48,17 @@ export function Run({ run, own }: { run: RunView; own: Line | undefined }) {
   );
 }
 
-export function NoRun({ from }: { from: string | undefined }) {
+export function NoRun({ overview: { from, role } }: { overview: Overview }) {
+  if (role === 'member' && from === undefined) {
+    return (
+      <section class="run still" aria-label="Run">
+        <p class="headline">No word from the coordinator</p>
+        <p>
+          This machine keeps calling it. <code>quantd doctor</code> checks the way there.
+        </p>
+      </section>
+    );
+  }
   return (
     <section class="run idle" aria-label="Run">
       <p class="headline">No run yet</p>

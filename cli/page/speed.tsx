@@ -20,9 +20,12 @@ export function Speed({ speeds, stage }: { speeds: RunView['speeds']; stage: str
       made.setSize({ width: element.clientWidth, height: HEIGHT }),
     );
     sizes.observe(element);
+    const theme = matchMedia('(prefers-color-scheme: dark)');
+    theme.onchange = () => made.redraw();
     chart.current = made;
     return () => {
       sizes.disconnect();
+      theme.onchange = null;
       made.destroy();
     };
   }, [isSteps]);
@@ -58,7 +61,7 @@ function optionsOf(element: HTMLElement, isSteps: boolean): uPlot.Options {
     series: [{}, { stroke: colour('--go'), fill: colour('--go-pale'), points: { show: false } }],
     axes: [
       {
-        ...{ ...axis, grid: { show: false }, size: 22, space: 80, incrs: clock },
+        ...{ ...axis, grid: { show: false }, size: 22, space: 60, incrs: clock },
         values: (_, all) => all.map((at) => secondsText(at).replace(/\.0| 00 [sm]$/, '')),
       },
       {

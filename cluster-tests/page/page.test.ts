@@ -54,7 +54,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     );
     const { page, complaints } = await openPage(browser, nas.data);
     await sees(page, 'No run yet');
-    await expectAll([[page, nas]], { machines: ['nas waits there is no run'] });
+    await expectAll([[page, nas]], { machines: ['nas idle there is no run'] });
 
     const words = ['quantize', SOURCE, '--type', 'Q4_K_M,Q8_0', '--out', at('secret'), '--json'];
     startRun(words, nas.data);
@@ -70,6 +70,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     await press(page, 'Add a machine');
     await press(page, 'Copy: Type this on the next machine');
     await sees(page, 'Copied.');
+    await look(page, 'invite');
     const line = String(await page.evaluate('navigator.clipboard.readText()'));
     const [, input] = /^echo (qd1\S+) \| quantd join -$/.exec(line) ?? [];
     const small = ['--threads', '1', '--disk', '3MiB'];
@@ -84,7 +85,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
       [far.page, tower],
     ] as const;
 
-    const giving = 'nas works giving out work, and storing the results';
+    const giving = 'nas works coordinating the run';
     const full = 'waits its offered disk has no room for the next task (--disk)';
     const half = await expectAll(both, { machines: [`<i>pi ${full}`, giving, `tower ${full}`] });
     expect(half.run).toMatchObject({ secondsLeft: null, limit: { kind: 'stuck' } });
@@ -98,6 +99,8 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     expect(tensors.map(({ cells }) => cells).join('')).toMatch(/#.*o|o.*#/);
     const told = (): unknown => run.events.findLast(({ type }) => type === 'progress');
     await expect.poll(told, PATIENT).toMatchObject({ bytesDone: total - left, bytesTotal: total });
+    // The invite is used up.
+    expect(await page.getByRole('textbox').count()).toBe(0);
     await look(page, 'stuck');
 
     await pi.kill();
@@ -109,7 +112,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
 
     await start('<i>pi', 'join', '--threads', '1', '--disk', '1GiB');
     await run.done;
-    const idle = ['<i>pi', 'nas', 'tower'].map((name) => `${name} waits there is no run`);
+    const idle = ['<i>pi', 'nas', 'tower'].map((name) => `${name} idle there is no run`);
     const done = await expectAll(both, { machines: idle, left: undefined });
     const sealed = { state: 'sealed', fitsGb: 1 };
     expect(done.run).toMatchObject({ state: 'done', outputs: [sealed, sealed] });
@@ -143,7 +146,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
       await look(page, 'asks');
       await press(page, `Approve roof (${(await roof.view()).fingerprint})`);
       await press((await openPage(browser, roof.data)).page, /^Approve cellar/);
-      const machines = ['cellar', 'roof'].map((name) => `${name} waits there is no run`);
+      const machines = ['cellar', 'roof'].map((name) => `${name} idle there is no run`);
       await expectAll([[page, cellar]], { machines });
 
       const measured = ['--calibration', 'default', '--chunks', '1', '--score-chunks', '1'];

@@ -10,6 +10,7 @@ import type { Status } from '../../proto/api.ts';
 import type { ClusterView, Left, MemberView } from '../../proto/cluster.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { MachineLine, Overview, RunView, SharedOverview } from '../../proto/overview.ts';
+import { runRequest } from '../../proto/requests.ts';
 import { linesOf, type RunLine } from '../../proto/run-lines.ts';
 import { isTrial, type RunRecord, takesTurns } from '../../proto/run-record.ts';
 import type { LocalOverviews } from '../adapters/api/overview-api.ts';
@@ -90,9 +91,11 @@ export class Overviews implements LocalOverviews {
     const { machines, run } = far?.shared ?? (await this.#own(runs));
     const { name, fingerprint, state: role, members, trouble } = this.#view();
     const isReached = members.some(({ isSelf, addresses }) => isSelf && addresses.length > 0);
+    const invites = role === 'coordinator' ? (this.#parts.cluster?.invites() ?? []) : [];
     return {
       ...{ name, fingerprint, role, from: far?.from, machines, run, trouble },
       mayInvite: role === 'coordinator' && isReached,
+      invites: invites.flatMap(({ id, state }) => (state === 'open' ? id : [])),
       runs: runs
         .map(({ line, record }) => ({ ...line, mayContinue: mayContinue(record) }))
         .reverse(),
@@ -104,6 +107,7 @@ export class Overviews implements LocalOverviews {
     if (record === undefined || !mayContinue(record))
       throw new FaultError(queueFaults.noSuchRun, { why: `run ${run}` });
     const { request, isBeside, notify, state, hasReplaced } = record;
+    if (!runRequest.safeParse(request).success) throw new FaultError(queueFaults.otherVersion);
     // A failed run begins anew, and must not replace what it has made.
     const isKept = state === 'failed' && hasReplaced === true && 'overwrite' in request;
     const wanted = isKept ? { ...request, overwrite: false } : request;
@@ -163,12 +167,12 @@ export class Overviews implements LocalOverviews {
     const story = await watches.storyOf(line.run);
     const watched = watches.of(line.run);
     const machines = this.#machines(running);
-    const run = {
-      ...viewRun(record, line, story),
-      limit: watched && line.stage !== null ? this.#limit(line.stage, watched) : null,
-      speeds: watched?.watch.speeds ?? [],
-    };
-    return { machines, run };
+    const run = { ...viewRun(record, line, story), limit: null, speeds: [] };
+    if (watched === undefined) return { machines, run };
+    const stage = stageOf(record, watched);
+    if (stage === undefined) return { machines, run: { ...run, stage: null, left: 0, total: 0 } };
+    const { speeds } = watched.watch;
+    return { machines, run: { ...run, speeds, limit: this.#limit(stage, watched) } };
   }
 
   #limit(stage: string, { watch: { sight }, load }: Watched): RunView['limit'] {
@@ -190,8 +194,8 @@ export class Overviews implements LocalOverviews {
   }
 
   #machines(record: RunRecord | undefined): MachineLine[] {
-    const watch = record && this.#parts.service.watches.of(record.run)?.watch;
-    const stage = record?.progress?.stage;
+    const watched = record && this.#parts.service.watches.of(record.run);
+    const [watch, stage] = [watched?.watch, record && watched && stageOf(record, watched)];
     const doings = stage === 'verify' ? undefined : watch?.sight?.machines();
     const run = record && { stage, doings, needs: watch?.forecast?.estimate.peers ?? [] };
     const own = watch?.story.outputs(stage).filter(({ machine }) => machine === undefined) ?? [];
@@ -257,6 +261,13 @@ export class Overviews implements LocalOverviews {
     const lines = linesOf(records, this.#parts.service.liveRuns(), new Date());
     return records.flatMap((record, at) => (lines[at] ? { record, line: lines[at] } : []));
   }
+}
+
+/** Undefined between two stages, where a run reads texts or plans. */
+function stageOf({ progress }: RunRecord, { watch }: Watched): string | undefined {
+  if (progress === undefined) return undefined;
+  const isOver = progress.bytesDone >= progress.bytesTotal && watch.sight === undefined;
+  return isOver && progress.stage !== 'stopping' ? undefined : progress.stage;
 }
 
 const takesWorkers = (record: RunRecord): boolean => takesTurns({ ...record, isBeside: false });

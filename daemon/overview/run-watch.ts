@@ -154,7 +154,7 @@ export class Story {
       const given = this.#outputs.has(file) ? {} : ({ bytes, state: 'given' } as const);
       this.#change(file, { ...given, score: { kld: all.kld.value, sameTop: all.sameTop.value } });
     } else if (event.type === 'coverage') this.coverage = coverageOf(event);
-    else this.notices = [...this.notices, ...noticesOf(event)].slice(-NOTICES_MAX);
+    else this.notices = [...new Set([...this.notices, ...noticesOf(event)])].slice(-NOTICES_MAX);
   }
 
   /** @param stage undefined once the run has ended */
@@ -180,7 +180,8 @@ const isDone = ({ cells }: RunView['tensors'][number]): boolean => !/[ow]/.test(
 function noticesOf(event: RunEvent): string[] {
   if (event.type === 'mismatch')
     return [`${event.name} made wrong blocks of ${event.tensor}: its memory may be damaged`];
-  return event.type === 'notice' ? [event.text] : [];
+  // The limit says that, and only while it is true.
+  return event.type === 'notice' && !/^\d+ tasks wait for/.test(event.text) ? [event.text] : [];
 }
 
 function coverageOf({ floor, layers }: EventOf<'coverage'>): RunView['coverage'] {

@@ -6,6 +6,7 @@
 
 import { basename } from 'node:path';
 import type { Report, RunEvent, StageCosts } from '../../proto/api.ts';
+import { type FaultMessage, placesIn } from '../../proto/fault.ts';
 import type { RunView } from '../../proto/overview.ts';
 import type { RunRequest } from '../../proto/requests.ts';
 import type { RunLine } from '../../proto/run-lines.ts';
@@ -97,6 +98,11 @@ export function viewRun(
     left: Math.max(0, total - bytesDone),
     total,
     outputs: story.outputs(state === 'runs' ? stage : undefined),
-    fault: isFailed ? fault : undefined,
+    fault: isFailed ? faultOf(fault) : undefined,
   };
+}
+
+function faultOf(fault: FaultMessage): RunView['fault'] {
+  const why = [placesIn(fault).join(', '), fault.why].filter(Boolean).join(': ');
+  return { code: fault.code, what: fault.what, why: why || undefined, hint: fault.hint };
 }

@@ -50,6 +50,14 @@ test('what an earlier run has done is no speed', () => {
   expect(timeLeft.after(at(21, 'measure', 0.9))).toBe(120);
 });
 
+test('nor are blocks that were made ahead', () => {
+  const timeLeft = new TimeLeft(plan);
+  timeLeft.after(at(0, 'quantize', 0));
+  timeLeft.after(at(0.2, 'quantize', 0.3));
+  const left = [10, 20].map((seconds) => timeLeft.after(at(seconds, 'quantize', 0.3 + seconds / 100)));
+  expect(left[1]).toBeCloseTo(50, 0);
+});
+
 test('a stage that the plan does not know counts with its own time', () => {
   const timeLeft = new TimeLeft(plan);
   measure(timeLeft, 200, 200);

@@ -44,6 +44,8 @@ const OF_ONE_MACHINE = new Set(['fetch', 'fingerprint', 'verify', 'collect', 'di
 const TRUSTED_SECONDS = 10;
 // Other programs come and go, so older speeds no longer count.
 const WINDOW_SECONDS = 600;
+// Nor does the start of a stage, which may find blocks that were made while the source was hashed.
+const START_SHARE = 0.05;
 // A stage that is later than expected, and reports nothing, has still so much before it.
 const LATE_SHARE = 0.1;
 
@@ -96,7 +98,8 @@ function mark(stage: Stage, { share, stageSecondsLeft }: Moment): void {
   const { worked, marks } = stage;
   if (stageSecondsLeft === undefined || share < stage.share) marks.length = 0;
   marks.push({ worked, share });
-  while (marks.length > 2 && worked - (marks[1]?.worked ?? 0) > WINDOW_SECONDS) marks.shift();
+  const from = Math.max(START_SHARE * worked, worked - WINDOW_SECONDS);
+  while (marks.length > 2 && (marks[1]?.worked ?? 0) < from) marks.shift();
   stage.share = share;
 }
 

@@ -12,7 +12,7 @@ import { stageWords } from '../../../proto/stage-words.ts';
 import type { Doing } from './sight.ts';
 
 export interface RunNow {
-  /** Undefined before its first one. */
+  /** Undefined before its first one, and between two. */
   readonly stage: string | undefined;
   /** Undefined in a stage that the run's machine carries out alone. */
   readonly doings: ReadonlyMap<string, Doing> | undefined;
@@ -31,6 +31,8 @@ type Standing = Pick<UntimedLine, 'state' | 'why' | 'since'>;
 
 // A machine that has work and computes for less of its time waits.
 const WORKING_SHARE = 0.15;
+// Starting a daemon, or serving its page, stays below this.
+const BUSY_SHARE = 0.6;
 
 export function machineLines(facts: MachineFacts): UntimedLine[] {
   const { members, nearby, offers } = facts.cluster;
@@ -83,7 +85,7 @@ function standingOf(
   if (run === undefined) return idleStanding(member, computing, cluster.state);
   const stage = stageWords(run.stage);
   if (isSelf && (run.doings === undefined || threads === 0)) {
-    const why = run.doings === undefined ? stage : 'giving out work, and storing the results';
+    const why = run.doings === undefined ? stage : 'coordinating the run';
     return { state: 'works', why };
   }
   if (!isSelf && cluster.state !== 'coordinator' && !run.doings?.has(member.peer))
@@ -95,15 +97,23 @@ function standingOf(
   return waits(doing?.waitsFor ?? 'has no part in this run');
 }
 
+const OUTSIDE: Partial<Record<ClusterView['state'], string>> = {
+  nearby: 'waits for a coordinator to let it in',
+  revoked: 'was removed from its cluster',
+};
+
 function idleStanding(
-  { isSelf }: MemberView,
+  { isSelf, role }: MemberView,
   computing: number | undefined,
-  role: ClusterView['state'],
+  state: ClusterView['state'],
 ): Standing {
-  if (!isSelf && role !== 'coordinator')
+  if (!isSelf && state !== 'coordinator')
     return { state: 'waits', why: 'is connected; only the coordinator knows more' };
+  // Otherwise a worker shows what its coordinator says.
+  const outside = OUTSIDE[state] ?? (role === 'worker' ? 'its coordinator does not answer' : undefined);
+  if (isSelf && outside !== undefined) return { state: 'waits', why: outside };
   // A member may make runs of its own.
-  if (!isSelf && computing !== undefined && computing >= WORKING_SHARE)
+  if (!isSelf && computing !== undefined && computing >= BUSY_SHARE)
     return { state: 'works', why: 'computing, but not for a run of this machine' };
-  return { state: 'waits', why: 'there is no run' };
+  return { state: 'idle', why: 'there is no run' };
 }
