@@ -10,6 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { ask, startDaemon, stopDaemons, untilMembers } from './daemons.mjs';
 
+const NAMES = ['tower', 'laptop', 'mini'];
 const PERIOD_US = 100_000;
 // Of less time left, a few seconds are a large share.
 const END_SECONDS = 30;
@@ -45,9 +46,13 @@ function holdTo(pid, share) {
 
 async function startCluster(count) {
   const one = ['--threads', '1'];
-  const { invite } = await startDaemon('m0', ['up', ...one, '--listen', '127.0.0.1:0'], data(0));
+  const { invite } = await startDaemon(
+    NAMES[0],
+    ['up', ...one, '--listen', '127.0.0.1:0'],
+    data(0),
+  );
   for (let at = 1; at < count; at++)
-    await startDaemon(`m${at}`, ['join', invite.token, ...one], data(at));
+    await startDaemon(NAMES[at] ?? `m${at}`, ['join', invite.token, ...one], data(at));
   await untilMembers(data(0), count);
   const all = Array.from({ length: count }, (_, at) => ask(data(at), '/v1/status'));
   return (await Promise.all(all)).map(({ pid }) => pid);

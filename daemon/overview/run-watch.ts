@@ -6,7 +6,7 @@
 
 import type { EventOf, Report, RunEvent } from '../../proto/api.ts';
 import type { OutputLine, RunView } from '../../proto/overview.ts';
-import { TimeLeft } from '../core/estimate/time-left.ts';
+import { stagesOfRun, TimeLeft } from '../core/estimate/time-left.ts';
 import type { Sight } from '../core/overview/sight.ts';
 import type { Forecast, Watch } from '../roles/shared/watch.ts';
 
@@ -19,6 +19,7 @@ interface WatchParts {
   readonly speed: () => number;
   /** Whether a run without an estimate has nothing long to do after this stage. */
   readonly isLast: (stage: string) => boolean;
+  readonly isRelease: boolean;
   readonly report: Report;
 }
 
@@ -46,7 +47,7 @@ export class RunWatch implements Watch {
   }
 
   expect(forecast: Forecast): void {
-    const timeLeft = new TimeLeft(forecast.estimate.stages);
+    const timeLeft = new TimeLeft(stagesOfRun(forecast.estimate.stages, this.#parts.isRelease));
     this.#forecast = { ...forecast, timeLeft, speed: this.#parts.speed() };
   }
 
@@ -94,11 +95,12 @@ export class RunWatch implements Watch {
     this.#markSeconds *= 2;
   }
 
-  /** Each over five marks, since a task or a wave may take longer than one. */
+  /** Each over several marks, since a task or a wave may take longer than one. */
   get speeds(): RunView['speeds'] {
     const [first, ...later] = this.#marks;
+    const span = Math.max(4, Math.floor(later.length / 5));
     return later.map(({ seconds, done }, at) => {
-      const from = this.#marks[Math.max(0, at - 4)] ?? { seconds: 0, done: 0 };
+      const from = this.#marks[Math.max(0, at - span)] ?? { seconds: 0, done: 0 };
       const speed = Math.max(0, done - from.done) / (seconds - from.seconds);
       return [Math.round(seconds - (first?.seconds ?? 0)), Number(speed.toPrecision(3))];
     });
@@ -120,7 +122,7 @@ export class RunWatch implements Watch {
     return timeLeft.after({
       seconds: this.#parts.seconds(),
       stage,
-      share: weighed ?? (bytesTotal > 0 ? Math.min(1, bytesDone / bytesTotal) : 1),
+      share: bytesDone >= bytesTotal ? 1 : (weighed ?? bytesDone / bytesTotal),
       stageSecondsLeft: secondsLeft,
       power: isStuck ? 0 : speed > 0 ? this.#parts.speed() / speed : 1,
     });

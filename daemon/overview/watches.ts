@@ -47,7 +47,11 @@ export class Watches {
     const { clock, speed } = this.#parts;
     const isLast = (stage: string): boolean =>
       LAST_STAGES.has(stage) || (kind === 'imatrix' && stage === 'measure');
-    const watch = new RunWatch({ seconds: () => clock.now() / 1000, speed, isLast, report });
+    const [seconds, isRelease] = [
+      () => clock.now() / 1000,
+      ['release', 'reproduce'].includes(kind),
+    ];
+    const watch = new RunWatch({ seconds, speed, isLast, isRelease, report });
     this.#running.set(run, { watch, costs, load: new Shares() });
     return watch;
   }

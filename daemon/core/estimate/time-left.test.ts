@@ -28,6 +28,14 @@ test('machines that are three times as slow are so in later stages too', () => {
   expect(measure(new TimeLeft(plan), 600, 200)).toBeCloseTo(400 + 300, -1);
 });
 
+test('slow hashing counts until a long stage has shown its speed', () => {
+  const timeLeft = new TimeLeft(plan);
+  timeLeft.after(at(-100, 'fingerprint', 0));
+  const hashed = timeLeft.after(at(0, 'fingerprint', 1, { stageSecondsLeft: undefined }));
+  expect(hashed).toBeGreaterThan(2900);
+  expect(measure(timeLeft, 200, 100)).toBeCloseTo(200, -1);
+});
+
 test('a machine that leaves counts at once, and without any there is no time', () => {
   const timeLeft = new TimeLeft(plan);
   expect(measure(timeLeft, 200, 100)).toBe(200);
@@ -54,8 +62,10 @@ test('nor are blocks that were made ahead', () => {
   const timeLeft = new TimeLeft(plan);
   timeLeft.after(at(0, 'quantize', 0));
   timeLeft.after(at(0.2, 'quantize', 0.3));
-  const left = [10, 20].map((seconds) => timeLeft.after(at(seconds, 'quantize', 0.3 + seconds / 100)));
-  expect(left[1]).toBeCloseTo(50, 0);
+  const left = [10, 20, 50].map((seconds) =>
+    timeLeft.after(at(seconds, 'quantize', 0.3 + seconds / 100)),
+  );
+  expect(left[2]).toBeCloseTo(20, 0);
 });
 
 test('a stage that the plan does not know counts with its own time', () => {

@@ -4,7 +4,7 @@
  *   the stages of its estimate + its progress ──▶ TimeLeft.after ──▶ seconds
  *
  * A stage that runs shows how much slower or faster than its estimate the machines are. Stages that have
- * not begun are expected to differ as the last long one did. docs/plan.md compares it with real runs.
+ * not begun are expected to differ as the long ones have, or before those as hashing has. docs/plan.md compares it with real runs.
  */
 
 export interface ExpectedStage {
@@ -41,26 +41,34 @@ interface Stage extends ExpectedStage {
 // One machine carries these out, however many there are. All others are the long ones.
 const OF_ONE_MACHINE = new Set(['fetch', 'fingerprint', 'verify', 'collect', 'digest']);
 // After so many seconds, what a stage has shown counts as much as what was expected of it.
-const TRUSTED_SECONDS = 10;
+const TRUSTED_SECONDS = 5;
 // Other programs come and go, so older speeds no longer count.
 const WINDOW_SECONDS = 600;
-// Nor does the start of a stage, which may find blocks that were made while the source was hashed.
-const START_SHARE = 0.05;
+// Nor does the start of a stage: machines get their first chunks one after the other, or find blocks that were made ahead.
+const START_SHARE = 0.3;
 // A stage that is later than expected, and reports nothing, has still so much before it.
 const LATE_SHARE = 0.1;
 
 const isLong = ({ stage }: ExpectedStage): boolean => !OF_ONE_MACHINE.has(stage);
 
+/** The stages of an estimate as a run goes through them. */
+export function stagesOfRun(all: readonly ExpectedStage[], isRelease: boolean): ExpectedStage[] {
+  const reading = all.find(({ stage }) => stage === 'verify')?.seconds ?? 0;
+  return all.flatMap(({ stage, seconds }) => {
+    if (stage === 'download') return { stage: 'fetch', seconds };
+    // Outputs are read back while they grow. A release reads them once more.
+    if (stage === 'quantize') return { stage, seconds: seconds && seconds + reading };
+    if (stage === 'verify') return isRelease ? { stage: 'digest', seconds } : [];
+    return { stage, seconds };
+  });
+}
+
 export class TimeLeft {
-  readonly #stages: Stage[] = [];
+  readonly #stages: readonly Stage[];
   #last: Moment | undefined;
 
   constructor(expected: readonly ExpectedStage[]) {
-    for (const { stage, seconds } of expected) {
-      // An estimate has the hub and the other machines apart; a run calls both `fetch`.
-      const name = stage === 'download' ? 'fetch' : stage;
-      this.#stages.push({ stage: name, seconds, share: 0, worked: 0, marks: [] });
-    }
+    this.#stages = expected.map((stage) => ({ ...stage, share: 0, worked: 0, marks: [] }));
   }
 
   /** Undefined if a stage's time is unknown, or no machine is left for it. */
@@ -68,10 +76,7 @@ export class TimeLeft {
     const present = this.#note(moment);
     // A stage that the estimate does not know counts with its own time.
     let left = present === undefined ? (moment.stageSecondsLeft ?? 0) : 0;
-    let slowness = 1;
-    for (const stage of this.#stages) {
-      const own = slownessOf(stage, stage.stage === 'fetch' ? 1 : slowness);
-      if (isLong(stage)) slowness = own;
+    for (const [stage, own] of slownesses(this.#stages)) {
       const known = stage === present ? moment.stageSecondsLeft : undefined;
       left += secondsOf(stage, own, isLong(stage) ? moment.power : 1) ?? known ?? Number.NaN;
     }
@@ -96,14 +101,28 @@ export class TimeLeft {
 
 function mark(stage: Stage, { share, stageSecondsLeft }: Moment): void {
   const { worked, marks } = stage;
-  if (stageSecondsLeft === undefined || share < stage.share) marks.length = 0;
+  if ((isLong(stage) && stageSecondsLeft === undefined) || share < stage.share) marks.length = 0;
   marks.push({ worked, share });
   const from = Math.max(START_SHARE * worked, worked - WINDOW_SECONDS);
   while (marks.length > 2 && (marks[1]?.worked ?? 0) < from) marks.shift();
   stage.share = share;
 }
 
-/** Real seconds for an estimated one. */
+/** Each stage with its real seconds for an estimated one. */
+function slownesses(stages: readonly Stage[]): (readonly [Stage, number])[] {
+  let [expected, seen] = [1, 0];
+  return stages.map((stage) => {
+    const own = slownessOf(stage, stage.stage === 'fetch' ? 1 : expected);
+    if (stage.stage === 'fingerprint') expected = own;
+    if (isLong(stage) && stage.worked > 0) {
+      // Each counts by the time that it has taken.
+      seen += stage.worked;
+      expected *= (own / expected) ** (stage.worked / seen);
+    }
+    return [stage, own];
+  });
+}
+
 function slownessOf({ seconds, marks, worked, share }: Stage, expected: number): number {
   const [first, last] = [marks[0], marks.at(-1)];
   if (!seconds || !first || !last || last.share <= first.share) return expected;

@@ -110,7 +110,8 @@ function idleStanding(
   if (!isSelf && state !== 'coordinator')
     return { state: 'waits', why: 'is connected; only the coordinator knows more' };
   // Otherwise a worker shows what its coordinator says.
-  const outside = OUTSIDE[state] ?? (role === 'worker' ? 'its coordinator does not answer' : undefined);
+  const outside =
+    OUTSIDE[state] ?? (role === 'worker' ? 'its coordinator does not answer' : undefined);
   if (isSelf && outside !== undefined) return { state: 'waits', why: outside };
   // A member may make runs of its own.
   if (!isSelf && computing !== undefined && computing >= BUSY_SHARE)

@@ -4,11 +4,14 @@ import type { PeerId, StageLease } from '../../../proto/peer-messages.ts';
 import type { Doing, Sight } from '../../core/overview/sight.ts';
 import type { Measurement } from '../../core/schedule/measurement.ts';
 import type { Machines } from '../shared/machines.ts';
+import { LOCAL_PEER } from '../shared/offers.ts';
 
 export function measureSight(
   measurement: Measurement,
   machines: Pick<Machines<StageLease, unknown>, 'doings' | 'here' | 'share'>,
 ): Sight {
+  const nameOf = (peer: PeerId): string =>
+    peer === LOCAL_PEER ? 'the coordinator' : machines.share(peer).name;
   const stageOf = (peer: PeerId) => measurement.stages.find(({ peers }) => peers.includes(peer));
   const whyIdle = (peer: PeerId): string => {
     if (measurement.missing === 0) return 'all chunks have passed; their sums are being added';
@@ -17,11 +20,11 @@ export function measureSight(
   };
   const running = ({ from, to }: { from: number; to: number }): Doing => {
     const before = measurement.stages.find((stage) => stage.to === from)?.peers ?? [];
-    const names = before.map((one) => machines.share(one).name).join(', ');
+    const names = before.map(nameOf).join(', ');
     const input = names === '' ? 'chunks' : `the results of layer ${from - 1} from ${names}`;
     return {
       work: to - from === 1 ? `running layer ${from}` : `running layers ${from} to ${to - 1}`,
-      waitsFor: `needs its weights, or ${input}`,
+      waitsFor: `needs its weights or ${input}`,
     };
   };
   return {
