@@ -7,11 +7,13 @@
  */
 
 import { attestedBytes } from '../../daemon/core/plan/attestation.ts';
-import type { Network } from '../../daemon/ports.ts';
+import type { CallOptions, Network } from '../../daemon/ports.ts';
 import { GuestBook } from '../../daemon/roles/guests/book.ts';
 import { Lending } from '../../daemon/roles/guests/lending.ts';
 import { type Job, Twice } from '../../daemon/roles/guests/twice.ts';
-import type { Lease, LeaseAnswer, MadeUnit } from '../../proto/peer-messages.ts';
+import { Answer } from '../../daemon/roles/shared/answer.ts';
+import { AwayError, RefusedError } from '../../proto/peer-faults.ts';
+import type { Lease, MadeUnit } from '../../proto/peer-messages.ts';
 import { falseSignature, isSigned } from './daemons.ts';
 import { diceOf } from './dice.ts';
 import { peerOf } from './false-network.ts';
@@ -24,8 +26,12 @@ export interface Liars {
   readonly isGang: boolean;
   /** `one`: a single lie of them all; `each`: one of each; or a share of their results. */
   readonly lies: 'one' | 'each' | number;
+  /** What they do in place of answering, or of sending what they have signed. */
+  readonly fail?: 'silence' | 'leaving' | 'refusal' | 'no bytes';
   /** In place of chance. */
   readonly draws?: number;
+  /** Of a job; some 100 otherwise. */
+  readonly jobMs?: number;
 }
 
 const GUESTS = 19;
@@ -36,8 +42,12 @@ const madeOf = (job: number, lie: number): MadeUnit[] => [
   { unit: job.toString(16).padStart(64, '0'), digest: Uint8Array.of(lie) },
 ];
 
-/** @returns the wrong results that nobody has withdrawn */
-export async function wrongResults(liars: Liars, jobs: number, seed: number): Promise<number> {
+/** @returns the wrong results that nobody has withdrawn, and why each owner is out */
+export async function playLiars(
+  liars: Liars,
+  jobs: number,
+  seed: number,
+): Promise<{ wrong: number; out: string[] }> {
   const world = new World(diceOf(seed));
   const { clock } = new Process(world, 'home');
   const door = {
@@ -61,7 +71,10 @@ export async function wrongResults(liars: Liars, jobs: number, seed: number): Pr
       units: [units[index] ?? ''],
     },
     ...{ claimOf: (answer) => answer, seconds: () => 1, read: async () => undefined },
-    take: async () => undefined,
+    take: (pull) =>
+      pull(async (_, from) => {
+        if (liars.fail === 'no bytes' && Number(from) < liars.count) throw new Error('absent');
+      }),
     toHome: async () => void clock.after(100, () => twice.homeMade(index, madeOf(index, 0))),
   });
   const next = () => (waiting.length > 0 ? jobOf(waiting.pop() ?? 0) : undefined);
@@ -72,12 +85,15 @@ export async function wrongResults(liars: Liars, jobs: number, seed: number): Pr
   await world.pass(10_000);
   await twice.stop(true);
   kind.stop.signal.throwIfAborted();
-  return lending.standing.filter(({ isSame, first }) => isSame && first.units[0]?.[1] !== '00')
-    .length;
+  const out = Object.values(lending.ports.hall.book.entries).flatMap((each) => each.out?.why ?? []);
+  const wrong = lending.standing.filter(
+    ({ isSame, first }) => isSame && first.units[0]?.[1] !== '00',
+  ).length;
+  return { wrong, out };
 }
 
 /** Guests 0 to count − 1 lie, and only as first makers or to confirm their gang. */
-function guestsOf(world: World, { count, isGang, lies }: Liars): Network {
+function guestsOf(world: World, { count, isGang, lies, fail, jobMs = 100 }: Liars): Network {
   const { dice } = world;
   const firsts = new Map<number, number>();
   const lied = new Set<number>();
@@ -90,14 +106,16 @@ function guestsOf(world: World, { count, isGang, lies }: Liars): Network {
     firsts.set(job, Number(isLie));
     return Number(isLie);
   };
-  const call = async (
-    to: string,
-    asked: Lease,
-    { use }: { use?: (made: LeaseAnswer) => unknown },
-  ) => {
+  const call = async (to: string, asked: Lease, { use, signal }: CallOptions<Lease>) => {
     if (asked.kind !== 'lease') return {};
+    if (Number(to) < count && fail === 'silence') await new Answer(signal).promise;
+    if (Number(to) < count && (fail === 'leaving' || fail === 'refusal')) {
+      throw new (fail === 'leaving' ? AwayError : RefusedError)('no');
+    }
     const made = madeOf(asked.task, lieOf(Number(to), asked.task));
-    await new Promise<void>((done) => world.at(dice.between(50, 150), undefined, 'made', done));
+    await new Promise<void>((done) =>
+      world.at(dice.between(jobMs / 2, 1.5 * jobMs), undefined, 'made', done),
+    );
     return await use?.({ kind: 'lease', made, signature: falseSignature(to, attestedBytes(made)) });
   };
   const listen: Network['listen'] = ({ connected }) => {

@@ -47,8 +47,6 @@ export type Undo = (parts: { door: Door; lending: Lending }) => void;
 export interface Visits {
   readonly guests: readonly Visitor[];
   readonly undo?: Undo;
-  /** Of a task at home. */
-  readonly homeMs?: number;
 }
 
 export class Visitors {
@@ -95,7 +93,7 @@ export class Visitors {
     const { owner } = this.#all[machine - this.#first] ?? {};
     if (owner === undefined) {
       return {
-        speed: { leastMs: this.#visits.homeMs ?? 4000, bytesPerMs: 100 },
+        speed: { leastMs: 4000, bytesPerMs: 100 },
         offer: { ...offer, threads: 1, bytesPerSecond: 1000 },
       };
     }

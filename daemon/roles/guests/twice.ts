@@ -41,7 +41,7 @@ export type Pull = <Bytes>(
 export interface Job<Asked extends Lease | StageLease> extends Pick<Comparison, 'what' | 'sums'> {
   readonly index: number;
   readonly request: Asked;
-  /** The ids that a whole answer has digests for, in order. */
+  /** The ids that a whole answer has digests for. */
   readonly units: readonly string[];
   /** What an answer says that the guest has made. */
   claimOf(answer: ResultOf<Asked>): Omit<Attestation, 'peer'>;
@@ -163,13 +163,10 @@ export class Twice<Asked extends Lease | StageLease> {
     const open = this.#open.get(index);
     if (open === undefined) return;
     const { job, words, phase } = open;
-    const right = new Map(made.map(({ unit, digest }) => [unit, hex(digest)]));
     const { network, sign } = this.#door;
     const home = { peer: network.self, made, signature: sign(attestedBytes(made)) };
     const confirmed = words.filter((word) => {
-      const isSame =
-        isWhole(job, word) &&
-        word.made.every(({ unit, digest }) => (right.get(unit) ?? hex(digest)) === hex(digest));
+      const isSame = isWhole(job, word) && agree(word.made, made);
       const compared = comparisonOf(job, isSame, word, home);
       if (phase !== 'taken' || !isSame) this.#busy.add(this.#lending.keep(compared));
       if (!isSame) this.#putOut(word.seat, `signed a wrong result for ${job.what}`, compared);
@@ -297,7 +294,7 @@ export class Twice<Asked extends Lease | StageLease> {
     book.signed(word.seat);
     const [first = word] = open.words;
     open.words.push(word);
-    const isSame = hex(attestedBytes(first.made)) === hex(attestedBytes(word.made));
+    const isSame = agree(first.made, word.made);
     const isBelieved = open.words.every(({ seat }) => !book.isOut(seat.owner));
     if (!isWhole(open.job, word) || !isSame || !isBelieved) this.#toHome(open);
     else if (first !== word) this.#busy.add(this.#take(open, first, word));
@@ -330,7 +327,7 @@ export class Twice<Asked extends Lease | StageLease> {
     try {
       await this.#lending.keep(comparisonOf(job, true, first, second));
       await job.take(pull, word);
-      for (const each of open.words) hall.book.delivered(each.seat);
+      hall.book.delivered(seat);
     } catch (error) {
       if (!(error instanceof NotSent)) throw error;
       if (!over.signal.aborted) this.#failed(seat, seat.leave.signal.reason ?? error, givenMs);
@@ -364,7 +361,15 @@ export class Twice<Asked extends Lease | StageLease> {
 
 /** A guest that reports a bad chunk has not all digests: the home finds out whether it is right. */
 function isWhole({ units }: { readonly units: readonly string[] }, { made }: Word): boolean {
-  return made.length === units.length && made.every(({ unit }, at) => unit === units[at]);
+  return (
+    made.length === units.length && units.every((unit) => made.some((each) => each.unit === unit))
+  );
+}
+
+/** Whether the units that both have are the same. */
+function agree(made: readonly MadeUnit[], other: readonly MadeUnit[]): boolean {
+  const digests = new Map(other.map(({ unit, digest }) => [unit, hex(digest)]));
+  return made.every(({ unit, digest }) => (digests.get(unit) ?? hex(digest)) === hex(digest));
 }
 
 function comparisonOf(

@@ -160,12 +160,13 @@ export class LentTasks {
       },
       take: async (pull, word) => {
         const made: Made[] = [];
-        for (const [at, { unit, digest }] of word.made.entries()) {
+        for (const { unit, digest } of word.made) {
+          const { bytes = 0 } = request.extents.find((extent) => extent.unit === unit) ?? {};
           const blob = {
             kind: 'extent',
             run,
             unit,
-            bytes: request.extents[at]?.bytes ?? 0,
+            bytes,
           } as const;
           const content = await pull((guests, from, signal) =>
             pullChecked({ network: guests, clock, kernels }, [from], blob, digest, signal),
