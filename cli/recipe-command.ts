@@ -1,5 +1,5 @@
 /**
- * Recipe commands: check, show, list.
+ * Recipe commands: check, show, from, list.
  *
  *   arguments ──▶ daemon ──▶ RecipeReport, text or list (recipe-view.ts), or one JSON object
  */
@@ -15,7 +15,9 @@ import { withShared } from './shared-options.ts';
 import { sourceFields, withHubOptions } from './source-options.ts';
 
 export function addRecipeCommands(program: Command): void {
-  const recipe = program.command('recipe').description('check a recipe, or show the built-in ones');
+  const recipe = program
+    .command('recipe')
+    .description('check a recipe, or show the built-in ones and those of files');
   const checking = recipe
     .command('check')
     .description('check a recipe and print what it makes')
@@ -46,10 +48,17 @@ export function addRecipeCommands(program: Command): void {
       .argument('<type>', 'Q4_K_M'),
   ).action(async (ftype, options) => {
     const { client } = await connect(options);
-    const shipped = (await client.ask('POST', '/v1/recipes/show', { ftype })) as ShippedRecipe;
-    if (options.json === true) printJson({ type: 'recipe-text', ...shipped });
-    // Exact bytes, since people save this as a file.
-    else process.stdout.write(shipped.text);
+    printText((await client.ask('POST', '/v1/recipes/show', { ftype })) as ShippedRecipe, options);
+  });
+  const from = recipe
+    .command('from')
+    .description('print the recipe of a GGUF, from its header')
+    .argument('<file>', 'path, or org/name/file.gguf of a hub');
+  withShared(withHubOptions(from)).action(async (file, options) => {
+    const { source, hub } = sourceFields(file, options);
+    const { client } = await connect(options);
+    const found = await client.ask('POST', '/v1/recipes/from', { source, hub });
+    printText(found as ShippedRecipe, options);
   });
   withShared(recipe.command('list').description('list the built-in recipes')).action(
     async (options) => {
@@ -59,4 +68,10 @@ export function addRecipeCommands(program: Command): void {
       else print(renderRecipes(recipes));
     },
   );
+}
+
+function printText(shipped: ShippedRecipe, { json }: { json?: true }): void {
+  if (json === true) printJson({ type: 'recipe-text', ...shipped });
+  // Exact bytes, since people save this as a file.
+  else process.stdout.write(shipped.text);
 }

@@ -44,7 +44,13 @@ import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { RunQueue } from './roles/queue/run-queue.ts';
 import { clean } from './roles/runs/clean.ts';
 import { Costs } from './roles/runs/costs.ts';
-import { checkRecipe, choose, listRecipes, showRecipe } from './roles/runs/recipes.ts';
+import {
+  checkRecipe,
+  choose,
+  listRecipes,
+  recipeOfFile,
+  showRecipe,
+} from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
 import { type StartPorts, startRun } from './roles/start-run.ts';
 import type { Settings } from './settings.ts';
@@ -307,6 +313,7 @@ function recipesOf(ports: StartPorts): LocalRecipes {
   return {
     list: listRecipes,
     show: async (ftype) => showRecipe(ftype),
+    from: (request) => recipeOfFile(request, ports, new AbortController().signal),
     choose: (request) => choose(request, ports, new AbortController().signal),
     check: (request) => checkRecipe(request, ports, new AbortController().signal),
   };

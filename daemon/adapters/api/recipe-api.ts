@@ -11,7 +11,9 @@ import {
   type ChooseRequest,
   chooseRequest,
   type RecipeCheckRequest,
+  type RecipeFromRequest,
   recipeCheckRequest,
+  recipeFromRequest,
   recipeShowRequest,
 } from '../../../proto/recipe-requests.ts';
 import { parseBody } from './api-faults.ts';
@@ -21,6 +23,7 @@ export interface LocalRecipes {
   list(): RecipeListing[];
   /** The built-in recipe of an ftype. */
   show(ftype: string): Promise<ShippedRecipe>;
+  from(request: RecipeFromRequest): Promise<ShippedRecipe>;
   check(request: RecipeCheckRequest): Promise<RecipeReport>;
   choose(request: ChooseRequest): Promise<ChoiceReport>;
 }
@@ -33,6 +36,9 @@ export function recipeRoutes(recipes: LocalRecipes): Hono {
     const { ftype } = await parseBody(recipeShowRequest, context);
     return context.json(await recipes.show(ftype));
   });
+  app.post('/from', async (context) =>
+    context.json(await recipes.from(await parseBody(recipeFromRequest, context))),
+  );
   app.post('/check', async (context) =>
     context.json(await recipes.check(await parseBody(recipeCheckRequest, context))),
   );
