@@ -281,6 +281,7 @@ bool ReadStatistic(const Napi::Value& value, StatisticSpec& spec) {
   Fields fields(value);
   spec = {fields.Whole("matrices", kWidthMax), fields.Whole("columns", kWidthMax)};
   if (fields.Has("moments")) spec.moments = fields.Whole("moments", kWidthMax);
+  spec.is_signed = fields.Has("signed") && fields.Whole("signed", 1) == 1;
   return fields.fits;
 }
 

@@ -128,6 +128,7 @@ LayerSpec MakeLayer(const std::string& path) {
   }
   layer.leaves = {kState, kLoss};
   layer.statistics = {{1, kHidden}, {kExperts, kHidden}, {kExperts, kInner}};
+  layer.statistics[0].is_signed = layer.statistics[2].is_signed = true;
   FILE* const file = fopen(path.c_str(), "wb");
   if (file == nullptr) Fail("cannot write a file beside the program");
   fputc('.', file);  // So that nothing is aligned.

@@ -284,7 +284,7 @@ void ExpertSteps::Collect(RunningWave& wave, Index statistic, size_t columns, co
     for (size_t p = segment.pair; p < segment.pair + segment.pairs; ++p) {
       const Pair& pair = pairs_[p];
       for (size_t t = 0; t < pair.count; ++t) rows[t] = of(pair.first - first_row_ + t) + column;
-      CollectSquares(wave, pair.chunk, rows, pair.count, count, sums, into);
+      CollectSquares(wave, statistic, pair.chunk, rows, pair.count, count, sums, into);
     }
   });
   for (size_t s = 0; s < segment_count_; ++s) {

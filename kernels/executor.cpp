@@ -125,7 +125,7 @@ class LayerRun {
       for (size_t chunk = 0; chunk < wave_.chunks; ++chunk) {
         const float* row = from + chunk * wave_.positions * width + column;
         for (size_t t = 0; t < wave_.positions; ++t, row += width) rows[t] = row;
-        CollectSquares(wave_, chunk, rows, wave_.positions,
+        CollectSquares(wave_, step.statistic, chunk, rows, wave_.positions,
                        left < kCollectColumns ? left : kCollectColumns,
                        memory_.collect.sums + member * kCollectColumns, into);
       }
@@ -361,9 +361,7 @@ void CheckLeaves(RunningWave& wave, const Kernels& kernels) {
 
 size_t SumsOffset(const LayerSpec& layer, Index statistic, size_t matrix, size_t column) {
   size_t sums = 0;
-  for (Index i = 0; i < statistic; ++i) {
-    sums += layer.statistics[i].matrices * layer.statistics[i].columns;
-  }
+  for (Index i = 0; i < statistic; ++i) sums += layer.statistics[i].Sums();
   return kSumBytes * (sums + matrix * layer.statistics[statistic].columns + column);
 }
 
@@ -371,17 +369,24 @@ size_t CountOffset(const LayerSpec& layer, Index statistic, size_t matrix) {
   size_t sums = 0;
   size_t counts = matrix;
   for (Index i = 0; i < layer.statistics.size(); ++i) {
-    sums += layer.statistics[i].matrices * layer.statistics[i].columns;
+    sums += layer.statistics[i].Sums();
     if (i < statistic) counts += layer.statistics[i].matrices;
   }
   return kSumBytes * sums + sizeof(uint64_t) * counts;
 }
 
-void CollectSquares(RunningWave& wave, size_t chunk, const float* const* rows, size_t tokens,
-                    size_t count, double* sums, uint8_t* into) {
+void CollectSquares(RunningWave& wave, Index statistic, size_t chunk, const float* const* rows,
+                    size_t tokens, size_t count, double* sums, uint8_t* into) {
   memset(sums, 0, count * sizeof(double));
   wave.forward.squares(rows, tokens, count, sums);
-  if (!AddFixedPoint(sums, count, into)) wave.TellBad(chunk);
+  if (!AddFixedPoint(sums, count, into)) return wave.TellBad(chunk);
+  const StatisticSpec& spec = wave.layer.spec.statistics[statistic];
+  if (!spec.is_signed) return;
+  memset(sums, 0, count * sizeof(double));
+  for (size_t t = 0; t < tokens; ++t) {
+    for (size_t c = 0; c < count; ++c) sums[c] += static_cast<double>(rows[t][c]);
+  }
+  AddSignedFixedPoint(sums, count, into + kSumBytes * spec.matrices * spec.columns);
 }
 
 void AddCount(RunningWave& wave, Index statistic, size_t matrix, uint64_t rows) {

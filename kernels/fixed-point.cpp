@@ -37,13 +37,18 @@ bool AddFixedPoint(const double* sums, size_t count, uint8_t* accumulators) {
     // Written so that NaN fails too.
     if (!(sums[i] >= 0.0 && sums[i] < 0x1p62)) return false;
   }
+  AddSignedFixedPoint(sums, count, accumulators);
+  return true;
+}
+
+void AddSignedFixedPoint(const double* sums, size_t count, uint8_t* accumulators) {
   for (size_t i = 0; i < count; ++i) {
     Wide total;
     memcpy(&total, accumulators + i * kFixedPointBytes, sizeof total);
-    total += FixedPoint(sums[i]);
+    const Wide size = FixedPoint(sums[i]);
+    total += sums[i] < 0.0 ? -size : size;
     memcpy(accumulators + i * kFixedPointBytes, &total, sizeof total);
   }
-  return true;
 }
 
 }  // namespace quantd

@@ -14,6 +14,9 @@ inline constexpr size_t kFixedPointBytes = 16;
 // nothing and returns false if one is not a sum of squares below 2^62: the chunk is bad.
 bool AddFixedPoint(const double* sums, size_t count, uint8_t* accumulators);
 
+// The same for sums of either sign, which are below 2^62 in size.
+void AddSignedFixedPoint(const double* sums, size_t count, uint8_t* accumulators);
+
 }  // namespace quantd
 
 #endif

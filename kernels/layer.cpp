@@ -349,7 +349,7 @@ size_t MomentsNumbers(const StatisticSpec& spec) {
 size_t SumsBytes(const LayerSpec& layer) {
   size_t bytes = 0;
   for (const StatisticSpec& spec : layer.statistics) {
-    bytes += spec.matrices * spec.columns * 16 + spec.matrices * sizeof(uint64_t);
+    bytes += spec.Sums() * 16 + spec.matrices * sizeof(uint64_t);
     bytes += MomentsNumbers(spec) * sizeof(float);
   }
   return bytes;

@@ -95,6 +95,9 @@ struct StatisticSpec {
   size_t matrices;
   size_t columns;
   size_t moments = 0;  // How many matrices have moments: none, one for all, or each.
+  bool is_signed = false;  // Whether as many sums of x follow those of its squares.
+
+  size_t Sums() const { return (is_signed ? 2 : 1) * matrices * columns; }
 };
 
 struct TableSpec {

@@ -92,8 +92,8 @@ size_t CountOffset(const LayerSpec& layer, Index statistic, size_t matrix);
 
 // Adds to the sums of columns [column, column + count) what rows of one chunk say of them:
 // rows[t] is where the first of those columns lies. count <= kCollectColumns. DET-1.md §12.
-void CollectSquares(RunningWave& wave, size_t chunk, const float* const* rows, size_t tokens,
-                    size_t count, double* sums, uint8_t* into);
+void CollectSquares(RunningWave& wave, Index statistic, size_t chunk, const float* const* rows,
+                    size_t tokens, size_t count, double* sums, uint8_t* into);
 
 // Not for two threads at once.
 void AddCount(RunningWave& wave, Index statistic, size_t matrix, uint64_t rows);
