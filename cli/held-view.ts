@@ -11,6 +11,7 @@ const texts: Readonly<Record<HeldItem['kind'], string>> = {
   source: 'source',
   sums: 'sums of a measurement',
   matrix: 'importance matrix or score',
+  moments: 'moments for refining',
   pieces: 'weights and states for another machine',
   output: 'output of another machine',
 };

@@ -101,13 +101,25 @@ export function withRecipeOptions(command: Command) {
     'checkpoint directory, a GGUF (any part of a split one), or org/name[@revision] of a hub',
   );
   const described = withGroup(withGroup(sourced, withOutputOptions), withSizeOptions);
-  const measured = withGroup(described, withCalibrationOptions<[], None>);
+  const measured = withGroup(
+    withGroup(described, withRefineOptions),
+    withCalibrationOptions<[], None>,
+  );
   return withSourceOptions(measured)
     .option(
       '--pool-outputs',
       'write the outputs to the disks of all machines, then collect them here',
     )
     .option('--leave', 'write them there and leave them there');
+}
+
+function withRefineOptions(command: Command) {
+  return command
+    .option(
+      '--refine',
+      'also make each output with less error at the same size, as NAME-TYPE_R.gguf (docs/refine.md)',
+    )
+    .option('--keep-moments', 'keep what refining has measured, for later runs');
 }
 
 function withOutputOptions(command: Command) {
@@ -189,13 +201,21 @@ export function quantizeRequest(
   command: Command,
 ): Omit<QuantizeRequest, 'dryRun'> {
   const sizes = sizesOf(options, command);
+  const { refine, keepMoments } = options;
+  if (keepMoments && !refine && options.recipe === undefined) {
+    command.error('error: --keep-moments needs --refine');
+  }
   const needsText =
-    sizes !== undefined && options.imatrix === undefined && options.recipe === undefined;
+    (sizes !== undefined || refine === true) &&
+    options.imatrix === undefined &&
+    options.recipe === undefined;
   return {
     kind: 'quantize',
     ...sourceFields(source, options),
     types: options.type,
     sizes,
+    refine,
+    keepMoments,
     recipe: options.recipe === undefined ? undefined : givenFile(options.recipe),
     ...placeOf(options, sizes?.length),
     name: options.name,

@@ -35,7 +35,7 @@ function renderLarger({ outputs, tensors }: EventOf<'plan'>): string[] {
   if (larger.length === 0) return [];
   const counts = [...new Set(larger.map(({ fallbacks }) => fallbacks))];
   const count = `${counts.length > 1 ? 'up to ' : ''}${Math.max(...counts)} of ${tensors}`;
-  const types = larger.map(({ ftype }) => ftype).join(', ');
+  const types = [...new Set(larger.map(({ ftype }) => ftype))].join(', ');
   return [`note     ${count} tensors are too narrow for ${types}, and get a larger type`];
 }
 

@@ -59,8 +59,14 @@ export interface QuantizeJob {
    * ignore importance are made as without it. At most 2^20 columns.
    */
   readonly importance?: Float32Array;
+  /** For refined targets: the finished moments of the rows' input (core/importance/moments.ts). */
+  readonly moments?: Uint8Array;
   /** One entry for each type to make; `into` has exactly the bytes that the type needs. */
-  readonly targets: readonly { readonly type: number; readonly into: Uint8Array }[];
+  readonly targets: readonly {
+    readonly type: number;
+    readonly isRefined?: boolean;
+    readonly into: Uint8Array;
+  }[];
 }
 
 export type QuantizeResult =

@@ -6,12 +6,17 @@
 
 import { z } from 'zod';
 
+/** In a folder of finished moments: their list, and the mark of `--keep-moments`. */
+export const MOMENTS_INDEX = 'index';
+export const MOMENTS_KEPT = 'kept';
+
 export interface HeldItem {
   /**
    * `source`: downloaded from a hub. `sums`: of an unfinished measurement. `matrix`: a finished one.
+   * `moments`: what refining needs of one.
    * `pieces`: weights and states for runs of other machines. `output`: an output of such a run.
    */
-  readonly kind: 'source' | 'sums' | 'matrix' | 'pieces' | 'output';
+  readonly kind: 'source' | 'sums' | 'matrix' | 'moments' | 'pieces' | 'output';
   /** Its name, for the user. */
   readonly name: string;
   readonly path: string;

@@ -50,6 +50,7 @@ export const wishes = quantizeRequest
     source: true,
     hub: true,
     keepSource: true,
+    keepMoments: true,
     out: true,
     overwrite: true,
     imatrix: true,
@@ -94,6 +95,14 @@ const lockedCalibration = z.strictObject({
   }),
 });
 
+const lockedMoments = z.strictObject({
+  /** Those that read this input, by their names before any layer is pruned. */
+  tensors: z.array(text),
+  columns: count,
+  /** One for all, or one for each expert: null if no token has reached it. */
+  digests: z.array(sha256.nullable()),
+});
+
 const lockedOutput = digestedFile.extend({
   ftype: z.string(),
   bitsPerWeight: z.number(),
@@ -117,6 +126,8 @@ const pureLock = z.strictObject({
     quantizers: sha256,
     /** For each block type that was read or made: the self-test digest of its kernels. */
     types: digests.optional(),
+    /** Absent if no output is refined. */
+    refining: z.strictObject({ method: text, version: count }).optional(),
     measuring: z.strictObject({
       name: text,
       /** As `quantizers`, for `operations`. */
@@ -145,6 +156,8 @@ const pureLock = z.strictObject({
   imatrix: digestedFile
     .extend({ name: text, entries: count.optional(), chunks: count.optional() })
     .optional(),
+  /** The inputs of refining, which the release does not contain. */
+  moments: z.array(lockedMoments).optional(),
   /** The number of other keys that had made the release again, as the card says; absent without any. */
   rebuilt: z.number().int().min(1).optional(),
   /** SHA-256 of the section of README.md that quantd writes. Before 0.3.0 the whole card is among `files`. */
@@ -207,6 +220,7 @@ export type AttestationLine = z.infer<typeof attestationLine>;
 export type Wishes = z.infer<typeof wishes>;
 export type LockedText = z.infer<typeof lockedText>;
 export type LockedCalibration = z.infer<typeof lockedCalibration>;
+export type LockedMoments = z.infer<typeof lockedMoments>;
 export type LockedOutput = z.infer<typeof lockedOutput>;
 export type PureLock = z.infer<typeof pureLock>;
 export type LockedRun = z.infer<typeof lockedRun>;

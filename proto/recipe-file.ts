@@ -62,6 +62,8 @@ export const recipeFileOutput = z.strictObject({
   'token-embedding': type.optional(),
   'leave-output-tensor': z.boolean().optional(),
   pure: z.boolean().optional(),
+  /** Whether its blocks are chosen again with the moments of their inputs. */
+  refine: z.boolean().optional(),
   /** Whether tied embeddings take the importance of the output matrix. */
   'weigh-embeddings': z.boolean().optional(),
   note,

@@ -102,6 +102,8 @@ export const calibrationRequest = z.strictObject({
   processOutput: z.boolean().default(false),
   /** Whether to measure the input of tied embeddings, as an entry that only mixes use. */
   tiedOutput: z.literal(true).optional(),
+  /** Whether to measure the moments that refined outputs need; the daemon sets it for those. */
+  moments: z.literal(true).optional(),
   /** Whether to report the perplexity of the text. */
   ppl: z.boolean().default(false),
   /** Adds groups of chunks until every expert has seen so many tokens; needs `chunks`. */
@@ -151,6 +153,10 @@ export const quantizeRequest = z.strictObject({
   tokenEmbeddingType: text.optional(),
   leaveOutputTensor: z.boolean().default(false),
   pure: z.boolean().default(false),
+  /** Whether each output gets a refined twin. */
+  refine: z.literal(true).optional(),
+  /** Whether the moments stay in the data directory after the run, for later ones. */
+  keepMoments: z.literal(true).optional(),
   /** An importance matrix. */
   imatrix: namedFile.optional(),
   /** Measures an importance matrix first. Cannot be combined with `imatrix`. */

@@ -191,10 +191,11 @@ class Run implements LayerRun {
 
   do(operation: Operation): void {
     if (operation.kind === 'collect') this.#collect(operation.from, operation.statistic);
+    else if (operation.kind === 'moments') throw new Error('refine/moments.test.ts has these');
     else this.registers.set(operation.into, this.#resultOf(operation));
   }
 
-  #resultOf(operation: Exclude<Operation, { kind: 'collect' }>): Float32Array {
+  #resultOf(operation: Exclude<Operation, { kind: 'collect' | 'moments' }>): Float32Array {
     switch (operation.kind) {
       case 'norm': {
         const { from, width, weight, epsilon } = operation;

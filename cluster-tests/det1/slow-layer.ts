@@ -35,7 +35,7 @@ export interface SlowModel {
 type Of<Kind extends Operation['kind']> = Extract<Operation, { kind: Kind }>;
 type OfOneToken = Exclude<
   Operation,
-  Of<'collect' | 'attention' | 'experts' | 'convolve' | 'delta'>
+  Of<'collect' | 'moments' | 'attention' | 'experts' | 'convolve' | 'delta'>
 >;
 
 const at = (numbers: ArrayLike<number>, index: number): number => numbers[index] ?? Number.NaN;
@@ -94,6 +94,7 @@ class SlowLayer {
 
   step(operation: Operation): void {
     if (operation.kind === 'collect') this.#collect(operation);
+    else if (operation.kind === 'moments') throw new Error('refine/moments.test.ts has these');
     else if (operation.kind === 'attention') this.#attend(operation);
     else if (operation.kind === 'experts') this.#experts(operation);
     else if (operation.kind === 'convolve') this.#convolve(operation);

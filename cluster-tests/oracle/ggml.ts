@@ -61,6 +61,14 @@ export function openRowBytes(): (type: number, columns: number) => number {
   return (type, columns) => Number(rowSize(type, columns));
 }
 
+/** The numbers that blocks of a type stand for, by its name; ask whyNoGgml first. */
+export function ggmlNumbers(type: string, blocks: Uint8Array, count: number): Float32Array {
+  const name = type.toLowerCase().replace(/^(q\d)_k$/, '$1_K');
+  const into = new Float32Array(count);
+  load().func(`dequantize_row_${name}`, 'void', ['void *', 'void *', 'int64'])(blocks, into, count);
+  return into;
+}
+
 /** Loads the oracle; ask whyNoGgml first. */
 export function openGgml(): QuantizeRows {
   const ggml = load();

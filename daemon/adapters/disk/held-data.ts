@@ -8,7 +8,7 @@
 
 import { lstat, readdir, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import type { HeldItem } from '../../../proto/held-data.ts';
+import { type HeldItem, MOMENTS_INDEX, MOMENTS_KEPT } from '../../../proto/held-data.ts';
 import type { FragmentStore, HeldData } from '../../ports.ts';
 import { namesIn } from './file-access.ts';
 import { isFolderInUse } from './folders-in-use.ts';
@@ -31,7 +31,7 @@ export function openHeldData(
       const at = (name: string): Place => ({ directory: join(directory, name), idleSecondsMin });
       const lists = await Promise.all([
         sourcesIn(at('hub')),
-        itemsIn(at('measurements'), 'sums', () => 'abandoned'),
+        measurementsIn(at('measurements')),
         itemsIn(at('matrices'), 'matrix', () => 'kept'),
         itemsIn(at('leaves'), 'pieces', ({ idleSeconds }) =>
           idleSeconds < QUIET_SECONDS ? 'in-use' : 'abandoned',
@@ -67,6 +67,21 @@ async function itemsIn(
       const path = join(directory, name);
       const found = { name, path, ...(await extentOf(path, idleSecondsMin)) };
       return { kind, ...found, state: await stateOf(found) };
+    }),
+  );
+}
+
+async function measurementsIn(place: Place): Promise<HeldItem[]> {
+  const items = await itemsIn(place, 'sums', () => 'abandoned');
+  return await Promise.all(
+    items.map(async (item): Promise<HeldItem> => {
+      const names = await namesIn(item.path);
+      if (!names.includes(MOMENTS_INDEX)) return item;
+      return {
+        ...item,
+        kind: 'moments',
+        state: names.includes(MOMENTS_KEPT) ? 'kept' : item.state,
+      };
     }),
   );
 }

@@ -175,7 +175,9 @@ function specOf(
     scratchWidth: named.scratchWidth,
     leaves: layer.leaves.map(({ register }) => named.register(register)),
     weights: weights.map(weightSpec),
-    statistics: layer.statistics.map(({ matrices, columns }) => ({ matrices, columns })),
+    statistics: layer.statistics.map(({ matrices, columns, moments }) => {
+      return { matrices, columns, moments: moments?.matrices };
+    }),
     ...numberTables(layer.operations, tables, named),
   };
 }
@@ -207,7 +209,7 @@ function numberTables(
 
 const registerFields = [
   ...['into', 'from', 'queries', 'keys', 'values', 'gate', 'up', 'logits', 'routing'],
-  ...['left', 'right', 'targets', 'decays', 'strengths', 'sourceFrom'],
+  ...['left', 'right', 'targets', 'decays', 'strengths', 'sourceFrom', 'hidden'],
 ];
 const weightFields = [
   'weight',

@@ -10,6 +10,7 @@
 
 import type { Layer, Operation, Weight } from '../models/forward.ts';
 import { planRegisters } from '../models/registers.ts';
+import { spansOf } from '../models/with-moments.ts';
 
 interface WaveSize {
   readonly chunks: number;
@@ -50,8 +51,17 @@ export function scratchBytesMost(layer: Layer, size: WaveSize): number {
     most('packed') +
     threads * (most('logits') + most('attention')) +
     most('experts') +
+    momentsScratch(layer, size) +
     ALIGNMENT_BYTES
   );
+}
+
+/** A chunk of the widest span, packed and rounded; and the strips of 128 columns that threads work on. */
+function momentsScratch({ statistics }: Layer, { positions, threads }: WaveSize): number {
+  const spans = statistics.flatMap(({ moments, columns }) => (moments ? spansOf(columns) : []));
+  if (spans.length === 0) return 0;
+  const strips = FLOAT_BYTES * threads * 128 * Math.max(1024, positions);
+  return 6 * (Math.max(...spans) + SPAN_TOKENS) * (positions + 32) + strips;
 }
 
 interface Parts {

@@ -5,6 +5,7 @@
  */
 
 import type { BlockTypeName } from '../gguf/block-types.ts';
+import { squareBytes } from '../importance/moments.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { taskExtents } from '../plan/extent-list.ts';
 import { isMadeWithImportance, type Plan, type Task } from '../plan/plan.ts';
@@ -27,6 +28,8 @@ export interface Making {
   readonly element: BlockTypeName;
   readonly type: BlockTypeName;
   readonly isWeighted: boolean;
+  /** Set if the blocks are refined: the moments of each column. */
+  readonly moments?: number;
 }
 
 /** The time of quantizing on the machine that was measured, with all its threads. */
@@ -101,11 +104,16 @@ export function outputBytes({ plan }: Pick<EstimateRequest, 'plan'>): number {
 }
 
 /** The pair of types for each extent of a task. */
-export function makingsOf({ tensor, extents, importance }: Task): Making[] {
+export function makingsOf({ tensor, extents, importance, columns }: Task): Making[] {
   const element = sourceType(tensor);
-  return extents.map(({ type }) => {
+  return extents.map(({ type, isRefined }) => {
     const isWeighted = importance !== undefined && isMadeWithImportance(type, element);
-    return { element, type, isWeighted };
+    return {
+      element,
+      type,
+      isWeighted,
+      ...(isRefined && { moments: squareBytes(columns) / 2 / columns }),
+    };
   });
 }
 

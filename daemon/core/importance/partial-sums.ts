@@ -14,7 +14,8 @@ import type { Statistic } from '../models/forward.ts';
 import { importanceFaults } from './faults.ts';
 import { addFixed } from './fixed-point.ts';
 import { areDisjoint, encodeGroups, type GroupSet, unionOf } from './group-set.ts';
-import { COUNT_BYTES, countsOffset, placeOfSum } from './statistics.ts';
+import { addMoments } from './moments.ts';
+import { COUNT_BYTES, countsOffset, momentsOffset, placeOfSum } from './statistics.ts';
 
 /** The statistics of one layer over a set of groups. */
 export interface LayerSums {
@@ -37,7 +38,8 @@ export function sumsDigest(
 }
 
 /**
- * The sums of two disjoint sets of groups of one layer, as new bytes.
+ * The sums of two disjoint sets of groups of one layer, as new bytes. With moments, `other` must be the
+ * group that follows those of `one`.
  * @throws FaultError sumsOverflow
  */
 export function mergeSums(
@@ -54,7 +56,9 @@ export function mergeSums(
   if (overflow !== undefined) {
     throw new FaultError(importanceFaults.sumsOverflow, placeOfSum(statistics, overflow));
   }
-  addCounts(bytes.subarray(end), other.bytes.subarray(end));
+  const moments = momentsOffset(statistics);
+  addCounts(bytes.subarray(end, moments), other.bytes.subarray(end, moments));
+  addMoments(bytes.subarray(moments), other.bytes.subarray(moments));
   return { layer: one.layer, groups: unionOf(one.groups, other.groups), bytes };
 }
 

@@ -5,7 +5,7 @@
  *
  * The bytes: for every statistic in order its `matrices × columns` sums, matrix after matrix, as
  * signed 128-bit integers of 16 bytes; then for every statistic in the same order its `matrices`
- * counts, unsigned 64-bit. All little endian. The same bytes go through memory, disk and network.
+ * counts, unsigned 64-bit; then moments, if there are any (moments.ts). All little endian. The same bytes go through memory, disk and network.
  * fixed-point.ts explains the integers; partial-sums.ts merges them.
  */
 
@@ -13,14 +13,20 @@ import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Statistic } from '../models/forward.ts';
 import { importanceFaults } from './faults.ts';
+import { momentsBytes } from './moments.ts';
 
 /** Bytes of a sum. */
 export const SUM_BYTES = 16;
 /** Bytes of a count. */
 export const COUNT_BYTES = 8;
 
-/** Bytes of the sums and counts of a layer with these statistics. */
+/** Bytes of the sums, counts and moments of a layer with these statistics. */
 export function sumsBytes(statistics: readonly Statistic[]): number {
+  return momentsOffset(statistics) + momentsBytes(statistics);
+}
+
+/** The offset of the moments, which follow the counts. */
+export function momentsOffset(statistics: readonly Statistic[]): number {
   return countsOffset(statistics) + COUNT_BYTES * total(statistics, ({ matrices }) => matrices);
 }
 
@@ -110,7 +116,7 @@ export function checkSums(statistics: readonly Statistic[], bytes: Uint8Array): 
     throw new FaultError(importanceFaults.badSums, { tensor, why: `a negative sum ${why}` });
   }
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  for (let at = end; at < wanted; at += COUNT_BYTES) {
+  for (let at = end; at < momentsOffset(statistics); at += COUNT_BYTES) {
     const count = view.getBigUint64(at, true);
     if (count <= BigInt(COUNT_MAX)) continue;
     throw new FaultError(importanceFaults.badSums, { why: `a count of ${count}` });

@@ -117,7 +117,9 @@ function readProbes(value: unknown): string[][] {
 function readHead(value: unknown): HeadWishes {
   if (!isRecord(value)) throw broken('head');
   const tied = value['tied'] === true || undefined;
-  return { perplexity: value['perplexity'] === true, output: value['output'] === true, tied };
+  const moments = value['moments'] === true || undefined;
+  const [perplexity, output] = [value['perplexity'] === true, value['output'] === true];
+  return { perplexity, output, tied, moments };
 }
 
 const empty: JsonObject = {};

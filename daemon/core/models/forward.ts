@@ -41,6 +41,13 @@ export type Operation =
     }
   /** Σx² of the columns of `from` goes to a statistic of the layer. §12 */
   | { readonly kind: 'collect'; readonly from: Register; readonly statistic: number }
+  /** Σ x xᵀ of `from` goes to the moments of a statistic; a token counts by 1 / mean(`hidden`²). */
+  | {
+      readonly kind: 'moments';
+      readonly from: Register;
+      readonly statistic: number;
+      readonly hidden?: Register;
+    }
   /** In place, on each head of `width` numbers, by a table of rotations. §7 */
   | {
       readonly kind: 'rotate';
@@ -131,6 +138,8 @@ export type Operation =
       readonly activation: Activation;
       /** Statistic of what enters `gateUp`, and of what enters `down`. */
       readonly statistics: readonly [number, number];
+      /** Set if what enters `down` has moments: the state that the experts will be added to. */
+      readonly hidden?: Register;
     }
   /** `into` may be either. §11 */
   | {
@@ -176,6 +185,8 @@ export interface Statistic {
   readonly columns: number;
   /** Set if the bytes of its sums hold numbers of each chunk instead: then groups are never added. */
   readonly isList?: true;
+  /** Set if moments are added too: for these tensors, and for each matrix or one for all. */
+  readonly moments?: { readonly tensors: readonly TensorName[]; readonly matrices: number };
 }
 
 export interface Growth {

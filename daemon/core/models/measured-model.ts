@@ -20,6 +20,7 @@ import type {
   TensorName,
   Weight,
 } from './forward.ts';
+import { withMoments } from './with-moments.ts';
 
 export interface MeasuredModel {
   /** Those of the model, then the head where it is measured. */
@@ -60,6 +61,8 @@ export interface HeadWishes {
   readonly output: boolean;
   /** That statistic of tied embeddings, under the name of the output matrix, which no ordinary type looks for. */
   readonly tied?: true;
+  /** Moments of the inputs of the head, and of every layer. */
+  readonly moments?: true;
 }
 
 export function headWishesOf(
@@ -67,12 +70,13 @@ export function headWishesOf(
     ppl,
     processOutput,
     tiedOutput,
-  }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput'>,
+    moments,
+  }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput' | 'moments'>,
   { head }: Forward,
 ): HeadWishes {
   const isTied = head.statistics.some(({ names }) => names.includes(tokenEmbedding));
   const tied = isTied && !processOutput ? tiedOutput : undefined;
-  return { perplexity: ppl, output: processOutput, tied };
+  return { perplexity: ppl, output: processOutput, tied, moments };
 }
 
 /** Σ loss and Σ loss² over the tokens that count: no entry of an importance matrix. */
@@ -83,8 +87,9 @@ export function measuredModel(
   positions: number,
   wishes: HeadWishes,
 ): MeasuredModel {
-  const head = headOf(forward.head, wishes);
-  const layers = [...forward.layers, ...(head === undefined ? [] : [head])];
+  const measured = wishes.moments ? withMoments : (layer: Layer): Layer => layer;
+  const head = headOf(measured(forward.head), wishes);
+  const layers = [...forward.layers.map(measured), ...(head === undefined ? [] : [head])];
   const own = layers.map(({ statistics }) => statistics);
   const hasLoss = head !== undefined && wishes.perplexity;
   const [register] = forward.head.leaves;
@@ -110,8 +115,10 @@ function withoutInputs(
 
 /** The head without what nobody asks for; undefined where that is everything. */
 function headOf(head: Layer, { perplexity, output, tied }: HeadWishes): Layer | undefined {
-  if (tied) {
-    const statistics = head.statistics.map((each) => ({ ...each, names: [outputTensor] }));
+  if (tied || (!output && head.statistics.some(({ moments }) => moments))) {
+    // Moments alone add no entry to the matrix, which is then the same with and without them.
+    const names = tied ? [outputTensor] : [];
+    const statistics = head.statistics.map((each) => ({ ...each, names }));
     return headOf({ ...head, statistics }, { perplexity, output: true });
   }
   if (perplexity && output) return head;

@@ -81,6 +81,8 @@ export function registersOf(operation: Operation): readonly Register[] {
       return [operation.from, operation.into];
     case 'collect':
       return [operation.from];
+    case 'moments':
+      return [operation.from, operation.hidden ?? operation.from];
     case 'scale':
     case 'multiply':
     case 'bias':

@@ -19,6 +19,7 @@ import {
 import { isSourceDtype } from '../checkpoint/checkpoint.ts';
 import { type BlockTypeName, blockTypes, isBlockType, rowBytes } from '../gguf/block-types.ts';
 import type { Sha256, UnitId } from '../ids/unit-id.ts';
+import { isRefinable, squareBytes } from '../importance/moments.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { StoredForm } from '../models/forward.ts';
 import {
@@ -35,6 +36,7 @@ import { formOf } from '../models/stored-form.ts';
 import { type TaskExtentIndex, taskExtents } from './extent-list.ts';
 import {
   digestOf,
+  type Extent,
   isMadeWithImportance,
   type Plan,
   quantizeUnit,
@@ -68,7 +70,14 @@ export function leaseOf(
     const blocks = extents[at];
     return blocks === undefined
       ? []
-      : [{ unit: blocks.unit as string, type: blocks.type, bytes: blocks.bytes }];
+      : [
+          {
+            unit: blocks.unit as string,
+            type: blocks.type,
+            bytes: blocks.bytes,
+            isRefined: blocks.isRefined,
+          },
+        ];
   });
   const scaling = scalingOf(tensor);
   const isWeighted = leased.some(({ type }) => isMadeWithImportance(type, sourceType(tensor)));
@@ -97,6 +106,7 @@ export function leaseOf(
     assemblers: assemblers.slice(0, mostOf('Lease', 'assemblers')),
     origin,
     ...(importance === undefined || !isWeighted ? {} : { importance: importance.digest }),
+    moments: leased.some(({ isRefined }) => isRefined) ? task.moments?.digest : undefined,
   };
 }
 
@@ -104,6 +114,8 @@ export function leaseOf(
 // some 2^18 elements, and a coordinator that asks for more than this is not believed.
 const SOURCE_BYTES_MAX = 64 * 1024 * 1024;
 const RESULT_BYTES_MAX = 256 * 1024 * 1024;
+// Those of an input of 65 536 columns; the widest known has 53 248.
+const MOMENTS_BYTES_MAX = 2 ** 30;
 // The kernels read a row that has a form whole.
 const FORM_COLUMNS_MAX = 2 ** 20;
 
@@ -113,7 +125,7 @@ export class BadLease extends Error {
 }
 
 /**
- * The task that a lease asks for; its importance has no values yet.
+ * The task that a lease asks for; its importance and moments have no values yet.
  * @throws BadLease if lengths, types and unit ids contradict each other
  */
 export function readLease(lease: Lease, sha256: Sha256): Task {
@@ -159,22 +171,7 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
     ranges: lease.pieces.map(({ file, offset, bytes }) => ({ file, offset, bytes })),
     sourceBytes,
   };
-  const inputs = sourceFields(tensor, lease.pieces);
-  const extents = lease.extents.map((extent) => {
-    const type = blockTypeOf(extent.type);
-    const isWeighted = lease.importance !== undefined && isMadeWithImportance(type, element);
-    const unit = quantizeUnit(sha256, {
-      tensor: lease.tensor,
-      group,
-      columns,
-      type,
-      inputs,
-      headRows,
-      ...(isWeighted ? { importance: lease.importance } : {}),
-    });
-    checkExtent(extent, unit, lease.rows * rowBytes(type, columns), columns, type);
-    return { unit, type, bytes: extent.bytes, placements: [] };
-  });
+  const extents = extentsOf(lease, tensor, sha256);
   demand(extents.length > 0, 'no extents');
   const resultBytes = extents.reduce((sum, { bytes }) => sum + bytes, 0);
   demand(resultBytes <= RESULT_BYTES_MAX, 'too many result bytes');
@@ -189,7 +186,37 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
     extents: taskExtents(extents),
     memoryBytes: sourceBytes + resultBytes,
     ...importance,
+    moments: lease.moments && { digest: lease.moments },
   };
+}
+
+function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] {
+  const inputs = sourceFields(tensor, lease.pieces);
+  const { moments, headRows } = lease;
+  const { columns } = tensorRows(lease.shape, headRows);
+  const element = sourceType(tensor);
+  demand(!moments || squareBytes(columns) <= MOMENTS_BYTES_MAX, 'too many bytes of moments');
+  return lease.extents.map((extent) => {
+    const { isRefined } = extent;
+    const type = blockTypeOf(extent.type);
+    demand(
+      !isRefined || (moments !== undefined && isRefinable(type)),
+      'blocks that cannot be refined',
+    );
+    const isWeighted = lease.importance !== undefined && isMadeWithImportance(type, element);
+    const unit = quantizeUnit(sha256, {
+      tensor: lease.tensor,
+      group: lease,
+      columns,
+      type,
+      inputs,
+      headRows,
+      ...(isWeighted ? { importance: lease.importance } : {}),
+      moments: isRefined ? moments : undefined,
+    });
+    checkExtent(extent, unit, lease.rows * rowBytes(type, columns), columns, type);
+    return { unit, type, isRefined, bytes: extent.bytes, placements: [] };
+  });
 }
 
 function sourceOf(element: BlockTypeName, { scaling, form: said }: Lease): ModelTensor['source'] {

@@ -14,6 +14,7 @@ import type { KeyValue } from '../gguf/metadata.ts';
 import { withoutLastOnes } from '../gguf/tensor-size.ts';
 import { checkSizes, type Importance } from '../importance/importance.ts';
 import { type Compat, importanceKeys } from '../importance/importance-keys.ts';
+import { REFINING } from '../importance/moments.ts';
 import { type TypeAssignment, tokenEmbedding } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
 import { checkSources, leavePackedExperts } from '../models/gguf-source.ts';
@@ -97,7 +98,7 @@ export function planOutputs(
     sourceType: storedType(tensor, native),
   }));
   const importanceText = importance === undefined ? [] : importanceKeys(importance, options.compat);
-  return outputs.flatMap(({ name, ftype, options: choices, weighsEmbeddings }) => {
+  return outputs.flatMap(({ name, ftype, options: choices, weighsEmbeddings, refine }) => {
     const wanted = assignTypes({
       shape: model.shape,
       tensors: recipeTensors,
@@ -128,7 +129,12 @@ export function planOutputs(
         quantizationVersion,
         ...(ftype.name === 'COPY' ? fileTypeOfCopy(model, native) : [fileType(ftype)]),
       ],
-      [...options.overrides, ...importanceText, ...(model.overrides ?? [])],
+      [
+        ...options.overrides,
+        ...importanceText,
+        ...refiningKeys(refine),
+        ...(model.overrides ?? []),
+      ],
     );
     const stem = options.stem ?? `${modelName}-${name}`;
     const planOf = (shard: Shard): OutputPlan => ({
@@ -136,6 +142,7 @@ export function planOutputs(
       formerFiles: formerFiles(shard.file, modelName, formerNames),
       name,
       notices,
+      isRefined: refine,
       tied,
     });
     const partOf = (shard: Shard): OutputPlan => ({
@@ -241,6 +248,14 @@ const quantizationVersion: KeyValue = {
   key: 'general.quantization_version',
   value: { type: 'u32', value: QUANTIZATION_VERSION },
 };
+
+function refiningKeys(isRefined = false): KeyValue[] {
+  if (!isRefined) return [];
+  return [
+    { key: 'quantd.refine.method', value: { type: 'string', value: REFINING.method } },
+    { key: 'quantd.refine.version', value: { type: 'u32', value: REFINING.version } },
+  ];
+}
 
 function fileType({ id }: Ftype): KeyValue {
   return { key: 'general.file_type', value: { type: 'u32', value: id } };

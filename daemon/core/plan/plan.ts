@@ -8,12 +8,14 @@
  */
 
 import { assert } from '../../../proto/assert.ts';
+import { fromHex } from '../../../proto/bytes.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { GgufLayout } from '../gguf/layout.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { type Field, outputId, type Sha256, type UnitId, unitId } from '../ids/unit-id.ts';
 import { sliceOf, type TensorImportance, usesImportance } from '../importance/importance.ts';
+import { isRefinable, type MomentsOf, REFINED, REFINING } from '../importance/moments.ts';
 import { numberBytes } from '../importance/weights.ts';
 import { tokenEmbedding } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
@@ -43,6 +45,8 @@ export interface OutputRequest {
   readonly layout: GgufLayout;
   /** The type of each tensor, by name. */
   readonly types: ReadonlyMap<string, BlockTypeName>;
+  /** Whether its blocks are refined, wherever type and moments allow it. */
+  readonly isRefined?: boolean;
   /** The importance of its token embeddings, in place of that of other outputs. */
   readonly tied?: TensorImportance;
 }
@@ -56,6 +60,7 @@ export interface Placement {
 export interface Extent {
   readonly unit: UnitId;
   readonly type: BlockTypeName;
+  readonly isRefined?: boolean;
   readonly bytes: number;
   readonly placements: readonly Placement[];
 }
@@ -72,6 +77,8 @@ export interface Task {
   readonly columns: number;
   /** How much each column counts; only where one of the extents depends on it. */
   readonly importance?: Weights;
+  /** Only where an extent is refined. They are large: whoever makes the task gets their values. */
+  readonly moments?: { readonly digest: Uint8Array; readonly values?: Uint8Array };
   readonly extents: TaskExtents<Extent>;
   /** Source and result bytes that are in memory while the task runs. */
   readonly memoryBytes: number;
@@ -116,6 +123,7 @@ interface PlanRequest {
   readonly fileDigests: ReadonlyMap<string, string>;
   /** By tensor name; tensors without an entry have no importance. */
   readonly importance?: ReadonlyMap<string, TensorImportance>;
+  readonly momentsOf?: MomentsOf;
   readonly sha256: Sha256;
   /** Of this program; needed to continue outputs. */
   readonly selfTests?: Pick<SelfTests, 'types'>;
@@ -168,19 +176,19 @@ function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): 
   const { columns, rowsPerSlice } = tensorRows(tensor.shape, tensor.headRows);
   const inputs = inputFields(tensor, group, request);
   // A row group is in one slice, so it has one weight for each column.
-  const slice = sliceOf(
-    request.importance?.get(tensor.name),
-    Math.floor(group.rowStart / rowsPerSlice),
-  );
+  const matrix = Math.floor(group.rowStart / rowsPerSlice);
+  const slice = sliceOf(request.importance?.get(tensor.name), matrix);
+  const named = request.momentsOf?.(tensor.originalName ?? tensor.name, columns, matrix);
+  const digest = named === undefined ? undefined : fromHex(named);
   // The weights do not change copied or rounded blocks, so they must not change their ids.
   const isWeighted = (type: BlockTypeName): boolean =>
     slice !== undefined && isMadeWithImportance(type, sourceType(tensor));
-  const types = new Set<BlockTypeName>();
+  const wanted = new Map<string, Blocks>();
   for (const output of request.outputs) {
-    const type = output.types.get(tensor.name);
-    if (type !== undefined) types.add(type);
+    const blocks = blocksOf(output, tensor, digest !== undefined);
+    if (blocks !== undefined) wanted.set(`${blocks.type} ${blocks.isRefined}`, blocks);
   }
-  const extents = [...types].map((type) => ({
+  const extents = [...wanted.values()].map(({ type, isRefined }) => ({
     unit: quantizeUnit(request.sha256, {
       tensor: tensor.name,
       group,
@@ -189,17 +197,20 @@ function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): 
       inputs,
       headRows: tensor.headRows,
       ...(slice !== undefined && isWeighted(type) ? { importance: slice.digest } : {}),
+      moments: isRefined ? digest : undefined,
     }),
     type,
+    isRefined,
     bytes: group.rows * rowBytes(type, columns),
     placements: [],
   }));
   const memoryBytes = extents.reduce((sum, extent) => sum + extent.bytes, group.sourceBytes);
   const importance =
-    slice !== undefined && [...types].some(isWeighted)
+    slice !== undefined && extents.some(({ type }) => isWeighted(type))
       ? { values: slice.weights, digest: slice.digest }
       : undefined;
   const { outputs } = request;
+  const moments = digest && extents.some(({ isRefined }) => isRefined) ? { digest } : undefined;
   return {
     tensor,
     group,
@@ -207,8 +218,24 @@ function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): 
     extents: taskExtents(extents),
     memoryBytes,
     importance,
+    moments,
     outputs,
   };
+}
+
+type Blocks = Pick<Extent, 'type' | 'isRefined'>;
+
+/** What an output wants of a tensor. Blocks that are copied stay as they are. */
+function blocksOf(
+  output: OutputRequest,
+  tensor: ModelTensor,
+  hasMoments: boolean,
+): Blocks | undefined {
+  const type = output.types.get(tensor.name);
+  if (type === undefined) return undefined;
+  const isRefined =
+    hasMoments && output.isRefined && isRefinable(type) && type !== sourceType(tensor);
+  return isRefined ? { type, isRefined } : { type };
 }
 
 /** Whether the weights of a tensor's columns change the blocks of `type` made of `source`. */
@@ -263,6 +290,8 @@ export function quantizeUnit(
     readonly headRows?: number;
     /** Digest of the weights, where the blocks depend on them. */
     readonly importance?: Uint8Array;
+    /** Digest of the moments, if the blocks are refined. */
+    readonly moments?: Uint8Array;
   },
 ): UnitId {
   return unitId(sha256, 'quantize', [
@@ -274,6 +303,7 @@ export function quantizeUnit(
     ...unit.inputs,
     ...(unit.headRows === undefined ? [] : ['head-rows', unit.headRows]),
     ...(unit.importance === undefined ? [] : ['importance', unit.importance]),
+    ...(unit.moments === undefined ? [] : [REFINING.method, REFINING.version, unit.moments]),
   ]);
 }
 
@@ -286,8 +316,8 @@ function placeExtents(
 ): PlannedOutput {
   const starts = new Map(output.layout.tensors.map((tensor) => [tensor.name, tensor.offset]));
   const placed = tasks.flatMap((task, taskIndex) => {
-    const type = output.types.get(task.tensor.name);
-    const extent = task.extents.find((candidate) => candidate.type === type);
+    const { type, isRefined } = blocksOf(output, task.tensor, task.moments !== undefined) ?? {};
+    const extent = task.extents.find((each) => each.type === type && each.isRefined === isRefined);
     if (type === undefined || extent === undefined || !task.outputs.includes(output)) return [];
     const start = starts.get(task.tensor.name);
     assert(start !== undefined, `the layout of ${output.file} has no ${task.tensor.name}`);
@@ -317,6 +347,7 @@ function placeExtents(
     ...output.types.values(),
     ...tasks.map(({ tensor }) => sourceType(tensor)),
     ...(hasFarValues ? [FAR_VALUES] : []),
+    ...(output.isRefined ? [REFINED] : []),
   ]);
   return { file, formerFiles, layout, extents: outputExtents(extents), id, arithmetic };
 }

@@ -106,6 +106,8 @@ function testsOf(operation: Operation, weights: ReadonlyMap<TensorName, Weight>)
       return [product(operation.weight)];
     case 'collect':
       return ['squares'];
+    case 'moments':
+      return ['product BF16', 'elements'];
     case 'gate':
       return [operation.activation];
     case 'experts': {

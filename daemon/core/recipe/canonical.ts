@@ -68,6 +68,7 @@ function plainOutput(output: RecipeOutput): RecipeFileOutput {
     ...(tokenEmbeddingType === undefined ? {} : { 'token-embedding': tokenEmbeddingType }),
     ...(leaveOutputTensor ? { 'leave-output-tensor': true } : {}),
     ...(pure ? { pure } : {}),
+    ...(output.refine ? { refine: true } : {}),
     ...(weighsEmbeddings ? { 'weigh-embeddings': true } : {}),
     ...(note === undefined ? {} : { note }),
   };

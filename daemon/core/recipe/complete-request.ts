@@ -25,6 +25,7 @@ import {
   recipeCalibration,
 } from './recipe.ts';
 import { recipeFileFaults as faults } from './recipe-file-faults.ts';
+import { withRefined } from './refined.ts';
 import type { RecipeOptions } from './type-rules.ts';
 
 const defaultText = calibrationRequest.parse({ default: true, mixed: true });
@@ -32,8 +33,10 @@ const defaultText = calibrationRequest.parse({ default: true, mixed: true });
 export interface CompleteRequest {
   /** It has the complete calibration, and the recipe itself in place of a file. */
   readonly request: QuantizeRequest;
-  /** All outputs: those of the file, then one for each type. A release's digest covers this. */
+  /** All outputs: those of the file, then one for each type, and their twins. A release's digest covers this. */
   readonly recipe: Recipe;
+  /** Those of the file. */
+  readonly stated: readonly RecipeOutput[];
 }
 
 /**
@@ -48,15 +51,11 @@ export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined
       throw new FaultError(faults.nothingAsked);
     checkNoOptions(request);
   }
-  const outputs = [...(file?.outputs ?? []), ...outputsOfOptions(request)];
-  const isSearched = request.sizes !== undefined;
-  const needsText = isSearched && request.imatrix === undefined;
-  const joined =
-    joinCalibrations(request, file?.calibration) ?? (needsText ? defaultText : undefined);
-  const needsTied = isSearched || outputs.some(({ weighsEmbeddings }) => weighsEmbeddings);
-  const calibration =
-    joined && needsTied ? calibrationRequest.parse({ ...joined, tiedOutput: true }) : joined;
+  const stated = file?.outputs ?? [];
+  const outputs = withRefined([...stated, ...outputsOfOptions(request)], request);
+  const calibration = calibrationFor(request, outputs, file?.calibration);
   return {
+    stated,
     request: { ...request, calibration, ...(file === undefined ? {} : { recipe: inline(file) }) },
     recipe: {
       outputs,
@@ -66,12 +65,27 @@ export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined
   };
 }
 
+/** With what mixes and refined outputs need of it; they take the default text if none is named. */
+function calibrationFor(
+  request: Options,
+  outputs: readonly RecipeOutput[],
+  stated: RecipeCalibration | undefined,
+): CalibrationRequest | undefined {
+  const isSearched = request.sizes !== undefined;
+  const isRefined = request.refine ?? outputs.some(({ refine }) => refine);
+  const needsText = (isSearched || isRefined) && request.imatrix === undefined;
+  const joined = joinCalibrations(request, stated) ?? (needsText ? defaultText : undefined);
+  const needsTied = isSearched || outputs.some(({ weighsEmbeddings }) => weighsEmbeddings);
+  if (joined === undefined || !(needsTied || isRefined)) return joined;
+  const needs = { ...(needsTied && { tiedOutput: true }), ...(isRefined && { moments: true }) };
+  return calibrationRequest.parse({ ...joined, ...needs });
+}
+
 /** The request with the mixes that were found for its sizes, in place of outputs with their names. */
 export function withMixes(
-  { request, recipe }: CompleteRequest,
+  { request, recipe, stated }: CompleteRequest,
   mixes: readonly RecipeOutput[],
 ): CompleteRequest {
-  const stated = recipe.outputs.slice(0, recipe.outputs.length - outputsOfOptions(request).length);
   const others = stated.filter(({ name }) => mixes.every((mix) => mix.name !== name));
   return completeRequest(
     { ...request, sizes: undefined },

@@ -152,7 +152,16 @@ class Reader {
       outputTensorType,
       tokenEmbeddingType,
     };
-    return [{ name, ftype, options, note, weighsEmbeddings: output['weigh-embeddings'] }];
+    return [
+      {
+        name,
+        ftype,
+        options,
+        note,
+        refine: output.refine,
+        weighsEmbeddings: output['weigh-embeddings'],
+      },
+    ];
   }
 
   #type(output: RecipeFileOutput, key: 'output-tensor' | 'token-embedding', path: Path) {

@@ -87,4 +87,16 @@ export const recipeFileFaults = {
     what: 'a recipe is too large',
     hint: 'put several names into one pattern: "ffn_(up|gate)_exps"',
   },
+  nothingToRefine: {
+    code: 'QD-5421',
+    exit: exitCodes.usage,
+    what: 'none of these types can be refined',
+    hint: 'leave out --refine, or add a type from Q2_K to Q6_K, Q4_0 to Q5_1, IQ3 or IQ4',
+  },
+  momentsMissing: {
+    code: 'QD-5422',
+    exit: exitCodes.usage,
+    what: 'refining needs the moments of the inputs, which an importance matrix does not contain',
+    hint: 'leave out --imatrix: quantd then measures both on its default text, or on --calibration FILE',
+  },
 } as const satisfies Record<string, FaultKind>;

@@ -19,6 +19,8 @@ export interface RecipeOutput {
   readonly options: RecipeOptions;
   /** Whether tied embeddings take the importance of the output matrix. */
   readonly weighsEmbeddings?: boolean;
+  /** Whether its blocks are chosen again with the moments of their inputs. */
+  readonly refine?: boolean;
   /** The line about it in a model card. */
   readonly note?: string;
 }
@@ -29,7 +31,7 @@ export interface RecipeOutput {
  */
 export type RecipeCalibration = Omit<
   CalibrationRequest,
-  'files' | 'recognize' | 'ppl' | 'replicas' | 'waveChunks'
+  'files' | 'recognize' | 'ppl' | 'moments' | 'replicas' | 'waveChunks'
 >;
 
 export interface Recipe {
@@ -62,7 +64,7 @@ export const calibrationFields = Object.keys(
 
 /** The part of a calibration that a recipe contains. */
 export function recipeCalibration(request: CalibrationRequest): RecipeCalibration {
-  const { files, recognize, ppl, replicas, waveChunks, ...calibration } = request;
+  const { files, recognize, ppl, moments, replicas, waveChunks, ...calibration } = request;
   return calibration;
 }
 

@@ -10,6 +10,7 @@ import { recipeFile } from '../../../proto/recipe-file.ts';
 import type { QuantizeRequest } from '../../../proto/requests.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
+import { refinedName } from '../recipe/refined.ts';
 import { rowsOf } from './card-rows.ts';
 import { makeFaults } from './make-faults.ts';
 import { releaseCommand } from './release-command.ts';
@@ -36,17 +37,24 @@ export function withKept(
   const typeName = (type: string): string => parseFtype(type).name;
   const stated = plain?.output ?? [];
   const named = [...asked.types.map(typeName), ...stated.map(({ name, ftype }) => name ?? ftype)];
+  if (asked.refine) named.push(...named.map(refinedName));
   const kept = rowsOf(lock)
     .filter((row) => !named.includes(row.name) && row.files.some((file) => files.has(file)))
     .map(({ name }) => name);
   if (kept.length === 0) return { request: asked, kept };
   const { wishes } = lock;
-  const types = [...wishes.types.filter((type) => kept.includes(typeName(type))), ...asked.types];
+  // A twin comes of its plain output.
+  const hasTwin = (name: string): boolean =>
+    wishes.refine === true && kept.includes(refinedName(name));
+  const stays = (name: string): boolean =>
+    !named.includes(name) && (kept.includes(name) || hasTwin(name));
+  const types = [...wishes.types.filter((type) => stays(typeName(type))), ...asked.types];
   const former = wishes.recipe?.plain;
-  const staying = former?.output.filter(({ name, ftype }) => kept.includes(name ?? ftype)) ?? [];
+  const staying = former?.output.filter(({ name, ftype }) => stays(name ?? ftype)) ?? [];
   const output = [...staying, ...stated];
   const recipe = output.length === 0 ? undefined : { plain: { ...former, ...plain, output } };
-  const option = asked.overwrite ? undefined : otherOption(asked, lock);
+  const isTwinLost = !asked.refine && rowsOf(lock).some(({ name }) => hasTwin(name));
+  const option = isTwinLost ? '--refine' : asked.overwrite ? undefined : otherOption(asked, lock);
   if (option === undefined) return { request: { ...asked, types, recipe }, kept };
   const command = releaseCommand(
     { ...lock, wishes: { ...wishes, types } },

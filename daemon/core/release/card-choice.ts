@@ -4,13 +4,14 @@
  *   rows + model ──▶ choiceSection, qualitySection ──▶ Markdown
  */
 
-import type { Figure } from '../../../proto/score.ts';
+import type { Figure, FileScore } from '../../../proto/score.ts';
 import { markdownText } from '../../../proto/written-text.ts';
 import { bestWithin, IQ_OR_K, verdictOf } from '../advice/choice.ts';
 import { contextOf, FITS_CONTEXT, MACHINES_GB, memoryBytes, type Sized } from '../advice/memory.ts';
 import { typeAdvice } from '../advice/type-advice.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
+import { refinedName } from '../recipe/refined.ts';
 import { PICTURE_FILE, pictureOf } from './card-picture.ts';
 import type { CardRow } from './card-rows.ts';
 
@@ -91,7 +92,19 @@ export function qualitySection(rows: readonly CardRow[]): string {
       `Same top token is how often both find the same token most likely. quantd measured both on ${first.all.tokens} tokens; ± is the standard error.`,
     ...(pictureOf(rows) === undefined ? [] : [`![KL divergence over size](${PICTURE_FILE})`]),
     tableOf(['KL divergence on', ...first.kinds.map(({ kind }) => markdownText(kind))], lines),
+    ...scored.flatMap((plain) => gainText(plain, scored)),
   ].join('\n\n');
+}
+
+type Scored = { readonly name: string; readonly score: FileScore };
+
+/** What refining has done for an output, if it has a twin. */
+function gainText({ name, score }: Scored, all: readonly Scored[]): string[] {
+  const twin = all.find((other) => other.name === refinedName(name));
+  if (twin === undefined || score.all.kld.value === 0) return [];
+  const change = Math.round(100 * (twin.score.all.kld.value / score.all.kld.value - 1));
+  const amount = `${Math.abs(change)} % ${change > 0 ? 'more' : 'less'}`;
+  return [`${markdownText(twin.name)} has ${amount} KL divergence than ${markdownText(name)}.`];
 }
 
 function figureText({ value, error }: Figure): string {

@@ -73,6 +73,13 @@ function madeSection({ lock, perplexity }: CardFacts): string {
     `- quantd ${lock.quantd}: ${model.tensors} tensors, ${model.elements} weights; every type from one reading.`,
     `- The bytes of blocks and the choice of types are those of ${contracts.rules}.`,
   ];
+  if (contracts.refining !== undefined) {
+    const { method, version } = contracts.refining;
+    lines.push(
+      `- In refined files quantd has then chosen codes and scales again (${markdownText(method)}, version ${version}), so that the ` +
+        'output of each matrix changes least. They have the same types, and run wherever plain ones do.',
+    );
+  }
   if (calibration !== undefined) {
     const hidden = calibration.privateTexts?.length ?? 0;
     const texts =

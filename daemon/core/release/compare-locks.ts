@@ -21,6 +21,7 @@ const PLAIN_FIELDS = [
   'tokenizer',
   'wishes',
   'calibration',
+  'moments',
 ] as const satisfies readonly (keyof PureLock)[];
 
 // Another version may word them otherwise; what they tell is compared where the lockfile has it.

@@ -12,6 +12,7 @@ import { type FaultDetail, FaultError } from '../../../proto/fault.ts';
 import type { LockFile, PureLock } from '../../../proto/lockfile.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import { CONTRACT } from '../ids/unit-id.ts';
+import { REFINING } from '../importance/moments.ts';
 import { earlierKernels } from '../plan/earlier-kernels.ts';
 import { digestsOf } from '../plan/used-kernels.ts';
 import { releaseFaults } from './faults.ts';
@@ -29,9 +30,14 @@ export function checkContracts(
   file: LockFile,
   { build, selfTests }: { readonly build: Build; readonly selfTests: SelfTests },
 ): Finding[] {
-  const { measuring } = file.lock.contracts;
+  const { measuring, refining = REFINING } = file.lock.contracts;
   const pairs: Pair[] = [
     ['measuring.name', measuring.name, CONTRACT],
+    [
+      'refining',
+      `${refining.method} ${refining.version}`,
+      `${REFINING.method} ${REFINING.version}`,
+    ],
     ...kernelPairs(file.lock, selfTests),
   ];
   const found = pairs.find(([, wanted, own]) => wanted !== own);

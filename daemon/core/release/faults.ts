@@ -222,6 +222,12 @@ export const releaseFaults = {
     what: 'this version writes the headers of the outputs differently',
     hint: 'the tensors are compared all the same; compare the metadata yourself',
   },
+  noMoments: {
+    code: 'QD-6549',
+    exit: mismatch,
+    what: 'no refined blocks were made again, because their moments are not on this machine',
+    hint: 'quantd reproduce measures the moments and compares every byte',
+  },
   notReproduced: {
     code: 'QD-6540',
     exit: mismatch,

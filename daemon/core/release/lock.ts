@@ -17,6 +17,7 @@ import type { CalibrationRequest, CalledModel, QuantizeRequest } from '../../../
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
+import { REFINED, REFINING } from '../importance/moments.ts';
 import { forwardOf } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { headWishesOf, measuredModel } from '../models/measured-model.ts';
@@ -38,6 +39,7 @@ interface LockFacts {
   readonly source: PureLock['source'];
   readonly calibration: LockedCalibration | undefined;
   readonly imatrix: PureLock['imatrix'];
+  readonly moments?: PureLock['moments'];
   readonly outputs: readonly LockedOutput[];
   /** Keys that have made it again. */
   readonly rebuilt: number;
@@ -69,6 +71,7 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
     wishes: facts.wishes,
     calibration,
     imatrix,
+    moments: facts.moments,
     ...(facts.rebuilt === 0 ? {} : { rebuilt: facts.rebuilt }),
     outputs: [...facts.outputs],
   };
@@ -78,7 +81,11 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
 function contractsOf(facts: LockFacts): PureLock['contracts'] {
   const { selfTests, model, outputs, sha256 } = facts;
   const made = outputs.flatMap(({ tensors }) => tensors.map(([, type]) => type));
-  const types = digestsOf(selfTests.types, [...model.tensors.map(sourceType), ...made]);
+  const types = digestsOf(selfTests.types, [
+    ...model.tensors.map(sourceType),
+    ...made,
+    ...(facts.moments ? [REFINED] : []),
+  ]);
   const operations = digestsOf(selfTests.operations, measuringOperations(facts));
   const over = (digests: Digests): string => hex(digestOver(sha256, digests));
   return {
@@ -86,6 +93,7 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     header: HEADER_RULES,
     quantizers: over(types),
     types,
+    refining: facts.moments && REFINING,
     measuring: { name: CONTRACT, selfTest: over(operations), operations },
   };
 }
@@ -108,6 +116,7 @@ export function wishesOf(
     source,
     hub,
     keepSource,
+    keepMoments,
     out,
     overwrite,
     imatrix,

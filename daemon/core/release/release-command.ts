@@ -49,6 +49,7 @@ function wishWords(
     ...one('--token-embedding-type', wishes.tokenEmbeddingType),
     ...flag('--leave-output-tensor', wishes.leaveOutputTensor),
     ...flag('--pure', wishes.pure),
+    ...flag('--refine', wishes.refine),
     ...flag('--allow-requantize', wishes.allowRequantize),
     ...flag('--keep-split', wishes.keepSplit),
     ...one('--split-max-tensors', wishes.splitMaxTensors),

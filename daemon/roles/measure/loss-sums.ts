@@ -9,7 +9,12 @@
 
 import { assert } from '../../../proto/assert.ts';
 import { addFixed, writeFixed } from '../../core/importance/fixed-point.ts';
-import { COUNT_BYTES, countsOffset, SUM_BYTES } from '../../core/importance/statistics.ts';
+import {
+  COUNT_BYTES,
+  countsOffset,
+  momentsOffset,
+  SUM_BYTES,
+} from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { lossStatistic } from '../../core/models/measured-model.ts';
 import { ln } from '../../core/models/rotation.ts';
@@ -61,8 +66,11 @@ export class LossSums {
     const joined = new Uint8Array(own.length + this.#sums.length + COUNT_BYTES);
     joined.set(own.subarray(0, sumsEnd));
     joined.set(this.#sums, sumsEnd);
-    joined.set(own.subarray(sumsEnd), sumsEnd + this.#sums.length);
-    new DataView(joined.buffer).setBigUint64(joined.length - COUNT_BYTES, this.#count, true);
+    const countsEnd = momentsOffset(statistics);
+    const at = countsEnd + this.#sums.length;
+    joined.set(own.subarray(sumsEnd, countsEnd), sumsEnd + this.#sums.length);
+    new DataView(joined.buffer).setBigUint64(at, this.#count, true);
+    joined.set(own.subarray(countsEnd), at + COUNT_BYTES);
     return joined;
   }
 }

@@ -5,6 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import type { LockedMoments } from '../../../proto/lockfile.ts';
 import type { CalibrationRequest } from '../../../proto/requests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
@@ -13,6 +14,7 @@ import {
   type MatrixEntry,
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
+import { unmeasuredMoments } from '../../core/importance/moments.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { whyNotMeasured } from '../../core/models/gguf-checkpoint.ts';
@@ -60,6 +62,7 @@ export async function measureSource(
     calibration: '',
     hub: undefined,
     keepSource: undefined,
+    keepMoments: undefined,
     shareCalibration: undefined,
   });
   const wanted = {
@@ -102,6 +105,16 @@ export function unmeasuredMatrix(
     chunkCount: calibration.chunks.length,
     chunkSize: calibration.chunkTokens,
   };
+}
+
+/** The same of its moments. */
+export function plannedMoments(
+  described: DescribedSource,
+  request: CalibrationRequest,
+): LockedMoments[] {
+  const forward = forwardOf(measuredOf(described));
+  const { statistics } = measuredModel(forward, request.ctx, headWishesOf(request, forward));
+  return unmeasuredMoments(statistics.flat());
 }
 
 function emptyEntries({ names, columns, matrices }: Statistic): MatrixEntry[] {

@@ -25,7 +25,8 @@ import {
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
 import { layerEntries, type MeasuredLayer } from '../../core/importance/measured.ts';
-import { readCounts, sumsBytes, viewStatistics } from '../../core/importance/statistics.ts';
+import { momentsBytes } from '../../core/importance/moments.ts';
+import { momentsOffset, readCounts, viewStatistics } from '../../core/importance/statistics.ts';
 import { datasetsOf } from '../../core/importance/text-names.ts';
 import type { MeasuredModel } from '../../core/models/measured-model.ts';
 import { lossStatistic } from '../../core/models/measured-model.ts';
@@ -34,6 +35,7 @@ import type { FileChains } from '../proof/file-chains.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { runFaults } from '../shared/faults.ts';
 import { findFinished, finishedId, isMatrixEvent, keepFinished } from './finished-matrices.ts';
+import { findMoments, type KeptMoments, MomentsWriter, momentsId } from './kept-moments.ts';
 import { MeasureCoordinator, type MeasureShare } from './measure-coordinator.ts';
 import {
   type BeginningMeasurement,
@@ -51,11 +53,13 @@ import { FILES_MAX } from './sums-store.ts';
 export interface Reused {
   readonly matrix: ImportanceMatrix;
   readonly measuredAt: Date;
+  readonly moments?: KeptMoments;
 }
 
 export interface Measured {
   readonly matrix: ImportanceMatrix;
   readonly measuredAt?: undefined;
+  readonly moments?: KeptMoments;
   /** The run's id among machines, under which they store its weights. */
   readonly run: string;
   readonly shares: readonly MeasureShare[];
@@ -85,11 +89,13 @@ export async function measure(
   tellCalibration(opened, report);
   const prepared = await prepare(request, calibration, ports, report);
   const name = finishedId(ports.sha256, prepared.id, request.calibration);
+  const folder = request.calibration.moments && momentsId(ports.sha256, name);
   const finished = await findFinished(name, ports);
-  if (finished !== undefined) {
+  const moments = folder === undefined ? undefined : await findMoments(folder, ports);
+  if (finished !== undefined && (folder === undefined || moments !== undefined)) {
     await prepared.files.drop();
     for (const event of finished.told) report(event);
-    return { matrix: { ...finished.matrix, datasets }, measuredAt: finished.measuredAt };
+    return { matrix: { ...finished.matrix, datasets }, measuredAt: finished.measuredAt, moments };
   }
   const others = ports.network?.peers().length ?? 0;
   const room = measuringRoom(prepared.model, calibration.chunks.length, others);
@@ -104,12 +110,13 @@ export async function measure(
   const fragments = new FragmentDigests(source, ports.kernels);
   const measuring = { ...prepared, ...fetching, source, calibration, options, fragments };
   telling.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
-  const measured = await measureAll(measuring, ports, { ...telling, report: noting });
+  const writer = folder === undefined ? undefined : new MomentsWriter(folder, ports, drain);
+  const measured = await measureAll(measuring, ports, { ...telling, report: noting }, writer);
   const forget = async (): Promise<void> => {
     await keepFinished(name, { matrix: measured.matrix, told }, ports);
     await prepared.files.drop();
   };
-  return { ...measured, forget };
+  return { ...measured, forget, moments: await writer?.end() };
 }
 
 /** Resolves when all sums are stored, and the weights behind them proven. */
@@ -117,6 +124,7 @@ export async function measureAll(
   of: Measuring,
   ports: MeasurePorts,
   telling: MeasureTelling,
+  writer?: MomentsWriter,
 ): Promise<Omit<Measured, 'forget'>> {
   const { run, model, calibration, fragments } = of;
   const { report, drain, goesOn } = telling;
@@ -127,7 +135,7 @@ export async function measureAll(
     await coordinator.run();
     const chunks = await cover(coordinator, of, telling);
     const chains = await prove(of, drain);
-    const { entries, experts, losses } = await finish(coordinator, model);
+    const { entries, experts, losses } = await finish(coordinator, model, writer);
     if (experts.length > 0) report(coverageEvent(experts, of.options.minExpertTokens));
     const perplexity = losses && perplexityOf(losses);
     if (perplexity !== undefined) report({ type: 'perplexity', ...perplexity });
@@ -233,6 +241,7 @@ const EXPERTS_NAMED_MAX = 32;
 async function finish(
   coordinator: MeasureCoordinator,
   { statistics, loss }: MeasuredModel,
+  writer?: MomentsWriter,
 ): Promise<{
   readonly entries: readonly MatrixEntry[];
   readonly experts: readonly ExpertCounts[];
@@ -247,6 +256,7 @@ async function finish(
     if (own.some(({ isList }) => isList)) continue;
     const measured = { statistics: own, bytes: await coordinator.sumsOf(layer) };
     entries.push(...layerEntries(measured));
+    await writer?.add(measured);
     for (const { counts } of expertCounts([measured])) experts.push({ layer, counts });
     if (loss?.layer === layer) losses = measured;
   }
@@ -261,16 +271,19 @@ function measuringRoom(
   chunks: number,
   others: number,
 ): Pick<BeginningMeasurement, 'sumsBytes' | 'matrixBytes'> {
-  const layers = statistics.reduce((sum, layer) => sum + sumsBytes(layer), 0);
+  const layers = statistics.reduce((sum, layer) => sum + momentsOffset(layer), 0);
   // The groups of a layer, and the file that joins them.
   const files = 1 + Math.min(FILES_MAX, Math.ceil(chunks / GROUP_CHUNKS));
+  // The groups so far, those on their way through the machines, and the finished moments.
+  const copies = 1 + Math.min(2 + others, Math.ceil(chunks / GROUP_CHUNKS));
+  const moments = copies * momentsBytes(statistics.flat());
   // A group on its way to each machine, and the one before it.
   const states = others === 0 ? 0 : Math.min(chunks, GROUP_CHUNKS * (others + 1));
   const numbers = statistics.flat().reduce((sum, { names, matrices, columns }) => {
     return sum + names.length * matrices * (columns + 1);
   }, 0);
   return {
-    sumsBytes: layers * files + states * stateBytes(cuts[0] ?? [], positions),
+    sumsBytes: layers * files + moments + states * stateBytes(cuts[0] ?? [], positions),
     matrixBytes: numbers * Float32Array.BYTES_PER_ELEMENT,
   };
 }

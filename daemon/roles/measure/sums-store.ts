@@ -127,11 +127,16 @@ export class SumsStore {
   /** Joins the files of a layer whose groups are complete, so that none will be deleted. */
   join(layer: number, complete: (group: number) => boolean): Promise<void> {
     return this.#turn.run(async () => {
-      const joinable = this.#stored.filter(
-        (stored) => stored.layer === layer && stored.groups.every(complete),
-      );
-      if (joinable.length < FILES_MAX || this.#statistics[layer]?.some(({ isList }) => isList))
-        return;
+      const statistics = this.#statistics[layer] ?? [];
+      const all = this.#inOrder(layer).filter(({ groups }) => groups.every(complete));
+      // Moments are large, and only the groups from the first on may be added.
+      const hasMoments = statistics.some(({ moments }) => moments !== undefined);
+      const groupsSoFar = all.flatMap(({ groups }) => groups);
+      const joinable = all.filter(({ groups: [first = 0] }) => {
+        return !hasMoments || groupsSoFar[first] === first;
+      });
+      if (joinable.length < (hasMoments ? 2 : FILES_MAX)) return;
+      if (statistics.some(({ isList }) => isList)) return;
       const { bytes, groups } = await this.#sum(layer, joinable);
       const leftOut = joinable.flatMap((stored) => stored.leftOut).sort((a, b) => a - b);
       await this.#write({ layer, groups: [...groupsOf(groups)], leftOut }, bytes);
@@ -142,8 +147,7 @@ export class SumsStore {
   /** The sums of a layer over these groups, which are all stored. */
   sums(layer: number, wanted: GroupSet): Promise<Uint8Array> {
     return this.#turn.run(async () => {
-      const ofLayer = this.#stored.filter((stored) => stored.layer === layer);
-      const { bytes, groups } = await this.#sum(layer, ofLayer);
+      const { bytes, groups } = await this.#sum(layer, this.#inOrder(layer));
       assert(
         groupCount(groups) === groupCount(wanted),
         `layer ${layer} has the sums of all groups`,
@@ -158,6 +162,11 @@ export class SumsStore {
     assert(stored !== undefined, `layer ${layer} has the list of group ${group}`);
     // A copy, which is aligned.
     return new Uint8Array(await this.#readBytes(stored));
+  }
+
+  #inOrder(layer: number): Stored[] {
+    const ofLayer = this.#stored.filter((stored) => stored.layer === layer);
+    return ofLayer.sort(({ groups: [a = 0] }, { groups: [b = 0] }) => a - b);
   }
 
   async #sum(layer: number, parts: readonly Stored[]): Promise<LayerSums> {

@@ -5,6 +5,7 @@ import type { Attestation } from '../../core/plan/attestation.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Clock, Kernels, Network, Source } from '../../ports.ts';
 import type { Guests } from '../guests/lending.ts';
+import type { KeptMoments } from '../measure/kept-moments.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import type { FragmentDigests } from '../proof/fragment-digests.ts';
 import type { SourceProof } from '../proof/source-proof.ts';
@@ -22,6 +23,8 @@ export interface OwnWork {
 export interface CoordinatorParts extends Watched {
   readonly plan: Plan;
   readonly source: Pick<Source, 'read'>;
+  /** Needed if extents are refined. */
+  readonly moments?: Pick<KeptMoments, 'cache' | 'read'>;
   readonly offer: Offer;
   readonly maker: TaskMaker;
   readonly kernels: Pick<Kernels, 'sha256'>;

@@ -280,8 +280,9 @@ export class Coordinator {
   }
 
   async #makeHere({ request, signal, answer }: Work<Lease>): Promise<void> {
-    const { maker, source, proof } = this.#parts;
-    const task = this.#task(request.task);
+    const { maker, source, proof, moments } = this.#parts;
+    const planned = this.#task(request.task);
+    const task = request.moments && moments ? await moments.cache.fill(planned) : planned;
     const units = new Set(request.extents.map(({ unit }) => unit));
     const wanted = task.extents.flatMap(({ unit }, index) => (units.has(unit) ? [index] : []));
     await maker.run(task, wanted, proof ?? source, signal, (extents) => {
@@ -462,6 +463,8 @@ class TaskLeases implements BlobProvider {
     const { proof, source } = this.#parts;
     const weights = blob.kind === 'importance' && this.#weights.get(hex(blob.digest));
     if (weights) return partOf(numberBytes(weights), blob.bytes, offset, bytes);
+    if (blob.kind === 'importance')
+      return this.#parts.moments?.read(hex(blob.digest), offset, bytes);
     const piece = blob.kind === 'source' && this.#pieces.get(pieceKey(blob));
     if (!piece) return undefined;
     const into = new Uint8Array(bytes);

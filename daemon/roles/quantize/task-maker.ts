@@ -204,7 +204,10 @@ export class TaskMaker {
       columns: task.columns,
       headRows: task.tensor.headRows,
       importance: task.importance?.values,
-      targets: targets.map(({ extent, into }) => ({ type: blockTypes[extent.type].id, into })),
+      moments: task.moments?.values,
+      targets: targets.map(({ extent: { type, isRefined }, into }) => {
+        return { type: blockTypes[type].id, isRefined, into };
+      }),
     });
     if (!result.ok) throw numberFault(task, result, targets[result.target ?? -1]?.extent.type);
     return targets.map(({ index, into }, position) => ({

@@ -8,6 +8,7 @@ import type { LockFile, PureLock } from '../../../proto/lockfile.ts';
 import type { QuantizeRequest } from '../../../proto/requests.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Importance } from '../../core/importance/importance.ts';
+import { momentsOf } from '../../core/importance/moments.ts';
 import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
 import { type Plan, planRun } from '../../core/plan/plan.ts';
 import {
@@ -57,6 +58,7 @@ export async function planAgain(
     fileDigests,
     sha256: ports.sha256,
     importance: importance?.tensors,
+    momentsOf: momentsOf(lock.moments ?? []),
   });
   const findings = [
     ...compareSource(lock, await source.list()),

@@ -233,6 +233,7 @@ class ReleaseMaker {
       sha256,
       calibration,
       imatrix,
+      moments: made.moments && [...made.moments.entries],
       outputs,
       rebuilt: rebuilt.keys,
       model: described.model,

@@ -17,6 +17,7 @@ import { type Finding, faulty } from '../../core/release/findings.ts';
 import type { Kernels, Source } from '../../ports.ts';
 import type { ReleaseFolder } from '../../release-ports.ts';
 import { type MadeExtent, TaskMaker } from '../quantize/task-maker.ts';
+import type { MomentsCache } from '../shared/moments-cache.ts';
 import type { Progress } from '../shared/progress.ts';
 import { asFinding, withFile } from './release-documents.ts';
 import type { Attested } from './verify-attestations.ts';
@@ -31,6 +32,8 @@ interface SpotParts {
   /** By unit: what machines have signed. */
   readonly attested: Attested;
   readonly progress: Progress;
+  /** Without them refined extents are left out. */
+  readonly moments?: MomentsCache;
 }
 
 /** A task, and the extents of it that are made again. */
@@ -56,7 +59,8 @@ export async function spotCheck(
   const waiting = spots.values();
   const work = async (): Promise<void> => {
     for (const { task, extents } of waiting) {
-      await maker.run(task, [...extents.keys()], source, signal, async (made) => {
+      const filled = (await parts.moments?.fill(task)) ?? task;
+      await maker.run(filled, [...extents.keys()], source, signal, async (made) => {
         for (const extent of made) {
           const places = extents.get(extent.extent) ?? [];
           findings.push(...compareAttested(extent, task, parts));
@@ -74,9 +78,13 @@ export async function spotCheck(
 }
 
 /** Row groups of outputs, each as likely; a task for several outputs is made once. */
-function chooseSpots({ plan, tensors }: SpotParts, count: number, seed: number): Spot[] {
+function chooseSpots({ plan, tensors, moments }: SpotParts, count: number, seed: number): Spot[] {
+  const refined = plan.tasks.flatMap(({ extents }) => extents.filter((each) => each.isRefined));
+  const leftOut = new Set(moments === undefined ? refined.map(({ unit }) => unit) : []);
   const all = plan.outputs.flatMap(({ file, extents }, output) =>
-    tensors.has(file) ? extents.map(({ task }, extent) => ({ output, extent, task })) : [],
+    extents.flatMap(({ task, unit }, extent) => {
+      return tensors.has(file) && !leftOut.has(unit) ? { output, extent, task } : [];
+    }),
   );
   const spots = new Map<number, Map<TaskExtentIndex, Placement[]>>();
   for (const index of drawDistinct(count, all.length, seed)) {

@@ -46,6 +46,7 @@ async function verify(
     openRelease: async () => memoryFolder(files, named),
     openSource: unused,
     openFile: unused,
+    measurements: { open: unused, path: unused, list: unused, rename: unused },
     splitPath: unused,
     parseToml: unused,
     parseYaml: unused,

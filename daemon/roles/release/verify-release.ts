@@ -39,6 +39,7 @@ import type { Verify } from '../../core/release/signature.ts';
 import type { Clock, Kernels, Source } from '../../ports.ts';
 import type { FolderEntry, ReleaseFolder } from '../../release-ports.ts';
 import { readGguf } from '../inputs/inspect.ts';
+import { findLocked, type MomentsPorts } from '../measure/kept-moments.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { runFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
@@ -56,7 +57,7 @@ import { spotCheck } from './spot-check.ts';
 import { type Attested, verifyAttestations } from './verify-attestations.ts';
 import { type ExpectedFile, type FileChecked, verifyFiles } from './verify-file.ts';
 
-export interface VerifyPorts extends PlanPorts {
+export interface VerifyPorts extends PlanPorts, Pick<MomentsPorts, 'measurements'> {
   readonly openRelease: (path: string) => Promise<ReleaseFolder>;
   readonly openSource: RunPorts['openSource'];
   readonly kernels: Kernels;
@@ -284,8 +285,15 @@ class Verification {
         .map((file) => [file.file, file.tensors]),
     );
     const { kernels } = this.#ports;
+    const locked = documents.lock?.lock.moments;
+    const moments = locked && (await findLocked(locked, this.#ports))?.cache;
+    if (locked && !moments) this.#tell([warning(releaseFaults.noMoments, {})]);
     const parts = { plan, source, folder, kernels, tensors, attested, progress: this.#progress };
-    const { report, findings } = await spotCheck({ count, seed }, parts, this.#signal);
+    const { report, findings } = await spotCheck(
+      { count, seed },
+      { ...parts, moments },
+      this.#signal,
+    );
     this.#tell(findings);
     return report;
   }

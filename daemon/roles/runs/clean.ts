@@ -60,7 +60,9 @@ async function free(items: readonly HeldItem[], held: HeldData): Promise<void> {
 }
 
 function isAwaited({ kind, name }: HeldItem, awaited: readonly RunRequest[]): boolean {
-  if (kind === 'sums' || kind === 'pieces') return awaited.some((run) => MAY_MEASURE.has(run.kind));
+  if (kind === 'sums' || kind === 'moments' || kind === 'pieces') {
+    return awaited.some((run) => MAY_MEASURE.has(run.kind));
+  }
   const repository = `${HUB_PREFIX}${name.replace(/@.*/, '')}`;
   const places = awaited.flatMap((run) => [
     placeOf(run),

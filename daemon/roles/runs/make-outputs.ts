@@ -66,6 +66,7 @@ export async function makeOutputs(making: Making): Promise<Made> {
       offer: ports.offer,
       plan,
       source,
+      moments: making.moments,
       maker,
       kernels: ports.kernels,
       assemblers,

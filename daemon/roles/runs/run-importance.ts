@@ -4,6 +4,7 @@
  *   QuantizeRequest ──▶ openImatrix, or measureSource + writeImatrix ──▶ Weighed  (read next: run.ts)
  */
 
+import type { LockedMoments } from '../../../proto/lockfile.ts';
 import type { QuantizeRequest } from '../../../proto/requests.ts';
 import type { WrittenPart } from '../../core/estimate/room.ts';
 import type { Importance } from '../../core/importance/importance.ts';
@@ -13,8 +14,9 @@ import type { DescribedSource } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts';
 import { openImatrix, useMatrix } from '../inputs/open-imatrix.ts';
+import type { KeptMoments } from '../measure/kept-moments.ts';
 import type { Measured } from '../measure/measure.ts';
-import { measureSource, unmeasuredMatrix } from '../measure/measure-source.ts';
+import { measureSource, plannedMoments, unmeasuredMatrix } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
 import { checkFirst, demandRoom, isSearched, measuringParts, searchParts } from './check-first.ts';
 import type { EstimatedRun } from './estimate.ts';
@@ -23,9 +25,12 @@ import type { Run, RunPorts } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 
 /** The importance for the outputs, and what is left of a measurement. */
-interface Weighed {
+export interface Weighed {
   readonly importance: Importance | undefined;
   readonly measured?: Measured;
+  readonly moments?: KeptMoments;
+  /** In a dry run, the moments that would be measured. */
+  readonly unmeasured?: readonly LockedMoments[];
   /** In a dry run, the calibration that would be measured. */
   readonly calibration?: EstimatedRun['calibration'];
 }
@@ -48,7 +53,8 @@ export async function importanceOf(run: Run): Promise<Weighed> {
     const matrix = unmeasuredMatrix(described, calibration, named);
     // Nothing is measured, so notices about experts without tokens would mean all of them.
     const importance = { ...(await use(matrix, request, described, ports)), notices: [] };
-    return { importance, calibration: { request: calibration, chunks } };
+    const unmeasured = plannedMoments(described, calibration);
+    return { importance, unmeasured, calibration: { request: calibration, chunks } };
   }
   const calibrated = { ...request, calibration };
   // A search sends the weights to the machines anew, from a source that is all here.
@@ -74,14 +80,14 @@ export async function importanceOf(run: Run): Promise<Weighed> {
     telling,
     onBegin,
   });
-  const { matrix, measuredAt } = measured;
+  const { matrix, measuredAt, moments } = measured;
   try {
     report(await writeImatrix(matrix, into, ports, measuredAt));
     const importance = await use(matrix, request, described, ports);
-    if (measured.measuredAt !== undefined) return { importance };
-    if (goesOn) return { importance, measured };
+    if (measured.measuredAt !== undefined) return { importance, moments };
+    if (goesOn) return { importance, moments, measured };
     await measured.forget();
-    return { importance };
+    return { importance, moments };
   } catch (error) {
     if (measured.measuredAt === undefined) await measured.chains?.end(false);
     throw error;

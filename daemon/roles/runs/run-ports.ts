@@ -23,6 +23,7 @@ import type { DescribedSource, DescribePorts } from '../inputs/describe-source.t
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import type { RecipePorts } from '../inputs/open-recipe.ts';
+import type { KeptMoments } from '../measure/kept-moments.ts';
 import type { MeasureTools } from '../measure/prepare-measure.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { RepeatWishes } from '../quantize/repeats.ts';
@@ -115,4 +116,6 @@ export interface Run extends Telling {
 export interface PlannedRun extends Run {
   readonly outputs: readonly OutputPlan[];
   readonly plan: Plan;
+  /** Set if outputs are refined, unless the run is dry. */
+  readonly moments?: KeptMoments;
 }

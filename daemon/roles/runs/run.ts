@@ -8,7 +8,8 @@ import type { Report } from '../../../proto/api.ts';
 import { assert } from '../../../proto/assert.ts';
 import type { ModelRequest } from '../../../proto/requests.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
-import { coverageNotices, type Importance } from '../../core/importance/importance.ts';
+import { coverageNotices } from '../../core/importance/importance.ts';
+import { momentsOf } from '../../core/importance/moments.ts';
 import { idleOptions } from '../../core/plan/idle-options.ts';
 import {
   type OutputOptions,
@@ -20,6 +21,7 @@ import { planRun, type TaskOrder } from '../../core/plan/plan.ts';
 import { type CompleteRequest, withMixes } from '../../core/recipe/complete-request.ts';
 import { parseFtype } from '../../core/recipe/ftypes.ts';
 import type { RecipeOutput } from '../../core/recipe/recipe.ts';
+import { checkRefined } from '../../core/recipe/refined.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { tellRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
@@ -37,7 +39,7 @@ import { makeImatrix } from './make-imatrix.ts';
 import { type Made, makeOutputs, planEvent } from './make-outputs.ts';
 import { adviseMatrix } from './matrix-advice.ts';
 import { type ChoosePlaces, placesOf } from './output-places.ts';
-import { importanceOf } from './run-importance.ts';
+import { importanceOf, type Weighed } from './run-importance.ts';
 import type { PlannedRun, Run, RunPorts } from './run-ports.ts';
 import { searchMixes } from './search-mixes.ts';
 
@@ -81,7 +83,8 @@ export async function run(
       hooks,
     );
 
-    const { importance, measured, calibration } = await importanceOf(opened);
+    const weighed = await importanceOf(opened);
+    const { importance, measured, moments, calibration } = weighed;
     chains = measured?.chains;
     if (!isDryRun(request)) await forecast(opened, importance);
 
@@ -89,7 +92,7 @@ export async function run(
     const mixes = await searchMixes(opened, importance, hooks.finish === undefined);
 
     const maker = new TaskMaker(ports.kernels);
-    const planned = await plan(withFound(mixes), importance, maker);
+    const planned = await plan({ ...withFound(mixes), moments }, weighed, maker);
 
     let made: Made | undefined;
     if (isDryRun(request)) {
@@ -104,6 +107,7 @@ export async function run(
     // Once the outputs are sealed, nothing needs the measurement again.
     await chains?.end(true);
     await measured?.forget();
+    await moments?.forget(request.kind === 'quantize' && request.keepMoments === true);
     await source.remote?.forget(isDryRun(request));
     report({ ...doneEvent(ports.clock, startMs), ...totalsOf(planned, made) });
   } finally {
@@ -125,6 +129,7 @@ async function check(
   const read = asked.kind === 'quantize' ? await openRecipe(asked, ports) : undefined;
   const request = read?.request ?? asked;
   checkRunRequest(request);
+  if (read !== undefined) checkRefined(read);
   return { request, wishes: read && { ...read, options: optionsOf(read.request) } };
 }
 
@@ -151,8 +156,10 @@ async function open(
       }
       assert(wanted !== undefined, 'a quantization has its wishes');
       const options = { ...wanted.options, formerNames, importance };
-      if (trial !== undefined)
-        return planOutputs(model, name, [trial], { ...options, dryRun: true });
+      // The header of a refined twin is longer, and must fit too.
+      const { refine } = wanted.request;
+      if (trial)
+        return planOutputs(model, name, [{ ...trial, refine }], { ...options, dryRun: true });
       return planOutputs(model, name, wanted.recipe.outputs, options);
     };
   // A measurement includes the layers that the outputs leave out.
@@ -169,8 +176,8 @@ async function open(
 
 /** Chooses the types, checks that the outputs can be written, and hashes the source for the ids. */
 async function plan(
-  opened: Run,
-  importance: Importance | undefined,
+  opened: Run & Pick<PlannedRun, 'moments'>,
+  { importance, unmeasured = [] }: Weighed,
   maker: TaskMaker,
 ): Promise<PlannedRun> {
   const { request, source, described, ports, report } = opened;
@@ -186,7 +193,15 @@ async function plan(
   // Files of a hub are hashed while they arrive, from their beginning.
   const order: TaskOrder = source.remote === undefined ? 'outputs' : 'source';
   const fileDigests = new Map(described.files.map(({ file }) => [file, 'not read']));
-  const wanted = { tensors, outputs, importance: importance?.tensors, sha256, selfTests, order };
+  const wanted = {
+    tensors,
+    outputs,
+    importance: importance?.tensors,
+    sha256,
+    selfTests,
+    order,
+    momentsOf: momentsOf(opened.moments?.entries ?? unmeasured),
+  };
   if (isDryRun(request)) return { ...opened, outputs, plan: planRun({ ...wanted, fileDigests }) };
   // A run that measures was checked and hashed before its measurement.
   if (!isCalibrated(request)) {

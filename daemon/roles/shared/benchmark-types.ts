@@ -7,8 +7,10 @@
  * of its processors: so the estimate is for a machine without other work.
  */
 
+import { joinBytes } from '../../../proto/bytes.ts';
 import { type Making, makingsOf, type QuantizeCosts } from '../../core/estimate/request.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../core/gguf/block-types.ts';
+import { squareBytes } from '../../core/importance/moments.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Clock, KernelInfo, Kernels, QuantizeJob } from '../../ports.ts';
 import { madeSource } from './benchmark-speed.ts';
@@ -16,6 +18,8 @@ import { madeSource } from './benchmark-speed.ts';
 const ROWS = 64;
 const COLUMNS = 1024;
 const ELEMENTS: number = ROWS * COLUMNS;
+const USUAL = { rows: ROWS, columns: COLUMNS };
+type Shape = typeof USUAL;
 // One turn for what kernels prepare at their first call, then until a turn was not disturbed.
 const TURNS_MIN = 3;
 const TURNS_MAX = 32;
@@ -46,7 +50,12 @@ export async function timed(
   return Math.max(Math.min(now() - startMs, cpuMs), 1e-3);
 }
 
-const keyOf = ({ element, type, isWeighted }: Making): string => `${element} ${type} ${isWeighted}`;
+const keyOf = ({ element, type, isWeighted, moments }: Making): string =>
+  `${element} ${type} ${isWeighted} ${moments !== undefined}`;
+
+// Refining takes some time for each weight, and more for each moment of its column: two widths tell both.
+const NARROW = { rows: 256, columns: 256 };
+const WIDE = { rows: 256, columns: 2048 };
 
 /** Takes some milliseconds for each pair of types in the plan. */
 export async function benchmarkTypes(
@@ -58,17 +67,26 @@ export async function benchmarkTypes(
   const speed = OFFER_BYTES / (await timer.secondsOf('BF16', [OFFER_TYPE], false));
   const reading = new Map<BlockTypeName, number>();
   const making = new Map<string, number>();
+  let momentSeconds: number | undefined;
   for (const [key, way] of waysOf(plan)) {
     const { element, type, isWeighted } = way;
     const read = reading.get(element) ?? (await readingSeconds(timer, element));
     reading.set(element, read);
-    const seconds = await timer.secondsOf(element, [type], isWeighted);
+    const refined = way.moments === undefined ? undefined : NARROW;
+    const seconds = await timer.secondsOf(element, [type], isWeighted, refined);
+    if (refined !== undefined && momentSeconds === undefined) {
+      const wide = await timer.secondsOf(element, [type], isWeighted, WIDE);
+      momentSeconds = Math.max(0, wide - seconds) / (WIDE.columns - NARROW.columns);
+    }
     making.set(key, Math.max(0, seconds - read));
   }
   return {
     speed,
     reading: (element) => reading.get(element) ?? 0,
-    making: (way) => making.get(keyOf(way)) ?? 0,
+    making: (way) => {
+      const more = (way.moments ?? NARROW.columns) - NARROW.columns;
+      return (making.get(keyOf(way)) ?? 0) + more * (momentSeconds ?? 0);
+    },
   };
 }
 
@@ -103,25 +121,29 @@ class Timer {
     element: BlockTypeName,
     types: readonly BlockTypeName[],
     isWeighted: boolean,
+    refined?: Shape,
   ): Promise<number> {
     const able = types.map((type) => this.#quantizer(type));
     // A copy, or a type without a kernel, takes next to no time.
     if (types.includes(element) || able.includes(undefined)) return 0;
     const needsWeights = able.some((quantizer) => quantizer?.plain !== true);
-    const weights = isWeighted || needsWeights ? new Float32Array(COLUMNS).fill(1) : undefined;
+    const { rows, columns } = refined ?? USUAL;
+    const weights = isWeighted || needsWeights ? new Float32Array(columns).fill(1) : undefined;
     const source = await this.#sourceOf(element);
     const { threads } = this.#kernels.info;
     const startMs = this.#clock.now();
     let leastMs = Number.POSITIVE_INFINITY;
     for (let turn = 0; turn < TURNS_MAX; turn++) {
       if (turn >= TURNS_MIN && this.#clock.now() - startMs > TURNS_MS) break;
-      const jobs = Array.from({ length: threads }, () => jobOf(source, element, types, weights));
+      const jobs = Array.from({ length: threads }, () =>
+        jobOf(source, element, types, weights, refined),
+      );
       const turnMs = await timed(this.#clock, threads, () =>
         Promise.all(jobs.map((job) => this.#kernels.quantize(job))),
       );
       leastMs = Math.min(leastMs, turnMs);
     }
-    return leastMs / 1000 / (ELEMENTS * threads);
+    return leastMs / 1000 / (rows * columns * threads);
   }
 
   #quantizer(type: BlockTypeName): KernelInfo['quantizers'][number] | undefined {
@@ -147,16 +169,22 @@ function jobOf(
   element: BlockTypeName,
   types: readonly BlockTypeName[],
   importance: Float32Array | undefined,
+  refined?: Shape,
 ): QuantizeJob {
+  const { rows, columns } = refined ?? USUAL;
+  const times = (rows * columns) / ELEMENTS;
   return {
-    source,
+    source: times === 1 ? source : joinBytes(Array.from({ length: times }, () => source)),
     element,
-    rows: ROWS,
-    columns: COLUMNS,
+    rows,
+    columns,
     targets: types.map((type) => {
-      return { type: blockTypes[type].id, into: new Uint8Array(ROWS * rowBytes(type, COLUMNS)) };
+      const into = new Uint8Array(rows * rowBytes(type, columns));
+      return { type: blockTypes[type].id, isRefined: refined !== undefined, into };
     }),
     importance,
+    // Their numbers do not change the time.
+    moments: refined && new Uint8Array(squareBytes(columns)).fill(0x3c),
   };
 }
 

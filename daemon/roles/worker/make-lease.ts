@@ -13,6 +13,7 @@ import type { Work } from '../../ports.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import type { Fetched, OriginPieces } from '../proof/origin-pieces.ts';
 import type { TaskMaker } from '../quantize/task-maker.ts';
+import { MomentsCache } from '../shared/moments-cache.ts';
 import { pullChecked } from '../shared/try-again.ts';
 import { type PiecePorts, pullPiece, takePiece } from './source-pieces.ts';
 
@@ -29,6 +30,7 @@ export interface LeasesOfRun {
   readonly over: AbortController;
   /** Weights of the columns, by their digest. */
   readonly weights: Map<string, Promise<Float32Array>>;
+  moments?: MomentsCache;
   /** The extents that wait to be pulled, by their unit. */
   readonly made: Map<Work<Lease>, ReadonlyMap<string, Uint8Array>>;
   sourceBytes: number;
@@ -55,7 +57,12 @@ export async function makeLease(
     const digest = lease.importance;
     const importance = digest && { digest, values: await weightsOf(lease, digest, run, ports) };
     const all = [...task.extents.keys()];
-    await ports.maker.run({ ...task, importance }, all, { read }, signal, (extents) => {
+    run.moments ??= new MomentsCache((digest, bytes) => {
+      const blob = { kind: 'importance', run: lease.run, digest, bytes } as const;
+      return pullChecked(ports, lease.sources, blob, digest, run.over.signal);
+    });
+    const filled = await run.moments.fill({ ...task, importance });
+    await ports.maker.run(filled, all, { read }, signal, (extents) => {
       const made = extents.map((each) => ({
         ...each,
         unit: task.extents[each.extent]?.unit ?? '',

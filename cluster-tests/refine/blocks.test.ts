@@ -1,0 +1,158 @@
+/**
+ * Goal: refined blocks change the outputs of their rows less than llama.cpp's, with the same bytes everywhere.
+ * Method: llama.cpp makes the plain blocks and reads both; outputs are computed here, in binary64.
+ */
+
+import { afterAll, describe, expect, test } from 'vitest';
+import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
+import { type BlockTypeName, blockTypes, rowBytes } from '../../daemon/core/gguf/block-types.ts';
+import { finishMoments, isRefinable, squareBytes } from '../../daemon/core/importance/moments.ts';
+import { spansOf } from '../../daemon/core/models/with-moments.ts';
+import { joinBytes } from '../../proto/bytes.ts';
+import { addonPath } from '../built.ts';
+import { ggmlNumbers, openGgml, whyNoGgml } from '../oracle/ggml.ts';
+import { printLeftOut } from '../oracle/left-out-sets.ts';
+import { Random } from '../oracle/sample-rows.ts';
+
+// More than the lanes of any instruction set, and no multiple of them.
+const [ROWS, COLUMNS, TOKENS, SHARED] = [19, 512, 2048, 24];
+const types = (Object.keys(blockTypes) as BlockTypeName[]).filter(isRefinable);
+const random = new Random(44);
+const bells = (length: number, size = 1): Float32Array =>
+  Float32Array.from({ length }, () => size * random.bell());
+const dot = (a: ArrayLike<number>, b: ArrayLike<number>): number => {
+  let sum = 0;
+  for (let i = 0; i < a.length; i++) sum += (a[i] ?? 0) * (b[i] ?? 0);
+  return sum;
+};
+const cut = (all: Float32Array, width: number): Float32Array[] =>
+  Array.from({ length: all.length / width }, (_, at) => all.subarray(at * width, (at + 1) * width));
+
+/** Tokens whose columns have a few causes in common. */
+const causes = cut(bells(COLUMNS * SHARED, 0.3), SHARED);
+const drawTokens = (length: number): Float32Array[] =>
+  Array.from({ length }, () => {
+    const shared = bells(SHARED);
+    return Float32Array.from(causes, (own) => dot(own, shared) + random.bell());
+  });
+
+function momentsOf(tokens: readonly Float32Array[]): Uint8Array {
+  const columns = causes.map((_, column) => Float32Array.from(tokens, (x) => x[column] ?? 0));
+  const sums = columns.flatMap((a, row) => columns.slice(0, row + 1).map((b) => dot(a, b)));
+  const statistic = {
+    names: [],
+    matrices: 0,
+    columns: COLUMNS,
+    moments: { tensors: [], matrices: 1 },
+  };
+  const bytes = new Uint8Array(Float32Array.from([tokens.length, ...sums]).buffer);
+  return finishMoments([statistic], bytes)[0]?.matrices[0]?.() ?? new Uint8Array(0);
+}
+
+const weights = bells(ROWS * COLUMNS, 0.02);
+const moments = momentsOf(drawTokens(TOKENS));
+const unseen = drawTokens(256);
+const fastest = loadKernels({ addonPath, threads: 1 });
+const opened = fastest.info.isas.map((isa) => loadKernels({ addonPath, threads: 1, isa }));
+printLeftOut(fastest.info.isas);
+afterAll(() => {
+  for (const kernels of [fastest, ...opened]) kernels.close();
+});
+
+/** Plain blocks without moments. */
+async function make(
+  type: BlockTypeName,
+  given: Uint8Array | undefined,
+  { values = weights, columns = COLUMNS, kernels = fastest } = {},
+): Promise<Buffer> {
+  const rows = values.length / columns;
+  const into = Buffer.alloc(rows * rowBytes(type, columns));
+  const source = new Uint8Array(values.slice().buffer);
+  const targets = [{ type: blockTypes[type].id, isRefined: given !== undefined, into }];
+  const result = await kernels.quantize({
+    source,
+    element: 'F32',
+    rows,
+    columns,
+    moments: given,
+    targets,
+  });
+  expect(result).toMatchObject({ ok: true, digests: [await kernels.sha256(into)] });
+  return into;
+}
+
+const why = whyNoGgml();
+if (why !== undefined) console.warn(`The comparison with llama.cpp is left out: ${why}.`);
+
+describe.each(types)('%s', (type) => {
+  test.skipIf(why !== undefined)(
+    'every row errs less on tokens that were not measured',
+    async () => {
+      const errorsOf = (blocks: Uint8Array): number[] => {
+        const errors = ggmlNumbers(type, blocks, weights.length).map(
+          (x, i) => x - (weights[i] ?? 0),
+        );
+        return cut(errors, COLUMNS).map((row) =>
+          unseen.reduce((sum, x) => sum + dot(row, x) ** 2, 0),
+        );
+      };
+      const theirs = new Uint8Array(ROWS * rowBytes(type, COLUMNS));
+      openGgml()(blockTypes[type].id, { values: weights, rows: ROWS, columns: COLUMNS }, theirs);
+      const before = errorsOf(theirs);
+      const left = errorsOf(await make(type, moments)).map(
+        (error, row) => error / (before[row] ?? 0),
+      );
+      expect(Math.max(...left)).toBeLessThan(0.85);
+    },
+  );
+
+  test('instruction sets and the cut of rows change no byte', async () => {
+    const whole = await make(type, moments);
+    for (const kernels of opened) {
+      const parts = [weights.subarray(0, 2 * COLUMNS), weights.subarray(2 * COLUMNS)];
+      const made = await Promise.all(
+        parts.map((values) => make(type, moments, { values, kernels })),
+      );
+      expect(Buffer.concat(made).equals(whole), kernels.info.isa).toBe(true);
+    }
+  });
+
+  test('moments of zeros leave every bit of the plain blocks', async () => {
+    const made = await make(type, new Uint8Array(moments.length));
+    expect(made.equals(await make(type, undefined))).toBe(true);
+  });
+
+  test('whatever bytes the moments are, the blocks stand for numbers', async () => {
+    const source = await make(
+      type,
+      moments.map(() => random.bits()),
+    );
+    const targets = [{ type: blockTypes.F32.id, into: new Uint8Array(weights.byteLength) }];
+    const job = { source, element: type, rows: ROWS, columns: COLUMNS, targets };
+    expect((await fastest.quantize(job)).ok).toBe(true);
+  });
+});
+
+test('a wide row is refined span by span, to its last short run', async () => {
+  const columns = 8192 + 96;
+  const spans = spansOf(columns);
+  expect(spans).toEqual([4352, 3936]);
+  const values = bells(columns, 0.02);
+  // 1 on the diagonal, and beside it a number of each span's own.
+  const squares = spans.map((span, at) => {
+    const square = new Uint16Array(span * span).fill(0x3e00 + 0x80 * at);
+    for (let row = 0; row < span; row++) square[row * (span + 1)] = 0x3f80;
+    return new Uint8Array(square.buffer);
+  });
+  const parts = [values.subarray(0, spans[0]), values.subarray(spans[0])].map((part, at) =>
+    make('Q4_0', squares[at], { values: part, columns: part.length }),
+  );
+  const whole = await make('Q4_0', joinBytes(squares), { values, columns });
+  expect(whole.equals(Buffer.concat(await Promise.all(parts)))).toBe(true);
+  expect(whole.equals(await make('Q4_0', undefined, { values, columns }))).toBe(false);
+});
+
+test('a job that does not fit its moments is refused', async () => {
+  await expect(make('Q8_0', moments)).rejects.toThrow('type cannot be refined');
+  await expect(make('Q4_K', new Uint8Array(squareBytes(256)))).rejects.toThrow('wrong length');
+});

@@ -1,0 +1,227 @@
+/**
+ * Goal: `--refine` makes files of the same size with less error, for every family; any machines make the same
+ * bytes of them, and a release of them can be checked.
+ * Method: whole processes on small models; llama.cpp's logits tell the error.
+ */
+
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
+import { lockFile } from '../../proto/lockfile.ts';
+import { endDaemons } from '../cluster.ts';
+import { digestsOf, past, startRun } from '../cluster-run.ts';
+import {
+  measuredPast,
+  SOURCE,
+  startCoordinator,
+  startWorkers,
+  untilConnected,
+} from '../measure-run.ts';
+import { readGguf } from '../oracle/gguf-file.ts';
+import { whyNoOracle } from '../oracle/llama.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../quantd.ts';
+import { besideLlama, scoresOf } from '../score/llama-score.ts';
+
+// Four groups, so that the order in which they are added counts.
+const MEASURE = ['--chunks', '56', '--ctx', '64'];
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let reference: Map<string, string>;
+const at = (...names: string[]): string => join(scratch.path, ...names);
+const words = (out: string, source = SOURCE, type = 'Q3_K_M'): string[] => [
+  ...['quantize', source, '--type', type, '--name', 'm', '--json', '--out', at(out)],
+];
+const refining = (...given: Parameters<typeof words>): string[] => [
+  ...words(...given),
+  '--refine',
+  ...MEASURE,
+];
+
+beforeAll(async () => {
+  scratch = await makeScratch('refine');
+  await mustRunQuantd([...refining('alone'), '--keep-moments', '--solo'], { data: at('data') });
+  reference = digestsOf(at('alone'));
+});
+afterAll(async () => {
+  await endDaemons();
+  await scratch.remove();
+});
+
+/** Names of the tensors that refining has changed; types, shapes and places are the same. */
+async function changedIn(out: string, type = 'Q3_K_M'): Promise<string[]> {
+  const plain = await readGguf(at(out, `m-${type}.gguf`));
+  const refined = await readGguf(at(out, `m-${type}_R.gguf`));
+  const [before, after] = [plain, refined].map(({ tensors }) =>
+    tensors.map(({ bytes: _, ...rest }) => rest),
+  );
+  expect(after).toEqual(before);
+  const others = refined.metadata.filter(({ key }) =>
+    plain.metadata.every((each) => each.key !== key),
+  );
+  expect(others.map(({ key, value }) => `${key} ${value}`)).toEqual([
+    'quantd.refine.method descent',
+    'quantd.refine.version 1',
+  ]);
+  return plain.tensors.flatMap(({ name, bytes }, index) =>
+    refined.tensors[index]?.bytes.equals(bytes) ? [] : name,
+  );
+}
+
+test('the plain file and the matrix are those of a run without --refine', async () => {
+  await mustRunQuantd([...words('plain'), '--calibration', 'default', ...MEASURE, '--solo']);
+  const plain = digestsOf(at('plain'));
+  expect([...reference.keys()]).toEqual(['m-Q3_K_M.gguf', 'm-Q3_K_M_R.gguf', 'm-imatrix.gguf']);
+  expect([...reference].filter(([file]) => !file.includes('_R'))).toEqual([...plain]);
+  expect(await changedIn('alone')).toContain('token_embd.weight');
+});
+
+describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
+  test('loads the refined file, which is nearer to the source', async () => {
+    const text = { chunks: 12, ctx: 64 };
+    await mustRunQuantd(['convert', SOURCE, '--type', 'BF16', '--out', at('m.gguf'), '--solo']);
+    const files = ['m-Q3_K_M.gguf', 'm-Q3_K_M_R.gguf'].map((file) => at('alone', file));
+    const scoring = [
+      'score',
+      SOURCE,
+      ...files,
+      '--chunks',
+      `${text.chunks}`,
+      '--ctx',
+      `${text.ctx}`,
+    ];
+    const scores = scoresOf(parseEvents(await mustRunQuantd([...scoring, '--solo', '--json'])));
+    const figures = await besideLlama(at('m.gguf'), scores, text);
+    const [plain = 0, refined = 1] = figures
+      .filter(({ what }) => /all.* kld$/.test(what))
+      .map(({ theirs }) => theirs);
+    console.log(`KL divergence by llama.cpp: ${plain} plain, ${refined} refined`);
+    expect(refined).toBeLessThan(0.9 * plain);
+  });
+});
+
+test('kept moments spare the next run its measurement, unless they are damaged', async () => {
+  const data = at('data');
+  const measures = async (out: string): Promise<boolean> => {
+    const events = parseEvents(await mustRunQuantd([...refining(out), '--solo'], { data }));
+    expect(digestsOf(at(out))).toEqual(reference);
+    return events.some(({ stage }) => stage === 'measure');
+  };
+  expect(await measures('again')).toBe(false);
+  const [folder = ''] = readdirSync(at('data', 'measurements'));
+  const [file = ''] = readdirSync(at('data', 'measurements', folder)).sort();
+  writeFileSync(at('data', 'measurements', folder, file), 'damaged');
+  expect((await runQuantd([...refining('damaged'), '--solo'], { data })).stdout).toContain(
+    'moments are missing or damaged',
+  );
+  expect(await measures('damaged')).toBe(true);
+  const { stdout } = await mustRunQuantd(['clean', '--dry-run'], { data });
+  expect(stdout).toMatch(/moments for refining.*--all frees it/);
+});
+
+test('what cannot be refined is refused with the way out', async () => {
+  const given = await runQuantd([
+    ...words('no'),
+    '--refine',
+    '--imatrix',
+    at('alone', 'm-imatrix.gguf'),
+  ]);
+  expect(given.stdout).toMatch(/QD-5422.*needs the moments.*leave out --imatrix/);
+  expect((await runQuantd(refining('no', SOURCE, 'Q8_0'))).stdout).toContain('QD-5421');
+});
+
+test('a cluster makes the same bytes, though its coordinator is killed twice', {
+  tags: 'long',
+}, async () => {
+  let coordinator = await startCoordinator(scratch.path);
+  const workers = [{ name: 'a' }, { name: 'b', isa: 'scalar' }];
+  await startWorkers(scratch.path, coordinator, workers);
+  const cluster = [...refining('cluster'), '--replicas', '2'];
+  for (const when of [measuredPast(0.4), past(0.3)]) {
+    await startRun(cluster, coordinator.data).until(when);
+    await coordinator.kill();
+    coordinator = await startCoordinator(scratch.path, 0, coordinator.data);
+    await untilConnected(coordinator, ['a', 'b']);
+  }
+  const last = startRun(cluster, coordinator.data);
+  await last.done;
+  expect(digestsOf(at('cluster'))).toEqual(reference);
+  expect(
+    last.events
+      .flatMap((event) => (event.type === 'measured' ? event.peers : []))
+      .filter(({ steps }) => steps > 0),
+  ).toEqual([]);
+  expect(readdirSync(join(coordinator.data, 'measurements'))).toEqual([]);
+});
+
+test('a release names the method and its gain; it verifies and reproduces', {
+  tags: 'long',
+}, async () => {
+  const [, ...wishes] = refining('release');
+  const data = at('publisher');
+  await mustRunQuantd(['release', ...wishes, '--score-chunks', '2', '--keep-moments', '--solo'], {
+    data,
+  });
+  const folder = at('release', 'm-GGUF');
+  expect(digestsOf(folder)).toEqual(reference);
+  const { lock } = lockFile.parse(
+    JSON.parse(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')),
+  );
+  expect(lock.contracts.refining).toEqual({ method: 'descent', version: 1 });
+  expect(readFileSync(join(folder, 'README.md'), 'utf8')).toMatch(
+    /M\\?_R has \d+ % less KL divergence than Q3/,
+  );
+
+  const verify = async (options: { data?: string }) => {
+    const run = await mustRunQuantd(
+      ['verify', folder, '--source', SOURCE, '--spot', '9999', '--json'],
+      options,
+    );
+    const events = parseEvents(run);
+    const { spot } = events.find(({ type }) => type === 'verified') as { spot: { groups: number } };
+    return {
+      groups: spot.groups,
+      codes: events.filter(({ type }) => type === 'finding').map(({ code }) => code),
+    };
+  };
+  const [own, stranger] = [await verify({ data }), await verify({})];
+  expect([own.codes, stranger.codes]).toEqual([[], ['QD-6549']]);
+  // Each refined tensor has a row group at least.
+  expect(own.groups - stranger.groups).toBeGreaterThanOrEqual((await changedIn('alone')).length);
+  await mustRunQuantd(['reproduce', folder, '--source', SOURCE, '--solo']);
+  const later = await runQuantd([
+    'release',
+    ...words('release', SOURCE, 'Q8_0').slice(1),
+    '--calibration',
+    'default',
+    ...MEASURE,
+  ]);
+  expect(later.stdout).toContain('--refine is not as it was');
+});
+
+test.each(['qwen35', 'qwen35-moe', 'gpt-oss'])(
+  '%s: every matrix that can be is refined',
+  { tags: 'long' },
+  async (name) => {
+    const source = `fixtures/published/${name}`;
+    await mustRunQuantd([...refining(name, source, 'Q4_0'), '--solo']);
+    const { tensors } = await readGguf(at(name, 'm-Q4_0.gguf'));
+    const layers = Number(
+      /"num_hidden_layers": (\d+)/.exec(readFileSync(`${source}/config.json`, 'utf8'))?.[1],
+    );
+    const { F32, Q8_0, MXFP4 } = blockTypes;
+    const isTied = tensors.every((tensor) => tensor.name !== 'output.weight');
+    // No token passes the MTP layer, and nothing multiplies embeddings that are not tied.
+    const wanted = tensors.filter(({ name, type }) => {
+      const isUnused =
+        name.startsWith(`blk.${layers}.`) || (name === 'token_embd.weight' && !isTied);
+      return !isUnused && ![F32, Q8_0, MXFP4].some(({ id }) => id === type);
+    });
+    expect(tensors.some(({ type }) => type === MXFP4.id)).toBe(name === 'gpt-oss');
+    expect(await changedIn(name, 'Q4_0')).toEqual(wanted.map((tensor) => tensor.name));
+    const files = ['m-Q4_0.gguf', 'm-Q4_0_R.gguf'].map((file) => at(name, file));
+    const scoring = ['score', source, ...files, '--ctx', '64', '--solo', '--json'];
+    const [plain, refined] = scoresOf(parseEvents(await mustRunQuantd(scoring)));
+    expect(refined?.all.kld.value).toBeLessThan(plain?.all.kld.value ?? 0);
+  },
+);

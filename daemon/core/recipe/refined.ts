@@ -1,0 +1,54 @@
+/**
+ * Refined: outputs whose blocks are chosen again with the moments of their inputs (docs/refine.md).
+ *
+ *   RecipeOutput ──▶ refinedTwin ──▶ the same types under another name
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import type { QuantizeRequest } from '../../../proto/requests.ts';
+import { isRefinable } from '../importance/moments.ts';
+import type { Recipe, RecipeOutput } from './recipe.ts';
+import { recipeFileFaults as faults } from './recipe-file-faults.ts';
+
+/** Hubs list a file under its type if one suffix follows that, so `_MIX` becomes `_MIXR`. */
+export function refinedName(name: string): string {
+  return name.endsWith('_MIX') ? `${name}R` : `${name}_R`;
+}
+
+function refinedTwin({ note: _, ...output }: RecipeOutput): RecipeOutput {
+  return { ...output, name: refinedName(output.name), refine: true };
+}
+
+/** Whether an output is meant to have types that can be refined. */
+function hasRefinable({ ftype, options }: RecipeOutput): boolean {
+  return [ftype, ...options.tensorTypes].some(({ type }) => isRefinable(type));
+}
+
+/** The outputs with the twins that `--refine` adds; a file that the user has named is the twin alone. */
+export function withRefined(
+  outputs: readonly RecipeOutput[],
+  { refine, file }: Pick<QuantizeRequest, 'refine' | 'file'>,
+): readonly RecipeOutput[] {
+  if (refine !== true) return outputs;
+  const names = new Set(outputs.map(({ name }) => name));
+  return outputs.flatMap((output) => {
+    if (output.refine || !hasRefinable(output) || names.has(refinedName(output.name)))
+      return output;
+    return file === undefined ? [output, refinedTwin(output)] : refinedTwin(output);
+  });
+}
+
+/** @throws FaultError nothingToRefine, momentsMissing */
+export function checkRefined(asked: {
+  readonly request: QuantizeRequest;
+  readonly recipe: Recipe;
+}): void {
+  const { refine, sizes, imatrix } = asked.request;
+  const { outputs } = asked.recipe;
+  const refined = outputs.filter((output) => output.refine);
+  if (refine !== true && refined.length === 0) return;
+  if (imatrix !== undefined) throw new FaultError(faults.momentsMissing, { file: imatrix.given });
+  // The types of a mix are not known yet.
+  if (sizes !== undefined || refined.some(hasRefinable)) return;
+  throw new FaultError(faults.nothingToRefine, { why: outputs.map(({ name }) => name).join(', ') });
+}
