@@ -30,6 +30,7 @@ import { momentsOffset, readCounts, viewStatistics } from '../../core/importance
 import { datasetsOf } from '../../core/importance/text-names.ts';
 import type { MeasuredModel } from '../../core/models/measured-model.ts';
 import { lossStatistic } from '../../core/models/measured-model.ts';
+import type { GuestPorts, Guests } from '../guests/lending.ts';
 import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
@@ -78,7 +79,7 @@ const FLOOR_TOKENS = 32;
 /** @throws FaultError if the measurement cannot end; the same request continues it */
 export async function measure(
   request: MeasureRequest,
-  ports: MeasurePorts,
+  ports: MeasurePorts & GuestPorts,
   telling: MeasureTelling,
 ): Promise<Measured | Reused> {
   const { report, drain } = telling;
@@ -111,12 +112,34 @@ export async function measure(
   const measuring = { ...prepared, ...fetching, source, calibration, options, fragments };
   telling.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
   const writer = folder === undefined ? undefined : new MomentsWriter(folder, ports, drain);
-  const measured = await measureAll(measuring, ports, { ...telling, report: noting }, writer);
+  const guests = await guestsOf(request, prepared.id, ports);
+  const measured = await measureAll(
+    measuring,
+    ports,
+    { ...telling, report: noting },
+    writer,
+    guests,
+  );
   const forget = async (): Promise<void> => {
     await keepFinished(name, { matrix: measured.matrix, told }, ports);
     await prepared.files.drop();
   };
   return { ...measured, forget, moments: await writer?.end() };
+}
+
+async function guestsOf(
+  { source, described, calibration, isNamed }: MeasureRequest,
+  id: string,
+  { lending }: GuestPorts,
+): Promise<Guests | undefined> {
+  // Also where they get nothing now: sums of an earlier process may be theirs.
+  const guests = await lending?.open(source, described.files, [id]);
+  if (calibration.moments) return lending?.refuse('guests do not measure for --refine');
+  // The states that a guest gets tell the tokens.
+  if (calibration.files.length === 0 || isNamed) return guests;
+  return lending?.refuse(
+    'guests do not measure, since they would see your text: --share-calibration lets them',
+  );
 }
 
 /** Resolves when all sums are stored, and the weights behind them proven. */
@@ -125,10 +148,11 @@ export async function measureAll(
   ports: MeasurePorts,
   telling: MeasureTelling,
   writer?: MomentsWriter,
+  guests?: Guests,
 ): Promise<Omit<Measured, 'forget'>> {
   const { run, model, calibration, fragments } = of;
   const { report, drain, goesOn } = telling;
-  const coordinator = new MeasureCoordinator(of, ports, telling);
+  const coordinator = new MeasureCoordinator(of, ports, telling, guests);
   let isSealed: boolean | undefined = false;
   try {
     if (needsChains(of)) of.chains?.start((error) => coordinator.stop.abort(error));

@@ -11,6 +11,7 @@ import type { EventOf, Report, RunEvent } from '../../../proto/api.ts';
 import { assert } from '../../../proto/assert.ts';
 import type { Build } from '../../../proto/build.ts';
 import { base64 } from '../../../proto/bytes.ts';
+import { type Comparison, GUESTS_FILE } from '../../../proto/guests.ts';
 import { LEFT_FILE } from '../../../proto/left-record.ts';
 import type { LockedOutput, PureLock } from '../../../proto/lockfile.ts';
 import { LOCK_BYTES_MAX, LOCK_FILE, SIGNATURE_FILE } from '../../../proto/lockfile.ts';
@@ -26,6 +27,7 @@ import { isFlatPart } from '../../core/release/card-rows.ts';
 import type { CardParts } from '../../core/release/card-text.ts';
 import { SUMS_FILE } from '../../core/release/checksums.ts';
 import { CLAIM_FILE, REBUILT_FILE, signClaim, statementOf } from '../../core/release/claims.ts';
+import { encodeComparisons, guestsSection } from '../../core/release/guests.ts';
 import { encodeLeft } from '../../core/release/left-record.ts';
 import { encodeLock, pureLockOf, wishesOf } from '../../core/release/lock.ts';
 import { pureFiles, readLock } from '../../core/release/read-lock.ts';
@@ -256,7 +258,7 @@ class ReleaseMaker {
     await this.#writeLeft(made, folder.raw);
     await this.#writeLock(whole, made, folder.raw, rebuilt.text);
     await this.#inputs.setAside(former, whole, place);
-    const others = RUN_FILES + (rebuilt.text === '' ? 0 : 1);
+    const others = RUN_FILES + (rebuilt.text === '' ? 0 : 1) + (this.#lent.length === 0 ? 0 : 1);
     const count = pureFiles(whole).length + others - made.left.outputs.length;
     this.#making.report({ type: 'release', path: place, files: count, peer: this.#self });
     // The release is complete, without that line.
@@ -325,7 +327,12 @@ class ReleaseMaker {
     const { general } = made.described.model;
     const title = general.find(({ key }) => key === 'general.name')?.value.value;
     const names = { title: title?.toString(), isNamed: this.#making.isNamed };
-    await ofRun.put('REPRODUCE.md', reproducePageOf(lock, run, names));
+    await ofRun.put(
+      'REPRODUCE.md',
+      reproducePageOf(lock, run, names) + guestsSection(this.#lent, lock.rebuilt),
+    );
+    if (this.#lent.length === 0) await folder.remove(GUESTS_FILE);
+    else await ofRun.put(GUESTS_FILE, encodeComparisons(this.#lent));
     await ofRun.put(ATTESTATIONS_FILE, await this.#attestations(made));
     const { key } = this.#making;
     await ofRun.put(CLAIM_FILE, signClaim(statementOf(lock, build), key));
@@ -341,6 +348,11 @@ class ReleaseMaker {
     // The lockfile marks the folder as complete, so only its signature comes later.
     await folder.write(LOCK_FILE, bytes);
     await folder.write(SIGNATURE_FILE, encoded(`${JSON.stringify(signature, undefined, 1)}\n`));
+  }
+
+  /** What guests have made of this release, and their lies. */
+  get #lent(): Comparison[] {
+    return this.#ports.lending?.standing ?? [];
   }
 
   async #gatherClaims(
