@@ -146,3 +146,28 @@ test('a layer with experts: the same bits everywhere, and all else as without mo
     'ffn_down_shexp: 1',
   ]);
 });
+
+const published = ['llama3', 'ministral3-fp8', 'mistral', 'qwen2', 'qwen3', 'qwen3-moe', 'smollm3'];
+const sources = ['tiny-gemma4', 'tiny-gemma4-e', ...published.map((name) => `published/${name}`)];
+
+test.each(sources)('%s: every matrix that is quantized has moments', async (name) => {
+  const { forward } = await openLayers(`${root}/fixtures/${name}`, POSITIONS);
+  for (const layer of [...forward.layers, forward.head]) {
+    const matrices = layer.weights.filter(
+      ({ isKeptF32, shape: [columns = 0] }) => !isKeptF32 && columns % 32 === 0,
+    );
+    const wanted = matrices.flatMap(({ tensor, joined }) => [tensor, joined ?? []].flat());
+    const found = withMoments(layer).statistics.flatMap(({ moments }) => moments?.tensors ?? []);
+    expect(found.toSorted()).toEqual(wanted.toSorted());
+  }
+});
+
+test('moments that no file could hold are refused', () => {
+  const layer: Layer = {
+    ...layerOf(2 ** 17),
+    operations: [{ kind: 'collect', from: 'x', statistic: 0 }],
+    statistics: [{ names: ['w'], matrices: 1, columns: 2 ** 17 }],
+    weights: [{ tensor: 'w', type: 'BF16', isKeptF32: false, shape: [2 ** 17, 1] }],
+  };
+  expect(() => withMoments(layer)).toThrow('too large to refine');
+});

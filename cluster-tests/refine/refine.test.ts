@@ -136,7 +136,7 @@ test('a cluster makes the same bytes, though its coordinator is killed twice', {
   let coordinator = await startCoordinator(scratch.path);
   const workers = [{ name: 'a' }, { name: 'b', isa: 'scalar' }];
   await startWorkers(scratch.path, coordinator, workers);
-  const cluster = [...refining('cluster'), '--replicas', '2'];
+  const cluster = [...refining('cluster'), '--replicas', '2', '--ppl'];
   for (const when of [measuredPast(0.4), past(0.3)]) {
     await startRun(cluster, coordinator.data).until(when);
     await coordinator.kill();

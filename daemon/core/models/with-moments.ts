@@ -7,6 +7,7 @@
  */
 
 import { assert } from '../../../proto/assert.ts';
+import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { Layer, Operation, Register, Statistic } from './forward.ts';
 
 // Of the smallest blocks that can be refined.
@@ -14,6 +15,15 @@ const BLOCK_COLUMNS = 32;
 // As in kernels/refine.h: wider inputs are cut, so that time and memory grow only with their width.
 const SPAN_MAX = 8192;
 const SPAN_STEP = 256;
+// Of a layer, 1.75 GiB: its sums are one file, and Node reads none of 2 GiB. Qwen3-235B has a third of it.
+const NUMBERS_MAX = 7 * 2 ** 26;
+
+const tooLarge = {
+  code: 'QD-5423',
+  exit: exitCodes.input,
+  what: 'the moments of one layer of this model are too large to refine it',
+  hint: 'leave out --refine',
+} as const satisfies FaultKind;
 
 /** The widths of the runs of columns that have moments with each other. */
 export function spansOf(columns: number): number[] {
@@ -29,6 +39,7 @@ export function triangleNumbers(columns: number): number {
   return spansOf(columns).reduce((sum, span) => sum + triangle(span), 0);
 }
 
+/** @throws FaultError tooLarge */
 export function withMoments(layer: Layer): Layer {
   const hidden = layer.reads[0]?.register;
   const statistics = [...layer.statistics];
@@ -73,6 +84,12 @@ export function withMoments(layer: Layer): Layer {
     if (kind === 'add' && into === hidden) operations.push(...waiting.splice(0));
   }
   assert(waiting.length === 0, 'every branch is added to the hidden state');
+  const numbers = statistics.reduce((sum, { moments, columns }) => {
+    return moments === undefined ? sum : sum + moments.matrices * triangleNumbers(columns);
+  }, 0);
+  if (numbers > NUMBERS_MAX) {
+    throw new FaultError(tooLarge, { why: `${numbers} numbers, where ${NUMBERS_MAX} are allowed` });
+  }
   return { ...layer, operations, statistics, multiplications };
 }
 

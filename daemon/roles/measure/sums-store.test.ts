@@ -45,6 +45,27 @@ class Files implements DurableFiles {
   }
 }
 
+test('moments are added in the order of their groups, however they arrive and are joined', async () => {
+  const moments = { tensors: ['a'], matrices: 1 };
+  const layers = [[{ names: [], matrices: 0, columns: 1, moments }]];
+  // In binary32 most other orders give another sum.
+  const terms = [2 ** 24, 1, -(2 ** 24), 3, 2 ** 25, 1, 1];
+  const groups = [...terms.keys()];
+  const orders = fc.shuffledSubarray(groups, { minLength: groups.length });
+  const adds = fc.asyncProperty(orders, async (order) => {
+    const files = new Files();
+    const store = await SumsStore.open(files, layers, sha256);
+    for (const group of order) {
+      await store.put(0, [group], [], new Uint8Array(Float32Array.of(1, terms[group] ?? 0).buffer));
+      await store.join(0, () => true);
+    }
+    expect(files.files.size).toBe(1);
+    const { buffer } = await store.sums(0, groupSet(groups));
+    expect([...new Float32Array(buffer)]).toEqual([7, terms.reduce((a, b) => Math.fround(a + b))]);
+  });
+  await fc.assert(adds, { seed: 44 });
+});
+
 /** Sums of a group: each a small number, so that adding is easy to check by eye. */
 function sumsOf(layer: number, group: number): Uint8Array {
   const bytes = new Uint8Array(sumsBytes(statistics[layer] ?? []));
