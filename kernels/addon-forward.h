@@ -162,10 +162,10 @@ class RunTask : public ForwardTask {
     const auto read_rounded = [&](const Napi::Value& entry) {
       size_t& index = request_.rounded.emplace_back();
       return ReadWhole(entry, 0, layer_->spec.weights.size() - 1.0, index) &&
-             layer_->spec.weights[index].IsCoded();
+             layer_->loaded.weights[index].type != WeightType::kF16;
     };
     if (fields.Has("rounded") && !ReadList(fields.Get("rounded"), read_rounded)) {
-      return "rounded names no coded weights";
+      return "rounded names no weights that can be rounded";
     }
     const Napi::Value wanted_sums = fields.Get("sums");
     if (wanted_sums.IsUndefined()) return "";

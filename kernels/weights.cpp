@@ -119,12 +119,12 @@ class Files {
 
 }  // namespace
 
-size_t LoadedWeight::FindRun(size_t row) const {
+size_t LoadedWeight::FindRun(const std::vector<Run>& runs, size_t row) {
   size_t low = 0;
-  size_t high = runs_.size();
+  size_t high = runs.size();
   while (high - low > 1) {
     const size_t middle = low + (high - low) / 2;
-    (runs_[middle].first <= row ? low : high) = middle;
+    (runs[middle].first <= row ? low : high) = middle;
   }
   return low;
 }
@@ -210,10 +210,8 @@ class WeightLoader {
       for (size_t done = 0; done < piece.rows; done += rows_a_turn) {
         turns_.push_back({index, row + done, std::min(rows_a_turn, piece.rows - done), stored, done});
       }
-      if (spec.IsCoded() && !widens) {
-        loaded.runs_.push_back({row, nullptr});
-        loaded.coded_.push_back(stored);
-      }
+      loaded.pieces_.push_back({row, nullptr});
+      loaded.stored_.push_back(stored);
       row += piece.rows;
     }
   }
@@ -245,10 +243,14 @@ class WeightLoader {
     return stored;
   }
 
+  bool IsDecoded(const Turn& turn) const {
+    return layer_.weights[turn.weight].IsCoded() && into_.weights[turn.weight].values_.empty();
+  }
+
   // The rows of a turn as they will be multiplied; a weight that is widened keeps them.
   const uint8_t* ReadTurn(const Turn& turn) {
     LoadedWeight& loaded = into_.weights[turn.weight];
-    if (!loaded.coded_.empty()) return loaded.Decode(turn.piece, turn.row, turn.rows);
+    if (IsDecoded(turn)) return loaded.Decode(turn.piece, turn.row, turn.rows);
     if (loaded.values_.empty()) return turn.Bytes();
     float* const into = loaded.values_.data() + turn.first * loaded.columns;
     ReadRows(kernels_, turn.piece, turn.row, turn.rows, into);
@@ -264,7 +266,7 @@ class WeightLoader {
     const size_t bad = is_mode_b ? FindTooLarge(bytes, count)
                                  : kernels_.find_non_finite[FormatOf(loaded.type)](bytes, count);
     if (bad < count) return TellBad(turn.weight, turn.first * loaded.columns + bad);
-    if (is_mode_b && loaded.coded_.empty() && forward_.needs_flush(bytes, count)) {
+    if (is_mode_b && !IsDecoded(turn) && forward_.needs_flush(bytes, count)) {
       flushed_[index] = std::make_unique<uint8_t[]>(count * sizeof(uint16_t));
       forward_.flush(bytes, count, flushed_[index].get());
     }
@@ -288,7 +290,7 @@ class WeightLoader {
       if (loaded.runs_.empty()) loaded.runs_.push_back({0, values});
       return;
     }
-    if (!loaded.coded_.empty()) return;
+    if (IsDecoded(turn)) return;
     const uint8_t* bytes = turn.Bytes();
     if (flushed_[index] != nullptr) {
       bytes = flushed_[index].get();

@@ -28,7 +28,7 @@ class LoadedWeight {
   WeightType type = WeightType::kF32;
   size_t columns = 0;
   size_t row_bytes = 0;
-  // Whether coded rows are given as Q4_0 would hold them. Each wave sets it before it runs.
+  // Whether rows are given as Q4_0 would hold them. Each wave sets it before it runs.
   mutable bool is_rounded = false;
 
   // The numbers of a vector, aligned.
@@ -37,13 +37,15 @@ class LoadedWeight {
   // visit(rows, first, count) for each run of rows [first, first + count) that lie together.
   template <typename Visit>
   void VisitRows(size_t first, size_t count, const Visit& visit) const {
+    const bool decodes = runs_.empty() || is_rounded;
+    const std::vector<Run>& runs = decodes ? pieces_ : runs_;
     for (const size_t end = first + count; first < end;) {
-      const size_t run = FindRun(first);
-      const size_t left = std::min(end, run + 1 < runs_.size() ? runs_[run + 1].first : end) - first;
-      const size_t row = first - runs_[run].first;
-      const size_t some = coded_.empty() ? left : std::min(left, kDecodedRows);
-      visit(coded_.empty() ? runs_[run].rows + row * row_bytes : Decode(coded_[run], row, some),
-            first, some);
+      const size_t run = FindRun(runs, first);
+      const size_t left = std::min(end, run + 1 < runs.size() ? runs[run + 1].first : end) - first;
+      const size_t row = first - runs[run].first;
+      const size_t some = decodes ? std::min(left, kDecodedRows) : left;
+      visit(decodes ? Decode(stored_[run], row, some) : runs[run].rows + row * row_bytes, first,
+            some);
       first += some;
     }
   }
@@ -54,17 +56,18 @@ class LoadedWeight {
     size_t first;
     const uint8_t* rows;
   };
-  // So few that they stay in the cache until they are multiplied.
-  static constexpr size_t kDecodedRows = 32;
+  // As many as a product takes through the tokens together; they stay in the cache until then.
+  static constexpr size_t kDecodedRows = 120;
 
-  size_t FindRun(size_t row) const;
+  static size_t FindRun(const std::vector<Run>& runs, size_t row);
   // In memory of the thread, until its next call.
   const uint8_t* Decode(const StoredRows& stored, size_t first, size_t count) const;
 
-  std::vector<Run> runs_;      // In ascending order, the first at row 0.
+  std::vector<Run> runs_;      // In ascending order, the first at row 0; none of coded rows.
+  std::vector<Run> pieces_;    // The same of `stored_`, without rows.
   std::vector<float> values_;  // Of a weight that was widened.
-  std::vector<StoredRows> coded_;  // One for each run, or none.
-  std::vector<FactorGrid> grids_;  // Of eight bits; coded_ points into it.
+  std::vector<StoredRows> stored_;
+  std::vector<FactorGrid> grids_;  // Of eight bits; stored_ points into it.
   const Kernels* kernels_ = nullptr;
   std::vector<std::unique_ptr<uint8_t[]>> flushed_;
 };

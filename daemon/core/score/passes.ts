@@ -40,18 +40,18 @@ export interface Pass {
 export function passOf(description: Uint8Array): Pass {
   const { checkpoint, fileDigests, positions, head, against, probes } =
     decodeDescription(description);
-  const forward = head === 'score' ? unrounded(forwardOf(checkpoint)) : forwardOf(checkpoint);
+  const computed = probes === undefined ? unrounded : quick;
+  const forward = head === 'score' ? computed(forwardOf(checkpoint)) : forwardOf(checkpoint);
   const tensors = new Map(tensorsOf(checkpoint).map((tensor) => [tensor.name, tensor]));
   if (head !== 'score') {
     return { forward, model: measuredModel(forward, positions, head), tensors, fileDigests };
   }
-  if (probes !== undefined)
-    return probingPass({ forward, tensors, fileDigests }, positions, probes);
+  if (probes?.length) return probingPass({ forward, tensors, fileDigests }, positions, probes);
   if (against === undefined) {
     return { forward, model: scoredModel(forward, positions), tensors, fileDigests };
   }
   const source = decodeDescription(against);
-  const other = unrounded(forwardOf(source.checkpoint));
+  const other = computed(forwardOf(source.checkpoint));
   const { weight } = lossOf(other.head);
   for (const tensor of tensorsOf(source.checkpoint).filter(({ name }) => name === weight)) {
     tensors.set(`${OF_SOURCE}${weight}`, ofSource(tensor));
@@ -61,22 +61,19 @@ export function passOf(description: Uint8Array): Pass {
   return { forward, model: scoredModel(forward, positions, other), tensors, fileDigests: digests };
 }
 
-/** The source against itself. Only rows that are decoded can be rounded, so all of a probe count as blocks. */
+/** The source against itself. */
 function probingPass(
   source: Omit<Pass, 'model'>,
   positions: number,
   probes: NonNullable<MeasuredModel['probes']>,
 ): Pass {
-  const probed = new Set(probes.flat());
-  const forward = withWeights(source.forward, (weight) =>
-    probed.has(weight.tensor) ? widened(weight) : weight,
-  );
+  const { forward } = source;
   const tensors = new Map(source.tensors);
   const { weight } = lossOf(forward.head);
   const matrix = tensors.get(weight);
   if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, matrix);
-  const model = { ...scoredModel(forward, positions, source.forward), probes };
-  return { ...source, forward, model, tensors };
+  const model = { ...scoredModel(forward, positions, forward), probes };
+  return { ...source, model, tensors };
 }
 
 function ofSource({ source, ...tensor }: ModelTensor): ModelTensor {
@@ -120,11 +117,20 @@ export function listOf(
 
 /** Products with BF16 round their inputs, and those with blocks do not: so all are in binary32. */
 export function unrounded(forward: Forward): Forward {
-  return withWeights(forward, (weight) => (weight.type === 'BF16' ? widened(weight) : weight));
+  return withWeights(forward, (weight) =>
+    weight.type === 'BF16' ? countedAs('F32', weight) : weight,
+  );
 }
 
-function widened(weight: Weight): Weight {
-  return { ...weight, type: 'F32', blocks: weight.blocks ?? weight.type };
+/** For a search: all products in BF16, which many processors compute faster. That adds a divergence of some 0.0003. */
+export function quick(forward: Forward): Forward {
+  const staysSo = ({ type, isKeptF32, shape }: Weight): boolean =>
+    type === 'BF16' || isKeptF32 || shape.length < 2;
+  return withWeights(forward, (weight) => (staysSo(weight) ? weight : countedAs('BF16', weight)));
+}
+
+function countedAs(type: Weight['type'], weight: Weight): Weight {
+  return { ...weight, type, blocks: weight.blocks ?? weight.type };
 }
 
 function withWeights(forward: Forward, change: (weight: Weight) => Weight): Forward {

@@ -115,7 +115,13 @@ class Search {
       const steps = new Progress(ports.clock, told);
       const telling = { report: told, progress: steps, drain, goesOn: false };
       const pool = { ...ports, network: ports.network() };
-      const scoring = { calibration: this.#excerpt(PROBE_TOKENS), ports: pool, telling, steps };
+      const scoring = {
+        calibration: this.#excerpt(PROBE_TOKENS),
+        isQuick: true,
+        ports: pool,
+        telling,
+        steps,
+      };
       return probeSource(
         this.#source,
         probes.map(({ tensors }) => tensors),
@@ -276,7 +282,12 @@ class Search {
       const use: (typeof files)[number]['use'] = (work) => work(this.#run.source);
       const text = { calibration, kinds: calibration.chunks.map(() => 'calibration'), notices: [] };
       const telling = { report, drain, progress: new Progress(ports.clock, report) };
-      const wishes = { source: { ...this.#source, use, keepSource: true }, files, text };
+      const wishes = {
+        source: { ...this.#source, use, keepSource: true },
+        files,
+        text,
+        isQuick: true,
+      };
       return scoreFiles(wishes, { ...ports, network: ports.network() }, telling);
     });
     const figures = scores.map(({ all }) => all.kld);

@@ -41,6 +41,8 @@ export interface Known {
 /** What all passes of a run share. */
 export interface Scoring {
   readonly calibration: Calibration;
+  /** Whether products are in BF16, for a search. */
+  readonly isQuick?: boolean;
   readonly ports: MeasurePorts;
   readonly telling: MeasureTelling;
   /** Counts the steps of all passes; `telling` has downloads. */
@@ -50,11 +52,16 @@ export interface Scoring {
 /** @param compared nothing for the source's own pass */
 export async function prepareScored(
   known: Known & { readonly source: Source },
-  { calibration, ports, telling }: Scoring,
+  { calibration, isQuick, ports, telling }: Scoring,
   compared?: Pick<PassWishes, 'against' | 'probes'>,
 ): Promise<Prepared> {
   const positions = calibration.chunkTokens;
-  const description = await describePass(known, { positions, head: 'score', ...compared });
+  const description = await describePass(known, {
+    positions,
+    head: 'score',
+    probes: isQuick ? [] : undefined,
+    ...compared,
+  });
   const pass = { ...passOf(description), description, purpose: 'score' };
   return await preparePass(pass, calibration, ports, telling.report);
 }

@@ -40,6 +40,7 @@ type Text = Pick<OpenedCalibration, 'calibration' | 'kinds' | 'notices'>;
 interface ScoreWishes {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
+  readonly isQuick?: Scoring['isQuick'];
   /** Without files, the text that comes with quantd for it. */
   readonly text: Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx' | 'mixed'>> | Text;
 }
@@ -61,7 +62,7 @@ const FORMAT = 1;
  * @throws FaultError if a file cannot be scored, or the run cannot end; the same wishes continue it
  */
 export async function scoreFiles(
-  { source, files, text }: ScoreWishes,
+  { source, files, text, isQuick }: ScoreWishes,
   ports: MeasurePorts,
   telling: Telling,
 ): Promise<FileScore[]> {
@@ -74,7 +75,7 @@ export async function scoreFiles(
   );
   for (const notice of notices) report({ type: 'notice', text: notice });
   const steps = new Progress(ports.clock, report);
-  const scoring = { calibration, ports, steps, telling: { ...telling, goesOn: false } };
+  const scoring = { calibration, isQuick, ports, steps, telling: { ...telling, goesOn: false } };
   const first = await source.use(
     (open) => prepareScored({ ...source, source: open }, scoring),
     false,
