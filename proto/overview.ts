@@ -29,7 +29,7 @@ const room = z.object({
 const machineLine = z.object({
   name: text,
   fingerprint: text,
-  state: z.enum(['works', 'waits', 'idle', 'away', 'asks']),
+  state: z.enum(['works', 'waits', 'idle', 'away', 'asks', 'guest']),
   /** What it does, or why it does nothing. */
   why: text,
   /** ISO 8601: since when that is so. */
@@ -115,7 +115,7 @@ export interface Overview extends SharedOverview {
   /** This machine. */
   readonly name: string;
   readonly fingerprint: string;
-  readonly role: ClusterView['state'];
+  readonly role: ClusterView['state'] | 'guest';
   /** The coordinator whose machines and run these are; absent if they are this machine's own. */
   readonly from?: string;
   /** Whether this machine can invite others, and they can connect. */

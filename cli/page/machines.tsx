@@ -52,7 +52,7 @@ function Machine({ machine, isSelf, role }: MachineProps) {
           {`Approve ${name} (${fingerprint})`}
         </Action>
       )}
-      {isSelf && role === 'member' && !isLeaving && (
+      {isSelf && (role === 'member' || role === 'guest') && !isLeaving && (
         <Action path="leave" question={LEAVING}>
           Finish this task and leave
         </Action>
@@ -75,6 +75,7 @@ function NextMachine({ overview: { mayInvite, invites, role, from } }: { overvie
   const [made, setMade] = useState<InviteMade>();
   // It goes when it is used, revoked or expired.
   const invite = made && invites.includes(made.id) ? made : undefined;
+  if (role === 'guest') return null;
   if (role === 'member') {
     return (
       <p class="next quiet">

@@ -49,6 +49,7 @@ export function Run({ run, own }: { run: RunView; own: Line | undefined }) {
 }
 
 export function NoRun({ overview: { from, role } }: { overview: Overview }) {
+  if (role === 'guest') return null;
   if (role === 'member' && from === undefined) {
     return (
       <section class="run still" aria-label="Run">

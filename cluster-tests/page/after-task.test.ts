@@ -9,25 +9,33 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { Client } from '../../cli/client.ts';
 import type { Overview } from '../../proto/overview.ts';
-import { writeSparseCheckpoint } from '../checkpoints/generate.ts';
+import { writeRepeatedCheckpoint } from '../checkpoints/generate.ts';
+import { checkpointSpecs } from '../checkpoints/spec.ts';
 import { endDaemons, startDaemon } from '../cluster.ts';
 import { past, startRun } from '../cluster-run.ts';
 import { makeScratch, mustRunQuantd } from '../quantd.ts';
+
+// The slowest kernels and a slow type, so that the run has a middle.
+const SLOW = { QUANTD_ISA: 'scalar' };
 
 afterAll(endDaemons);
 
 test('a machine finishes the tasks that it has, and leaves', async () => {
   const scratch = await makeScratch('after-task');
   const at = (name: string): string => join(scratch.path, name);
-  await writeSparseCheckpoint(at('source'), 500e6);
+  const [spec] = checkpointSpecs(1);
+  if (spec === undefined) throw new Error('there are specs');
+  // 39 MB, in many small tasks.
+  const experts = { count: 48, used: 2, width: 256, form: 'stacked' } as const;
+  await writeRepeatedCheckpoint(at('source'), { ...spec, experts });
   const up = ['up', '--name', 'nas', '--threads', '0', '--repeat', '0', '--listen', '127.0.0.1:0'];
   const nas = await startDaemon(up, { data: at('nas') });
   const joining = ['join', nas.token, '--name', 'tower', '--threads', '1'];
-  const tower = await startDaemon(joining, { data: at('tower') });
+  const tower = await startDaemon(joining, { data: at('tower'), environment: SLOW });
   const client = new Client(join(nas.data, 'api.sock'));
   const overview = async () => (await client.ask('GET', '/v1/overview')) as Overview;
 
-  const words = ['quantize', at('source'), '--type', 'Q4_K_M', '--out', at('out'), '--json'];
+  const words = ['quantize', at('source'), '--type', 'IQ3_S', '--out', at('out'), '--json'];
   const run = startRun(words, nas.data);
   // Before a byte is hashed, only the plan can know it.
   const first = await run.until(({ type }) => type === 'progress');
@@ -39,7 +47,7 @@ test('a machine finishes the tasks that it has, and leaves', async () => {
   await run.until(past(0.01));
   const worker = (await overview()).machines.find(({ name }) => name === 'tower');
   expect(worker?.memory.needed).toBeGreaterThan(0);
-  expect(worker?.disk.needed).toBeGreaterThan(400e6);
+  expect(worker?.disk.needed).toBeGreaterThan(30e6);
 
   await mustRunQuantd(['leave', '--after-task'], tower);
   expect(await tower.ended).toBe(0);

@@ -89,7 +89,8 @@ export class Overviews implements LocalOverviews {
     const far = await this.#askCoordinator();
     const runs = await this.#runs();
     const { machines, run } = far?.shared ?? (await this.#own(runs));
-    const { name, fingerprint, state: role, members, trouble } = this.#view();
+    const { name, fingerprint, state, visit, members, trouble } = this.#view();
+    const role = visit === undefined ? state : 'guest';
     const isReached = members.some(({ isSelf, addresses }) => isSelf && addresses.length > 0);
     const invites = role === 'coordinator' ? (this.#parts.cluster?.invites() ?? []) : [];
     return {
@@ -122,19 +123,20 @@ export class Overviews implements LocalOverviews {
     const { usage, service, helped } = this.#parts;
     usage.tick();
     service.watches.tick();
-    this.#exchange?.tick();
+    // A guest and its coordinator are strangers, and tell each other nothing of this.
+    if (this.#view().visit === undefined) this.#exchange?.tick();
     this.#followed = this.#running() ? undefined : (helped()[0] ?? this.#followed);
     this.#machines(this.#running());
   }
 
   /** Undefined if this machine shows its own run, or its coordinator does not answer. */
   async #askCoordinator(): Promise<{ from: string; shared: SharedOverview } | undefined> {
-    const { members, cluster } = this.#view();
+    const { members, cluster, visit } = this.#view();
     const others = members.filter((one) => one.role === 'coordinator' && one.isConnected);
     const asked =
       others.find(({ name }) => name === this.#followed) ??
       others.find(({ fingerprint }) => fingerprint === cluster);
-    if (asked === undefined || asked.isSelf || this.#running() !== undefined) return undefined;
+    if (asked === undefined || asked.isSelf || visit || this.#running()) return undefined;
     const shared = await this.#exchange?.ask(asked.peer);
     return shared && { from: asked.name, shared };
   }

@@ -6,6 +6,7 @@
 
 import type { ClusterView, MemberView, NearbyView } from '../../../proto/cluster.ts';
 import type { EstimatedPeer } from '../../../proto/estimate.ts';
+import type { GuestView, VisitView } from '../../../proto/guests.ts';
 import type { MachineLine } from '../../../proto/overview.ts';
 import type { Usage } from '../../../proto/peer-messages.ts';
 import { stageWords } from '../../../proto/stage-words.ts';
@@ -20,7 +21,7 @@ export interface RunNow {
 }
 
 export interface MachineFacts {
-  readonly cluster: Pick<ClusterView, 'name' | 'state' | 'members' | 'nearby' | 'offers'>;
+  readonly cluster: Omit<ClusterView, 'fingerprint' | 'listens' | 'mdns'>;
   readonly usageOf: (member: MemberView) => Omit<Usage, 'kind' | 'wantsOverview'> | undefined;
   readonly run: RunNow | undefined;
 }
@@ -35,12 +36,31 @@ const WORKING_SHARE = 0.15;
 const BUSY_SHARE = 0.6;
 
 export function machineLines(facts: MachineFacts): UntimedLine[] {
-  const { members, nearby, offers } = facts.cluster;
+  const { members, guests = [], nearby, offers } = facts.cluster;
   return [
     ...members.map((member) => memberLine(member, facts)),
+    ...guests.flatMap(({ machines }) => machines.flatMap(guestLine)),
     ...nearby.map((machine) => askingLine(machine, 'asks to be let in')),
     ...offers.map((machine) => askingLine(machine, 'invites this machine into its cluster')),
   ];
+}
+
+/** None for one that has left or was put out. Guests say nothing of themselves. */
+function guestLine({ name, fingerprint, state, done, confirmed }: GuestView): UntimedLine[] {
+  if (state === 'left' || state === 'out') return [];
+  const line = { name, fingerprint, isLeaving: false, mayApprove: false, memory: {}, disk: {} };
+  const why = `has signed ${done} results, of which ${confirmed} are confirmed`;
+  if (state === 'away')
+    return [{ ...line, state, why: `is a guest, and not connected; it ${why}` }];
+  return [{ ...line, state: 'guest', why }];
+}
+
+function visitStanding({ asked, pause }: VisitView, isComputing: boolean): Standing {
+  const [first] = asked;
+  if (pause !== undefined) return { state: 'waits', why: pause };
+  if (isComputing) return { state: 'works', why: 'computing as a guest' };
+  if (first === undefined) return { state: 'idle', why: 'has nothing to compute at the moment' };
+  return { state: 'waits', why: `its user has not agreed to help with ${first.repository} yet` };
 }
 
 function askingLine({ name, fingerprint, isApproved, why }: NearbyView, asks: string): UntimedLine {
@@ -82,7 +102,7 @@ function standingOf(
   const waits = (why: string): Standing => ({ state: 'waits', why });
   const { isSelf, threads } = member;
   const isComputing = (computing ?? 1) >= WORKING_SHARE;
-  if (run === undefined) return idleStanding(member, computing, cluster.state);
+  if (run === undefined) return idleStanding(member, computing, cluster);
   const stage = stageWords(run.stage);
   if (isSelf && (run.doings === undefined || threads === 0)) {
     const why = run.doings === undefined ? stage : 'coordinating the run';
@@ -105,8 +125,9 @@ const OUTSIDE: Partial<Record<ClusterView['state'], string>> = {
 function idleStanding(
   { isSelf, role }: MemberView,
   computing: number | undefined,
-  state: ClusterView['state'],
+  { state, visit }: MachineFacts['cluster'],
 ): Standing {
+  if (isSelf && visit) return visitStanding(visit, (computing ?? 0) >= WORKING_SHARE);
   if (!isSelf && state !== 'coordinator')
     return { state: 'waits', why: 'is connected; only the coordinator knows more' };
   // Otherwise a worker shows what its coordinator says.

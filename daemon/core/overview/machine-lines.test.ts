@@ -1,0 +1,55 @@
+import { expect, test } from 'vitest';
+import type { MemberView } from '../../../proto/cluster.ts';
+import { type MachineFacts, machineLines, type RunNow } from './machine-lines.ts';
+
+const member = (name: string, more: Partial<MemberView> = {}): MemberView => ({
+  ...{ name, peer: name, fingerprint: name, role: 'worker', addresses: [] },
+  ...{ isSelf: false, isConnected: true, threads: 2, ...more },
+});
+const nas = member('nas', { isSelf: true, role: 'coordinator' });
+
+function lines(cluster: Partial<MachineFacts['cluster']>, run?: RunNow, computing = 0): string[] {
+  const usage = { computing, memoryBytes: 1, diskBytes: 0, isLeaving: false };
+  return machineLines({
+    cluster: { name: 'nas', state: 'coordinator', members: [], nearby: [], offers: [], ...cluster },
+    usageOf: () => usage,
+    run,
+  }).map(({ name, state, why }) => `${name} ${state}: ${why}`);
+}
+
+test('a machine that has work and computes nothing waits, with the reason', () => {
+  const doings = new Map([['pi', { work: 'running layer 3', waitsFor: 'needs its weights' }]]);
+  const run = { stage: 'measure', doings, needs: [] };
+  expect(lines({ members: [member('pi')] }, run, 0.9)).toEqual(['pi works: running layer 3']);
+  expect(lines({ members: [member('pi')] }, run, 0)).toEqual(['pi waits: needs its weights']);
+});
+
+test('in a stage of one machine the others say which', () => {
+  const members = [nas, member('pi'), member('box', { threads: 0 })];
+  expect(lines({ members }, { stage: 'fingerprint', doings: undefined, needs: [] })).toEqual([
+    'nas works: hashing the source',
+    'pi waits: nas is hashing the source',
+    'box waits: offers no threads (--threads 0)',
+  ]);
+});
+
+test('a worker without word of its coordinator does not claim that there is no run', () => {
+  const members = [member('nas', { isConnected: false }), member('pi', { isSelf: true })];
+  expect(lines({ state: 'member', members })).toEqual([
+    'nas away: has not connected yet',
+    'pi waits: its coordinator does not answer',
+  ]);
+});
+
+test('guests are listed until they leave or are put out', () => {
+  const machines = (['connected', 'away', 'left', 'out'] as const).map((state) => {
+    return { name: state, fingerprint: state, state, done: 3, confirmed: 2, waiting: 1 };
+  });
+  expect(lines({ guests: [{ invite: 'a', machines }] })).toEqual([
+    'connected guest: has signed 3 results, of which 2 are confirmed',
+    expect.stringMatching(/^away away: is a guest/),
+  ]);
+  const visit = { asked: [], pause: 'on battery' };
+  const members = [member('pi', { isSelf: true, role: 'guest' })];
+  expect(lines({ state: 'member', members, visit })).toEqual(['pi waits: on battery']);
+});
