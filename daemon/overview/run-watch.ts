@@ -112,13 +112,14 @@ export class RunWatch implements Watch {
     this.#parts.report({ ...progress, secondsLeft, stageSecondsLeft: isUnknown ? own : undefined });
   }
 
-  #secondsLeft({ stage, bytesDone, bytesTotal, secondsLeft }: Progress): number | undefined {
+  #secondsLeft(progress: Progress): number | undefined {
+    const { stage, bytesDone, bytesTotal, secondsLeft } = progress;
     const isStuck = this.#sight?.stuck() !== undefined;
     if (this.#forecast === undefined)
       return this.#parts.isLast(stage) && !isStuck ? secondsLeft : undefined;
     const { timeLeft, secondsOf, speed } = this.#forecast;
-    // Tasks of the same size take very different times in different types.
-    const weighed = stage === 'quantize' ? this.#sight?.share?.(secondsOf) : undefined;
+    // Bytes and steps take very different times.
+    const weighed = this.#sight?.share(secondsOf, progress);
     return timeLeft.after({
       seconds: this.#parts.seconds(),
       stage,

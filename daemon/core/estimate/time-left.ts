@@ -46,6 +46,8 @@ const TRUSTED_SECONDS = 5;
 const WINDOW_SECONDS = 600;
 // Nor does the start of a stage: machines get their first chunks one after the other, or find blocks that were made ahead.
 const START_SHARE = 0.3;
+// With more work lost than this, the speed is measured anew.
+const SETBACK_SHARE = 0.1;
 // A stage that is later than expected, and reports nothing, has still so much before it.
 const LATE_SHARE = 0.1;
 
@@ -101,8 +103,9 @@ export class TimeLeft {
 
 function mark(stage: Stage, { share, stageSecondsLeft }: Moment): void {
   const { worked, marks } = stage;
-  if ((isLong(stage) && stageSecondsLeft === undefined) || share < stage.share) marks.length = 0;
-  marks.push({ worked, share });
+  const isAnew = share < stage.share - SETBACK_SHARE;
+  if (isAnew || (isLong(stage) && stageSecondsLeft === undefined)) marks.length = 0;
+  if (share > (marks.at(-1)?.share ?? -1)) marks.push({ worked, share });
   const from = Math.max(START_SHARE * worked, worked - WINDOW_SECONDS);
   while (marks.length > 2 && (marks[1]?.worked ?? 0) < from) marks.shift();
   stage.share = share;

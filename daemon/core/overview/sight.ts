@@ -1,6 +1,7 @@
 /** Sight: what the coordinator of a stage knows at one moment. */
 
 import type { MapRow } from '../../../proto/overview.ts';
+import type { RunProgress } from '../../../proto/run-record.ts';
 import type { Task } from '../plan/plan.ts';
 
 export interface Doing {
@@ -15,8 +16,8 @@ export interface Sight {
   machines(): ReadonlyMap<string, Doing>;
   /** Why the stage cannot end with the machines that are here. */
   stuck(): string | undefined;
-  /** The share of the work that is done, where tasks take these seconds. */
-  share?(secondsOf: (task: Task) => number): number | undefined;
+  /** The share of the stage's time that has passed, where tasks take these seconds and its progress says this. */
+  share(secondsOf: (task: Task) => number, progress: RunProgress): number | undefined;
   tensors?(): MapRow[];
   /** Durable bytes of each output. */
   outputBytes?(): readonly number[];

@@ -147,7 +147,7 @@ export class MeasureCoordinator {
     }
     this.machines.start();
     this.#lent?.start();
-    this.#ports.watch?.show(measureSight(this.#measurement, this.machines));
+    this.#ports.watch?.show(measureSight(this.#of, this.#groups, this.#measurement, this.machines));
     await this.#untilFinished();
   }
 

@@ -2,6 +2,7 @@
 
 import type { MapRow } from '../../../proto/overview.ts';
 import type { Lease, PeerId } from '../../../proto/peer-messages.ts';
+import type { RunProgress } from '../../../proto/run-record.ts';
 import type { Doing, Sight } from '../../core/overview/sight.ts';
 import { type MappedTask, tensorMap } from '../../core/overview/tensor-map.ts';
 import type { Task } from '../../core/plan/plan.ts';
@@ -71,7 +72,8 @@ export class QuantizeSight implements Sight {
     return `${waiting} tasks wait for a worker, and ${why}`;
   }
 
-  share(secondsOf: (task: Task) => number): number | undefined {
+  share(secondsOf: (task: Task) => number, { stage }: RunProgress): number | undefined {
+    if (stage !== 'quantize') return undefined;
     const { tasks } = this.#parts.plan;
     this.#seconds ??= tasks.map(secondsOf);
     const all = this.#seconds.reduce((sum, seconds) => sum + seconds, 0);

@@ -8,14 +8,16 @@
 
 import { assert } from '../../../proto/assert.ts';
 import { RefusedError } from '../../../proto/peer-faults.ts';
-import type { PeerId, Request, RunId } from '../../../proto/peer-messages.ts';
+import type { PeerId, Request, ResultOf, RunId } from '../../../proto/peer-messages.ts';
 import type { Doing } from '../../core/overview/sight.ts';
 import type { BlobProvider, CallOptions, ConnectedPeer, Network, Work } from '../../ports.ts';
 import { faultOf } from './faults.ts';
 import { isWorking, LOCAL_PEER } from './offers.ts';
 
-interface OpenCall<Asked> {
+interface OpenCall<Asked extends Request> {
   readonly request: Asked;
+  /** The latest one. */
+  part?: ResultOf<Asked>;
   /** Whether only its results are still needed. */
   isAnswered: boolean;
 }
@@ -196,14 +198,18 @@ export class Machines<Asked extends Request, Counts> {
     const leave = new AbortController();
     const calls = new Set<OpenCall<Asked>>();
     const call: Machine<Asked>['call'] = (request, options) => {
-      const open = { request, isAnswered: false };
+      const open: OpenCall<Asked> = { request, isAnswered: false };
       calls.add(open);
       const use: typeof options.use = (answer) => {
         open.isAnswered = true;
         this.#refusals.delete(peer);
         return options.use?.(answer);
       };
-      const called = joining.call(request, { ...options, use });
+      const onPart: typeof options.onPart = (part) => {
+        open.part = part;
+        options.onPart?.(part);
+      };
+      const called = joining.call(request, { ...options, use, onPart });
       const close = (): boolean => calls.delete(open);
       called.then(close, close);
       return called;
