@@ -21,6 +21,9 @@ export async function bundlePage(root) {
     minify: true,
     format: 'esm',
     target: 'es2022',
+    // Below a node_modules, where quantd may be built, esbuild reads no tsconfig.json.
+    jsx: 'automatic',
+    jsxImportSource: 'preact',
     // NOTICE has the licences.
     legalComments: 'none',
     metafile: true,
