@@ -47,6 +47,7 @@ export function withCalibrationOptions<A extends unknown[], O extends OptionValu
     .option('--parse-special', 'read the names of special tokens in a text as special tokens')
     .option('--process-output', 'measure output.weight too')
     .option('--tied-output', 'measure the input of tied embeddings, for mixes alone')
+    .option('--old-imatrix', 'write the matrix as 0.2.0 did, without .in_sum and .stats')
     .option('--ppl', 'print the perplexity of the text')
     .option(
       '--min-expert-tokens <n>',
@@ -103,6 +104,7 @@ function requestOf(
     processOutput: options.processOutput ?? false,
     tiedOutput: options.tiedOutput,
     ppl: options.ppl ?? false,
+    ...(options.oldImatrix && { signed: false }),
     replicas: options.replicas ?? 1,
     chunks,
     minExpertTokens,

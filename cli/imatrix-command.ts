@@ -34,7 +34,9 @@ export function addImatrixCommand(program: Command): void {
       '\nWithout --calibration and --in-file it measures with the text that comes with quantd.',
     );
   withQueueOptions(withSourceOptions(withCalibrationOptions(command))).action((given, options) => {
-    const calibration = calibrationOf(options, options.inFile.length === 0, command);
+    // Matrices that are only merged can get the older form too.
+    const { oldImatrix: isOld, ...others } = options;
+    const calibration = calibrationOf(others, options.inFile.length === 0, command);
     // If matrices are only merged, the first stands for SOURCE.
     const source = given ?? (calibration === undefined ? options.inFile[0] : undefined);
     if (source === undefined) return command.error("error: missing required argument 'source'");
@@ -47,10 +49,11 @@ export function addImatrixCommand(program: Command): void {
       ...sourceFields(source, options),
       out: options.out === undefined ? undefined : resolve(options.out),
       format: options.format,
+      isOld,
       inFiles: options.inFile.map(givenFile),
       showStatistics: options.showStatistics ?? false,
       overwrite: options.overwrite ?? false,
-      calibration,
+      calibration: calibration && { ...calibration, signed: isOld && false },
       shareCalibration: options.shareCalibration,
     });
   });

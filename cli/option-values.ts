@@ -9,6 +9,7 @@ import { resolve } from 'node:path';
 import { InvalidArgumentError } from 'commander';
 import { reasonOf } from '../proto/fault.ts';
 import type { GivenMetadata } from '../proto/requests.ts';
+import { TOWER_TYPES, type TowerType } from '../proto/tower-types.ts';
 
 /** Adds comma-separated values to those of earlier uses of the option. */
 export function list(text: string, before: readonly string[]): string[] {
@@ -122,4 +123,15 @@ export function seconds(text: string): number {
   const value = Number(match?.[1] ?? 0) * (SECONDS[match?.[2] ?? ''] ?? 0);
   if (value > 0) return value;
   throw new InvalidArgumentError('Write it as 90s, 30m, 24h or 7d.');
+}
+
+/** `F16,BF16` or `none`; repeatable. */
+export function towerTypes(text: string, before: TowerType[] = []): TowerType[] {
+  if (text.toLowerCase() === 'none') return [];
+  const types = text.split(',').map((name) => {
+    const type = TOWER_TYPES.find((each) => each === name.trim().toUpperCase());
+    if (type !== undefined) return type;
+    throw new InvalidArgumentError(`It must be none, or some of ${TOWER_TYPES.join(',')}.`);
+  });
+  return [...before, ...types];
 }

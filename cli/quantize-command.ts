@@ -1,5 +1,5 @@
 /**
- * Quantize, plan and convert: the commands that make GGUFs of a checkpoint or of another GGUF.
+ * Quantize, plan, convert and mmproj: the commands that make GGUFs of a checkpoint or of another GGUF.
  *
  *   arguments ──▶ QuantizeRequest ──▶ the daemon
  */
@@ -8,6 +8,7 @@ import { statSync } from 'node:fs';
 import { basename, dirname, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import type { QuantizeRequest } from '../proto/requests.ts';
+import { TOWER_TYPES } from '../proto/tower-types.ts';
 import { calibrationOf, withCalibrationOptions } from './calibration-options.ts';
 import {
   collect,
@@ -18,6 +19,7 @@ import {
   partBytes,
   tensorTypeFile,
   tensorTypes,
+  towerTypes,
   wholeNumber,
 } from './option-values.ts';
 import { showPlan } from './plan-command.ts';
@@ -65,18 +67,33 @@ export function addPlanCommand(program: Command): void {
     const request = quantizeRequest(source, { out: '.', ...options }, command);
     return submit(
       options,
-      { ...request, scoreChunks: scoreChunksOf(options), dryRun: true },
+      {
+        ...request,
+        mmproj: request.mmproj ?? 'auto',
+        scoreChunks: scoreChunksOf(options),
+        dryRun: true,
+      },
       showPlan,
     );
   });
 }
 
 export function addConvertCommand(program: Command): void {
-  const command = program
+  const convert = program
     .command('convert')
     .description('convert a checkpoint to an unquantized GGUF')
+    .requiredOption('--type <type>', 'BF16, F16 or F32');
+  addConversion(convert, undefined);
+  const mmproj = program
+    .command('mmproj')
+    .description("convert a checkpoint's towers for pictures and sound to a GGUF of their own")
+    .option('--type <type>', TOWER_TYPES.join(', '), 'F16');
+  addConversion(mmproj, true);
+}
+
+function addConversion(typed: Command<[], { type: string }>, mmproj: true | undefined): void {
+  const command = typed
     .argument('<source>', 'checkpoint directory, or org/name[@revision] of a hub')
-    .requiredOption('--type <type>', 'BF16, F16 or F32')
     .requiredOption('-o, --out <file>', 'the file to make')
     .option('--name <model>', "the model's name in metadata")
     .option('--metadata <file>', 'JSON with values of general.*, or its file', metadataFile)
@@ -84,6 +101,7 @@ export function addConvertCommand(program: Command): void {
   withQueueOptions(withSourceOptions(command)).action((source, options) =>
     submit(options, {
       kind: 'convert',
+      mmproj,
       ...sourceFields(source, options),
       type: options.type,
       out: resolve(options.out),
@@ -179,6 +197,11 @@ function withOutputOptions(command: Command) {
       'JSON with values of general.*, such as {"general.author": "…"}, or its file',
       metadataFile,
     )
+    .option(
+      '--mmproj <types>',
+      'files for pictures and sound: F16,BF16,F32,Q8_0 or none (default of release and plan: F16)',
+      towerTypes,
+    )
     .option('--compat <tool>', 'llama-quantize: write the same header as that tool, too');
 }
 
@@ -237,6 +260,7 @@ export function quantizeRequest(
     excludeWeights: options.excludeWeights,
     overrideKv: options.overrideKv,
     metadata: options.metadata,
+    mmproj: options.mmproj,
     compat: options.compat,
     assembly: options.leave === true ? 'left' : options.poolOutputs === true ? 'pooled' : undefined,
   };

@@ -12,6 +12,7 @@ import { showPlan } from './plan-command.ts';
 import { quantizeRequest, withRecipeOptions } from './quantize-command.ts';
 import { scoreChunksOf, withScoringOptions } from './score-command.ts';
 import { withQueueOptions } from './shared-options.ts';
+import { headFields } from './source-options.ts';
 import { submit } from './submit.ts';
 
 export function addReleaseCommand(program: Command): void {
@@ -26,6 +27,7 @@ export function addReleaseCommand(program: Command): void {
       'directory for the folder <Model>-GGUF; an unfinished one is continued, a finished one gets more types',
     )
     .option('--overwrite', 'replace outputs of another run')
+    .option('--mtp <source>', "add the model's MTP head, from its checkpoint or org/name")
     .option('--card <file>', 'Markdown with your own words, for the top of the model card')
     .option('--flat-parts', 'put the parts of a split output beside the others, not into a folder')
     .option(
@@ -46,6 +48,7 @@ export function addReleaseCommand(program: Command): void {
     const files = options.addRebuilt.map(givenFile);
     const request: ReleaseRequest = {
       ...wishes,
+      ...headFields(options),
       kind: 'release',
       scoreChunks: scoreChunksOf(options),
       out: resolve(options.out),

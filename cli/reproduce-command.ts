@@ -8,7 +8,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { list } from './option-values.ts';
 import { withQueueOptions } from './shared-options.ts';
-import { hubOf, sourceFields, withSourceOptions } from './source-options.ts';
+import { headFields, hubOf, sourceFields, withSourceOptions } from './source-options.ts';
 import { submit } from './submit.ts';
 
 // A release has the file of all rebuilders under another name, and the command may run in its folder.
@@ -20,6 +20,7 @@ export function addReproduceCommand(program: Command): void {
     .description('make a release again from its lockfile, and compare every byte')
     .argument('<lockfile>', 'quantd.lock.json, in the folder of the release')
     .option('--source <source>', 'the source that it was made from')
+    .option('--mtp <source>', 'the source that its MTP head was made from')
     .option(
       '--calibration <files>',
       'its calibration texts, in the order of the lockfile (default: those of the release)',
@@ -44,6 +45,7 @@ export function addReproduceCommand(program: Command): void {
         ? // The lockfile may name a repository.
           { source, hub: hubOf(options), keepSource: options.keepSource }
         : sourceFields(source, options)),
+      ...headFields(options),
       out: out === undefined ? undefined : resolve(out),
       attest: attest === undefined ? undefined : resolve(attest === true ? ATTEST_FILE : attest),
     });

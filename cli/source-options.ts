@@ -124,3 +124,13 @@ function readToken(path: string): string {
   if (text.length > 0 && text.length <= TOKEN_FILE_LENGTH_MAX) return text;
   throw new InvalidArgumentError('It must hold a token and nothing else.');
 }
+
+/** The source of an MTP head. It may be on the hub when the model is not. */
+export function headFields(options: HubOptions & { mtp?: string }): {
+  mtp?: string;
+  hub?: HubAccess;
+} {
+  if (options.mtp === undefined) return {};
+  const { source, hub } = sourceFields(options.mtp, options);
+  return { mtp: source, ...(hub && { hub }) };
+}

@@ -319,6 +319,8 @@ export type RunEvent =
       readonly entries: number;
       readonly chunks: number;
       readonly bytes: number;
+      /** Set if it has `.in_sum` and `.stats`. */
+      readonly form?: 2;
       /** Set if an earlier run has measured it; an ISO date. */
       readonly measuredAt?: string;
     }

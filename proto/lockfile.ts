@@ -90,6 +90,7 @@ const lockedCalibration = z.strictObject({
     files: true,
     default: true,
     recognize: true,
+    signed: true,
     replicas: true,
     waveChunks: true,
   }),
@@ -112,6 +113,13 @@ const lockedOutput = digestedFile.extend({
   header: sha256,
   /** In the order of the file: name, type and SHA-256 of each tensor. */
   tensors: z.array(z.tuple([z.string(), z.string(), sha256])),
+});
+
+const lockedSource = z.strictObject({
+  /** For a source from a hub: org/name, and the commit. */
+  repository: text.optional(),
+  commit: text.optional(),
+  files: z.array(sourceFile),
 });
 
 const pureLock = z.strictObject({
@@ -143,18 +151,21 @@ const pureLock = z.strictObject({
     /** Elements of all tensors. */
     elements: count,
   }),
-  source: z.strictObject({
-    /** For a source from a hub: org/name, and the commit. */
-    repository: text.optional(),
-    commit: text.optional(),
-    files: z.array(sourceFile),
-  }),
+  source: lockedSource,
+  /** The source of the MTP head, if that is among the outputs. */
+  mtp: lockedSource.optional(),
   /** SHA-256 over names and digests of the vocabulary's files. */
   tokenizer: sha256.optional(),
   wishes,
   calibration: lockedCalibration.optional(),
   imatrix: digestedFile
-    .extend({ name: text, entries: count.optional(), chunks: count.optional() })
+    .extend({
+      name: text,
+      entries: count.optional(),
+      chunks: count.optional(),
+      /** Set if it was measured with `.in_sum` and `.stats`. */
+      form: z.literal(2).optional(),
+    })
     .optional(),
   /** The inputs of refining, which the release does not contain. */
   moments: z.array(lockedMoments).optional(),

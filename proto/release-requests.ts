@@ -42,6 +42,8 @@ export const reproduceRequest = z.strictObject({
   release: text,
   /** By default `source` is the repository and commit that the lockfile names. */
   ...source,
+  /** The source of the MTP head; by default the repository and commit that the lockfile names. */
+  mtp: text.optional(),
   /** Absolute paths of the texts, in the order of the lockfile; by default those of the release. */
   calibration: z.array(text).max(TEXTS_MAX).default([]),
   /** Absolute path of the directory for the result; by default one beside the release's folder. */

@@ -9,6 +9,7 @@ import { mergeRequest, retouchRequest, splitRequest } from './gguf-requests.ts';
 import { hubAccess } from './hub-access.ts';
 import { publishRequest } from './publish-request.ts';
 import { reproduceRequest, verifyRequest } from './release-requests.ts';
+import { TOWER_TYPES } from './tower-types.ts';
 
 // Longer than any path or pattern a person types; the request as a whole stays far below 1 MiB.
 const text = z.string().min(1).max(4096);
@@ -104,6 +105,8 @@ export const calibrationRequest = z.strictObject({
   tiedOutput: z.literal(true).optional(),
   /** Whether to measure the moments that refined outputs need; the daemon sets it for those. */
   moments: z.literal(true).optional(),
+  /** Whether the matrix has `.in_sum` and `.stats`; if absent it has, unless it was begun without them. */
+  signed: z.boolean().optional(),
   /** Whether to report the perplexity of the text. */
   ppl: z.boolean().default(false),
   /** Adds groups of chunks until every expert has seen so many tokens; needs `chunks`. */
@@ -167,6 +170,11 @@ export const quantizeRequest = z.strictObject({
   excludeWeights: z.array(text).max(WISHES_MAX).default([]),
   /** `KEY=TYPE:VALUE`, in the order of the command line. */
   overrideKv: z.array(text).max(WISHES_MAX).default([]),
+  /**
+   * An mmproj file of each type, beside the outputs. `auto`, the default of a new release: F16 if the
+   * checkpoint has towers that this version knows.
+   */
+  mmproj: z.union([z.literal('auto'), z.array(z.enum(TOWER_TYPES)).max(TYPES_MAX)]).optional(),
   /** The chunks on which a release scores each output; none if absent. A plan tells how long that takes. */
   scoreChunks: count.optional(),
   /** Whether to plan only, and make nothing. */
@@ -198,6 +206,8 @@ export const releaseRequest = quantizeRequest.omit({ kind: true, dryRun: true })
   kind: z.literal('release'),
   /** Whether to plan only. Absent in what earlier versions have recorded. */
   dryRun: z.boolean().optional(),
+  /** The checkpoint of the model's MTP head, written as `source` is. */
+  mtp: text.optional(),
   /** Markdown with the maker's own words for the model card. */
   card: namedFile.optional(),
   /** Files in which others have signed that they made the release again. */
@@ -207,6 +217,8 @@ export const releaseRequest = quantizeRequest.omit({ kind: true, dryRun: true })
 const convertRequest = z.strictObject({
   ...common,
   kind: z.literal('convert'),
+  /** Whether to convert the towers instead of the model. */
+  mmproj: z.literal(true).optional(),
   type: text,
   /** Absolute path of the file to make. */
   out: text,
@@ -222,6 +234,8 @@ const makeImatrixRequest = z
     /** Absolute path of the file to make; without it, only the statistics of `inFiles` are shown. */
     out: text.optional(),
     format: z.enum(['gguf', 'dat']).default('gguf'),
+    /** Whether to write it without `.in_sum` and `.stats`. */
+    isOld: z.boolean().optional(),
     inFiles: z.array(namedFile).max(FILES_MAX).default([]),
     shareCalibration,
     showStatistics: z.boolean().default(false),

@@ -111,9 +111,9 @@ describe.each(versions)('data of %s', (version) => {
 
   test('a measurement that was killed goes on with the sums it has', async () => {
     const text = ['--calibration', 'text.txt', '--ctx', '64', '--chunks', '20'];
-    const measure = async (machine: string): Promise<string | undefined> => {
+    const measure = async (machine: string, ...more: string[]): Promise<string | undefined> => {
       const out = at('matrices', machine);
-      const words = ['imatrix', SOURCE, ...text, '--out', join(out, 'matrix.gguf')];
+      const words = ['imatrix', SOURCE, ...text, ...more, '--out', join(out, 'matrix.gguf')];
       const events = await run(machine, ...words);
       const { bytesDone, bytesTotal } = events('progress').at(-1) ?? {};
       expect(bytesDone).toBe(bytesTotal);
@@ -126,7 +126,8 @@ describe.each(versions)('data of %s', (version) => {
     cpSync(at(machine), at('altered'), { recursive: true, filter });
     alterSums(at('altered', 'measurements'));
     const matrix = await measure(machine);
-    expect(matrix).toBe(await measure('new'));
+    // Its sums have no signs.
+    expect(matrix).toBe(await measure('new', '--old-imatrix'));
     expect(matrix).not.toBe(await measure('altered'));
   });
 

@@ -175,8 +175,8 @@ function specOf(
     scratchWidth: named.scratchWidth,
     leaves: layer.leaves.map(({ register }) => named.register(register)),
     weights: weights.map(weightSpec),
-    statistics: layer.statistics.map(({ matrices, columns, moments }) => {
-      return { matrices, columns, moments: moments?.matrices };
+    statistics: layer.statistics.map(({ matrices, columns, moments, isSigned }) => {
+      return { matrices, columns, moments: moments?.matrices, signed: isSigned && 1 };
     }),
     ...numberTables(layer.operations, tables, named),
   };

@@ -73,6 +73,8 @@ export interface EstimateRequest {
     readonly files: readonly number[];
   };
   readonly measuring: MeasuringWork | undefined;
+  /** The names of the outputs that are scored; by default all. */
+  readonly scored?: readonly string[];
   /** One pass of a score. */
   readonly scoring?: MeasuringWork;
   /** Bytes of the source that a hub still has to send. */

@@ -56,7 +56,7 @@ export function stageTimes(request: EstimateRequest, placed: PlacedWork): StageT
 
 /** A pass through the source and one through each output, whose weights go to the machines anew. */
 export function scoreSeconds(request: EstimateRequest, pass: MeasuringWork): number | null {
-  const { plan, names, isFetchedApart, downloadBytes } = request;
+  const { plan, names, scored = names, isFetchedApart, downloadBytes } = request;
   const scoring = { ...request, measuring: pass, isFetchedApart: false };
   const placed = placeWork(scoring);
   const computing = measureSeconds(pass, placed);
@@ -69,7 +69,7 @@ export function scoreSeconds(request: EstimateRequest, pass: MeasuringWork): num
   return (
     source +
     (sending * outputBytes(request)) / plan.sourceBytes +
-    computing * (1 + new Set(names).size)
+    computing * (1 + new Set(scored).size)
   );
 }
 

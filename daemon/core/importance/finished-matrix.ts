@@ -22,7 +22,9 @@ export interface FinishedMatrix {
 }
 
 interface Head extends Omit<FinishedMatrix['matrix'], 'entries'> {
-  readonly entries: readonly Omit<MatrixEntry, 'sums'>[];
+  readonly entries: readonly (Omit<MatrixEntry, 'sums' | 'signed'> & {
+    readonly isSigned?: true;
+  })[];
   readonly told: FinishedMatrix['told'];
 }
 
@@ -30,12 +32,15 @@ const LENGTH_BYTES = 4;
 
 export function encodeFinished({ matrix, told }: FinishedMatrix): Uint8Array {
   const { entries, chunkCount, chunkSize } = matrix;
-  const heads = entries.map(({ sums: _, ...head }) => head);
+  const heads = entries.map(
+    ({ sums, signed, ...head }) => ({ ...head, isSigned: signed && true }) as const,
+  );
+  const numbers = entries.flatMap(({ sums, signed }) => (signed ? [sums, signed] : [sums]));
   const head: Head = { chunkCount, chunkSize, told, entries: heads };
   const text = new TextEncoder().encode(JSON.stringify(head));
   const length = new Uint8Array(LENGTH_BYTES);
   new DataView(length.buffer).setUint32(0, text.length, true);
-  return joinBytes([length, text, ...entries.map(({ sums }) => numberBytes(sums))]);
+  return joinBytes([length, text, ...numbers.map(numberBytes)]);
 }
 
 /** @param bytes that were encoded here; the reader has compared their digest */
@@ -44,10 +49,13 @@ export function decodeFinished(bytes: Uint8Array): FinishedMatrix {
   const text = new TextDecoder().decode(bytes.subarray(LENGTH_BYTES, end));
   const { entries: heads, told, ...rest }: Head = JSON.parse(text);
   let at = end;
-  const entries = heads.map((head) => {
-    const start = at;
-    at += Float32Array.BYTES_PER_ELEMENT * head.columns * head.matrices;
-    return { ...head, sums: readNumbers(bytes.subarray(start, at)) };
+  const entries = heads.map(({ isSigned, ...head }) => {
+    const next = (): Float32Array => {
+      const start = at;
+      at += Float32Array.BYTES_PER_ELEMENT * head.columns * head.matrices;
+      return readNumbers(bytes.subarray(start, at));
+    };
+    return { ...head, sums: next(), ...(isSigned && { signed: next() }) };
   });
   return { matrix: { ...rest, entries }, told };
 }

@@ -81,6 +81,23 @@ export function toBinary32(sums: Uint8Array): Float32Array {
   return numbers;
 }
 
+/** The same for sums of either sign. */
+export function signedToBinary32(sums: Uint8Array): Float32Array {
+  const view = viewOf(sums);
+  const size = new DataView(new ArrayBuffer(SUM_BYTES));
+  return Float32Array.from({ length: sums.length / SUM_BYTES }, (_, index) => {
+    const at = SUM_BYTES * index;
+    if (view.getInt32(at + 12, true) >= 0) return sumAt(view, at);
+    for (let word = 0, carry = 1; word < SUM_BYTES; word += 4) {
+      const negated = (~view.getUint32(at + word, true) >>> 0) + carry;
+      size.setUint32(word, negated, true);
+      carry = negated >= 2 ** 32 ? 1 : 0;
+    }
+    // The least number has no opposite; only a hostile machine sends it.
+    return size.getInt32(12, true) < 0 ? -(2 ** 63) : -sumAt(size, 0);
+  });
+}
+
 // The worth of the lowest bit of each 32-bit word, from the lowest word up.
 const WORD_WORTH = [2 ** -64, 2 ** -32, 1, 2 ** 32] as const;
 

@@ -9,7 +9,7 @@
  */
 
 import type { Statistic } from '../models/forward.ts';
-import { toBinary32 } from './fixed-point.ts';
+import { signedToBinary32, toBinary32 } from './fixed-point.ts';
 import type { MatrixEntry } from './importance-matrix.ts';
 import { readCounts, viewStatistics } from './statistics.ts';
 
@@ -22,9 +22,10 @@ export interface MeasuredLayer {
 
 /** One entry for each name of each statistic; names of one statistic share their numbers. */
 export function layerEntries({ statistics, bytes }: MeasuredLayer): MatrixEntry[] {
-  return viewStatistics(statistics, bytes).flatMap(({ statistic, sums, counts }) => {
+  return viewStatistics(statistics, bytes).flatMap(({ statistic, sums, signed, counts }) => {
     const { names, columns, matrices } = statistic;
     const numbers = { columns, matrices, sums: toBinary32(sums), counts: readCounts(counts) };
-    return names.map((name) => ({ name, ...numbers }));
+    const more = statistic.isSigned && { signed: signedToBinary32(signed) };
+    return names.map((name) => ({ name, ...numbers, ...more }));
   });
 }

@@ -4,7 +4,8 @@
  *   Statistic[] (a family's order) + bytes ──▶ viewStatistics ──▶ sums and counts of each statistic
  *
  * The bytes: for every statistic in order its `matrices × columns` sums, matrix after matrix, as
- * signed 128-bit integers of 16 bytes; then for every statistic in the same order its `matrices`
+ * signed 128-bit integers of 16 bytes, those of the squares and, if it is signed, as many of the numbers;
+ * then for every statistic in the same order its `matrices`
  * counts, unsigned 64-bit; then moments, if there are any (moments.ts). All little endian. The same bytes go through memory, disk and network.
  * fixed-point.ts explains the integers; partial-sums.ts merges them.
  */
@@ -32,7 +33,11 @@ export function momentsOffset(statistics: readonly Statistic[]): number {
 
 /** The offset of the counts, which follow the sums. */
 export function countsOffset(statistics: readonly Statistic[]): number {
-  return SUM_BYTES * total(statistics, ({ matrices, columns }) => matrices * columns);
+  return SUM_BYTES * total(statistics, sumsOf);
+}
+
+function sumsOf({ matrices, columns, isSigned }: Statistic): number {
+  return (isSigned ? 2 : 1) * matrices * columns;
 }
 
 function total(statistics: readonly Statistic[], sizeOf: (statistic: Statistic) => number): number {
@@ -44,6 +49,8 @@ interface StatisticView {
   readonly statistic: Statistic;
   /** (matrices, columns) sums of SUM_BYTES. */
   readonly sums: Uint8Array;
+  /** As many of the numbers themselves, or none. */
+  readonly signed: Uint8Array;
   /** (matrices) counts of COUNT_BYTES. */
   readonly counts: Uint8Array;
 }
@@ -57,13 +64,15 @@ export function viewStatistics(
   let sumsAt = 0;
   let countsAt = countsOffset(statistics);
   return statistics.map((statistic) => {
-    const sumsEnd = sumsAt + SUM_BYTES * statistic.matrices * statistic.columns;
+    const squaresEnd = sumsAt + SUM_BYTES * statistic.matrices * statistic.columns;
+    const sumsEnd = sumsAt + SUM_BYTES * sumsOf(statistic);
     const countsEnd = countsAt + COUNT_BYTES * statistic.matrices;
-    const sums = bytes.subarray(sumsAt, sumsEnd);
+    const sums = bytes.subarray(sumsAt, squaresEnd);
+    const signed = bytes.subarray(squaresEnd, sumsEnd);
     const counts = bytes.subarray(countsAt, countsEnd);
     sumsAt = sumsEnd;
     countsAt = countsEnd;
-    return { statistic, sums, counts };
+    return { statistic, sums, signed, counts };
   });
 }
 
@@ -87,19 +96,20 @@ export function placeOfSum(
   index: number,
 ): { readonly tensor: string; readonly why: string } {
   let start = 0;
-  for (const { names, matrices, columns } of statistics) {
-    const at = index - start;
-    if (at < matrices * columns) {
+  for (const statistic of statistics) {
+    const { names, matrices, columns } = statistic;
+    const at = (index - start) % (matrices * columns);
+    if (index < start + sumsOf(statistic)) {
       const why = `in column ${at % columns} of matrix ${Math.floor(at / columns)}`;
       return { tensor: names.join(', '), why };
     }
-    start += matrices * columns;
+    start += sumsOf(statistic);
   }
   assert(false, `no statistic has the sum ${index}`);
 }
 
 /**
- * Checks bytes from another machine: the size, that no sum is negative, that counts are counts.
+ * Checks bytes from another machine: the size, that no sum of squares is negative, that counts are counts.
  * @throws FaultError badSums
  */
 export function checkSums(statistics: readonly Statistic[], bytes: Uint8Array): void {
@@ -110,10 +120,12 @@ export function checkSums(statistics: readonly Statistic[], bytes: Uint8Array): 
   }
   if (statistics.some(({ isList }) => isList)) return;
   const end = countsOffset(statistics);
-  for (let at = SUM_BYTES - 1; at < end; at += SUM_BYTES) {
-    if ((bytes[at] ?? 0) < 0x80) continue;
-    const { tensor, why } = placeOfSum(statistics, (at - SUM_BYTES + 1) / SUM_BYTES);
-    throw new FaultError(importanceFaults.badSums, { tensor, why: `a negative sum ${why}` });
+  for (const { statistic, sums } of viewStatistics(statistics, bytes)) {
+    for (let at = SUM_BYTES - 1; at < sums.length; at += SUM_BYTES) {
+      if ((sums[at] ?? 0) < 0x80) continue;
+      const { tensor, why } = placeOfSum([statistic], (at - SUM_BYTES + 1) / SUM_BYTES);
+      throw new FaultError(importanceFaults.badSums, { tensor, why: `a negative sum ${why}` });
+    }
   }
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   for (let at = end; at < momentsOffset(statistics); at += COUNT_BYTES) {

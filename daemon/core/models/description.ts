@@ -119,7 +119,7 @@ function readHead(value: unknown): HeadWishes {
   const tied = value['tied'] === true || undefined;
   const moments = value['moments'] === true || undefined;
   const [perplexity, output] = [value['perplexity'] === true, value['output'] === true];
-  return { perplexity, output, tied, moments };
+  return { perplexity, output, tied, moments, signed: value['signed'] === true || undefined };
 }
 
 const empty: JsonObject = {};

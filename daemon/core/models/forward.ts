@@ -183,6 +183,8 @@ export interface Statistic {
   /** How many matrices a tensor has, each with sums of its own: the experts, else 1. */
   readonly matrices: number;
   readonly columns: number;
+  /** Set if the numbers themselves are added up too, not only their squares. */
+  readonly isSigned?: true;
   /** Set if the bytes of its sums hold numbers of each chunk instead: then groups are never added. */
   readonly isList?: true;
   /** Set if moments are added too: for these tensors, and for each matrix or one for all. */

@@ -63,6 +63,8 @@ export interface HeadWishes {
   readonly tied?: true;
   /** Moments of the inputs of the head, and of every layer. */
   readonly moments?: true;
+  /** Sums with signs beside those of squares, in every layer. */
+  readonly signed?: true;
 }
 
 export function headWishesOf(
@@ -71,12 +73,13 @@ export function headWishesOf(
     processOutput,
     tiedOutput,
     moments,
-  }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput' | 'moments'>,
+    signed = true,
+  }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'signed'>,
   { head }: Forward,
 ): HeadWishes {
   const isTied = head.statistics.some(({ names }) => names.includes(tokenEmbedding));
   const tied = isTied && !processOutput ? tiedOutput : undefined;
-  return { perplexity: ppl, output: processOutput, tied, moments };
+  return { perplexity: ppl, output: processOutput, tied, moments, signed: signed || undefined };
 }
 
 /** Σ loss and Σ loss² over the tokens that count: no entry of an importance matrix. */
@@ -87,7 +90,11 @@ export function measuredModel(
   positions: number,
   wishes: HeadWishes,
 ): MeasuredModel {
-  const measured = wishes.moments ? withMoments : (layer: Layer): Layer => layer;
+  const measured = (layer: Layer): Layer => {
+    const statistics = layer.statistics.map((each) => ({ ...each, isSigned: true }) as const);
+    const summed = wishes.signed ? { ...layer, statistics } : layer;
+    return wishes.moments ? withMoments(summed) : summed;
+  };
   const head = headOf(measured(forward.head), wishes);
   const layers = [...forward.layers.map(measured), ...(head === undefined ? [] : [head])];
   const own = layers.map(({ statistics }) => statistics);

@@ -244,7 +244,7 @@ function nativeType(tensors: readonly ModelTensor[]): BlockTypeName {
   return dtypes.size === 1 && only !== undefined ? only : 'F32';
 }
 
-const quantizationVersion: KeyValue = {
+export const quantizationVersion: KeyValue = {
   key: 'general.quantization_version',
   value: { type: 'u32', value: QUANTIZATION_VERSION },
 };

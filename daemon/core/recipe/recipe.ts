@@ -31,7 +31,7 @@ export interface RecipeOutput {
  */
 export type RecipeCalibration = Omit<
   CalibrationRequest,
-  'files' | 'recognize' | 'ppl' | 'moments' | 'replicas' | 'waveChunks'
+  'files' | 'recognize' | 'ppl' | 'moments' | 'signed' | 'replicas' | 'waveChunks'
 >;
 
 export interface Recipe {
@@ -64,7 +64,7 @@ export const calibrationFields = Object.keys(
 
 /** The part of a calibration that a recipe contains. */
 export function recipeCalibration(request: CalibrationRequest): RecipeCalibration {
-  const { files, recognize, ppl, moments, replicas, waveChunks, ...calibration } = request;
+  const { files, recognize, ppl, moments, signed, replicas, waveChunks, ...calibration } = request;
   return calibration;
 }
 

@@ -9,6 +9,7 @@ import type { PureLock } from '../../../proto/lockfile.ts';
 import { recipeFile } from '../../../proto/recipe-file.ts';
 import type { QuantizeRequest } from '../../../proto/requests.ts';
 import { canonicalJson } from '../ids/canonical.ts';
+import { towersFile } from '../plan/towers.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 import { refinedName } from '../recipe/refined.ts';
 import { rowsOf } from './card-rows.ts';
@@ -29,9 +30,10 @@ interface Existing {
  * @throws FaultError otherOptions if the request would change them
  */
 export function withKept(
-  asked: QuantizeRequest,
+  given: QuantizeRequest,
   { lock, place, files }: Existing,
 ): { readonly request: QuantizeRequest; readonly kept: readonly string[] } {
+  const asked = { ...given, mmproj: towersOf(given, { lock, place, files }) };
   const plain =
     asked.recipe && 'plain' in asked.recipe ? recipeFile.parse(asked.recipe.plain) : undefined;
   const typeName = (type: string): string => parseFtype(type).name;
@@ -64,6 +66,17 @@ export function withKept(
     why: `${option} is not as it was for ${kept.join(', ')}`,
     hint: `${makeFaults.otherOptions.hint}: ${command}`,
   });
+}
+
+/** Unless told otherwise, a release has the towers that it had, or none as before. */
+function towersOf(
+  { mmproj }: QuantizeRequest,
+  { lock, files }: Existing,
+): QuantizeRequest['mmproj'] {
+  const { mmproj: former, name } = lock.wishes;
+  if (!Array.isArray(former)) return mmproj;
+  if (!Array.isArray(mmproj)) return former;
+  return [...former.filter((type) => files.has(towersFile(name, type))), ...mmproj];
 }
 
 /** Options that decide about blocks or the names of files. */

@@ -6,6 +6,7 @@
 
 import type { PureLock } from '../../../proto/lockfile.ts';
 import type { FileScore } from '../../../proto/score.ts';
+import { isCompanion } from '../plan/towers.ts';
 
 export interface CardRow {
   /** The end of its file's name: the type, or what a recipe calls it. */
@@ -31,9 +32,10 @@ export function rowsOf(lock: Pick<PureLock, 'model' | 'outputs' | 'wishes'>): Ca
       .replace(PART_ENDING, '.gguf')
       .slice(lock.model.name.length + 1, -'.gguf'.length);
   const stated = lock.wishes.recipe?.plain.output ?? [];
-  const rows = lock.outputs.flatMap((first): CardRow[] => {
+  const models = lock.outputs.filter(({ file }) => !isCompanion(file, lock.model.name));
+  const rows = models.flatMap((first): CardRow[] => {
     const name = nameOf(first.file);
-    const parts = lock.outputs.filter(({ file }) => nameOf(file) === name);
+    const parts = models.filter(({ file }) => nameOf(file) === name);
     if (parts[0] !== first) return [];
     const bytes = parts.reduce((sum, part) => sum + part.bytes, 0);
     // The number of elements in a part is not known, but follows nearly from its size.

@@ -16,13 +16,12 @@ export function runSection(rows: readonly CardRow[], use: ModelUse, context: num
   const row = preferred(rows);
   if (row === undefined) return '';
   const [file] = row.files;
-  const remote = isTag(row, rows) ? `:${row.name}` : ` --hf-file ${shellWord(file)}`;
   const split = rows.find(({ files }) => files.length > 1);
   return [
     '## Run',
     `These lines take ${row.name}.${othersText(rows, row)}`,
     '[llama.cpp](https://github.com/ggml-org/llama.cpp) downloads the file and runs it:',
-    codeBlock('sh', [llamaLine(use, `-hf ${REPOSITORY}${remote}`, context)]),
+    codeBlock('sh', [llamaLine(use, remoteWords(row, rows), context)]),
     ...(use === 'chat' || use === 'completion' ? ollamaLines(rows) : []),
     'In [LM Studio](https://lmstudio.ai), search for the name of this repository, or open this address:',
     codeBlock('text', [`lmstudio://open_from_hf?model=${REPOSITORY}&file=${file}`]),
@@ -37,8 +36,14 @@ export function runSection(rows: readonly CardRow[], use: ModelUse, context: num
   ].join('\n\n');
 }
 
+/** The options with which llama.cpp downloads this one. */
+export function remoteWords(row: CardRow, rows: readonly CardRow[]): string {
+  const which = isTag(row, rows) ? `:${row.name}` : ` --hf-file ${shellWord(row.files[0])}`;
+  return `-hf ${REPOSITORY}${which}`;
+}
+
 /** The one that most people want, else the nearest to its five bits. */
-function preferred(rows: readonly CardRow[]): CardRow | undefined {
+export function preferred(rows: readonly CardRow[]): CardRow | undefined {
   const distance = (row: CardRow): number =>
     row.name === 'Q4_K_M' ? -1 : Math.abs(row.bitsPerWeight - 5);
   return rows.toSorted((a, b) => distance(a) - distance(b))[0];

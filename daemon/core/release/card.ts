@@ -14,6 +14,7 @@ import { contextOf, FITS_CONTEXT, type Sized } from '../advice/memory.ts';
 import type { ModelUse } from '../advice/model-use.ts';
 import type { Model } from '../models/family.ts';
 import { choiceSection, qualitySection } from './card-choice.ts';
+import { companionSections } from './card-companions.ts';
 import { rowsOf } from './card-rows.ts';
 import { chatSection, runSection } from './card-run.ts';
 import { wrongValue } from './lint-card.ts';
@@ -46,6 +47,7 @@ export function sectionOf(facts: CardFacts): string {
     `${origin(lock)}${author} as GGUF files that anyone can rebuild to the byte.`,
     choiceSection(rows, model),
     runSection(rows, facts.use, contextOf(model, FITS_CONTEXT)),
+    ...companionSections(lock, rows, contextOf(model, FITS_CONTEXT)),
     chatSection(facts.chatFormat),
     qualitySection(rows),
     madeSection(facts),
@@ -160,9 +162,10 @@ function reproduceSection(lock: CardFacts['lock']): string {
 function limitsSection({ lock, model, coverage }: CardFacts): string {
   const few = coverage?.layers.reduce((sum, { belowFloor }) => sum + belowFloor, 0) ?? 0;
   const hasTowers = model.leftOut.some(({ reason }) => reason.includes('mmproj'));
+  const isTextOnly = hasTowers && !lock.wishes.mmproj?.length;
   const isScored = lock.outputs.some(({ score }) => score !== undefined);
   const lines = [
-    ...(hasTowers ? ['- Text only: towers for images and sound are not in these files.'] : []),
+    ...(isTextOnly ? ['- Text only: towers for images and sound are not in these files.'] : []),
     ...(isScored ? [] : ['- These files were not scored: the verdicts are those of their types.']),
     ...(lock.imatrix === undefined ? ['- Made without an importance matrix.'] : []),
     ...(few > 0

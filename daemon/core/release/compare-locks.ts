@@ -13,6 +13,7 @@ import { CARD_FILE } from './card-text.ts';
 import { releaseFaults } from './faults.ts';
 import { type Finding, faulty, warning } from './findings.ts';
 import { headerRulesOf, otherHeaders } from './header-rules.ts';
+import { OLLAMA_FILES } from './ollama-files.ts';
 import { RECIPE_FILE } from './shell.ts';
 
 // In the order in which one follows from the other.
@@ -31,6 +32,7 @@ const WRITTEN_FILES: ReadonlySet<string> = new Set([
   '.gitattributes',
   'calibration/MANIFEST.json',
   RECIPE_FILE,
+  ...OLLAMA_FILES,
 ]);
 
 // A value longer than this says nothing more to a reader.

@@ -134,7 +134,15 @@ export function wishesOf(
 /** How a calibration was cut, without its texts and without who measured it. */
 export function calibrationOptions(request: CalibrationRequest): LockedCalibration['options'] {
   // The text that comes along is one of the release's own texts like any other.
-  const { files, default: isDefault, recognize, replicas, waveChunks, ...options } = request;
+  const {
+    files,
+    default: isDefault,
+    recognize,
+    signed,
+    replicas,
+    waveChunks,
+    ...options
+  } = request;
   return options;
 }
 

@@ -12,6 +12,8 @@ import { releaseFaults } from './faults.ts';
 export interface RebuildPaths {
   /** With how it is reached, where it is a repository. */
   readonly source: Pick<ReleaseRequest, 'source' | 'hub' | 'keepSource'>;
+  /** The source of the MTP head, if the release has one. */
+  readonly mtp?: string;
   /** Absolute path of the directory that gets the folder of the release. */
   readonly out: string;
   /** Of the calibration's texts, in the order of the lockfile. */
@@ -22,17 +24,18 @@ export interface RebuildPaths {
 
 export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseRequest {
   const { wishes, calibration, imatrix } = lock;
-  const { source, out } = paths;
-  const request = { ...wishes, ...source, kind: 'release', out, overwrite: false } as const;
+  const { source, mtp, out } = paths;
+  const request = { ...wishes, ...source, kind: 'release', mtp, out, overwrite: false } as const;
   if (calibration !== undefined) {
     const texts = textsOf(lock);
     const files = paths.texts.map((path, index) => {
       const { name, tokens, chat } = texts[index] ?? {};
       return { path, given: name ?? path, tokens, chat };
     });
+    const signed = imatrix?.form !== undefined;
     return {
       ...request,
-      calibration: { ...calibration.options, files, default: false, replicas: 1 },
+      calibration: { ...calibration.options, files, default: false, replicas: 1, signed },
     };
   }
   if (imatrix === undefined || paths.imatrix === undefined) return request;

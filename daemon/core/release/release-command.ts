@@ -10,7 +10,7 @@ import { defaultDataset } from '../importance/text-names.ts';
 import { isFlatPart } from './card-rows.ts';
 import { REBUILT_FILE } from './claims.ts';
 import { textsOf } from './rebuild.ts';
-import { RECIPE_FILE, sourceWord } from './shell.ts';
+import { headWords, RECIPE_FILE, sourceWord } from './shell.ts';
 
 export interface Places {
   /** The path of a file of the release. */
@@ -26,7 +26,8 @@ export function releaseCommand(lock: PureLock, places: Places): string {
   const words = [...wishWords(lock, places), ...matrixWords(lock, places), '--out', places.out];
   // A variable of the shell: nobody but its owner has the text.
   const text = lock.calibration?.privateTexts === undefined ? [] : ['--calibration', '"$TEXT"'];
-  return ['quantd', 'release', sourceWord(lock), ...words.map(shellWord), ...text].join(' ');
+  const sources = [sourceWord(lock), ...headWords(lock)];
+  return ['quantd', 'release', ...sources, ...words.map(shellWord), ...text].join(' ');
 }
 
 const one = (option: string, value: string | number | undefined): string[] =>
@@ -59,6 +60,7 @@ function wishWords(
     ...each('--include-weights', wishes.includeWeights),
     ...each('--exclude-weights', wishes.excludeWeights),
     ...each('--override-kv', wishes.overrideKv),
+    ...one('--mmproj', wishes.mmproj && ([wishes.mmproj].flat().join(',') || 'none')),
     ...one('--compat', wishes.compat),
     ...one('--score-chunks', wishes.scoreChunks),
     ...flag('--no-score', wishes.scoreChunks === undefined),
@@ -110,6 +112,7 @@ function matrixWords({ calibration, imatrix }: PureLock, { at, isNamed }: Places
     ...flag('--parse-special', options.parseSpecial),
     ...flag('--process-output', options.processOutput),
     ...flag('--tied-output', options.tiedOutput === true),
+    ...flag('--old-imatrix', imatrix.form === undefined),
     ...flag('--ppl', options.ppl),
   ];
 }

@@ -65,6 +65,9 @@ function inputSection(lock: PureLock): string {
     '| file | bytes | SHA-256 |',
     '|---|---|---|',
     ...rows,
+    ...(lock.mtp?.files ?? []).map(({ file, bytes, sha256 }) =>
+      digestRow(`MTP head: ${file}`, bytes, sha256),
+    ),
     ...[...textsOf(lock), ...given].map(({ name, file = name, bytes, sha256 }) =>
       digestRow(file, bytes, sha256),
     ),

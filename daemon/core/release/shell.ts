@@ -3,27 +3,40 @@
 import type { PureLock } from '../../../proto/lockfile.ts';
 import { shellWord } from '../../../proto/written-text.ts';
 
-type Inputs = Pick<PureLock, 'source' | 'calibration'>;
+type Inputs = Pick<PureLock, 'source' | 'mtp' | 'calibration'>;
 
 /** What nobody but its maker can name is a variable of the shell. */
-export function sourceWord({ source: { repository, commit } }: Inputs): string {
-  return repository === undefined ? '"$SOURCE"' : shellWord(`${repository}@${commit ?? 'main'}`);
+export function sourceWord({ source }: Inputs): string {
+  return placeWord(source, 'SOURCE');
+}
+
+/** The option that names the MTP head, if there is one. */
+export function headWords({ mtp }: Inputs): string[] {
+  return mtp === undefined ? [] : ['--mtp', placeWord(mtp, 'HEAD')];
+}
+
+function placeWord({ repository, commit }: Inputs['source'], variable: string): string {
+  return repository === undefined
+    ? `"$${variable}"`
+    : shellWord(`${repository}@${commit ?? 'main'}`);
 }
 
 /** The variables of `reproduceLine`, and what they stand for. */
-export function variablesOf({ source, calibration }: Inputs): string[] {
+export function variablesOf({ source, mtp, calibration }: Inputs): string[] {
   const hidden = calibration?.privateTexts?.length ?? 0;
   const texts =
     hidden === 1 ? 'the private text' : `the ${hidden} private texts, with commas between them`;
   return [
     ...(source.repository === undefined ? ['SOURCE is where the checkpoint lies'] : []),
+    ...(mtp && mtp.repository === undefined ? ['HEAD is where that of the MTP head lies'] : []),
     ...(hidden === 0 ? [] : [`TEXT is the file of ${texts}`]),
   ];
 }
 
 export function reproduceLine(lock: Inputs): string {
   const texts = lock.calibration?.privateTexts === undefined ? '' : ' --calibration "$TEXT"';
-  return `quantd reproduce quantd.lock.json --source ${sourceWord(lock)}${texts}`;
+  const sources = [sourceWord(lock), ...headWords(lock)].join(' ');
+  return `quantd reproduce quantd.lock.json --source ${sources}${texts}`;
 }
 
 /** Where a release keeps the recipe that it was made by, if there was one. */

@@ -6,6 +6,7 @@
 
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { CalledModel, ModelRequest } from '../../../proto/requests.ts';
+import type { TowerType } from '../../../proto/tower-types.ts';
 import type { Checkpoint, SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { parseTextFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
@@ -34,6 +35,8 @@ export interface DescribedSource {
   readonly model: Model;
   /** The same with the layers that the outputs leave out: measuring needs them. */
   readonly whole: Model;
+  /** Set if mmproj files of these types are made beside the outputs. */
+  readonly towers?: { readonly model: Model; readonly types: readonly TowerType[] };
   /** Undefined if the source is a GGUF. */
   readonly checkpoint?: Checkpoint;
   /**
@@ -51,6 +54,11 @@ export interface DescribedSource {
   readonly files: readonly SourceFile[];
   /** Sentences for the user, who need not act on them. */
   readonly notices: readonly string[];
+}
+
+/** The model with all tensors that its run reads: those of the towers have names of their own. */
+export function modelRead({ model, towers }: Pick<DescribedSource, 'model' | 'towers'>): Model {
+  return { ...model, tensors: [...model.tensors, ...(towers?.model.tensors ?? [])] };
 }
 
 type Found = Omit<DescribedSource, 'whole'> & { readonly stored: readonly StoredTensor[] };

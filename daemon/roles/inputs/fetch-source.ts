@@ -5,7 +5,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { Source } from '../../ports.ts';
 import { runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
-import type { DescribedSource } from './describe-source.ts';
+import { type DescribedSource, modelRead } from './describe-source.ts';
 import { wantedFiles } from './fingerprint.ts';
 
 /**
@@ -14,12 +14,12 @@ import { wantedFiles } from './fingerprint.ts';
  */
 export async function fetchSource(
   { remote }: Source,
-  { model, files }: Pick<DescribedSource, 'model' | 'files'>,
+  described: Pick<DescribedSource, 'model' | 'towers' | 'files'>,
   progress: Progress,
   drain: AbortSignal,
 ): Promise<void> {
   if (remote === undefined) return;
-  const wanted = wantedFiles(model, files).map(({ file }) => file);
+  const wanted = wantedFiles(modelRead(described), described.files).map(({ file }) => file);
   const bytes = await remote.missingBytes(wanted);
   if (bytes > 0) progress.begin('fetch', bytes);
   try {

@@ -29,6 +29,13 @@ export function recordsId(sha256: Sha256, id: string): string {
   return hex(sha256(new TextEncoder().encode(`pieces of ${id}`)));
 }
 
+/** Whether sums are stored with which this version can continue. */
+export async function isBegun(names: MeasurementNames, folders: DurableFolders): Promise<boolean> {
+  const own = [sumsId(names), ...(names.isAsReleased ? [names.inputs] : [])];
+  const found = (await folders.list()).find((id) => own.includes(id));
+  return found !== undefined && (await (await folders.open(found)).list()).length > 0;
+}
+
 export async function settleEarlierSums(
   names: MeasurementNames,
   { measurements, sha256 }: { readonly measurements: DurableFolders; readonly sha256: Sha256 },
@@ -46,10 +53,10 @@ export async function settleEarlierSums(
       continue;
     }
     const sums = await measurements.open(other);
-    const isBegun = (await sums.list()).length > 0;
+    const hasSums = (await sums.list()).length > 0;
     await sums.drop();
     if (all.includes(records)) await (await measurements.open(records)).drop();
-    if (isBegun && !isOurs) report({ type: 'notice', text: OTHERS });
+    if (hasSums && !isOurs) report({ type: 'notice', text: OTHERS });
   }
 }
 

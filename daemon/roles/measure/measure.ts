@@ -303,8 +303,8 @@ function measuringRoom(
   const moments = copies * momentsBytes(statistics.flat());
   // A group on its way to each machine, and the one before it.
   const states = others === 0 ? 0 : Math.min(chunks, GROUP_CHUNKS * (others + 1));
-  const numbers = statistics.flat().reduce((sum, { names, matrices, columns }) => {
-    return sum + names.length * matrices * (columns + 1);
+  const numbers = statistics.flat().reduce((sum, { names, matrices, columns, isSigned }) => {
+    return sum + names.length * matrices * ((isSigned ? 2 : 1) * columns + 1);
   }, 0);
   return {
     sumsBytes: layers * files + moments + states * stateBytes(cuts[0] ?? [], positions),

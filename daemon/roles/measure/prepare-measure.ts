@@ -33,7 +33,7 @@ import type {
   Source,
   WeightPiece,
 } from '../../ports.ts';
-import type { DescribedSource } from '../inputs/describe-source.ts';
+import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import { readHeaders } from '../inputs/read-headers.ts';
@@ -42,7 +42,7 @@ import type { FragmentDigests } from '../proof/fragment-digests.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
-import { settleEarlierSums, sumsId } from './earlier-sums.ts';
+import { isBegun, settleEarlierSums, sumsId } from './earlier-sums.ts';
 import { measureFaults } from './measure-faults.ts';
 import { isRunOn, openMeasuredChains, settleSums } from './measure-origin.ts';
 import { SumsStore } from './sums-store.ts';
@@ -77,7 +77,7 @@ export interface MeasureRequest {
   readonly calibration: CalibrationRequest;
   readonly source: Source;
   readonly checkpoint: Checkpoint;
-  readonly described: Pick<DescribedSource, 'model' | 'files'>;
+  readonly described: Pick<DescribedSource, 'model' | 'towers' | 'files'>;
   readonly fileDigests: ReadonlyMap<string, string>;
   /** Whether downloaded files stay on this machine. */
   readonly keepSource: boolean;
@@ -155,14 +155,37 @@ export async function prepare(
   if (source.path === undefined) throw new FaultError(measureFaults.gguf);
   const { chunkTokens } = calibration;
   const forward = forwardOf(checkpoint);
-  const head = headWishesOf(request.calibration, forward);
-  const model = measuredModel(forward, chunkTokens, head);
-  const description = await describePass(request, { positions: chunkTokens, head });
   // A reranker is measured with its whole head, of which the outputs have two rows.
   const all = [...tensorsOf(checkpoint), ...described.model.tensors];
   const tensors = new Map(all.map((tensor) => [tensor.name, tensor]));
-  const pass = { forward, model, tensors, fileDigests, description, purpose };
-  return await preparePass(pass, calibration, ports, report);
+  const passOf = async (signed: boolean | undefined) => {
+    const head = headWishesOf({ ...request.calibration, signed }, forward);
+    const model = measuredModel(forward, chunkTokens, head);
+    const description = await describePass(request, { positions: chunkTokens, head });
+    return { forward, model, tensors, fileDigests, description, purpose };
+  };
+  const { signed } = request.calibration;
+  const older = signed === undefined ? await passOf(false) : undefined;
+  if (older && (await isBegun(namesOf(older, calibration, ports), ports.measurements))) {
+    const text = 'this measurement was begun without signed sums: its matrix gets the older form';
+    report({ type: 'notice', text });
+    return await preparePass(older, calibration, ports, report);
+  }
+  return await preparePass(await passOf(signed), calibration, ports, report);
+}
+
+function namesOf(
+  { forward, model, description }: Pass & Pick<Prepared, 'description'>,
+  { digest }: Calibration,
+  { sha256, selfTests }: MeasurePorts,
+) {
+  const fields = [CONTRACT, 'measure', sha256(description), digest];
+  return {
+    fields,
+    inputs: runId(sha256, fields),
+    arithmetic: arithmeticOf(sha256, forward, model, selfTests.operations),
+    isAsReleased: isAsReleased(forward, model, selfTests.operations),
+  };
 }
 
 /** What other machines get to know of the model. */
@@ -185,23 +208,18 @@ export async function describePass(
 /** Finds the weights of a pass, names it, and opens the folder of its sums. */
 export async function preparePass(
   pass: Pass & Pick<Prepared, 'description'> & Pick<MeasureRequest, 'purpose'>,
-  { digest }: Calibration,
+  calibration: Calibration,
   ports: MeasurePorts,
   report: MeasureTelling['report'],
 ): Promise<Prepared> {
-  const { forward, model, tensors, fileDigests, description, purpose } = pass;
+  const { forward, model, tensors, fileDigests, purpose } = pass;
   const sources = (weights: Parameters<typeof weightSources>[0]): WeightSource[] =>
     weightSources(weights, tensors, fileDigests);
   const { front } = forward;
   const fronts = sources([...front.lookups.map(({ table }) => table), ...front.layer.weights]);
   const named = new Map(fronts.map((each) => [each.weight.tensor, each]));
-  const { sha256, selfTests, measurements } = ports;
-  const fields = [CONTRACT, 'measure', sha256(description), digest];
-  const names = {
-    inputs: runId(sha256, fields),
-    arithmetic: arithmeticOf(sha256, forward, model, selfTests.operations),
-    isAsReleased: isAsReleased(forward, model, selfTests.operations),
-  };
+  const { sha256, measurements } = ports;
+  const names = namesOf(pass, calibration, ports);
   await settleEarlierSums(names, { measurements, sha256 }, report);
   const id = sumsId(names);
   return {
@@ -214,7 +232,7 @@ export async function preparePass(
     },
     front: fronts,
     id,
-    fields: [...fields, names.arithmetic, purpose],
+    fields: [...names.fields, names.arithmetic, purpose],
     files: await measurements.open(id),
   };
 }
@@ -237,7 +255,7 @@ export async function openFetching(
     files: described.files,
     layers: weights.map((layer) => layer.flatMap(({ pieces }) => pieces)),
     front: front.flatMap(({ pieces }) => pieces),
-    all: goesOn ? tensorPieces(described.model.tensors, fileDigests) : [],
+    all: goesOn ? tensorPieces(modelRead(described).tensors, fileDigests) : [],
     store,
   };
   const chains = await openMeasuredChains(wanted, ports);

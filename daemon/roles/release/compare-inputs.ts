@@ -35,11 +35,17 @@ export async function compareInputs(
   if (lock.imatrix !== undefined && paths.imatrix !== undefined) {
     await compareFile(lock.imatrix, paths.imatrix, ports, drain);
   }
-  const source = await ports.openSource(paths.source.source, paths.source);
-  try {
-    await compareSource(lock, source, { progress, drain });
-  } finally {
-    await source.close();
+  for (const [locked, place] of [
+    [lock.mtp, paths.mtp],
+    [lock.source, paths.source.source],
+  ] as const) {
+    if (locked === undefined || place === undefined) continue;
+    const source = await ports.openSource(place, paths.source);
+    try {
+      await compareSource(locked, source, { progress, drain });
+    } finally {
+      await source.close();
+    }
   }
 }
 
@@ -61,7 +67,7 @@ async function compareFile(
 }
 
 async function compareSource(
-  { source: { files } }: PureLock,
+  { files }: PureLock['source'],
   source: Source,
   { progress, drain }: { readonly progress: Progress; readonly drain: AbortSignal },
 ): Promise<void> {

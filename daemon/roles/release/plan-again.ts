@@ -11,6 +11,7 @@ import type { Importance } from '../../core/importance/importance.ts';
 import { momentsOf } from '../../core/importance/moments.ts';
 import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
 import { type Plan, planRun } from '../../core/plan/plan.ts';
+import { headFile, isCompanion } from '../../core/plan/towers.ts';
 import {
   comparePlan,
   compareSource,
@@ -22,9 +23,10 @@ import type { Finding } from '../../core/release/findings.ts';
 import { RULES } from '../../core/release/lock.ts';
 import type { RebuildPaths } from '../../core/release/rebuild.ts';
 import type { Source } from '../../ports.ts';
-import { type DescribePorts, describeSource } from '../inputs/describe-source.ts';
+import { type DescribePorts, describeSource, modelRead } from '../inputs/describe-source.ts';
 import { type ImportancePorts, openImatrix } from '../inputs/open-imatrix.ts';
 import { openRecipe, type RecipePorts } from '../inputs/open-recipe.ts';
+import { towerOutputs, withTowers } from '../inputs/open-towers.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 
@@ -47,13 +49,18 @@ export async function planAgain(
   signal: AbortSignal,
 ): Promise<PlannedAgain> {
   const { request, recipe } = await openRecipe(wishesOf(lock, folder), ports);
-  const { model, name, files } = await describeSource(source, request, ports, signal);
+  const found = await describeSource(source, request, ports, signal);
+  const described = await withTowers(found, request, source, signal);
+  const { model, name, files } = described;
   const importance = await importanceOf(lock, request, model.tensors, ports);
   const options = { ...optionsOf(request), importance };
-  const outputs = planOutputs(model, name, recipe.outputs, options);
+  const own = planOutputs(model, name, recipe.outputs, options);
+  const outputs = [...own, ...towerOutputs(described)];
+  // The head has a source of its own.
+  const locked = lock.outputs.filter(({ file }) => file !== headFile(name));
   const fileDigests = lockedDigests(lock, files);
   const plan = planRun({
-    tensors: model.tensors,
+    tensors: modelRead(described).tensors,
     outputs,
     fileDigests,
     sha256: ports.sha256,
@@ -62,7 +69,7 @@ export async function planAgain(
   });
   const findings = [
     ...compareSource(lock, await source.list()),
-    ...comparePlan(outputs, lock, ports.sha256),
+    ...comparePlan(outputs, { ...lock, outputs: locked }, ports.sha256),
   ];
   return { plan, outputs, findings };
 }
@@ -88,7 +95,8 @@ export async function checkRules(
   // The types depend on whether there is a matrix, not on its numbers, which may still be unknown.
   const importance = lock.imatrix && noImportance;
   const options = { ...optionsOf(request), importance, dryRun: true };
-  const [first] = compareTypes(planOutputs(model, name, recipe.outputs, options), lock.outputs);
+  const locked = lock.outputs.filter((output) => !isCompanion(output.file, name));
+  const [first] = compareTypes(planOutputs(model, name, recipe.outputs, options), locked);
   if (first === undefined) return;
   const why = `${rules} in the lockfile, ${RULES} here: ${first.detail.why}`;
   throw otherContract(file, { ...first.detail, key: 'rules', why });

@@ -34,7 +34,7 @@ const LICENSE_FILES = ['LICENSE', 'LICENSE.txt', 'LICENSE.md', 'COPYING'];
 const MANIFEST_FILE = 'calibration/MANIFEST.json';
 // Files that determine bytes of an output, or appear in the card.
 const SMALL_FILES =
-  /^((config|generation_config|special_tokens_map|added_tokens|vocab|modules|tokenizer.*|.*\.index)\.json|\d+_\w+\/config\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|tokenizer\.model|README\.md)$/;
+  /^((config|generation_config|(pre)?processor_config|special_tokens_map|added_tokens|vocab|modules|tokenizer.*|.*\.index)\.json|\d+_\w+\/config\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|tokenizer\.model|README\.md)$/;
 
 /**
  * Called before the measurement if each text is in the release under its own name.
@@ -153,8 +153,8 @@ export class ReleaseInputs {
   ): Promise<PureLock['imatrix']> {
     if (made !== undefined) {
       const { file } = this.#ports.splitPath(made.path);
-      const { bytes, sha256, entries, chunks } = made;
-      return { file, name: file, bytes, sha256, entries, chunks };
+      const { bytes, sha256, entries, chunks, form } = made;
+      return { file, name: file, bytes, sha256, entries, chunks, form };
     }
     const { imatrix } = this.#request;
     if (imatrix === undefined) return undefined;

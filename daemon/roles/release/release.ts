@@ -37,7 +37,9 @@ import type { Verify } from '../../core/release/signature.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';
 import type { Clock, FolderFiles, Identity, RunningDigest, Source } from '../../ports.ts';
 import type { ReleaseFolder } from '../../release-ports.ts';
+import type { DescribedSource } from '../inputs/describe-source.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
+import { madeTowers } from '../inputs/open-towers.ts';
 import type { OwnWork } from '../quantize/coordinator.ts';
 import type { OutputPlaces } from '../runs/output-places.ts';
 import { type FinishedRun, run } from '../runs/run.ts';
@@ -46,8 +48,17 @@ import { Progress } from '../shared/progress.ts';
 import { AttestationLog } from './attestation-log.ts';
 import { digestTensors } from './digest-tensors.ts';
 import { DigestedFolder, encoded } from './digested-folder.ts';
+import {
+  keptHead,
+  type LockedHead,
+  makeHead,
+  type PlannedHead,
+  planHead,
+  withHead,
+} from './draft-head.ts';
 import { readLeftOutputs } from './left-outputs.ts';
 import { LeftReader } from './left-reader.ts';
+import { putOllama } from './put-ollama.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
 import { putCard, readOwnWords, readSourceCard } from './release-card.ts';
 import { asFinding, readWhole } from './release-documents.ts';
@@ -75,6 +86,10 @@ type Origin = Pick<PureLock['source'], 'repository' | 'commit'>;
 export interface Former {
   /** The origin of a source whose files all match the old lockfile. */
   readonly origin: Origin;
+  /** That of the MTP head. */
+  readonly head: Origin | undefined;
+  /** Whether it has files for Ollama, which earlier versions did not write. */
+  readonly hasOllama: boolean;
   /** The number of keys that the card mentions. */
   readonly rebuilt: number;
   /** Whether it contains the texts, and the names of texts and matrix. */
@@ -107,7 +122,7 @@ export async function release(
   const openSource: RunPorts['openSource'] = (...asked) => maker.openSource(...asked);
   await run(maker.quantize, { ...ports, openSource }, (event) => maker.note(event), drain, {
     place: (...names) => maker.choosePlace(...names),
-    complete: (place) => maker.complete(place),
+    complete: (...found) => maker.complete(...found),
     onAttested: (attested) => maker.attest(attested),
     finish: (made) => maker.finish(made),
   });
@@ -142,6 +157,9 @@ class ReleaseMaker {
   /** The release that the folder had before. */
   #existing: PureLock | undefined;
   #log: AttestationLog | undefined;
+  #head: PlannedHead | undefined;
+  /** The files that the folder had before. */
+  #found: ReadonlySet<string> = new Set();
 
   constructor(request: ReleaseRequest, ports: ReleasePorts, making: Making) {
     this.#self = peerIdOf(making.key.publicKey);
@@ -151,7 +169,7 @@ class ReleaseMaker {
     this.#inputs = new ReleaseInputs(request, making.isNamed, ports, making);
     this.#startMs = ports.clock.now();
     const { imatrix, keepSplit, splitMaxBytes, splitMaxTensors } = request;
-    const { addRebuilt, card, dryRun = false, ...wanted } = request;
+    const { addRebuilt, card, mtp, dryRun = false, ...wanted } = request;
     const isAsked = keepSplit || splitMaxBytes !== undefined || splitMaxTensors !== undefined;
     this.quantize = {
       ...wanted,
@@ -182,7 +200,8 @@ class ReleaseMaker {
     if (event.type === 'perplexity') this.#perplexity = event;
     if (event.type === 'imatrix') this.#imatrix = event;
     if (event.type === 'output') this.#digests.set(event.file, event.sha256);
-    this.#making.report(event.type === 'estimate' ? withScoring(event) : event);
+    const told = event.type === 'estimate' ? withScoring(event) : event;
+    this.#making.report(withHead(told, this.#head));
   }
 
   choosePlace(name: string, formerNames: readonly string[]): OutputPlaces {
@@ -195,13 +214,15 @@ class ReleaseMaker {
   }
 
   /** A release that is made again has all it needs in its lockfile. */
-  async complete(place: string): Promise<QuantizeRequest> {
-    const { former, report } = this.#making;
+  async complete(place: string, described: DescribedSource): Promise<QuantizeRequest> {
+    const { former, report, drain } = this.#making;
+    this.#head = await planHead(this.#request, { described, place }, this.#ports, drain);
     if (former !== undefined) return this.quantize;
-    const { request, lock } = await joinExisting(this.quantize, place, this.#ports, report);
+    const { request, lock, files } = await joinExisting(this.quantize, place, this.#ports, report);
     this.#existing = lock;
-    this.quantize = request;
-    return request;
+    this.#found = files ?? this.#found;
+    this.quantize = { ...request, mmproj: request.mmproj ?? 'auto' };
+    return this.quantize;
   }
 
   attest(attested: Attestation | OwnWork): void {
@@ -222,11 +243,12 @@ class ReleaseMaker {
     const imatrix = await this.#inputs.putMatrix(this.#imatrix, described.name, folder);
     const former = this.#inputs.former(place, this.#existing);
     const licenseFile = await this.#inputs.putLicense(folder);
-    const outputs = await this.#digestTensors(made);
+    const head = await this.#makeHead();
+    const outputs = [...(await this.#digestTensors(made)), ...(head?.outputs ?? [])];
     const rebuilt = await this.#gatherClaims(outputs, folder.raw);
     // What the user has asked for, which is absent where an earlier version did not ask.
     const { shareCalibration } = this.#request;
-    const wishes = wishesOf({ ...request, shareCalibration }, described);
+    const wishes = wishesOf({ ...request, shareCalibration, mmproj: madeTowers(made) }, described);
     if (wishes.recipe !== undefined)
       await folder.put(RECIPE_FILE, renderRecipe(wishes.recipe.plain));
     const lock = pureLockOf({
@@ -246,6 +268,7 @@ class ReleaseMaker {
         files: await this.#inputs.sourceFiles(made, licenseFile),
       },
     });
+    if (head !== undefined) lock.mtp = head.source;
     const scored = {
       ...made,
       existing: this.#existing,
@@ -253,6 +276,10 @@ class ReleaseMaker {
     };
     lock.outputs = await scoreOutputs(lock, scored, this.#ports, this.#making);
     const card = await this.#putCard(lock, licenseFile, made, folder);
+    if (this.#making.former?.hasOllama !== false) {
+      const where = { folder, place, existing: this.#existing, report: this.#making.report };
+      await putOllama(described.model, where, this.#ports);
+    }
     await folder.put('.gitattributes', GIT_ATTRIBUTES);
     const whole = { ...lock, card, files: folder.files };
     await this.#writeLeft(made, folder.raw);
@@ -263,6 +290,16 @@ class ReleaseMaker {
     this.#making.report({ type: 'release', path: place, files: count, peer: this.#self });
     // The release is complete, without that line.
     if (rebuilt.refused !== undefined) throw rebuilt.refused;
+  }
+
+  /** The head that was asked for, else the one that the folder has already. */
+  async #makeHead(): Promise<LockedHead | undefined> {
+    if (this.#head === undefined) return keptHead(this.#existing, this.#found);
+    const telling = { ...this.#making, report: (event: RunEvent) => this.note(event) };
+    return await makeHead(this.#head, this.#ports, telling, async (made, files) => {
+      const { repository, commit } = this.#making.former?.head ?? repositoryOf(made.source);
+      return { source: { repository, commit, files }, outputs: await this.#digestTensors(made) };
+    });
   }
 
   async #putCard(
@@ -422,7 +459,11 @@ async function joinExisting(
   place: string,
   { openRelease, clock }: ExistingPorts,
   report: Report,
-): Promise<{ readonly request: QuantizeRequest; readonly lock?: PureLock }> {
+): Promise<{
+  readonly request: QuantizeRequest;
+  readonly lock?: PureLock;
+  readonly files?: ReadonlySet<string>;
+}> {
   const folder = await asFinding([], () => openRelease(place));
   if (folder === undefined) return { request: withLayout(asked, []) };
   const here = await folder.list();
@@ -440,7 +481,7 @@ async function joinExisting(
     const text = `the release keeps ${kept.join(', ')}; to take a type out of it, delete its file first`;
     report({ type: 'notice', text });
   }
-  return { request, lock };
+  return { request, lock, files };
 }
 
 /** Parts that lie flat stay so, or they would be made and published twice. */

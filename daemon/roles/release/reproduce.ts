@@ -24,6 +24,7 @@ import { compareLocks } from '../../core/release/compare-locks.ts';
 import { checkContracts } from '../../core/release/contracts.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, messageOf } from '../../core/release/findings.ts';
+import { OLLAMA_FILES } from '../../core/release/ollama-files.ts';
 import { pureFiles, readLock } from '../../core/release/read-lock.ts';
 import {
   folderName,
@@ -165,11 +166,16 @@ async function readSigned(
 
 function pathsOf(
   lock: PureLock,
-  { source: given, hub, keepSource, calibration }: ReproduceRequest,
+  { source: given, mtp: givenHead, hub, keepSource, calibration }: ReproduceRequest,
   folder: ReleaseFolder,
 ): RebuildPaths {
-  const source = given ?? hubSource(lock);
+  const source = given ?? hubSource(lock.source);
   if (source === undefined) throw new FaultError(releaseFaults.noSource);
+  const mtp = lock.mtp && (givenHead ?? hubSource(lock.mtp));
+  if (lock.mtp !== undefined && mtp === undefined) {
+    const hint = 'name the checkpoint of its MTP head: --mtp HEAD';
+    throw new FaultError(releaseFaults.noSource, { why: 'of the MTP head', hint });
+  }
   const texts = textsOf(lock);
   if (calibration.length === 0 && texts.some(({ file }) => file === undefined)) {
     const why = texts
@@ -184,13 +190,14 @@ function pathsOf(
   const isGiven = lock.calibration === undefined && lock.imatrix !== undefined;
   return {
     source: { source, hub, keepSource },
+    mtp,
     out: '',
     texts: texts.map(({ file }, index) => calibration[index] ?? `${folder.path}/${file}`),
     imatrix: isGiven ? `${folder.path}/${lock.imatrix?.file}` : undefined,
   };
 }
 
-function hubSource({ source: { repository, commit } }: PureLock): string | undefined {
+function hubSource({ repository, commit }: PureLock['source']): string | undefined {
   if (repository === undefined) return undefined;
   return `${HUB_PREFIX}${repository}${commit === undefined ? '' : `@${commit}`}`;
 }
@@ -245,7 +252,8 @@ async function make(
   const { files, ...origin } = lock.source;
   const own = { ...ports, splitPath, placements: noPlacements, finished: nothingFinished };
   const isNamed = lock.calibration?.privateTexts === undefined;
-  const former = { origin, rebuilt: lock.rebuilt ?? 0, isNamed };
+  const hasOllama = lock.files.some(({ file }) => file === OLLAMA_FILES[0]);
+  const former = { origin, head: lock.mtp, rebuilt: lock.rebuilt ?? 0, isNamed, hasOllama };
   await release(requestFromLock(lock, paths), own, note, drain, former);
   if (done === undefined) throw new Error('a release that is made tells that it is done');
   return done;

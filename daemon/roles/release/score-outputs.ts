@@ -4,7 +4,7 @@ import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { LockedOutput, PureLock } from '../../../proto/lockfile.ts';
 import { Mutex } from '../../../proto/mutex.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
-
+import { isCompanion } from '../../core/plan/towers.ts';
 import type { Source } from '../../ports.ts';
 import type { FinishedRun } from '../runs/run.ts';
 import type { RunPorts, Telling } from '../runs/run-ports.ts';
@@ -35,7 +35,8 @@ export async function scoreOutputs(
   const scored = (): LockedOutput[] =>
     outputs.map((output) => ({ ...output, score: byFile.get(output.file) }));
   const files: Scored[] = [];
-  for (const type of new Set(made.outputs.map(({ name }) => name))) {
+  const models = made.outputs.filter(({ file }) => !isCompanion(file, lock.model.name));
+  for (const type of new Set(models.map(({ name }) => name))) {
     const own = made.outputs.filter(({ name }) => name === type).map(({ file }) => file);
     const [name = ''] = own;
     const parts = outputs.filter(({ file }) => own.includes(file));

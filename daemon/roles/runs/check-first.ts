@@ -20,6 +20,7 @@ import { bytesOf, type Mixing, type Target, targetsOf } from '../../core/mix/tar
 import { forwardOf } from '../../core/models/families.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
+import { modelRead } from '../inputs/describe-source.ts';
 import { wantedFiles } from '../inputs/fingerprint.ts';
 import { measuredOf } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
@@ -119,7 +120,7 @@ export async function sourceParts(
     !isSearched(request) &&
     (ports.network()?.peers().length ?? 0) > 0;
   if (source.remote === undefined || isApart) return [];
-  const files = wantedFiles(described.model, described.files).map(({ file }) => file);
+  const files = wantedFiles(modelRead(described), described.files).map(({ file }) => file);
   const bytes = await source.remote.missingBytes(files);
   return [{ name: 'SOURCE', bytes, disk: await diskOf(ports.dataDirectory, ports) }];
 }

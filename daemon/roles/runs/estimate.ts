@@ -30,6 +30,7 @@ import {
 } from '../../core/models/measured-model.ts';
 import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
 import type { Plan } from '../../core/plan/plan.ts';
+import { isCompanion } from '../../core/plan/towers.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
 import { POOL_WAVE_CHUNKS, unrounded } from '../../core/score/passes.ts';
 import type { PlacedWeight } from '../../ports.ts';
@@ -67,6 +68,9 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
   return {
     plan,
     names: outputs.map(({ name }) => name),
+    scored: outputs
+      .filter(({ file }) => !isCompanion(file, described.name))
+      .map(({ name }) => name),
     peers,
     costs,
     hashing: {

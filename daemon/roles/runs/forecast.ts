@@ -6,6 +6,7 @@ import type { Importance } from '../../core/importance/importance.ts';
 import { unmeasuredMix } from '../../core/mix/finalists.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { planRun } from '../../core/plan/plan.ts';
+import { modelRead } from '../inputs/describe-source.ts';
 import { isSearched, mixingOf } from './check-first.ts';
 import { type EstimatedRun, estimateRequest } from './estimate.ts';
 import type { Run } from './run-ports.ts';
@@ -25,7 +26,11 @@ export async function forecast(
   if (watch === undefined || watch.forecast !== undefined || sourceBytes < SOURCE_BYTES_MIN) return;
   const outputs = [...run.outputsWith(importance), ...mixesOf(run, importance)];
   const fileDigests = new Map(described.files.map(({ file }) => [file, 'not read']));
-  const wanted = { tensors: described.model.tensors, outputs, importance: importance?.tensors };
+  const wanted = {
+    tensors: modelRead(described).tensors,
+    outputs,
+    importance: importance?.tensors,
+  };
   const plan = planRun({ ...wanted, sha256, selfTests, order: 'source', fileDigests });
   // Timing needs a file. A full disk costs the time left, not the run.
   const request = await estimateRequest({ ...run, outputs, plan, calibration }).catch(

@@ -7,6 +7,7 @@
 import type { Report } from '../../../proto/api.ts';
 import { assert } from '../../../proto/assert.ts';
 import type { CalibrationRequest, MakeImatrixRequest } from '../../../proto/requests.ts';
+import { withoutSigned } from '../../core/importance/importance-matrix.ts';
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { statisticsOf } from '../../core/importance/show-statistics.ts';
 import { hideNames } from '../../core/importance/text-names.ts';
@@ -53,7 +54,7 @@ export async function makeImatrix(
     const into = { directory, file, format: request.format, overwrite: request.overwrite };
     const datasets =
       request.shareCalibration === true ? matrix.datasets : hideNames(matrix.datasets);
-    const written = { ...matrix, datasets };
+    const written = { ...(request.isOld ? withoutSigned(matrix) : matrix), datasets };
     if (out !== undefined) report(await writeImatrix(written, into, ports, measured?.measuredAt));
     if (showStatistics) report({ type: 'statistics', ...statisticsOf(file, matrix) });
     if (measured?.measuredAt === undefined) await measured?.forget();

@@ -6,7 +6,7 @@
 
 import type { Report } from '../../../proto/api.ts';
 import { assert } from '../../../proto/assert.ts';
-import type { ModelRequest } from '../../../proto/requests.ts';
+import type { ModelRequest, QuantizeRequest } from '../../../proto/requests.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { coverageNotices } from '../../core/importance/importance.ts';
 import { momentsOf } from '../../core/importance/moments.ts';
@@ -18,14 +18,16 @@ import {
   planOutputs,
 } from '../../core/plan/outputs.ts';
 import { planRun, type TaskOrder } from '../../core/plan/plan.ts';
+import { planTowers } from '../../core/plan/towers.ts';
 import { type CompleteRequest, withMixes } from '../../core/recipe/complete-request.ts';
 import { parseFtype } from '../../core/recipe/ftypes.ts';
 import type { RecipeOutput } from '../../core/recipe/recipe.ts';
 import { checkRefined } from '../../core/recipe/refined.ts';
-import { describeSource } from '../inputs/describe-source.ts';
+import { type DescribedSource, describeSource, modelRead } from '../inputs/describe-source.ts';
 import { tellRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
+import { towerOutputs, withTowers } from '../inputs/open-towers.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import type { CoordinatorParts } from '../quantize/coordinator.ts';
@@ -48,7 +50,7 @@ interface RunHooks {
   /** Chooses the directory of the outputs, in place of the request. */
   readonly place?: ChoosePlaces;
   /** Gives the request again once that directory is known, with what follows from its content. */
-  readonly complete?: (place: string) => Promise<ModelRequest>;
+  readonly complete?: (place: string, described: DescribedSource) => Promise<QuantizeRequest>;
   /** Called for each extent that was made and written; with the signature of other machines. */
   readonly onAttested?: CoordinatorParts['onAttested'];
   /** Called when every output is sealed, before the source is closed and `done` is reported. */
@@ -141,18 +143,22 @@ async function open(
 ): Promise<{ readonly opened: Run; readonly withFound: (mixes: readonly RecipeOutput[]) => Run }> {
   const { request, source, ports, report, drain } = begun;
   const progress = new Progress(ports.clock, report);
-  const described = await describeSource(source, request, { ...ports, progress }, drain);
-  const { model, whole, name, files } = described;
+  const found = await describeSource(source, request, { ...ports, progress }, drain);
   tellRepository(source, report);
+  const { place, former, formerNames } = placesOf(request, found, source, ports, hooks.place);
+  const completed = await hooks.complete?.(place, found);
+  const wishes = completed ? (await check(completed, ports)).wishes : asked;
+  const described = await withTowers(found, completed ?? request, source, drain);
+  const { model, whole, name, files } = described;
   const notices = [...described.notices, ...idleOptions(model, request, asked?.recipe)];
   for (const text of notices) report({ type: 'notice', text });
-  const { place, former, formerNames } = placesOf(request, described, source, ports, hooks.place);
-  const wishes = hooks.complete ? (await check(await hooks.complete(place), ports)).wishes : asked;
   const outputsOf =
     (wanted: Wishes | undefined): Run['outputsWith'] =>
     (importance, trial) => {
       if (request.kind === 'convert') {
-        return [planConversion(model, ports.splitPath(request.out).file, parseFtype(request.type))];
+        const { file } = ports.splitPath(request.out);
+        if (request.mmproj) return [planTowers(model, file, request.type)];
+        return [planConversion(model, file, parseFtype(request.type))];
       }
       assert(wanted !== undefined, 'a quantization has its wishes');
       const options = { ...wanted.options, formerNames, importance };
@@ -160,10 +166,11 @@ async function open(
       const { refine } = wanted.request;
       if (trial)
         return planOutputs(model, name, [{ ...trial, refine }], { ...options, dryRun: true });
-      return planOutputs(model, name, wanted.recipe.outputs, options);
+      const own = planOutputs(model, name, wanted.recipe.outputs, options);
+      return [...own, ...towerOutputs(described)];
     };
   // A measurement includes the layers that the outputs leave out.
-  const read = isCalibrated(request) ? whole : model;
+  const read = modelRead({ ...described, model: isCalibrated(request) ? whole : model });
   const digests = once(() => fingerprint(source, read, files, progress, drain));
   const runOf = (wanted: Wishes | undefined): Run => {
     const own = { request: wanted?.request ?? request, outputsWith: outputsOf(wanted) };
@@ -182,7 +189,7 @@ async function plan(
 ): Promise<PlannedRun> {
   const { request, source, described, ports, report } = opened;
   const { sha256, selfTests } = ports;
-  const { tensors } = described.model;
+  const { tensors } = modelRead(described);
   const outputs = opened.outputsWith(importance);
   const notices = new Set([
     ...(importance?.notices ?? []),

@@ -10,7 +10,12 @@ import type { Calibration } from '../../core/calibration/chunks.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { encodeDat, encodeGguf } from '../../core/importance/encode-imatrix.ts';
 import type { ImportanceIndex } from '../../core/importance/entries.ts';
-import type { ImportanceMatrix, MatrixEntry } from '../../core/importance/importance-matrix.ts';
+import {
+  hasSigned,
+  type ImportanceMatrix,
+  type MatrixEntry,
+  withoutSigned,
+} from '../../core/importance/importance-matrix.ts';
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { isHidden } from '../../core/importance/text-names.ts';
 import { outputTensor } from '../../core/models/categories.ts';
@@ -33,7 +38,7 @@ interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
 
 /**
  * Leaves the file as it is if it has the same matrix already, and replaces one that only names the texts
- * otherwise, or differs in having an entry for the output matrix.
+ * otherwise, differs in having an entry for the output matrix, or has the older form.
  * @param measuredAt when an earlier run has measured it
  * @throws FaultError if another file has this name
  */
@@ -77,6 +82,7 @@ export async function writeImatrix(
     entries: entries.length,
     chunks,
     bytes,
+    form: format === 'gguf' && hasSigned(matrix) ? 2 : undefined,
     measuredAt: measuredAt?.toISOString(),
   };
 }
@@ -85,7 +91,7 @@ function encoded(matrix: ImportanceMatrix, format: ImatrixPlace['format']): Uint
   return format === 'dat' ? encodeDat(matrix) : encodeGguf(matrix);
 }
 
-/** The matrix with the file's texts and entry for the output matrix; undefined if the file is no matrix. */
+/** The matrix with the file's form, texts and entry for the output matrix; undefined if the file is no matrix. */
 async function asThere(
   matrix: ImportanceMatrix,
   at: { readonly path: string; readonly file: string },
@@ -97,7 +103,8 @@ async function asThere(
     const others = matrix.entries.filter((entry) => !isOutput(entry));
     const isInBoth = all.some(isOutput) && others.length < matrix.entries.length;
     const entries = isInBoth ? matrix.entries : [...others, ...all.filter(isOutput)];
-    return { ...matrix, datasets, entries };
+    const there = { ...matrix, datasets, entries };
+    return hasSigned({ entries: all }) ? there : withoutSigned(there);
   } catch (error) {
     if (error instanceof FaultError) return undefined;
     throw error;

@@ -1,0 +1,49 @@
+/** Put Ollama: writes the files that Ollama takes from a repository (core/release/ollama-files.ts). */
+
+import type { Report } from '../../../proto/api.ts';
+import type { PureLock } from '../../../proto/lockfile.ts';
+import { useOf } from '../../core/advice/model-use.ts';
+import { templateOf } from '../../core/calibration/vocabulary.ts';
+import { hex } from '../../core/ids/unit-id.ts';
+import type { Model } from '../../core/models/family.ts';
+import { ollamaFiles, PROBE } from '../../core/release/ollama-files.ts';
+import type { RunPorts } from '../runs/run-ports.ts';
+import { type DigestedFolder, encoded } from './digested-folder.ts';
+import { asFinding } from './release-documents.ts';
+import type { InputPorts } from './release-inputs.ts';
+
+interface OllamaPlace {
+  readonly folder: DigestedFolder;
+  readonly place: string;
+  /** The release that was there before. */
+  readonly existing: PureLock | undefined;
+  readonly report: Report;
+}
+
+/** A file of the same name that quantd has not written goes beside the folder. */
+export async function putOllama(
+  model: Model,
+  { folder, place, existing, report }: OllamaPlace,
+  { openTemplate, openFolder, sha256 }: Pick<RunPorts, 'openTemplate' | 'sha256'> & InputPorts,
+): Promise<void> {
+  if (model.shape.architecture !== 'gemma4' || useOf(model) !== 'chat') return;
+  const prompt = await asFinding([], () => {
+    const { chatTemplate = '', namedTexts } = templateOf(model);
+    const opening = `{% set add_generation_prompt = true %}${chatTemplate}`;
+    return openTemplate(opening, { namedTexts }).render(PROBE);
+  });
+  const files = ollamaFiles(prompt ?? '', model.general);
+  if (files === undefined) {
+    const text = "the release has no template for Ollama: the model's own is not that of Gemma 4";
+    report({ type: 'notice', text });
+  }
+  for (const [file, text] of Object.entries(files ?? {})) {
+    const there = await folder.raw.read(file);
+    const ours = [hex(sha256(encoded(text))), ...(existing?.files ?? []).map((old) => old.sha256)];
+    if (there !== undefined && !ours.includes(hex(sha256(there)))) {
+      await openFolder(`${place}.private`).write(file, there);
+      report({ type: 'notice', text: `${file} is replaced: yours is in ${place}.private now` });
+    }
+    await folder.put(file, text);
+  }
+}
