@@ -7,8 +7,8 @@
 import * as z from 'zod';
 import { calibrationRequest, PATTERNS_MAX } from './requests.ts';
 
-/** Raise it when a field changes its meaning, or the rules behind the ftypes do. */
-export const RECIPE_SCHEMA = 1;
+/** The numbers that are read. Add one with a new field, or when a field or the rules behind the ftypes change. */
+export const RECIPE_SCHEMAS = [1, 2] as const;
 /** Enough for a line for each tensor of the largest models. */
 export const RECIPE_BYTES_MAX: number = 256 * 1024;
 
@@ -85,7 +85,7 @@ export const recipeFileCalibration = z.strictObject({
 });
 
 export const recipeFile = z.strictObject({
-  recipe: z.literal(RECIPE_SCHEMA),
+  recipe: z.literal(RECIPE_SCHEMAS),
   name: line.max(NAME_CHARACTERS_MAX).optional(),
   mix: z.record(mixName, recipeMix).optional(),
   calibration: recipeFileCalibration.optional(),

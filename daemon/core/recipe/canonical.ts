@@ -9,11 +9,10 @@
  * version adds changes the digest of no recipe that does not use it.
  */
 
-import {
-  RECIPE_SCHEMA,
-  type RecipeFile,
-  type RecipeFileCalibration,
-  type RecipeFileOutput,
+import type {
+  RecipeFile,
+  RecipeFileCalibration,
+  RecipeFileOutput,
 } from '../../../proto/recipe-file.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { hex, type Sha256 } from '../ids/unit-id.ts';
@@ -31,8 +30,15 @@ const encoder = new TextEncoder();
 
 /** The recipe as the plain values of its file; `readRecipe` makes the same recipe of them. */
 export function plainRecipe({ name, outputs, calibration }: Recipe): RecipeFile {
+  // A recipe without the keys of number 2 keeps its digest, and quantd 0.2.0 reads it.
+  const isNewer =
+    (calibration?.mixed ?? calibration?.tiedOutput) ||
+    outputs.some(
+      ({ refine, weighsEmbeddings, options }) =>
+        refine || weighsEmbeddings || options.tensorTypes.some(({ why }) => why),
+    );
   return {
-    recipe: RECIPE_SCHEMA,
+    recipe: isNewer ? 2 : 1,
     ...(name === undefined ? {} : { name }),
     ...(calibration === undefined ? {} : { calibration: plainCalibration(calibration) }),
     output: outputs.map(plainOutput),

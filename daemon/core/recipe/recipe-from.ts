@@ -5,7 +5,6 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { RECIPE_SCHEMA } from '../../../proto/recipe-file.ts';
 import type { ShippedRecipe } from '../../../proto/recipe-report.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import { quantizedOrder } from '../gguf/layout.ts';
@@ -48,7 +47,7 @@ export function recipeFrom(model: Model): ShippedRecipe {
     ...(fixed.length === 0
       ? []
       : [`# ${fixed.length} tensors are quantized in the file that no recipe quantizes.`]),
-    renderRecipe({ recipe: RECIPE_SCHEMA, output: [output] }),
+    renderRecipe({ recipe: 1, output: [output] }),
   ].join('\n');
   return { ftype: ftype.name, text };
 }

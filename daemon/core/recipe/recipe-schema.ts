@@ -6,7 +6,7 @@
 
 import { type FaultDetail, FaultError } from '../../../proto/fault.ts';
 import {
-  RECIPE_SCHEMA,
+  RECIPE_SCHEMAS,
   type RecipeFile,
   type RecipeIssue,
   recipeFile,
@@ -58,8 +58,8 @@ export function checkSchema(
 ): { readonly file: RecipeFile } | { readonly faults: readonly FaultError[] } {
   const stated = valueAt(document, ['recipe']);
   // In a recipe of another version, other faults would mean nothing.
-  if (stated !== undefined && stated !== RECIPE_SCHEMA) {
-    const why = `it says ${shown(stated)}, known is ${RECIPE_SCHEMA}`;
+  if (stated !== undefined && !RECIPE_SCHEMAS.some((known) => known === stated)) {
+    const why = `it says ${shown(stated)}, known are ${RECIPE_SCHEMAS.join(' and ')}`;
     return { faults: [new FaultError(faults.otherSchema, { ...place.of(['recipe']), why })] };
   }
   const result = recipeFile.safeParse(document);

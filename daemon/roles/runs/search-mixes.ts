@@ -193,8 +193,8 @@ class Search {
       const more = Math.floor(steps * Math.min(1, event.bytesDone / event.bytesTotal)) - done;
       if (more <= 0) return;
       done += more;
-      // Without a speed it is what an earlier run has done.
-      if (event.bytesPerSecond > 0) progress.add(more);
+      // Without a time left it is what an earlier run has done.
+      if (event.secondsLeft !== undefined) progress.add(more);
       else progress.addEarlier(more);
     });
     progress.addEarlier(steps - done);
