@@ -64,6 +64,7 @@ const stageNames = {
   measure: 'measuring',
   quantize: 'quantizing',
   verify: 'reading back',
+  search: 'searching',
   score: 'scoring',
 } as const;
 

@@ -70,6 +70,7 @@ export interface RunEstimate {
       | 'fingerprint'
       | 'fetch'
       | 'measure'
+      | 'search'
       | 'quantize'
       | 'verify'
       | 'score';

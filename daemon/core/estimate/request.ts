@@ -77,6 +77,12 @@ export interface EstimateRequest {
   readonly scored?: readonly string[];
   /** One pass of a score. */
   readonly scoring?: MeasuringWork;
+  /** A search for mixes: one pass of a finalist, how many such passes it is worth, and for how many sizes. */
+  readonly searching?: {
+    readonly pass: MeasuringWork;
+    readonly passes: number;
+    readonly sizes: number;
+  };
   /** Bytes of the source that a hub still has to send. */
   readonly downloadBytes: number;
   /** Whether each machine downloads its own part, so that nothing is sent on. */

@@ -49,20 +49,39 @@ export function stageTimes(request: EstimateRequest, placed: PlacedWork): StageT
     ...(downloadBytes === 0 ? [] : [download]),
     { stage: 'fingerprint', seconds: hashSeconds(hashing, hashing.files, reading) },
     ...(measuring === undefined ? [] : measureTimes(request, measuring, placed)),
+    ...searchTimes(request, placed),
     { stage: 'quantize', seconds: quantizeSeconds(request, placed.peers) },
     { stage: 'verify', seconds: hashSeconds(hashing, outputs, verifying) },
   ];
 }
 
-/** A pass through the source and one through each output, whose weights go to the machines anew. */
-export function scoreSeconds(request: EstimateRequest, pass: MeasuringWork): number | null {
-  const { plan, names, scored = names, isFetchedApart, downloadBytes } = request;
+/** The seconds in which one pass is computed, and in which its weights go to the machines anew. */
+function passTimes(request: EstimateRequest, pass: MeasuringWork) {
   const scoring = { ...request, measuring: pass, isFetchedApart: false };
   const placed = placeWork(scoring);
-  const computing = measureSeconds(pass, placed);
-  if (computing === null) return null;
   const sending =
     measureTimes(scoring, pass, placed).find(({ stage }) => stage === 'fetch')?.seconds ?? 0;
+  return { placed, computing: measureSeconds(pass, placed), sending };
+}
+
+function searchTimes(request: EstimateRequest, { peers }: PlacedWork): StageTimes {
+  if (request.searching === undefined) return [];
+  const { pass, passes, sizes } = request.searching;
+  const { computing, sending } = passTimes(request, pass);
+  const quantizing = quantizeSeconds(request, peers);
+  if (computing === null || quantizing === null) return [{ stage: 'search', seconds: null }];
+  // Finalists differ in some tensors, so together they are about two files.
+  const building = (2 * quantizing) / new Set(request.names).size;
+  return [
+    { stage: 'search', seconds: passes * computing + sizes * building + (2 + 3 * sizes) * sending },
+  ];
+}
+
+/** A pass through the source and one through each output. */
+export function scoreSeconds(request: EstimateRequest, pass: MeasuringWork): number | null {
+  const { plan, names, scored = names, isFetchedApart, downloadBytes } = request;
+  const { placed, computing, sending } = passTimes(request, pass);
+  if (computing === null) return null;
   const source = isFetchedApart
     ? (downloadBytes * downloadShare(request, placed)) / HUB_BYTES_PER_SECOND
     : sending;

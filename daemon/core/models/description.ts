@@ -31,7 +31,7 @@ export interface PassWishes {
   readonly head: HeadWishes | 'score';
   /** Of a file that is scored: the description of its source. */
   readonly against?: Uint8Array;
-  /** Of a source that is compared with itself: as those of a MeasuredModel. */
+  /** Set in the passes of a search. With any, a source is compared with itself: see MeasuredModel. */
   readonly probes?: readonly (readonly string[])[];
 }
 

@@ -9,17 +9,8 @@
 
 import { assert } from '../../../proto/assert.ts';
 import type { CalibrationRequest } from '../../../proto/requests.ts';
-import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { outputTensor, tokenEmbedding } from './categories.ts';
-import type {
-  Forward,
-  Layer,
-  Register,
-  StateRegister,
-  Statistic,
-  TensorName,
-  Weight,
-} from './forward.ts';
+import type { Forward, Layer, Register, StateRegister, Statistic, TensorName } from './forward.ts';
 import { withMoments } from './with-moments.ts';
 
 export interface MeasuredModel {
@@ -37,16 +28,6 @@ export interface MeasuredModel {
   readonly listed?: StateRegister;
   /** Set in a pass of probes: the tensors that are rounded for the chunks of each group. */
   readonly probes?: readonly (readonly TensorName[])[];
-}
-
-/** The names of those weights that are rounded for a chunk. */
-export function roundedOf(
-  { probes }: MeasuredModel,
-  chunk: number,
-  weights: readonly Weight[],
-): TensorName[] {
-  const probe = probes?.[Math.floor(chunk / GROUP_CHUNKS)] ?? [];
-  return weights.map(({ tensor }) => tensor).filter((tensor) => probe.includes(tensor));
 }
 
 /** A token counts if half a chunk stands before it and one token behind it, as in llama-perplexity. */

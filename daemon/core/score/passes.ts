@@ -11,7 +11,14 @@ import { SUM_BYTES } from '../importance/statistics.ts';
 import { decodeDescription } from '../models/description.ts';
 import { forwardOf, tensorsOf } from '../models/families.ts';
 import type { ModelTensor } from '../models/family.ts';
-import type { Forward, Layer, Operation, Statistic, Weight } from '../models/forward.ts';
+import type {
+  Forward,
+  Layer,
+  Operation,
+  Statistic,
+  TensorName,
+  Weight,
+} from '../models/forward.ts';
 import { countedOf, type MeasuredModel, measuredModel } from '../models/measured-model.ts';
 import { COMPARE_NUMBERS } from './figures.ts';
 
@@ -74,6 +81,17 @@ function probingPass(
   if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, matrix);
   const model = { ...scoredModel(forward, positions, forward), probes };
   return { ...source, model, tensors };
+}
+
+/** The names of those weights that are rounded for a chunk. */
+export function roundedOf(
+  { probes }: MeasuredModel,
+  chunk: number,
+  weights: readonly Weight[],
+): TensorName[] {
+  const probe = probes?.[Math.floor(chunk / GROUP_CHUNKS)];
+  if (probe === undefined) return [];
+  return weights.map(({ tensor }) => tensor).filter((tensor) => probe.includes(tensor));
 }
 
 function ofSource({ source, ...tensor }: ModelTensor): ModelTensor {

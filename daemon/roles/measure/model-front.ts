@@ -8,7 +8,8 @@
 
 import { assert } from '../../../proto/assert.ts';
 import type { Forward, Register } from '../../core/models/forward.ts';
-import { countedOf, type MeasuredModel, roundedOf } from '../../core/models/measured-model.ts';
+import { countedOf, type MeasuredModel } from '../../core/models/measured-model.ts';
+import { roundedOf } from '../../core/score/passes.ts';
 import type { ForwardKernels, PlacedWeight, PreparedLayer } from '../../ports.ts';
 
 export interface ModelFrontParts {

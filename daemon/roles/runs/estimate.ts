@@ -21,6 +21,8 @@ import type {
   QuantizeCosts,
 } from '../../core/estimate/request.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
+import { FINALIST_TOKENS, probesOf, searchTokens } from '../../core/mix/probes.ts';
+import { mayBeQuantized } from '../../core/models/categories.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import type { Forward, Weight } from '../../core/models/forward.ts';
 import {
@@ -32,7 +34,7 @@ import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { isCompanion } from '../../core/plan/towers.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
-import { POOL_WAVE_CHUNKS, unrounded } from '../../core/score/passes.ts';
+import { POOL_WAVE_CHUNKS, quick, unrounded } from '../../core/score/passes.ts';
 import type { PlacedWeight } from '../../ports.ts';
 import { layerCosts } from '../measure/layer-costs.ts';
 import { stageRegisters } from '../measure/stage-runner.ts';
@@ -59,10 +61,12 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
   const costs = await benchmarkTypes(plan, kernels, clock);
   const measuring = await measuringOf(run, ports);
   const scoring = await scoringOf(run, ports);
-  const peers = offersOf(ports, costs, measuring ?? scoring);
+  const searching = await searchingOf(run);
+  const peers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass);
   const downloadBytes = (await source.remote?.missingBytes(neededFiles(plan))) ?? 0;
   // As open-proof.ts decides.
-  const isFetchedApart = downloadBytes > 0 && !run.request.keepSource && peers.length > 1;
+  const isFetchedApart =
+    downloadBytes > 0 && !run.request.keepSource && !searching && peers.length > 1;
   const room = await ports.roomOf(place, filesOf(outputs));
   const data = isFetchedApart ? undefined : await ports.roomOf(ports.dataDirectory, []);
   return {
@@ -80,6 +84,7 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
     },
     measuring,
     scoring,
+    searching,
     downloadBytes,
     isFetchedApart,
     isSpread: isLeft(run),
@@ -141,6 +146,22 @@ async function scoringOf(run: EstimatedRun, ports: RunPorts): Promise<MeasuringW
     if (error instanceof FaultError) return undefined;
     throw error;
   }
+}
+
+async function searchingOf(run: EstimatedRun): Promise<EstimateRequest['searching']> {
+  const sizes = run.request.kind === 'quantize' ? run.request.sizes?.length : undefined;
+  if (sizes === undefined) return undefined;
+  const request = calibrationRequest.parse({ ppl: true, ctx: FINALIST_TOKENS });
+  const pass = await measuringOf(
+    { ...run, calibration: { request, chunks: GROUP_CHUNKS } },
+    run.ports,
+    quick,
+  );
+  const { tensors, shape } = run.described.model;
+  const matrices = tensors.filter((one) => mayBeQuantized(one.name, one.shape, shape.architecture));
+  const { probes, finalists } = searchTokens(probesOf(matrices.map(({ name }) => name)).length);
+  const passes = (probes + sizes * finalists) / (GROUP_CHUNKS * FINALIST_TOKENS);
+  return pass && { pass: { ...pass, waveChunks: POOL_WAVE_CHUNKS }, passes, sizes };
 }
 
 async function measuringOf(

@@ -99,7 +99,7 @@ export async function run(
     let made: Made | undefined;
     if (isDryRun(request)) {
       report(planEvent(planned, []));
-      report(await estimate({ ...planned, calibration }));
+      report(await estimate({ ...planned, request: opened.request, calibration }));
     } else {
       made = await makeOutputs({ ...planned, maker, measured, onAttested: hooks.onAttested });
       await hooks.finish?.({ ...planned, ...made });
