@@ -11,6 +11,7 @@ import type { RunEvent } from '../../../proto/api.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
+import { sizeText } from '../../core/estimate/size-text.ts';
 import {
   coverageOf,
   decideCoverage,
@@ -72,6 +73,9 @@ export interface Measured {
   /** Stores the matrix, and deletes everything that would resume the measurement. */
   readonly forget: () => Promise<void>;
 }
+
+// More take some ten seconds, in which no progress shows.
+const MOMENTS_TOLD_BYTES = 2 ** 30;
 
 // Without --min-expert-tokens, experts with fewer tokens than this are named.
 const FLOOR_TOKENS = 32;
@@ -159,6 +163,13 @@ export async function measureAll(
     await coordinator.run();
     const chunks = await cover(coordinator, of, telling);
     const chains = await prove(of, drain);
+    const large = momentsBytes(model.statistics.flat());
+    if (large > MOMENTS_TOLD_BYTES) {
+      report({
+        type: 'notice',
+        text: `writing ${sizeText(large)} of moments into the data directory`,
+      });
+    }
     const { entries, experts, losses } = await finish(coordinator, model, writer);
     if (experts.length > 0) report(coverageEvent(experts, of.options.minExpertTokens));
     const perplexity = losses && perplexityOf(losses);

@@ -3,10 +3,12 @@
 import { estimateRun, withScoring } from '../../core/estimate/estimate-run.ts';
 import { taskSeconds } from '../../core/estimate/request.ts';
 import type { Importance } from '../../core/importance/importance.ts';
+import { momentsOf } from '../../core/importance/moments.ts';
 import { unmeasuredMix } from '../../core/mix/finalists.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { planRun } from '../../core/plan/plan.ts';
 import { modelRead } from '../inputs/describe-source.ts';
+import { plannedMoments } from '../measure/measure-source.ts';
 import { isSearched, mixingOf } from './check-first.ts';
 import { type EstimatedRun, estimateRequest } from './estimate.ts';
 import type { Run } from './run-ports.ts';
@@ -26,10 +28,12 @@ export async function forecast(
   if (watch === undefined || watch.forecast !== undefined || sourceBytes < SOURCE_BYTES_MIN) return;
   const outputs = [...run.outputsWith(importance), ...mixesOf(run, importance)];
   const fileDigests = new Map(described.files.map(({ file }) => [file, 'not read']));
+  const measuring = run.request.kind === 'quantize' ? run.request.calibration : undefined;
   const wanted = {
     tensors: modelRead(described).tensors,
     outputs,
     importance: importance?.tensors,
+    momentsOf: momentsOf(measuring?.moments ? plannedMoments(described, measuring) : []),
   };
   const plan = planRun({ ...wanted, sha256, selfTests, order: 'source', fileDigests });
   // Timing needs a file. A full disk costs the time left, not the run.
