@@ -221,11 +221,14 @@ describe('more', { tags: 'long' }, () => {
     'published/qwen3-fp8',
     'tiny-gemma4-e',
   ])('%s', async (name) => {
-    const words = [...TEXT, '--size', 'Q5_K_M', '--out', at(name)];
+    const words = [...TEXT, '--size', 'Q5_K_M', '--refine', '--out', at(name)];
     const found = mixOf(await run('quantize', `fixtures/${name}`, ...words));
     expect(found.bytes).toBeLessThanOrEqual(found.bytesAsked);
     expect(found.bytes).toBeGreaterThanOrEqual(0.995 * found.bytesAsked);
     expect(found.probes.filter(({ kld }) => !(kld > 0))).toEqual([]);
+    const refined = made('Q5_K_M_MIXR', name);
+    expect(statSync(refined).size).toBeLessThanOrEqual(found.bytesAsked);
+    expect(await differing(refined, made('Q5_K_M_MIX', name))).not.toEqual([]);
   });
 
   test('a pool finds the mix of one machine; a release keeps it, and is made again', async () => {

@@ -140,7 +140,7 @@ export function unrounded(forward: Forward): Forward {
   );
 }
 
-/** For a search: all products in BF16, which many processors compute faster. That adds a divergence of some 0.0003. */
+/** For a search: all products in BF16, which many processors compute faster. */
 export function quick(forward: Forward): Forward {
   const staysSo = ({ type, isKeptF32, shape }: Weight): boolean =>
     type === 'BF16' || isKeptF32 || shape.length < 2;
