@@ -92,6 +92,33 @@ export async function playLiars(
   return { wrong, out };
 }
 
+/** The share of the seeds from 1 to `runs` that leave something wrong. */
+export async function chanceOf(liars: Liars, jobs: number, runs: number): Promise<number> {
+  let spoilt = 0;
+  for (let seed = 1; seed <= runs; seed++) {
+    if ((await playLiars(liars, jobs, seed)).wrong > 0) spoilt++;
+  }
+  return spoilt / runs;
+}
+
+/** The table of docs/trust.md. */
+export async function printChances(): Promise<void> {
+  const rows = [
+    ['one', 19, 400],
+    ['each', 19, 400],
+    [0.01, 8300, 10],
+    [1, 400, 10],
+  ] as const;
+  for (const [lies, jobs, runs] of rows) {
+    const chances: number[] = [];
+    for (const count of [2, 5, 10])
+      chances.push(await chanceOf({ count, isGang: true, lies }, jobs, runs));
+    console.log(
+      `lies ${lies}, ${jobs} jobs, ${runs} runs; gangs of 2, 5, 10: ${chances.join(', ')}`,
+    );
+  }
+}
+
 /** Guests 0 to count − 1 lie, and only as first makers or to confirm their gang. */
 function guestsOf(world: World, { count, isGang, lies, fail, jobMs = 100 }: Liars): Network {
   const { dice } = world;

@@ -2,11 +2,13 @@
  * Main: runs seeds from the command line.
  *
  *   npm run simulate -- [--measure | --pooled] [--guests] [--seed N] [--count N] [--from N]
+ *   npm run simulate -- --chances
  *
  * One seed is told event by event; of many only those that fail.
  */
 
 import { parseArgs } from 'node:util';
+import { printChances } from './chances.ts';
 import {
   type Outcome,
   simulate,
@@ -20,6 +22,7 @@ const { values } = parseArgs({
     measure: { type: 'boolean', default: false },
     pooled: { type: 'boolean', default: false },
     guests: { type: 'boolean', default: false },
+    chances: { type: 'boolean', default: false },
     seed: { type: 'string' },
     from: { type: 'string', default: '1' },
     count: { type: 'string', default: '1000' },
@@ -30,6 +33,11 @@ const guests = [{ owner: 'a' }, { owner: 'b' }, { owner: 'x', lies: 0.2 }, { own
 const withGuests = (seed: number, options = {}): Promise<Outcome> =>
   simulateGuests(seed, { ...options, guests, measures: values.measure });
 const play = values.guests ? withGuests : values.measure ? simulateMeasure : quantize;
+
+if (values.chances) {
+  await printChances();
+  process.exit(0);
+}
 
 if (values.seed !== undefined) {
   const outcome = await play(Number(values.seed), { traced: true });

@@ -56,6 +56,7 @@ import {
   planHead,
   withHead,
 } from './draft-head.ts';
+import { gatherComparisons } from './gather-comparisons.ts';
 import { readLeftOutputs } from './left-outputs.ts';
 import { LeftReader } from './left-reader.ts';
 import { putOllama } from './put-ollama.ts';
@@ -157,6 +158,7 @@ class ReleaseMaker {
   /** The release that the folder had before. */
   #existing: PureLock | undefined;
   #log: AttestationLog | undefined;
+  #lent: readonly Comparison[] = [];
   #head: PlannedHead | undefined;
   /** The files that the folder had before. */
   #found: ReadonlySet<string> = new Set();
@@ -283,6 +285,7 @@ class ReleaseMaker {
     await folder.put('.gitattributes', GIT_ATTRIBUTES);
     const whole = { ...lock, card, files: folder.files };
     await this.#writeLeft(made, folder.raw);
+    this.#lent = await gatherComparisons(made, [this.#existing, whole], folder.raw);
     await this.#writeLock(whole, made, folder.raw, rebuilt.text);
     await this.#inputs.setAside(former, whole, place);
     const others = RUN_FILES + (rebuilt.text === '' ? 0 : 1) + (this.#lent.length === 0 ? 0 : 1);
@@ -385,11 +388,6 @@ class ReleaseMaker {
     // The lockfile marks the folder as complete, so only its signature comes later.
     await folder.write(LOCK_FILE, bytes);
     await folder.write(SIGNATURE_FILE, encoded(`${JSON.stringify(signature, undefined, 1)}\n`));
-  }
-
-  /** What guests have made of this release, and their lies. */
-  get #lent(): Comparison[] {
-    return this.#ports.lending?.standing ?? [];
   }
 
   async #gatherClaims(

@@ -12,7 +12,7 @@ import { elementsOf } from '../../core/models/size-label.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { encodeAttestation } from '../../core/release/attestations.ts';
 import type { OutputDirectory } from '../../ports.ts';
-import type { Guests } from '../guests/lending.ts';
+import type { Guests, Lending } from '../guests/lending.ts';
 import type { Measured } from '../measure/measure.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
@@ -31,6 +31,8 @@ import type { PlannedRun } from './run-ports.ts';
 interface Making extends PlannedRun, Pick<CoordinatorParts, 'maker' | 'onAttested'> {
   /** The measurement for this run: other machines know its run id, and store weights of it. */
   readonly measured?: Measured;
+  /** Without it no guest gets any of these tasks. */
+  readonly lending?: Lending;
 }
 
 export interface Made {
@@ -108,9 +110,9 @@ export async function makeOutputs(making: Making): Promise<Made> {
   }
 }
 
-async function guestsOf({ plan, source, described, ports }: Making): Promise<Guests | undefined> {
+async function guestsOf({ plan, source, described, lending }: Making): Promise<Guests | undefined> {
   const units = plan.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit));
-  return await ports.lending?.open(source, described.files, units);
+  return await lending?.open(source, described.files, units);
 }
 
 /** `release` is the same for every run of the same outputs, so that machines recognize one that resumes. */

@@ -101,7 +101,8 @@ export async function run(
       report(planEvent(planned, []));
       report(await estimate({ ...planned, request: opened.request, calibration }));
     } else {
-      made = await makeOutputs({ ...planned, maker, measured, onAttested: hooks.onAttested });
+      const [{ onAttested }, { lending }] = [hooks, ports];
+      made = await makeOutputs({ ...planned, maker, measured, onAttested, lending });
       await hooks.finish?.({ ...planned, ...made });
     }
     await adviseMatrix(planned);

@@ -137,25 +137,26 @@ export class GuestWorker {
       const { isGuest } = this.#parts;
       const wasGuest = isGuest();
       const reader = await (wasGuest ? withoutToken : withToken)(origin, signal);
-      // By file: the last byte that was read. Together they cannot be more than was shown.
       const ends = new Map<string, number>();
       return {
         read: async (file, offset, into, stop) => {
-          if (isGuest()) {
-            // A daemon may have been a member of another cluster before.
-            if (!wasGuest)
-              throw new Error('start quantd join again: it has opened this with a token');
-            ends.set(file.file, Math.max(ends.get(file.file) ?? 0, offset + into.length));
-            const bytes = [...ends.values()].reduce((sum, end) => sum + end, 0);
-            if (bytes > (this.#agreed.get(keyOf(origin)) ?? 0)) {
-              throw new Error('that is more than its user has agreed to');
-            }
-            await this.#down.pass(into.length);
-          }
+          // A daemon may have been a member of another cluster before.
+          if (isGuest() && !wasGuest) throw new Error('it must start quantd join again');
+          ends.set(file.file, Math.max(ends.get(file.file) ?? 0, offset + into.length));
+          if (isGuest()) await this.#download(origin, [...ends.values()], into.length);
           await reader.read(file, offset, into, stop);
         },
       };
     };
+  }
+
+  /** @param ends the last byte that was read of each file: together no more than was shown */
+  async #download(origin: SourceOrigin, ends: readonly number[], bytes: number): Promise<void> {
+    if (this.#pause !== undefined) throw new Error(`it pauses ${this.#pause}`);
+    if (ends.reduce((sum, end) => sum + end, 0) > (this.#agreed.get(keyOf(origin)) ?? 0)) {
+      throw new Error('that is more than its user has agreed to');
+    }
+    await this.#down.pass(bytes);
   }
 
   #isAgreed({ origin, bytes }: Ask): boolean {

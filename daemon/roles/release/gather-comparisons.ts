@@ -1,0 +1,35 @@
+/** Gather comparisons: what guests have made of a release, in this run and before a type was added. */
+
+import { type Comparison, comparison, GUESTS_FILE } from '../../../proto/guests.ts';
+import type { PureLock } from '../../../proto/lockfile.ts';
+import type { FolderFiles } from '../../ports.ts';
+import type { FinishedRun } from '../runs/run.ts';
+
+/** @param before the release that the folder had */
+export async function gatherComparisons(
+  { plan, ports }: FinishedRun,
+  [before, now]: readonly [PureLock | undefined, PureLock],
+  folder: FolderFiles,
+): Promise<Comparison[]> {
+  const lines = new TextDecoder().decode(await folder.read(GUESTS_FILE)).split('\n');
+  const units = new Set(plan.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit)));
+  const isStillIn = ({ sums, second }: Comparison): boolean =>
+    sums
+      ? before?.imatrix?.sha256 === now.imatrix?.sha256
+      : second.units.some(([unit]) => units.has(unit));
+  const all = [
+    ...lines.flatMap(comparisonIn).filter(isStillIn),
+    ...(ports.lending?.standing ?? []),
+  ];
+  return [
+    ...new Map(all.map((each) => [each.first.signature + each.second.signature, each])).values(),
+  ];
+}
+
+function comparisonIn(line: string): Comparison[] {
+  try {
+    return [comparison.parse(JSON.parse(line))];
+  } catch {
+    return [];
+  }
+}
