@@ -98,7 +98,7 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
     threads: settings.threads,
     ramBytes: settings.ramBytes,
     diskBytes: settings.diskBytes ?? (await halfOfFree(dataDirectory)),
-    bytesPerSecond: settings.threads === 0 ? 0 : await benchmarkSpeed(kernels, clock),
+    bytesPerSecond: settings.threads === 0 ? 0 : await benchmarkSpeed(kernels, clock, cpuSeconds),
     multiplicationsPerSecond: settings.threads === 0 ? 0 : await options.multiplicationsPerSecond(),
   };
   const complain = (sentence: string): void => {
@@ -140,6 +140,11 @@ async function openGuests(
     checkHub: (origin) => transportFor(origin, withoutToken(hub)),
   });
   return new Guests({ membership, book, worker, wishes, hub, version, clock });
+}
+
+function cpuSeconds(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1e6;
 }
 
 /** Other programs need room too. */

@@ -72,14 +72,16 @@ export class QuantizeSight implements Sight {
     return `${waiting} tasks wait for a worker, and ${why}`;
   }
 
-  share(secondsOf: (task: Task) => number, { stage }: RunProgress): number | undefined {
-    if (stage !== 'quantize') return undefined;
-    const { tasks } = this.#parts.plan;
+  share(secondsOf: (task: Task) => number, progress: RunProgress): number | undefined {
+    if (progress.stage !== 'quantize') return undefined;
+    const { tasks, sourceBytes } = this.#parts.plan;
     this.#seconds ??= tasks.map(secondsOf);
     const all = this.#seconds.reduce((sum, seconds) => sum + seconds, 0);
     let left = 0;
     for (const task of this.#left) left += this.#seconds[task] ?? 0;
-    return all > 0 ? 1 - left / all : undefined;
+    // Half by the kernels' time, half by bytes, which are read, sent and written whatever their type.
+    const bytesLeft = progress.bytesTotal - progress.bytesDone;
+    return all > 0 ? 1 - (left / all + bytesLeft / sourceBytes) / 2 : undefined;
   }
 
   tensors(): MapRow[] {

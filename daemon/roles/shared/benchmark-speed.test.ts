@@ -52,4 +52,6 @@ test('a machine that is far too busy is not measured for long', async () => {
   const clock: Clock = { now: () => nowMs, after: () => () => undefined };
   expect(await benchmarkSpeed(kernels, clock)).toBe(64 * 1024);
   expect(jobs).toBe(2);
+  // Each job has had a processor for 2 ms of its second.
+  expect(await benchmarkSpeed(kernels, clock, () => jobs / 500)).toBe(500 * 64 * 1024);
 });

@@ -20,16 +20,27 @@ const REPETITIONS_MIN = 20;
 // On a machine as busy as this, more turns would not help.
 const MEASURE_MS_MAX = 1500;
 
-export async function benchmarkSpeed(kernels: Kernels, clock: Clock): Promise<number> {
+/** @param cpuSeconds that processors have given to this process */
+export async function benchmarkSpeed(
+  kernels: Kernels,
+  clock: Clock,
+  cpuSeconds?: () => number,
+): Promise<number> {
   const { threads } = kernels.info;
   const source = madeSource(ROWS * COLUMNS);
   const startMs = clock.now();
   let leastMs = Number.POSITIVE_INFINITY;
-  for (let count = 0; count < REPETITIONS_MIN * threads; count += threads) {
+  const startSeconds = cpuSeconds?.() ?? 0;
+  let count = 0;
+  while (count < REPETITIONS_MIN * threads) {
+    count += threads;
     const jobs = Array.from({ length: threads }, () => timed(kernels, source, clock));
     leastMs = Math.min(leastMs, ...(await Promise.all(jobs)));
     if (clock.now() - startMs > MEASURE_MS_MAX) break;
   }
+  // On a very busy machine every job has waited for a processor.
+  const cpuMs = (1000 * ((cpuSeconds?.() ?? 0) - startSeconds)) / count;
+  if (cpuMs > 0) leastMs = Math.min(leastMs, cpuMs);
   return Math.round((SOURCE_BYTES * threads * 1000) / leastMs);
 }
 
