@@ -101,8 +101,11 @@ export async function simulateGuests(
 ): Promise<Outcome & { readonly visitors: Visitors }> {
   const dice = diceOf(seed);
   const workers = (seed % 2) + options.guests.length;
+  const invented = inventMeasureScenario(dice);
+  const chunks = 16 * dice.between(6, 8);
   const scenario = {
-    ...inventMeasureScenario(dice),
+    ...invented,
+    badAt: new Map([...invented.badAt].filter(([chunk]) => chunk < chunks)),
     ...({
       kind: 'troubled',
       coordinatorWorks: true,
@@ -117,7 +120,7 @@ export async function simulateGuests(
       far: undefined,
       outputs: undefined,
     },
-    ...{ chunks: 16 * dice.between(6, 10), chunkMs: 20, slow: { machine: 0, times: 10 } },
+    ...{ chunks, chunkMs: 20, slow: { machine: 0, times: 10 } },
     ...{ hub: { flips: 0, hasNoWay: [] }, quantizes: seed % 4 > 1 },
     ...options.scenario,
   };

@@ -12,7 +12,9 @@ export async function gatherComparisons(
   folder: FolderFiles,
 ): Promise<Comparison[]> {
   const lines = new TextDecoder().decode(await folder.read(GUESTS_FILE)).split('\n');
-  const units = new Set(plan.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit)));
+  const units = new Set<string>(
+    plan.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit)),
+  );
   const isStillIn = ({ sums, second }: Comparison): boolean =>
     sums
       ? before?.imatrix?.sha256 === now.imatrix?.sha256
