@@ -16,8 +16,8 @@ interface PublishedTowers {
   readonly tiny: string;
   readonly text: number;
   readonly vision: Readonly<Record<string, number>>;
-  /** Of the mmproj files that publishers offer, by type. */
-  readonly bytes: Readonly<Record<string, number>>;
+  /** Of the mmproj files that publishers offer, by type; and of their tensors with the list of them. */
+  readonly bytes: Readonly<Record<string, readonly [number, number?]>>;
 }
 
 const small = { hidden_size: 768, intermediate_size: 3072, num_attention_heads: 12 };
@@ -29,24 +29,41 @@ const AUDIO_LAYERS = 12;
 export const publishedTowers: readonly PublishedTowers[] = [
   {
     ...{ name: 'gemma-4-E2B-it', text: 1536, ...ofE },
-    bytes: { F16: 985_653_760, BF16: 986_833_408, F32: 1_903_027_008 },
+    bytes: {
+      F16: [985_653_760, 985_652_236],
+      BF16: [986_833_408, 986_831_884],
+      F32: [1_903_027_008, 1_903_025_164],
+    },
   },
   {
     ...{ name: 'gemma-4-E4B-it', text: 2560, ...ofE },
-    bytes: { F16: 990_372_352, BF16: 991_552_000, F32: 1_912_464_192 },
+    bytes: {
+      F16: [990_372_352, 990_370_828],
+      BF16: [991_552_000, 991_550_476],
+      F32: [1_912_464_192, 1_912_462_348],
+    },
   },
   {
     ...{ name: 'gemma-4-26B-A4B-it', text: 2816, ...ofLarge },
-    bytes: { F16: 1_193_058_528, BF16: 1_194_828_000, F32: 2_291_200_480 },
+    bytes: {
+      F16: [1_193_058_528, 1_193_057_275],
+      BF16: [1_194_828_000, 1_194_826_747],
+      F32: [2_291_200_480, 2_291_198_971],
+    },
   },
   {
     ...{ name: 'gemma-4-31B-it', text: 5376, ...ofLarge },
-    bytes: { F16: 1_198_956_736, BF16: 1_200_726_208, F32: 2_302_996_960, Q8_0: 809_541_728 },
+    bytes: {
+      F16: [1_198_956_736, 1_198_955_515],
+      BF16: [1_200_726_208, 1_200_724_987],
+      F32: [2_302_996_960, 2_302_995_451],
+      Q8_0: [809_541_728, 809_540_347],
+    },
   },
   {
     ...{ name: 'gemma-4-12B-it', text: 3840, tiny: 'gemma4-unified' },
     vision: { mm_embed_dim: 3840, mm_posemb_size: 1120, patch_size: 16 },
-    bytes: { BF16: 175_115_712 },
+    bytes: { BF16: [175_115_712] },
   },
 ];
 

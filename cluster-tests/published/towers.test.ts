@@ -7,6 +7,11 @@ import { spawnSync } from 'node:child_process';
 import { cp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { describeTowers } from '../../daemon/core/models/families.ts';
+import { imageProcessor } from '../../daemon/core/models/gemma4-towers.ts';
+import { planTowers } from '../../daemon/core/plan/towers.ts';
+import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { readSafetensors, writeSafetensors } from '../checkpoints/rewrite-safetensors.ts';
 import { readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
@@ -124,23 +129,34 @@ test.each([
   expect(run).toMatchObject({ code: 4, stderr: expect.stringContaining(why) });
 });
 
-test.each(publishedTowers)(
-  'the plan of $name has the sizes of the published files',
+// Publishers' `general.*` keys differ by so much; the size of everything else is known to the byte.
+const METADATA_BYTES_APART = 512;
+
+test.each(publishedTowers)('the towers of $name have the published sizes', async (model) => {
+  await writeTowerShapes(at(model.name), model);
+  const source = await openSourceDirectory(at(model.name), { hashFile: () => expect.fail() });
+  const { checkpoint } = await openCheckpoint(source).finally(() => source.close());
+  const towers = describeTowers(checkpoint, model.name, { processor: imageProcessor() });
+  for (const [type, [whole, withoutMetadata]] of Object.entries(model.bytes)) {
+    const { fileBytes, dataStart, tensors } = planTowers(towers, 'file', type).layout;
+    const list = tensors.reduce(
+      (sum, { name, shape }) => sum + 24 + name.length + 8 * shape.length,
+      0,
+    );
+    if (withoutMetadata) expect(fileBytes - dataStart + list, type).toBe(withoutMetadata);
+    expect(Math.abs(fileBytes - whole), type).toBeLessThan(METADATA_BYTES_APART);
+  }
+});
+
+test.each(publishedTowers.filter(({ name }) => name.includes('26B')))(
+  'quantd plan has the towers of $name without being asked',
   { tags: 'long' },
   async (model) => {
     await writeTowerShapes(at(model.name), model);
-    const types = Object.keys(model.bytes).join(',');
-    const words = ['plan', at(model.name), '--type', 'F16', '--mmproj', types, '--no-score'];
-    const events = parseEvents(await runQuantd([...words, '--json'], shared()));
-    const { outputs = [] } = events.find(({ type }) => type === 'plan') ?? {};
-    const towers = (outputs as { bytes: number }[]).slice(1);
-    expect(towers).toHaveLength(Object.keys(model.bytes).length);
-    for (const [index, bytes] of Object.values(model.bytes).entries()) {
-      // Publishers' `general.*` keys differ by some hundred bytes; the smallest tensor but a bound has 256.
-      const less = bytes - (towers[index]?.bytes ?? 0);
-      expect(less).toBeGreaterThanOrEqual(0);
-      expect(less).toBeLessThan(700);
-    }
+    const words = ['plan', at(model.name), '--type', 'F16', '--no-score', '--json'];
+    const plan = parseEvents(await runQuantd(words, shared())).find(({ type }) => type === 'plan');
+    const bytes = expect.closeTo(1_193_058_528, -3);
+    expect(plan).toMatchObject({ outputs: [{}, { file: `mmproj-${model.name}-F16.gguf`, bytes }] });
   },
 );
 
@@ -168,15 +184,18 @@ test.skipIf(!hasMtmd)(
   { tags: 'long' },
   async () => {
     const model = await made('convert', BOTH, 'F32');
+    // The likeliest token of a random model is the one before it, whatever it has seen.
+    const drawn = '--temp 1.5 --seed 1 --top-k 0 --top-p 1 --min-p 0 --ignore-eos -n 48 -t 1';
     const answers = (towers: string): string[] =>
       [
         ['--image', join(BOTH, 'image.png')],
         ['--audio', join(BOTH, 'sound.wav')],
       ].map((input) => {
         const words = ['-m', model, '--mmproj', towers, '--jinja', ...input, '-p', 'What is it?'];
-        const run = spawnSync('llama-mtmd-cli', [...words, '--temp', '0', '-n', '24', '-t', '1']);
+        const run = spawnSync('llama-mtmd-cli', [...words, ...drawn.split(' ')]);
         expect(run.status, String(run.stderr)).toBe(0);
-        return String(run.stdout);
+        // It may end before it has written its last line breaks.
+        return String(run.stdout).trimEnd();
       });
     const official = answers(OFFICIAL);
     expect(new Set(official).size).toBe(2);

@@ -75,8 +75,9 @@ function towersOf(
 ): QuantizeRequest['mmproj'] {
   const { mmproj: former, name } = lock.wishes;
   if (!Array.isArray(former)) return mmproj;
-  if (!Array.isArray(mmproj)) return former;
-  return [...former.filter((type) => files.has(towersFile(name, type))), ...mmproj];
+  const kept = former.filter((type) => files.has(towersFile(name, type)));
+  if (Array.isArray(mmproj)) return [...kept, ...mmproj];
+  return kept.length > 0 ? kept : former;
 }
 
 /** Options that decide about blocks or the names of files. */
