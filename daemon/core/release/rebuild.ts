@@ -25,7 +25,14 @@ export interface RebuildPaths {
 export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseRequest {
   const { wishes, calibration, imatrix } = lock;
   const { source, mtp, out } = paths;
-  const request = { ...wishes, ...source, kind: 'release', mtp, out, overwrite: false } as const;
+  const request = {
+    ...wishes,
+    ...source,
+    ...(mtp && { mtp }),
+    kind: 'release',
+    out,
+    overwrite: false,
+  } as const;
   if (calibration !== undefined) {
     const texts = textsOf(lock);
     const files = paths.texts.map((path, index) => {
