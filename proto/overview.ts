@@ -87,7 +87,7 @@ const runView = z.object({
   /** What holds it up. */
   limit: z
     .object({ kind: z.enum(['processor', 'disk', 'network', 'machine', 'stuck']), why: text })
-    .nullable(),
+    .optional(),
   /** Seconds of the stage, with its bytes or steps a second then. */
   speeds: z.array(z.tuple([amount, amount])).max(256),
   tensors: z.array(mapRow).max(MAP_ROWS_MAX),

@@ -169,7 +169,7 @@ export class Overviews implements LocalOverviews {
     const story = await watches.storyOf(line.run);
     const watched = watches.of(line.run);
     const machines = this.#machines(running);
-    const run = { ...viewRun(record, line, story), limit: null, speeds: [] };
+    const run = { ...viewRun(record, line, story), speeds: [] };
     if (watched === undefined) return { machines, run };
     const stage = stageOf(record, watched);
     if (stage === undefined) return { machines, run: { ...run, stage: null, left: 0, total: 0 } };

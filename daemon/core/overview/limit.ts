@@ -40,7 +40,7 @@ export function limitOf(loads: Loads): RunView['limit'] {
   if (machines === undefined)
     return disk > loads.processor ? ofDisk : ofProcessor(`processor of ${name}`);
   const [first, second] = machines.toSorted((a, b) => b.computing - a.computing);
-  if (first === undefined) return null;
+  if (first === undefined) return undefined;
   if (first.computing >= BUSY && second !== undefined && second.computing < IDLE)
     return { kind: 'machine', why: `one machine: the others wait for ${first.name}` };
   if (first.computing >= BUSY)
