@@ -8,6 +8,7 @@
  * chunk: the second token of a chunk is its number.
  */
 
+import { countsOffset } from '../../daemon/core/importance/statistics.ts';
 import type {
   ForwardKernels,
   Layer,
@@ -157,11 +158,10 @@ export function embedRows(table: number, tokens: Int32Array, into: Float32Array)
 /** Some columns of each matrix, and its count. */
 function addTo(sums: Uint8Array, layer: Layer, mixed: number, positions: number): void {
   const view = new DataView(sums.buffer, sums.byteOffset, sums.byteLength);
-  const columnsAll = layer.statistics.reduce((all, each) => all + each.matrices * each.columns, 0);
   let sumAt = 0;
-  let countAt = columnsAll * SUM_BYTES;
+  let countAt = countsOffset(layer.statistics);
   let random = mixed;
-  for (const { matrices, columns } of layer.statistics) {
+  for (const { matrices, columns, isSigned } of layer.statistics) {
     for (let matrix = 0; matrix < matrices; matrix++) {
       for (const column of [0, columns >> 1, columns - 1]) {
         random = next(random);
@@ -172,6 +172,8 @@ function addTo(sums: Uint8Array, layer: Layer, mixed: number, positions: number)
       view.setBigUint64(countAt, view.getBigUint64(countAt, true) + BigInt(positions), true);
       countAt += COUNT_BYTES;
     }
+    // The signed sums stay 0.
+    if (isSigned) sumAt += matrices * columns * SUM_BYTES;
   }
 }
 

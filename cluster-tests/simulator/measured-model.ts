@@ -143,7 +143,8 @@ export function expectedEntries(
 ): MatrixEntry[] {
   const { forward, model } = world;
   const { bos } = vocabularyOf(model);
-  const { layers } = measuredModel(forward, CHUNK_TOKENS, { perplexity: false, output: false });
+  const head = { perplexity: false, output: false, signed: true } as const;
+  const { layers } = measuredModel(forward, CHUNK_TOKENS, head);
   const sums = layers.map(({ statistics }) => new Uint8Array(sumsBytes(statistics)));
   const prepared = layers.map((layer) => ({ layer, weights: weightsOf(world, layer.weights) }));
   const ids = calibrationIds(chunks);
