@@ -16,37 +16,34 @@ import { NoRun, PastRuns, Run } from './run.tsx';
 // A daemon that is silent for so long may hang, and what the page shows is no longer true.
 const SILENT_MS = 6000;
 
-/** `lost` as soon as the overview may be out of date. */
-function useOverview(): Overview | 'lost' | undefined {
-  const [overview, setOverview] = useState<Overview | 'lost'>();
+/** The last overview; it is lost as soon as it may be out of date. */
+function useOverview(): { overview: Overview | undefined; isLost: boolean } {
+  const [overview, setOverview] = useState<Overview>();
+  const [isLost, setLost] = useState(false);
   useEffect(() => {
-    let events: EventSource | undefined;
     let silence: number | undefined;
-    const expect = (): void => {
-      window.clearTimeout(silence);
-      silence = window.setTimeout(() => {
-        setOverview('lost');
-        listen();
-      }, SILENT_MS);
-    };
     const listen = (): void => {
-      events?.close();
-      events = new EventSource('state');
-      events.onerror = () => setOverview('lost');
-      events.onmessage = ({ data }) => {
-        expect();
-        setOverview(JSON.parse(data) as Overview);
+      const events = new EventSource('state');
+      events.onerror = () => {
+        setLost(true);
+        // After a refusal the browser does not try again by itself.
+        if (events.readyState === events.CLOSED) window.setTimeout(listen, SILENT_MS);
       };
-      expect();
+      events.onmessage = ({ data }) => {
+        window.clearTimeout(silence);
+        silence = window.setTimeout(() => setLost(true), SILENT_MS);
+        setOverview(JSON.parse(data) as Overview);
+        setLost(false);
+      };
     };
     listen();
   }, []);
-  return overview;
+  return { overview, isLost };
 }
 
 function Page() {
-  const overview = useOverview();
-  const known = typeof overview === 'object' ? overview : undefined;
+  const { overview, isLost } = useOverview();
+  const known = isLost ? undefined : overview;
   const title = known?.run ? `${headline(known.run)} · ${known.run.model} · quantd` : 'quantd';
   useEffect(() => {
     document.title = title;
@@ -54,10 +51,12 @@ function Page() {
   return (
     <>
       <header>
-        <h1>quantd{known && <span> on {known.name}</span>}</h1>
+        <h1>quantd{overview && <span> on {overview.name}</span>}</h1>
         {known?.from !== undefined && <p>Run and machines as {known.from} sees them</p>}
       </header>
-      <main>{known ? <Sections overview={known} /> : overview && <Lost />}</main>
+      {isLost && <Lost />}
+      {/* Hidden, not removed: an invite that it shows is still there afterwards. */}
+      <main hidden={isLost}>{overview && <Sections overview={overview} />}</main>
     </>
   );
 }
@@ -89,8 +88,8 @@ function Lost() {
     <section class="run trouble" role="alert">
       <p class="headline">The daemon does not answer</p>
       <p>
-        It has ended, or this machine has left its cluster. If this page does not come back by
-        itself, <code>quantd dashboard</code> opens a new one.
+        It is too busy or has ended, or this machine has left its cluster. If this page does not
+        come back by itself, <code>quantd dashboard</code> opens a new one.
       </p>
     </section>
   );
