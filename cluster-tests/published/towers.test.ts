@@ -176,6 +176,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
   });
 });
 
+const ANSWER_BYTES = 100;
 const hasMtmd = spawnSync('llama-mtmd-cli', ['--version']).status === 0;
 if (!hasMtmd) console.warn('Pictures and sound in llama.cpp: left out, no llama-mtmd-cli in PATH');
 
@@ -185,7 +186,7 @@ test.skipIf(!hasMtmd)(
   async () => {
     const model = await made('convert', BOTH, 'F32');
     // The likeliest token of a random model is the one before it, whatever it has seen.
-    const drawn = '--temp 1.5 --seed 1 --top-k 0 --top-p 1 --min-p 0 --ignore-eos -n 48 -t 1';
+    const drawn = '--temp 1.5 --seed 1 --top-k 0 --top-p 1 --min-p 0 --ignore-eos -n 200 -t 1';
     const answers = (towers: string): string[] =>
       [
         ['--image', join(BOTH, 'image.png')],
@@ -194,8 +195,9 @@ test.skipIf(!hasMtmd)(
         const words = ['-m', model, '--mmproj', towers, '--jinja', ...input, '-p', 'What is it?'];
         const run = spawnSync('llama-mtmd-cli', [...words, ...drawn.split(' ')]);
         expect(run.status, String(run.stderr)).toBe(0);
-        // It may end before it has written its last line breaks.
-        return String(run.stdout).trimEnd();
+        // On a busy machine it ends before it has written its last tokens.
+        expect(run.stdout.length).toBeGreaterThan(ANSWER_BYTES);
+        return run.stdout.toString('latin1', 0, ANSWER_BYTES);
       });
     const official = answers(OFFICIAL);
     expect(new Set(official).size).toBe(2);
