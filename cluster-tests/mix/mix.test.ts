@@ -164,7 +164,7 @@ test.each([
 describe('more', { tags: 'long' }, () => {
   test('a probe has the divergence of a file with its tensors in Q4_0', async () => {
     const text = ['--ctx', '64', '--chunks', '16'];
-    const words = ['quantize', SMALL, '--name', 'm'];
+    const words = ['quantize', SOURCE, '--name', 'm'];
     const { probes } = mixOf(
       await run(
         ...words,
@@ -179,7 +179,7 @@ describe('more', { tags: 'long' }, () => {
     );
     const groups = {
       token_embd: '^token_embd',
-      'gate and up of experts, layer 1': 'blk\\.1\\.ffn_(gate|up)_exps',
+      'gate and up of experts, layers 2 to 3': 'blk\\.[23]\\.ffn_gate_up_exps',
     };
     for (const [label, pattern] of Object.entries(groups)) {
       const types = [
@@ -192,10 +192,11 @@ describe('more', { tags: 'long' }, () => {
       ];
       await run(...words, ...types, '--out', at('probe.gguf'), '--overwrite');
       const [score] = scoresOf(
-        await run('score', SMALL, at('probe.gguf'), '--text', 'LICENSE', ...text),
+        await run('score', SOURCE, at('probe.gguf'), '--text', 'LICENSE', ...text),
       );
       const { kld = 0 } = probes.find((probe) => probe.label === label) ?? {};
-      expect(kld / Number(score?.all.kld.value)).toBeCloseTo(1, 2);
+      // A probe multiplies in BF16, a score in binary32.
+      expect(kld / Number(score?.all.kld.value)).toBeCloseTo(1, 1);
     }
   });
 
