@@ -20,6 +20,7 @@ import { connectOwn, dataDirectory, findDaemon, isBusy, makeWay } from './daemon
 import { commandFaults } from './faults.ts';
 import { withMachineOptions } from './foreground.ts';
 import { print, printJson } from './format.ts';
+import { agree, withGuestOptions } from './guest-commands.ts';
 import { renderFreed } from './held-view.ts';
 import { runJoin } from './join-command.ts';
 import { collect, seconds, wholeNumber } from './option-values.ts';
@@ -41,7 +42,7 @@ export function addClusterCommands(program: Command): void {
     .action(async (options) => {
       process.exitCode = await runUp(options);
     });
-  withMachineOptions(
+  const join = withMachineOptions(
     program
       .command('join')
       .description('work for a cluster until Ctrl-C; without a token, resume as its member')
@@ -57,7 +58,8 @@ export function addClusterCommands(program: Command): void {
         'address of the coordinator, if those in the invite do not work: HOST:PORT (repeatable)',
         collect,
       ),
-  ).action(async (words, options) => {
+  );
+  withGuestOptions(join).action(async (words, options) => {
     process.exitCode = await runJoin(words, options);
   });
   addInviteCommands(program);
@@ -73,18 +75,22 @@ function addInviteCommands(program: Command): void {
         .default(86_400, '24h'),
     )
     .addOption(
-      new Option('--role <role>', 'role of the machines that use it')
-        .choices(['worker', 'coordinator'])
+      new Option('--role <role>', 'role of the machines that use it; a guest is a stranger')
+        .choices(['worker', 'coordinator', 'guest'])
         .default('worker'),
     )
+    .option('--for <model>', 'for guests: check first that they can download ORG/NAME')
     .option(
       '--announce <address>',
       'put this address into the invite too, such as that of a router or container: HOST:PORT (repeatable)',
       collect,
     )
-    .action(async ({ uses, ttl, role, announce, ...options }) => {
+    .action(async ({ uses, ttl, role, announce, for: model, ...options }) => {
+      if (model !== undefined && role !== 'guest') {
+        throw new FaultError(commandFaults.badUsage, { why: '--for needs --role guest' });
+      }
       await withRunning(options, async (cluster) => {
-        const invite = await cluster.invite({ uses, ttlSeconds: ttl, role, announce });
+        const invite = await cluster.invite({ uses, ttlSeconds: ttl, role, announce, model });
         if (options.json === true) printJson({ type: 'invite', ...invite });
         else print(renderInvite(invite, Date.now()));
       });
@@ -133,6 +139,13 @@ function addMemberCommands(program: Command): void {
         if (options.json === true) printJson({ type: 'approved', ...approved });
         else print(renderApproved(approved));
       });
+    });
+  withShared(
+    program.command('agree').description('as a guest: help with a model that is asked for'),
+  )
+    .argument('<model>', 'ORG/NAME, as quantd join and quantd peers show it')
+    .action(async (which, options) => {
+      await withRunning(options, (cluster) => agree(cluster, which, options.json));
     });
   withShared(program.command('leave').description('leave the cluster'))
     .option('--end', 'end the cluster that this machine created, for all its members')

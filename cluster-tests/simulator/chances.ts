@@ -106,8 +106,8 @@ export async function printChances(): Promise<void> {
   const rows = [
     ['one', 19, 400],
     ['each', 19, 400],
-    [0.01, 8300, 10],
-    [1, 400, 10],
+    [0.01, 8300, 1],
+    [1, 400, 5],
   ] as const;
   for (const [lies, jobs, runs] of rows) {
     const chances: number[] = [];
