@@ -52,8 +52,8 @@ test('if a recipe has several faults, quantd reports the first, and the command 
 test('a recipe as plain values is that of the file', async () => {
   writeFileSync(path, right);
   const plain = asked({ recipe: { plain: { recipe: 1, output: [{ ftype: 'Q4_K_M' }] } } });
-  const { request, recipe } = await openRecipe(plain, ports);
+  const opened = await openRecipe(plain, ports);
   // What is measured for a run is known by its request: it tells the recipe, not where it lay.
-  expect(await openRecipe(asked(), ports)).toEqual({ request, recipe });
-  expect(await openRecipe(request, ports)).toEqual({ request, recipe });
+  expect(await openRecipe(asked(), ports)).toEqual(opened);
+  expect(await openRecipe(opened.request, ports)).toEqual(opened);
 });
