@@ -79,7 +79,7 @@ beforeAll(async () => {
   ada = await visit('ada', adasToken, [
     ...ALWAYS,
     '--credit',
-    'Ada of the forum',
+    'attic lab of the forum',
     '--upload',
     '200Mbit',
   ]);
@@ -164,7 +164,7 @@ test('one guest lies in a unit and one in a sum: the release is right, and both 
     readAttestation(JSON.stringify({ peer, units, signature }), 1, cryptography.verify);
   }
   expect(new Set(compared.flatMap(({ isSame, first }) => (isSame ? [] : first.peer))).size).toBe(2);
-  expect(text(together, 'REPRODUCE.md')).toContain('| Ada of the forum |');
+  expect(text(together, 'REPRODUCE.md')).toContain('| attic lab of the forum |');
   expect(text(together, 'REPRODUCE.md')).not.toMatch(/liar|\bada\b/);
   // Only the guests have a token.
   expect(hub.asked.filter(({ authorization }) => authorization !== undefined)).toEqual([]);
