@@ -9,7 +9,7 @@
 import * as z from 'zod';
 import { COMMIT } from './build.ts';
 import { recipeFile } from './recipe-file.ts';
-import { calibrationRequest, quantizeRequest } from './requests.ts';
+import { calibrationRequest, quantizeRequest, towerTypes } from './requests.ts';
 import { fileScore } from './score.ts';
 
 export const LOCK_FILE = 'quantd.lock.json';
@@ -61,6 +61,8 @@ export const wishes = quantizeRequest
   })
   .extend({
     name: text,
+    /** The types of the mmproj files that were made. */
+    mmproj: towerTypes.optional(),
     /** The outputs in canonical form; the calibration has its own field. */
     recipe: z.strictObject({ plain: recipeFile }).optional(),
   });

@@ -135,6 +135,8 @@ const mixSize = z.union([
 ]);
 export type MixSize = z.infer<typeof mixSize>;
 
+export const towerTypes = z.array(z.enum(TOWER_TYPES)).max(TYPES_MAX);
+
 export const quantizeRequest = z.strictObject({
   ...common,
   kind: z.literal('quantize'),
@@ -174,7 +176,7 @@ export const quantizeRequest = z.strictObject({
    * An mmproj file of each type, beside the outputs. `auto`, the default of a new release: F16 if the
    * checkpoint has towers that this version knows.
    */
-  mmproj: z.union([z.literal('auto'), z.array(z.enum(TOWER_TYPES)).max(TYPES_MAX)]).optional(),
+  mmproj: z.union([z.literal('auto'), towerTypes]).optional(),
   /** The chunks on which a release scores each output; none if absent. A plan tells how long that takes. */
   scoreChunks: count.optional(),
   /** Whether to plan only, and make nothing. */
