@@ -240,7 +240,8 @@ void CheckJobs(const Kernels& kernels, bool weighted) {
   if (RunQuantize(kernels, codes, request, scratch, stop).outcome != Outcome::kDone) {
     Fail("a good job fails", kernels.isa);
   }
-  for (const auto& [format, into] : request.targets) {
+  for (const Target& target : request.targets) {
+    const uint32_t format = target.format;
     std::vector<uint8_t> expected(blocks[format].size());
     FindQuantizer(kernels, format, weighted)(values.data(), rows, columns, weights,
                                              expected.data());

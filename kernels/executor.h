@@ -29,7 +29,7 @@ struct WaveRequest {
   // Of SumsBytes, at any alignment; null where nothing is collected.
   uint8_t* sums;
   // Indexes of the weights that this wave multiplies by as Q4_0 would hold them.
-  std::vector<size_t> rounded;
+  std::vector<size_t> rounded = {};
 };
 
 struct WaveReply {
