@@ -73,6 +73,7 @@ function everyCommand(at: (name: string) => string): string[][] {
     ['publish', at('release/tiny-GGUF'), ...hub],
     ['recipe', 'list'],
     ['dashboard'],
+    ['mmproj', 'fixtures/published/gemma4-unified', '--type', 'F16', '--out', at('mmproj.gguf')],
     ...['status', 'runs', 'attach', 'invite', 'invites', 'peers', 'logs', 'clean'].map((name) => [
       name,
     ]),
@@ -138,7 +139,13 @@ test('no command asks a directory, or has what it takes in memory, unless it is 
     await mustRunQuantd(words, { data: nas.data, environment });
   }
   // Some of these are refused, as there is no such run, machine or hub.
-  for (const words of [['cancel', '99'], ['approve', 'nobody'], ['doctor', ...NO_HUB], ['leave']]) {
+  for (const words of [
+    ['cancel', '99'],
+    ['approve', 'nobody'],
+    ['agree', 'some/body'],
+    ['doctor', ...NO_HUB],
+    ['leave'],
+  ]) {
     used.add(words[0] ?? '');
     await runQuantd(words, { data: at('bench'), environment });
   }

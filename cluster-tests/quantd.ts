@@ -96,7 +96,8 @@ export async function makeScratch(
   name: string,
 ): Promise<{ readonly path: string; remove(): Promise<void> }> {
   const path = await mkdtemp(join(tmpdir(), `quantd-${name}-`));
-  return { path, remove: () => rm(path, { recursive: true, force: true }) };
+  // A daemon that is ending may still write into it.
+  return { path, remove: () => rm(path, { recursive: true, force: true, maxRetries: 5 }) };
 }
 
 /** A daemon of the test's own in the data directory `data`, and a client of it. */

@@ -162,26 +162,17 @@ test.each([
 });
 
 describe('more', { tags: 'long' }, () => {
-  test('a probe has the divergence of a file with its tensors in Q4_0', async () => {
-    const text = ['--ctx', '64', '--chunks', '16'];
-    const words = ['quantize', SOURCE, '--name', 'm'];
-    const { probes } = mixOf(
-      await run(
-        ...words,
-        '--size',
-        'Q5_K_M',
-        '--calibration',
-        'LICENSE',
-        ...text,
-        '--out',
-        at('probed'),
-      ),
-    );
-    const groups = {
-      token_embd: '^token_embd',
-      'gate and up of experts, layers 2 to 3': 'blk\\.[23]\\.ffn_gate_up_exps',
-    };
-    for (const [label, pattern] of Object.entries(groups)) {
+  // A probe multiplies in BF16 and a score in binary32, which sends a few tokens to other experts.
+  test.each([
+    [SMALL, 'token_embd', '^token_embd', 0.005],
+    [SOURCE, 'gate and up of experts, layers 0 to 1', 'blk\\.[01]\\.ffn_gate_up_exps', 0.15],
+  ])(
+    '%s: the probe of %s is as far as a file with them in Q4_0',
+    async (source, label, pattern, off) => {
+      const text = ['--ctx', '64', '--chunks', '16'];
+      const words = ['quantize', source, '--name', 'm', '--overwrite'];
+      const searched = ['--size', 'Q5_K_M', '--calibration', 'LICENSE', ...text];
+      const { probes } = mixOf(await run(...words, ...searched, '--out', at('probed')));
       const types = [
         '--type',
         'Q4_0',
@@ -190,15 +181,14 @@ describe('more', { tags: 'long' }, () => {
         '--tensor-type',
         '.=bf16',
       ];
-      await run(...words, ...types, '--out', at('probe.gguf'), '--overwrite');
+      await run(...words, ...types, '--out', at('probe.gguf'));
       const [score] = scoresOf(
-        await run('score', SOURCE, at('probe.gguf'), '--text', 'LICENSE', ...text),
+        await run('score', source, at('probe.gguf'), '--text', 'LICENSE', ...text),
       );
       const { kld = 0 } = probes.find((probe) => probe.label === label) ?? {};
-      // A probe multiplies in BF16, a score in binary32.
-      expect(kld / Number(score?.all.kld.value)).toBeCloseTo(1, 1);
-    }
-  });
+      expect(Math.abs(kld / Number(score?.all.kld.value) - 1)).toBeLessThan(off);
+    },
+  );
 
   test('what --fits plans takes the memory that choose counts', async () => {
     const [choice] = parseEvents(

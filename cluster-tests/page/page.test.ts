@@ -91,11 +91,12 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     expect(half.run).toMatchObject({ secondsLeft: null, limit: { kind: 'stuck' } });
     const { left = 0, total = 0, tensors = [] } = half.run ?? {};
     expect(left).toBeGreaterThan(0);
-    // What the two disks hold is what is done.
+    // The two disks hold the source of what is done; of a task that was given twice, both do.
     const used = half.machines
       .filter(({ name }) => name !== 'nas')
       .map(({ disk }) => disk.used ?? 0);
-    expect(used.reduce((sum, bytes) => sum + bytes, 0)).toBe(total - left);
+    expect(used.reduce((sum, bytes) => sum + bytes, 0)).toBeGreaterThanOrEqual(total - left);
+    expect(Math.max(...used)).toBeLessThanOrEqual(3 * 2 ** 20);
     expect(tensors.map(({ cells }) => cells).join('')).toMatch(/#.*o|o.*#/);
     const told = (): unknown => run.events.findLast(({ type }) => type === 'progress');
     await expect.poll(told, PATIENT).toMatchObject({ bytesDone: total - left, bytesTotal: total });
