@@ -74,15 +74,14 @@ export async function startWorkers(
   coordinator: Daemon,
   wishes: readonly MachineWish[],
 ): Promise<Daemon[]> {
-  const workers = await Promise.all(
-    wishes.map(({ name, threads = 1, isa, program }) =>
-      startDaemon(['join', coordinator.token, '--name', name, '--threads', String(threads)], {
-        data: join(scratch, `data-${name}-${daemons++}`),
-        program,
-        environment: isa === undefined ? {} : { QUANTD_ISA: isa },
-      }),
-    ),
-  );
+  const workers: Daemon[] = [];
+  // One after the other: a coordinator takes only a few connections a second from one address.
+  for (const { name, threads = 1, isa, program } of wishes) {
+    const words = ['join', coordinator.token, '--name', name, '--threads', String(threads)];
+    const data = join(scratch, `data-${name}-${daemons++}`);
+    const environment: Record<string, string> = isa === undefined ? {} : { QUANTD_ISA: isa };
+    workers.push(await startDaemon(words, { data, program, environment }));
+  }
   await untilConnected(
     coordinator,
     wishes.map(({ name }) => name),
