@@ -7,9 +7,12 @@
  */
 
 import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import { existsSync, mkdirSync, statSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, connect, createServer } from 'node:net';
 import { join } from 'node:path';
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { pipeline } from 'node:stream';
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { ReportedFault } from '../cli/client.ts';
 import { clusterClient } from '../cli/cluster-client.ts';
 import type { Connection } from '../cli/daemon.ts';
@@ -331,6 +334,26 @@ test('a revoked member is dropped by all and cannot come back; the others contin
     'all are back',
   );
   await Promise.all([again, tower, back].map((daemon) => daemon.stop()));
+});
+
+// A coordinator ends so the sixth connection in a second from one address, as of containers that start together.
+test('a machine whose first connections are ended at once still joins', {
+  tags: 'long',
+}, async () => {
+  const nas = await up('nas');
+  const token = decodeToken(nas.token, sha256, Date.now());
+  const port = Number(token.addresses[0]?.split('/')[4]);
+  let connections = 0;
+  const door = createServer((socket) => {
+    if (++connections <= 2) socket.destroy();
+    else pipeline(socket, connect(port, '127.0.0.1'), socket, () => undefined);
+  });
+  await once(door.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void door.close());
+  const addresses = [`/ip4/127.0.0.1/tcp/${(door.address() as AddressInfo).port}`];
+  await join1(encodeToken({ ...token, addresses }, sha256), 'tower');
+  await untilCluster(nas, (view) => connectedNames(view).join() === 'tower', 'tower is there');
+  expect(connections).toBeGreaterThan(2);
 });
 
 // Goal: `quantd join` ends its daemon when the machine has left, and not while `quantd leave` needs it.

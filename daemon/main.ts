@@ -192,6 +192,7 @@ async function begin(
     page,
     log,
     onRequest: () => lifetime.touch(),
+    endWorkForOthers: async () => working?.works.endAll(),
     end: () => {
       isReplaced = true;
       end();
@@ -317,7 +318,7 @@ async function workForOthers(
   { cluster, guests }: OpenedCluster,
   leaving: Leaving,
   { settings, tools, ...ports }: WorkerPorts,
-): Promise<{ worker: Worker; stop: () => Promise<void> }> {
+): Promise<{ worker: Worker; works: Works; stop: () => Promise<void> }> {
   const { store } = tools;
   const { sign } = await loadIdentity(settings.dataDirectory);
   const openOrigin = guests.worker.origin(
@@ -335,7 +336,7 @@ async function workForOthers(
     guests.worker.methods(leaving.guard(worker.methods)),
   );
   const stopWorker = await worker.start();
-  return { worker, stop: () => works.stop().then(stopWorker) };
+  return { worker, works, stop: () => works.stop().then(stopWorker) };
 }
 
 // Time for the last messages, in case that a reader has stopped reading.

@@ -6,6 +6,7 @@
  * Changes follow each other; the network that the roles see stays the same object.
  */
 
+import { setTimeout as delay } from 'node:timers/promises';
 import { Mutex } from '../../proto/mutex.ts';
 import { GUEST_EPOCH } from '../../proto/peer-messages.ts';
 import type { AskTarget, NodeOptions, PeerNode } from '../adapters/network/peer-node.ts';
@@ -21,6 +22,9 @@ export const LEAVE_PROTOCOL = '/quantd/leave/1';
 // Time for the last messages to members before their connections close. A member that misses them gets
 // them on its next connection.
 const LAST_WORDS_MS = 250;
+// If both machines call each other at once, one of the connections ends with the question on it.
+const GOODBYES_MAX = 2;
+const GOODBYE_PAUSE_MS = 1000;
 
 export type StartNode = (options: NodeOptions) => Promise<PeerNode>;
 /** Starts to listen, at the last port or at another if that is taken. */
@@ -88,18 +92,21 @@ export class ClusterNode {
 
   /** Tells the cluster owner that this machine leaves; false if the owner cannot be reached. */
   async sayGoodbye(signal: AbortSignal): Promise<boolean> {
-    const { state } = this.#options.membership;
+    const { membership } = this.#options;
+    const { state } = membership;
     if (this.#node === undefined || state === undefined) return false;
     const target: AskTarget = {
       peer: state.cluster,
       addresses: state.addresses[state.cluster] ?? [],
     };
-    try {
-      await this.#node.ask(target, LEAVE_PROTOCOL, new Uint8Array(), signal);
-      return true;
-    } catch {
-      return false;
+    for (let attempt = 0; attempt < GOODBYES_MAX && !signal.aborted; attempt++) {
+      const asked = this.#node?.ask(target, LEAVE_PROTOCOL, new Uint8Array(), signal);
+      if (await asked?.catch(() => undefined)) return true;
+      await delay(GOODBYE_PAUSE_MS);
+      // The owner first sends the record that removes this machine, which may end the connection.
+      if (membership.roleOf(membership.self) === undefined) return true;
     }
+    return false;
   }
 
   #settle(delayMs: number): Promise<void> {
@@ -112,7 +119,7 @@ export class ClusterNode {
     const isIn = state !== undefined && membership.roleOf(membership.self) !== undefined;
     const isSame =
       isIn && this.#cluster === state.cluster && this.#epoch === newestKey(state).epoch;
-    if (this.#node !== undefined) await new Promise((resolve) => setTimeout(resolve, delayMs));
+    if (this.#node !== undefined) await delay(delayMs);
     if (this.#node !== undefined && (this.#isPaused || !isSame)) await this.#stop();
     if (!isIn || this.#isPaused) return;
     if (this.#node === undefined) await this.#start(state);

@@ -6,6 +6,7 @@
  * The node knows only the coordinator, and ends with the attempt.
  */
 
+import { setTimeout as delay } from 'node:timers/promises';
 import { FaultError, reasonOf } from '../../proto/fault.ts';
 import { DialError } from '../adapters/network/dial-error.ts';
 import type { PeerNode } from '../adapters/network/peer-node.ts';
@@ -23,6 +24,9 @@ const ATTEMPT_MS_MAX = 6000;
 /** Each attempt continues the hole punching of the last, which may take half a minute. */
 const PUNCH_ATTEMPTS_MAX = 9;
 const PAUSE_MS = 500;
+/** A coordinator takes few connections a second from one address, as of containers that start together. */
+const SHUT_ATTEMPTS_MAX = 4;
+const SHUT_PAUSE_MS = 1000;
 
 interface JoinOptions {
   readonly membership: Membership;
@@ -66,21 +70,26 @@ async function askRepeatedly(
   request: Uint8Array,
 ): Promise<Uint8Array> {
   const target = { peer: token.coordinator, addresses: token.addresses };
-  const hasPlace = token.addresses.some(isPlace);
-  let last: unknown;
-  for (let attempt = 0; attempt < PUNCH_ATTEMPTS_MAX; attempt++) {
-    if (attempt > 0) await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+  for (let attempts = 1; ; attempts++) {
     try {
       const signal = AbortSignal.timeout(ATTEMPT_MS_MAX);
       return await node.ask(target, JOIN_PROTOCOL, request, signal);
     } catch (error) {
-      last = error;
-      const cause = error instanceof Error ? error.cause : undefined;
-      const isUnderWay = cause instanceof DialError ? cause.isUnderWay : hasPlace;
-      if (attempt + 1 >= ATTEMPTS_MAX && !isUnderWay) break;
+      const { most, pauseMs } = patienceAfter(error, token);
+      if (attempts >= most) throw unreachable(error, token);
+      await delay(pauseMs);
     }
   }
-  throw unreachable(last, token);
+}
+
+function patienceAfter(error: unknown, token: InviteToken): { most: number; pauseMs: number } {
+  const cause = error instanceof Error ? error.cause : undefined;
+  const dialled = cause instanceof DialError ? cause : undefined;
+  if (dialled?.isUnderWay ?? token.addresses.some(isPlace))
+    return { most: PUNCH_ATTEMPTS_MAX, pauseMs: PAUSE_MS };
+  if (!dialled?.obstacles.has('shut')) return { most: ATTEMPTS_MAX, pauseMs: PAUSE_MS };
+  // At random, so that those refused together do not come back together.
+  return { most: SHUT_ATTEMPTS_MAX, pauseMs: SHUT_PAUSE_MS * (1 + Math.random()) };
 }
 
 /** Tells the owner what to check, by what happened at each address. */

@@ -47,6 +47,7 @@ interface ApiParts {
   readonly log: Log;
   /** Called before each request, and again while its answer takes long. */
   readonly onRequest: () => Promise<void>;
+  readonly endWorkForOthers: () => Promise<void>;
   /** Ends the daemon for another one. */
   readonly end: () => void;
 }
@@ -55,7 +56,7 @@ interface ApiParts {
 export async function serveLocalApi(
   path: string,
   service: LocalService & { readonly recipes: LocalRecipes; readonly runs: LocalRuns },
-  { cluster, overviews, page, log, onRequest, end }: ApiParts,
+  { cluster, overviews, page, log, onRequest, endWorkForOthers, end }: ApiParts,
 ): Promise<Server> {
   const { runs } = service;
   const app = new Hono();
@@ -101,7 +102,11 @@ export async function serveLocalApi(
   });
   app.route('/v1/recipes', recipeRoutes(service.recipes));
   const ofOthers = cleanRequest.parse({ forOthers: true });
-  const free = async (): Promise<CleanReport['freed']> => (await service.clean(ofOthers)).freed;
+  const free = async (): Promise<CleanReport['freed']> => {
+    // Work outlives its link, and would write again what is freed.
+    await endWorkForOthers();
+    return (await service.clean(ofOthers)).freed;
+  };
   app.route('/v1/cluster', clusterRoutes(cluster, overviews, free));
   app.route('/v1', overviewRoutes(overviews, page));
   const server = await listen(app, path);

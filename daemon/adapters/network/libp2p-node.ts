@@ -41,7 +41,7 @@ const CONNECTIONS_MAX = 64;
 /** Handshakes at a time: each takes memory for an unproven peer. */
 const PENDING_CONNECTIONS_MAX = 10;
 
-/** New connections a second from one address; even a restart with all its peers makes fewer. */
+/** New connections a second from one address. Members and joiners that are refused call again. */
 const CONNECTIONS_PER_SECOND_MAX = 5;
 
 /** Strangers at a time, so that they never take the places of members. */

@@ -57,8 +57,13 @@ export class Works {
   }
 
   /** Ends all work without a word: for its callers this machine goes offline. */
-  async stop(): Promise<void> {
+  stop(): Promise<void> {
     this.#stopListening();
+    return this.endAll();
+  }
+
+  /** Resolves when no method runs any more. */
+  async endAll(): Promise<void> {
     for (const work of this.#running.keys()) end(work);
     await Promise.all(this.#running.values());
   }
