@@ -9,8 +9,8 @@ import { calibrationRequest, PATTERNS_MAX } from './requests.ts';
 
 /** The numbers that are read. Add one with a new field, or when a field or the rules behind the ftypes change. */
 export const RECIPE_SCHEMAS = [1, 2] as const;
-/** Enough for a line for each tensor of the largest models. */
-export const RECIPE_BYTES_MAX: number = 256 * 1024;
+/** Enough for several mixes of the largest models, with a line for each tensor. */
+export const RECIPE_BYTES_MAX: number = 1024 * 1024;
 
 // There are some forty ftypes, so more outputs are a mistake.
 const OUTPUTS_MAX = 64;

@@ -3,7 +3,7 @@
  * Method: whole processes on small trained models. llama.cpp makes the same tensors of the recipe's types.
  */
 
-import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync, watch, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
@@ -134,6 +134,7 @@ test('the same command measures nothing again, and leaves an edited recipe alone
   writeFileSync(String(mix.recipe), edited);
   const events = await run('quantize', SOURCE, ...TEXT, '--size', 'Q3_K_M', '--out', at('out'));
   expect(mixOf(events)).toMatchObject({ finalists: mix.finalists, probes: mix.probes });
+  expect(JSON.stringify(events)).not.toContain('matrix changes nothing');
   expect(
     events.filter(({ stage, bytesPerSecond }) => stage === 'search' && bytesPerSecond !== 0),
   ).toEqual([]);
@@ -189,6 +190,24 @@ describe('more', { tags: 'long' }, () => {
       expect(Math.abs(kld / Number(score?.all.kld.value) - 1)).toBeLessThan(off);
     },
   );
+
+  test('a search that is killed keeps its finalists, and replaces those of another', async () => {
+    const nas = await startCoordinator(scratch.path);
+    await startWorkers(scratch.path, nas, [{ name: 'a' }]);
+    const words = ['quantize', SOURCE, ...TEXT, '--size', 'Q3_K_M', '--out', at('killed')];
+    await run('quantize', SOURCE, '--type', 'Q8_0', '--out', made('finalist-1', 'killed'));
+    const running = startRun([...words, '--json'], nas.data);
+    await running.until(() => existsSync(made('finalist-2', 'killed')));
+    await nas.kill();
+    const touched: unknown[] = [];
+    const watcher = watch(at('killed'), (event, file) => event === 'change' && touched.push(file));
+    onTestFinished(() => watcher.close());
+    await mustRunQuantd([...words, '--solo'], { data: at('data-killed') });
+    expect(touched).toContain('m-Q3_K_M_MIX.gguf.part');
+    expect(touched.filter((file) => String(file).includes('finalist-2'))).toEqual([]);
+    expect(readdirSync(at('killed')).filter((file) => file.includes('finalist'))).toEqual([]);
+    expect(await differing(made('Q3_K_M_MIX', 'killed'), made('Q3_K_M_MIX'))).toEqual([]);
+  });
 
   test('what --fits plans takes the memory that choose counts', async () => {
     const [choice] = parseEvents(

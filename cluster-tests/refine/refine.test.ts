@@ -128,6 +128,8 @@ test('what cannot be refined is refused with the way out', async () => {
   ]);
   expect(given.stdout).toMatch(/QD-5422.*needs the moments.*leave out --imatrix/);
   expect((await runQuantd(refining('no', SOURCE, 'Q8_0'))).stdout).toContain('QD-5421');
+  const roomy = await runQuantd([...refining('no', SOURCE, 'Q8_0'), '--fits', '16GB']);
+  expect(roomy.stdout).toContain('QD-5421');
 });
 
 test('a cluster makes the same bytes, though its coordinator is killed twice', {
@@ -197,6 +199,9 @@ test('a release names the method and its gain; it verifies and reproduces', {
     ...MEASURE,
   ]);
   expect(later.stdout).toContain('--refine is not as it was');
+  const [, ...more] = refining('release', SOURCE, 'Q8_0');
+  await mustRunQuantd(['release', ...more, '--solo'], { data });
+  expect(new Set(digestsOf(folder).keys())).toEqual(new Set([...reference.keys(), 'm-Q8_0.gguf']));
 });
 
 test.each(['qwen35', 'qwen35-moe', 'gpt-oss'])(

@@ -22,7 +22,8 @@ export const FINALIST_TOKENS = 128;
 // In the layers. With more, the search would take longer than the matrix of the default text.
 const PROBES_MAX = 15;
 const BANDS_MAX = 3;
-export const FINALISTS_MAX = 3;
+export const FINALIST_NAMES = ['finalist-1', 'finalist-2', 'finalist-3'] as const;
+export const FINALISTS_MAX: number = FINALIST_NAMES.length;
 // For a bar: making the finalists of a dense model takes about as long as so many tokens.
 const BUILDING_TOKENS = 2048;
 

@@ -47,7 +47,7 @@ function idleFlags({ tensors }: Model, { ftype, options }: RecipeOutput): string
 
 function idleMatrix(
   { tensors }: Model,
-  { imatrix, calibration, includeWeights, excludeWeights }: QuantizeRequest,
+  { imatrix, calibration, includeWeights, excludeWeights, sizes }: QuantizeRequest,
   outputs: readonly RecipeOutput[],
 ): string[] {
   const parts = [...includeWeights, ...excludeWeights];
@@ -62,7 +62,7 @@ function idleMatrix(
   const names = tensors.map(({ name, originalName }) => originalName ?? name);
   const unknown = parts.filter((part) => !names.some((name) => name.includes(part)));
   return [
-    ...(types.some(usesImportance)
+    ...(sizes !== undefined || types.some(usesImportance)
       ? []
       : ['an importance matrix changes nothing in outputs of these types']),
     ...unknown.map((part) => `no tensor has ${JSON.stringify(part)} in its name`),

@@ -120,7 +120,8 @@ export function planOutputs(
     if (importance !== undefined) checkSizes(importance, recipeTensors, changes);
     const missing = missingImportance(changes, tensors, ftype, measured);
     if (!options.dryRun) checkImportance(changes, tensors, ftype, measured);
-    const notices = [...needsOf(missing), ...packed.kept, ...raised];
+    const unweighed = missingMatrix({ name, weighsEmbeddings }, importance);
+    const notices = [...needsOf(missing), ...packed.kept, ...raised, ...unweighed];
     const metadata = mergeMetadata(
       [
         ...model.general,
@@ -160,6 +161,15 @@ export function planOutputs(
 
 function needsOf(missing: ReturnType<typeof missingImportance>): string[] {
   return missing === undefined ? [] : [`${missing.why}, which need importance`];
+}
+
+/** Only the recipe of a mix has `weighsEmbeddings`. */
+function missingMatrix(
+  { name, weighsEmbeddings }: Pick<RecipeOutput, 'name' | 'weighsEmbeddings'>,
+  importance: Importance | undefined,
+): string[] {
+  if (!weighsEmbeddings || importance !== undefined) return [];
+  return [`${name} was found with an importance matrix: give --imatrix again for the same bytes`];
 }
 
 function measuredOf(importance: Importance | undefined, tied: Importance['tied']): Set<string> {

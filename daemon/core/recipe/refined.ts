@@ -38,17 +38,25 @@ export function withRefined(
   });
 }
 
-/** @throws FaultError nothingToRefine, momentsMissing */
-export function checkRefined(asked: {
-  readonly request: QuantizeRequest;
-  readonly recipe: Recipe;
-}): void {
+/**
+ * @param isWhole false while outputs may still be added: those of a release's folder
+ * @throws FaultError nothingToRefine, momentsMissing
+ */
+export function checkRefined(
+  asked: { readonly request: QuantizeRequest; readonly recipe: Recipe },
+  isWhole: boolean,
+): void {
   const { refine, sizes, imatrix } = asked.request;
   const { outputs } = asked.recipe;
   const refined = outputs.filter((output) => output.refine);
   if (refine !== true && refined.length === 0) return;
   if (imatrix !== undefined) throw new FaultError(faults.momentsMissing, { file: imatrix.given });
   // The types of a mix are not known yet.
-  if (sizes !== undefined || refined.some(hasRefinable)) return;
+  if (isWhole && sizes === undefined) checkRefinable(refined.length > 0 ? refined : outputs);
+}
+
+/** @throws FaultError nothingToRefine */
+export function checkRefinable(outputs: readonly RecipeOutput[]): void {
+  if (outputs.some(hasRefinable)) return;
   throw new FaultError(faults.nothingToRefine, { why: outputs.map(({ name }) => name).join(', ') });
 }

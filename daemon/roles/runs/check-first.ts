@@ -15,10 +15,11 @@ import { missingRoom, type WrittenPart } from '../../core/estimate/room.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { mixFaults } from '../../core/mix/faults.ts';
 import { unmeasuredMix } from '../../core/mix/finalists.ts';
-import { FINALISTS_MAX } from '../../core/mix/probes.ts';
+import { FINALIST_NAMES, FINALISTS_MAX } from '../../core/mix/probes.ts';
 import { bytesOf, type Mixing, type Target, targetsOf } from '../../core/mix/targets.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
+import { checkRefinable } from '../../core/recipe/refined.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
 import { modelRead } from '../inputs/describe-source.ts';
 import { wantedFiles } from '../inputs/fingerprint.ts';
@@ -62,7 +63,7 @@ export function isSearched(request: ModelRequest): boolean {
   return request.kind === 'quantize' && request.sizes !== undefined;
 }
 
-/** @throws FaultError if no mix can be searched for, or none has a size of the request */
+/** @throws FaultError if no mix can be searched for, none has a size of the request, or nothing can be refined */
 export function mixingOf(run: Run, importance: Importance): { mixing: Mixing; targets: Target[] } {
   const { request, described, outputsWith } = run;
   assert(request.kind === 'quantize', 'only a quantization has sizes');
@@ -72,7 +73,10 @@ export function mixingOf(run: Run, importance: Importance): { mixing: Mixing; ta
   const forward = forwardOf(measuredOf(described));
   const plan: Mixing['plan'] = (output) => outputsWith(importance, output);
   const mixing = { model: described.model, forward, importance, plan };
-  return { mixing, targets: targetsOf(request.sizes ?? [], mixing) };
+  const targets = targetsOf(request.sizes ?? [], mixing);
+  if (request.refine && !outputsWith(importance).some(({ isRefined }) => isRefined))
+    checkRefinable(targets.map((target) => unmeasuredMix(target, mixing)));
+  return { mixing, targets };
 }
 
 /** The mixes of a run, or the finalists of one of them if those are larger. @throws as mixingOf */
@@ -87,8 +91,14 @@ export async function searchParts(
   // With a file of a mix there, its search has ended.
   if (room?.allocatedBytes) return [];
   const sizes = targets.map(({ bytes }) => bytes);
-  const bytes = Math.max(FINALISTS_MAX * Math.max(...sizes), bytesOf(files));
+  const begun = await run.ports.roomOf(run.place, filesOf(finalistFiles(run)));
+  const most = Math.max(FINALISTS_MAX * Math.max(...sizes), bytesOf(files));
+  const bytes = Math.max(0, most - (begun?.allocatedBytes ?? 0));
   return [{ name: 'finalists', bytes, disk: await diskOf(run.place, run.ports) }];
+}
+
+export function finalistFiles({ described }: Run): { readonly file: string }[] {
+  return FINALIST_NAMES.map((name) => ({ file: `${described.name}-${name}.gguf` }));
 }
 
 /** @throws FaultError notEnoughDisk */

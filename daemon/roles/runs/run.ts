@@ -73,7 +73,7 @@ export async function run(
   drain: AbortSignal,
   hooks: RunHooks = {},
 ): Promise<void> {
-  const { request, wishes } = await check(asked, ports);
+  const { request, wishes } = await check(asked, ports, hooks.complete === undefined);
   if (request.kind === 'imatrix') return await makeImatrix(request, ports, report, drain);
   const startMs = ports.clock.now();
   const source = await ports.openSource(request.source, { ...request, signal: drain });
@@ -128,11 +128,12 @@ interface Wishes extends CompleteRequest {
 async function check(
   asked: ModelRequest,
   ports: RunPorts,
+  isWhole: boolean,
 ): Promise<{ readonly request: ModelRequest; readonly wishes?: Wishes }> {
   const read = asked.kind === 'quantize' ? await openRecipe(asked, ports) : undefined;
   const request = read?.request ?? asked;
   checkRunRequest(request);
-  if (read !== undefined) checkRefined(read);
+  if (read !== undefined) checkRefined(read, isWhole);
   return { request, wishes: read && { ...read, options: optionsOf(read.request) } };
 }
 
@@ -148,7 +149,7 @@ async function open(
   tellRepository(source, report);
   const { place, former, formerNames } = placesOf(request, found, source, ports, hooks.place);
   const completed = await hooks.complete?.(place, found);
-  const wishes = completed ? (await check(completed, ports)).wishes : asked;
+  const wishes = completed ? (await check(completed, ports, true)).wishes : asked;
   const described = await withTowers(found, completed ?? request, source, drain);
   const { model, whole, name, files } = described;
   const notices = [...described.notices, ...idleOptions(model, request, asked?.recipe)];

@@ -8,7 +8,7 @@
 
 import type { EventOf, Report } from '../../../proto/api.ts';
 import { assert } from '../../../proto/assert.ts';
-import { FaultError } from '../../../proto/fault.ts';
+import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { calibrationRequest, type QuantizeRequest } from '../../../proto/requests.ts';
 import type { Figure } from '../../../proto/score.ts';
 import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
@@ -22,6 +22,7 @@ import {
 } from '../../core/mix/finalists.ts';
 import {
   excerptOf,
+  FINALIST_NAMES,
   FINALIST_TOKENS,
   PROBE_TOKENS,
   probesOf,
@@ -32,6 +33,7 @@ import { planOutputs } from '../../core/plan/outputs.ts';
 import { planRun } from '../../core/plan/plan.ts';
 import { plainRecipe } from '../../core/recipe/canonical.ts';
 import { type RecipeOutput, recipeCalibration } from '../../core/recipe/recipe.ts';
+import { withRefined } from '../../core/recipe/refined.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import { openCalibration } from '../inputs/open-calibration.ts';
@@ -41,14 +43,15 @@ import { sampleErrors } from '../quantize/sample-errors.ts';
 import { TaskMaker } from '../quantize/task-maker.ts';
 import { probeSource } from '../score/probe.ts';
 import { knownOf, scoreFiles, sealedSource } from '../score/score-files.ts';
-import { runFaults } from '../shared/faults.ts';
+import { outputFaults, runFaults } from '../shared/faults.ts';
 import { Progress } from '../shared/progress.ts';
-import { mixingOf } from './check-first.ts';
+import { finalistFiles, mixingOf } from './check-first.ts';
 import { makeOutputs } from './make-outputs.ts';
 import type { Run } from './run-ports.ts';
 
 // With a given matrix: twice the turns of the default text's kinds.
 const DEFAULT_CHUNKS = 20;
+const IN_THE_WAY: readonly FaultKind[] = [outputFaults.otherPlan, outputFaults.foreignFile];
 
 /**
  * An output for each size; in a dry run with types that only have that size.
@@ -229,9 +232,12 @@ class Search {
     const { model, name } = described;
     const { importance } = this.#mixing;
     const { sha256, selfTests } = ports;
-    const wanted = finalists.map(({ output }, at) => ({ ...output, name: `finalist-${at + 1}` }));
+    const wanted = finalists.map(({ output }, at) => ({
+      ...output,
+      name: FINALIST_NAMES[at] ?? '',
+    }));
     const whole = { stem: undefined, parts: undefined, keepSplit: false, overrides: [] };
-    const outputs = planOutputs(model, `.${name}`, wanted, {
+    const outputs = planOutputs(model, name, wanted, {
       ...optionsOf(this.#request),
       ...whole,
       importance,
@@ -254,18 +260,25 @@ class Search {
     const earlier = await findChecked(id, ports);
     if (earlier !== undefined || finalists.length === 1) {
       progress.addEarlier(tokens.building + tokens.finalists);
-      await this.#remove(outputs);
+      await this.#remove();
       return earlier ? JSON.parse(new TextDecoder().decode(earlier.bytes)) : [];
     }
     const sealed: EventOf<'output'>[] = [];
-    await this.#part(tokens.building, 'quantize', (told) => {
+    await this.#part(tokens.building, 'quantize', async (told) => {
       const report: Report = (event) =>
         event.type === 'output' ? sealed.push(event) : told(event);
-      // The names are the search's own, so what an interrupted search has left under them may go.
-      const request = { ...this.#request, assembly: undefined, overwrite: true };
       const telling = { report, progress: new Progress(ports.clock, told) };
-      const maker = new TaskMaker(ports.kernels);
-      return makeOutputs({ ...this.#run, ...telling, request, former: [], outputs, plan, maker });
+      const make = (overwrite: boolean) => {
+        const request = { ...this.#request, assembly: undefined, overwrite };
+        const maker = new TaskMaker(ports.kernels);
+        return makeOutputs({ ...this.#run, ...telling, request, former: [], outputs, plan, maker });
+      };
+      await make(false).catch(async (error: unknown) => {
+        // The names are the search's own, so what another search has left under them may go.
+        if (!(error instanceof FaultError) || !IN_THE_WAY.includes(error.kind)) throw error;
+        await this.#remove();
+        await make(this.#request.overwrite);
+      });
     });
     const files = outputs.map(({ file }) => {
       const made = sealedSource(
@@ -292,14 +305,14 @@ class Search {
     });
     const figures = scores.map(({ all }) => all.kld);
     await keepChecked(id, new TextEncoder().encode(JSON.stringify(figures)), ports);
-    await this.#remove(outputs);
+    await this.#remove();
     return figures;
   }
 
-  async #remove(files: readonly { readonly file: string }[]): Promise<void> {
+  async #remove(): Promise<void> {
     const directory = await this.#run.ports.openOutputs(this.#run.place);
     try {
-      for (const { file } of files) {
+      for (const { file } of finalistFiles(this.#run)) {
         const there = await directory.open(file, 0, { overwrite: false });
         await there.close();
         // Overwriting removes only what is unfinished.
@@ -316,7 +329,8 @@ class Search {
     const { described, place, ports, report } = this.#run;
     const { calibration, overwrite } = this.#request;
     const recipe = {
-      outputs: [output],
+      // A file that the user has named is the refined twin alone.
+      outputs: this.#request.file === undefined ? [output] : withRefined([output], this.#request),
       calibration: calibration && recipeCalibration(calibration),
     };
     const text = renderRecipe(plainRecipe(recipe));
