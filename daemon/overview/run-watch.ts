@@ -62,10 +62,7 @@ export class RunWatch implements Watch {
 
   /** Brings the story up to what the stage's coordinator sees. */
   look(): void {
-    // The files of a search are none of the run's.
-    if (this.#progress?.stage === 'search') return;
-    this.story.tensors = this.#sight?.tensors?.() ?? this.story.tensors;
-    this.story.outputBytes = this.#sight?.outputBytes?.() ?? this.story.outputBytes;
+    if (this.#sight !== undefined) this.story.see(this.#sight);
   }
 
   /** Reports the event; progress with the time left of the whole run. */
@@ -125,6 +122,7 @@ export class RunWatch implements Watch {
       stage,
       share: bytesDone >= bytesTotal ? 1 : (weighed ?? bytesDone / bytesTotal),
       stageSecondsLeft: secondsLeft,
+      shareRead: this.#sight?.shareRead?.(),
       power: isStuck ? 0 : speed > 0 ? this.#parts.speed() / speed : 1,
     });
   }
@@ -136,10 +134,20 @@ const wholeOf = (seconds: number | undefined): number | undefined => seconds && 
 export class Story {
   model: string | undefined;
   tensors: RunView['tensors'] = [];
-  outputBytes: readonly number[] = [];
   coverage: RunView['coverage'];
   notices: string[] = [];
   readonly #outputs = new Map<string, OutputLine>();
+  /** The files that were seen last: a draft head is made after the model's. */
+  #seen: ReadonlyMap<string, number> = new Map();
+
+  see(sight: Pick<Sight, 'outputBytes' | 'tensors'>): void {
+    this.#seen = sight.outputBytes?.() ?? this.#seen;
+    for (const [file, bytesDone] of this.#seen)
+      if (this.#outputs.get(file)?.state === 'grows') this.#change(file, { bytesDone });
+    // The map is the model's, not that of a head or of the files of a search.
+    const [first = ''] = this.#outputs.keys();
+    if (this.#seen.has(first)) this.tensors = sight.tensors?.() ?? this.tensors;
+  }
 
   note(event: RunEvent): void {
     if (event.type === 'plan') {
@@ -164,11 +172,10 @@ export class Story {
   outputs(stage: string | null | undefined): OutputLine[] {
     const state = stage === undefined ? 'unfinished' : 'grows';
     const isRead = stage === 'verify' || stage === 'collect';
-    return [...this.#outputs.values()].map((output, at) => {
+    return [...this.#outputs.values()].map((output) => {
       if (output.state !== 'grows') return output;
-      const bytesDone = this.outputBytes[at] ?? output.bytesDone;
-      const isMade = isRead && this.tensors.length > 0 && this.tensors.every(isDone);
-      return { ...output, bytesDone, state: isMade ? 'verifying' : state };
+      const isMade = isRead && this.#seen.has(output.file) && this.tensors.every(isDone);
+      return { ...output, state: isMade ? 'verifying' : state };
     });
   }
 

@@ -23,6 +23,8 @@ export interface Moment {
   readonly stageSecondsLeft: number | undefined;
   /** The speed of the machines that are here now, over that of those in the estimate. */
   readonly power: number;
+  /** Of what the outputs hold, the share that is read back already. */
+  readonly shareRead?: number;
 }
 
 interface Mark {

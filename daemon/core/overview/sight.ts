@@ -18,7 +18,9 @@ export interface Sight {
   stuck(): string | undefined;
   /** The share of the stage's time that has passed, where tasks take these seconds and its progress says this. */
   share(secondsOf: (task: Task) => number, progress: RunProgress): number | undefined;
+  /** The share of the stored bytes that is read back already. */
+  shareRead?(): number;
   tensors?(): MapRow[];
-  /** Durable bytes of each output. */
-  outputBytes?(): readonly number[];
+  /** Durable bytes of each output, by its file. */
+  outputBytes?(): ReadonlyMap<string, number>;
 }

@@ -268,6 +268,10 @@ export class Assembler implements OutputAssembler {
     });
   }
 
+  get bytesReadAhead(): number {
+    return this.#readBack?.bytes ?? 0;
+  }
+
   #beginReading(): ReadBack {
     return new ReadBack(this.#file, this.#pieces(), (piece) => this.#expect(piece));
   }

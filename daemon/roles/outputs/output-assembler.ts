@@ -76,6 +76,8 @@ export interface OutputAssembler {
    * `verify` stays the same.
    */
   readAhead?(signal: AbortSignal): Promise<void>;
+  /** How far that has come. */
+  readonly bytesReadAhead?: number;
   /**
    * Reads the whole file back. Returns the extents whose bytes do not match their digest.
    * @param onBytes called with the number of bytes that were read since the last call

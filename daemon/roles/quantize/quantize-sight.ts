@@ -3,6 +3,7 @@
 import type { MapRow } from '../../../proto/overview.ts';
 import type { Lease, PeerId } from '../../../proto/peer-messages.ts';
 import type { RunProgress } from '../../../proto/run-record.ts';
+import { sum } from '../../core/estimate/times.ts';
 import type { Doing, Sight } from '../../core/overview/sight.ts';
 import { type MappedTask, tensorMap } from '../../core/overview/tensor-map.ts';
 import type { Task } from '../../core/plan/plan.ts';
@@ -76,12 +77,18 @@ export class QuantizeSight implements Sight {
     if (progress.stage !== 'quantize') return undefined;
     const { tasks, sourceBytes } = this.#parts.plan;
     this.#seconds ??= tasks.map(secondsOf);
-    const all = this.#seconds.reduce((sum, seconds) => sum + seconds, 0);
+    const all = sum(this.#seconds);
     let left = 0;
     for (const task of this.#left) left += this.#seconds[task] ?? 0;
     // Half by the kernels' time, half by bytes, which are read, sent and written whatever their type.
     const bytesLeft = progress.bytesTotal - progress.bytesDone;
     return all > 0 ? 1 - (left / all + bytesLeft / sourceBytes) / 2 : undefined;
+  }
+
+  shareRead(): number {
+    const { assemblers } = this.#parts;
+    const read = sum(assemblers.map(({ bytesReadAhead = 0 }) => bytesReadAhead));
+    return Math.min(1, read / Math.max(1, sum(assemblers.map(storedBytes))));
   }
 
   tensors(): MapRow[] {
@@ -98,8 +105,8 @@ export class QuantizeSight implements Sight {
     );
   }
 
-  outputBytes(): number[] {
-    return this.#parts.assemblers.map(storedBytes);
+  outputBytes(): Map<string, number> {
+    return new Map(this.#parts.assemblers.map((each) => [each.output.file, storedBytes(each)]));
   }
 
   get #left(): Set<number> {

@@ -10,6 +10,7 @@ import { fitsGb } from '../../core/advice/memory.ts';
 import { hex, runId } from '../../core/ids/unit-id.ts';
 import { elementsOf } from '../../core/models/size-label.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
+import { isCompanion } from '../../core/plan/towers.ts';
 import { encodeAttestation } from '../../core/release/attestations.ts';
 import type { OutputDirectory } from '../../ports.ts';
 import type { Guests, Lending } from '../guests/lending.ts';
@@ -225,7 +226,7 @@ export function planEvent(
     outputs: outputs.map((output, index) => ({
       ...summary(output),
       bytesDone: storedBytes(assemblers[index]),
-      fitsGb: fitsGb(model, bytesOf(output.name)),
+      fitsGb: isCompanion(output.file, name) ? undefined : fitsGb(model, bytesOf(output.name)),
       fallbacks: output.fallbacks,
     })),
     isa: kernels.info.isa,
