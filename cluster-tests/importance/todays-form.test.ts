@@ -82,4 +82,8 @@ test('measured sums with signs are those of the inputs, for experts too', async 
   }
   // From the data directory this time, and over a file of the older form.
   expect((await written('measured-old.gguf', ...words)).numbers).toEqual(numbers);
+  // The other way round, but not over another matrix.
+  expect((await written('measured.gguf', ...words, '--old-imatrix')).numbers).toEqual(old.numbers);
+  const other = written('measured-old.gguf', '--in-file', THEIRS, '--old-imatrix');
+  await expect(other).rejects.toThrow('QD-6001');
 });

@@ -38,7 +38,7 @@ interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
 
 /**
  * Leaves the file as it is if it has the same matrix already, and replaces one that only names the texts
- * otherwise, differs in having an entry for the output matrix, or has the older form.
+ * otherwise, differs in having an entry for the output matrix, or has the other form.
  * @param measuredAt when an earlier run has measured it
  * @throws FaultError if another file has this name
  */
@@ -103,8 +103,11 @@ async function asThere(
     const others = matrix.entries.filter((entry) => !isOutput(entry));
     const isInBoth = all.some(isOutput) && others.length < matrix.entries.length;
     const entries = isInBoth ? matrix.entries : [...others, ...all.filter(isOutput)];
-    const there = { ...matrix, datasets, entries };
-    return hasSigned({ entries: all }) ? there : withoutSigned(there);
+    if (!hasSigned({ entries: all })) return withoutSigned({ ...matrix, datasets, entries });
+    // Of a matrix in the older form only the squares can be compared.
+    const signs = new Map(all.map(({ name, signed }) => [name, signed]));
+    const signed = entries.map((one) => ({ ...one, signed: one.signed ?? signs.get(one.name) }));
+    return { ...matrix, datasets, entries: signed };
   } catch (error) {
     if (error instanceof FaultError) return undefined;
     throw error;
