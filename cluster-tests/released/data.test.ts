@@ -131,6 +131,20 @@ describe.each(versions)('data of %s', (version) => {
     expect(matrix).not.toBe(await measure('altered'));
   });
 
+  // 0.1.0 stores none.
+  test.skipIf(version === '0.1.0')('a finished matrix is reused, and keeps its form', async () => {
+    cpSync(at('nas', 'matrices'), at('upgraded', 'matrices'), { recursive: true });
+    const words = ['release', SOURCE, ...measured, '--no-score', '--out', 'reused'];
+    const events = await run('upgraded', ...words);
+    expect(events('imatrix')).toMatchObject([{ measuredAt: expect.any(String) }]);
+    const lock = at('reused', 'Measured-GGUF', LOCK_FILE);
+    const { imatrix } = (JSON.parse(readFileSync(lock, 'utf8')) as LockFile).lock;
+    expect(imatrix?.form).toBe(lockOf('Measured-GGUF').lock.imatrix?.form);
+    const from = ['--source', SOURCE, '--calibration', 'text.txt'];
+    const made = await run('upgraded', 'reproduce', lock, ...from);
+    expect(made('reproduced')).toMatchObject([{ isSame: true }]);
+  });
+
   test.each(['Measured-GGUF', 'Pruned-GGUF'])(
     'release %s, of which an output lies on another machine, is verified and made again',
     async (release) => {

@@ -43,6 +43,7 @@ import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import { isBegun, settleEarlierSums, sumsId } from './earlier-sums.ts';
+import { findChecked, finishedId } from './finished-matrices.ts';
 import { measureFaults } from './measure-faults.ts';
 import { isRunOn, openMeasuredChains, settleSums } from './measure-origin.ts';
 import { SumsStore } from './sums-store.ts';
@@ -164,14 +165,27 @@ export async function prepare(
     const description = await describePass(request, { positions: chunkTokens, head });
     return { forward, model, tensors, fileDigests, description, purpose };
   };
-  const { signed } = request.calibration;
+  const { signed, moments } = request.calibration;
+  const wanted = await passOf(signed);
   const older = signed === undefined ? await passOf(false) : undefined;
   if (older && (await isBegun(namesOf(older, calibration, ports), ports.measurements))) {
     const text = 'this measurement was begun without signed sums: its matrix gets the older form';
     report({ type: 'notice', text });
     return await preparePass(older, calibration, ports, report);
   }
-  return await preparePass(await passOf(signed), calibration, ports, report);
+  const isFinished = async (pass: typeof wanted): Promise<boolean> => {
+    const id = sumsId(namesOf(pass, calibration, ports));
+    const name = finishedId(ports.sha256, id, request.calibration);
+    return (await findChecked(name, ports)) !== undefined;
+  };
+  // A stored matrix may have lost its moments, and would be measured again in the older form.
+  if (older && !moments && (await isFinished(older)) && !(await isFinished(wanted))) {
+    const text =
+      "the stored matrix has the older form; after quantd clean --all it is measured in today's";
+    report({ type: 'notice', text });
+    return await preparePass(older, calibration, ports, report);
+  }
+  return await preparePass(wanted, calibration, ports, report);
 }
 
 function namesOf(
