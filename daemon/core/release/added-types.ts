@@ -14,7 +14,7 @@ import { parseFtype } from '../recipe/ftypes.ts';
 import { refinedName } from '../recipe/refined.ts';
 import { rowsOf } from './card-rows.ts';
 import { makeFaults } from './make-faults.ts';
-import { releaseCommand } from './release-command.ts';
+import { lockedTowers, releaseCommand } from './release-command.ts';
 
 interface Existing {
   readonly lock: PureLock;
@@ -33,7 +33,8 @@ export function withKept(
   given: QuantizeRequest,
   { lock, place, files }: Existing,
 ): { readonly request: QuantizeRequest; readonly kept: readonly string[] } {
-  const asked = { ...given, mmproj: towersOf(given, { lock, place, files }) };
+  const towers = towersOf(given, { lock, place, files });
+  const asked = { ...given, mmproj: towers.mmproj };
   const plain =
     asked.recipe && 'plain' in asked.recipe ? recipeFile.parse(asked.recipe.plain) : undefined;
   const typeName = (type: string): string => parseFtype(type).name;
@@ -43,7 +44,7 @@ export function withKept(
   const kept = rowsOf(lock)
     .filter((row) => !named.includes(row.name) && row.files.some((file) => files.has(file)))
     .map(({ name }) => name);
-  if (kept.length === 0) return { request: asked, kept };
+  if (kept.length === 0) return { request: asked, kept: towers.kept };
   const { wishes } = lock;
   // A twin comes of its plain output.
   const hasTwin = (name: string): boolean =>
@@ -57,7 +58,9 @@ export function withKept(
   const recipe = output.length === 0 ? undefined : { plain: { ...former, ...plain, output } };
   const isTwinLost = !asked.refine && rowsOf(lock).some(({ name }) => hasTwin(name));
   const option = isTwinLost ? '--refine' : asked.overwrite ? undefined : otherOption(asked, lock);
-  if (option === undefined) return { request: { ...asked, types, recipe }, kept };
+  if (option === undefined) {
+    return { request: { ...asked, types, recipe }, kept: [...kept, ...towers.kept] };
+  }
   const command = releaseCommand(
     { ...lock, wishes: { ...wishes, types } },
     { at: (file) => `${place}/${file}`, out: asked.out, isNamed: wishes.shareCalibration === true },
@@ -68,16 +71,21 @@ export function withKept(
   });
 }
 
-/** Unless told otherwise, a release has the towers that it had, or none as before. */
+/**
+ * Unless told otherwise, a release has the towers that it had, or none as before.
+ * @returns also the files that stay although `--mmproj` does not name them
+ */
 function towersOf(
   { mmproj }: QuantizeRequest,
   { lock, files }: Existing,
-): QuantizeRequest['mmproj'] {
-  const { mmproj: former, name } = lock.wishes;
-  if (!Array.isArray(former)) return mmproj;
-  const kept = former.filter((type) => files.has(towersFile(name, type)));
-  if (Array.isArray(mmproj)) return [...kept, ...mmproj];
-  return kept.length > 0 ? kept : former;
+): { readonly mmproj: QuantizeRequest['mmproj']; readonly kept: readonly string[] } {
+  const former = lockedTowers(lock);
+  if (former === undefined) return { mmproj, kept: [] };
+  const fileOf = (type: string): string => towersFile(lock.wishes.name, type);
+  const there = former.filter((type) => files.has(fileOf(type)));
+  if (!Array.isArray(mmproj)) return { mmproj: there.length > 0 ? there : former, kept: [] };
+  const kept = there.filter((type) => !mmproj.includes(type)).map(fileOf);
+  return { mmproj: [...there, ...mmproj], kept };
 }
 
 /** Options that decide about blocks or the names of files. */

@@ -37,10 +37,14 @@ const each = (option: string, values: readonly string[]): string[] =>
 const flag = (option: string, isSet: boolean | undefined): string[] =>
   isSet === true ? [option] : [];
 
-function wishWords(
-  { wishes, source, rebuilt, outputs }: PureLock,
-  { at, title }: Places,
-): string[] {
+/** The types of a release's mmproj files. Before format 2 none were made, which today takes `none`. */
+export function lockedTowers({ schema, wishes }: PureLock): PureLock['wishes']['mmproj'] {
+  return wishes.mmproj ?? (schema < 2 ? [] : undefined);
+}
+
+function wishWords(lock: PureLock, { at, title }: Places): string[] {
+  const { wishes, source, rebuilt, outputs } = lock;
+  const towers = lockedTowers(lock);
   return [
     ...(wishes.types.length > 0 ? ['--type', wishes.types.join(',')] : []),
     ...one('--recipe', wishes.recipe && at(RECIPE_FILE)),
@@ -60,7 +64,7 @@ function wishWords(
     ...each('--include-weights', wishes.includeWeights),
     ...each('--exclude-weights', wishes.excludeWeights),
     ...each('--override-kv', wishes.overrideKv),
-    ...one('--mmproj', wishes.mmproj && ([wishes.mmproj].flat().join(',') || 'none')),
+    ...one('--mmproj', towers && (towers.join(',') || 'none')),
     ...one('--compat', wishes.compat),
     ...one('--score-chunks', wishes.scoreChunks),
     ...flag('--no-score', wishes.scoreChunks === undefined),

@@ -1,0 +1,71 @@
+/**
+ * Goal: a command that is repeated adds no companion unasked, and signs no MTP head that is not the release's.
+ * Method: one daemon, and copies of one release of the tiny published checkpoints.
+ */
+
+import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import type { Connection } from '../cli/daemon.ts';
+import { releaseCommand } from '../daemon/core/release/release-command.ts';
+import type { RunEvent } from '../proto/api.ts';
+import { LOCK_FILE, type LockFile } from '../proto/lockfile.ts';
+import { runRequest } from '../proto/requests.ts';
+import { published } from './published/families.ts';
+import { connectQuantd, makeScratch } from './quantd.ts';
+
+const MODEL = join(published, 'gemma4-moe-vision');
+const HEAD = join(published, 'gemma4-assistant');
+const TOWERS_FILE = 'mmproj-Tiny-F16.gguf';
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let daemon: Connection;
+const at = (...names: string[]): string => join(scratch.path, ...names);
+const within = (out: string, file: string): string => at(out, 'Tiny-GGUF', file);
+const lockOf = (out: string) =>
+  JSON.parse(readFileSync(within(out, LOCK_FILE), 'utf8')) as LockFile;
+const copy = (out: string): void => cpSync(at('first'), at(out), { recursive: true });
+
+/** @param ending `done`, or the code of a fault */
+async function release(out: string, wishes: object = {}, ending = 'done'): Promise<RunEvent[]> {
+  const usual = { kind: 'release', source: MODEL, name: 'Tiny', types: ['Q8_0'], out: at(out) };
+  const events: RunEvent[] = [];
+  for await (const event of daemon.client.run(runRequest.parse({ ...usual, ...wishes }))) {
+    events.push(event);
+  }
+  const last = events.at(-1);
+  expect(last?.type === 'fault' ? last.code : last?.type, JSON.stringify(last)).toBe(ending);
+  return events;
+}
+
+beforeAll(async () => {
+  scratch = await makeScratch('companions');
+  daemon = await connectQuantd(at('data'));
+  await release('first', { mtp: HEAD });
+});
+afterAll(async () => {
+  await daemon.close();
+  await scratch.remove();
+});
+
+test('a notice names the towers that stay although --mmproj leaves them out', async () => {
+  copy('told');
+  const text = expect.stringContaining(`keeps ${TOWERS_FILE}`);
+  const notice = expect.objectContaining({ text });
+  expect(await release('told', { mmproj: [] })).toContainEqual(notice);
+  expect(await release('told', { mmproj: ['F16'] })).not.toContainEqual(notice);
+});
+
+test('a release of the first format gets towers only on request', async () => {
+  await release('older', { mmproj: [] });
+  const older = lockOf('older');
+  older.lock.schema = 1;
+  older.lock.wishes.mmproj = undefined;
+  writeFileSync(within('older', LOCK_FILE), JSON.stringify(older));
+  const command = releaseCommand(older.lock, { at: String, out: '.', isNamed: false });
+  expect(command).toContain('--mmproj none');
+  await release('older');
+  expect(existsSync(within('older', TOWERS_FILE))).toBe(false);
+  await release('older', { mmproj: ['F16'] });
+  expect(existsSync(within('older', TOWERS_FILE))).toBe(true);
+});
