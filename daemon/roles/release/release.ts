@@ -14,29 +14,26 @@ import { base64 } from '../../../proto/bytes.ts';
 import { type Comparison, GUESTS_FILE } from '../../../proto/guests.ts';
 import { LEFT_FILE } from '../../../proto/left-record.ts';
 import type { LockedOutput, PureLock } from '../../../proto/lockfile.ts';
-import { LOCK_BYTES_MAX, LOCK_FILE, SIGNATURE_FILE } from '../../../proto/lockfile.ts';
+import { LOCK_FILE, SIGNATURE_FILE } from '../../../proto/lockfile.ts';
 import type { PeerId } from '../../../proto/peer-messages.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests.ts';
 import { withScoring } from '../../core/estimate/estimate-run.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
-import { withKept } from '../../core/release/added-types.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
-import { isFlatPart } from '../../core/release/card-rows.ts';
 import type { CardParts } from '../../core/release/card-text.ts';
 import { SUMS_FILE } from '../../core/release/checksums.ts';
 import { CLAIM_FILE, REBUILT_FILE, signClaim, statementOf } from '../../core/release/claims.ts';
 import { encodeComparisons, guestsSection } from '../../core/release/guests.ts';
 import { encodeLeft } from '../../core/release/left-record.ts';
 import { encodeLock, pureLockOf, wishesOf } from '../../core/release/lock.ts';
-import { pureFiles, readLock } from '../../core/release/read-lock.ts';
+import { pureFiles } from '../../core/release/read-lock.ts';
 import { reproducePageOf } from '../../core/release/reproduce-page.ts';
 import { RECIPE_FILE } from '../../core/release/shell.ts';
 import type { Verify } from '../../core/release/signature.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';
-import type { Clock, FolderFiles, Identity, RunningDigest, Source } from '../../ports.ts';
-import type { ReleaseFolder } from '../../release-ports.ts';
+import type { FolderFiles, Identity, RunningDigest, Source } from '../../ports.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
 import { madeTowers } from '../inputs/open-towers.ts';
@@ -56,13 +53,12 @@ import {
   planHead,
   withHead,
 } from './draft-head.ts';
+import { type ExistingPorts, joinExisting } from './existing-release.ts';
 import { gatherComparisons } from './gather-comparisons.ts';
-import { readLeftOutputs } from './left-outputs.ts';
 import { LeftReader } from './left-reader.ts';
 import { putOllama } from './put-ollama.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
 import { putCard, readOwnWords, readSourceCard } from './release-card.ts';
-import { asFinding, readWhole } from './release-documents.ts';
 import { checkNames, type InputPorts, ReleaseInputs } from './release-inputs.ts';
 import { scoreOutputs } from './score-outputs.ts';
 
@@ -442,50 +438,4 @@ class ReleaseMaker {
 /** The repository and commit of the source; none for local files. */
 function repositoryOf({ remote }: Source): Origin {
   return remote === undefined ? {} : { repository: remote.repository, commit: remote.commit };
-}
-
-// Existing release: what a folder has already, and what follows from it for a request.
-
-interface ExistingPorts {
-  readonly openRelease: (path: string) => Promise<ReleaseFolder>;
-  readonly clock: Clock;
-}
-
-/** @throws FaultError otherOptions */
-async function joinExisting(
-  asked: QuantizeRequest,
-  place: string,
-  { openRelease, clock }: ExistingPorts,
-  report: Report,
-): Promise<{
-  readonly request: QuantizeRequest;
-  readonly lock?: PureLock;
-  readonly files?: ReadonlySet<string>;
-}> {
-  const folder = await asFinding([], () => openRelease(place));
-  if (folder === undefined) return { request: withLayout(asked, []) };
-  const here = await folder.list();
-  const bytes = await readWhole(folder, LOCK_FILE, LOCK_BYTES_MAX, []);
-  const found = bytes && (await asFinding([], () => readLock(bytes)));
-  if (found === undefined) return { request: withLayout(asked, here) };
-  const unread = { network: undefined, clock };
-  const left = await asFinding([], () => readLeftOutputs(folder, unread, found));
-  const all = [...here, ...(left ?? []).map(({ output }) => output)];
-  // A run that was stopped may be making one of them again.
-  const files = new Set(all.map(({ file }) => file.replace(/\.part$/, '')));
-  const { lock } = found;
-  const { request, kept } = withKept(withLayout(asked, all), { lock, place, files });
-  if (kept.length > 0) {
-    const text = `the release keeps ${kept.join(', ')}; to take a type out of it, delete its file first`;
-    report({ type: 'notice', text });
-  }
-  return { request, lock, files };
-}
-
-/** Parts that lie flat stay so, or they would be made and published twice. */
-function withLayout(
-  { partFolders = true, ...request }: QuantizeRequest,
-  files: readonly { readonly file: string }[],
-): QuantizeRequest {
-  return partFolders && !files.some(isFlatPart) ? { ...request, partFolders } : request;
 }

@@ -1,0 +1,56 @@
+/** Existing release: what a folder has already, and what follows from it for a request. */
+
+import type { Report } from '../../../proto/api.ts';
+import { LOCK_BYTES_MAX, LOCK_FILE, type PureLock } from '../../../proto/lockfile.ts';
+import type { QuantizeRequest } from '../../../proto/requests.ts';
+import { withKept } from '../../core/release/added-types.ts';
+import { isFlatPart } from '../../core/release/card-rows.ts';
+import { readLock } from '../../core/release/read-lock.ts';
+import type { Clock } from '../../ports.ts';
+import type { ReleaseFolder } from '../../release-ports.ts';
+import { readLeftOutputs } from './left-outputs.ts';
+import { asFinding, readWhole } from './release-documents.ts';
+
+export interface ExistingPorts {
+  readonly openRelease: (path: string) => Promise<ReleaseFolder>;
+  readonly clock: Clock;
+}
+
+/** @throws FaultError otherOptions */
+export async function joinExisting(
+  asked: QuantizeRequest,
+  place: string,
+  { openRelease, clock }: ExistingPorts,
+  report: Report,
+): Promise<{
+  readonly request: QuantizeRequest;
+  readonly lock?: PureLock;
+  readonly files?: ReadonlySet<string>;
+}> {
+  const folder = await asFinding([], () => openRelease(place));
+  if (folder === undefined) return { request: withLayout(asked, []) };
+  const here = await folder.list();
+  const bytes = await readWhole(folder, LOCK_FILE, LOCK_BYTES_MAX, []);
+  const found = bytes && (await asFinding([], () => readLock(bytes)));
+  if (found === undefined) return { request: withLayout(asked, here) };
+  const unread = { network: undefined, clock };
+  const left = await asFinding([], () => readLeftOutputs(folder, unread, found));
+  const all = [...here, ...(left ?? []).map(({ output }) => output)];
+  // A run that was stopped may be making one of them again.
+  const files = new Set(all.map(({ file }) => file.replace(/\.part$/, '')));
+  const { lock } = found;
+  const { request, kept } = withKept(withLayout(asked, all), { lock, place, files });
+  if (kept.length > 0) {
+    const text = `the release keeps ${kept.join(', ')}; to take a type out of it, delete its file first`;
+    report({ type: 'notice', text });
+  }
+  return { request, lock, files };
+}
+
+/** Parts that lie flat stay so, or they would be made and published twice. */
+function withLayout(
+  { partFolders = true, ...request }: QuantizeRequest,
+  files: readonly { readonly file: string }[],
+): QuantizeRequest {
+  return partFolders && !files.some(isFlatPart) ? { ...request, partFolders } : request;
+}
