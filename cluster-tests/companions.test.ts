@@ -3,7 +3,7 @@
  * Method: one daemon, and copies of one release of the tiny published checkpoints.
  */
 
-import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Connection } from '../cli/daemon.ts';
@@ -16,6 +16,7 @@ import { connectQuantd, makeScratch } from './quantd.ts';
 
 const MODEL = join(published, 'gemma4-moe-vision');
 const HEAD = join(published, 'gemma4-assistant');
+const HEAD_FILE = 'mtp-Tiny.gguf';
 const TOWERS_FILE = 'mmproj-Tiny-F16.gguf';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
@@ -36,6 +37,17 @@ async function release(out: string, wishes: object = {}, ending = 'done'): Promi
   const last = events.at(-1);
   expect(last?.type === 'fault' ? last.code : last?.type, JSON.stringify(last)).toBe(ending);
   return events;
+}
+
+async function refusedFirst(out: string, wishes: object, code: string): Promise<void> {
+  const events = await release(out, wishes, code);
+  expect(events.filter(({ type }) => type === 'plan')).toEqual([]);
+}
+
+function flipLastBit(path: string): void {
+  const bytes = readFileSync(path);
+  bytes[bytes.length - 1] = (bytes.at(-1) ?? 0) ^ 1;
+  writeFileSync(path, bytes);
 }
 
 beforeAll(async () => {
@@ -68,4 +80,20 @@ test('a release of the first format gets towers only on request', async () => {
   expect(existsSync(within('older', TOWERS_FILE))).toBe(false);
   await release('older', { mmproj: ['F16'] });
   expect(existsSync(within('older', TOWERS_FILE))).toBe(true);
+});
+
+test('a head stays only if it is that of the lockfile, and fits the model', async () => {
+  copy('kept');
+  const head = within('kept', HEAD_FILE);
+  const other = { source: join(published, 'gemma4-e-vision-audio'), overwrite: true };
+  await refusedFirst('kept', other, 'QD-6610');
+  await release('kept');
+  expect(lockOf('kept').lock).toEqual(lockOf('first').lock);
+  flipLastBit(head);
+  await refusedFirst('kept', {}, 'QD-6610');
+  renameSync(head, `${head}.part`);
+  await refusedFirst('kept', {}, 'QD-6610');
+  rmSync(`${head}.part`);
+  await release('kept');
+  expect(lockOf('kept').lock.mtp).toBeUndefined();
 });

@@ -45,6 +45,12 @@ export const makeFaults = {
     what: 'the folder has a release with other options',
     hint: '--overwrite makes all its types again with your options; to add types, repeat its own',
   },
+  keptHead: {
+    code: 'QD-6610',
+    exit: exitCodes.input,
+    what: 'the MTP head in the folder cannot stay in the release',
+    hint: 'delete it or move it away; then --mtp HEAD makes a new one, and without that the release has none',
+  },
   badCard: {
     code: 'QD-6604',
     exit: exitCodes.input,

@@ -13,14 +13,21 @@ import {
   quantizeRequest,
   type ReleaseRequest,
 } from '../../../proto/requests.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { checkHead } from '../../core/models/gemma4-assistant.ts';
+import { describeGguf } from '../../core/models/gguf-model.ts';
 import { planOutputs } from '../../core/plan/outputs.ts';
 import { headFile } from '../../core/plan/towers.ts';
+import { makeFaults } from '../../core/release/make-faults.ts';
 import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
+import { openGguf } from '../inputs/open-gguf.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import { type FinishedRun, run } from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
+import type { ExistingPorts } from './existing-release.ts';
+import { evenPieces, hashPieces } from './hash-pieces.ts';
+import { withFile } from './release-documents.ts';
 import { type InputPorts, ReleaseInputs } from './release-inputs.ts';
 
 export interface PlannedHead {
@@ -114,12 +121,38 @@ export function withHead(event: RunEvent, head: PlannedHead | undefined): RunEve
   return event.type === 'done' && event.outputs ? { ...event, outputs: event.outputs + 1 } : event;
 }
 
-/** The head of a release stays in it until its maker deletes the file. */
-export function keptHead(
-  lock: PureLock | undefined,
-  files: ReadonlySet<string>,
-): LockedHead | undefined {
-  if (lock?.mtp === undefined || !files.has(headFile(lock.model.name))) return undefined;
-  const outputs = lock.outputs.filter(({ file }) => file === headFile(lock.model.name));
-  return { source: lock.mtp, outputs };
+/**
+ * The head of a release stays in it until its maker deletes the file.
+ * @param lock of a folder that has that file, finished or not
+ * @throws FaultError keptHead if it is not the file of the lockfile, or does not fit the model
+ */
+export async function keptHead(
+  lock: PureLock,
+  { described, place }: Pick<FinishedRun, 'described' | 'place'>,
+  ports: RunPorts & ExistingPorts,
+  signal: AbortSignal,
+): Promise<LockedHead | undefined> {
+  const file = headFile(lock.model.name);
+  const output = lock.outputs.find((each) => each.file === file);
+  if (lock.mtp === undefined || output === undefined) return undefined;
+  const folder = await ports.openRelease(place);
+  if (!(await folder.list()).some((entry) => entry.file === file)) {
+    throw new FaultError(makeFaults.keptHead, { file: `${file}.part`, why: 'it is unfinished' });
+  }
+  const telling = { onBytes: () => undefined, signal };
+  const digest = await withFile(folder, file, (it) => hashPieces(it, evenPieces(it.bytes), telling));
+  if (hex(digest) !== output.sha256) {
+    throw new FaultError(makeFaults.keptHead, { file, why: 'it is not the one of the lockfile' });
+  }
+  // With --overwrite the model may be another one.
+  const source = await ports.openSource(`${place}/${file}`, { signal });
+  try {
+    checkHead(describeGguf(await openGguf(source, file, signal)), described.model);
+  } catch (cause) {
+    if (!(cause instanceof FaultError)) throw cause;
+    throw new FaultError(makeFaults.keptHead, { file, why: cause.detail.why }, { cause });
+  } finally {
+    await source.close();
+  }
+  return { source: lock.mtp, outputs: [output] };
 }

@@ -20,6 +20,7 @@ import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests.ts
 import { withScoring } from '../../core/estimate/estimate-run.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
+import { headFile } from '../../core/plan/towers.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
 import type { CardParts } from '../../core/release/card-text.ts';
@@ -156,8 +157,8 @@ class ReleaseMaker {
   #log: AttestationLog | undefined;
   #lent: readonly Comparison[] = [];
   #head: PlannedHead | undefined;
-  /** The files that the folder had before. */
-  #found: ReadonlySet<string> = new Set();
+  /** The head that the folder has, if none is asked for. */
+  #kept: LockedHead | undefined;
 
   constructor(request: ReleaseRequest, ports: ReleasePorts, making: Making) {
     this.#self = peerIdOf(making.key.publicKey);
@@ -218,7 +219,9 @@ class ReleaseMaker {
     if (former !== undefined) return this.quantize;
     const { request, lock, files } = await joinExisting(this.quantize, place, this.#ports, report);
     this.#existing = lock;
-    this.#found = files ?? this.#found;
+    if (this.#head === undefined && lock !== undefined && files?.has(headFile(lock.model.name))) {
+      this.#kept = await keptHead(lock, { described, place }, this.#ports, drain);
+    }
     this.quantize = { ...request, mmproj: request.mmproj ?? 'auto' };
     return this.quantize;
   }
@@ -293,7 +296,7 @@ class ReleaseMaker {
 
   /** The head that was asked for, else the one that the folder has already. */
   async #makeHead(): Promise<LockedHead | undefined> {
-    if (this.#head === undefined) return keptHead(this.#existing, this.#found);
+    if (this.#head === undefined) return this.#kept;
     const telling = { ...this.#making, report: (event: RunEvent) => this.note(event) };
     return await makeHead(this.#head, this.#ports, telling, async (made, files) => {
       const { repository, commit } = this.#making.former?.head ?? repositoryOf(made.source);
