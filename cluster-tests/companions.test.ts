@@ -3,7 +3,7 @@
  * Method: one daemon, and copies of one release of the tiny published checkpoints.
  */
 
-import { cpSync, existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Connection } from '../cli/daemon.ts';
@@ -96,4 +96,24 @@ test('a head stays only if it is that of the lockfile, and fits the model', asyn
   rmSync(`${head}.part`);
   await release('kept');
   expect(lockOf('kept').lock.mtp).toBeUndefined();
+});
+
+test('--overwrite holds for the head when the run resumes', async () => {
+  copy('resumed');
+  cpSync(HEAD, at('other-head'), { recursive: true });
+  flipLastBit(at('other-head', 'model.safetensors'));
+  cpSync(MODEL, at('licensed'), { recursive: true });
+  writeFileSync(at('licensed', 'LICENSE'), 'free');
+  const wishes = { source: at('licensed'), mtp: at('other-head') };
+  // Neither a dry run nor a refused one takes the old head.
+  await release('resumed', { ...wishes, overwrite: true, dryRun: true });
+  await release('resumed', { ...wishes, overwrite: true, types: ['IQ1_S'] }, 'QD-4107');
+  expect(existsSync(within('resumed', HEAD_FILE))).toBe(true);
+  // Ends the run between the model and the head.
+  mkdirSync(within('resumed', 'LICENSE'));
+  await release('resumed', { ...wishes, overwrite: true }, 'QD-6104');
+  rmSync(within('resumed', 'LICENSE'), { recursive: true });
+  // As the queue continues it.
+  await release('resumed', wishes);
+  expect(lockOf('resumed').lock.mtp).not.toEqual(lockOf('first').lock.mtp);
 });

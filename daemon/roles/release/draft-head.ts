@@ -91,6 +91,16 @@ async function describeHead(
   }
 }
 
+/** With `--overwrite` deletes the head that is there. Never rejects: `makeHead` meets the same fault. */
+export async function clearHead(
+  { request, output: { file } }: PlannedHead,
+  { openFolder }: Pick<RunPorts, 'openFolder'>,
+): Promise<void> {
+  if (!request.overwrite) return;
+  const folder = openFolder(request.out);
+  await Promise.allSettled([folder.remove(file), folder.remove(`${file}.part`)]);
+}
+
 /** @param lockOf gives the lines of the sealed file, while its source is still open */
 export async function makeHead(
   { request }: PlannedHead,

@@ -47,6 +47,7 @@ import { AttestationLog } from './attestation-log.ts';
 import { digestTensors } from './digest-tensors.ts';
 import { DigestedFolder, encoded } from './digested-folder.ts';
 import {
+  clearHead,
   keptHead,
   type LockedHead,
   makeHead,
@@ -157,6 +158,7 @@ class ReleaseMaker {
   #log: AttestationLog | undefined;
   #lent: readonly Comparison[] = [];
   #head: PlannedHead | undefined;
+  #cleared: Promise<void> | undefined;
   /** The head that the folder has, if none is asked for. */
   #kept: LockedHead | undefined;
 
@@ -199,6 +201,10 @@ class ReleaseMaker {
     if (event.type === 'perplexity') this.#perplexity = event;
     if (event.type === 'imatrix') this.#imatrix = event;
     if (event.type === 'output') this.#digests.set(event.file, event.sha256);
+    // From its plan on, a run that resumes overwrites nothing. The head's turn comes much later.
+    if (event.type === 'plan' && this.#head !== undefined && !this.quantize.dryRun) {
+      this.#cleared = clearHead(this.#head, this.#ports);
+    }
     const told = event.type === 'estimate' ? withScoring(event) : event;
     this.#making.report(withHead(told, this.#head));
   }
@@ -297,6 +303,7 @@ class ReleaseMaker {
   /** The head that was asked for, else the one that the folder has already. */
   async #makeHead(): Promise<LockedHead | undefined> {
     if (this.#head === undefined) return this.#kept;
+    await this.#cleared;
     const telling = { ...this.#making, report: (event: RunEvent) => this.note(event) };
     return await makeHead(this.#head, this.#ports, telling, async (made, files) => {
       const { repository, commit } = this.#making.former?.head ?? repositoryOf(made.source);
