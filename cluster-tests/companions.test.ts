@@ -3,16 +3,27 @@
  * Method: one daemon, and copies of one release of the tiny published checkpoints.
  */
 
-import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Connection } from '../cli/daemon.ts';
+import { RESERVE_BYTES } from '../daemon/core/estimate/fit.ts';
 import { releaseCommand } from '../daemon/core/release/release-command.ts';
 import type { RunEvent } from '../proto/api.ts';
 import { LOCK_FILE, type LockFile } from '../proto/lockfile.ts';
 import { runRequest } from '../proto/requests.ts';
+import { requireOrSkip, whyNoRoot } from './privileges.ts';
 import { published } from './published/families.ts';
 import { connectQuantd, makeScratch } from './quantd.ts';
+import { withSmallDisk } from './small-disk.ts';
 
 const MODEL = join(published, 'gemma4-moe-vision');
 const HEAD = join(published, 'gemma4-assistant');
@@ -111,9 +122,33 @@ test('--overwrite holds for the head when the run resumes', async () => {
   expect(existsSync(within('resumed', HEAD_FILE))).toBe(true);
   // Ends the run between the model and the head.
   mkdirSync(within('resumed', 'LICENSE'));
-  await release('resumed', { ...wishes, overwrite: true }, 'QD-6104');
+  await release('resumed', { ...wishes, overwrite: true }, 'QD-6101');
   rmSync(within('resumed', 'LICENSE'), { recursive: true });
   // As the queue continues it.
   await release('resumed', wishes);
   expect(lockOf('resumed').lock.mtp).not.toEqual(lockOf('first').lock.mtp);
+});
+
+const allBytes = (): number =>
+  lockOf('first').lock.outputs.reduce((sum, { bytes }) => sum + bytes, 0);
+
+test('the estimate has the head, and a file in its way is refused first', async () => {
+  mkdirSync(at('foreign', 'Tiny-GGUF'), { recursive: true });
+  writeFileSync(within('foreign', HEAD_FILE), 'mine');
+  const events = await release('foreign', { mtp: HEAD, dryRun: true });
+  expect(events.find(({ type }) => type === 'estimate')).toMatchObject({ outputBytes: allBytes() });
+  await refusedFirst('foreign', { mtp: HEAD }, 'QD-6002');
+});
+
+const hasNoDisk = requireOrSkip('small disks', whyNoRoot());
+
+test.skipIf(hasNoDisk)('a disk with room for the model or the head is refused first', async () => {
+  await withSmallDisk(at('small'), '72m', async (disk) => {
+    disk.fill(RESERVE_BYTES + allBytes() - 100_000);
+    const events = await release('small', { mtp: HEAD, dryRun: true });
+    const estimate = events.find(({ type }) => type === 'estimate');
+    expect(estimate).toMatchObject({ faults: [{ code: 'QD-6401' }] });
+    await refusedFirst('small', { mtp: HEAD }, 'QD-6003');
+    await release('small');
+  });
 });

@@ -1,7 +1,7 @@
 /**
  * Draft head: makes the MTP head of a release, from a source of its own.
  *
- *   --mtp ──▶ planHead: does it fit the model ──▶ makeHead: a run of its own ──▶ its lines for the lockfile
+ *   --mtp ──▶ planHead: does it fit model and folder ──▶ makeHead: a run of its own ──▶ its lines for the lockfile
  */
 
 import type { EventOf, Report, RunEvent } from '../../../proto/api.ts';
@@ -14,17 +14,22 @@ import {
   type ReleaseRequest,
 } from '../../../proto/requests.ts';
 import { hex } from '../../core/ids/unit-id.ts';
+import { modelFaults } from '../../core/models/faults.ts';
 import { checkHead } from '../../core/models/gemma4-assistant.ts';
 import { describeGguf } from '../../core/models/gguf-model.ts';
-import { planOutputs } from '../../core/plan/outputs.ts';
+import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
 import { headFile } from '../../core/plan/towers.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
-import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
+import type { Source } from '../../ports.ts';
+import { describeSource } from '../inputs/describe-source.ts';
+import { wantedFiles } from '../inputs/fingerprint.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
+import { checkFirst, filesOf } from '../runs/check-first.ts';
 import { type FinishedRun, run } from '../runs/run.ts';
-import type { RunPorts } from '../runs/run-ports.ts';
+import type { Run, RunPorts, Telling } from '../runs/run-ports.ts';
+import { Progress } from '../shared/progress.ts';
 import type { ExistingPorts } from './existing-release.ts';
 import { evenPieces, hashPieces } from './hash-pieces.ts';
 import { withFile } from './release-documents.ts';
@@ -33,7 +38,13 @@ import { type InputPorts, ReleaseInputs } from './release-inputs.ts';
 export interface PlannedHead {
   readonly request: QuantizeRequest;
   readonly output: EventOf<'plan'>['outputs'][number];
+  readonly sourceBytes: number;
+  readonly downloadBytes: number;
+  /** What it has still to write to a disk, by default that of the release. */
+  readonly bytesOn: (disk?: string) => number;
 }
+
+type Room = Awaited<ReturnType<RunPorts['roomOf']>>;
 
 export interface LockedHead {
   readonly source: PureLock['source'];
@@ -42,13 +53,13 @@ export interface LockedHead {
 
 /**
  * Reads only headers, so that a wrong head is refused before the model takes its hours.
- * @throws FaultError otherHead, or a fault of the head's source
+ * @throws FaultError otherHead, a fault of the head's source, or as checkFirst
  */
 export async function planHead(
-  { mtp, hub, keepSource, overwrite }: ReleaseRequest,
+  { mtp, hub, keepSource, overwrite, dryRun }: ReleaseRequest,
   { described, place }: Pick<FinishedRun, 'described' | 'place'>,
   ports: RunPorts,
-  signal: AbortSignal,
+  { report, drain }: Pick<Telling, 'report' | 'drain'>,
 ): Promise<PlannedHead | undefined> {
   if (mtp === undefined) return undefined;
   const request = quantizeRequest.parse({
@@ -59,32 +70,62 @@ export async function planHead(
     name: `${described.name}-assistant`,
     file: headFile(described.name),
   });
-  const head = await describeHead(request, ports, signal);
-  checkHead(head.model, described.model);
-  const { recipe } = await openRecipe(request, ports);
-  const options = { ...optionsOf(request), importance: undefined };
-  const [plan] = planOutputs(head.model, head.name, recipe.outputs, options);
-  assert(plan !== undefined, 'a type has its output');
-  const { file, ftype, layout, bitsPerWeight } = plan;
-  const sizes = { bytes: layout.fileBytes, bitsPerWeight, bytesDone: 0, fallbacks: 0 };
-  return { request, output: { file, ftype: ftype.name, ...sizes } };
+  return await withHeadSource(request, ports, drain, async (source) => {
+    const head = await describeSource(source, request, ports, drain);
+    checkHead(head.model, described.model);
+    const { recipe } = await openRecipe(request, ports);
+    const options = { ...optionsOf(request), importance: undefined };
+    const outputs = planOutputs(head.model, head.name, recipe.outputs, options);
+    const [plan] = outputs;
+    assert(plan !== undefined, 'a type has its output');
+    const progress = new Progress(ports.clock, report);
+    const opened = { request, ports, source, described: head, place, report, progress, drain };
+    const unread = { former: [], digests: async () => new Map(), outputsWith: () => outputs };
+    if (!dryRun) await checkFirst({ ...opened, ...unread }, outputs);
+    const { file, ftype, layout, bitsPerWeight } = plan;
+    const sizes = { bytes: layout.fileBytes, bitsPerWeight, bytesDone: 0, fallbacks: 0 };
+    const output = { file, ftype: ftype.name, ...sizes };
+    return { request, output, ...(await needsOf(opened, plan)) };
+  });
 }
 
-async function describeHead(
+async function needsOf(
+  { source, described, place, ports }: Pick<Run, 'source' | 'described' | 'place' | 'ports'>,
+  output: OutputPlan,
+): Promise<Omit<PlannedHead, 'request' | 'output'>> {
+  const files = wantedFiles(described.model, described.files);
+  const sourceBytes = files.reduce((sum, { bytes }) => sum + bytes, 0);
+  const downloadBytes = (await source.remote?.missingBytes(files.map(({ file }) => file))) ?? 0;
+  const room = await ports.roomOf(place, filesOf([output]));
+  const data = await ports.roomOf(ports.dataDirectory, []);
+  const missing = Math.max(0, output.layout.fileBytes - (room?.allocatedBytes ?? 0));
+  const bytesOn = (disk = room?.disk): number =>
+    (disk === room?.disk ? missing : 0) + (disk === data?.disk ? downloadBytes : 0);
+  return { sourceBytes, downloadBytes, bytesOn };
+}
+
+/** The room that is left for the model: its checks and its estimate know nothing of a head. */
+export function roomBeside(room: Room, head: PlannedHead | undefined): Room {
+  if (room === undefined || head === undefined) return room;
+  return { ...room, freeBytes: Math.max(0, room.freeBytes - head.bytesOn(room.disk)) };
+}
+
+async function withHeadSource<Result>(
   request: QuantizeRequest,
   ports: RunPorts,
   signal: AbortSignal,
-): Promise<DescribedSource> {
+  use: (source: Source) => Promise<Result>,
+): Promise<Result> {
   try {
     const source = await ports.openSource(request.source, { ...request, signal });
     try {
-      return await describeSource(source, request, ports, signal);
+      return await use(source);
     } finally {
       await source.remote?.forget(true);
       await source.close();
     }
   } catch (cause) {
-    if (!(cause instanceof FaultError)) throw cause;
+    if (!(cause instanceof FaultError) || cause.kind === modelFaults.otherHead) throw cause;
     // The same fault could be one of the model.
     const why = ['of --mtp', cause.detail.why].filter(Boolean).join(': ');
     throw new FaultError(cause.kind, { ...cause.detail, why }, { cause });
@@ -128,7 +169,25 @@ export async function makeHead(
 export function withHead(event: RunEvent, head: PlannedHead | undefined): RunEvent {
   if (head === undefined) return event;
   if (event.type === 'plan') return { ...event, outputs: [...event.outputs, head.output] };
+  if (event.type === 'estimate') return estimateWith(event, head);
   return event.type === 'done' && event.outputs ? { ...event, outputs: event.outputs + 1 } : event;
+}
+
+/** The times stay: they are less exact than a head is long. */
+function estimateWith(estimate: EventOf<'estimate'>, head: PlannedHead): RunEvent {
+  const peers = estimate.peers.map((peer) => {
+    if (!peer.isLocal) return peer;
+    // `roomBeside` has set this much aside.
+    const diskOffered = peer.diskOffered && peer.diskOffered + head.bytesOn();
+    return { ...peer, diskBytes: peer.diskBytes + head.output.bytes, diskOffered };
+  });
+  return {
+    ...estimate,
+    peers,
+    sourceBytes: estimate.sourceBytes + head.sourceBytes,
+    outputBytes: estimate.outputBytes + head.output.bytes,
+    downloadBytes: estimate.downloadBytes + head.downloadBytes,
+  };
 }
 
 /**
@@ -150,7 +209,9 @@ export async function keptHead(
     throw new FaultError(makeFaults.keptHead, { file: `${file}.part`, why: 'it is unfinished' });
   }
   const telling = { onBytes: () => undefined, signal };
-  const digest = await withFile(folder, file, (it) => hashPieces(it, evenPieces(it.bytes), telling));
+  const digest = await withFile(folder, file, (it) =>
+    hashPieces(it, evenPieces(it.bytes), telling),
+  );
   if (hex(digest) !== output.sha256) {
     throw new FaultError(makeFaults.keptHead, { file, why: 'it is not the one of the lockfile' });
   }

@@ -53,6 +53,7 @@ import {
   makeHead,
   type PlannedHead,
   planHead,
+  roomBeside,
   withHead,
 } from './draft-head.ts';
 import { type ExistingPorts, joinExisting } from './existing-release.ts';
@@ -119,7 +120,9 @@ export async function release(
     own,
   });
   const openSource: RunPorts['openSource'] = (...asked) => maker.openSource(...asked);
-  await run(maker.quantize, { ...ports, openSource }, (event) => maker.note(event), drain, {
+  const roomOf: RunPorts['roomOf'] = (...asked) => maker.roomOf(...asked);
+  const seen = { ...ports, openSource, roomOf };
+  await run(maker.quantize, seen, (event) => maker.note(event), drain, {
     place: (...names) => maker.choosePlace(...names),
     complete: (...found) => maker.complete(...found),
     onAttested: (attested) => maker.attest(attested),
@@ -194,6 +197,10 @@ class ReleaseMaker {
     }
   }
 
+  async roomOf(...asked: Parameters<RunPorts['roomOf']>): ReturnType<RunPorts['roomOf']> {
+    return roomBeside(await this.#ports.roomOf(...asked), this.#head);
+  }
+
   /** Collects events of the run for the card and the lockfile. */
   note(event: RunEvent): void {
     if (event.type === 'calibration') this.#calibration = event;
@@ -221,7 +228,7 @@ class ReleaseMaker {
   /** A release that is made again has all it needs in its lockfile. */
   async complete(place: string, described: DescribedSource): Promise<QuantizeRequest> {
     const { former, report, drain } = this.#making;
-    this.#head = await planHead(this.#request, { described, place }, this.#ports, drain);
+    this.#head = await planHead(this.#request, { described, place }, this.#ports, this.#making);
     if (former !== undefined) return this.quantize;
     const { request, lock, files } = await joinExisting(this.quantize, place, this.#ports, report);
     this.#existing = lock;
