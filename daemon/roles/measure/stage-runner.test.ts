@@ -12,6 +12,7 @@ import {
   type StageResult,
   StageRunner,
   type StageRunnerParts,
+  type StageTask,
 } from './stage-runner.ts';
 
 type Step = 'fetch' | 'compute' | 'keep';
@@ -142,4 +143,13 @@ test('two leases have a wave each, and one of them a second', async () => {
     stages.end(stages.under[0] ?? '');
   }
   await results;
+});
+
+test('a lease ends without waiting for the weights of its layer', async () => {
+  const layer = (): Promise<never> => new Promise(() => undefined);
+  const runner = new StageRunner({ model: madeModel, layer } as unknown as StageRunnerParts);
+  const lease = new AbortController();
+  const ran = runner.run({ from: 0, to: 1 } as StageTask, {} as StageIo, lease.signal);
+  lease.abort(new Error('released'));
+  await expect(ran).rejects.toThrow('released');
 });

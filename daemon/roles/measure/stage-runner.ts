@@ -14,6 +14,7 @@ import type { Layer, Register, StateRegister, Statistic } from '../../core/model
 import { countedOf, type MeasuredModel } from '../../core/models/measured-model.ts';
 import { listOf, roundedOf } from '../../core/score/passes.ts';
 import type { Clock, LayerJob, PreparedLayer } from '../../ports.ts';
+import { Answer } from '../shared/answer.ts';
 import { LossSums } from './loss-sums.ts';
 import { LEASES_AT_A_TIME, planWaves, WAVES_IN_MEMORY, type WavePlan } from './wave-plan.ts';
 
@@ -196,7 +197,10 @@ export class StageRunner {
     const prepared: PreparedLayer[] = [];
     for (const index of indexes) {
       signal.throwIfAborted();
-      prepared.push(await layer(index));
+      // The weights go on arriving for the next lease, but this one must be able to end.
+      const ready = new Answer<PreparedLayer>(signal);
+      layer(index).then(ready.resolve, ready.reject);
+      prepared.push(await ready.promise);
     }
     const registers = stageRegisters(model, indexes);
     const plan = this.#plan(task, prepared, registers);

@@ -108,3 +108,26 @@ test('it sends no faster than allowed', async () => {
   await world.pass(10_000);
   expect(sentMs).toEqual([0, 500, 1000]);
 });
+
+test('what waits for its turn on the line ends with its work', async () => {
+  const { guest, world } = await guestWith({ download: 1 });
+  await guest.agree({ ...origin, bytes: 1000 });
+  const nothing = async (): Promise<void> => undefined;
+  const hub = async () => ({ read: nothing });
+  const work = new AbortController();
+  const reader = await guest.origin(hub, hub)(origin, work.signal);
+  const links = guest.links({ pull: nothing } as unknown as Links);
+  const blob = { kind: 'extent', run: '', unit: '', bytes: 100 } as const;
+  const ends: string[] = [];
+  for (const waiting of [
+    reader.read(FILE, 0, new Uint8Array(100), work.signal),
+    reader.read(FILE, 100, new Uint8Array(100), work.signal),
+    links.pull([], blob, new Uint8Array(100), work),
+  ]) {
+    waiting.catch((error: Error) => ends.push(error.message));
+  }
+  await world.pass(1000);
+  work.abort(new Error('released'));
+  await world.pass(1);
+  expect(ends).toEqual(['released', 'released']);
+});

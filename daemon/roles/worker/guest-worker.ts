@@ -115,7 +115,7 @@ export class GuestWorker {
       meet: (peer, addresses) => isGuest() || links.meet(peer, addresses),
       hint: (message) => isGuest() || links.hint(message),
       pull: async (sources, blob, into, options) => {
-        if (isGuest()) await this.#down.pass(blob.bytes);
+        if (isGuest()) await this.#down.pass(blob.bytes, options?.signal);
         await links.pull(sources, blob, into, options);
       },
       serve: (provider) =>
@@ -143,7 +143,7 @@ export class GuestWorker {
           // A daemon may have been a member of another cluster before.
           if (isGuest() && !wasGuest) throw new Error('it must start quantd join again');
           ends.set(file.file, Math.max(ends.get(file.file) ?? 0, offset + into.length));
-          if (isGuest()) await this.#download(origin, [...ends.values()], into.length);
+          if (isGuest()) await this.#download(origin, [...ends.values()], into.length, stop);
           await reader.read(file, offset, into, stop);
         },
       };
@@ -151,12 +151,17 @@ export class GuestWorker {
   }
 
   /** @param ends the last byte that was read of each file: together no more than was shown */
-  async #download(origin: SourceOrigin, ends: readonly number[], bytes: number): Promise<void> {
+  async #download(
+    origin: SourceOrigin,
+    ends: readonly number[],
+    bytes: number,
+    signal?: AbortSignal,
+  ): Promise<void> {
     if (this.#pause !== undefined) throw new Error(`it pauses ${this.#pause}`);
     if (ends.reduce((sum, end) => sum + end, 0) > (this.#agreed.get(keyOf(origin)) ?? 0)) {
       throw new Error('that is more than its user has agreed to');
     }
-    await this.#down.pass(bytes);
+    await this.#down.pass(bytes, signal);
   }
 
   #isAgreed({ origin, bytes }: Ask): boolean {
@@ -223,11 +228,12 @@ class Pace {
     this.#bytesPerSecond = bytesPerSecond;
   }
 
-  async pass(bytes: number): Promise<void> {
+  async pass(bytes: number, signal?: AbortSignal): Promise<void> {
     if (this.#bytesPerSecond === undefined) return;
     const nowMs = this.#clock.now();
     const waitMs = Math.max(0, this.#freeMs - nowMs);
     this.#freeMs = nowMs + waitMs + (1000 * bytes) / this.#bytesPerSecond;
-    await new Promise<void>((resolve) => this.#clock.after(waitMs, resolve));
+    const passed = new Answer<void>(signal);
+    await passed.promise.finally(this.#clock.after(waitMs, passed.resolve));
   }
 }
