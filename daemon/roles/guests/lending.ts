@@ -81,6 +81,7 @@ export class Lending {
     ids: readonly string[],
   ): Promise<Guests> {
     const { hall, measurements } = this.ports;
+    for (const id of ids) this.#own.add(id);
     if (source.remote === undefined) {
       return this.refuse(
         'guests download the model themselves, so they help only with hf:ORG/NAME',
@@ -88,7 +89,6 @@ export class Lending {
     }
     const { hubUrl, repository, commit } = source.remote;
     const origin = { hubUrl, repository, commit };
-    for (const id of ids) this.#own.add(id);
     if (this.#files === undefined) {
       this.#files = await measurements.open(this.#digest(`guests ${repository} ${commit}`));
       for (const name of await this.#files.list()) {
@@ -128,17 +128,31 @@ export class Lending {
 
   /** Those that only guests have signed, of whom one is out now. */
   get withdrawn(): Comparison[] {
-    const { book } = this.ports.hall;
-    return this.comparisons.filter(
-      ({ first, second }) =>
-        second.invite !== undefined && (book.isOut(first.invite) || book.isOut(second.invite)),
-    );
+    return this.comparisons.filter(this.#isWithdrawn, this);
   }
 
   /** All others. */
   get standing(): Comparison[] {
     const withdrawn = new Set(this.withdrawn);
     return this.comparisons.filter((compared) => !withdrawn.has(compared));
+  }
+
+  /**
+   * Takes up the words behind a stored matrix, which has them itself.
+   * @returns false if one is withdrawn: then the matrix does not count
+   */
+  restsOn(comparisons: readonly Comparison[]): boolean {
+    if (comparisons.some(this.#isWithdrawn, this)) return false;
+    for (const compared of comparisons) this.#kept.set(this.#nameOf(compared), compared);
+    return true;
+  }
+
+  /** Deletes the groups of a measurement whose words are withdrawn. @returns whether there were any */
+  async dropSums(id: string, drop: (group: number) => Promise<void>): Promise<boolean> {
+    const withdrawn = this.withdrawn.filter(({ sums }) => sums?.id === id);
+    for (const { sums } of withdrawn) if (sums) await drop(sums.group);
+    await this.forget(withdrawn);
+    return withdrawn.length > 0;
   }
 
   /** Resolves when it is on disk. */
@@ -153,6 +167,11 @@ export class Lending {
       await this.#files?.remove(name);
       this.#kept.delete(name);
     }
+  }
+
+  #isWithdrawn({ first, second }: Comparison): boolean {
+    const { book } = this.ports.hall;
+    return second.invite !== undefined && (book.isOut(first.invite) || book.isOut(second.invite));
   }
 
   #nameOf({ first, second }: Comparison): string {

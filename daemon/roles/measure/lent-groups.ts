@@ -115,11 +115,7 @@ export class LentGroups {
     const { of, lending, groups } = this.#parts;
     for (const group of groups.keys()) this.#twice?.drop(group);
     await this.#twice?.settled();
-    const withdrawn = lending.withdrawn.filter(({ sums }) => sums?.id === of.id);
-    if (withdrawn.length === 0) return;
-    for (const { sums } of withdrawn) if (sums) await of.store.drop(sums.group);
-    await lending.forget(withdrawn);
-    throw new Withdrawn();
+    if (await lending.dropSums(of.id, (group) => of.store.drop(group))) throw new Withdrawn();
   }
 
   #request(group: number): StageLease {

@@ -97,8 +97,12 @@ export async function measure(
   const folder = request.calibration.moments && momentsId(ports.sha256, name);
   const finished = await findFinished(name, ports);
   const moments = folder === undefined ? undefined : await findMoments(folder, ports);
-  if (finished !== undefined && (folder === undefined || moments !== undefined)) {
+  const { lending } = ports;
+  const guests = await guestsOf(request, prepared.id, ports);
+  const isWhole = finished !== undefined && (folder === undefined || moments !== undefined);
+  if (isWhole && lending?.restsOn(finished.lent ?? []) !== false) {
     await prepared.files.drop();
+    await lending?.dropSums(prepared.id, async () => undefined);
     for (const event of finished.told) report(event);
     return { matrix: { ...finished.matrix, datasets }, measuredAt: finished.measuredAt, moments };
   }
@@ -111,12 +115,12 @@ export async function measure(
     report(event);
   };
   const fetching = await openFetching(request, prepared, ports, telling);
+  await lending?.dropSums(prepared.id, (group) => fetching.store.drop(group));
   const { source, calibration: options } = request;
   const fragments = new FragmentDigests(source, ports.kernels);
   const measuring = { ...prepared, ...fetching, source, calibration, options, fragments };
   telling.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
   const writer = folder === undefined ? undefined : new MomentsWriter(folder, ports, drain);
-  const guests = await guestsOf(request, prepared.id, ports);
   const measured = await measureAll(
     measuring,
     ports,
@@ -125,7 +129,8 @@ export async function measure(
     guests,
   );
   const forget = async (): Promise<void> => {
-    await keepFinished(name, { matrix: measured.matrix, told }, ports);
+    const lent = lending?.comparisons.filter(({ sums }) => sums?.id === prepared.id);
+    await keepFinished(name, { matrix: measured.matrix, told, lent }, ports);
     await prepared.files.drop();
   };
   return { ...measured, forget, moments: await writer?.end() };
