@@ -42,6 +42,8 @@ export class Withdrawn extends Error {}
 
 export class Lending {
   readonly ports: LendingPorts;
+  /** The digests of the matrix's file, which each beginning of this run writes. */
+  readonly matrices: Set<string> = new Set();
   /** The ids of this run's measurements and units. */
   readonly #own = new Set<string>();
   readonly #kept = new Map<string, Comparison>();

@@ -99,7 +99,7 @@ export async function makeOutputs(making: Making): Promise<Made> {
     await coordinator.run(drain);
     if (network !== undefined) {
       const record = new PlacementRecord(await ports.placements.open(release));
-      const { overwrite } = making.request;
+      const overwrite = overwrites(making);
       const parts = { ...ports, network, run, directory, overwrite, record, progress, drain };
       await finishOutputs(opened, isLeft(making), parts, { onOutput, onNotice });
     }
@@ -114,6 +114,12 @@ export async function makeOutputs(making: Making): Promise<Made> {
 async function guestsOf({ plan, source, described, lending }: Making): Promise<Guests | undefined> {
   const units = plan.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit));
   return await lending?.open(source, described.files, units);
+}
+
+/** Also if withdrawn sums were wrong: what this run has made with its first matrix is in the way. */
+function overwrites({ request, ports }: PlannedRun): boolean {
+  const isMeasured = request.kind === 'quantize' && request.calibration !== undefined;
+  return request.overwrite || (isMeasured && (ports.lending?.matrices.size ?? 0) > 1);
 }
 
 /** `release` is the same for every run of the same outputs, so that machines recognize one that resumes. */
@@ -153,7 +159,7 @@ async function openAll(
       places.push({ name, directory: await ports.openOutputs(former) });
     }
     const takingOver = { progress, drain, places, onTaken };
-    const { overwrite } = request;
+    const overwrite = overwrites(planned);
     const parts = { plan, directory, overwrite, sha256, onNotice, takingOver, spread };
     return await openAssemblers(parts);
   } finally {

@@ -60,7 +60,9 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   // A search sends the weights to the machines anew, from a source that is all here.
   const goesOn = !isSearched(request);
   const telling = { report, progress, drain, goesOn };
-  const { overwrite } = request;
+  const matrices = ports.lending?.matrices;
+  // A run that begins again finds its own file, which may have withdrawn sums.
+  const overwrite = request.overwrite || (matrices?.size ?? 0) > 0;
   const file = matrixName(described.name);
   const into = { directory: place, file, format: 'gguf', overwrite } as const;
   // The outputs as they will be; only the numbers of their importance are still unknown.
@@ -82,7 +84,9 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   });
   const { matrix, measuredAt, moments } = measured;
   try {
-    report(await writeImatrix(matrix, into, ports, measuredAt));
+    const written = await writeImatrix(matrix, into, ports, measuredAt);
+    matrices?.add(written.sha256);
+    report(written);
     const importance = await use(matrix, request, described, ports);
     if (measured.measuredAt !== undefined) return { importance, moments };
     if (goesOn) return { importance, moments, measured };

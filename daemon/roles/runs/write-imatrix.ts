@@ -4,7 +4,7 @@
  *   ImportanceMatrix ──▶ bytes ──▶ <file>.part ──▶ <file>
  */
 
-import type { RunEvent } from '../../../proto/api.ts';
+import type { EventOf } from '../../../proto/api.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import { hex } from '../../core/ids/unit-id.ts';
@@ -47,7 +47,7 @@ export async function writeImatrix(
   { directory: place, file: name, format, overwrite }: ImatrixPlace,
   { openOutputs, openFile, kernels }: WritePorts,
   measuredAt?: Date,
-): Promise<RunEvent> {
+): Promise<EventOf<'imatrix'>> {
   const whole = encoded(matrix, format);
   const bytes = whole.length;
   const sha256 = hex(await kernels.sha256(whole));
