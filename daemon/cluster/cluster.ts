@@ -145,7 +145,7 @@ export class Cluster implements LocalCluster {
       ...options,
       admission: this.#admission,
       basis: this.#basis,
-      startMember: this.#startMember,
+      startMember: (node) => startNode(options.internet.through(node, true)),
       addresses: () => this.#tokenAddresses(),
       join: (token) => this.join(token),
       joined: () => this.#begin(),

@@ -42,6 +42,8 @@ interface DhtOptions {
   readonly own: KeyPair;
   /** The public keys with which members call. */
   readonly callers: readonly Uint8Array[];
+  /** The one of them with which guests call. */
+  readonly guests: Uint8Array | undefined;
   /** Called with false if no node of the directory has answered, and with true once one does. */
   readonly onHeard: (isHeard: boolean) => void;
 }
@@ -74,7 +76,7 @@ export class DhtTransport implements Transport {
   }
 
   createListener({ upgrader }: CreateListenerOptions): Listener {
-    const { directory, own, callers, onHeard } = this.#options;
+    const { directory, own, callers, guests, onHeard } = this.#options;
     const stop = new AbortController();
     const accept = (socket: DhtSocket): void => {
       const { remoteHost = '0.0.0.0', remotePort = 0 } = socket.rawStream ?? {};
@@ -95,6 +97,7 @@ export class DhtTransport implements Transport {
       { firewall: (caller) => !isKnown(caller), reusableSocket: true },
       accept,
     );
+    if (guests !== undefined) hideLocalAddresses(server, directory, guests);
     this.#refresh = () => server.refresh();
     return new DhtListener(server, own, onHeard, () => stop.abort());
   }
@@ -116,6 +119,24 @@ export class DhtTransport implements Transport {
     socket.once('close', () => this.#refresh());
     return new DhtConnection({ socket, remoteAddr, direction, log: this.#log });
   }
+}
+
+/**
+ * hyperdht names the addresses in the local network to all callers or to none, and members behind the same
+ * router need them. So they are taken out of the answers to this key.
+ */
+function hideLocalAddresses(server: DhtServer, directory: Directory, caller: Uint8Array): void {
+  const create = server.createHandshake.bind(server);
+  server.createHandshake = (...keys) => {
+    const handshake = create(...keys);
+    const send = handshake.send.bind(handshake);
+    handshake.send = (payload) => {
+      if (!handshake.remotePublicKey.equals(caller)) return send(payload);
+      const open = directory.remoteAddress();
+      return send({ ...payload, addresses4: open === null ? [] : [open] });
+    };
+    return handshake;
+  };
 }
 
 class DhtListener extends TypedEventEmitter<ListenerEvents> implements Listener {

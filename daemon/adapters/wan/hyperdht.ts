@@ -25,7 +25,14 @@ export interface DhtSocket extends EventEmitter {
   destroy(error?: Error): void;
 }
 
+/** The first exchange with a caller, in which each side names its addresses. */
+interface Handshake {
+  readonly remotePublicKey: Buffer;
+  send(payload: { readonly addresses4: readonly object[] }): unknown;
+}
+
 export interface DhtServer {
+  createHandshake(...keys: unknown[]): Handshake;
   /** The nodes that know this machine; empty if no node has answered. */
   readonly relayAddresses: readonly object[];
   listen(keyPair: KeyPair): Promise<unknown>;
@@ -36,11 +43,15 @@ export interface DhtServer {
 
 export interface Directory {
   readonly stats: { readonly requests: { readonly responses: number } };
+  /** This machine's public address, if no router stands before it. */
+  remoteAddress(): object | null;
   connect(
     key: Uint8Array,
     options: {
       readonly keyPair: KeyPair;
       readonly reusableSocket: boolean;
+      /** Whether the other machine is told the addresses in the local network; it is by default. */
+      readonly localConnection?: boolean;
       /** Called when both routers are known; whether to go on. */
       readonly holepunch?: () => boolean;
     },

@@ -10,6 +10,7 @@
 import { lookup } from 'node:dns/promises';
 import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { GUEST_EPOCH } from '../../../proto/peer-messages.ts';
 import type { NodeOptions } from '../network/peer-node.ts';
 import { DhtTransport } from './dht-transport.ts';
 import { wanFaults } from './faults.ts';
@@ -94,20 +95,28 @@ export class Internet {
     this.#open = { ...packages, nodes, directory, known: new Set() };
   }
 
-  /** Lets the node call through the directory, and be found there if it accepts connections. */
+  /**
+   * Lets the node call through the directory, and be found there if it accepts connections.
+   * @param isMeeting its key follows from words; it has the epoch of the guests' key, but is none
+   */
   through<T extends Pick<NodeOptions, 'identity' | 'networkKeys' | 'listen'>>(
     options: T,
+    isMeeting = false,
   ): T & Pick<NodeOptions, 'listen' | 'transports'> {
     if (this.#open === undefined) return options;
     const { hyperdht, directory, nodes, known } = this.#open;
     const own = hyperdht.keyPair(placeSeed(options.identity));
     const callers = options.networkKeys.map(({ key }) => hyperdht.keyPair(callerSeed(key)));
+    const guests = isMeeting
+      ? undefined
+      : callers[options.networkKeys.findIndex(({ epoch }) => epoch === GUEST_EPOCH)];
     const punches = new Punches({
       known,
       connect: (key, reusableSocket, onBegun) =>
         directory.connect(Buffer.from(key, 'hex'), {
           keyPair: callers[0] as KeyPair,
           reusableSocket,
+          localConnection: callers[0] !== guests,
           holepunch: () => {
             onBegun();
             return true;
@@ -126,6 +135,7 @@ export class Internet {
               punches,
               own,
               callers: callers.map(({ publicKey }) => publicKey),
+              guests: guests?.publicKey,
               onHeard: (isHeard) =>
                 this.#options.say(
                   isHeard
