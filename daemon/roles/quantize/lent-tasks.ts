@@ -100,22 +100,35 @@ export class LentTasks {
    * made again. @throws Withdrawn if the importance matrix does
    */
   async spoils(output: number): Promise<boolean> {
-    const { plan, lending, assemblers, onLost } = this.#parts;
+    const { lending, assemblers, onLost } = this.#parts;
     await this.#twice?.settled();
     const { withdrawn } = lending;
     if (withdrawn.some(({ sums }) => sums !== undefined)) throw new Withdrawn();
-    const news = withdrawn.filter((each) => this.#forgotten[output]?.has(each) === false);
-    if (news.length === 0) return false;
-    for (const each of news) this.#forgotten[output]?.add(each);
+    const lost = this.#spoilt(output);
+    for (const each of withdrawn) this.#forgotten[output]?.add(each);
+    if (lost.length === 0) return false;
+    assemblers[output]?.forget(lost);
+    onLost(output, lost);
+    return true;
+  }
+
+  /** The extents that rest on newly withdrawn words. A sealed output cannot change: its user is told. */
+  #spoilt(output: number): OutputExtentIndex[] {
+    const { plan, lending, assemblers, onNotice } = this.#parts;
+    const news = lending.withdrawn.filter((each) => this.#forgotten[output]?.has(each) === false);
+    if (news.length === 0) return [];
     const units = new Set(news.flatMap(({ first }) => first.units.map(([unit]) => unit)));
     const lost = plan.tasks
       .flatMap(({ extents }) => extents.filter(({ unit }) => units.has(unit)))
       .flatMap(({ placements }) => placements.filter((place) => place.output === output))
       .map(({ extent }) => extent);
-    if (lost.length === 0) return false;
-    assemblers[output]?.forget(lost);
-    onLost(output, lost);
-    return true;
+    const assembler = assemblers[output];
+    if (lost.length === 0 || assembler?.isSealed !== true) return lost;
+    for (const each of news) this.#forgotten[output]?.add(each);
+    onNotice(
+      `${assembler.output.file} was finished earlier and may have blocks of a guest that is out: make it again with --overwrite`,
+    );
+    return [];
   }
 
   #next(): Job<Lease> | undefined {
