@@ -3,8 +3,8 @@
  *
  *   comparison ──▶ a file ──▶ only then the result is stored        owner out ──▶ withdrawn ──▶ made again
  *
- * The files are named by the model, so that they count for every run that continues these results.
- * Read next: twice.ts.
+ * Their folder is named by the size of the model, so that they count for every run that continues these
+ * results, also from a local copy. Read next: twice.ts.
  */
 
 import { hex } from '../../../proto/bytes.ts';
@@ -84,6 +84,15 @@ export class Lending {
   ): Promise<Guests> {
     const { hall, measurements } = this.ports;
     for (const id of ids) this.#own.add(id);
+    const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
+    if (this.#files === undefined) {
+      this.#files = await measurements.open(this.#digest(`guests ${bytes}`));
+      for (const name of await this.#files.list()) {
+        const text = new TextDecoder().decode(await this.#files.read(name));
+        // Another run of the same model may have ended meanwhile.
+        if (text !== '') this.#kept.set(name, comparison.parse(JSON.parse(text)));
+      }
+    }
     if (source.remote === undefined) {
       return this.refuse(
         'guests download the model themselves, so they help only with hf:ORG/NAME',
@@ -91,15 +100,6 @@ export class Lending {
     }
     const { hubUrl, repository, commit } = source.remote;
     const origin = { hubUrl, repository, commit };
-    if (this.#files === undefined) {
-      this.#files = await measurements.open(this.#digest(`guests ${repository} ${commit}`));
-      for (const name of await this.#files.list()) {
-        const text = new TextDecoder().decode(await this.#files.read(name));
-        // Another run of the same model may have ended meanwhile.
-        if (text !== '') this.#kept.set(name, comparison.parse(JSON.parse(text)));
-      }
-    }
-    const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
     const [largest] = files.toSorted((a, b) => b.bytes - a.bytes);
     const closed = this.refuse(
       `guests cannot help: ${repository} is not open to all without a token`,

@@ -68,6 +68,8 @@ export interface JobKind<Asked extends Lease | StageLease> {
   next(isOpen: (index: number) => boolean): Job<Asked> | undefined;
   /** Called with the jobs that the home should leave to guests, whenever they change. */
   onLent?(indexes: readonly number[]): void;
+  /** Called when stored results may rest on the word of an owner that is out. */
+  onWithdrawn?(): Promise<void>;
   /** Ends the run with a failure of this machine. */
   readonly stop: AbortController;
 }
@@ -328,6 +330,10 @@ export class Twice<Asked extends Lease | StageLease> {
       await this.#lending.keep(comparisonOf(job, true, first, second));
       await job.take(pull, word);
       hall.book.delivered(seat);
+      // One of the two may have been put out meanwhile.
+      if (open.words.some((each) => hall.book.isOut(each.seat.owner))) {
+        await this.#kind.onWithdrawn?.();
+      }
     } catch (error) {
       if (!(error instanceof NotSent)) throw error;
       if (!over.signal.aborted) this.#failed(seat, seat.leave.signal.reason ?? error, givenMs);
@@ -352,7 +358,7 @@ export class Twice<Asked extends Lease | StageLease> {
     const written = hall.book.putOut(seat, why, evidence);
     for (const each of this.#seats.all.values()) if (each.owner === seat.owner) each.leave.abort();
     const told = written.then(async () => {
-      await this.#door.putOut(seat.owner);
+      await Promise.all([this.#door.putOut(seat.owner), this.#kind.onWithdrawn?.()]);
       onNotice(`the guest ${why}: all of invite ${seat.owner} are out (quantd peers)`);
     });
     this.#busy.add(told);

@@ -178,7 +178,9 @@ export class Assembler implements OutputAssembler {
     const recorded = extents.filter((extent) => !waiting.has(extent));
     if (recorded.length === 0) return;
     const records = lostRecords(this.#ports.sha256, recorded);
-    await this.#committing.run(() => this.#file.commit(records));
+    await this.#committing.run(async () => {
+      if (!this.#sealed) await this.#file.commit(records);
+    });
   }
 
   /**
@@ -278,8 +280,11 @@ export class Assembler implements OutputAssembler {
 
   /** Gives the file its name, unless it has it; returns its SHA-256. */
   async seal(): Promise<string> {
-    if (!this.#sealed) await this.#file.seal();
-    this.#sealed = true;
+    // In turn with `disown`: the journal of a sealed file lists all extents.
+    await this.#committing.run(async () => {
+      if (!this.#sealed) await this.#file.seal();
+      this.#sealed = true;
+    });
     // Known from the verification, unless something had to be repaired.
     return this.#digest ?? this.#file.digest();
   }

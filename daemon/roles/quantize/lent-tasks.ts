@@ -77,6 +77,7 @@ export class LentTasks {
         fitting: (seats) => savingTime(seats, work, homeSpeed()),
         roomOf: ({ hello }) => Math.floor(hello.ramBytes / largest),
         next: () => this.#next(),
+        onWithdrawn: () => this.#disown(),
       },
       lending,
       door,
@@ -110,6 +111,14 @@ export class LentTasks {
     assemblers[output]?.forget(lost);
     onLost(output, lost);
     return true;
+  }
+
+  /** The words may be deleted before an interrupted run goes on, so the journals must know by themselves. */
+  async #disown(): Promise<void> {
+    for (const [output, assembler] of this.#parts.assemblers.entries()) {
+      const lost = this.#spoilt(output);
+      if (lost.length > 0) await assembler.disown?.(lost);
+    }
   }
 
   /** The extents that rest on newly withdrawn words. A sealed output cannot change: its user is told. */
