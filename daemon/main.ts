@@ -325,7 +325,8 @@ async function workForOthers(
     (origin, signal) => openHubOrigin(origin, settings.hub, signal),
     (origin, signal) => openHubOrigin(origin, withoutToken(settings.hub), signal),
   );
-  const origins = new OriginPieces({ ...ports, store, hasher: ports.kernels, openOrigin });
+  const isGuest = (): boolean => guests.worker.isGuest;
+  const origins = new OriginPieces({ ...ports, store, hasher: ports.kernels, openOrigin, isGuest });
   const network = guests.worker.links(cluster.network);
   const outputs = openHeldOutputs(join(settings.dataDirectory, 'outputs'), ports.kernels);
   const own = { network, sign, origins, outputs, disk: store, memoryBytes: settings.ramBytes };

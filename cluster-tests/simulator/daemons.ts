@@ -206,7 +206,8 @@ export async function hold(
   };
   const ports = { ...plant.holder(own), clock, sha256, memoryBytes: offer.ramBytes };
   const { openOrigin = () => Promise.reject(new Error('no way to a hub')) } = stages ?? {};
-  const origins = new OriginPieces({ ...ports, hasher: ports.kernels, openOrigin });
+  const isGuest = (): boolean => methods !== undefined;
+  const origins = new OriginPieces({ ...ports, hasher: ports.kernels, openOrigin, isGuest });
   const sign = (message: Uint8Array): Uint8Array => falseSignature(life.network.self, message);
   const worker = new Worker({
     ...ports,

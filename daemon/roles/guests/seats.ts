@@ -39,7 +39,7 @@ interface SeatsParts {
   readonly onNotice: (text: string) => void;
 }
 
-// Doubles each time, so that a guest that refuses everything costs little.
+// Doubles each time until a result is confirmed, so that a guest that refuses everything costs little.
 const REST_MS = 10_000;
 const REST_MS_MAX = 600_000;
 // 100 Mbit/s down and 40 up, unless the link is measured or the guest's user has set less.
@@ -78,6 +78,11 @@ export class Seats {
       door.network.amend(peer, { kind: 'run', run, isSealed });
     }
     for (const visit of this.#visits.values()) visit.abort();
+  }
+
+  /** Its next rest is the shortest again. */
+  confirmed({ peer }: Seat): void {
+    this.#restsMs.delete(peer);
   }
 
   async #visit(guest: ConnectedPeer, signal: AbortSignal): Promise<void> {

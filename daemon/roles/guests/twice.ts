@@ -348,6 +348,7 @@ export class Twice<Asked extends Lease | StageLease> {
     open.over.abort();
     this.#open.delete(open.job.index);
     for (const word of open.words) book.settled(word.seat, confirmed.includes(word));
+    for (const { seat } of confirmed) this.#seats.confirmed(seat);
     if (open.phase !== 'taken') for (const { seat } of confirmed) book.delivered(seat);
   }
 

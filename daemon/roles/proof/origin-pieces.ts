@@ -60,6 +60,8 @@ interface OriginPiecesParts {
   readonly sha256: Sha256;
   readonly clock: Clock;
   readonly openOrigin: OpenOrigin;
+  /** A guest has only the hub: no coordinator sends it source bytes. */
+  readonly isGuest?: (() => boolean) | undefined;
 }
 
 export interface Fetched {
@@ -124,7 +126,8 @@ export class OriginPieces {
   ): Promise<Fetched> {
     const kept = await this.#readKept(run, piece, into);
     if (kept !== undefined) return { fragments: kept };
-    const why = await this.#fetch(origin, piece, into, signal, detour !== undefined);
+    const hasDetour = detour !== undefined && this.#parts.isGuest?.() !== true;
+    const why = await this.#fetch(origin, piece, into, signal, hasDetour);
     if (why !== undefined) await detour?.(signal);
     const fragments = await this.#fragmentsOf(into);
     const fetched = { fragments, detour: why };

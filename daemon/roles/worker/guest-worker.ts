@@ -71,6 +71,10 @@ export class GuestWorker {
     );
   }
 
+  get isGuest(): boolean {
+    return this.#parts.isGuest();
+  }
+
   get view(): VisitView {
     const open = [...this.#asked].filter((ask) => !this.#isAgreed(ask));
     return { asked: open.map(({ origin, bytes }) => ({ ...origin, bytes })), pause: this.#pause };
