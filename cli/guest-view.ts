@@ -9,7 +9,8 @@ export function visitLines({ visit }: ClusterView): string[] {
   const asked = (visit?.asked ?? []).map(
     ({ repository, commit, hubUrl, bytes }) =>
       `asked to help with ${repository} at commit ${commit}: this downloads and stores up to ${bytesText(bytes)} ` +
-      `from ${hubUrl}, without your token. To agree, type yes where quantd join runs, or: quantd agree ${repository}`,
+      `from ${hubUrl}, without your token, and gets the inputs of its work from the coordinator. ` +
+      `To agree, type yes where quantd join runs, or: quantd agree ${repository}`,
   );
   return [...new Set(asked), ...(visit?.pause === undefined ? [] : [`pauses ${visit.pause}`])];
 }

@@ -67,7 +67,7 @@ export interface AskedView {
   readonly hubUrl: string;
   readonly repository: string;
   readonly commit: string;
-  /** The most that it downloads and stores for it. */
+  /** The most that it downloads from the hub before it asks again. */
   readonly bytes: number;
 }
 

@@ -131,3 +131,20 @@ test('what waits for its turn on the line ends with its work', async () => {
   await world.pass(1);
   expect(ends).toEqual(['released', 'released']);
 });
+
+test('bytes that it downloads again count too, and then its user is asked again', async () => {
+  const { guest, call } = await guestWith();
+  await guest.agree({ ...origin, bytes: 1000 });
+  const hub = async () => ({ read: async () => undefined });
+  const read = async (): Promise<void> => {
+    const reader = await guest.origin(hub, hub)(origin, new AbortController().signal);
+    await reader.read(FILE, 0, new Uint8Array(600));
+  };
+  await read();
+  await expect(read()).rejects.toThrow(/more than/);
+  const asked = call(ask);
+  expect([await asked(), guest.view.asked.length]).toEqual(['waits', 1]);
+  await guest.agree({ ...origin, bytes: 1000 });
+  expect(await asked()).toBe('answered');
+  await read();
+});

@@ -8,6 +8,7 @@
  */
 
 import type { AskedView, VisitView } from '../../../proto/guests.ts';
+import { Mutex } from '../../../proto/mutex.ts';
 import type { Ask, Lease, SourceOrigin, StageLease } from '../../../proto/peer-messages.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { attestedBytes, signedSums } from '../../core/plan/attestation.ts';
@@ -48,9 +49,12 @@ export class GuestWorker {
   readonly #parts: GuestWorkerParts;
   /** By repository and commit: the bytes that were shown. */
   readonly #agreed: Map<string, number>;
+  /** The same: the bytes that were downloaded since the agreement, or since this process began. */
+  readonly #fetched = new Map<string, number>();
   readonly #asked = new Set<Ask>();
   /** Called when an agreement comes, or a pause begins or ends. */
   readonly #watchers = new Set<() => void>();
+  readonly #writing = new Mutex();
   readonly #up: Pace;
   readonly #down: Pace;
   #pause: string | undefined;
@@ -83,9 +87,16 @@ export class GuestWorker {
   /** Agrees to exactly what was shown. */
   async agree(asked: AskedView): Promise<void> {
     this.#agreed.set(keyOf(asked), asked.bytes);
-    const lines = [...this.#agreed].map(([key, bytes]) => `${bytes} ${key}\n`);
-    await this.#parts.files.write(FILE, new TextEncoder().encode(lines.join('')));
+    this.#fetched.delete(keyOf(asked));
+    await this.#keepAgreed();
     for (const look of this.#watchers) look();
+  }
+
+  #keepAgreed(): Promise<void> {
+    const lines = (): string => [...this.#agreed].map(([key, n]) => `${n} ${key}\n`).join('');
+    return this.#writing.run(() =>
+      this.#parts.files.write(FILE, new TextEncoder().encode(lines())),
+    );
   }
 
   /** @param why undefined ends the pause */
@@ -141,30 +152,27 @@ export class GuestWorker {
       const { isGuest } = this.#parts;
       const wasGuest = isGuest();
       const reader = await (wasGuest ? withoutToken : withToken)(origin, signal);
-      const ends = new Map<string, number>();
       return {
         read: async (file, offset, into, stop) => {
           // A daemon may have been a member of another cluster before.
           if (isGuest() && !wasGuest) throw new Error('it must start quantd join again');
-          ends.set(file.file, Math.max(ends.get(file.file) ?? 0, offset + into.length));
-          if (isGuest()) await this.#download(origin, [...ends.values()], into.length, stop);
+          if (isGuest()) await this.#download(origin, into.length, stop);
           await reader.read(file, offset, into, stop);
         },
       };
     };
   }
 
-  /** @param ends the last byte that was read of each file: together no more than was shown */
-  async #download(
-    origin: SourceOrigin,
-    ends: readonly number[],
-    bytes: number,
-    signal?: AbortSignal,
-  ): Promise<void> {
+  /** An agreement ends with the bytes that were shown, so the next ask is shown again. */
+  async #download(origin: SourceOrigin, bytes: number, signal?: AbortSignal): Promise<void> {
     if (this.#pause !== undefined) throw new Error(`it pauses ${this.#pause}`);
-    if (ends.reduce((sum, end) => sum + end, 0) > (this.#agreed.get(keyOf(origin)) ?? 0)) {
+    const key = keyOf(origin);
+    const fetched = (this.#fetched.get(key) ?? 0) + bytes;
+    if (fetched > (this.#agreed.get(key) ?? 0)) {
+      if (this.#agreed.delete(key)) await this.#keepAgreed();
       throw new Error('that is more than its user has agreed to');
     }
+    this.#fetched.set(key, fetched);
     await this.#down.pass(bytes, signal);
   }
 
