@@ -6,6 +6,8 @@
  */
 
 import { describe, expect, test } from 'vitest';
+import { outputFaults } from '../../daemon/roles/shared/faults.ts';
+import { FaultError } from '../../proto/fault.ts';
 import { chanceOf, playLiars } from './chances.ts';
 import { nothingPlanted, type Plant } from './daemons.ts';
 import { calmNetwork } from './false-network.ts';
@@ -103,6 +105,20 @@ function swapping(right: WeakMap<Uint8Array, Uint8Array>): Undo {
   };
 }
 
+/** A run ends when a guest is put out, and the next one finds no words. */
+const losingWords: Undo = ({ lending }) => {
+  const onNotice = (text: string): void => {
+    if (text.includes('are out')) throw new FaultError(outputFaults.notEnoughDisk);
+  };
+  Object.assign(lending.ports, { onNotice });
+  const open = lending.open.bind(lending);
+  lending.open = async (...wanted) => {
+    const guests = await open(...wanted);
+    await lending.forget(lending.withdrawn);
+    return guests;
+  };
+};
+
 const defences: (GuestOptions & { name: string; off: () => Partial<GuestOptions> })[] = [
   {
     name: 'machines of one invite never confirm each other',
@@ -122,6 +138,17 @@ const defences: (GuestOptions & { name: string; off: () => Partial<GuestOptions>
     measures: true,
     off: () => ({
       undo: ({ lending }) => Object.defineProperty(lending, 'withdrawn', { value: [] }),
+    }),
+  },
+  {
+    name: 'the journals know it without the words',
+    guests: [...HONEST, ...GANG],
+    undo: losingWords,
+    off: () => ({
+      plant: {
+        ...nothingPlanted,
+        assembler: (assembler) => Object.assign(assembler, { disown: async () => undefined }),
+      },
     }),
   },
   {

@@ -5,12 +5,14 @@
 
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
+import { createRequire } from 'node:module';
 import process from 'node:process';
-import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { makeDirectory, type TestDirectory } from '../../../cluster-tests/directory.ts';
 import { connected, madeIdentities, madeKey, madeNode } from '../../../cluster-tests/made-nodes.ts';
 import { pullFromPlaced } from '../../../cluster-tests/placed-nodes.ts';
-import { type DhtSocket, loadHyperdht } from './hyperdht.ts';
+import { GUEST_EPOCH } from '../../../proto/peer-messages.ts';
+import { type DhtSocket, type Directory, loadHyperdht } from './hyperdht.ts';
 import { Internet, type InternetOptions } from './internet.ts';
 import { callerSeed } from './place.ts';
 
@@ -126,6 +128,45 @@ test('who has no network key gets no connection and no address, and who has it m
     await caller.destroy();
     await node.stop();
   }
+});
+
+test('guest and coordinator tell each other no local addresses, as members do', async () => {
+  const [owner, guest, member] = await madeIdentities(3);
+  if (owner === undefined || guest === undefined || member === undefined) throw new Error('few');
+  const [homeKey, guestKey] = [
+    { epoch: 1, key: madeKey(1) },
+    { epoch: GUEST_EPOCH, key: madeKey(2) },
+  ];
+  // Both sides read the addresses of the other with this.
+  const { prototype } = createRequire(import.meta.url)('hyperdht/lib/noise-wrap') as {
+    prototype: { recv(bytes: Buffer): { addresses4: readonly object[] } };
+  };
+  const received = vi.spyOn(prototype, 'recv');
+  // As behind a router: no machine knows a public address of its own.
+  const { hyperdht } = await loadHyperdht();
+  vi.spyOn(hyperdht.prototype as Directory, 'remoteAddress').mockReturnValue(null);
+  onTestFinished(() => void vi.restoreAllMocks());
+  const start = async (self: typeof owner, networkKeys: (typeof homeKey)[], listens: string[]) => {
+    const internet = makeInternet();
+    await internet.openFor([]);
+    const { listen, transports = [] } = internet.through({ ...self, networkKeys, listen: listens });
+    const node = await madeNode(self, [], {
+      ...{ networkKeys, transports, listen: listen.slice(1), ownerOf: () => 'invite' },
+      roleOf: (peer) => (peer === guest.peer ? 'guest' : 'worker'),
+    });
+    onTestFinished(() => node.stop());
+    return node;
+  };
+  const coordinator = await start(owner, [homeKey, guestKey], ['none']);
+  const told = async (self: typeof owner, key: typeof homeKey): Promise<Set<boolean>> => {
+    received.mockClear();
+    const node = await start(self, [key], []);
+    node.keep(owner.peer, coordinator.addresses());
+    await connected(node, owner.peer);
+    return new Set(received.mock.results.map(({ value }) => value.addresses4.length > 0));
+  };
+  expect(await told(guest, guestKey)).toEqual(new Set([false]));
+  expect(await told(member, homeKey)).toEqual(new Set([true]));
 });
 
 test('the public directory is not asked where it is forbidden, nor any where nobody wants it', async () => {
