@@ -111,8 +111,12 @@ export interface Kernels {
   quantize(job: QuantizeJob): Promise<QuantizeResult>;
   /** SHA-256 on the addon's own threads. */
   sha256(bytes: Uint8Array): Promise<Uint8Array>;
-  /** SHA-256 of a whole file, read on the addon's own threads. */
-  sha256File(path: string, signal?: AbortSignal): Promise<Uint8Array>;
+  /** SHA-256 of a whole file, read on the addon's own threads; `onDone` hears now and then how far they are. */
+  sha256File(
+    path: string,
+    signal?: AbortSignal,
+    onDone?: (bytes: number) => void,
+  ): Promise<Uint8Array>;
   /** Zeroed memory that begins with a page, for direct writes; without it any memory will do. */
   memory?(bytes: number): ArrayBuffer;
   close(): void;

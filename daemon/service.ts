@@ -99,8 +99,7 @@ export class Service implements LocalService {
     this.#kernels = kernels;
     this.#log = log;
     this.#delay.enable();
-    const hashFile = (path: string, signal?: AbortSignal): Promise<Uint8Array> =>
-      kernels.sha256File(path, signal);
+    const hashFile: typeof kernels.sha256File = (...asked) => kernels.sha256File(...asked);
     this.#ports = {
       ...tools,
       hall: options.hall,

@@ -11,7 +11,7 @@ export interface Source {
   /** Fills `into` from `offset`; a fault if the file ends early. */
   read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
   /** SHA-256 of the whole file, lower-case hex; remembered until its size or time changes. */
-  digest(file: string, signal?: AbortSignal): Promise<string>;
+  digest(file: string, signal?: AbortSignal, onDone?: (bytes: number) => void): Promise<string>;
   /** The path of a file, so that it can be mapped; undefined if the files are not on this machine. */
   path?(file: string): string;
   /** Whether the file at an absolute path is one of these, under whatever name; for files on a disk. */

@@ -84,7 +84,7 @@ class FileHashTask : public Promised {
 
   void Run(Worker& worker) override {
     const CpuStopwatch running;
-    reply_ = HashFile(sha256_, path_.c_str(), worker.read_buffer, stop);
+    reply_ = HashFile(sha256_, path_.c_str(), worker.read_buffer, stop, &bytes_done);
     spent.wait = reply_.wait_seconds;
     spent.hash = running.Seconds();
   }

@@ -231,12 +231,16 @@ class Promising : public Napi::ObjectWrap<Derived> {
   }
 
   Napi::Value Cancel(const Napi::CallbackInfo& call) {
-    size_t ticket = 0;
-    if (ReadWhole(call[0], 0, kWholeMax, ticket)) {
-      const auto found = in_flight_.find(ticket);
-      if (found != in_flight_.end()) found->second->stop = true;
-    }
+    if (Task* task = InFlight(call[0])) task->stop = true;
     return call.Env().Undefined();
+  }
+
+  // Null once it has been settled.
+  Task* InFlight(const Napi::Value& value) {
+    size_t ticket = 0;
+    if (!ReadWhole(value, 0, kWholeMax, ticket)) return nullptr;
+    const auto found = in_flight_.find(ticket);
+    return found == in_flight_.end() ? nullptr : found->second.get();
   }
 
   // Of the threads, over all tasks that have ended.

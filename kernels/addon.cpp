@@ -35,6 +35,7 @@ class Border : public Promising<Border> {
                         InstanceMethod<&Border::HashPiecesAt>("sha256Pieces"),
                         InstanceMethod<&Border::HashStep>("sha256Step"),
                         InstanceMethod<&Border::CancelTask>("cancel"),
+                        InstanceMethod<&Border::BytesDone>("bytesDone"),
                         InstanceMethod<&Border::Memory>("memory"),
                         InstanceMethod<&Border::PageOffset>("pageOffset"),
                         InstanceMethod<&Border::SelfTest>("selfTest"),
@@ -121,6 +122,11 @@ class Border : public Promising<Border> {
   }
 
   Napi::Value CancelTask(const Napi::CallbackInfo& call) { return Cancel(call); }
+
+  Napi::Value BytesDone(const Napi::CallbackInfo& call) {
+    const Task* task = InFlight(call[0]);
+    return Napi::Number::New(call.Env(), task ? static_cast<double>(task->bytes_done) : 0);
+  }
 
   // Undefined when every kernel in use gives what is stored; otherwise the name of one that fails.
   Napi::Value SelfTest(const Napi::CallbackInfo& call) {

@@ -74,7 +74,7 @@ void ReadSteps(const RegularFile& file, uint64_t offset, uint64_t size,
 }  // namespace
 
 FileHashReply HashFile(const Sha256Code& sha256, const char* path, std::vector<uint8_t>& buffer,
-                       const std::atomic<bool>& stop) {
+                       const std::atomic<bool>& stop, std::atomic<uint64_t>* bytes_done) {
   FileHashReply reply;
   const RegularFile file(path, reply);
   if (reply.error != 0) return reply;
@@ -82,6 +82,7 @@ FileHashReply HashFile(const Sha256Code& sha256, const char* path, std::vector<u
   Sha256Start(state);
   ReadSteps(file, 0, UINT64_MAX, buffer, stop, reply, [&](const ReadStep& step) {
     Sha256Update(sha256, state, step.data, step.size);
+    if (bytes_done != nullptr) *bytes_done += step.size;
   });
   Sha256Finish(sha256, state, reply.digest.bytes);
   return reply;

@@ -21,7 +21,7 @@ struct FileHashReply {
 
 // buffer grows to the size of two reads. Looks at `stop` between reads.
 FileHashReply HashFile(const Sha256Code& sha256, const char* path, std::vector<uint8_t>& buffer,
-                       const std::atomic<bool>& stop);
+                       const std::atomic<bool>& stop, std::atomic<uint64_t>* bytes_done = nullptr);
 
 struct PiecesHashReply {
   // Its digest is that of everything `progress` has seen. A file that ends before its last piece

@@ -48,6 +48,8 @@ class Task {
   }
   // Any thread may set it; a running task looks at it every few milliseconds.
   std::atomic<bool> stop{false};
+  // Of a task that hashes a whole file; any thread may read it.
+  std::atomic<uint64_t> bytes_done{0};
   // Whether it reads a file itself.
   virtual bool WaitsForDisk() const { return false; }
   // Whether it takes a millisecond at most and others wait for it.

@@ -13,7 +13,7 @@ import { type FileHandle, open, readdir, realpath, stat } from 'node:fs/promises
 import { basename, dirname, join } from 'node:path';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { codeOf, systemFault, systemFaults } from '../../../proto/system-faults.ts';
-import type { Source, SourceEntry } from '../../ports.ts';
+import type { Kernels, Source, SourceEntry } from '../../ports.ts';
 import { DigestCache } from './digest-cache.ts';
 import { fill } from './file-access.ts';
 import { type FileIdentity, identityOf, isOneFile, isUntouched } from './file-identity.ts';
@@ -22,7 +22,7 @@ import { sourceFaults } from './source-faults.ts';
 
 export interface SourceDirectoryOptions {
   /** SHA-256 of the file at an absolute path. */
-  readonly hashFile: (path: string, signal?: AbortSignal) => Promise<Uint8Array>;
+  readonly hashFile: Kernels['sha256File'];
   /** The JSON file that remembers digests; without it nothing is remembered. */
   readonly digestCache?: string;
 }
@@ -169,13 +169,17 @@ class SourceDirectory implements Source {
     return join(this.#root, file);
   }
 
-  async digest(file: string, signal?: AbortSignal): Promise<string> {
+  async digest(
+    file: string,
+    signal?: AbortSignal,
+    onDone?: (bytes: number) => void,
+  ): Promise<string> {
     const identity = this.#use(file);
     const path = await faultsOf(file, () => realpath(join(this.#root, file)));
     await this.#checkFile(file);
     const known = await this.#cache?.find(path, identity);
     if (known !== undefined) return known;
-    const hash = await faultsOf(file, () => this.#hashFile(path, signal));
+    const hash = await faultsOf(file, () => this.#hashFile(path, signal, onDone));
     await this.#checkFile(file);
     const digest = Buffer.from(hash).toString('hex');
     if (isSettled(identity)) await this.#cache?.remember(path, identity, digest);

@@ -393,6 +393,18 @@ test('a file that cannot be read gives the error that node:fs would give', async
   }
 });
 
+test('hashing a large file tells how far it is', async () => {
+  const file = join(directory, 'sparse');
+  writeFileSync(file, '');
+  truncateSync(file, 2 ** 36);
+  const [heard, enough] = [[] as number[], new AbortController()];
+  const hashing = kernels.sha256File(file, enough.signal, (bytes) => {
+    if (bytes > (heard.at(-1) ?? 0) && heard.push(bytes) === 2) enough.abort();
+  });
+  await expect(hashing).rejects.toThrow(/abort/);
+  expect(heard[1]).toBeLessThan(2 ** 36);
+});
+
 test('an abort ends the hashing of a file with the reason of the signal', async () => {
   const file = join(directory, 'large');
   writeFileSync(file, new Uint8Array(64 << 20));

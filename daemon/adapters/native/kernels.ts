@@ -68,6 +68,8 @@ interface NativeKernels {
   sha256Pieces(pieces: FilePieces): Ticketed<PieceDigests>;
   sha256Step: StepHasher['sha256Step'];
   cancel(ticket: number): void;
+  /** Of `sha256File`; 0 once it has ended. */
+  bytesDone(ticket: number): number;
   memory(bytes: number): ArrayBuffer;
   pageOffset(bytes: Uint8Array): number;
   /** The name of a kernel that gives wrong bytes, if there is one. */
@@ -92,8 +94,10 @@ export function loadKernels(options: KernelOptions): Addon {
     info: native.info,
     quantize: async (job) => native.quantize(job),
     sha256: (bytes) => native.sha256(bytes),
-    sha256File: (path, signal) =>
-      cancellable(native, signal, () => native.sha256File(path)).catch(asSystemError(path)),
+    sha256File: (path, signal, onDone) =>
+      cancellable(native, signal, () => followed(native, native.sha256File(path), onDone)).catch(
+        asSystemError(path),
+      ),
     sha256Pieces: (pieces, signal) =>
       cancellable(native, signal, () => native.sha256Pieces(pieces)).catch(
         asSystemError(pieces.path),
@@ -105,6 +109,18 @@ export function loadKernels(options: KernelOptions): Addon {
     lockFile: loadFileLock(options.addonPath),
     close: () => native.close(),
   };
+}
+
+// As often as a progress bar moves.
+const LOOK_MS = 200;
+
+function followed<Result>(
+  native: NativeKernels,
+  { promise, ticket }: Ticketed<Result>,
+  onDone: ((bytes: number) => void) | undefined,
+): Ticketed<Result> {
+  const timer = onDone && setInterval(() => onDone(native.bytesDone(ticket)), LOOK_MS);
+  return { ticket, promise: promise.finally(() => clearInterval(timer)) };
 }
 
 /** Locks a file for this process; needs no threads. */

@@ -30,8 +30,13 @@ export async function digestFiles(
   );
   const digests = await Promise.all(
     files.map(async ({ file, bytes }) => {
-      const digest = await source.digest(file, drain);
-      progress.add(bytes);
+      let counted = 0;
+      const count = (done: number): void => {
+        progress.add(done - counted);
+        counted = done;
+      };
+      const digest = await source.digest(file, drain, (done) => done > counted && count(done));
+      count(bytes);
       return [file, digest] as const;
     }),
   );
