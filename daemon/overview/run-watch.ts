@@ -47,7 +47,8 @@ export class RunWatch implements Watch {
   }
 
   expect(forecast: Forecast): void {
-    const timeLeft = new TimeLeft(stagesOfRun(forecast.estimate.stages, this.#parts.isRelease));
+    const stages = stagesOfRun(forecast.estimate.stages, this.#parts.isRelease);
+    const timeLeft = new TimeLeft(stages, forecast.crowding);
     this.#forecast = { ...forecast, timeLeft, speed: this.#parts.speed() };
   }
 

@@ -17,23 +17,45 @@ function measure(timeLeft: TimeLeft, whole: number, until: number): number | und
   return timeLeft.after(at(until, 'measure', until / whole));
 }
 
-test('it begins with the time of the plan, and counts down while a file is hashed', () => {
-  const timeLeft = new TimeLeft(plan);
-  expect(timeLeft.after(at(0, 'fingerprint', 0))).toBe(310);
-  expect(timeLeft.after(at(4, 'fingerprint', 0))).toBe(306);
-  expect(timeLeft.after(at(400, 'fingerprint', 0))).toBe(301);
+/** Hashing that takes so many seconds, up to its end. */
+function hash(timeLeft: TimeLeft, whole: number): number | undefined {
+  for (let now = 0; now < whole; now++) timeLeft.after(at(now - whole, 'fingerprint', now / whole));
+  return timeLeft.after(at(0, 'fingerprint', 1));
+}
+
+test('it begins with the time of the plan, longer on a machine that has other work', () => {
+  expect(new TimeLeft(plan).after(at(0, 'fingerprint', 0))).toBe(310);
+  const timeLeft = new TimeLeft(plan, 3);
+  expect(timeLeft.after(at(0, 'fingerprint', 0))).toBe(930);
+  expect(measure(timeLeft, 200, 100)).toBeCloseTo(200, -1);
 });
 
 test('machines that are three times as slow are so in later stages too', () => {
   expect(measure(new TimeLeft(plan), 600, 200)).toBeCloseTo(400 + 300, -1);
 });
 
-test('slow hashing counts until a long stage has shown its speed', () => {
-  const timeLeft = new TimeLeft(plan);
-  timeLeft.after(at(-100, 'fingerprint', 0));
-  const hashed = timeLeft.after(at(0, 'fingerprint', 1, { stageSecondsLeft: undefined }));
-  expect(hashed).toBeGreaterThan(2900);
-  expect(measure(timeLeft, 200, 100)).toBeCloseTo(200, -1);
+test('a slow disk holds up quantizing as long as hashing, and measuring not at all', () => {
+  expect(hash(new TimeLeft(plan), 15)).toBe(300);
+  expect(hash(new TimeLeft(plan), 400)).toBeCloseTo(200 + 400, -1);
+});
+
+test('what is not read back while the outputs grow takes its time at the end', () => {
+  const leftWith = (shareRead: number): number | undefined => {
+    const timeLeft = new TimeLeft([...plan, { stage: 'verify', seconds: 40 }]);
+    return timeLeft.after(at(0, 'quantize', 0.5, { shareRead }));
+  };
+  expect([1, 0.25].map(leftWith)).toEqual([50, 80]);
+});
+
+test('the pause in which the work of a lost machine moves is no speed, unless it lasts', () => {
+  const paused = (seconds: number): number | undefined => {
+    const timeLeft = new TimeLeft(plan);
+    measure(timeLeft, 200, 100);
+    timeLeft.after(at(100, 'measure', 0.5, { power: 0.5 }));
+    return timeLeft.after(at(100 + seconds, 'measure', 0.505, { power: 0.5 }));
+  };
+  expect(paused(120)).toBeCloseTo(398, -1);
+  expect(paused(1200)).toBeGreaterThan(2000);
 });
 
 test('a machine that leaves counts at once, and without any there is no time', () => {

@@ -3,8 +3,8 @@
  *
  *   the stages of its estimate + its progress ──▶ TimeLeft.after ──▶ seconds
  *
- * A stage that runs shows how much slower or faster than its estimate the machines are. Stages that have
- * not begun are expected to differ as the long ones have, or before those as hashing has. docs/plan.md compares it with real runs.
+ * A stage that runs shows how much slower or faster than its estimate the machines are. Long stages that have not
+ * begun are expected to differ as the earlier long ones have, and reading back as hashing has. docs/plan.md compares it with real runs.
  */
 
 export interface ExpectedStage {
@@ -38,10 +38,12 @@ interface Stage extends ExpectedStage {
   worked: number;
   /** When its share has grown. */
   marks: Mark[];
+  /** Whether a machine has come or gone, and the pause in which its work moves is still to come. */
+  mayPause: boolean;
 }
 
-// One machine carries these out, however many there are. All others are the long ones.
-const OF_ONE_MACHINE = new Set(['fetch', 'fingerprint', 'verify', 'collect', 'digest']);
+// One machine reads files for these, however many there are.
+const HASHING = new Set(['fingerprint', 'verify', 'digest']);
 // After so many seconds, what a stage has shown counts as much as what was expected of it.
 const TRUSTED_SECONDS = 5;
 // Other programs come and go, so older speeds no longer count.
@@ -50,29 +52,33 @@ const WINDOW_SECONDS = 600;
 const START_SHARE = 0.3;
 // With more work lost than this, the speed is measured anew.
 const SETBACK_SHARE = 0.1;
-// A stage that is later than expected, and reports nothing, has still so much before it.
-const LATE_SHARE = 0.1;
+// Hashing that is so much slower than the processors explain waits for its disk.
+const DISK_SLOWNESS = 2;
+// A step that takes as long as so many others is a pause.
+const PAUSE_STEPS = 4;
 
-const isLong = ({ stage }: ExpectedStage): boolean => !OF_ONE_MACHINE.has(stage);
+const isLong = ({ stage }: ExpectedStage): boolean => stage !== 'fetch' && !HASHING.has(stage);
 
 /** The stages of an estimate as a run goes through them. */
 export function stagesOfRun(all: readonly ExpectedStage[], isRelease: boolean): ExpectedStage[] {
-  const reading = all.find(({ stage }) => stage === 'verify')?.seconds ?? 0;
   return all.flatMap(({ stage, seconds }) => {
     if (stage === 'download') return { stage: 'fetch', seconds };
-    // Outputs are read back while they grow. A release reads them once more.
-    if (stage === 'quantize') return { stage, seconds: seconds && seconds + reading };
-    if (stage === 'verify') return isRelease ? { stage: 'digest', seconds } : [];
-    return { stage, seconds };
+    // A release reads its outputs once more.
+    const again = stage === 'verify' && isRelease ? [{ stage: 'digest', seconds }] : [];
+    return [{ stage, seconds }, ...again];
   });
 }
 
 export class TimeLeft {
   readonly #stages: readonly Stage[];
+  readonly #crowding: number;
   #last: Moment | undefined;
 
-  constructor(expected: readonly ExpectedStage[]) {
-    this.#stages = expected.map((stage) => ({ ...stage, share: 0, worked: 0, marks: [] }));
+  /** @param crowding how much longer than estimated computing takes, until a long stage has shown it */
+  constructor(expected: readonly ExpectedStage[], crowding = 1) {
+    const fresh = { share: 0, worked: 0, mayPause: false };
+    this.#stages = expected.map((stage) => ({ ...stage, ...fresh, marks: [] }));
+    this.#crowding = crowding;
   }
 
   /** Undefined if a stage's time is unknown, or no machine is left for it. */
@@ -80,9 +86,12 @@ export class TimeLeft {
     const present = this.#note(moment);
     // A stage that the estimate does not know counts with its own time.
     let left = present === undefined ? (moment.stageSecondsLeft ?? 0) : 0;
-    for (const [stage, own] of slownesses(this.#stages)) {
+    for (const [stage, slowness] of slownesses(this.#stages, this.#crowding)) {
       const known = stage === present ? moment.stageSecondsLeft : undefined;
-      left += secondsOf(stage, own, isLong(stage) ? moment.power : 1) ?? known ?? Number.NaN;
+      const power = isLong(stage) ? moment.power : 1;
+      const rest = restOf(stage, moment);
+      if (rest <= 0) continue;
+      left += stage.seconds === null ? (known ?? NaN) : (stage.seconds * rest * slowness) / power;
     }
     return Number.isFinite(left) ? Math.round(left * 10) / 10 : undefined;
   }
@@ -91,8 +100,10 @@ export class TimeLeft {
     const last = this.#last ?? moment;
     this.#last = moment;
     const before = this.#stages.find(({ stage }) => stage === last.stage);
-    if (before)
+    if (before) {
       before.worked += (moment.seconds - last.seconds) * (isLong(before) ? last.power : 1);
+      before.mayPause ||= moment.power !== last.power;
+    }
     const at = this.#stages.findIndex(({ stage }) => stage === moment.stage);
     const present = this.#stages[at];
     // What a run has passed over was not needed, or has happened meanwhile.
@@ -103,49 +114,70 @@ export class TimeLeft {
   }
 }
 
+function restOf({ stage, share }: Stage, { stage: now, shareRead = 0 }: Moment): number {
+  // Outputs are read back while they grow, as far as they have no gap. Those of a search are not the run's.
+  const ahead = stage === 'verify' && now !== 'search' ? shareRead : 0;
+  return 1 - Math.max(share, ahead);
+}
+
 function mark(stage: Stage, { share, stageSecondsLeft }: Moment): void {
-  const { worked, marks } = stage;
+  const { marks } = stage;
   const isAnew = share < stage.share - SETBACK_SHARE;
-  if (isAnew || (isLong(stage) && stageSecondsLeft === undefined)) marks.length = 0;
-  if (share > (marks.at(-1)?.share ?? -1)) marks.push({ worked, share });
-  const from = Math.max(START_SHARE * worked, worked - WINDOW_SECONDS);
-  while (marks.length > 2 && (marks[1]?.worked ?? 0) < from) marks.shift();
+  // Without a speed it is work of an earlier run, or a digest that was known.
+  if (isAnew || stageSecondsLeft === undefined) marks.length = 0;
   stage.share = share;
+  if (share <= (marks.at(-1)?.share ?? -1)) return;
+  if (stage.mayPause && lateSeconds(stage, PAUSE_STEPS) > 0) {
+    stage.worked -= Math.min(lateSeconds(stage, 1), pauseSecondsMax(stage));
+    stage.mayPause = false;
+  }
+  marks.push({ worked: stage.worked, share });
+  const from = Math.max(START_SHARE * stage.worked, stage.worked - WINDOW_SECONDS);
+  while (marks.length > 2 && (marks[1]?.worked ?? 0) < from) marks.shift();
+}
+
+/** How much longer ago its last step is than so many of its usual steps take. */
+function lateSeconds({ marks, worked }: Stage, steps: number): number {
+  const [first, last] = [marks[0], marks.at(-1)];
+  if (!first || !last || first === last) return 0;
+  const step = (last.worked - first.worked) / (marks.length - 1);
+  return Math.max(0, worked - last.worked - steps * step);
+}
+
+/** Moving work repeats at most what has been done. */
+function pauseSecondsMax({ marks, mayPause }: Stage): number {
+  return mayPause ? (marks.at(-1)?.worked ?? 0) : 0;
 }
 
 /** Each stage with its real seconds for an estimated one. */
-function slownesses(stages: readonly Stage[]): (readonly [Stage, number])[] {
-  let [expected, seen] = [1, 0];
+function slownesses(stages: readonly Stage[], crowding: number): (readonly [Stage, number])[] {
+  let [computing, hashing, seen, diskSeconds] = [crowding, crowding, 0, 0];
   return stages.map((stage) => {
-    const own = slownessOf(stage, stage.stage === 'fetch' ? 1 : expected);
-    if (stage.stage === 'fingerprint') expected = own;
-    if (isLong(stage) && stage.worked > 0) {
-      // Each counts by the time that it has taken.
-      seen += stage.worked;
-      expected *= (own / expected) ** (stage.worked / seen);
+    const seconds = stage.seconds ?? 0;
+    if (stage.stage === 'fetch') return [stage, slownessOf(stage, 1)];
+    if (!isLong(stage)) {
+      hashing = slownessOf(stage, hashing);
+      if (hashing > DISK_SLOWNESS * computing) diskSeconds = hashing * seconds;
+      return [stage, hashing];
     }
+    // Quantizing reads the source again.
+    const least = stage.stage === 'quantize' && seconds > 0 ? diskSeconds / seconds : 0;
+    const own = slownessOf(stage, Math.max(computing, least));
+    // Each counts by the time that it has taken.
+    seen += stage.worked;
+    if (stage.worked > 0) computing *= (own / computing) ** (stage.worked / seen);
     return [stage, own];
   });
 }
 
-function slownessOf({ seconds, marks, worked, share }: Stage, expected: number): number {
+function slownessOf(stage: Stage, expected: number): number {
+  const { seconds, marks, share } = stage;
   const [first, last] = [marks[0], marks.at(-1)];
   if (!seconds || !first || !last || last.share <= first.share) return expected;
-  const span = last.worked - first.worked;
   // The time since the last step counts once the next one is overdue.
-  const overdue = share < 1 ? worked - last.worked - (2 * span) / (marks.length - 1) : 0;
-  const real = span + Math.max(0, overdue);
+  const overdue = share < 1 ? lateSeconds(stage, 2) - pauseSecondsMax(stage) : 0;
+  const real = last.worked - first.worked + Math.max(0, overdue);
   if (real === 0) return expected;
   const trust = real ** 2 / (real ** 2 + TRUSTED_SECONDS ** 2);
   return (real / (seconds * (last.share - first.share))) ** trust * expected ** (1 - trust);
-}
-
-function secondsOf(stage: Stage, slowness: number, power: number): number | undefined {
-  const { seconds, share, marks, worked } = stage;
-  if (share >= 1) return 0;
-  if (seconds === null) return undefined;
-  const rest = seconds * (1 - share) * slowness;
-  // A file that is hashed reports nothing before its end.
-  const silent = marks.length === 1 && !isLong(stage) ? worked - (marks[0]?.worked ?? 0) : 0;
-  return Math.max(rest - silent, LATE_SHARE * rest) / power;
 }

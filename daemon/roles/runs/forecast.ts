@@ -23,7 +23,7 @@ export async function forecast(
   calibration?: EstimatedRun['calibration'],
 ): Promise<void> {
   const { described, ports } = run;
-  const { watch, sha256, selfTests } = ports;
+  const { watch, sha256, selfTests, clock, spentSeconds } = ports;
   const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
   if (watch === undefined || watch.forecast !== undefined || sourceBytes < SOURCE_BYTES_MIN) return;
   const outputs = [...run.outputsWith(importance), ...mixesOf(run, importance)];
@@ -36,6 +36,7 @@ export async function forecast(
     momentsOf: momentsOf(measuring?.moments ? plannedMoments(described, measuring) : []),
   };
   const plan = planRun({ ...wanted, sha256, selfTests, order: 'source', fileDigests });
+  const [startMs, spent] = [clock.now(), spentSeconds().process];
   // Timing needs a file. A full disk costs the time left, not the run.
   const request = await estimateRequest({ ...run, outputs, plan, calibration }).catch(
     () => undefined,
@@ -44,6 +45,7 @@ export async function forecast(
   watch.expect({
     estimate: withScoring(estimateRun(request)),
     secondsOf: (task) => taskSeconds(task, request.costs),
+    crowding: Math.max(1, (clock.now() - startMs) / 1000 / (spentSeconds().process - spent)),
   });
 }
 

@@ -7,6 +7,8 @@ import type { Task } from '../../core/plan/plan.ts';
 export interface Forecast {
   readonly estimate: RunEstimate;
   readonly secondsOf: (task: Task) => number;
+  /** Seconds that passed for one of a processor while the machine was timed; the estimate counts only those. */
+  readonly crowding: number;
 }
 
 export interface Watch {
