@@ -174,7 +174,10 @@ export class Overviews implements LocalOverviews {
     const stage = stageOf(record, watched);
     if (stage === undefined) return { machines, run: { ...run, stage: null, left: 0, total: 0 } };
     const { speeds } = watched.watch;
-    return { machines, run: { ...run, speeds, limit: this.#limit(stage, watched) } };
+    const limit = this.#limit(stage, watched);
+    // The time left is up to a tick older than the limit.
+    const secondsLeft = limit?.kind === 'stuck' ? null : run.secondsLeft;
+    return { machines, run: { ...run, speeds, limit, secondsLeft } };
   }
 
   #limit(stage: string, { watch: { sight }, load }: Watched): RunView['limit'] {
