@@ -8,6 +8,8 @@ const { setTimeout: delay } = require('node:timers/promises');
 
 const { KERNELS, ARMED, HELD } = process.env;
 const SLOW_MS = 400;
+// A machine times itself by its processor. With this, guests are worth their tasks however fast that is.
+const TIMED_MS = 3;
 // So that some of its blocks are confirmed and written before.
 const RIGHT_UNITS = 5;
 let results = 0;
@@ -15,6 +17,11 @@ let results = 0;
 function liesIn(what) {
   if (KERNELS !== what || !existsSync(ARMED)) return false;
   return results++ === (what === 'unit' ? RIGHT_UNITS : 0);
+}
+
+function spin(milliseconds) {
+  const begun = process.cpuUsage();
+  while (process.cpuUsage(begun).user < 1000 * milliseconds);
 }
 
 const load = process.dlopen;
@@ -25,7 +32,7 @@ process.dlopen = (target, file, ...rest) => {
   class OtherKernels extends Kernels {
     async quantize(job) {
       const result = await super.quantize(job);
-      if (KERNELS === 'slow') await delay(existsSync(ARMED) ? SLOW_MS : 5);
+      if (KERNELS === 'slow') await (existsSync(ARMED) ? delay(SLOW_MS) : spin(TIMED_MS));
       if (!result.ok || !liesIn('unit')) return result;
       const { into } = job.targets[0];
       into[7] ^= 1;
