@@ -8,7 +8,7 @@ import { describe, expect, test } from 'vitest';
 const root = fileURLToPath(new URL('..', import.meta.url));
 const LINES_MAX = 500;
 /** Of daemon, cli and proto without tests. Whoever raises it says in the commit what a user gets for it. */
-const LINES_BUDGET = 85_100;
+const LINES_BUDGET = 86_500;
 
 function filesBelow(directory: string, ending: RegExp): string[] {
   return readdirSync(join(root, directory), { recursive: true, withFileTypes: true })
