@@ -14,6 +14,8 @@ import { fileURLToPath } from 'node:url';
 const root = fileURLToPath(new URL('..', import.meta.url));
 const INSIDE = 'QUANTD_RECORDS_IN';
 const SOURCE = 'tiny-gemma4-e';
+// The smallest model whose rows suit the types of a mix.
+const MIX_SOURCE = 'qwen3';
 // The token names it, so that a test has to listen there.
 const ADDRESS = '127.0.0.1:21861';
 // Ten years, the longest that an invite can be good for.
@@ -22,7 +24,7 @@ const TTL = '3660d';
 const TEXT_BYTES = 1500;
 
 const recipes = {
-  'every-field.toml': `# Every field that a recipe can have.
+  'every-field.toml': `# Every field that a recipe of version 1 can have.
 recipe = 1
 name = "As small as it gets"
 
@@ -54,6 +56,21 @@ leave-output-tensor = false
 pure = true
 note = "for tests alone"
 `,
+  'fields-of-2.toml': `# The fields that version 2 has added.
+recipe = 2
+
+[calibration]
+default = true
+mixed = true
+tied-output = true
+
+[[output]]
+name = "refined"
+ftype = "Q4_K_M"
+tensors = [{ pattern = "attn_v", type = "Q6_K", why = "values matter most" }]
+refine = true
+weigh-embeddings = true
+`,
   'fewest-fields.toml': 'recipe = 1\n[[output]]\nftype = "Q4_K_M"\n',
 };
 
@@ -74,8 +91,7 @@ function enter() {
   const inside = `mount --bind ${folder} /srv && ip link set lo up && exec "$0" "$@"`;
   const own = ['--mount', '--net', '--pid', '--fork', '--mount-proc', '--kill-child'];
   const again = [process.execPath, ...process.argv.slice(1)];
-  // The slowest kernels, so that there is a middle to be killed in.
-  const env = { ...process.env, [INSIDE]: 'yes', QUANTD_ISA: 'scalar' };
+  const env = { ...process.env, [INSIDE]: 'yes' };
   execFileSync('unshare', [...own, 'sh', '-c', inside, ...again], { stdio: 'inherit', env });
   rmSync(folder, { recursive: true });
 }
@@ -140,8 +156,19 @@ async function leaveReleases() {
   for (const machine of ['attic', 'nas']) end(machine, 'SIGTERM');
 }
 
+/** A scored release of a mix and its refined twin. The machine stores the matrix and the scores. */
+async function releaseMix() {
+  const source = `/srv/${MIX_SOURCE}`;
+  cpSync(join(root, 'fixtures/published', MIX_SOURCE), source, { recursive: true });
+  const outputs = '--name Mixed --size Q2_K --refine --score-chunks 2 --out releases'.split(' ');
+  const text = '--calibration default --ctx 64 --chunks 4'.split(' ');
+  await mustQuantd('studio', ['release', source, ...outputs, ...text]);
+}
+
 /** A measurement, and an output whose measurement is complete, both killed on their way. */
 async function leaveUnfinished() {
+  // The slowest kernels, so that there is a middle to be killed in.
+  process.env.QUANTD_ISA = 'scalar';
   const text = ['--calibration', 'text.txt', '--ctx', '64', '--chunks', '20'];
   // A daemon that starts goes on with what was unfinished, so each has a machine of its own.
   await killPast('shelf', 'measure', 0.5, [
@@ -166,16 +193,19 @@ async function record() {
   writeFileSync('/srv/text.txt', text.subarray(0, TEXT_BYTES));
   await startDaemon('nas', UP);
   await leaveReleases();
+  await releaseMix();
   await leaveUnfinished();
 
   const { version } = JSON.parse(readFileSync(resolve(checkout, 'package.json'), 'utf8'));
   const folder = join(root, 'fixtures/released', version);
   mkdirSync(folder, { recursive: true });
   const archive = join(folder, 'data.tar.gz');
-  const folders = ['nas', 'attic', 'desk', 'shelf', 'releases', 'unfinished'];
+  const folders = ['nas', 'attic', 'desk', 'shelf', 'studio', 'releases', 'unfinished'];
   const kept = [...folders, 'token', 'text.txt', ...Object.keys(recipes)];
   // The larger of the outputs would be most of it, and shows nothing that the other does not.
-  const left = ['--exclude=Measured-one-bit.gguf', '--exclude=api.sock'];
+  // The default text comes with every version.
+  const omitted = ['Measured-one-bit.gguf', 'quantd-default-2.jsonl', 'api.sock'];
+  const left = omitted.map((name) => `--exclude=${name}`);
   execFileSync('tar', ['--create', '--gzip', '--file', archive, '-C', '/srv', ...left, ...kept]);
   console.log(archive);
 }

@@ -41,13 +41,16 @@ const JOURNAL_RECORD_BYTES = 40;
 // What `verify` warns of and ends with 0 all the same.
 const IS_ELSEWHERE = 'QD-6535';
 const OTHER_VERSION = 'QD-6521';
+const IS_REFINED = 'QD-6549';
 
 type EventOf<Type extends RunEvent['type']> = Extract<RunEvent, { type: Type }>;
 
 /** Puts sums that nobody has measured in the place of those that lie below `folder`. */
 function alterSums(folder: string): void {
   const files = readdirSync(folder, { recursive: true, withFileTypes: true });
-  for (const { parentPath, name } of files.filter((entry) => entry.isFile())) {
+  // A killed daemon may leave a `.part`, which no later one reads.
+  const whole = files.filter((entry) => entry.isFile() && !entry.name.endsWith('.part'));
+  for (const { parentPath, name } of whole) {
     // A file begins with the digest of the rest, which is its name; it ends with a sum of 16 bytes.
     const bytes = readFileSync(join(parentPath, name));
     bytes[bytes.length - 8] = (bytes[bytes.length - 8] ?? 0) ^ 1;
@@ -69,6 +72,7 @@ function lockedTensors(output: LockedOutput | undefined): ReadonlyMap<string, st
 }
 
 describe.each(versions)('data of %s', (version) => {
+  const isBefore030 = ['0.1.0', '0.2.0'].includes(version);
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   const at = (...names: string[]): string => join(scratch.path, ...names);
   beforeAll(async () => {
@@ -126,8 +130,8 @@ describe.each(versions)('data of %s', (version) => {
     cpSync(at(machine), at('altered'), { recursive: true, filter });
     alterSums(at('altered', 'measurements'));
     const matrix = await measure(machine);
-    // Its sums have no signs.
-    expect(matrix).toBe(await measure('new', '--old-imatrix'));
+    // Sums have signs since 0.3.0.
+    expect(matrix).toBe(await measure('new', ...(isBefore030 ? ['--old-imatrix'] : [])));
     expect(matrix).not.toBe(await measure('altered'));
   });
 
@@ -152,10 +156,48 @@ describe.each(versions)('data of %s', (version) => {
       expect(verified('finding').map(({ code }) => code)).toEqual([IS_ELSEWHERE, OTHER_VERSION]);
       expect(verified('verified')).toMatchObject([{ left: 1, faults: 0 }]);
       const lock = at('releases', release, LOCK_FILE);
-      const made = await run('desk', 'reproduce', lock, '--source', SOURCE);
+      const isPrivate = lockOf(release).lock.calibration?.privateTexts !== undefined;
+      const text = isPrivate ? ['--calibration', 'text.txt'] : [];
+      const made = await run('desk', 'reproduce', lock, '--source', SOURCE, ...text);
       expect(made('reproduced')).toMatchObject([{ isSame: true, differences: 0 }]);
     },
   );
+
+  // Mixes, refining and scores came with 0.3.0.
+  describe.skipIf(isBefore030)('a scored mix and its refined twin', () => {
+    const source = join(root, 'fixtures', 'published', 'qwen3');
+    const release = (...names: string[]): string => at('releases', 'Mixed-GGUF', ...names);
+
+    test('recipes of version 2 are read', async () => {
+      await run('studio', 'recipe', 'check', 'fields-of-2.toml');
+      await run('studio', 'recipe', 'check', release('recipe.toml'));
+    });
+
+    test('are verified, and made again with the same scores', { tags: 'long' }, async () => {
+      // The archive leaves out the text that comes with quantd.
+      const text = 'quantd-default-2.jsonl';
+      cpSync(join(root, 'daemon', 'texts', text), release('calibration', text));
+      const { lock } = lockOf('Mixed-GGUF');
+      expect(lock).toMatchObject({ schema: 2, contracts: { refining: { version: 1 } } });
+      const verified = await run('studio', 'verify', release(), '--source', source);
+      expect(verified('finding').map(({ code }) => code)).toEqual([OTHER_VERSION, IS_REFINED]);
+      const made = await run('studio', 'reproduce', release(LOCK_FILE), '--source', source);
+      expect(made('reproduced')).toMatchObject([{ isSame: true, differences: 0 }]);
+      expect(made('score')).toMatchObject(lock.outputs.map(({ score }) => ({ ...score })));
+    });
+
+    test('stored scores are reused', async () => {
+      const { outputs } = lockOf('Mixed-GGUF').lock;
+      const files = outputs.map(({ file }) => release(file));
+      const score = async (machine: string) => {
+        const events = await run(machine, 'score', source, ...files, '--chunks', '2');
+        expect(events('score')).toMatchObject(outputs.map(({ score }) => ({ ...score })));
+        return events('progress').map(({ stage }) => stage);
+      };
+      expect(await score('studio')).not.toContain('score');
+      expect(await score('new-studio')).toContain('score');
+    });
+  });
 
   test('a release with all of its files is verified against its source', async () => {
     const [{ file } = { file: '' }] = lockOf('Pruned-GGUF').lock.outputs;
