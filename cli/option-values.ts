@@ -4,9 +4,10 @@
  *   text (and what came before) ──▶ list, layers, collect, wholeNumber ──▶ values
  */
 
-import { existsSync, readFileSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { InvalidArgumentError } from 'commander';
+import { decodeText, encodingHint } from '../proto/decode-text.ts';
 import { reasonOf } from '../proto/fault.ts';
 import type { GivenMetadata } from '../proto/requests.ts';
 import { TOWER_TYPES, type TowerType } from '../proto/tower-types.ts';
@@ -33,10 +34,10 @@ export function layers(text: string, before: readonly number[]): number[] {
 
 /** A JSON object, or the file that holds one, with metadata by key; the daemon checks each value. */
 export function metadataFile(given: string): GivenMetadata {
+  const text = given.startsWith('{') ? given : textOf(given);
   let value: unknown;
   try {
-    const text = given.startsWith('{') ? given : readFileSync(given, 'utf8');
-    value = JSON.parse(text.replace(/^\ufeff/, ''));
+    value = JSON.parse(text);
   } catch (error) {
     const why = reasonOf(error).split('\n')[0];
     throw new InvalidArgumentError(`It cannot be read as JSON: ${why}.`);
@@ -82,14 +83,29 @@ export function tensorTypeFile(path: string, before: readonly string[]): string[
   return text.split(/\s+/).reduce((all, part) => tensorTypes(part, all), [...before]);
 }
 
-/** @throws InvalidArgumentError if the file cannot be read */
+// No request to the daemon can be larger.
+const FILE_MIB_MAX = 2;
+
+/** The text of a small file or a pipe. @throws InvalidArgumentError */
 export function textOf(path: string): string {
+  const bytes = new Uint8Array(FILE_MIB_MAX * 2 ** 20 + 1);
+  let length = 0;
   try {
-    return readFileSync(path, 'utf8').replace(/^\ufeff/, '');
+    const file = openSync(path, 'r');
+    for (let read = 1; read > 0 && length < bytes.length; length += read) {
+      read = readSync(file, bytes.subarray(length));
+    }
+    closeSync(file);
   } catch (error) {
     const why = error instanceof Error && 'code' in error ? String(error.code) : 'unreadable';
     throw new InvalidArgumentError(`It cannot be read: ${why}.`);
   }
+  if (length === bytes.length) {
+    throw new InvalidArgumentError(`It is larger than the limit of ${FILE_MIB_MAX} MiB.`);
+  }
+  const text = decodeText(bytes.subarray(0, length));
+  if (text !== undefined) return text;
+  throw new InvalidArgumentError(`It is not UTF-8 or UTF-16; ${encodingHint(path)}`);
 }
 
 // The local API accepts numbers of chunks and tokens up to this.

@@ -220,7 +220,7 @@ test('no code is left half done', () => {
 
 test('the number of runtime packages is raised on purpose', () => {
   const { dependencies } = JSON.parse(read('package.json')) as { dependencies: object };
-  expect(Object.keys(dependencies)).toHaveLength(36);
+  expect(Object.keys(dependencies)).toHaveLength(39);
 });
 
 test('versions are exact', () => {

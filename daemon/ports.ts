@@ -32,6 +32,7 @@ export type { LinkSpeed } from './core/schedule/travel.ts';
 export type { OpenOptions, OutputDirectory, OutputFile, PieceDigests } from './output-port.ts';
 export type { PublishedFile, PublishedState, PublishTarget, SentFile } from './publish-port.ts';
 export type { RemoteFiles, Source, SourceEntry } from './source-port.ts';
+export type { Table, TableRow } from './table-port.ts';
 
 /**
  * How a source stores its elements: the name of a GGUF block type. The kernels know

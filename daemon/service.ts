@@ -121,6 +121,9 @@ export class Service implements LocalService {
       verify: cryptography.verify,
       openTokenizer: openTextTokenizer,
       openTemplate: openChatTemplate,
+      async *readTable(table) {
+        yield* (await import('./adapters/text/tables.ts')).readTable(table);
+      },
       parseToml,
       textDirectory: settings.textDirectory,
       roomOf: outputRoom,

@@ -23,11 +23,14 @@ const NAME_CHARACTERS_MAX = 64;
 // A cell of a table in the model card.
 const NOTE_CHARACTERS_MAX = 300;
 
-// One line of text, without control characters and those that reverse a line.
+// One line of text without control or bidi characters. Persian, Indic scripts and emoji need the two joiners.
 const line = z
   .string()
   .min(1)
-  .regex(/^[^\p{Cc}\p{Cf}\p{Cs}\u2028\u2029]*$/u, 'holds a character that cannot be printed');
+  .regex(
+    /^(?:[^\p{Cc}\p{Cf}\p{Cs}\u2028\u2029]|\p{Join_Control})*$/u,
+    'holds a character that cannot be printed',
+  );
 const type = z.string().min(1).max(TYPE_CHARACTERS_MAX);
 const note = line.max(NOTE_CHARACTERS_MAX).optional();
 // An output may have as many together with those of the mixes that it uses.

@@ -15,7 +15,11 @@ const hexOf = (character: string): string => (character.codePointAt(0) ?? 0).toS
 
 /** For a terminal: an escape for every character that it would not simply print. */
 export function printable(text: string): string {
-  return text.replace(UNPRINTABLE, (found) => ESCAPES[found] ?? `\\u{${hexOf(found)}}`);
+  return text.replace(UNPRINTABLE, (found, at: number) => {
+    // A joiner is part of the spelling in Persian and in emoji; after ASCII it could only hide something.
+    if (/\p{Join_Control}/u.test(found) && text.charCodeAt(at - 1) > 0x7f) return found;
+    return ESCAPES[found] ?? `\\u{${hexOf(found)}}`;
+  });
 }
 
 /** The same for a text of several lines, such as the stack of an error. */

@@ -8,6 +8,7 @@ import { createHash } from 'node:crypto';
 import { basename, join } from 'node:path';
 import { openSourceFile } from '../../daemon/adapters/disk/source-directory.ts';
 import { openChatTemplate } from '../../daemon/adapters/text/chat-template.ts';
+import { readTable } from '../../daemon/adapters/text/tables.ts';
 import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts';
 import { openCalibration } from '../../daemon/roles/inputs/open-calibration.ts';
 import type { EventOf } from '../../proto/api.ts';
@@ -88,6 +89,7 @@ async function chunksOf(gguf: string, text: object): ReturnType<typeof openCalib
     sha256: (bytes) => createHash('sha256').update(bytes).digest(),
     openTokenizer: openTextTokenizer,
     openTemplate: openChatTemplate,
+    readTable,
     textDirectory: '',
   });
 }

@@ -203,6 +203,9 @@ export class Measuring {
       splitPath: (path) => ({ file: path }),
       openTokenizer: () => ({ encode: async () => calibrationIds(chunks + 1).slice(1) }),
       openTemplate: () => ({ render: () => '' }),
+      readTable: () => {
+        throw new Error('the simulated text is not a table');
+      },
       textDirectory: 'text',
       // Only the text is digested as a file.
       kernels: { ...kernels, sha256File: async () => sha256(Uint8Array.of(0x61)) },

@@ -5,6 +5,7 @@
  */
 
 import { parse, TomlError } from 'smol-toml';
+import { decodeText, encodingHint } from '../../../proto/decode-text.ts';
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 
 // A recipe has four levels; the brackets of a hostile one must not fill the stack.
@@ -21,7 +22,9 @@ interface ParsedToml {
  * @throws FaultError notUtf8, notToml with the line
  */
 export function parseToml(bytes: Uint8Array, file: string): ParsedToml {
-  const text = decode(bytes, file);
+  const text = decodeText(bytes);
+  if (text === undefined)
+    throw new FaultError(tomlFaults.notUtf8, { file, hint: encodingHint(file) });
   try {
     // Keys like __proto__ belong to no recipe, and are refused rather than dropped.
     const document = parse(text, { maxDepth: DEPTH_MAX, unsafeKeyBehaviour: 'throw' });
@@ -35,22 +38,14 @@ export function parseToml(bytes: Uint8Array, file: string): ParsedToml {
   }
 }
 
-function decode(bytes: Uint8Array, file: string): string {
-  try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
-  } catch (cause) {
-    throw new FaultError(tomlFaults.notUtf8, { file }, { cause });
-  }
-}
-
 // Faults of a recipe's text: QD-5401, QD-5402.
 
 const tomlFaults = {
   notUtf8: {
     code: 'QD-5401',
     exit: exitCodes.usage,
-    what: 'a recipe is not UTF-8 text',
-    hint: 'convert it: iconv -f LATIN1 -t UTF-8 FILE > recipe.toml',
+    what: 'a recipe is not text in UTF-8 or UTF-16',
+    hint: 'save it as UTF-8',
   },
   notToml: {
     code: 'QD-5402',

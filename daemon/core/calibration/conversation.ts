@@ -4,7 +4,7 @@
  *   JSON ──▶ conversationsOf ──▶ ChatMessage[] of each sample, or a text
  *
  * Data sets have `messages` (OpenAI), `conversations` with `from` and `value` (ShareGPT), an instruction with
- * its output (Alpaca), a prompt with its answer, or only a `text`. Read next: chat-exports.ts, samples.ts.
+ * its output (Alpaca), a prompt with its answer, or only a text. Read next: chat-exports.ts, samples.ts.
  */
 
 import { isJsonObject } from '../checkpoint/config.ts';
@@ -41,12 +41,30 @@ const speakers: Readonly<Record<string, string>> = {
 
 const questions = ['instruction', 'prompt', 'question', 'query'];
 const answers = ['output', 'response', 'completion', 'answer', 'chosen'];
+const lists = ['messages', 'conversations', 'conversation'];
+/** What data sets call their text column, in order of preference. */
+const texts = [
+  'text',
+  'content',
+  'raw_content',
+  'document',
+  'article',
+  'body',
+  'passage',
+  'sentence',
+  'code',
+];
+
+/** Whether samples are read from a column with this name. */
+export function isSampleColumn(name: string): boolean {
+  return [...texts, ...lists, ...questions, ...answers, 'system', 'input'].includes(name);
+}
 
 /** The samples in a value: a list may have several, and a conversation of an export none. */
 export function conversationsOf(value: Json, fail: Fail): Content[] {
   if (Array.isArray(value)) {
     const [first]: readonly Json[] = value;
-    const isOne = first === undefined || isMessage(first);
+    const isOne = first === undefined || isMessage(first) || hasContent(first);
     return isOne
       ? [messagesOf(value, fail)]
       : value.flatMap((each: Json) => conversationsOf(each, fail));
@@ -54,17 +72,25 @@ export function conversationsOf(value: Json, fail: Fail): Content[] {
   const sample = isJsonObject(value) ? value : {};
   const exported = exportedChat(sample)?.slice(0, MESSAGES_MAX);
   if (exported !== undefined) return exported.length === 0 ? [] : [exported];
-  const list = sample['messages'] ?? sample['conversations'] ?? sample['conversation'];
-  return list === undefined ? [answeredOrText(sample, fail)] : conversationsOf(list, fail);
-}
-
-function answeredOrText(sample: JsonObject, fail: Fail): Content {
+  const list = firstOf(sample, lists);
+  if (list !== undefined) return conversationsOf(list, fail);
   const question = firstOf(sample, questions);
   const answer = firstOf(sample, answers);
-  const { system, input, text } = sample;
-  if (question === undefined || answer === undefined) {
-    return typeof text === 'string' ? whole(text) : fail('there is no list of messages');
+  if (question !== undefined && answer !== undefined) {
+    return [answered(sample, [question, answer], fail)];
   }
+  const text = firstOf(sample, texts);
+  if (typeof text === 'string') return [whole(text)];
+  // Tables have rows whose text is missing.
+  const isMissing = text === undefined && texts.some((key) => sample[key] === null);
+  return isMissing ? [] : fail('there is no list of messages and no text');
+}
+
+function answered(
+  { system, input }: JsonObject,
+  [question, answer]: readonly [Json, Json],
+  fail: Fail,
+): Content {
   const given = typeof input === 'string' && input !== '' ? `\n\n${input}` : '';
   return [
     ...(typeof system === 'string' && system !== '' ? [{ role: 'system', content: system }] : []),
@@ -87,9 +113,11 @@ function firstOf(sample: JsonObject, keys: readonly string[]): Json | undefined 
 
 /** Whether a list that begins with the value is one conversation. */
 export function isMessage(value: Json): boolean {
-  const keys = ['role', 'from', 'content', 'value'];
-  return !isJsonObject(value) || keys.some((key) => Object.hasOwn(value, key));
+  return !isJsonObject(value) || ['role', 'from', 'value'].some((key) => Object.hasOwn(value, key));
 }
+
+/** In a file's own list that is a text; in a sample's list it is a message without a role. */
+const hasContent = (value: Json): boolean => isJsonObject(value) && Object.hasOwn(value, 'content');
 
 export function messagesOf(list: Json, fail: Fail): ChatMessage[] {
   if (!Array.isArray(list)) return fail('there is no list of messages');
@@ -123,12 +151,12 @@ function messageOf(message: JsonObject, fail: Fail): ChatMessage {
 function textOf(content: Json, fail: Fail): string | undefined {
   if (typeof content === 'string') return content;
   if (!Array.isArray(content)) return undefined;
-  const texts = content.map((part: Json) => {
+  const parts = content.map((part: Json) => {
     const { type, text } = isJsonObject(part) ? part : {};
     if (typeof text === 'string') return text;
     return typeof type === 'string' ? fail(`has a part that is no text: ${type}`) : undefined;
   });
-  return texts.includes(undefined) ? undefined : texts.join('');
+  return parts.includes(undefined) ? undefined : parts.join('');
 }
 
 /** What was said, for models without a template. */

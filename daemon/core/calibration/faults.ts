@@ -7,13 +7,13 @@ export const calibrationFaults = {
     code: 'QD-8401',
     exit: exitCodes.input,
     what: 'a calibration file cannot be opened',
-    hint: 'check the path given to --calibration; a pipe or a directory must become a file first',
+    hint: 'check the path; it must be a regular file, not a pipe or a directory',
   },
   fileEmpty: {
     code: 'QD-8402',
     exit: exitCodes.input,
     what: 'a calibration file is empty',
-    hint: 'give a file with text, or --calibration default',
+    hint: 'use a file that contains text',
   },
   fileTooLarge: {
     code: 'QD-8403',
@@ -55,7 +55,7 @@ export const calibrationFaults = {
     code: 'QD-8409',
     exit: exitCodes.input,
     what: 'a line is not a conversation in a known form',
-    hint: 'a sample is {"messages":[{"role":"user","content":"..."}]}; docs/calibration.md has other forms. --no-chat takes the file as plain text',
+    hint: 'a sample is {"messages":[{"role":"user","content":"..."}]}; docs/calibration.md has other forms. With --calibration, --no-chat reads the file as plain text',
   },
   noSamples: {
     code: 'QD-8410',
@@ -92,5 +92,11 @@ export const calibrationFaults = {
     exit: exitCodes.failed,
     what: 'this version cannot measure an importance matrix yet',
     hint: 'measure it with llama-imatrix and give it with --imatrix',
+  },
+  badTable: {
+    code: 'QD-8416',
+    exit: exitCodes.input,
+    what: 'a CSV or Parquet file cannot be read',
+    hint: 'download it again, or export its text as JSON lines: {"text":"..."}',
   },
 } as const satisfies Record<string, FaultKind>;

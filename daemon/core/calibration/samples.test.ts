@@ -2,12 +2,12 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { beginsAsJson, paragraphsOf, type Sample, SampleReader } from './samples.ts';
+import { paragraphsOf, type Sample, SampleReader, sampleFormatOf } from './samples.ts';
 
 /** Reads a file in blocks of so many bytes. */
 function readSamples(file: string, text: string, blockBytes = 7): Sample[] {
   const bytes = new TextEncoder().encode(text);
-  if (!beginsAsJson(bytes)) return [...paragraphsOf(file, text)];
+  if (sampleFormatOf(bytes)?.name !== 'JSON') return [...paragraphsOf(file, text)];
   const reader = new SampleReader(file);
   const samples: Sample[] = [];
   for (let at = 0; at < bytes.length; at += blockBytes) {
@@ -57,7 +57,7 @@ test.each([
   ['{"messages":1}', 'line 1: there is no list'],
   ['[{"role":"user","content":"x"}]\n{}', 'line 2: there is no list'],
   ['[{"role":"user","content":["x"]}]', 'message 1 has no text'],
-  ['[{"content":"x"}]', 'message 1 has no role'],
+  ['{"messages":[{"content":"x"}]}', 'message 1 has no role'],
   ['[{"role":"user","content":"x"}', 'line 1: the file ends before'],
   ['{"text":"a"}\n{"text":"b\n{"text":"c"}', 'line 2: a text does not end'],
   ['{"text":"a"}\n{"text":b}', 'line 2: a value must stand here'],

@@ -3,13 +3,13 @@
  *
  *   blocks of bytes ──▶ SampleReader ──▶ Sample[] ──▶ a chat template (adapters/text/chat-template.ts)
  *
- * A file that begins with `{` or `[` has conversations in JSON. Any other is plain text: each
+ * The beginning of a file tells JSON, CSV and Parquet apart. Any other file is plain text, in which each
  * paragraph is one question of a user. Read next: conversation.ts.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { type Json, parseJson } from '../checkpoint/json.ts';
-import { type Content, conversationsOf, isMessage } from './conversation.ts';
+import { type Json, type JsonObject, parseJson } from '../checkpoint/json.ts';
+import { type Content, conversationsOf, isMessage, isSampleColumn } from './conversation.ts';
 import { calibrationFaults as faults } from './faults.ts';
 import { type Fail, JsonParts } from './json-parts.ts';
 import { type Label, labelOf } from './mix.ts';
@@ -22,9 +22,33 @@ export interface Sample {
   readonly label?: Label;
 }
 
-/** Whether a file that begins with these bytes may have conversations in JSON. */
-export function beginsAsJson(head: Uint8Array): boolean {
-  return /^\s*[{[]/.test(new TextDecoder().decode(head));
+export type TableFormat =
+  | { readonly name: 'CSV'; readonly delimiter: string }
+  | { readonly name: 'Parquet' };
+export type SampleFormat = TableFormat | { readonly name: 'JSON' };
+
+/**
+ * The format of a file that begins with these bytes; undefined for plain text. The file's name does not
+ * count, so that a release can be reproduced with a renamed copy.
+ */
+export function sampleFormatOf(head: Uint8Array): SampleFormat | undefined {
+  const text = new TextDecoder().decode(head);
+  if (text.startsWith('PAR1') && head.includes(0)) return { name: 'Parquet' };
+  if (/^\s*[{[]/.test(text)) return { name: 'JSON' };
+  const [, named, header = ''] = /^(?:sep=(.)[\r\n]+)?(.*)/.exec(text) ?? [];
+  const delimiter = named ?? /[,;\t]/.exec(header)?.[0] ?? ',';
+  const columns = header.split(delimiter).map((name) => name.trim().replace(/^"(.*)"$/, '$1'));
+  const hasText = columns.some((name) => isSampleColumn(name.toLowerCase()));
+  return hasText ? { name: 'CSV', delimiter } : undefined;
+}
+
+/** The samples in a row of a table. @throws FaultError QD-8409 */
+export function samplesOfRow(file: string, row: JsonObject, number: number): Sample[] {
+  const place = `row ${number}`;
+  const fail: Fail = (why) => {
+    throw new FaultError(faults.badMessages, { file, why: `${place}: ${why}` });
+  };
+  return conversationsOf(row, fail).map((content) => ({ place, content }));
 }
 
 /** Reads a file of JSON while it arrives, and keeps nothing of what it has read. */

@@ -6,6 +6,7 @@
  * Read next: json.ts, the parser; models/family.ts, which asks for the values.
  */
 
+import { decodeText } from '../../../proto/decode-text.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { checkpointFaults } from './faults.ts';
 import type { Json, JsonObject } from './json.ts';
@@ -55,21 +56,6 @@ export function parseJsonValue(file: string, bytes: Uint8Array): Json {
       throw new FaultError(kind, { file, byte, why });
     },
   });
-}
-
-const UTF16_MARKS = [
-  { bytes: [0xff, 0xfe], encoding: 'utf-16le' },
-  { bytes: [0xfe, 0xff], encoding: 'utf-16be' },
-] as const;
-
-/** UTF-8, or what editors and shells of Windows make of it: with a byte order mark, or UTF-16 with one. */
-function decodeText(bytes: Uint8Array): string | undefined {
-  const wide = UTF16_MARKS.find((mark) => mark.bytes.every((byte, at) => byte === bytes[at]));
-  try {
-    return new TextDecoder(wide?.encoding ?? 'utf-8', { fatal: true }).decode(bytes);
-  } catch {
-    return undefined;
-  }
 }
 
 /** undefined where the bytes are no UTF-8. A byte order mark is kept. */

@@ -5,8 +5,8 @@
  *                                                     └──▶ sectionDigest: `card` of the lockfile
  */
 
+import { decodeText, encodingHint } from '../../../proto/decode-text.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { shellWord } from '../../../proto/written-text.ts';
 import { hex, type Sha256 } from '../ids/unit-id.ts';
 import { releaseFaults } from './faults.ts';
 import { makeFaults } from './make-faults.ts';
@@ -38,16 +38,10 @@ export interface CardParts {
  */
 export function decodeCard(file: string, bytes: Uint8Array): string {
   if (bytes.length > CARD_BYTES_MAX) throw new FaultError(makeFaults.cardTooLarge, { file });
-  const encoding = { fffe: 'utf-16le', feff: 'utf-16be' }[hex(bytes.subarray(0, 2))] ?? 'utf-8';
-  if (encoding === 'utf-8' && bytes.includes(0)) {
-    throw new FaultError(makeFaults.cardEncoding, { file });
-  }
-  try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes).replace(/\r\n?/g, '\n');
-  } catch (cause) {
-    const hint = `save it as UTF-8; from Windows-1252: iconv -f CP1252 -t UTF-8 ${shellWord(file)}`;
-    throw new FaultError(makeFaults.cardEncoding, { file, hint }, { cause });
-  }
+  const text = decodeText(bytes);
+  // UTF-16 without a byte order mark is valid UTF-8 with NULs.
+  if (text !== undefined && !text.includes('\0')) return text.replace(/\r\n?/g, '\n');
+  throw new FaultError(makeFaults.cardEncoding, { file, hint: encodingHint(file) });
 }
 
 export function splitCard(text: string): CardParts {

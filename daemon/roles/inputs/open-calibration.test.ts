@@ -9,11 +9,12 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSy
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests.ts';
 import { openSource, openSourceFile } from '../../adapters/disk/source-directory.ts';
 import { openChatTemplate } from '../../adapters/text/chat-template.ts';
+import { readTable } from '../../adapters/text/tables.ts';
 import { openTextTokenizer } from '../../adapters/text/text-tokenizer.ts';
 import { CALIBRATION_BYTES_MAX } from '../../core/calibration/text.ts';
 import { vocabularyOf } from '../../core/calibration/vocabulary.ts';
@@ -33,6 +34,7 @@ const ports = {
   sha256,
   openTokenizer: openTextTokenizer,
   openTemplate: openChatTemplate,
+  readTable,
   textDirectory: join(root, 'daemon/texts'),
 };
 
@@ -347,4 +349,104 @@ test('a vocabulary of another kind is refused by name', async () => {
   const other = { ...model, vocabulary: [...rest, { key: 'tokenizer.ggml.model', value }] };
   const fault = await faultOf(open([write('w.txt', whale)], {}, other));
   expect(fault).toMatchObject({ code: 'QD-8411', key: 'tokenizer.ggml.model' });
+});
+
+describe('data sets', () => {
+  const fixture = (name: string): string =>
+    write(name, readFileSync(join(root, 'fixtures/data-sets', name)));
+  const recognized = (name: string): Promise<OpenedCalibration> =>
+    open([name], { recognize: true });
+  const texts: string[] = readFileSync(join(root, 'fixtures/data-sets/texts.jsonl'), 'utf8')
+    .trim()
+    .split('\n')
+    .flatMap((line) => JSON.parse(line).content ?? []);
+  const expectTexts = async (name: string): Promise<OpenedCalibration> => {
+    const plain = texts.map((text) => JSON.stringify({ text })).join('\n');
+    const [opened, wanted] = [await recognized(name), await recognized(write('t.jsonl', plain))];
+    expect(opened.calibration.chunks).toEqual(wanted.calibration.chunks);
+    return opened;
+  };
+  const csv = (header: string, delimiter: string, end: string): string =>
+    [
+      header,
+      ...texts.map((text, id) => `${id}${delimiter}"${text.replaceAll('"', '""')}"`),
+      '',
+    ].join(end);
+
+  test.each([
+    'texts.jsonl',
+    ...['snappy', 'zstd', 'gzip', 'brotli'].map((codec) => `texts-${codec}.parquet`),
+  ])('%s gives the tokens of its content column', async (name) => {
+    await expectTexts(fixture(name));
+  });
+
+  test('so does a JSON list', async () => {
+    await expectTexts(write('list.json', JSON.stringify(texts.map((content) => ({ content })))));
+  });
+
+  test.each([
+    ['set.csv', csv('id,text', ',', '\n')],
+    ['excel.CSV', `\ufeff${csv('ID;"Content"', ';', '\r\n')}\r\n`],
+    ['sep.csv', `sep=|\r\n${csv('id|body', '|', '\r\n')}`],
+    ['pandas.tsv', csv('\tarticle', '\t', '\n')],
+  ])('%s gives the tokens of its text column, with a notice', async (name, content) => {
+    const { notices } = await expectTexts(write(name, content));
+    expect(notices).toEqual([expect.stringContaining('texts in CSV')]);
+  });
+
+  test('a renamed CSV file reproduces, but prose that begins like a header stays prose', async () => {
+    const content = csv('id,text', ',', '\n');
+    const first = await recognized(write('set.csv', content));
+    const again = await open([write('renamed.txt', content)], { chat: first.files[0]?.chat });
+    expect(again.calibration.digest).toEqual(first.calibration.digest);
+    expect((await recognized('renamed.txt')).files).toMatchObject([{ chat: false }]);
+  });
+
+  test('conversations in Parquet are those of JSON lines', async () => {
+    const wanted = await recognized(fixture('chats.jsonl'));
+    const { calibration } = await recognized(fixture('chats.parquet'));
+    expect(calibration.chunks).toEqual(wanted.calibration.chunks);
+  });
+
+  test('CSV without a text column is read as plain text, with a notice', async () => {
+    const { notices } = await recognized(write('other.csv', csv('id,remark', ',', '\n')));
+    expect(notices).toEqual([expect.stringContaining('no column such as text')]);
+  });
+
+  test.each([
+    ['QD-8416', /only id, label/, () => fixture('no-text.parquet')],
+    ['QD-8416', /codec: LZ4/, () => fixture('texts-lz4.parquet')],
+    [
+      'QD-8416',
+      /^Parquet: /,
+      () => write('cut.parquet', readFileSync(at(fixture('chats.parquet'))).subarray(0, 600)),
+    ],
+    [
+      'QD-8416',
+      /^CSV: line \d+: quote not closed$/,
+      () => write('open.csv', `${csv('id,text', ',', '\n')}9,"secret`),
+    ],
+  ])('%s %s', async (code, why, make) => {
+    expect(await faultOf(recognized(make()))).toMatchObject({
+      code,
+      why: expect.stringMatching(why),
+    });
+  });
+
+  test('CSV in Windows-1252 is refused with the command that converts it', async () => {
+    const name = write('ansi.csv', Buffer.from(csv('id,text', ',', '\n'), 'latin1'));
+    expect(await faultOf(recognized(name))).toMatchObject({
+      hint: expect.stringContaining('CP1252'),
+    });
+  });
+
+  test.each([
+    ['org/set', true],
+    ['hf://datasets/org/set/train.parquet', true],
+    ['texts/missing.txt', false],
+  ])('the hint for %s mentions data sets: %s', async (given, isDataSet) => {
+    const request = calibrationRequest.parse({ files: [{ path: at('missing'), given }] });
+    const fault = JSON.stringify(await faultOf(openCalibration(request, model, ports)));
+    expect(fault.includes('hf download --repo-type dataset org/set ')).toBe(isDataSet);
+  });
 });

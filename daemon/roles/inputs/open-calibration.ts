@@ -8,7 +8,7 @@
 
 import type { CalibrationFile, Report } from '../../../proto/api.ts';
 import { joinNumbers } from '../../../proto/bytes.ts';
-import { FaultError } from '../../../proto/fault.ts';
+import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests.ts';
 import {
   type Calibration,
@@ -19,12 +19,7 @@ import {
 import { type Content, plainText } from '../../core/calibration/conversation.ts';
 import { calibrationFaults as faults } from '../../core/calibration/faults.ts';
 import { type Label, plainTurns } from '../../core/calibration/mix.ts';
-import {
-  beginsAsJson,
-  paragraphsOf,
-  type Sample,
-  SampleReader,
-} from '../../core/calibration/samples.ts';
+import { paragraphsOf, type Sample, sampleFormatOf } from '../../core/calibration/samples.ts';
 import { CALIBRATION_BYTES_MAX, calibrationText, checkHead } from '../../core/calibration/text.ts';
 import { type Vocabulary, vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
@@ -32,8 +27,15 @@ import { defaultDataset } from '../../core/importance/text-names.ts';
 import type { Model } from '../../core/models/family.ts';
 import type { ChatTemplate, Kernels, TextTokenizer, TextVocabulary } from '../../ports.ts';
 import { framed, mixChunks } from './mixed-text.ts';
-import { type FileReader, readBytes } from './read-file.ts';
+import { readBytes } from './read-file.ts';
 import { type OpenFile, openGiven, readGivenFile } from './read-given-file.ts';
+import {
+  type FirstSample,
+  firstSample,
+  jsonSamples,
+  type ReadTable,
+  samplesIn,
+} from './read-samples.ts';
 
 export interface CalibrationPorts {
   readonly openFile: OpenFile;
@@ -48,6 +50,7 @@ export interface CalibrationPorts {
     template: string,
     options: { readonly namedTexts: Readonly<Record<string, string>> },
   ) => ChatTemplate;
+  readonly readTable: ReadTable;
   /** Absolute path of the folder of the texts that come with quantd. */
   readonly textDirectory: string;
 }
@@ -187,20 +190,22 @@ class Reading {
   /** @param idsMax the ids that count: what follows them is not read */
   async read(file: TextFile, idsMax: number): Promise<ReadFile> {
     const { path, given, name } = file;
-    const reader = await openGiven({ path, given, faults }, this.#ports.openFile);
+    const reader = await openGiven({ path, given, faults: faultsFor(given) }, this.#ports.openFile);
     try {
       const head = await readBytes(reader, 0, HEAD_BYTES);
       checkHead(given, head);
-      const isJson = beginsAsJson(head);
-      const isAsked = file.chat ?? this.#request.chat;
-      const isSought = this.#request.recognize === true && isJson && !isAsked;
-      const found = isSought ? await firstSample(given, reader, this.#signal) : {};
+      const format = sampleFormatOf(head);
+      const { readTable } = this.#ports;
+      const dataSet = format && { file: given, format, reader, readTable, signal: this.#signal };
+      // Parquet cannot be read as plain text.
+      const isAsked = format?.name === 'Parquet' || (file.chat ?? this.#request.chat);
+      const isSought = this.#request.recognize === true && !isAsked;
+      const found = isSought ? await firstSample(given, dataSet) : {};
       const chat = isAsked || found.sample !== undefined;
-      const samples =
-        chat && isJson ? samplesIn(given, reader, this.#signal) : await this.#textOf(file, chat);
+      const samples = chat && dataSet ? samplesIn(dataSet) : await this.#textOf(file, chat);
       const most = { ids: idsMax, characters: this.#charactersMax(reader.bytes, file) };
-      const { ids, isCut } = await this.#idsOf(samples, given, most);
-      const isBare = chat && this.#template === undefined;
+      const { ids, isCut, hasTurns } = await this.#idsOf(samples, given, most);
+      const isBare = hasTurns && this.#template === undefined;
       return {
         name,
         given,
@@ -208,7 +213,7 @@ class Reading {
         chat,
         bytes: reader.bytes,
         sha256: hex(await this.#ports.kernels.sha256File(path, this.#signal)),
-        notices: noticesOf(given, { ...found, isCut, isBare }),
+        notices: noticesOf(given, { ...found, format: format?.name, isCut, isBare }),
       };
     } finally {
       await reader.close();
@@ -222,12 +227,15 @@ class Reading {
     try {
       const { bytes } = reader;
       if (bytes > CALIBRATION_BYTES_MAX) throw new FaultError(faults.fileTooLarge, { file: given });
-      const { ids, kinds, inProportion } = await mixChunks(samplesIn(given, reader, this.#signal), {
-        encode: async ({ content, label }) => (await this.#encode(content, idsMax, label)).ids,
-        chunkTokens: ctx,
-        chunksMax: idsMax / ctx,
-        goesOn: chunks !== undefined,
-      });
+      const { ids, kinds, inProportion } = await mixChunks(
+        jsonSamples(given, reader, this.#signal),
+        {
+          encode: async ({ content, label }) => (await this.#encode(content, idsMax, label)).ids,
+          chunkTokens: ctx,
+          chunksMax: idsMax / ctx,
+          goesOn: chunks !== undefined,
+        },
+      );
       const isUneven = inProportion < Math.min(kinds.length, fromChunk + (chunks ?? 0));
       const uneven = `the text has all its kinds for ${inProportion} chunks: later ones lack some`;
       const sha256 = hex(await this.#ports.kernels.sha256File(path, this.#signal));
@@ -265,10 +273,10 @@ class Reading {
     samples: Iterable<Sample> | AsyncIterable<Sample>,
     file: string,
     most: { readonly ids: number; readonly characters: number },
-  ): Promise<{ readonly ids: Int32Array; readonly isCut: boolean }> {
+  ): Promise<{ readonly ids: Int32Array; readonly isCut: boolean; readonly hasTurns: boolean }> {
     const joined: Int32Array[] = [];
     let recent: Int32Array[] = [];
-    let [count, characters] = [0, 0];
+    let [count, characters, hasTurns] = [0, 0, false];
     for await (const { place, content } of samples) {
       const { text, ids } = await inFile(file, place, () =>
         this.#encode(content, most.ids - count),
@@ -276,13 +284,14 @@ class Reading {
       recent.push(ids);
       count += ids.length;
       characters += text.length;
+      hasTurns ||= typeof content !== 'string';
       if (count >= most.ids || characters >= most.characters) break;
       if (recent.length < SAMPLES_JOINED) continue;
       joined.push(joinNumbers(recent));
       recent = [];
     }
     const ids = joinNumbers([...joined, ...recent]).subarray(0, most.ids);
-    return { ids, isCut: characters >= most.characters };
+    return { ids, isCut: characters >= most.characters, hasTurns };
   }
 
   /** The ids with one BOS in front, if the vocabulary adds it and a template has not. */
@@ -325,6 +334,7 @@ class Reading {
 }
 
 interface Done extends FirstSample {
+  readonly format: string | undefined;
   /** Whether it has more text than is measured of any file. */
   readonly isCut: boolean;
   /** Whether no template formats its conversations. */
@@ -332,17 +342,24 @@ interface Done extends FirstSample {
 }
 
 /** What the user is told of a file; nothing if it was read as it was asked for. */
-function noticesOf(file: string, { sample, whyNot, isCut, isBare }: Done): string[] {
-  const what = typeof sample?.content === 'string' ? 'texts in JSON' : 'conversations';
-  const isNamedJson = /\.(json|jsonl|ndjson)$/i.test(file);
+function noticesOf(file: string, { sample, whyNot, format, isCut, isBare }: Done): string[] {
+  const what = typeof sample?.content === 'string' ? `texts in ${format}` : 'conversations';
   return [
     sample && `${file} has ${what} and is measured as such; --no-chat measures it as it stands`,
-    whyNot &&
-      isNamedJson &&
-      `${file} is measured as it stands: it has no conversations (${whyNot})`,
+    whyNot && `${file} is measured as it stands: it has no conversations (${whyNot})`,
     isBare && `the model has no chat template: of ${file} only the texts are measured`,
     isCut && `only the beginning of ${file} is measured, since it is long`,
   ].filter((text) => typeof text === 'string');
+}
+
+/** A missing file that is named like a data set on a hub gets its own hint. */
+function faultsFor(given: string): { readonly fileMissing: FaultKind } {
+  const address =
+    /^(?:hf:\/\/|(?:https:\/\/)?(?:huggingface|hf)\.co\/)datasets\/([\w.-]+\/[\w.-]+)/;
+  const [, name] = address.exec(given) ?? /^(\w[\w.-]*\/[\w.-]+)$/.exec(given) ?? [];
+  if (name === undefined || /\.(txt|md|jsonl?|csv|tsv|parquet|raw)$/i.test(name)) return faults;
+  const hint = `check the path. quantd does not download data sets; to get this one, run: hf download --repo-type dataset ${name} --local-dir DIR`;
+  return { fileMissing: { ...faults.fileMissing, hint } };
 }
 
 /** Adds the file's name to a fault of the work. */
@@ -358,46 +375,4 @@ async function inFile<Result>(
     const why = [place, cause.detail.why].filter((part) => part !== undefined).join(': ');
     throw new FaultError(cause.kind, { ...cause.detail, file, why }, { cause });
   }
-}
-
-// Read samples: the conversations of a JSON file, one after the other.
-// One block and one conversation are in memory at a time, however long the file is.
-
-// Some hundred conversations, which are read in some milliseconds.
-const BLOCK_BYTES = 1024 * 1024;
-
-/**
- * @param file as the user wrote it
- * @throws FaultError QD-8409, QD-8410
- */
-async function* samplesIn(
-  file: string,
-  reader: FileReader,
-  signal?: AbortSignal,
-): AsyncGenerator<Sample> {
-  const samples = new SampleReader(file);
-  for (let at = 0; at < reader.bytes; at += BLOCK_BYTES) {
-    signal?.throwIfAborted();
-    yield* samples.push(await readBytes(reader, at, BLOCK_BYTES));
-  }
-  samples.end();
-}
-
-interface FirstSample {
-  readonly sample?: Sample;
-  /** Why the file has none, where it is a text that can be measured. */
-  readonly whyNot?: string;
-}
-
-async function firstSample(
-  ...[file, reader, signal]: Parameters<typeof samplesIn>
-): Promise<FirstSample> {
-  try {
-    for await (const sample of samplesIn(file, reader, signal)) return { sample };
-  } catch (error) {
-    const isText = error instanceof FaultError && error.kind === faults.badMessages;
-    if (!isText || reader.bytes > CALIBRATION_BYTES_MAX) throw error;
-    return { whyNot: error.detail.why };
-  }
-  return {};
 }

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { quantizeRequest } from '../../../proto/requests.ts';
+import { markdownText } from '../../../proto/written-text.ts';
 import { openSourceFile } from '../../adapters/disk/source-directory.ts';
 import { parseToml } from '../../adapters/text/toml.ts';
 import { openRecipe } from './open-recipe.ts';
@@ -56,4 +57,13 @@ test('a recipe as plain values is that of the file', async () => {
   // What is measured for a run is known by its request: it tells the recipe, not where it lay.
   expect(await openRecipe(asked(), ports)).toEqual(opened);
   expect(await openRecipe(opened.request, ports)).toEqual(opened);
+});
+
+test('a recipe may be UTF-16, and its texts may have zero-width joiners', async () => {
+  const note = 'می\u200cشود 👩\u200d🔬';
+  writeFileSync(path, `${right}note = "${note}"`, 'utf16le');
+  expect(JSON.stringify(await openRecipe(asked(), ports))).toContain(note);
+  expect(markdownText(note)).toBe(note);
+  writeFileSync(path, `${right}note = "a\u202eb"`);
+  await expect(openRecipe(asked(), ports)).rejects.toThrow('QD-5404');
 });

@@ -50,7 +50,7 @@ export interface RunPorts
   extends MeasureTools,
     GuestPorts,
     Watched,
-    Pick<CalibrationPorts, 'openTokenizer' | 'openTemplate' | 'textDirectory'>,
+    Pick<CalibrationPorts, 'openTokenizer' | 'openTemplate' | 'readTable' | 'textDirectory'>,
     Pick<RecipePorts, 'parseToml'>,
     DescribePorts {
   /** A path, or a repository behind `hf:`. */
