@@ -1,0 +1,93 @@
+/**
+ * Goal: refactoring changes neither what a model's GGUF declares nor the name of its stored sums, into which
+ * the names of operations and registers are hashed.
+ * Method: digests of every fixture, from its checkpoint and from a GGUF, as 0.3.0 computed them.
+ */
+
+import { createHash } from 'node:crypto';
+import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { afterAll, expect, test } from 'vitest';
+import type { Checkpoint } from '../../daemon/core/checkpoint/checkpoint.ts';
+import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
+import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
+import { headWishesOf, measuredModel } from '../../daemon/core/models/measured-model.ts';
+import { arithmeticOf } from '../../daemon/core/plan/arithmetic.ts';
+import { readSelfTests } from '../../kernels/self-tests.mjs';
+import { calibrationRequest } from '../../proto/requests.ts';
+import { readCheckpoint } from '../damage/checkpoint-directory.ts';
+import { openModel } from '../score/open-model.ts';
+
+const fixtures = fileURLToPath(new URL('../../fixtures', import.meta.url));
+const scratch = mkdtempSync(join(tmpdir(), 'quantd-digests-'));
+afterAll(() => rmSync(scratch, { recursive: true }));
+
+const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
+const short = (data: Uint8Array | string): string =>
+  createHash('sha256').update(data).digest('hex').slice(0, 16);
+
+const { operations } = readSelfTests();
+const passes = {
+  imatrix: {},
+  'imatrix of 0.2.0': { signed: false },
+  perplexity: { ppl: true, processOutput: true },
+  refine: { moments: true, tiedOutput: true },
+};
+
+function arithmetics(checkpoint: Checkpoint): Record<string, string> {
+  const forward = forwardOf(checkpoint);
+  return Object.fromEntries(
+    Object.entries(passes).map(([name, options]) => {
+      const head = headWishesOf(calibrationRequest.parse(options), forward);
+      return [name, arithmeticOf(sha256, forward, measuredModel(forward, 64, head), operations)];
+    }),
+  );
+}
+
+async function digestsOf(name: string): Promise<object> {
+  const checkpoint = await readCheckpoint(join(fixtures, name));
+  const { general, parameters, vocabulary, tensors } = describeModel(checkpoint, 'model');
+  const layout = layoutGguf({
+    metadata: [...general, ...parameters, ...vocabulary],
+    tensors: tensors.map(({ name, shape, keepF32 }) => ({
+      name,
+      shape,
+      type: keepF32 ? 'F32' : 'BF16',
+    })),
+  });
+  const sources = tensors.map(({ name, source }) =>
+    source.kind === 'generated'
+      ? [name, [...source.values]]
+      : [name, source.parts.map(({ file, offset, bytes }) => [file, offset, bytes])],
+  );
+  const described = { header: short(layout.header), tensors: short(JSON.stringify(sources)) };
+  // An MTP head never runs.
+  if (name.endsWith('-assistant')) return described;
+  // Learned weights stay zero: no digest depends on them.
+  const bytes = Buffer.alloc(layout.fileBytes);
+  bytes.set(layout.header);
+  for (const [index, { source }] of tensors.entries()) {
+    if (source.kind !== 'generated') continue;
+    bytes.set(new Uint8Array(source.values.buffer), layout.tensors[index]?.offset);
+  }
+  const gguf = join(scratch, 'model.gguf');
+  writeFileSync(gguf, bytes);
+  const fromGguf = arithmetics((await openModel(gguf)).checkpoint);
+  return { ...described, fromCheckpoint: arithmetics(checkpoint), fromGguf };
+}
+
+test('every fixture has the digests that it had in 0.3.0', async () => {
+  const names = ['.', 'published']
+    .flatMap((folder) => readdirSync(join(fixtures, folder)).map((name) => join(folder, name)))
+    .filter((name) => existsSync(join(fixtures, name, 'config.json')))
+    .filter((name) =>
+      readdirSync(join(fixtures, name)).some((file) => file.endsWith('.safetensors')),
+    );
+  const digests: Record<string, object> = {};
+  for (const name of names.sort()) digests[name] = await digestsOf(name);
+  await expect(`${JSON.stringify(digests, undefined, 1)}\n`).toMatchFileSnapshot(
+    join(fixtures, 'model-digests.json'),
+  );
+});
