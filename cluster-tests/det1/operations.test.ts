@@ -1,16 +1,19 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { fma } from './binary32.ts';
 import {
-  activate,
-  capped,
   exp,
-  fma,
-  logSum,
-  multiplyRows,
+  gelu,
+  logSumOfRow,
   norm,
-  roundToBfloat16,
+  productA,
+  productB,
   route,
-} from './steps.ts';
+  silu,
+  softcap,
+  toBfloat16,
+} from './operations.ts';
+import { inRuns } from './slow-layer.ts';
 
 const anyBits = fc.oneof(
   fc.integer({ min: 0, max: 0xffff_ffff }),
@@ -92,10 +95,10 @@ describe('near the functions', () => {
     fc.assert(
       fc.property(fc.float({ min: -9, max: 9, noNaN: true }), (x) => {
         const inner = Math.sqrt(2 / Math.PI) * (x + 0.044715 * x ** 3);
-        const gelu = 0.5 * x * (1 + Math.tanh(inner));
-        expect(Math.abs(activate('gelu', x) - gelu)).toBeLessThan(1e-6 * (1 + Math.abs(x)));
-        const silu = x / (1 + Math.exp(-x));
-        expect(Math.abs(activate('silu', x) - silu)).toBeLessThan(1e-6 * (1 + Math.abs(x)));
+        const exactGelu = 0.5 * x * (1 + Math.tanh(inner));
+        expect(Math.abs(gelu(x) - exactGelu)).toBeLessThan(1e-6 * (1 + Math.abs(x)));
+        const exactSilu = x / (1 + Math.exp(-x));
+        expect(Math.abs(silu(x) - exactSilu)).toBeLessThan(1e-6 * (1 + Math.abs(x)));
       }),
     );
   });
@@ -103,11 +106,11 @@ describe('near the functions', () => {
   test('the cap and the sum of a row of logits', () => {
     fc.assert(
       fc.property(fc.array(anyX, { minLength: 1, maxLength: 700 }), (values) => {
-        const logits = Float32Array.from(values, (z) => capped(z, 30));
+        const logits = Float32Array.from(values, (z) => softcap(z, 30));
         values.forEach((z, place) => {
           expect(Math.abs((logits[place] ?? 99) - 30 * Math.tanh(z / 30))).toBeLessThan(1e-5);
         });
-        const { largest, sum } = logSum(logits);
+        const { largest, sum } = logSumOfRow(logits);
         const all = logits.reduce((total, z) => total + Math.exp(z - largest), 0);
         expect(largest).toBe(Math.max(...logits));
         expect(Math.abs(sum / all - 1)).toBeLessThan(1e-5);
@@ -119,24 +122,24 @@ describe('near the functions', () => {
     const row = Float32Array.from({ length: 40 }, (_, i) => Math.sin(i) * 3);
     const size = Math.sqrt(row.reduce((sum, x) => sum + x * x, 0) / 40 + 1e-6);
     const weight = Float32Array.from(row, (_, i) => 1 + i / 40);
-    norm(row, 40, weight, 1e-6).forEach((y, i) => {
+    norm(row, weight, 1e-6).forEach((y, i) => {
       expect(y).toBeCloseTo(((row[i] ?? 0) / size) * (1 + i / 40), 5);
     });
     // Two heads of a row are two norms.
-    const heads = norm(row, 20, undefined, 1e-6);
-    expect([...heads.subarray(20)]).toEqual([...norm(row.slice(20), 20, undefined, 1e-6)]);
+    const heads = inRuns(row, 20, (head) => norm(head, undefined, 1e-6));
+    expect([...heads.subarray(20)]).toEqual([...norm(row.slice(20), undefined, 1e-6)]);
   });
 });
 
 test('bfloat16 is the nearest, ties to even', () => {
-  expect([1 + 2 ** -8, 1 + 3 * 2 ** -8, 1 + 2 ** -8 + 2 ** -20].map(roundToBfloat16)).toEqual([
+  expect([1 + 2 ** -8, 1 + 3 * 2 ** -8, 1 + 2 ** -8 + 2 ** -20].map(toBfloat16)).toEqual([
     1,
     1 + 2 ** -6,
     1 + 2 ** -7,
   ]);
-  expect(roundToBfloat16(-Infinity)).toBe(-Infinity);
-  expect(roundToBfloat16(3.4e38)).toBe(Infinity);
-  expect(roundToBfloat16(Number.NaN)).toBeNaN();
+  expect(toBfloat16(-Infinity)).toBe(-Infinity);
+  expect(toBfloat16(3.4e38)).toBe(Infinity);
+  expect(toBfloat16(Number.NaN)).toBeNaN();
 });
 
 test('mode B sums even and odd columns by themselves, 32 at a time, and nothing below 2^-55', () => {
@@ -145,8 +148,7 @@ test('mode B sums even and odd columns by themselves, 32 at a time, and nothing 
     const values = new Float32Array(columns.length === 0 ? 1 : Math.max(...columns) + 1);
     for (const column of columns) values[column] = 2 ** -24;
     values[0] = 1;
-    const rows = { mode: 'B', columns: values.length, values } as const;
-    return multiplyRows(new Float32Array(values.length).fill(1), rows, 0, 1)[0];
+    return productB(values, new Float32Array(values.length).fill(1));
   };
   expect(sumOf(2, 4)).toBe(1);
   expect(sumOf(1, 3)).toBe(1 + 2 ** -23);
@@ -154,20 +156,14 @@ test('mode B sums even and odd columns by themselves, 32 at a time, and nothing 
   expect(sumOf(30, 32)).toBe(1);
   expect(sumOf(32, 34)).toBe(1 + 2 ** -23);
   expect(sumOf(32, 33)).toBe(1 + 2 ** -23);
-  const tiny = { mode: 'B', columns: 2, values: Float32Array.of(1, 1) } as const;
-  expect(multiplyRows(Float32Array.of(2 ** -56, 0), tiny, 0, 1)[0]).toBe(0);
-  expect(multiplyRows(Float32Array.of(2 ** -55, 0), tiny, 0, 1)[0]).toBe(2 ** -55);
-  expect(multiplyRows(Float32Array.of(2 ** -56, 0), { ...tiny, mode: 'A' }, 0, 1)[0]).toBe(
-    2 ** -56,
-  );
+  expect(productB([1, 1], [2 ** -56, 0])).toBe(0);
+  expect(productB([1, 1], [2 ** -55, 0])).toBe(2 ** -55);
+  expect(productA([1, 1], [2 ** -56, 0])).toBe(2 ** -56);
 });
 
 test('among equals the lower expert is chosen; weights are shares of the chosen', () => {
   const chosen = route(Float32Array.of(0, 1, 1, 1, -2), 2, undefined);
-  expect(chosen).toEqual([
-    { expert: 1, weight: 0.5 },
-    { expert: 2, weight: 0.5 },
-  ]);
+  expect(chosen).toMatchObject({ chosen: [1, 2], weights: [0.5, 0.5] });
   const scaled = route(Float32Array.of(5, 1), 1, Float32Array.of(3, 7));
-  expect(scaled).toEqual([{ expert: 0, weight: 3 }]);
+  expect(scaled).toMatchObject({ chosen: [0], weights: [3] });
 });

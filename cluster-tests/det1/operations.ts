@@ -108,20 +108,29 @@ export function productA(weights: ArrayLike<number>, x: ArrayLike<number>): numb
 export const flush = (value: number): number => (Math.abs(value) < 2 ** -55 ? 0 : value);
 
 /** Rounded to bfloat16, nearest even. */
-function toBfloat16(value: number): number {
+export function toBfloat16(value: number): number {
+  if (Number.isNaN(value)) return value;
   const bits = toBits(value);
   const isOdd = (bits >>> 16) & 1;
   const upper = Math.floor((bits + 0x7fff + isOdd) / 0x10000);
   return fromBits(upper * 0x10000);
 }
 
+/** §6, mode B: the input as every row of weights sees it. */
+export const inputB = (x: ArrayLike<number>): Float32Array =>
+  Float32Array.from(x, (value) => toBfloat16(flush(value)));
+
 /** §6, mode B: one output. `weights` are bfloat16 numbers. */
-export function productB(weights: ArrayLike<number>, x: ArrayLike<number>): number {
+export const productB = (weights: ArrayLike<number>, x: ArrayLike<number>): number =>
+  chainB(weights, inputB(x));
+
+/** The same of an `inputB`. Two bfloat16 multiply exactly in binary64, so one rounding is the fma. */
+export function chainB(weights: ArrayLike<number>, x: Float32Array): number {
   const chain = (first: number, end: number): number => {
     let a = 0;
-    for (let k = first; k < end; k += 2) {
-      a = fma(flush(at(weights, k)), toBfloat16(flush(at(x, k))), a);
-    }
+    // Most of the time goes here, hence without `at`.
+    for (let k = first; k < end; k += 2)
+      a = Math.fround(flush(weights[k] as number) * (x[k] as number) + a);
     return a;
   };
   let a = 0;
@@ -215,6 +224,18 @@ export function softcap(z: number, c: number): number {
 export function logSum(logits: Float32Array): { readonly largest: number; readonly sum: number } {
   const most = largest(logits);
   return { largest: most, sum: sum(logits.map((z) => exp(subtract(z, most)))) };
+}
+
+/** §11: of a whole row, in blocks of 256. */
+export function logSumOfRow(logits: Float32Array): ReturnType<typeof logSum> {
+  let all = logSum(logits.subarray(0, 256));
+  for (let row = 256; row < logits.length; row += 256) {
+    const block = logSum(logits.subarray(row, row + 256));
+    const most = larger(block.largest, all.largest);
+    const rest = multiply(block.sum, exp(subtract(block.largest, most)));
+    all = { largest: most, sum: fma(all.sum, exp(subtract(all.largest, most)), rest) };
+  }
+  return all;
 }
 
 /** §12: of the columns of some tokens. */

@@ -14,7 +14,8 @@ import type {
   Register,
   TensorName,
 } from '../../daemon/core/models/forward.ts';
-import { add, fma, multiply, round, subtract } from './binary32.ts';
+import { assert } from '../../proto/assert.ts';
+import { add, fma, multiply, round } from './binary32.ts';
 import * as det1 from './operations.ts';
 
 export interface SlowWave {
@@ -40,15 +41,36 @@ type OfOneToken = Exclude<
 
 const at = (numbers: ArrayLike<number>, index: number): number => numbers[index] ?? Number.NaN;
 
-/** Runs the wave; returns its bad chunks, ascending. */
-export function runSlowly(model: SlowModel, wave: SlowWave): number[] {
+/** What a layer computed. */
+export interface LayerRun {
+  readonly registers: ReadonlyMap<Register, Float32Array>;
+  /** For each of the layer's statistics, over the whole wave. */
+  readonly statistics: readonly ChunkSums[];
+  /** Inputs of products by the first name of their statistic; those of experts are not kept. */
+  readonly inputs: ReadonlyMap<TensorName, Float32Array>;
+  /** (tokens, slots): the experts of each token, ascending; empty where there are none. */
+  readonly experts: readonly number[];
+  /** (tokens, vocabulary), after the cap: of the head alone. */
+  readonly logits: Float32Array;
+}
+
+export interface ChunkSums {
+  /** (matrices, columns) */
+  readonly squares: Float64Array;
+  /** (matrices) */
+  readonly counts: Float64Array;
+}
+
+/** @returns also the chunks with a number that is not finite, ascending */
+export function runSlowly(model: SlowModel, wave: SlowWave): LayerRun & { bad: number[] } {
   const run = new SlowLayer(model, wave);
   for (const operation of model.layer.operations) run.step(operation);
-  return run.badChunks();
+  const { registers, statistics, inputs, experts, logits } = run;
+  return { registers, statistics, inputs, experts, logits, bad: run.badChunks() };
 }
 
 /** `work` on a copy of each run of `width` numbers. */
-function inRuns(
+export function inRuns(
   numbers: Float32Array,
   width: number,
   work: (run: Float32Array) => Float32Array,
@@ -64,21 +86,30 @@ function gated(activation: Activation, gate: Float32Array, up: Float32Array): Fl
   return up.map((u, i) => det1.gates[activation](at(gate, gate.length === 1 ? 0 : i), u));
 }
 
-class SlowLayer {
+class SlowLayer implements LayerRun {
+  readonly registers = new Map<Register, Float32Array>();
+  readonly statistics: readonly ChunkSums[];
+  readonly inputs = new Map<TensorName, Float32Array>();
+  readonly experts: number[] = [];
+  logits = new Float32Array();
   readonly #model: SlowModel;
   readonly #wave: SlowWave;
   readonly #tokens: number;
-  readonly #registers = new Map<Register, Float32Array>();
   readonly #bad = new Set<number>();
 
   constructor(model: SlowModel, wave: SlowWave) {
     this.#model = model;
     this.#wave = wave;
     this.#tokens = wave.chunks * wave.positions;
-    for (const [register, width] of model.layer.registers) {
-      this.#registers.set(register, new Float32Array(this.#tokens * width));
+    const outputs = model.layer.leaves.map(({ register, width }) => [register, width] as const);
+    for (const [register, width] of [...model.layer.registers, ...outputs]) {
+      this.registers.set(register, new Float32Array(this.#tokens * width));
     }
-    for (const [register, numbers] of wave.state) this.#registers.set(register, numbers);
+    for (const [register, numbers] of wave.state) this.registers.set(register, numbers);
+    this.statistics = model.layer.statistics.map(({ matrices, columns }) => ({
+      squares: new Float64Array(matrices * columns),
+      counts: new Float64Array(matrices),
+    }));
   }
 
   badChunks(): number[] {
@@ -159,6 +190,7 @@ class SlowLayer {
         const scales = operation.scales === undefined ? undefined : this.#numbers(operation.scales);
         const logits = this.#row(operation.logits, token);
         const { chosen, weights } = det1.route(logits, operation.used, scales);
+        this.experts.push(...chosen);
         return chosen.flatMap((expert, i) => [expert, at(weights, i)]);
       }
       case 'add': {
@@ -290,18 +322,15 @@ class SlowLayer {
     const logits = this.#product(operation.weight, 0, from).map((z) =>
       softcap === 0 ? z : det1.softcap(z, round(softcap)),
     );
-    let [most, sum] = [0, 0];
-    for (let row = 0; row < logits.length; row += 256) {
-      const block = det1.logSum(logits.subarray(row, row + 256));
-      const together = row === 0 || block.largest > most ? block.largest : most;
-      const rest = multiply(block.sum, det1.exp(subtract(block.largest, together)));
-      sum = row === 0 ? block.sum : fma(sum, det1.exp(subtract(most, together)), rest);
-      most = together;
-    }
-    return [most, sum, logits[target] ?? 0];
+    if (token === 0) this.logits = new Float32Array(this.#tokens * logits.length);
+    this.logits.set(logits, token * logits.length);
+    const { largest, sum } = det1.logSumOfRow(logits);
+    return [largest, sum, logits[target] ?? 0];
   }
 
   #collect({ from, statistic }: Of<'collect'>): void {
+    const [name = ''] = this.#model.layer.statistics[statistic]?.names ?? [];
+    this.inputs.set(name, this.registers.get(from)?.slice() ?? new Float32Array());
     for (let chunk = 0; chunk < this.#wave.chunks; chunk++) {
       this.#addSquares(statistic, 0, chunk, this.#chunk(from, chunk));
     }
@@ -309,6 +338,15 @@ class SlowLayer {
 
   /** DET-1.md §12, at the place that a layer's group sums have for it. */
   #addSquares(statistic: number, matrix: number, chunk: number, rows: Float32Array[]): void {
+    const columns = this.#model.layer.statistics[statistic]?.columns ?? 0;
+    const squares = det1.squares(rows, columns);
+    const own = this.statistics[statistic];
+    assert(own !== undefined, 'the layer has this statistic');
+    own.squares.set(
+      squares.map((q, c) => q + at(own.squares, matrix * columns + c)),
+      matrix * columns,
+    );
+    own.counts[matrix] = at(own.counts, matrix) + rows.length;
     const { sums } = this.#wave;
     if (sums === undefined) return;
     const view = new DataView(sums.buffer, sums.byteOffset, sums.byteLength);
@@ -316,8 +354,7 @@ class SlowLayer {
     const size = (list: typeof statistics): number =>
       list.reduce((total, { matrices, columns }) => total + matrices * columns, 0);
     const before = statistics.slice(0, statistic);
-    const columns = statistics[statistic]?.columns ?? 0;
-    det1.squares(rows, columns).forEach((q, column) => {
+    squares.forEach((q, column) => {
       const fixed = det1.fixedPoint(q);
       if (fixed === undefined) {
         this.#bad.add(chunk);
@@ -337,16 +374,19 @@ class SlowLayer {
   #product(tensor: TensorName, matrix: number, x: Float32Array): Float32Array {
     const { type, isKeptF32, shape } = this.#weight(tensor);
     const [columns = 0, rows = 0] = shape;
-    const chain = type === 'BF16' && !isKeptF32 ? det1.productB : det1.productA;
-    const start = matrix * rows * columns;
-    const numbers = this.#numbers(tensor);
-    return Float32Array.from({ length: rows }, (_, row) =>
-      chain(numbers.subarray(start + row * columns, start + (row + 1) * columns), x),
-    );
+    const numbers = this.#numbers(tensor).subarray(matrix * rows * columns);
+    const isModeB = type === 'BF16' && !isKeptF32;
+    const input = isModeB ? det1.inputB(x) : x;
+    const chain = isModeB ? det1.chainB : det1.productA;
+    const made = new Float32Array(rows);
+    for (let row = 0; row < rows; row++) {
+      made[row] = chain(numbers.subarray(row * columns, (row + 1) * columns), input);
+    }
+    return made;
   }
 
   #row(register: Register, token: number): Float32Array {
-    const numbers = this.#registers.get(register) ?? new Float32Array(0);
+    const numbers = this.registers.get(register) ?? new Float32Array(0);
     const width = numbers.length / this.#tokens;
     return numbers.subarray(token * width, (token + 1) * width);
   }

@@ -69,7 +69,7 @@ const bitsOf = ({ state, sums }: SlowWave): unknown => [
 // the same list done number by number; every instruction set, teams of 1 to 3 threads.
 test('every set and every team gives the bits of the page', async () => {
   const slow = waveOf(2, POSITIONS_MAX);
-  expect(runSlowly(model, slow)).toEqual([]);
+  expect(runSlowly(model, slow).bad).toEqual([]);
   for (const isa of forward.isas) {
     for (const threads of [1, 2, 3]) {
       const kernels = loadForward({ addonPath, threads, isa, planRegisters });
@@ -159,7 +159,7 @@ test('bad chunks are told by their index', async () => {
     const wave = waveOf(5, 8, { spoil });
     const slow = waveOf(5, 8, { spoil });
     const { bad } = await prepared.run(jobOf(prepared, wave));
-    expect(bad).toEqual(runSlowly(model, slow));
+    expect(bad).toEqual(runSlowly(model, slow).bad);
     if (!Number.isFinite(number)) expect(bad).toEqual([2, 4]);
     const sound = waveOf(5, 8);
     await prepared.run(jobOf(prepared, sound));
