@@ -38,10 +38,16 @@ export function olderTokenizer(files: OlderFiles): JsonObject | undefined {
   if (vocabulary === undefined || merges === undefined) return undefined;
   const lines = merges.split(/\r?\n/).filter((line) => line !== '');
   const isTitled = lines[0]?.startsWith('#version') === true;
+  const { wholeWords, ...steps } = stepsOfRule(ruleOf(files));
   return {
-    model: { type: 'BPE', vocab: vocabulary, merges: isTitled ? lines.slice(1) : lines },
+    model: {
+      type: 'BPE',
+      vocab: vocabulary,
+      merges: isTitled ? lines.slice(1) : lines,
+      ignore_merges: wholeWords,
+    },
     added_tokens: addedTokens(files),
-    ...stepsOfRule(ruleOf(files)),
+    ...steps,
     // With a token in front tokenizer_config.json has the word.
     ...(files.tokenizerConfig['add_bos_token'] !== true && {
       post_processor: { type: 'ByteLevel' },

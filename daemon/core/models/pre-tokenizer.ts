@@ -6,6 +6,7 @@
  * It is recognized by the rule itself, which fine-tunes keep whatever tokens they add. A wrong type
  * loads and answers badly, so an unknown rule is refused unless the user names the type. Some programs have
  * exchanged the rules of Mistral and of others when they saved a tokenizer; then the tokens tell whose it is.
+ * Read next: restore-tokenizer.ts, for the rules that transformers 5 writes.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -91,6 +92,15 @@ export function preTokenizerOf(tokenizer: ConfigReader, stated: string | undefin
   const { own, written } = typesOf(tokenizer);
   const type = own ?? written;
   if (type !== undefined) return type;
+  const [first] = stepsOf(tokenizer.values['pre_tokenizer'], 'pretokenizers');
+  if (first?.['type'] === 'Metaspace') {
+    throw new FaultError(tokenizerFaults.preTokenizer, {
+      file: tokenizer.file,
+      key: 'pre_tokenizer',
+      why: 'Metaspace does not fit its byte-level vocabulary; transformers 5 overwrites the original when it saves a tokenizer',
+      hint: "copy the base model's tokenizer.json into the folder, or name llama.cpp's pre-tokenizer: --override-kv tokenizer.ggml.pre=str:NAME",
+    });
+  }
   throw new FaultError(tokenizerFaults.preTokenizer, {
     file: tokenizer.file,
     key: 'pre_tokenizer',
@@ -107,13 +117,28 @@ export function ruleNotices(tokenizer: ConfigReader): readonly string[] {
   ];
 }
 
-/** What tokenizer.json says of a rule. */
-export function stepsOfRule(wanted: string): JsonObject {
-  const { expression, nfc = false } = rules.find(({ type }) => type === wanted) ?? {};
+/** The known rule that tokenizer.json has, or had before Mistral's expression was written into it. */
+export function ruleInFile(tokenizer: ConfigReader): string | undefined {
+  const { own, written } = typesOf(tokenizer);
+  return written === MISTRAL ? (own ?? written) : written;
+}
+
+/** What tokenizer.json says of a rule; `wholeWords` is its `model.ignore_merges`. */
+export function stepsOfRule(
+  wanted: string,
+): Record<'normalizer' | 'pre_tokenizer' | 'wholeWords', Json> {
+  const {
+    expression,
+    nfc,
+    digits,
+    wholeWords = false,
+  } = rules.find(({ type }) => type === wanted) ?? {};
   const split = { type: 'Split', pattern: { Regex: expression ?? '' }, behavior: 'Isolated' };
   const bytes = { type: 'ByteLevel', use_regex: expression === undefined };
-  const pretokenizers = expression === undefined ? [bytes] : [split, bytes];
+  const first = digits ? [{ type: 'Digits', individual_digits: true }] : [];
+  const pretokenizers = expression === undefined ? [...first, bytes] : [split, bytes];
   return {
+    wholeWords,
     normalizer: nfc ? { type: 'NFC' } : null,
     pre_tokenizer: { type: 'Sequence', pretokenizers },
   };

@@ -11,7 +11,7 @@ import { releaseFaults } from './faults.ts';
 import { type Finding, warning } from './findings.ts';
 
 /** Raised with a change after which the same checkpoint gets another header, or other file names. */
-export const HEADER_RULES = 3;
+export const HEADER_RULES = 4;
 
 // Of 0.1.0, whose lockfiles do not tell it.
 const FIRST_RULES = 1;

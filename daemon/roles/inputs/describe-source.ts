@@ -12,6 +12,7 @@ import { parseTextFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
 import type { KeyValue } from '../../core/gguf/metadata.ts';
+import { checkVocabulary } from '../../core/models/check-vocabulary.ts';
 import { describeModel } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { ggufCheckpoint, ROPE_FACTORS, whyNotMeasured } from '../../core/models/gguf-checkpoint.ts';
@@ -87,6 +88,7 @@ export async function describeSource(
   const notices = [
     ...(source.notices ?? []),
     ...found.notices,
+    ...checkVocabulary(model, found.checkpoint === undefined ? 'gguf' : 'checkpoint'),
     ...(zero.length === 0 ? [] : [zerosNotice(zero)]),
     ...perLayerKeys.map((key) => `${key} still has a value for each layer that was left out`),
   ];

@@ -44,6 +44,7 @@ import {
 } from '../../core/checkpoint/unusual.ts';
 import { correctionNotices } from '../../core/models/corrections.ts';
 import { type OlderFiles, olderTokenizer } from '../../core/models/older-tokenizer.ts';
+import { restoreTokenizer } from '../../core/models/restore-tokenizer.ts';
 import { withSpecialMap } from '../../core/models/special-tokens.ts';
 import { correctConfig, type Ends, endsOf, saysTied } from '../../core/models/weights-decide.ts';
 import type { Source } from '../../ports.ts';
@@ -76,7 +77,7 @@ export async function openCheckpoint(
     : undefined;
   const chosen = chooseTensorFiles(files.names, index);
   if (config === undefined) throw new FaultError(faults.configMissing);
-  const vocabulary = await readVocabulary(files, config);
+  const { notices: restored, ...vocabulary } = await readVocabulary(files, config);
   const chats = chooseTemplates({
     files: await readTemplates(files),
     json: await files.json('chat_template.json', CHAT_TEMPLATE_BYTES_MAX),
@@ -104,6 +105,7 @@ export async function openCheckpoint(
     ...large.notices,
     ...refuseQuantized(config, large.parts),
     ...corrected.notices,
+    ...restored,
     ...correctionNotices(checkpoint),
   ];
   return { checkpoint, notices };
@@ -156,7 +158,10 @@ async function readTensors(
 async function readVocabulary(
   files: TopFiles,
   config: JsonObject,
-): Promise<Pick<Checkpoint, 'tokenizer' | 'tokenizerConfig' | 'pieceModel'>> {
+): Promise<
+  Pick<Checkpoint, 'tokenizer' | 'tokenizerConfig' | 'pieceModel'> &
+    Pick<OpenedCheckpoint, 'notices'>
+> {
   const own = await files.json(TOKENIZER_CONFIG, CONFIG_BYTES_MAX);
   const specialMap = await files.json('special_tokens_map.json', CONFIG_BYTES_MAX);
   const tokenizerConfig = withSpecialMap(own ?? {}, specialMap);
@@ -170,7 +175,7 @@ async function readVocabulary(
   if (own === undefined && whole !== undefined) {
     throw new FaultError(faults.tokenizerMissing, { file: TOKENIZER_CONFIG });
   }
-  return { tokenizer, tokenizerConfig, pieceModel };
+  return { ...restoreTokenizer({ tokenizer, tokenizerConfig }, config), pieceModel };
 }
 
 async function readOlder(
