@@ -12,7 +12,7 @@ import { numbersOf } from '../det1/small-layer.ts';
 import { compareGguf } from '../oracle/compare-gguf.ts';
 import { readGguf } from '../oracle/gguf-file.ts';
 import { connectQuantd, makeScratch, mustRunQuantd } from '../quantd.ts';
-import { type Edited, openPublished, type Values } from './edited.ts';
+import { type Edited, openPublished, type Stored, type Values } from './edited.ts';
 import { writeEightBits } from './eight-bits.ts';
 import { published } from './families.ts';
 import { differences, type Listing, listGguf } from './listing.ts';
@@ -36,10 +36,65 @@ test('the tensors decide whether there is an MTP layer', async () => {
   };
   expect(await counts(await withConfig('qwen35', { mtp_num_hidden_layers: 0 }))).toEqual([5, 1]);
   const saved = await openPublished('qwen35');
-  saved.tensors.delete('mtp.layers.0.mlp.up_proj.weight');
-  await expect(counts(saved)).rejects.toThrow(/mtp\.layers\.0\.mlp\.up_proj/);
   for (const name of saved.tensors.keys()) if (name.startsWith('mtp.')) saved.tensors.delete(name);
   expect(await counts(saved)).toEqual([4, undefined]);
+});
+
+const FC = 'mtp.fc.weight';
+const isMtp = (name: string): boolean => name.startsWith('mtp.');
+
+function setTensor(model: Edited, name: string, change: (fc: Stored) => Partial<Stored>): void {
+  const fc = model.tensors.get(FC) ?? expect.unreachable();
+  model.tensors.set(name, { ...fc, ...change(fc) });
+}
+
+/** Moves the MTP layer into the file mtp.safetensors, and writes an index. */
+function withMtpFile(model: Edited): Edited {
+  const names = [...model.tensors.keys()];
+  const files = names.map((name) => (isMtp(name) ? 'mtp.safetensors' : 'text.safetensors'));
+  const map = Object.fromEntries(names.map((name, at) => [name, files[at]]));
+  model.text('model.safetensors.index.json', JSON.stringify({ weight_map: map }));
+  model.spread((at) => files[at] ?? '');
+  return model;
+}
+
+test.each<[string, (model: Edited) => unknown]>([
+  ['a missing tensor', (model) => model.tensors.delete(FC)],
+  [
+    'another shape',
+    (model) => setTensor(model, FC, ({ shape }) => ({ shape: shape.toReversed() })),
+  ],
+  ['a second layer', (model) => setTensor(model, 'mtp.layers.1.mlp.gate.weight', () => ({}))],
+  ['a repeated tensor', (model) => setTensor(model, `model.${FC}`, () => ({}))],
+  ['quantized weights', (model) => setTensor(model, 'mtp.fc.qweight', () => ({ dtype: 'I16' }))],
+  ['an adapter', (model) => setTensor(model, 'mtp.fc.lora_A.weight', () => ({}))],
+  ['NaN', (model) => setTensor(model, FC, ({ bytes }) => ({ bytes: bytes.map(() => 0xff) }))],
+  ['a missing file', (model) => withMtpFile(model).files.delete('mtp.safetensors')],
+  ['a damaged file', (model) => withMtpFile(model).text('mtp.safetensors', 'not tensors')],
+  [
+    'tensors that only the index has',
+    (model) => {
+      withMtpFile(model).files.delete('mtp.safetensors');
+      const index = JSON.stringify(model.json('model.safetensors.index.json'));
+      model.text('model.safetensors.index.json', index.replaceAll('mtp.safe', 'text.safe'));
+    },
+  ],
+])('an MTP layer with %s is left out', async (_, damage) => {
+  const [damaged, plain] = [await openPublished('qwen35-moe'), await openPublished('qwen35-moe')];
+  damage(damaged);
+  for (const name of [...plain.tensors.keys()].filter(isMtp)) plain.tensors.delete(name);
+  const [{ model, notices }, expected] = [await damaged.describe(), await plain.describe()];
+  const names = ({ tensors }: typeof model) => tensors.map(({ name }) => name).sort();
+  expect(names(model)).toEqual(names(expected.model));
+  expect(model.parameters).toEqual(expected.model.parameters);
+  expect(notices).toContainEqual(expect.stringContaining('the MTP layer'));
+});
+
+test('a sound MTP layer in its own file stays, and hides no fault of the model', async () => {
+  const { keys } = await withMtpFile(await openPublished('qwen35')).describe();
+  expect(keys.get('qwen35.nextn_predict_layers')).toBe(1);
+  const broken = await withConfig('qwen35-moe', { num_experts: 4 });
+  await expect(broken.describe()).rejects.toThrow(/language_model\.layers\.0\./);
 });
 
 test.each([

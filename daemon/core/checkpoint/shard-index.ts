@@ -15,6 +15,7 @@ import { isJsonObject, parseTextFile } from './config.ts';
 import { checkpointFaults as faults } from './faults.ts';
 import type { JsonObject } from './json.ts';
 import { parseJson } from './json.ts';
+import { MTP_TENSOR } from './mtp.ts';
 import { isPlainName, isUsable, TENSOR_NAME_BYTES_MAX } from './safetensors.ts';
 
 export const INDEX_FILE = 'model.safetensors.index.json';
@@ -198,6 +199,22 @@ function totalBytes(index: JsonObject): number | undefined {
   return typeof total === 'number' ? total : undefined;
 }
 
+/** The files that have nothing but tensors of an MTP layer. */
+export function mtpFiles({ fileOf, files }: ShardIndex): readonly string[] {
+  const needed = new Set(
+    [...fileOf].flatMap(([tensor, file]) => (MTP_TENSOR.test(tensor) ? [] : file)),
+  );
+  return needed.size === 0 ? [] : files.filter((file) => !needed.has(file));
+}
+
+export function withoutFiles(index: ShardIndex, dropped: readonly string[]): ShardIndex {
+  return {
+    fileOf: new Map([...index.fileOf].filter(([, file]) => !dropped.includes(file))),
+    files: index.files.filter((file) => !dropped.includes(file)),
+    totalBytes: undefined,
+  };
+}
+
 interface MergedShards {
   readonly tensors: ReadonlyMap<string, SourceTensor>;
   readonly unusable: ReadonlyMap<string, UnusableTensor>;
@@ -245,6 +262,9 @@ function compareWithIndex(all: Tensors, index: ShardIndex): string[] {
     const { kind, detail } = mismatch;
     return [`${INDEX_FILE} is not of these files, which count: ${kind.what}, ${detail.tensor}`];
   }
+  const absent = [...index.fileOf.keys()].find((tensor) => !all.has(tensor));
+  if (absent !== undefined)
+    return [`the MTP layer is left out: ${INDEX_FILE} names ${absent}, which no file has`];
   const bytes = [...all.values()].reduce((sum, tensor) => sum + tensor.bytes, 0);
   const { totalBytes: stated } = index;
   if (stated === undefined || stated === bytes) return [];
@@ -254,7 +274,9 @@ function compareWithIndex(all: Tensors, index: ShardIndex): string[] {
 type Tensors = ReadonlyMap<string, SourceTensor | UnusableTensor>;
 
 function mismatchWith(all: Tensors, fileOf: ShardIndex['fileOf']): FaultError | undefined {
+  // The family checks whether an MTP layer is complete.
   for (const [tensor, { file }] of all) {
+    if (MTP_TENSOR.test(tensor)) continue;
     const indexed = fileOf.get(tensor);
     if (indexed === undefined) return new FaultError(faults.tensorNotIndexed, { file, tensor });
     if (indexed !== file) {
@@ -262,7 +284,7 @@ function mismatchWith(all: Tensors, fileOf: ShardIndex['fileOf']): FaultError | 
       return new FaultError(faults.tensorElsewhere, { file, tensor, why });
     }
   }
-  const [missing] = [...fileOf].filter(([tensor]) => !all.has(tensor));
+  const [missing] = [...fileOf].filter(([tensor]) => !all.has(tensor) && !MTP_TENSOR.test(tensor));
   if (missing === undefined) return undefined;
   const [tensor, file] = missing;
   return new FaultError(faults.tensorMissing, { file, tensor });

@@ -11,6 +11,7 @@ import { type DecoderConfig, EXPERTS_MAX, type Mixture } from './decoder-config.
 import type { ModelTensor } from './family.ts';
 import {
   expectTensors,
+  foreignMtp,
   inGguf,
   type Matched,
   matchTensors,
@@ -47,7 +48,7 @@ export function matchDecoder(
   const { tensors, leftOut } = matchTensors(
     expectTensors(checkpoint.isGguf ? inGguf(table) : table, config, config.layers),
     withExpertsApart(checkpoint),
-    [...needless, otherTowers, ...(config.tied ? [tiedHead] : [])],
+    [...needless, foreignMtp, otherTowers, ...(config.tied ? [tiedHead] : [])],
   );
   return { tensors: [...ropeFactors(config), ...tensors], leftOut };
 }

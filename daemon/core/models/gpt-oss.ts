@@ -30,7 +30,7 @@ import type { ModelTensor } from './family.ts';
 import { u32 } from './key-values.ts';
 import { plainForward } from './plain-decoder.ts';
 import { TRANSPOSED_BYTES_MAX, withForm } from './stored-form.ts';
-import { expectTensors, inGguf, type Matched, matchTensors } from './tensor-table.ts';
+import { expectTensors, foreignMtp, inGguf, type Matched, matchTensors } from './tensor-table.ts';
 
 const CLASS = 'GptOssForCausalLM';
 // As long as the longest context.
@@ -107,7 +107,7 @@ function match(c: GptOssConfig, checkpoint: Checkpoint): Matched {
   ];
   const table = [...endRows, ...rows.map(layer)];
   const expected = expectTensors(checkpoint.isGguf ? inGguf(table) : table, c, c.layers);
-  const { tensors, leftOut } = matchTensors(expected, checkpoint, needless);
+  const { tensors, leftOut } = matchTensors(expected, checkpoint, [...needless, foreignMtp]);
   return { tensors: tensors.flatMap(gateAndUp), leftOut };
 }
 

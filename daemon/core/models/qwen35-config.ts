@@ -7,6 +7,7 @@
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../checkpoint/config.ts';
 import type { JsonObject } from '../checkpoint/json.ts';
+import { countMtp } from '../checkpoint/mtp.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import {
   type DecoderConfig,
@@ -22,7 +23,6 @@ import type { GgufFacts } from './gguf-facts.ts';
 import { bools, i32s, u32 } from './key-values.ts';
 import type { LinearHeads } from './linear-attention.ts';
 import { holderOf } from './rope.ts';
-import { plainName } from './tensor-table.ts';
 
 // Published models have up to 16 key heads and 64 value heads. Each head of q, k and v may be one of the 256
 // pieces of a lease.
@@ -48,10 +48,13 @@ export interface Qwen35Config extends DecoderConfig {
   readonly sections: readonly number[];
   /** The width of the expert that every token passes, where there are experts. */
   readonly shared: number | undefined;
+  /** Why the checkpoint's MTP layer is left out, if it is. */
+  readonly mtpProblem?: string;
 }
 
 /** @throws FaultError as readDecoderConfig does */
-export function readQwen35({ config, tensors }: Checkpoint, hasExperts: boolean): Qwen35Config {
+export function readQwen35(checkpoint: Checkpoint, hasExperts: boolean): Qwen35Config {
+  const { config } = checkpoint;
   const ofExperts = hasExperts && { norm_topk_prob: true, intermediate_size: 1 };
   const common = readDecoderConfig(
     { ...ofExperts, ...config },
@@ -62,7 +65,7 @@ export function readQwen35({ config, tensors }: Checkpoint, hasExperts: boolean)
     refuse(file, 'attn_output_gate', 'readers put a gate behind every head');
   }
   // transformers saves no MTP layer, but keeps mtp_num_hidden_layers.
-  const hasMtp = [...tensors.keys()].some((name) => plainName(name).startsWith('mtp.'));
+  const hasMtp = countMtp(checkpoint) > 0;
   const isLinear = [...readKinds(file, common.layers), ...(hasMtp ? [false] : [])];
   const sections = { min: 0, max: WIDTH_MAX, lengthMin: 3, lengthMax: 4, default: [11, 11, 10] };
   return {

@@ -5,19 +5,27 @@
  * gate follows. Read next: qwen35-config.ts, qwen35-tensors.ts.
  */
 
+import type { Checkpoint } from '../checkpoint/checkpoint.ts';
+import { countMtp, inputProblem, withoutMtp } from '../checkpoint/mtp.ts';
 import { customDecoder } from './decoder-family.ts';
 import type { ModelFamily } from './family.ts';
 import { plainForward } from './plain-decoder.ts';
-import { qwen35ConfigOf, qwen35Parameters, readQwen35 } from './qwen35-config.ts';
+import {
+  type Qwen35Config,
+  qwen35ConfigOf,
+  qwen35Parameters,
+  readQwen35,
+} from './qwen35-config.ts';
 import { matchQwen35 } from './qwen35-tensors.ts';
+import type { Matched } from './tensor-table.ts';
 
 function familyOf(architecture: string, stem: string, hasExperts: boolean): ModelFamily {
   const textOnly = `${stem}ForCausalLM`;
   return customDecoder({
     architecture,
     classes: [`${stem}ForConditionalGeneration`, textOnly],
-    read: (checkpoint) => readQwen35(checkpoint, hasExperts),
-    match: matchQwen35,
+    read: (checkpoint) => read(checkpoint, hasExperts),
+    match,
     parameters: (c) => qwen35Parameters(architecture, c),
     forward: (c, tensors) =>
       plainForward({ ...c, layers: c.textLayers }, tensors, {
@@ -26,6 +34,24 @@ function familyOf(architecture: string, stem: string, hasExperts: boolean): Mode
       }),
     configOf: (facts) => qwen35ConfigOf(facts, textOnly),
   });
+}
+
+/** Without the MTP layer if the tensors do not match with it. A fault elsewhere comes again in `match`. */
+function read(checkpoint: Checkpoint, hasExperts: boolean): Qwen35Config {
+  const config = readQwen35(checkpoint, hasExperts);
+  try {
+    if (config.layers > config.textLayers) matchQwen35(config, checkpoint);
+    return config;
+  } catch (error) {
+    return { ...readQwen35(withoutMtp(checkpoint), hasExperts), mtpProblem: inputProblem(error) };
+  }
+}
+
+function match(config: Qwen35Config, checkpoint: Checkpoint): Matched {
+  if (config.mtpProblem === undefined) return matchQwen35(config, checkpoint);
+  const { tensors, leftOut } = matchQwen35(config, withoutMtp(checkpoint));
+  const reason = `the MTP layer cannot be used, and the model runs without it (${config.mtpProblem})`;
+  return { tensors, leftOut: [...leftOut, { count: countMtp(checkpoint), reason }] };
 }
 
 export const qwen35: ModelFamily = familyOf('qwen35', 'Qwen3_5', false);

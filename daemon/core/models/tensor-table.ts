@@ -13,6 +13,7 @@ import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Checkpoint, SourceTensor, UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
+import { MTP_TENSOR } from '../checkpoint/mtp.ts';
 import { isUsable } from '../checkpoint/safetensors.ts';
 import { isBlockType } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';
@@ -83,6 +84,11 @@ export const otherTowers: LeaveOut = {
 const valueHead: LeaveOut = {
   pattern: /^(?:v_head|value_head)\./,
   reason: 'the value head is needed only for training',
+};
+
+export const foreignMtp: LeaveOut = {
+  pattern: MTP_TENSOR,
+  reason: 'llama.cpp runs no MTP layer with this architecture',
 };
 
 export const tiedHead: LeaveOut = {

@@ -1,6 +1,6 @@
 /**
- * Opens a checkpoint: reads its small files and the headers of the large ones, and never a tensor but an
- * output head that may repeat the embedding.
+ * Opens a checkpoint: reads its small files and the headers of the large ones, and no tensor but an output
+ * head that may repeat the embedding and samples of an MTP layer.
  *
  *   Source ──▶ openCheckpoint ──▶ Checkpoint + notices  (read next: core/models/family.ts)
  */
@@ -26,6 +26,7 @@ import {
 } from '../../core/checkpoint/config.ts';
 import { checkpointFaults as faults } from '../../core/checkpoint/faults.ts';
 import type { JsonObject } from '../../core/checkpoint/json.ts';
+import { hasNonFinite, inputProblem, MTP_TENSOR, withoutMtp } from '../../core/checkpoint/mtp.ts';
 import { PIECE_MODEL_BYTES_MAX } from '../../core/checkpoint/piece-model.ts';
 import { parseSafetensorsHeader } from '../../core/checkpoint/safetensors.ts';
 import {
@@ -33,8 +34,10 @@ import {
   INDEX_BYTES_MAX,
   INDEX_FILE,
   mergeShards,
+  mtpFiles,
   parseShardIndex,
   type ShardIndex,
+  withoutFiles,
 } from '../../core/checkpoint/shard-index.ts';
 import {
   ADAPTER_FILE,
@@ -72,9 +75,7 @@ export async function openCheckpoint(
   if (adapter !== undefined && (config === undefined || !files.names.some(isModelFile))) {
     return refuseAdapter(adapter);
   }
-  const index = files.names.includes(INDEX_FILE)
-    ? parseShardIndex(await files.bytes(INDEX_FILE, INDEX_BYTES_MAX))
-    : undefined;
+  const { index, notices: unreadable } = await readIndex(files);
   const chosen = chooseTensorFiles(files.names, index);
   if (config === undefined) throw new FaultError(faults.configMissing);
   const { notices: restored, ...vocabulary } = await readVocabulary(files, config);
@@ -92,18 +93,21 @@ export async function openCheckpoint(
   };
 
   const large = await readTensors(files, chosen.files, chosen.index);
-  refuseUnfinished(large.parts);
+  // The family decides whether it can use the MTP layer.
+  const essential = withoutMtp(large.parts);
+  refuseUnfinished(essential);
   const ends = endsOf(large.parts);
   const isTied = await isTiedInstead(source, config, ends, { signal, ...comparing });
   const hasAnswers = small.modules?.some(({ type }) => type === 'Pooling') !== true;
   const corrected = correctConfig(config, ends, { isTied, hasAnswers });
   const checkpoint = { ...small, ...large.parts, config: corrected.config };
   const notices = [
+    ...unreadable,
     ...chosen.notices,
     ...chats.notices,
     ...codeNotices(files.names, small),
     ...large.notices,
-    ...refuseQuantized(config, large.parts),
+    ...refuseQuantized(config, essential),
     ...corrected.notices,
     ...restored,
     ...correctionNotices(checkpoint),
@@ -148,10 +152,37 @@ async function readTensors(
   for (const file of names) shards.push(await files.header(file));
   const { tensors, unusable, notices } = mergeShards(shards, index);
   const sizes = names.map((file) => ({ file, bytes: files.size(file) }));
-  return {
-    parts: { files: sizes, tensors, unusable },
-    notices,
-  };
+  const parts = { files: sizes, tensors, unusable };
+  // A layer that was never initialized or whose training diverged shows in the first numbers of its tensors.
+  const mtp = [...tensors.values()].filter(({ name }) => MTP_TENSOR.test(name));
+  for (const tensor of mtp
+    .filter(({ name }) => !/\.experts\.[1-9]/.test(name))
+    .slice(0, MTP_SAMPLES_MAX)) {
+    if (!hasNonFinite(tensor, await files.beginning(tensor))) continue;
+    const notice = `the MTP layer is left out: ${tensor.name} contains NaN or infinity`;
+    return { parts: withoutMtp(parts), notices: [...notices, notice] };
+  }
+  return { parts, notices };
+}
+
+// A layer has some twenty tensors beside its experts.
+const MTP_SAMPLES_MAX = 32;
+
+/** The index, without the files of an MTP layer if one of them is missing or damaged. */
+async function readIndex(files: TopFiles): Promise<{ index?: ShardIndex; notices: string[] }> {
+  if (!files.names.includes(INDEX_FILE)) return { notices: [] };
+  const index = parseShardIndex(await files.bytes(INDEX_FILE, INDEX_BYTES_MAX));
+  const optional = mtpFiles(index);
+  try {
+    for (const file of optional) {
+      if (!files.names.includes(file)) throw new FaultError(faults.shardMissing, { file });
+      await files.header(file);
+    }
+    return { index, notices: [] };
+  } catch (error) {
+    const notices = [`the MTP layer is left out: ${inputProblem(error)}`];
+    return { index: withoutFiles(index, optional), notices };
+  }
 }
 
 /** @throws FaultError QD-2225 if a file is missing without which the others say too little */
@@ -286,6 +317,10 @@ class TopFiles {
   async header(file: string): Promise<readonly (SourceTensor | UnusableTensor)[]> {
     const header = await readSafetensorsHeader(this.#reader(file), file);
     return parseSafetensorsHeader(file, this.size(file), header);
+  }
+
+  async beginning({ file, offset, bytes }: SourceRange): Promise<Uint8Array> {
+    return await readBytes(this.#reader(file), offset, Math.min(bytes, SAMPLE_BYTES));
   }
 
   #reader(file: string): FileReader {
