@@ -2,9 +2,9 @@
 #ifndef QUANTD_DISPATCH_H_
 #define QUANTD_DISPATCH_H_
 
-#include "checksum.h"
+#include "hash/crc32c.h"
 #include "kernels.h"
-#include "sha256.h"
+#include "hash/sha256.h"
 
 namespace quantd {
 

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "forward-dispatch.h"
-#include "numbers.h"
+#include "forward/forward-dispatch.h"
+#include "simd/rounding.h"
 #include "stopwatch.h"
 
 namespace quantd {
@@ -139,7 +139,8 @@ void HashSpan(const Sha256Code& sha256, const QuantizeRequest& request, const Sp
 Span NextSpan(const QuantizeRequest& request, size_t start) {
   const size_t left = request.rows * request.columns - start;
   if (request.columns > kSpanElements) {
-    if (request.importance != nullptr || !request.form.IsPlain()) return {start, 1, request.columns};
+    if (request.importance != nullptr || !request.form.IsPlain())
+      return {start, 1, request.columns};
     const size_t in_row = request.columns - start % request.columns;
     return {start, 1, in_row < kSpanElements ? in_row : kSpanElements};
   }
@@ -195,7 +196,7 @@ void Refine(const Kernels& kernels, const QuantizeRequest& request, const Target
     const size_t rows = std::min(kRefinedRows, request.rows - first);
     ReadSpan(kernels, request, {first * request.columns, rows, request.columns}, values.data());
     RefineRows(kernels, *PickForward(kernels.isa),
-               {target.format, rows, request.columns, request.moments, values.data(),
+               {target.format, rows, request.columns, request.gram, values.data(),
                 target.into + first * row_bytes},
                goes_on);
   }
@@ -264,11 +265,11 @@ QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
     if (!failed) {
       failed = !MakeSpan(kernels, request, span, scratch.data(), failure);
     }
-    if (!failed && request.moments == nullptr) digest(span);
+    if (!failed && request.gram == nullptr) digest(span);
     start += size;
   }
   if (failed) return fail(failure.outcome, failure.element, failure.target);
-  if (request.moments != nullptr) {
+  if (request.gram != nullptr) {
     for (const Target& target : request.targets) {
       if (target.is_refined) Refine(kernels, request, target, goes_on);
     }

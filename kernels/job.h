@@ -11,11 +11,11 @@
 #include <atomic>
 #include <vector>
 
-#include "checksum.h"
+#include "hash/crc32c.h"
 #include "kernels.h"
-#include "refine.h"
-#include "sha256.h"
-#include "stored-rows.h"
+#include "refine/refine.h"
+#include "hash/sha256.h"
+#include "dequantize/stored-rows.h"
 
 namespace quantd {
 
@@ -51,8 +51,8 @@ struct QuantizeRequest {
   size_t grid_row = 0;
   // Not together with head_rows. Scales that lie apart follow the rows.
   StoredForm form = {};
-  // Of MomentsBytes, or null. Where they are given, columns <= kWeightedColumnsMax.
-  const uint8_t* moments = nullptr;
+  // Of GramBytes, or null. Where they are given, columns <= kWeightedColumnsMax.
+  const uint8_t* gram = nullptr;
 };
 
 struct Digest {

@@ -38,7 +38,7 @@ struct DescentRequest {
   uint32_t format;
   size_t rows;
   size_t columns;
-  const float* moments;  // (columns, kRefinedStride): of these columns with each other.
+  const float* gram;  // (columns, kRefinedStride): of these columns with each other.
   const float* slopes;   // (rows, kBlockElementsMax): the errors of whole rows times the moments.
   float* errors;         // (rows, error_stride); they follow the blocks.
   size_t error_stride;

@@ -1,7 +1,7 @@
 #include "samples.h"
 
 #include "formats.h"
-#include "numbers.h"
+#include "simd/rounding.h"
 
 namespace quantd {
 namespace {
@@ -40,7 +40,7 @@ float AnyBits(Random& random, uint32_t limit) {
 
 using Make = float (*)(Random& random, size_t index);
 
-const Make kMakers[kSampleKinds] = {
+const Make kGenerators[kSampleKinds] = {
     [](Random& r, size_t) { return r.Bell(); },
     [](Random& r, size_t) { return RoundedToBfloat16(r.Bell() * 0.02f); },
     [](Random& r, size_t) { return FloatFromHalf(HalfFromFloat(r.Bell())); },
@@ -85,7 +85,7 @@ using MakeImportance = float (*)(Random& random, size_t index, size_t count);
 
 float Square(float x) { return x * x; }
 
-const MakeImportance kImportanceMakers[kImportanceKinds] = {
+const MakeImportance kImportanceGenerators[kImportanceKinds] = {
     [](Random& r, size_t, size_t) { return Square(r.Bell()); },
     // A quarter of the columns were never excited.
     [](Random& r, size_t, size_t) { return r.Below(4) == 0 ? 0.0f : Square(r.Bell()); },
@@ -128,13 +128,13 @@ void MakeFinite(const Format& format, uint8_t* block) {
 
 void FillSample(uint32_t kind, uint64_t seed, size_t count, float* values) {
   Random random = {seed * kSampleKinds + kind};
-  for (size_t i = 0; i < count; ++i) values[i] = kMakers[kind % kSampleKinds](random, i);
+  for (size_t i = 0; i < count; ++i) values[i] = kGenerators[kind % kSampleKinds](random, i);
 }
 
 void FillImportance(uint32_t kind, uint64_t seed, size_t count, float* importance) {
   Random random = {~(seed * kImportanceKinds + kind)};
   for (size_t i = 0; i < count; ++i) {
-    importance[i] = kImportanceMakers[kind % kImportanceKinds](random, i, count);
+    importance[i] = kImportanceGenerators[kind % kImportanceKinds](random, i, count);
   }
 }
 

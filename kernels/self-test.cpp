@@ -4,11 +4,11 @@
 
 #include <initializer_list>
 
-#include "float-state.h"
-#include "forward-dispatch.h"
-#include "forward-self-test.h"
+#include "simd/fp-environment.h"
+#include "forward/forward-dispatch.h"
+#include "forward/forward-self-test.h"
 #include "job.h"
-#include "numbers.h"
+#include "simd/rounding.h"
 #include "samples.h"
 
 namespace quantd {
@@ -113,7 +113,7 @@ void HashRow(const Kernels& kernels, const Sha256Code& code, Sha256& state, uint
 
 void HashKernel(const Kernels& kernels, uint32_t format, bool weighted,
                 char hash[2 * kSha256Bytes + 1]) {
-  const FloatState controlled;
+  const FpEnvironment controlled;
   const Sha256Code code = {"scalar", Sha256CompressScalar};
   Sha256 state;
   Sha256Start(state);
@@ -132,7 +132,7 @@ void HashKernel(const Kernels& kernels, uint32_t format, bool weighted,
 }
 
 void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
-  const FloatState controlled;
+  const FpEnvironment controlled;
   const Sha256Code code = {"scalar", Sha256CompressScalar};
   Sha256 state;
   Sha256Start(state);
@@ -159,13 +159,13 @@ void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
 void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
   constexpr size_t kRows = 2;
   constexpr size_t kWidth = 2 * kBlockElementsMax;
-  const FloatState controlled;
+  const FpEnvironment controlled;
   // Inputs that share a part with their neighbours, and with all others.
-  std::vector<uint8_t> moments(MomentsBytes(kWidth));
+  std::vector<uint8_t> gram(GramBytes(kWidth));
   for (size_t i = 0; i < kWidth; ++i) {
     for (size_t j = 0; j < kWidth; ++j) {
       const float near = 1.0f / static_cast<float>(1 + (i > j ? i - j : j - i));
-      StoreU16(&moments[2 * (i * kWidth + j)], Bfloat16FromFloat(0.25f + near));
+      StoreU16(&gram[2 * (i * kWidth + j)], Bfloat16FromFloat(0.25f + near));
     }
   }
   float values[kRows * kWidth];
@@ -178,7 +178,7 @@ void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
     uint8_t blocks[kRows * kWidth];
     FindQuantizer(kernels, format, false)(values, kRows, kWidth, nullptr, blocks);
     RefineRows(kernels, *FindForward(kernels.isa),
-               {format, kRows, kWidth, moments.data(), values, blocks}, [] { return true; });
+               {format, kRows, kWidth, gram.data(), values, blocks}, [] { return true; });
     const Format& row = kFormats[format];
     Sha256Update(code, state, blocks, kRows * kWidth / row.block_elements * row.block_bytes);
   }
@@ -189,7 +189,7 @@ void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
 
 void HashDequantizer(DequantizeBlocks dequantize, uint32_t format,
                      char hash[2 * kSha256Bytes + 1]) {
-  const FloatState controlled;
+  const FpEnvironment controlled;
   uint8_t blocks[kBytesMax];
   float values[kColumns];
   FillBlocks(format, 1, kColumns / kFormats[format].block_elements, blocks);

@@ -12,54 +12,54 @@ import path from 'node:path';
 export const kernelsDirectory = import.meta.dirname;
 export const rootDirectory = path.dirname(kernelsDirectory);
 
+const within = (folder, names) => names.map((name) => `${folder}/${name}`);
+
 /** Compiled once per instruction set, each time into another namespace. */
 const kernelSources = [
-  // One family each.
-  'plain',
-  'symmetric',
-  'affine',
-  'descent',
-  'few-bits',
-  'microscale',
-  'nonlinear',
-  'codebook-iq1',
-  'codebook-iq2',
-  'codebook-iq3',
-  'refine-descent',
-  // The other way round.
-  'dequantize',
-  'dequantize-codebooks',
-  'dequantize-super-blocks',
-  'table',
+  ...within('quantize', ['f32-f16-bf16', 'q4_0-q5_0-q8_0-q6_k', 'affine', 'q3_k', 'iq4', 'table']),
+  ...within('quantize', ['q1_0-q2_0-tq1_0-tq2_0', 'mxfp4-nvfp4', 'iq/iq1', 'iq/iq2', 'iq/iq3']),
+  ...within('dequantize', ['dequantize', 'i-quants', 'k-quants']),
+  'refine/coordinate-descent',
 ];
 /** The forward pass: likewise, and for the sets that differ in it alone. */
-const forwardSources = [
-  ...['products', 'forward-rows', 'forward-gates', 'forward-attention', 'forward-table'],
-  'forward-recurrence',
-];
+const forwardSources = within('forward', [
+  'matmul',
+  'row-ops',
+  'activations',
+  'attention',
+  'linear-attention',
+  'forward-table',
+]);
 /** Compiled once, for every CPU of the architecture. */
 const commonSources = [
-  ...['codebooks', 'sha256', 'checksum', 'dispatch', 'samples', 'self-test', 'job'],
-  ...['forward-dispatch', 'products-self-test', 'fixed-point', 'forward-self-test', 'stored-rows'],
-  'refine',
+  ...['dispatch', 'samples', 'self-test', 'job', 'hash/sha256', 'hash/crc32c'],
+  ...['quantize/iq/codebooks', 'dequantize/stored-rows', 'refine/refine'],
+  ...within('forward', [
+    'forward-dispatch',
+    'forward-self-test',
+    'matmul-self-test',
+    'fixed-point',
+  ]),
 ];
 /** The forward pass over a layer, for the addon and whatever measures it. */
-const executorSources = [
-  ...['team', 'mapped-file', 'layer', 'weights'],
-  ...['executor', 'executor-products', 'executor-experts', 'executor-compare', 'executor-moments'],
-];
+const executorSources = within('executor', [
+  ...['thread-team', 'mapped-file', 'layer', 'weights'],
+  ...['executor', 'linear', 'moe', 'compare-logits', 'gram'],
+]);
 export const addonSources = [
-  ...['pool', 'read-ahead', 'piece-hash', 'file-hash', ...executorSources, 'addon'],
+  ...within('hash', ['read-ahead', 'piece-hash', 'file-hash']),
+  ...executorSources,
+  ...within('addon', ['thread-pool', 'addon']),
 ];
 /** Besides, for an addon that other systems load. */
-export const portableSources = process.platform === 'linux' ? ['older-glibc'] : [];
+export const portableSources = process.platform === 'linux' ? ['addon/glibc-compat'] : [];
 export const programs = {
-  check: ['check'],
-  bench: ['bench'],
-  fuzz: ['fuzz'],
-  'check-forward': ['check-forward'],
-  'check-forward-ops': ['check-forward-ops'],
-  'check-executor': [...executorSources, 'check-executor'],
+  check: ['checks/check'],
+  bench: ['checks/bench'],
+  fuzz: ['checks/fuzz'],
+  'check-forward': ['checks/check-forward'],
+  'check-forward-ops': ['checks/check-forward-ops'],
+  'check-executor': [...executorSources, 'checks/check-executor'],
 };
 
 // GCC 12 warns of its own headers: it fills registers that nobody reads.
@@ -101,14 +101,14 @@ const architectures = {
         macros: [...avx512Macros, '__AVX512BF16__', '__AMX_TILE__', '__AMX_BF16__'],
       },
     },
-    extra: { 'sha256-x86': ['-msse4.1', '-msha'], 'checksum-x86': ['-msse4.2'] },
+    extra: { 'hash/sha256-x86': ['-msse4.1', '-msha'], 'hash/crc32c-x86': ['-msse4.2'] },
     fused: /\bvfn?m(add|sub)/,
   },
   aarch64: {
     sets: { scalar: { flags: [], macros: [] }, neon: { flags: [], macros: [] } },
     extra: {
-      'sha256-arm': ['-march=armv8-a+crypto'],
-      'checksum-arm': ['-march=armv8-a+crc'],
+      'hash/sha256-arm': ['-march=armv8-a+crypto'],
+      'hash/crc32c-arm': ['-march=armv8-a+crc'],
     },
     fused: /\bfn?m(la|ls|add|sub)\b/,
   },
@@ -122,6 +122,7 @@ const tunings = { 'affine-avx512': ['-mtune=icelake-server', '-funroll-loops'] }
 
 const commonFlags = [
   '-std=c++20',
+  ...['-iquote', kernelsDirectory],
   '-fPIC',
   // One rounding per written operation: without this GCC and Clang fuse a product with a sum,
   // even in intrinsics, and the bytes differ.
@@ -265,17 +266,17 @@ export function planObjects({ architecture, sets, parts, sanitize, fuzz }) {
   // With both sanitizers clang takes over a minute for the widest tiles; the narrower ones, of the same
   // source, keep both.
   const unchecked = (source, set) =>
-    sanitize && source === 'products' && (set.startsWith('avx512') || set === 'amx')
+    sanitize && source === 'forward/matmul' && (set.startsWith('avx512') || set === 'amx')
       ? ['-fno-sanitize=undefined']
       : [];
   const compiledFor = (set) => (source) => ({
-    name: `${source}-${set}`,
+    name: `${path.basename(source)}-${set}`,
     source,
     fuses: forwardSources.includes(source),
     flags: [
       ...[...base, level, `-DQUANTD_ISA=${set}`, ...known[set].flags],
       ...unchecked(source, set),
-      ...((!sanitize && tunings[`${source}-${set}`]) || []),
+      ...((!sanitize && tunings[`${path.basename(source)}-${set}`]) || []),
     ],
   });
   const kernels = [
@@ -284,12 +285,12 @@ export function planObjects({ architecture, sets, parts, sanitize, fuzz }) {
   ];
   const have = sets.map((set) => `-DQUANTD_HAVE_${set.toUpperCase()}`);
   const plain = [...commonSources, ...parts].map((source) => ({
-    name: source,
+    name: path.basename(source),
     source,
-    flags: [...base, '-O2', ...have, ...(source === 'addon' ? addonFlags() : [])],
+    flags: [...base, '-O2', ...have, ...(source === 'addon/addon' ? addonFlags() : [])],
   }));
   const special = Object.entries(extra).map(([source, flags]) => ({
-    name: source,
+    name: path.basename(source),
     source,
     flags: [...base, '-O3', ...flags],
   }));

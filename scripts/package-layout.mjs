@@ -14,7 +14,7 @@ const HEADERS = {
 const DESCRIPTION = [
   ...['name', 'version', 'description', 'license', 'type', 'engines', 'os', 'cpu', 'bin'],
 ];
-const PROGRAMS = /^(bench|check|fuzz)(-(?!sum)[a-z-]+)?\.cpp$|^read-grids/;
+const PROGRAMS = /^checks\/|read-grids/;
 
 /** @param platforms for which it has the native parts of other packages */
 export async function layOutPackage(into, platforms) {
@@ -25,7 +25,7 @@ export async function layOutPackage(into, platforms) {
   await bundle(join(into, 'build'), { sourcemap: false, platforms });
   renameSync(join(into, 'build', 'NOTICE'), join(into, 'NOTICE'));
   for (const file of ['LICENSE', 'README.md', 'SECURITY.md', 'docs', 'cli/quantd']) copy(file);
-  for (const name of readdirSync(join(root, 'kernels'))) {
+  for (const name of readdirSync(join(root, 'kernels'), { recursive: true })) {
     if (/\.(cpp|h|inc|mjs)$/.test(name) && !PROGRAMS.test(name)) copy(`kernels/${name}`);
   }
   for (const [name, files] of Object.entries(HEADERS)) {

@@ -1,7 +1,7 @@
 /**
  * Slow layer: a layer's list of operations over a wave, number by number.
  *
- *   Layer + weights as numbers ──▶ runSlowly ──▶ state, sums, bad chunks: what kernels/executor.cpp gives
+ *   Layer + weights as numbers ──▶ runSlowly ──▶ state, sums, bad chunks: what kernels/executor/executor.cpp gives
  *
  * It knows no threads, no panels, no places and no batches; every register has memory of its own.
  * Read next: operations.ts.

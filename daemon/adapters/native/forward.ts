@@ -4,7 +4,7 @@
  *   Layer + placed weights ──▶ prepareLayer ──▶ PreparedLayer ──▶ run(wave) ──▶ state, sums, bad chunks
  *
  * The addon uses indexes: here registers, weights, statistics and tables get their numbers. Read
- * next: kernels/addon-layer.h, which checks them.
+ * next: kernels/addon/layer-spec.h, which checks them.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -33,7 +33,7 @@ interface ForwardOptions extends KernelOptions {
   readonly planRegisters: PlanRegisters;
 }
 
-/** The functions of kernels/addon-forward.h. */
+/** The functions of kernels/addon/forward-pass.h. */
 interface NativeForward {
   readonly info: { readonly isa: string; readonly isas: readonly string[]; threads: number };
   prepare(layer: object): Ticketed<number>;

@@ -287,7 +287,7 @@ function checksum(bytes: Uint8Array): string {
   return sum.toString('hex');
 }
 
-// Goal: checksums are what kernels/checksum.h says, however the bytes come. Method: CRC-32C as the RFC
+// Goal: checksums are what kernels/hash/crc32c.h says, however the bytes come. Method: CRC-32C as the RFC
 // describes it, which gives what it prints; steps that are cut anywhere, of several readings at once on
 // one thread, so that they are taken two at a time.
 test('steps of any length give the digests and checksums of their pieces', async () => {

@@ -4,7 +4,7 @@
  *   build/kernels/quantd.node ──▶ loadKernels ──▶ Kernels (ports.ts)
  *
  * Before use, every kernel is compared with a stored hash: a machine that computes wrong
- * bytes must not make any. Read next: kernels/addon.cpp.
+ * bytes must not make any. Read next: kernels/addon/addon.cpp.
  */
 
 import { setMaxListeners } from 'node:events';
@@ -58,7 +58,7 @@ export interface Ticketed<Result> {
   readonly ticket: number;
 }
 
-/** The functions of kernels/addon.cpp. */
+/** The functions of kernels/addon/addon.cpp. */
 interface NativeKernels {
   readonly info: KernelInfo;
   readonly spent: ThreadSeconds;
@@ -129,7 +129,7 @@ export function loadFileLock(addonPath: string): LockDescriptor {
 }
 
 /**
- * Makes an object of a class in kernels/addon.cpp, which has threads of its own.
+ * Makes an object of a class in kernels/addon/addon.cpp, which has threads of its own.
  * @throws FaultError of kernel-faults.ts
  */
 export function construct<Native>(

@@ -3,7 +3,7 @@
  *
  *   Layer + tokens + threads ──▶ scratchBytesMost ──▶ bytes that are enough
  *
- * The executor says exactly what it takes once it has the weights (kernels/executor.cpp, WaveMemory).
+ * The executor says exactly what it takes once it has the weights (kernels/executor/executor.cpp, WaveMemory).
  * This follows its parts, each with the most that any instruction set asks for, so that what is
  * promised with it is kept.
  */

@@ -1,7 +1,7 @@
 /**
  * Forward: a model's layers as lists of operations over registers, as data.
  *
- *   ModelFamily.forward(checkpoint) ──▶ Forward ──▶ native executor (kernels/executor.h), plan of stages
+ *   ModelFamily.forward(checkpoint) ──▶ Forward ──▶ native executor (kernels/executor/executor.h), plan of stages
  *
  * A register holds some numbers a token (row-major: token after token, binary32). Operations are
  * carried out in order; what each one computes, to the bit, is kernels/DET-1.md (the paragraphs named

@@ -12,7 +12,7 @@ import type { Layer, Operation, Register, Statistic } from './forward.ts';
 
 // Of the smallest blocks that can be refined.
 const BLOCK_COLUMNS = 32;
-// As in kernels/refine.h: wider inputs are cut, so that time and memory grow only with their width.
+// As in kernels/refine/refine.h: wider inputs are cut, so that time and memory grow only with their width.
 const SPAN_MAX = 8192;
 const SPAN_STEP = 256;
 // Of a layer, 1.75 GiB: its sums are one file, and Node reads none of 2 GiB. Qwen3-235B has a third of it.

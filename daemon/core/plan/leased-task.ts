@@ -244,7 +244,7 @@ function hasWholeHeads({ element, rowStart, rows }: Lease, headRows: number): bo
   );
 }
 
-/** As the kernels want it (kernels/stored-rows.cpp). */
+/** As the kernels want it (kernels/dequantize/stored-rows.cpp). */
 function hasSoundForm(lease: Lease, columns: number, rowsPerSlice: number): boolean {
   const { form, element } = lease;
   if (form === undefined) return true;

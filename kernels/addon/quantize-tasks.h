@@ -1,0 +1,263 @@
+// Addon tasks: blocks that JavaScript asks for.
+//
+//   call argument ──▶ Read (main thread) ──▶ Run (pool thread) ──▶ Settle (main thread)
+//
+// A part of addon.cpp, in a file of its own for its length; nothing else includes it.
+#ifndef QUANTD_ADDON_QUANTIZE_TASKS_H_
+#define QUANTD_ADDON_QUANTIZE_TASKS_H_
+
+#include <float.h>
+#include <napi.h>
+
+#include <string>
+#include <vector>
+
+#include "addon/layer-spec.h"
+#include "addon/promises.h"
+#include "job.h"
+#include "stopwatch.h"
+
+namespace quantd {
+namespace {
+
+// Every type wanted of one row group, plain and refined; there are fewer than this.
+constexpr uint32_t kTargetsMax = 64;
+// Row groups have a few MiB; this only keeps every product of sizes far from 2^64.
+constexpr double kElementsMax = 1099511627776.0;  // 2^40.
+// Mean squares are neither negative nor infinite, and a kernel may take that for granted.
+bool AreImportance(const float* values, size_t count) {
+  for (size_t i = 0; i < count; ++i) {
+    if (!(values[i] >= 0.0f && values[i] <= FLT_MAX)) return false;
+  }
+  return true;
+}
+
+bool FindFormat(size_t id, uint32_t& format) {
+  for (format = 0; format < kFormatCount; ++format) {
+    if (kFormats[format].id == id) return true;
+  }
+  return false;
+}
+
+class QuantizeTask : public Promised {
+ public:
+  QuantizeTask(Napi::Env env, const Kernels& kernels, const DigestCodes& codes)
+      : Promised(env), kernels_(kernels), codes_(codes) {}
+
+  // An empty string, or what is wrong with the job.
+  std::string Read(const Napi::Value& argument) {
+    if (!argument.IsObject()) return "job is no object";
+    const auto job = argument.As<Napi::Object>();
+    Bytes source = {};
+    const Napi::Value array = job.Get("source");
+    const std::string wrong = ReadBytes(array, source);
+    if (!wrong.empty()) return "source " + wrong;
+    const Napi::Value element = job.Get("element");
+    const bool is_eight_bit =
+        element.IsString() && element.As<Napi::String>().Utf8Value() == "F8_E4M3";
+    if (is_eight_bit) {
+      request_.format = kBF16;
+    } else if (!ReadElement(element, request_.format)) {
+      return "element is unknown";
+    }
+    const Napi::Value rows = job.Get("rows");
+    const Napi::Value columns = job.Get("columns");
+    if (!ReadInteger(rows, 1, kElementsMax, request_.rows)) return "rows is no positive integer";
+    if (!ReadInteger(columns, 1, kElementsMax, request_.columns)) {
+      return "columns is no positive integer";
+    }
+    // Both are below 2^41, so the product of the doubles is good enough to compare.
+    if (static_cast<double>(request_.rows) * static_cast<double>(request_.columns) > kElementsMax) {
+      return "rows * columns is too large";
+    }
+    const Napi::Value head_rows = job.Get("headRows");
+    if (!head_rows.IsUndefined()) {
+      if (!ReadInteger(head_rows, 2, kElementsMax, request_.head_rows) ||
+          request_.head_rows % 2 != 0 || request_.rows % request_.head_rows != 0) {
+        return "headRows is no even number that divides the rows";
+      }
+    }
+    const Format& format = kFormats[request_.format];
+    if (request_.columns % format.block_elements != 0) return "element does not divide the columns";
+    if (!ReadForm(job.Get("form"), request_.form)) return "form is unknown";
+    const RowCoding coding = {request_.format, is_eight_bit, request_.columns, request_.form};
+    const bool may_have_form = request_.head_rows == 0 && request_.columns <= kWeightedColumnsMax;
+    if (!coding.IsValid() || !(may_have_form || coding.form.IsPlain())) return "form does not fit";
+    const size_t bytes = request_.rows * (coding.RowBytes() + coding.ScaleBytes());
+    const bool fits = is_eight_bit ? ReadScaling(job.Get("scaling"), source) : source.size == bytes;
+    if (!fits) return "source has not rows * columns elements";
+    request_.source = source.data;
+    Keep(array, source);
+    std::vector<Bytes> taken = {source};
+    const std::string weightless = ReadImportance(job.Get("importance"), taken);
+    if (!weightless.empty()) return "importance " + weightless;
+    const std::string gram_error = ReadGram(job.Get("moments"), taken);
+    if (!gram_error.empty()) return "moments " + gram_error;
+    return ReadTargets(job.Get("targets"), taken);
+  }
+
+  void Run(Worker& worker) override {
+    const CpuStopwatch running;
+    worker.urgent_seconds = 0;
+    ElseUrgent between(worker);
+    reply_ = RunQuantize(kernels_, codes_, request_, worker.scratch, stop, &between);
+    const double seconds = running.Seconds() - worker.urgent_seconds;
+    spent.hash = seconds * reply_.hash_share;
+    spent.digest = spent.hash;
+    spent.compute = seconds - spent.hash;
+  }
+
+  void Settle(Napi::Env env) override {
+    if (reply_.outcome == Outcome::kStopped) {
+      deferred.Reject(Napi::Error::New(env, kClosed).Value());
+      return;
+    }
+    auto result = Napi::Object::New(env);
+    result.Set("ok", reply_.outcome == Outcome::kDone);
+    if (reply_.outcome == Outcome::kDone) {
+      auto digests = Napi::Array::New(env, reply_.digests.size());
+      for (uint32_t i = 0; i < reply_.digests.size(); ++i) {
+        digests[i] = ToUint8Array(env, reply_.digests[i]);
+      }
+      result.Set("digests", digests);
+      auto sums = Napi::Array::New(env, reply_.sums.size());
+      for (uint32_t i = 0; i < reply_.sums.size(); ++i) sums[i] = ToUint8Array(env, reply_.sums[i]);
+      result.Set("sums", sums);
+    } else {
+      const bool of_source = reply_.outcome == Outcome::kSourceNotFinite;
+      result.Set("reason", ReasonOf(reply_.outcome));
+      result.Set("row", static_cast<double>(reply_.row));
+      result.Set("column", static_cast<double>(reply_.column));
+      if (!of_source) result.Set("target", static_cast<double>(reply_.target));
+    }
+    deferred.Resolve(result);
+  }
+
+ private:
+  // A job may last for a second; what reads files back waits for a thread meanwhile.
+  class ElseUrgent : public Between {
+   public:
+    explicit ElseUrgent(Worker& worker) : worker_(worker) {}
+    void Run() override { worker_.pool->RunUrgent(worker_); }
+
+   private:
+    Worker& worker_;
+  };
+
+  static const char* ReasonOf(Outcome outcome) {
+    if (outcome == Outcome::kSourceNotFinite) return "source-not-finite";
+    return outcome == Outcome::kNoGridPoint ? "no-grid-point" : "scale-overflow";
+  }
+
+  // The factors of the blocks lie behind the numbers; without scaling there are none.
+  bool ReadScaling(const Napi::Value& value, const Bytes& source) {
+    const size_t numbers = request_.rows * request_.columns;
+    FactorGrid& grid = request_.grid;
+    if (value.IsUndefined()) {
+      grid = {request_.rows, request_.columns, 1, {1.0f}};
+      return source.size == numbers;
+    }
+    if (!value.IsObject() || source.size <= numbers) return false;
+    const auto scaling = value.As<Napi::Object>();
+    uint32_t format = 0;
+    if (!ReadElement(scaling.Get("type"), format) || format >= kPlainCount) return false;
+    if (!ReadInteger(scaling.Get("rows"), 1, kElementsMax, grid.rows) ||
+        !ReadInteger(scaling.Get("columns"), 1, kElementsMax, grid.columns) ||
+        !ReadInteger(scaling.Get("firstRow"), 0, kElementsMax, request_.grid_row)) {
+      return false;
+    }
+    grid.across = (request_.columns + grid.columns - 1) / grid.columns;
+    const size_t count = (source.size - numbers) / kFormats[format].block_bytes;
+    const size_t last = (request_.grid_row + request_.rows - 1) / grid.rows;
+    if (count * kFormats[format].block_bytes != source.size - numbers) return false;
+    if (count % grid.across != 0 || last >= count / grid.across) return false;
+    grid.factors.resize(count);
+    kernels_.dequantize[format](source.data + numbers, count, grid.factors.data());
+    return true;
+  }
+
+  std::string ReadImportance(const Napi::Value& value, std::vector<Bytes>& taken) {
+    if (value.IsUndefined()) return "";
+    Bytes importance = {};
+    const std::string wrong = ReadMemory(value, napi_float32_array, importance);
+    if (!wrong.empty()) return wrong;
+    if (importance.size != request_.columns * sizeof(float)) return "has not one value per column";
+    if (request_.columns > kWeightedColumnsMax) return "is too long";
+    const auto* values = reinterpret_cast<const float*>(importance.data);
+    if (!AreImportance(values, request_.columns)) return "is negative or not finite";
+    request_.importance = values;
+    taken.push_back(importance);
+    Keep(value, importance);
+    return "";
+  }
+
+  // Whatever their numbers are, blocks stay sound.
+  std::string ReadGram(const Napi::Value& value, std::vector<Bytes>& taken) {
+    if (value.IsUndefined()) return "";
+    Bytes gram = {};
+    const std::string wrong = ReadBytes(value, gram);
+    if (!wrong.empty()) return wrong;
+    if (request_.columns > kWeightedColumnsMax) return "is too long";
+    if (gram.size != GramBytes(request_.columns)) return "has a wrong length";
+    request_.gram = gram.data;
+    taken.push_back(gram);
+    Keep(value, gram);
+    return "";
+  }
+
+  std::string ReadTargets(const Napi::Value& value, std::vector<Bytes>& taken) {
+    if (!value.IsArray()) return "targets is no array";
+    const auto list = value.As<Napi::Array>();
+    const uint32_t count = list.Length();
+    if (count < 1 || count > kTargetsMax) return "targets has a wrong length";
+    for (uint32_t i = 0; i < count; ++i) {
+      const Napi::Value entry = list.Get(i);
+      const std::string wrong = ReadTarget(entry, taken);
+      if (!wrong.empty()) return "targets[" + std::to_string(i) + "] " + wrong;
+    }
+    return "";
+  }
+
+  std::string ReadTarget(const Napi::Value& value, std::vector<Bytes>& taken) {
+    if (!value.IsObject()) return "is no object";
+    const auto entry = value.As<Napi::Object>();
+    size_t id = 0;
+    Target target = {};
+    if (!ReadInteger(entry.Get("type"), 0, UINT32_MAX, id)) return "type is no integer";
+    if (!FindFormat(id, target.format)) return "type has no kernel";
+    const bool weighted = request_.importance != nullptr;
+    if (FindQuantizer(kernels_, target.format, weighted) == nullptr) {
+      return weighted ? "type has no kernel for importance"
+                      : "type has no kernel without importance";
+    }
+    target.is_refined = Fields(value).Flag("isRefined");
+    if (target.is_refined && request_.gram == nullptr) return "is refined without moments";
+    if (target.is_refined && !IsRefinable(target.format)) return "type cannot be refined";
+    Bytes into = {};
+    const Napi::Value array = entry.Get("into");
+    const std::string wrong = ReadBytes(array, into);
+    if (!wrong.empty()) return "into " + wrong;
+    const Format& format = kFormats[target.format];
+    if (request_.columns % format.block_elements != 0) return "type does not divide the columns";
+    const size_t blocks = request_.rows * (request_.columns / format.block_elements);
+    if (into.size != blocks * format.block_bytes) return "into has a wrong length";
+    for (const Bytes& other : taken) {
+      if (Overlap(into, other)) return "into overlaps another buffer of the job";
+    }
+    taken.push_back(into);
+    target.into = into.data;
+    request_.targets.push_back(target);
+    Keep(array, into);
+    return "";
+  }
+
+  const Kernels& kernels_;
+  const DigestCodes codes_;
+  QuantizeRequest request_ = {};
+  QuantizeReply reply_;
+};
+
+}  // namespace
+}  // namespace quantd
+
+#endif

@@ -1,0 +1,148 @@
+#include "dequantize/stored-rows.h"
+
+#include <string.h>
+
+namespace quantd {
+namespace {
+
+// Of a block of MXFP4.
+constexpr size_t kBlockElements = 32;
+constexpr size_t kCodeBytes = 16;
+
+size_t Shares(const StoredForm& form) { return form.alternating == Alternating::kNothing ? 1 : 2; }
+
+// In binary64 and rounded once, DET-1.md §14. What is not finite stays so.
+float NegativeExp(float x) {
+  if (!(x < 89.0f && x > -__builtin_inff())) return -__builtin_inff();
+  if (x < -104.0f) return -0.0f;
+  const double r = static_cast<double>(x) / 256;
+  double power = 1;
+  for (int k = 16; k > 0; --k) power = 1 + power * r / k;
+  for (int k = 0; k < 8; ++k) power = power * power;
+  return static_cast<float>(-power);
+}
+
+// ln(1 + e^x), DET-1.md §14. What is not finite stays so.
+float Softplus(float x) {
+  if (!(x <= 20.0f && x > -__builtin_inff())) return x;
+  double rest = -NegativeExp(x);
+  int halvings = 0;
+  for (; rest >= 1; ++halvings) rest = (rest - 1) / 2;
+  const double z = rest / (2 + rest);
+  double series = 0;
+  for (int k = 39; k > 0; k -= 2) series = 1.0 / k + series * (z * z);
+  return static_cast<float>(halvings * 0.6931471805599453 + 2 * z * series);
+}
+
+// Column by column, so that a transposed matrix is read along its cache lines.
+template <size_t kBytes>
+void GatherElements(const StoredRows& stored, size_t first, size_t count, uint8_t* into) {
+  const StoredForm& form = stored.coding.form;
+  const size_t columns = stored.coding.columns;
+  const size_t row_step = form.alternating == Alternating::kRows ? 2 : 1;
+  const size_t column_step = form.alternating == Alternating::kColumns ? 2 : 1;
+  const size_t down = kBytes * (form.is_transposed ? 1 : columns * column_step);
+  const size_t across = kBytes * (form.is_transposed ? stored.rows * row_step : 1);
+  const size_t odd = form.is_odd ? (row_step - 1) * down + (column_step - 1) * across : 0;
+  for (size_t c = 0; c < columns; ++c) {
+    const uint8_t* const column = stored.bytes + odd + c * column_step * across;
+    for (size_t r = 0; r < count; ++r) {
+      memcpy(into + (r * columns + c) * kBytes, column + (first + r) * row_step * down, kBytes);
+    }
+  }
+}
+
+void ReadElements(const Kernels& kernels, const StoredRows& stored, size_t first, size_t count,
+                  float* into) {
+  const auto& [format, is_eight_bit, columns, form] = stored.coding;
+  if (is_eight_bit) {
+    for (size_t row = first; row < first + count; ++row, into += columns) {
+      WidenRow(*stored.grid, stored.grid_row + row, 0, columns, stored.bytes + row * columns, into);
+    }
+    return;
+  }
+  const size_t row_bytes = columns / kFormats[format].block_elements * kFormats[format].block_bytes;
+  if (!form.has_scales_apart && !form.is_transposed && Shares(form) == 1) {
+    return kernels.dequantize[format](stored.bytes + first * row_bytes, count * columns, into);
+  }
+  thread_local std::vector<uint8_t> rows;
+  if (rows.size() < count * row_bytes) rows.resize(count * row_bytes);
+  const auto gather = form.has_scales_apart ? JoinBlocks
+                      : format == kF32      ? GatherElements<4>
+                                            : GatherElements<2>;
+  gather(stored, first, count, rows.data());
+  kernels.dequantize[format](rows.data(), count * columns, into);
+}
+
+void Regroup(const StoredForm& form, size_t columns, float* row) {
+  thread_local std::vector<float> before;
+  before.assign(row, row + columns);
+  const size_t group_columns = columns / form.groups;
+  for (size_t at = 0; at < group_columns; at += form.run) {
+    for (size_t group = 0; group < form.groups; ++group, row += form.run) {
+      memcpy(row, before.data() + group * group_columns + at, form.run * sizeof(float));
+    }
+  }
+}
+
+}  // namespace
+
+bool RowCoding::IsValid() const {
+  if (columns % kFormats[format].block_elements != 0) return false;
+  if (form.is_odd && Shares(form) == 1) return false;
+  if (form.has_scales_apart) {
+    return format == kMXFP4 && !form.is_transposed && form.alternating != Alternating::kColumns &&
+           form.groups == 0 && form.change == Change::kNone;
+  }
+  if (format >= kPlainCount) return form.IsPlain();
+  if (is_eight_bit && (form.is_transposed || Shares(form) > 1)) return false;
+  return form.groups == 0 ||
+         (form.run > 0 && columns % form.groups == 0 && columns / form.groups % form.run == 0);
+}
+
+size_t RowCoding::RowBytes() const {
+  if (is_eight_bit) return columns;
+  const size_t blocks = Shares(form) * (columns / kFormats[format].block_elements);
+  return blocks * (form.has_scales_apart ? kCodeBytes : kFormats[format].block_bytes);
+}
+
+size_t RowCoding::ScaleBytes() const {
+  return form.has_scales_apart ? Shares(form) * (columns / kBlockElements) : 0;
+}
+
+void JoinBlocks(const StoredRows& stored, size_t first, size_t count, uint8_t* into) {
+  const StoredForm& form = stored.coding.form;
+  const size_t blocks = stored.coding.columns / kBlockElements;
+  for (size_t row = first; row < first + count; ++row) {
+    const size_t start = (row * Shares(form) + (form.is_odd ? 1 : 0)) * blocks;
+    for (size_t block = start; block < start + blocks; ++block, into += 1 + kCodeBytes) {
+      // Byte j has the elements 2j and 2j + 1 in the source, j and j + 16 in a GGUF.
+      const uint8_t* const from = stored.bytes + block * kCodeBytes;
+      uint8_t codes[kCodeBytes];
+      for (size_t j = 0; j < kCodeBytes / 2; ++j) {
+        codes[2 * j] = static_cast<uint8_t>((from[j] & 0x0F) | from[j + 8] << 4);
+        codes[2 * j + 1] = static_cast<uint8_t>(from[j] >> 4 | (from[j + 8] & 0xF0));
+      }
+      into[0] = stored.scales[block];
+      memcpy(into + 1, codes, kCodeBytes);
+    }
+  }
+}
+
+void ReadRows(const Kernels& kernels, const StoredRows& stored, size_t first, size_t count,
+              float* into) {
+  const StoredForm& form = stored.coding.form;
+  const size_t columns = stored.coding.columns;
+  ReadElements(kernels, stored, first, count, into);
+  if (form.groups != 0) {
+    for (size_t row = 0; row < count; ++row) Regroup(form, columns, into + row * columns);
+  }
+  if (form.change == Change::kNone) return;
+  for (size_t i = 0; i < count * columns; ++i) {
+    into[i] = form.change == Change::kPlusOne    ? into[i] + 1.0f
+              : form.change == Change::kSoftplus ? Softplus(into[i])
+                                                 : NegativeExp(into[i]);
+  }
+}
+
+}  // namespace quantd

@@ -1,0 +1,138 @@
+#include "executor/compare-logits.h"
+
+#include <algorithm>
+
+#include "executor/linear.h"
+
+namespace quantd {
+namespace {
+
+// Tokens of a turn, which goes through the whole vocabulary.
+constexpr size_t kWorkItemTokens = 128;
+constexpr size_t kLogitBlock = 256;
+
+// One model's logits of one token, as far as they have come.
+struct Softmax {
+  float largest = -__builtin_inff();
+  float target = 0;
+  size_t top = 0;
+  double sum = 0;  // Of exp(logit - largest).
+};
+
+// One of the two models in a turn.
+class Side {
+ public:
+  Side(Arena& arena, const Ubatch& ubatch, const Logits& of)
+      : of_(of),
+        weight_(ubatch.Weight(of.weight)),
+        matmuls_(ubatch.MatmulFor(weight_)),
+        packed_(arena.Take<uint8_t>(matmuls_.packed_bytes(kWorkItemTokens, weight_.columns))),
+        logits_(arena.Take<float>(kWorkItemTokens * kLogitBlock)) {}
+
+  void Pack(const RunningUbatch& ubatch, size_t first, size_t tokens) {
+    const float* rows[kWorkItemTokens];
+    for (size_t t = 0; t < tokens; ++t)
+      rows[t] = ubatch.Rows(of_.from) + (first + t) * weight_.columns;
+    matmuls_.pack(rows, tokens, weight_.columns, packed_);
+  }
+
+  void Multiply(size_t row, size_t count, size_t tokens) {
+    MultiplyRows(matmuls_, weight_, row, count, packed_, tokens, logits_, kLogitBlock);
+  }
+
+  // Caps the block of token t and adds it. Returns the factor of what was summed before.
+  double Add(const ForwardKernels& forward, size_t t, size_t row, size_t count, float target) {
+    float* const z = Block(t);
+    Softmax& all = so_far[t];
+    float largest = 0;
+    float sum = 0;
+    forward.log_sum_block(z, count, of_.softcap, &largest, &sum);
+    double kept = 1;
+    if (largest > all.largest) {
+      kept = forward.exp(all.largest - largest);
+      all.largest = largest;
+      all.top = row + static_cast<size_t>(std::find(z, z + count, largest) - z);
+    }
+    all.sum = all.sum * kept + double{sum} * double{forward.exp(largest - all.largest)};
+    if (target >= static_cast<float>(row) && target < static_cast<float>(row + count)) {
+      all.target = z[static_cast<size_t>(target) - row];
+    }
+    return kept;
+  }
+
+  float* Block(size_t t) const { return logits_ + t * kLogitBlock; }
+
+  Softmax so_far[kWorkItemTokens];
+
+ private:
+  const Logits& of_;
+  const LoadedWeight& weight_;
+  const MatmulKernel& matmuls_;
+  uint8_t* const packed_;
+  float* const logits_;  // (kWorkItemTokens, kLogitBlock)
+};
+
+void CompareTokens(const RunningUbatch& ubatch, const CompareStep& step, size_t first,
+                   size_t tokens, Arena arena) {
+  Side source(arena, ubatch, step.source);
+  Side file(arena, ubatch, step.file);
+  source.Pack(ubatch, first, tokens);
+  file.Pack(ubatch, first, tokens);
+  const float* const targets = ubatch.Rows(step.targets) + first;
+  const size_t rows = ubatch.layer.spec.weights[step.file.weight].rows;
+  double differences[kWorkItemTokens] = {};
+  for (size_t row = 0; row < rows && !ubatch.stop.load(); row += kLogitBlock) {
+    const size_t count = std::min(kLogitBlock, rows - row);
+    source.Multiply(row, count, tokens);
+    file.Multiply(row, count, tokens);
+    for (size_t t = 0; t < tokens; ++t) {
+      file.Add(ubatch.forward, t, row, count, targets[t]);
+      double sum = differences[t] * source.Add(ubatch.forward, t, row, count, targets[t]);
+      const float* const z = source.Block(t);
+      const float* const other = file.Block(t);
+      for (size_t i = 0; i < count; ++i) {
+        sum +=
+            double{ubatch.forward.exp(z[i] - source.so_far[t].largest)} * double{z[i] - other[i]};
+      }
+      differences[t] = sum;
+    }
+  }
+  for (size_t t = 0; t < tokens; ++t) {
+    const Softmax& p = source.so_far[t];
+    const Softmax& q = file.so_far[t];
+    const double shift = double{q.largest} - double{p.largest};
+    float* const into = ubatch.Rows(step.into) + (first + t) * kCompareNumbers;
+    into[0] = static_cast<float>(q.sum / p.sum);
+    into[1] = static_cast<float>(differences[t] / p.sum + shift);
+    into[2] = static_cast<float>(double{p.target} - double{q.target} + shift);
+    into[3] = p.top == q.top ? 1.0f : 0.0f;
+  }
+}
+
+}  // namespace
+
+CompareSteps::CompareSteps(Arena& arena, const Ubatch& ubatch) {
+  for (const Step& step : ubatch.layer.spec.steps) {
+    const auto* const compare = std::get_if<CompareStep>(&step);
+    if (compare == nullptr) continue;
+    Arena counted(nullptr);
+    const Side source(counted, ubatch, compare->source);
+    const Side file(counted, ubatch, compare->file);
+    member_bytes_ = std::max(member_bytes_, counted.used());
+  }
+  memory_ = arena.Take<uint8_t>(ubatch.members * member_bytes_);
+}
+
+void CompareSteps::Run(RunningUbatch& ubatch, const CompareStep& step) const {
+  std::fill_n(ubatch.Rows(step.into), ubatch.tokens * kCompareNumbers, 0.0f);
+  const size_t half = ubatch.positions / 2;
+  const size_t work_items = CeilDivide(ubatch.positions - half, kWorkItemTokens);
+  ubatch.ForEach(ubatch.chunks * work_items, [&](size_t index, size_t member) {
+    const size_t position = half + index % work_items * kWorkItemTokens;
+    CompareTokens(ubatch, step, index / work_items * ubatch.positions + position,
+                  std::min(kWorkItemTokens, ubatch.positions - position),
+                  Arena(memory_ + member * member_bytes_));
+  });
+}
+
+}  // namespace quantd

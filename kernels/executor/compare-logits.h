@@ -1,0 +1,25 @@
+// Executor, compare: the logits of two models side by side, without storing either. DET-1.md, "Comparison".
+//
+//   two registers × two output matrices ──▶ blocks of logits ──▶ kCompareNumbers a token
+#ifndef QUANTD_EXECUTOR_COMPARE_LOGITS_H_
+#define QUANTD_EXECUTOR_COMPARE_LOGITS_H_
+
+#include "executor/micro-batch.h"
+
+namespace quantd {
+
+class CompareSteps {
+ public:
+  // Memory for every comparison of the layer.
+  CompareSteps(Arena& arena, const Ubatch& ubatch);
+
+  void Run(RunningUbatch& ubatch, const CompareStep& step) const;
+
+ private:
+  size_t member_bytes_ = 0;
+  uint8_t* memory_ = nullptr;  // (members, member_bytes)
+};
+
+}  // namespace quantd
+
+#endif

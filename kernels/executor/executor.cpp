@@ -1,0 +1,437 @@
+#include "executor/executor.h"
+
+#include <string.h>
+
+#include <algorithm>
+
+#include "executor/compare-logits.h"
+#include "executor/moe.h"
+#include "executor/gram.h"
+#include "executor/linear.h"
+#include "forward/fixed-point.h"
+#include "executor/micro-batch.h"
+
+namespace quantd {
+namespace {
+
+// A multiple of what ForwardKernels::attention begins at.
+constexpr size_t kQueryBlock = 64;
+constexpr size_t kSumBytes = 16;
+
+// The memory of a wave: the same lines say how much there is and where each part lies.
+struct UbatchMemory {
+  float* registers;
+  CollectMemory collect;
+  MatmulSteps matmuls;
+  CompareSteps compare;
+  size_t attention_numbers;  // A member.
+  float* attention;          // (members, attention_numbers)
+  ExpertSteps experts;
+  GramSteps gram;
+
+  UbatchMemory(Arena& arena, const Ubatch& ubatch)
+      : registers(arena.Take<float>(ubatch.layer.spec.scratch_width * ubatch.tokens)),
+        collect(arena, ubatch),
+        matmuls(arena, ubatch),
+        compare(arena, ubatch),
+        attention_numbers(AttentionNumbers(ubatch)),
+        attention(arena.Take<float>(ubatch.members * attention_numbers)),
+        experts(arena, ubatch),
+        gram(arena, ubatch) {}
+
+  static size_t AttentionNumbers(const Ubatch& ubatch) {
+    size_t most = 0;
+    for (const Step& step : ubatch.layer.spec.steps) {
+      const auto* attention = std::get_if<AttentionStep>(&step);
+      if (attention == nullptr) continue;
+      const size_t numbers = ubatch.forward.attention_scratch(ubatch.positions, attention->width);
+      if (numbers > most) most = numbers;
+    }
+    // Whole cache lines, so that no two members share one.
+    return CeilDivide(most, 16) * 16;
+  }
+};
+
+// Carries out one step after the other.
+class LayerRun {
+ public:
+  LayerRun(RunningUbatch& ubatch, UbatchMemory& memory) : ubatch_(ubatch), memory_(memory) {}
+
+  void operator()(const NormStep& step) {
+    const size_t width = ubatch_.Width(step.into);
+    const float* const from = ubatch_.Rows(step.from);
+    float* const into = ubatch_.Rows(step.into);
+    const float* const weight =
+        step.weight == kNone ? nullptr : ubatch_.Weight(step.weight).Values();
+    ubatch_.ForTokens(width, [&](size_t first, size_t count) {
+      ubatch_.forward.norm(from + first * width, step.width, count * (width / step.width),
+                         step.width, weight, step.epsilon, into + first * width, step.width);
+    });
+    Written(step.into);
+  }
+
+  void operator()(const ScaleStep& step) { Scale(step.into, step.factor); }
+
+  void operator()(const MultiplyStep& step) {
+    const LoadedWeight& weight = ubatch_.Weight(step.weight);
+    if (weight.columns == 1) return Scale(step.into, weight.Values()[0]);
+    const size_t width = ubatch_.Width(step.into);
+    float* const into = ubatch_.Rows(step.into);
+    ubatch_.ForTokens(width, [&](size_t first, size_t count) {
+      for (size_t t = first; t < first + count; ++t) {
+        ubatch_.forward.multiply(weight.Values(), width, into + t * width);
+      }
+    });
+    Written(step.into);
+  }
+
+  void operator()(const BiasStep& step) {
+    const float* const bias = ubatch_.Weight(step.weight).Values();
+    const size_t width = ubatch_.Width(step.into);
+    float* const into = ubatch_.Rows(step.into);
+    ubatch_.ForTokens(width, [&](size_t first, size_t count) {
+      for (float* row = into + first * width; row < into + (first + count) * width; row += width) {
+        ubatch_.forward.add(row, bias, width, row);
+      }
+    });
+    Written(step.into);
+  }
+
+  void operator()(const MatmulStep& step) {
+    memory_.matmuls.Run(ubatch_, step);
+    Written(step.into);
+  }
+
+  void operator()(const LossStep& step) {
+    memory_.matmuls.Run(ubatch_, step);
+    Written(step.into);
+  }
+
+  void operator()(const CompareStep& step) {
+    memory_.compare.Run(ubatch_, step);
+    Written(step.into);
+  }
+
+  void operator()(const CollectStep& step) {
+    if (ubatch_.sums == nullptr) return;
+    const size_t width = ubatch_.Width(step.from);
+    const float* const from = ubatch_.Rows(step.from);
+    ubatch_.ForEach(CeilDivide(width, kCollectColumns), [&](size_t block, size_t member) {
+      const size_t column = block * kCollectColumns;
+      const size_t left = width - column;
+      const float** const rows = memory_.collect.rows + member * ubatch_.positions;
+      uint8_t* const into =
+          ubatch_.sums + SumsOffset(ubatch_.layer.spec, step.statistic, 0, column);
+      for (size_t chunk = 0; chunk < ubatch_.chunks; ++chunk) {
+        const float* row = from + chunk * ubatch_.positions * width + column;
+        for (size_t t = 0; t < ubatch_.positions; ++t, row += width) rows[t] = row;
+        CollectSquares(ubatch_, step.statistic, chunk, rows, ubatch_.positions,
+                       left < kCollectColumns ? left : kCollectColumns,
+                       memory_.collect.sums + member * kCollectColumns, into);
+      }
+    });
+    AddCount(ubatch_, step.statistic, 0, ubatch_.tokens);
+  }
+
+  void operator()(const GramStep& step) { memory_.gram.Run(ubatch_, step); }
+
+  void operator()(const RopeStep& step) {
+    const TableSpec& table = ubatch_.layer.spec.tables[step.table];
+    const size_t width = ubatch_.Width(step.into);
+    float* const into = ubatch_.Rows(step.into);
+    ubatch_.ForTokens(width, [&](size_t first, size_t count) {
+      for (size_t t = first; t < first + count; ++t) {
+        const size_t at = t % ubatch_.positions * table.pairs;
+        for (size_t head = t * width; head < (t + 1) * width; head += step.width) {
+          ubatch_.forward.rope(into + head, 1, 2 * table.pairs, table.cosine.data() + at,
+                               table.sine.data() + at);
+        }
+      }
+    });
+    Written(step.into);
+  }
+
+  void operator()(const UnpairStep& step) {
+    const size_t width = ubatch_.Width(step.into);
+    const size_t half = step.width / 2;
+    const float* const from = ubatch_.Rows(step.from);
+    float* const into = ubatch_.Rows(step.into);
+    ubatch_.ForTokens(width, [&](size_t first, size_t count) {
+      for (size_t head = first * width; head < (first + count) * width; head += step.width) {
+        for (size_t i = 0; i < half; ++i) {
+          into[head + i] = from[head + 2 * i];
+          into[head + half + i] = from[head + 2 * i + 1];
+        }
+      }
+    });
+    Written(step.into);
+  }
+
+  void operator()(const AttentionStep& step) {
+    const size_t blocks = CeilDivide(ubatch_.positions, kQueryBlock);
+    ubatch_.ForEach(ubatch_.chunks * step.heads * blocks, [&](size_t index, size_t member) {
+      const size_t head = index / blocks % step.heads;
+      const size_t token = index / blocks / step.heads * ubatch_.positions;
+      // The last block has the most keys: begun first, it is not waited for at the end.
+      const size_t first = (blocks - 1 - index % blocks) * kQueryBlock;
+      const size_t left = ubatch_.positions - first;
+      ubatch_.forward.attention(HeadOf(step, head, token), first,
+                              left < kQueryBlock ? left : kQueryBlock,
+                              memory_.attention + member * memory_.attention_numbers);
+    });
+    Written(step.into);
+  }
+
+  void operator()(const TakeStep& step) {
+    const size_t runs = ubatch_.Width(step.from) / step.run;
+    const float* const from = ubatch_.Rows(step.from) + step.first;
+    float* const into = ubatch_.Rows(step.into);
+    ubatch_.ForTokens(ubatch_.Width(step.into), [&](size_t first, size_t count) {
+      for (size_t run = first * runs; run < (first + count) * runs; ++run) {
+        std::copy_n(from + run * step.run, step.width, into + run * step.width);
+      }
+    });
+    Written(step.into);
+  }
+
+  void operator()(const ConvolveStep& step) {
+    const LoadedWeight& weight = ubatch_.Weight(step.weight);
+    const size_t taps = weight.columns;
+    const size_t width = ubatch_.Width(step.into);
+    const size_t blocks = CeilDivide(width, kConvolvedColumns);
+    ubatch_.ForEach(ubatch_.chunks * blocks, [&](size_t index, size_t) {
+      const size_t column = index % blocks * kConvolvedColumns;
+      float* const chunk = ubatch_.Rows(step.into) + index / blocks * ubatch_.positions * width;
+      ubatch_.forward.convolve(weight.Values() + column * taps, taps, ubatch_.positions,
+                             std::min(kConvolvedColumns, width - column), chunk + column, width);
+    });
+    Written(step.into);
+  }
+
+  void operator()(const DeltaStep& step) {
+    const size_t heads = ubatch_.Width(step.decays);
+    const size_t key_stride = ubatch_.Width(step.keys);
+    ubatch_.ForEach(ubatch_.chunks * heads, [&](size_t index, size_t) {
+      const size_t head = index % heads;
+      const size_t token = index / heads * ubatch_.positions;
+      const size_t key_at = token * key_stride + head * step.width % key_stride;
+      const size_t at = token * heads + head;
+      ubatch_.forward.delta({
+          .queries = ubatch_.Rows(step.queries) + key_at,
+          .keys = ubatch_.Rows(step.keys) + key_at,
+          .key_stride = key_stride,
+          .values = ubatch_.Rows(step.into) + at * step.width,
+          .value_stride = heads * step.width,
+          .decays = ubatch_.Rows(step.decays) + at,
+          .strengths = ubatch_.Rows(step.strengths) + at,
+          .gate_stride = heads,
+          .positions = ubatch_.positions,
+          .width = step.width,
+          .rate = ubatch_.Weight(step.weight).Values()[head],
+      });
+    });
+    Written(step.into);
+  }
+
+  void operator()(const GateStep& step) {
+    const size_t width = ubatch_.Width(step.into);
+    const float* const gate = ubatch_.Rows(step.gate);
+    const float* const up = ubatch_.Rows(step.up);
+    float* const into = ubatch_.Rows(step.into);
+    ubatch_.ForTokens(width, [&](size_t first, size_t count) {
+      const size_t at = first * width;
+      const float* gates = gate;
+      if (ubatch_.Width(step.gate) != width) {
+        for (size_t t = first; t < first + count; ++t)
+          std::fill_n(into + t * width, width, gate[t]);
+        gates = into;
+      }
+      ubatch_.forward.gate(step.activation, gates + at, up + at, count * width, into + at);
+    });
+    Written(step.into);
+  }
+
+  void operator()(const RouteStep& step) {
+    const size_t experts = ubatch_.Width(step.logits);
+    float* const logits = ubatch_.Rows(step.logits);
+    float* const into = ubatch_.Rows(step.into);
+    const float* const scales =
+        step.scales == kNone ? nullptr : ubatch_.Weight(step.scales).Values();
+    ubatch_.ForTokens(experts, [&](size_t first, size_t count) {
+      uint32_t chosen[kUsedMax] = {};
+      float weights[kUsedMax] = {};
+      for (size_t t = first; t < first + count; ++t) {
+        ubatch_.forward.route(logits + t * experts, experts, step.used, scales, chosen, weights);
+        float* const pairs = into + t * 2 * step.used;
+        for (size_t i = 0; i < step.used; ++i) {
+          pairs[2 * i] = static_cast<float>(chosen[i]);
+          pairs[2 * i + 1] = weights[i];
+        }
+      }
+    });
+    Written(step.logits);
+    Written(step.into);
+  }
+
+  void operator()(const ExpertsStep& step) {
+    memory_.experts.Run(ubatch_, step, memory_.gram);
+    Written(step.into);
+  }
+
+  void operator()(const AddStep& step) {
+    const size_t width = ubatch_.Width(step.into);
+    const float* const left = ubatch_.Rows(step.left);
+    const float* const right = ubatch_.Rows(step.right);
+    float* const into = ubatch_.Rows(step.into);
+    ubatch_.ForTokens(width, [&](size_t first, size_t count) {
+      const size_t at = first * width;
+      ubatch_.forward.add(left + at, right + at, count * width, into + at);
+    });
+    Written(step.into);
+  }
+
+ private:
+  void Written(Index index) { memory_.matmuls.Forget(index); }
+
+  void Scale(Index index, float factor) {
+    const size_t width = ubatch_.Width(index);
+    float* const into = ubatch_.Rows(index);
+    ubatch_.ForTokens(width, [&](size_t first, size_t count) {
+      ubatch_.forward.scale(factor, count * width, into + first * width);
+    });
+    Written(index);
+  }
+
+  // One head of the chunk whose first token is `token`.
+  AttentionHead HeadOf(const AttentionStep& step, size_t head, size_t token) const {
+    const size_t stride = step.heads * step.width;
+    const size_t key_stride = step.key_heads * step.width;
+    const size_t at = token * stride + head * step.width;
+    const size_t key_head = head / (step.heads / step.key_heads);
+    const size_t key_at = token * key_stride + key_head * step.width;
+    return {
+        .queries = ubatch_.Rows(step.queries) + at,
+        .query_stride = stride,
+        .keys = ubatch_.Rows(step.keys) + key_at,
+        .values = ubatch_.Rows(step.values) + key_at,
+        .key_stride = key_stride,
+        .into = ubatch_.Rows(step.into) + at,
+        .into_stride = stride,
+        .positions = ubatch_.positions,
+        .width = step.width,
+        .window = step.window,
+        .scale = step.scale,
+        .sink = step.sinks == kNone ? -__builtin_inff() : ubatch_.Weight(step.sinks).Values()[head],
+    };
+  }
+
+  RunningUbatch& ubatch_;
+  UbatchMemory& memory_;
+};
+
+Ubatch UbatchOf(const PreparedLayer& layer, const ForwardKernels& forward, size_t threads,
+            size_t chunks, size_t positions) {
+  return {layer, forward, threads, chunks, positions, chunks * positions};
+}
+
+uint8_t* AlignUp(uint8_t* at) {
+  return at + (64 - reinterpret_cast<uintptr_t>(at) % 64) % 64;
+}
+
+void PlaceRegisters(RunningUbatch& ubatch, const UbatchRequest& request, float* scratch) {
+  size_t state = 0;
+  for (const RegisterSpec& spec : ubatch.layer.spec.registers) {
+    ubatch.registers.push_back(spec.is_state ? request.state[state++]
+                                           : scratch + spec.at * ubatch.tokens);
+  }
+}
+
+// What leaves the layer with a number that is not finite must not be taken for a result.
+void CheckLeaves(RunningUbatch& ubatch, const Kernels& kernels) {
+  for (const Index leaf : ubatch.layer.spec.leaves) {
+    const size_t numbers = ubatch.positions * ubatch.Width(leaf);
+    ubatch.ForEach(ubatch.chunks, [&](size_t chunk, size_t) {
+      const float* const rows = ubatch.Rows(leaf) + chunk * numbers;
+      const auto* const bytes = reinterpret_cast<const uint8_t*>(rows);
+      if (kernels.find_non_finite[kF32](bytes, numbers) < numbers) ubatch.ReportBad(chunk);
+    });
+  }
+}
+
+}  // namespace
+
+size_t SumsOffset(const LayerSpec& layer, Index statistic, size_t matrix, size_t column) {
+  size_t sums = 0;
+  for (Index i = 0; i < statistic; ++i) sums += layer.statistics[i].Sums();
+  return kSumBytes * (sums + matrix * layer.statistics[statistic].columns + column);
+}
+
+size_t CountOffset(const LayerSpec& layer, Index statistic, size_t matrix) {
+  size_t sums = 0;
+  size_t counts = matrix;
+  for (Index i = 0; i < layer.statistics.size(); ++i) {
+    sums += layer.statistics[i].Sums();
+    if (i < statistic) counts += layer.statistics[i].matrices;
+  }
+  return kSumBytes * sums + sizeof(uint64_t) * counts;
+}
+
+void CollectSquares(RunningUbatch& ubatch, Index statistic, size_t chunk, const float* const* rows,
+                    size_t tokens, size_t count, double* sums, uint8_t* into) {
+  memset(sums, 0, count * sizeof(double));
+  ubatch.forward.squares(rows, tokens, count, sums);
+  if (!AddFixedPoint(sums, count, into)) return ubatch.ReportBad(chunk);
+  const StatisticSpec& spec = ubatch.layer.spec.statistics[statistic];
+  if (!spec.is_signed) return;
+  memset(sums, 0, count * sizeof(double));
+  for (size_t t = 0; t < tokens; ++t) {
+    for (size_t c = 0; c < count; ++c) sums[c] += static_cast<double>(rows[t][c]);
+  }
+  AddSignedFixedPoint(sums, count, into + kSumBytes * spec.matrices * spec.columns);
+}
+
+void AddCount(RunningUbatch& ubatch, Index statistic, size_t matrix, uint64_t rows) {
+  if (ubatch.sums == nullptr) return;
+  uint8_t* const at = ubatch.sums + CountOffset(ubatch.layer.spec, statistic, matrix);
+  uint64_t count;
+  memcpy(&count, at, sizeof count);
+  count += rows;
+  memcpy(at, &count, sizeof count);
+}
+
+size_t ScratchBytes(const PreparedLayer& layer, const ForwardKernels& forward, size_t threads,
+                    size_t chunks, size_t positions) {
+  Arena arena(nullptr);
+  const UbatchMemory memory(arena, UbatchOf(layer, forward, threads, chunks, positions));
+  // Its beginning may lie anywhere.
+  return arena.used() + 63;
+}
+
+UbatchReply RunLayer(const PreparedLayer& layer, const Kernels& kernels,
+                   const ForwardKernels& forward, Team& team, const UbatchRequest& request,
+                   const std::atomic<bool>& stop) {
+  UbatchReply reply;
+  reply.file_shrunk = !layer.loaded.AreIntact();
+  if (reply.file_shrunk) return reply;
+  for (const LoadedWeight& weight : layer.loaded.weights) weight.is_rounded = false;
+  for (const size_t index : request.rounded) layer.loaded.weights[index].is_rounded = true;
+  const Ubatch ubatch = UbatchOf(layer, forward, team.size(), request.chunks, request.positions);
+  Arena arena(AlignUp(request.scratch));
+  UbatchMemory memory(arena, ubatch);
+  RunningUbatch running{ubatch, team, stop, {}, request.sums, {}};
+  running.is_bad.resize(ubatch.chunks);
+  PlaceRegisters(running, request, memory.registers);
+  LayerRun run(running, memory);
+  for (const Step& step : layer.spec.steps) {
+    if (stop.load()) break;
+    std::visit(run, step);
+  }
+  CheckLeaves(running, kernels);
+  reply.stopped = stop.load();
+  for (size_t chunk = 0; chunk < ubatch.chunks; ++chunk) {
+    if (running.is_bad[chunk] != 0) reply.bad.push_back(static_cast<uint32_t>(chunk));
+  }
+  return reply;
+}
+
+}  // namespace quantd

@@ -1,0 +1,52 @@
+// Executor: the operations of one layer over a wave, on a team of threads.
+//
+//   PreparedLayer + Wave ──▶ RunLayer ──▶ state in place, sums added to, bad chunks
+//
+// Order, memory and threads are here; numbers are in the kernels (forward.h). A wave's memory is
+// all given by the caller; nothing that grows with the wave is allocated. Read next: micro-batch.h, which
+// the parts share, then executor.cpp, linear.h, moe.h.
+#ifndef QUANTD_EXECUTOR_EXECUTOR_H_
+#define QUANTD_EXECUTOR_EXECUTOR_H_
+
+#include <vector>
+
+#include "executor/weights.h"
+
+namespace quantd {
+
+struct PreparedLayer {
+  LayerSpec spec;  // Has passed CheckLayer.
+  LoadedWeights loaded;
+};
+
+struct UbatchRequest {
+  size_t chunks;
+  size_t positions;  // Of a chunk; chunks * positions <= kTokensMax.
+  // (tokens, width) of each register that is state, in the order of the registers.
+  std::vector<float*> state;
+  // Of ScratchBytes, at any alignment.
+  uint8_t* scratch;
+  // Of SumsBytes, at any alignment; null where nothing is collected.
+  uint8_t* sums;
+  // Indexes of the weights that this wave multiplies by as Q4_0 would hold them.
+  std::vector<size_t> rounded = {};
+};
+
+struct UbatchReply {
+  bool stopped = false;
+  bool file_shrunk = false;
+  // Chunks with a number that is not finite, ascending. DET-1.md §12.
+  std::vector<uint32_t> bad;
+};
+
+size_t ScratchBytes(const PreparedLayer& layer, const ForwardKernels& forward, size_t threads,
+                    size_t chunks, size_t positions);
+
+// Looks at `stop` between turns of some milliseconds; state and sums are then worthless.
+UbatchReply RunLayer(const PreparedLayer& layer, const Kernels& kernels,
+                   const ForwardKernels& forward, Team& team, const UbatchRequest& request,
+                   const std::atomic<bool>& stop);
+
+}  // namespace quantd
+
+#endif

@@ -1,0 +1,291 @@
+// Layer: a list of operations over registers, as daemon/core/models/forward.ts says it, in numbers.
+//
+//   (forward-pass.h) ──▶ LayerSpec ──▶ CheckLayer ──▶ executor.h
+//
+// Registers, weights, statistics and tables are named by their index. What each operation computes
+// is DET-1.md.
+#ifndef QUANTD_EXECUTOR_LAYER_H_
+#define QUANTD_EXECUTOR_LAYER_H_
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "forward/forward.h"
+#include "dequantize/stored-rows.h"
+
+namespace quantd {
+
+// Of a register, a row of a weight, the experts and the chunks: no model comes near, and no product
+// of such sizes with the bytes of a number comes near 2^64.
+inline constexpr size_t kWidthMax = 1 << 20;
+// Of a wave. A token in a register of kWidthMax then still has an offset below 2^48.
+inline constexpr size_t kTokensMax = 1 << 24;
+// Numbers of a weight that is widened: 1 GiB. Larger ones are multiplied from where they lie.
+inline constexpr size_t kWidenedMax = 1 << 28;
+// Rows of all matrices of a weight.
+inline constexpr size_t kRowsMax = size_t{1} << 32;
+// A token's experts are put on the stack.
+inline constexpr size_t kUsedMax = 64;
+
+using Index = uint32_t;
+inline constexpr Index kNone = UINT32_MAX;
+
+struct RegisterSpec {
+  size_t width;  // Numbers a token.
+  // Its numbers are given with each wave; else they begin at `at` numbers a token in the scratch.
+  bool is_state;
+  size_t at;
+};
+
+struct PieceSpec {
+  std::string path;
+  uint64_t offset;
+  size_t rows;
+};
+
+// Rows [first, first + rows) of a weight have blocks of their own, whose factors or scales lie there.
+struct FactorsSpec {
+  std::string path;
+  uint64_t offset;
+  size_t first;
+  size_t rows;
+};
+
+constexpr uint32_t FormatOf(WeightType type) {
+  return type == WeightType::kF32 ? kF32 : type == WeightType::kF16 ? kF16 : kBF16;
+}
+
+struct WeightSpec {
+  WeightType type;
+  bool is_kept_f32;  // Multiplied as binary32, whatever its type.
+  size_t columns;
+  size_t rows;  // Of one matrix.
+  size_t matrices;
+  std::vector<PieceSpec> pieces;
+  // With block_rows its numbers are of eight bits and count as bfloat16 (fp8.h).
+  WeightType factor_type = WeightType::kF32;
+  size_t block_rows = 0;
+  size_t block_columns = 0;
+  std::vector<FactorsSpec> factors = {};
+  // The format of its rows where they are blocks; `type` then says how they are multiplied.
+  uint32_t blocks = kNone;
+  StoredForm form = {};
+  // The format of another tensor that is the second half of each matrix; of alternating rows it has
+  // the odd ones.
+  uint32_t joined = kNone;
+
+  bool IsEightBit() const { return block_rows != 0; }
+  // Whether its rows must be decoded before they are multiplied.
+  bool IsCoded() const { return IsEightBit() || blocks != kNone || !form.IsPlain(); }
+  // Of the piece that begins at this row.
+  RowCoding Coding(size_t row = 0) const {
+    RowCoding coding = {blocks != kNone ? blocks : FormatOf(type), IsEightBit(), columns, form};
+    if (joined == kNone || !IsCoded() || 2 * (row % rows) < rows) return coding;
+    coding.format = joined;
+    coding.form.is_odd = form.alternating == Alternating::kRows;
+    return coding;
+  }
+};
+
+struct StatisticSpec {
+  size_t matrices;
+  size_t columns;
+  size_t gram = 0;  // How many matrices have moments: none, one for all, or each.
+  bool is_signed = false;  // Whether as many sums of x follow those of its squares.
+
+  size_t Sums() const { return (is_signed ? 2 : 1) * matrices * columns; }
+};
+
+struct TableSpec {
+  size_t positions;
+  size_t pairs;
+  std::vector<float> cosine;  // (positions, pairs)
+  std::vector<float> sine;
+};
+
+struct NormStep {
+  Index into;
+  Index from;
+  size_t width;
+  Index weight;  // Or kNone.
+  float epsilon;
+};
+struct ScaleStep {
+  Index into;
+  float factor;
+};
+struct MultiplyStep {
+  Index into;
+  Index weight;
+};
+struct BiasStep {
+  Index into;
+  Index weight;
+};
+struct MatmulStep {
+  Index into;
+  Index from;
+  Index weight;
+};
+struct CollectStep {
+  Index from;
+  Index statistic;
+};
+// Tokens count by the size of `hidden`, or alike if that is kNone.
+struct GramStep {
+  Index from;
+  Index statistic;
+  Index hidden;
+};
+// Of each head as many pairs as the table has.
+struct RopeStep {
+  Index into;
+  size_t width;
+  Index table;
+};
+// Of each head: numbers that stand in pairs, 0 and width/2, 1 and width/2 + 1, …, in their order.
+struct UnpairStep {
+  Index into;
+  Index from;
+  size_t width;
+};
+struct AttentionStep {
+  Index into;
+  Index queries;
+  Index keys;
+  Index values;
+  size_t heads;
+  size_t key_heads;
+  size_t width;
+  size_t window;
+  float scale;
+  Index sinks = kNone;
+};
+// Of each `run` numbers those from `first` on, `width` of them.
+struct TakeStep {
+  Index into;
+  Index from;
+  size_t run;
+  size_t first;
+  size_t width;
+};
+struct ConvolveStep {
+  Index into;
+  Index weight;
+};
+// `into` holds the values before.
+struct DeltaStep {
+  Index into;
+  Index queries;
+  Index keys;
+  Index decays;
+  Index strengths;
+  Index weight;
+  size_t width;
+};
+// `gate` may have one number for a whole token.
+struct GateStep {
+  Index into;
+  Index gate;
+  Index up;
+  Activation activation;
+};
+// A register of routing has 2 * used numbers a token: the number of an expert, its weight, the
+// number of the next.
+struct RouteStep {
+  Index into;
+  Index logits;
+  size_t used;
+  Index scales;  // Or kNone.
+};
+struct ExpertsStep {
+  Index into;
+  Index from;
+  Index routing;
+  size_t used;
+  Index gate_up;
+  Index down;
+  Activation activation;
+  Index statistics[2];
+  // A row for each expert.
+  Index gate_bias = kNone;
+  Index up_bias = kNone;
+  Index down_bias = kNone;
+  // Set if what enters `down` has moments; as that of a GramStep, before the experts are added.
+  Index hidden = kNone;
+};
+struct AddStep {
+  Index into;
+  Index left;
+  Index right;
+};
+struct LossStep {
+  Index into;
+  Index from;
+  Index weight;
+  Index targets;
+  float softcap;
+};
+// A register times an output matrix, capped.
+struct Logits {
+  Index from;
+  Index weight;
+  float softcap;
+};
+inline constexpr size_t kCompareNumbers = 4;
+struct CompareStep {
+  Index into;
+  Index targets;
+  Logits file;
+  Logits source;
+};
+
+using Step = std::variant<NormStep, ScaleStep, MultiplyStep, BiasStep, MatmulStep, CollectStep,
+                          RopeStep, UnpairStep, AttentionStep, GateStep, RouteStep, ExpertsStep,
+                          TakeStep, ConvolveStep, DeltaStep, AddStep, LossStep, CompareStep,
+                          GramStep>;
+
+struct LayerSpec {
+  std::vector<RegisterSpec> registers;
+  // Numbers a token of all registers that lie in the scratch.
+  size_t scratch_width;
+  // State that later layers read.
+  std::vector<Index> leaves;
+  std::vector<WeightSpec> weights;
+  std::vector<StatisticSpec> statistics;
+  std::vector<TableSpec> tables;
+  std::vector<Step> steps;
+};
+
+// An empty string, or what is wrong with the layer: whatever a caller passes, no step that passed
+// here reaches memory that is not its own.
+std::string CheckLayer(const LayerSpec& layer);
+
+// The same for a wave of so many chunks and positions.
+std::string CheckUbatch(const LayerSpec& layer, size_t chunks, size_t positions);
+
+// Of the moments of a statistic: for each matrix its tokens, and the lower triangle of each span.
+size_t GramNumbers(const StatisticSpec& spec);
+
+// Only then its sums must be aligned, as binary32 numbers are.
+inline bool HasGram(const LayerSpec& layer) {
+  for (const StatisticSpec& spec : layer.statistics) {
+    if (spec.gram > 0) return true;
+  }
+  return false;
+}
+
+// Bytes of the sums, counts and moments of a layer.
+size_t SumsBytes(const LayerSpec& layer);
+
+// Whether a copy of the weight in binary32 is wanted: of what some step reads as a vector (a norm's,
+// a factor's, a bias, the scales of experts), and of what a GGUF keeps in that type and the source does not.
+bool IsWidened(const LayerSpec& layer, Index weight);
+
+}  // namespace quantd
+
+#endif

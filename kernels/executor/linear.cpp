@@ -1,0 +1,175 @@
+#include "executor/linear.h"
+
+namespace quantd {
+namespace {
+
+// Multiplications of a turn: some milliseconds where instructions multiply many numbers at once.
+constexpr size_t kWorkItemMultiplications = 1 << 27;
+constexpr size_t kSpanTokensMax = 256;
+// For each thread, so that none waits long for the last.
+constexpr size_t kWorkItemsWanted = 4;
+// Rows of a turn, even if it is the only one.
+constexpr size_t kWorkItemRowsMin = 32;
+// DET-1.md §11.
+constexpr size_t kLogitBlock = 256;
+// Rows of a turn of the loss: all threads go through the vocabulary together, so that its rows come
+// from memory once for all.
+constexpr size_t kLossRows = 4 * kLogitBlock;
+
+size_t Least(size_t a, size_t b) { return a < b ? a : b; }
+
+}  // namespace
+
+size_t SpanTokens(const MatmulKernel& matmuls) {
+  const size_t panels = kSpanTokensMax / matmuls.panel_tokens;
+  return matmuls.panel_tokens * (panels > 0 ? panels : 1);
+}
+
+size_t RowsOfWorkItem(const MatmulKernel& matmuls, size_t columns, size_t rows, size_t span,
+                      size_t spans, size_t members) {
+  size_t work_item = matmuls.rows_at_a_time;
+  while (work_item >= 2 * kWorkItemRowsMin &&
+         (work_item * columns * span > kWorkItemMultiplications ||
+          CeilDivide(rows, work_item) * spans < kWorkItemsWanted * members)) {
+    work_item /= 2;
+  }
+  return work_item;
+}
+
+void MultiplyRows(const MatmulKernel& matmuls, const LoadedWeight& weight, size_t first,
+                  size_t count, const uint8_t* packed, size_t tokens, float* into, size_t stride) {
+  weight.VisitRows(first, count, [&](const uint8_t* rows, size_t at, size_t run) {
+    matmuls.multiply(packed, tokens, weight.columns, rows, weight.row_bytes, run,
+                      into + (at - first), stride);
+  });
+}
+
+MatmulSteps::MatmulSteps(Arena& arena, const Ubatch& ubatch) {
+  for (const Step& step : ubatch.layer.spec.steps) {
+    if (const auto* matmul = std::get_if<MatmulStep>(&step)) {
+      Reserve(ubatch, ubatch.Weight(matmul->weight));
+    } else if (const auto* loss = std::get_if<LossStep>(&step)) {
+      const LoadedWeight& weight = ubatch.Weight(loss->weight);
+      Reserve(ubatch, weight);
+      const size_t numbers = ShapeOf(ubatch, weight).span * kLogitBlock;
+      if (numbers > logits_) logits_ = numbers;
+    }
+  }
+  rows_ = arena.Take<const float*>(ubatch.members * span_max_);
+  packed_ = arena.Take<uint8_t>(packed_bytes_);
+  logits_at_ = arena.Take<float>(ubatch.members * logits_);
+}
+
+MatmulSteps::Shape MatmulSteps::ShapeOf(const Ubatch& ubatch, const LoadedWeight& weight) {
+  const MatmulKernel& matmuls = ubatch.MatmulFor(weight);
+  const size_t span = Least(SpanTokens(matmuls), ubatch.tokens);
+  return {span, CeilDivide(ubatch.tokens, span), matmuls.packed_bytes(span, weight.columns)};
+}
+
+void MatmulSteps::Reserve(const Ubatch& ubatch, const LoadedWeight& weight) {
+  const Shape shape = ShapeOf(ubatch, weight);
+  if (shape.spans * shape.span_bytes > packed_bytes_) {
+    packed_bytes_ = shape.spans * shape.span_bytes;
+  }
+  if (shape.span > span_max_) span_max_ = shape.span;
+}
+
+void MatmulSteps::Pack(RunningUbatch& ubatch, Index from, const LoadedWeight& weight) {
+  if (packed_of_ == from && packed_for_ == weight.type) return;
+  const Shape shape = ShapeOf(ubatch, weight);
+  const MatmulKernel& matmuls = ubatch.MatmulFor(weight);
+  const float* const numbers = ubatch.Rows(from);
+  ubatch.ForEach(shape.spans, [&](size_t span, size_t member) {
+    const float** const rows = rows_ + member * span_max_;
+    const size_t first = span * shape.span;
+    const size_t tokens = Least(shape.span, ubatch.tokens - first);
+    for (size_t t = 0; t < tokens; ++t) rows[t] = numbers + (first + t) * weight.columns;
+    matmuls.pack(rows, tokens, weight.columns, packed_ + span * shape.span_bytes);
+  });
+  packed_of_ = from;
+  packed_for_ = weight.type;
+}
+
+void MatmulSteps::Forget(Index written) {
+  if (packed_of_ == written) packed_of_ = kNone;
+}
+
+void MatmulSteps::Run(RunningUbatch& ubatch, const MatmulStep& step) {
+  const LoadedWeight& weight = ubatch.Weight(step.weight);
+  Pack(ubatch, step.from, weight);
+  const Shape shape = ShapeOf(ubatch, weight);
+  const MatmulKernel& matmuls = ubatch.MatmulFor(weight);
+  const size_t width = ubatch.Width(step.into);
+  float* const into = ubatch.Rows(step.into);
+  const size_t work_item =
+      RowsOfWorkItem(matmuls, weight.columns, width, shape.span, shape.spans, ubatch.members);
+  const size_t blocks = CeilDivide(width, work_item);
+  // One block after the other, each with all spans: neighbours in time share the rows.
+  ubatch.ForEach(blocks * shape.spans, [&](size_t index, size_t) {
+    const size_t row = index / shape.spans * work_item;
+    const size_t span = index % shape.spans;
+    const size_t first = span * shape.span;
+    MultiplyRows(matmuls, weight, row, Least(work_item, width - row),
+                 packed_ + span * shape.span_bytes, Least(shape.span, ubatch.tokens - first),
+                 into + first * width + row, width);
+  });
+}
+
+void MatmulSteps::Run(RunningUbatch& ubatch, const LossStep& step) {
+  const LoadedWeight& weight = ubatch.Weight(step.weight);
+  Pack(ubatch, step.from, weight);
+  const Shape shape = ShapeOf(ubatch, weight);
+  const size_t rows = ubatch.layer.spec.weights[step.weight].rows;
+  for (size_t row = 0; row < rows; row += kLossRows) {
+    ubatch.ForEach(shape.spans, [&](size_t span, size_t member) {
+      LossOfSpan(ubatch, step, row, span, logits_at_ + member * logits_);
+    });
+  }
+}
+
+// The register holds the largest, the sum and the target's logit of the rows so far.
+void MatmulSteps::LossOfSpan(RunningUbatch& ubatch, const LossStep& step, size_t first_row,
+                              size_t span, float* logits) const {
+  const LoadedWeight& weight = ubatch.Weight(step.weight);
+  const ForwardKernels& forward = ubatch.forward;
+  const Shape shape = ShapeOf(ubatch, weight);
+  const size_t rows = ubatch.layer.spec.weights[step.weight].rows;
+  const size_t last_row = Least(first_row + kLossRows, rows);
+  const size_t first = span * shape.span;
+  const size_t tokens = Least(shape.span, ubatch.tokens - first);
+  const float* const targets = ubatch.Rows(step.targets) + first;
+  float* const into = ubatch.Rows(step.into) + 3 * first;
+  for (size_t row = first_row; row < last_row && !ubatch.stop.load(); row += kLogitBlock) {
+    const size_t count = Least(kLogitBlock, last_row - row);
+    MultiplyRows(ubatch.MatmulFor(weight), weight, row, count, packed_ + span * shape.span_bytes,
+                 tokens, logits, kLogitBlock);
+    for (size_t t = 0; t < tokens; ++t) {
+      float* const z = logits + t * kLogitBlock;
+      float* const so_far = into + 3 * t;
+      float largest = 0;
+      float sum = 0;
+      forward.log_sum_block(z, count, step.softcap, &largest, &sum);
+      if (row == 0) {
+        so_far[0] = largest;
+        so_far[1] = sum;
+        so_far[2] = 0;
+      } else {
+        const float together = so_far[0] > largest ? so_far[0] : largest;
+        const float kept = forward.exp(so_far[0] - together);
+        sum = sum * forward.exp(largest - together);
+        // One fma.
+        forward.add_weighted(&kept, so_far[1], 1, &sum);
+        so_far[0] = together;
+        so_far[1] = sum;
+      }
+      // A target that is no row leaves 0.
+      const float target = targets[t];
+      const auto first_of_block = static_cast<float>(row);
+      if (target >= first_of_block && target < first_of_block + static_cast<float>(count)) {
+        so_far[2] = z[static_cast<size_t>(target) - row];
+      }
+    }
+  }
+}
+
+}  // namespace quantd

@@ -1,0 +1,378 @@
+#include "executor/weights.h"
+
+#include <string.h>
+
+#include <algorithm>
+#include <map>
+#include <mutex>
+
+namespace quantd {
+namespace {
+
+// Bytes of whole rows that one turn reads: long enough to be worth a turn, short enough that a stop
+// is seen soon.
+constexpr size_t kWorkItemBytes = 1 << 20;
+
+size_t CeilDivide(size_t a, size_t b) { return (a + b - 1) / b; }
+
+// A fixed count lets the compiler use vectors.
+constexpr size_t kNarrowed = 32;
+
+// To bfloat16 as mode B takes it: nearest even, and 0 below 2^-55. What is not finite stays so.
+void Narrow(const float* __restrict from, uint16_t* __restrict into) {
+  for (size_t i = 0; i < kNarrowed; ++i) {
+    const uint32_t bits = BitsOf(from[i]);
+    const auto size = static_cast<int32_t>(bits & 0x7FFFFFFF);
+    const uint32_t half = size < 0x7F800000 ? 0x7FFF + (bits >> 16 & 1) : 0;
+    const uint32_t kept = size < (127 - 55) << 23 ? 0 : UINT32_MAX;
+    into[i] = static_cast<uint16_t>(((bits + half) & kept) >> 16);
+  }
+}
+
+// To Q4_0 and back, DET-1.md §11. Rows that are no whole blocks stay.
+void Round(const Kernels& kernels, size_t rows, size_t columns, float* values) {
+  const auto& format = kFormats[kQ4_0];
+  if (columns % format.block_elements != 0) return;
+  thread_local std::vector<uint8_t> blocks;
+  blocks.resize(rows * columns / format.block_elements * format.block_bytes);
+  kernels.make[kQ4_0].plain(values, rows, columns, nullptr, blocks.data());
+  kernels.dequantize[kQ4_0](blocks.data(), rows * columns, values);
+}
+
+// How many factors the rows have.
+size_t CountFactors(const WeightSpec& spec, const FactorsSpec& factors) {
+  return CeilDivide(factors.rows, spec.block_rows) * CeilDivide(spec.columns, spec.block_columns);
+}
+
+size_t FactorBytes(const WeightSpec& spec, const FactorsSpec& factors) {
+  if (!spec.IsEightBit()) return factors.rows * spec.Coding().ScaleBytes();
+  return CountFactors(spec, factors) * kFormats[FormatOf(spec.factor_type)].block_bytes;
+}
+
+// A part of a piece.
+struct WorkItem {
+  size_t weight;
+  size_t first;  // Row of the weight.
+  size_t rows;
+  StoredRows piece;
+  size_t row;  // Of the piece.
+
+  // Unless it is coded.
+  const uint8_t* Bytes() const { return piece.bytes + row * piece.coding.RowBytes(); }
+};
+
+struct Range {
+  uint64_t begin = UINT64_MAX;
+  uint64_t end = 0;
+};
+
+// One mapping for each path, over all that some piece wants of it.
+class Files {
+ public:
+  explicit Files(std::vector<std::unique_ptr<MappedFile>>& owned) : owned_(owned) {}
+
+  FileError Map(const std::vector<WeightSpec>& weights, size_t& weight, size_t& piece) {
+    std::map<std::string, Range> ranges;
+    const auto want = [&](const std::string& path, uint64_t offset, uint64_t bytes) {
+      Range& range = ranges[path];
+      if (offset < range.begin) range.begin = offset;
+      if (offset + bytes > range.end) range.end = offset + bytes;
+    };
+    for (const WeightSpec& spec : weights) {
+      size_t row = 0;
+      for (const PieceSpec& wanted : spec.pieces) {
+        want(wanted.path, wanted.offset, wanted.rows * spec.Coding(row).RowBytes());
+        row += wanted.rows;
+      }
+      for (const FactorsSpec& wanted : spec.factors) {
+        want(wanted.path, wanted.offset, FactorBytes(spec, wanted));
+      }
+    }
+    for (weight = 0; weight < weights.size(); ++weight) {
+      const std::vector<PieceSpec>& pieces = weights[weight].pieces;
+      for (piece = 0; piece < pieces.size(); ++piece) {
+        const FileError error = MapOne(pieces[piece].path, ranges[pieces[piece].path]);
+        if (error.error != 0) return error;
+      }
+      for (const FactorsSpec& factors : weights[weight].factors) {
+        piece = 0;
+        const FileError error = MapOne(factors.path, ranges[factors.path]);
+        if (error.error != 0) return error;
+      }
+    }
+    return {};
+  }
+
+  const MappedFile& Of(const std::string& path) const { return *by_path_.at(path); }
+
+ private:
+  FileError MapOne(const std::string& path, const Range& range) {
+    if (by_path_.count(path) != 0) return {};
+    owned_.push_back(std::make_unique<MappedFile>());
+    by_path_[path] = owned_.back().get();
+    return owned_.back()->Open(path.c_str(), range.begin, range.end);
+  }
+
+  std::vector<std::unique_ptr<MappedFile>>& owned_;
+  std::map<std::string, MappedFile*> by_path_;
+};
+
+}  // namespace
+
+size_t LoadedWeight::FindRun(const std::vector<Run>& runs, size_t row) {
+  size_t low = 0;
+  size_t high = runs.size();
+  while (high - low > 1) {
+    const size_t middle = low + (high - low) / 2;
+    (runs[middle].first <= row ? low : high) = middle;
+  }
+  return low;
+}
+
+const uint8_t* LoadedWeight::Decode(const StoredRows& stored, size_t first, size_t count) const {
+  thread_local std::vector<float> wide;
+  thread_local std::vector<uint16_t> narrow;
+  const size_t numbers = CeilDivide(count * columns, kNarrowed) * kNarrowed;
+  if (wide.size() < numbers) wide.resize(numbers);
+  ReadRows(*kernels_, stored, first, count, wide.data());
+  if (is_rounded) Round(*kernels_, count, columns, wide.data());
+  const float* const from = wide.data();
+  if (type == WeightType::kF32) return reinterpret_cast<const uint8_t*>(from);
+  if (narrow.size() < numbers) narrow.resize(numbers);
+  uint16_t* const into = narrow.data();
+  for (size_t i = 0; i < numbers; i += kNarrowed) Narrow(from + i, into + i);
+  return reinterpret_cast<const uint8_t*>(into);
+}
+
+class WeightLoader {
+ public:
+  WeightLoader(const LayerSpec& layer, const Kernels& kernels, const ForwardKernels& forward,
+               LoadedWeights& into)
+      : layer_(layer), kernels_(kernels), forward_(forward), into_(into), files_(into.files) {}
+
+  LoadReply Load(Team& team, const std::atomic<bool>& stop) {
+    reply_.file = files_.Map(layer_.weights, reply_.weight, reply_.piece);
+    if (reply_.file.error != 0) return reply_;
+    into_.weights.resize(layer_.weights.size());
+    for (size_t i = 0; i < layer_.weights.size(); ++i) PlanWeight(i);
+    flushed_.resize(work_items_.size());
+    team.ForEach(work_items_.size(), stop,
+                 [&](size_t work_item, size_t) { TakeWorkItem(work_item); });
+    reply_.stopped = stop.load();
+    if (!reply_.stopped && !reply_.not_finite) {
+      for (size_t i = 0; i < work_items_.size(); ++i) AddRun(i);
+    }
+    return reply_;
+  }
+
+ private:
+  // The first bfloat16 that is 2^96 or more, or not finite; `count` when there is none. A product with
+  // one could leave binary32, where multiplying before adding is not what a fused step does.
+  static size_t FindTooLarge(const uint8_t* bytes, size_t count) {
+    constexpr uint16_t kExponent = (127 + 96) << 7;
+    constexpr size_t kBlock = 4096;
+    for (size_t start = 0; start < count; start += kBlock) {
+      const size_t end = start + kBlock < count ? start + kBlock : count;
+      uint16_t largest = 0;
+      for (size_t i = start; i < end; ++i) {
+        uint16_t bits;
+        memcpy(&bits, bytes + 2 * i, sizeof bits);
+        const uint16_t magnitude = bits & 0x7FFF;
+        largest = magnitude > largest ? magnitude : largest;
+      }
+      if (largest < kExponent) continue;
+      for (size_t i = start; i < end; ++i) {
+        uint16_t bits;
+        memcpy(&bits, bytes + 2 * i, sizeof bits);
+        if ((bits & 0x7FFF) >= kExponent) return i;
+      }
+    }
+    return count;
+  }
+
+  void PlanWeight(size_t index) {
+    const WeightSpec& spec = layer_.weights[index];
+    LoadedWeight& loaded = into_.weights[index];
+    const bool widens = IsWidened(layer_, static_cast<Index>(index));
+    const bool is_f32 = widens || (spec.IsCoded() && spec.type != WeightType::kBF16);
+    loaded.type = is_f32 ? WeightType::kF32 : spec.type;
+    loaded.columns = spec.columns;
+    loaded.row_bytes = spec.columns * kFormats[FormatOf(loaded.type)].block_bytes;
+    loaded.kernels_ = &kernels_;
+    if (widens) loaded.values_.resize(spec.rows * spec.matrices * spec.columns);
+    if (spec.IsEightBit()) {
+      for (const FactorsSpec& factors : spec.factors)
+        loaded.grids_.push_back(GridOf(spec, factors));
+    }
+    const size_t rows_per_work_item = std::max<size_t>(1, kWorkItemBytes / loaded.row_bytes);
+    size_t row = 0;
+    for (const PieceSpec& piece : spec.pieces) {
+      const StoredRows stored = StoredOf(index, piece, row);
+      files_.Of(piece.path).Announce(piece.offset, piece.rows * stored.coding.RowBytes());
+      for (size_t done = 0; done < piece.rows; done += rows_per_work_item) {
+        work_items_.push_back(
+            {index, row + done, std::min(rows_per_work_item, piece.rows - done), stored, done});
+      }
+      loaded.pieces_.push_back({row, nullptr});
+      loaded.stored_.push_back(stored);
+      row += piece.rows;
+    }
+  }
+
+  FactorGrid GridOf(const WeightSpec& weight, const FactorsSpec& spec) const {
+    const size_t across = CeilDivide(weight.columns, weight.block_columns);
+    FactorGrid grid = {weight.block_rows, weight.block_columns, across, {}};
+    grid.factors.resize(CountFactors(weight, spec));
+    const uint8_t* const bytes = files_.Of(spec.path).At(spec.offset);
+    kernels_.dequantize[FormatOf(weight.factor_type)](bytes, grid.factors.size(),
+                                                      grid.factors.data());
+    return grid;
+  }
+
+  // The piece that begins at this row of the weight.
+  StoredRows StoredOf(size_t index, const PieceSpec& piece, size_t row) const {
+    const WeightSpec& spec = layer_.weights[index];
+    const uint8_t* const bytes = files_.Of(piece.path).At(piece.offset);
+    StoredRows stored = {spec.Coding(row), piece.rows, bytes, nullptr, nullptr, 0};
+    if (spec.factors.empty()) return stored;
+    const auto is_before = [](size_t at, const FactorsSpec& other) { return at < other.first; };
+    const auto own = std::upper_bound(spec.factors.begin(), spec.factors.end(), row, is_before) - 1;
+    if (spec.IsEightBit()) {
+      stored.grid = into_.weights[index].grids_.data() + (own - spec.factors.begin());
+      stored.grid_row = row - own->first;
+    } else {
+      const size_t before = (row - own->first) * stored.coding.ScaleBytes();
+      stored.scales = files_.Of(own->path).At(own->offset + before);
+    }
+    return stored;
+  }
+
+  bool IsDecoded(const WorkItem& work_item) const {
+    return layer_.weights[work_item.weight].IsCoded() &&
+           into_.weights[work_item.weight].values_.empty();
+  }
+
+  // The rows of a turn as they will be multiplied; a weight that is widened keeps them.
+  const uint8_t* ReadWorkItem(const WorkItem& work_item) {
+    LoadedWeight& loaded = into_.weights[work_item.weight];
+    if (IsDecoded(work_item)) return loaded.Decode(work_item.piece, work_item.row, work_item.rows);
+    if (loaded.values_.empty()) return work_item.Bytes();
+    float* const into = loaded.values_.data() + work_item.first * loaded.columns;
+    ReadRows(kernels_, work_item.piece, work_item.row, work_item.rows, into);
+    return reinterpret_cast<const uint8_t*>(into);
+  }
+
+  void TakeWorkItem(size_t index) {
+    const WorkItem& work_item = work_items_[index];
+    const LoadedWeight& loaded = into_.weights[work_item.weight];
+    const size_t count = work_item.rows * loaded.columns;
+    const uint8_t* const bytes = ReadWorkItem(work_item);
+    const bool is_mode_b = loaded.type == WeightType::kBF16;
+    const size_t bad = is_mode_b ? FindTooLarge(bytes, count)
+                                 : kernels_.find_non_finite[FormatOf(loaded.type)](bytes, count);
+    if (bad < count) return ReportBad(work_item.weight, work_item.first * loaded.columns + bad);
+    if (is_mode_b && !IsDecoded(work_item) && forward_.needs_flush(bytes, count)) {
+      flushed_[index] = std::make_unique<uint8_t[]>(count * sizeof(uint16_t));
+      forward_.flush(bytes, count, flushed_[index].get());
+    }
+  }
+
+  void ReportBad(size_t weight, size_t element) {
+    const std::lock_guard<std::mutex> lock(mutex_);
+    const bool is_first = weight < reply_.weight ||
+                          (weight == reply_.weight && element < reply_.element);
+    if (reply_.not_finite && !is_first) return;
+    reply_.not_finite = true;
+    reply_.weight = weight;
+    reply_.element = element;
+  }
+
+  void AddRun(size_t index) {
+    const WorkItem& work_item = work_items_[index];
+    LoadedWeight& loaded = into_.weights[work_item.weight];
+    if (!loaded.values_.empty()) {
+      const auto* const values = reinterpret_cast<const uint8_t*>(loaded.values_.data());
+      if (loaded.runs_.empty()) loaded.runs_.push_back({0, values});
+      return;
+    }
+    if (IsDecoded(work_item)) return;
+    const uint8_t* bytes = work_item.Bytes();
+    if (flushed_[index] != nullptr) {
+      bytes = flushed_[index].get();
+      loaded.flushed_.push_back(std::move(flushed_[index]));
+    }
+    if (!loaded.runs_.empty()) {
+      const LoadedWeight::Run& last = loaded.runs_.back();
+      if (last.rows + (work_item.first - last.first) * loaded.row_bytes == bytes) return;
+    }
+    loaded.runs_.push_back({work_item.first, bytes});
+  }
+
+  const LayerSpec& layer_;
+  const Kernels& kernels_;
+  const ForwardKernels& forward_;
+  LoadedWeights& into_;
+  Files files_;
+  std::vector<WorkItem> work_items_;  // Weight after weight, row after row.
+  std::vector<std::unique_ptr<uint8_t[]>> flushed_;  // By turn.
+  std::mutex mutex_;
+  LoadReply reply_;
+};
+
+LoadReply LoadWeights(const LayerSpec& layer, const Kernels& kernels, const ForwardKernels& forward,
+                      Team& team, const std::atomic<bool>& stop, LoadedWeights& into) {
+  return WeightLoader(layer, kernels, forward, into).Load(team, stop);
+}
+
+LoadReply Embed(const EmbedRequest& request, const Kernels& kernels, const ForwardKernels& forward,
+                Team& team, const std::atomic<bool>& stop) {
+  // Tokens of one turn.
+  constexpr size_t kWorkItemTokens = 64;
+  const WeightSpec& table = request.table;
+  const size_t columns = table.columns;
+  const size_t row_bytes = table.Coding().RowBytes();
+  const uint32_t format = table.Coding().format;
+  LoadReply reply;
+  std::vector<std::unique_ptr<MappedFile>> owned;
+  Files files(owned);
+  reply.file = files.Map({table}, reply.weight, reply.piece);
+  if (reply.file.error != 0) return reply;
+  std::vector<size_t> ends;
+  std::vector<const uint8_t*> starts;
+  for (const PieceSpec& piece : table.pieces) {
+    ends.push_back((ends.empty() ? 0 : ends.back()) + piece.rows);
+    starts.push_back(files.Of(piece.path).At(piece.offset));
+  }
+  const auto row_at = [&](size_t row) {
+    size_t piece = 0;
+    while (row >= ends[piece]) ++piece;
+    return starts[piece] + (row - (ends[piece] - table.pieces[piece].rows)) * row_bytes;
+  };
+  std::mutex mutex;
+  const auto embed_token = [&](size_t at) {
+    const uint32_t token = request.tokens[at];
+    float* const into = request.into + at * columns;
+    kernels.dequantize[format](row_at(token), columns, into);
+    const size_t bad = kernels.find_non_finite[kF32](reinterpret_cast<uint8_t*>(into), columns);
+    if (bad < columns) {
+      const std::lock_guard<std::mutex> lock(mutex);
+      const size_t element = token * columns + bad;
+      if (!reply.not_finite || element < reply.element) reply.element = element;
+      reply.not_finite = true;
+    } else if (request.is_rounded) {
+      Round(kernels, 1, columns, into);
+    }
+    forward.scale(request.factor, columns, into);
+  };
+  const size_t count = request.tokens.size();
+  team.ForEach((count + kWorkItemTokens - 1) / kWorkItemTokens, stop,
+               [&](size_t work_item, size_t) {
+                 const size_t end = (work_item + 1) * kWorkItemTokens;
+                 for (size_t at = work_item * kWorkItemTokens; at < end && at < count; ++at)
+                   embed_token(at);
+               });
+  reply.stopped = stop.load();
+  return reply;
+}
+
+}  // namespace quantd

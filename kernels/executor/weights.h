@@ -1,0 +1,117 @@
+// Weights: those of one layer, multiplied from where they lie in the files.
+//
+//   WeightSpec[] ──▶ LoadWeights (team) ──▶ LoadedWeight: runs of rows, or a vector   (read next: executor.h)
+//
+// Every weight is read once here, which finds those that are no numbers and brings the files into
+// the page cache. Copied are only vectors, weights that are multiplied in another type than they
+// are stored in, and rows of bfloat16 with numbers that mode B takes as zero (DET-1.md §6), which
+// are few. Coded rows (blocks, eight bits, stored-rows.h) are decoded whenever they are multiplied.
+#ifndef QUANTD_EXECUTOR_WEIGHTS_H_
+#define QUANTD_EXECUTOR_WEIGHTS_H_
+
+#include <algorithm>
+#include <atomic>
+#include <memory>
+#include <vector>
+
+#include "kernels.h"
+#include "executor/layer.h"
+#include "executor/mapped-file.h"
+#include "executor/thread-team.h"
+
+namespace quantd {
+
+// A matrix whose rows lie in few runs of memory; or a vector.
+class LoadedWeight {
+ public:
+  // How VisitRows gives its rows, and so which products multiply by them.
+  WeightType type = WeightType::kF32;
+  size_t columns = 0;
+  size_t row_bytes = 0;
+  // Whether rows are given as Q4_0 would hold them. Each wave sets it before it runs.
+  mutable bool is_rounded = false;
+
+  // The numbers of a vector, aligned.
+  const float* Values() const { return values_.data(); }
+
+  // visit(rows, first, count) for each run of rows [first, first + count) that lie together.
+  template <typename Visit>
+  void VisitRows(size_t first, size_t count, const Visit& visit) const {
+    const bool decodes = runs_.empty() || is_rounded;
+    const std::vector<Run>& runs = decodes ? pieces_ : runs_;
+    for (const size_t end = first + count; first < end;) {
+      const size_t run = FindRun(runs, first);
+      const size_t left = std::min(end, run + 1 < runs.size() ? runs[run + 1].first : end) - first;
+      const size_t row = first - runs[run].first;
+      const size_t some = decodes ? std::min(left, kDecodedRows) : left;
+      visit(decodes ? Decode(stored_[run], row, some) : runs[run].rows + row * row_bytes, first,
+            some);
+      first += some;
+    }
+  }
+
+ private:
+  friend class WeightLoader;
+  struct Run {
+    size_t first;
+    const uint8_t* rows;
+  };
+  // As many as a product takes through the tokens together; they stay in the cache until then.
+  static constexpr size_t kDecodedRows = 120;
+
+  static size_t FindRun(const std::vector<Run>& runs, size_t row);
+  // In memory of the thread, until its next call.
+  const uint8_t* Decode(const StoredRows& stored, size_t first, size_t count) const;
+
+  std::vector<Run> runs_;      // In ascending order, the first at row 0; none of coded rows.
+  std::vector<Run> pieces_;    // The same of `stored_`, without rows.
+  std::vector<float> values_;  // Of a weight that was widened.
+  std::vector<StoredRows> stored_;
+  std::vector<FactorGrid> grids_;  // Of eight bits; stored_ points into it.
+  const Kernels* kernels_ = nullptr;
+  std::vector<std::unique_ptr<uint8_t[]>> flushed_;
+};
+
+struct LoadReply {
+  bool stopped = false;
+  FileError file;  // Of the file of `weight` and `piece`.
+  // Whether a number is not finite: element `element` of `weight`, rows counted through matrices.
+  bool not_finite = false;
+  size_t weight = 0;
+  size_t piece = 0;
+  size_t element = 0;
+};
+
+struct LoadedWeights {
+  std::vector<LoadedWeight> weights;
+  // One for each path. The weights point into them.
+  std::vector<std::unique_ptr<MappedFile>> files;
+
+  bool AreIntact() const {
+    for (const auto& file : files) {
+      if (!file->IsIntact()) return false;
+    }
+    return true;
+  }
+};
+
+// `layer` has passed CheckLayer. Of several mistakes the one of the first weight is told, in it the
+// first element, whoever found it.
+LoadReply LoadWeights(const LayerSpec& layer, const Kernels& kernels, const ForwardKernels& forward,
+                      Team& team, const std::atomic<bool>& stop, LoadedWeights& into);
+
+struct EmbedRequest {
+  WeightSpec table;  // One matrix.
+  std::vector<uint32_t> tokens;  // Each below its rows.
+  float factor;
+  bool is_rounded;  // As that of a LoadedWeight.
+  float* into;  // (tokens, columns)
+};
+
+// DET-1.md §11. `element` of the reply counts from the table's beginning.
+LoadReply Embed(const EmbedRequest& request, const Kernels& kernels, const ForwardKernels& forward,
+                Team& team, const std::atomic<bool>& stop);
+
+}  // namespace quantd
+
+#endif

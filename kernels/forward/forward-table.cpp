@@ -1,0 +1,34 @@
+// The forward table of one instruction set.
+#include "forward/ops.h"
+#include "forward/matmul.h"
+
+#define QUANTD_TEXT_OF(name) #name
+#define QUANTD_TEXT(name) QUANTD_TEXT_OF(name)
+
+namespace quantd::QUANTD_ISA {
+
+// Constant, so that no code of this instruction set runs before it is asked for.
+constinit const ForwardKernels kForward = {
+    .isa = QUANTD_TEXT(QUANTD_ISA),
+    .matmuls = {&QUANTD_MODE_A_ISA::kF32Matmuls, &QUANTD_MODE_A_ISA::kF16Matmuls,
+                 &kBf16Matmuls},
+    .needs_flush = NeedsFlush,
+    .flush = Flush,
+    .norm = Norm,
+    .rope = Rope,
+    .attention_scratch = AttentionScratch,
+    .attention = Attention,
+    .convolve = Convolve,
+    .delta = Delta,
+    .gate = Gate,
+    .route = Route,
+    .add_weighted = AddWeighted,
+    .add = Add,
+    .scale = Scale,
+    .multiply = Multiply,
+    .squares = Squares,
+    .log_sum_block = LogSumBlock,
+    .exp = ExpOne,
+};
+
+}  // namespace quantd::QUANTD_ISA

@@ -1,0 +1,35 @@
+// Products: the matrix products of the forward pass, DET-1.md §6, for one instruction set.
+//
+//   gathered rows ──pack──▶ panels: tokens side by side ──multiply──▶ one chain per (token, row)
+//
+// Tokens are the lanes; a weight is broadcast to all of them from where it lies. No two chains
+// meet, so that neither the width of the lanes nor any cut changes a bit. Read next: forward.h for
+// what each function promises, matmul-tile.h for the innermost loop.
+#ifndef QUANTD_FORWARD_MATMUL_H_
+#define QUANTD_FORWARD_MATMUL_H_
+
+#include "forward/forward.h"
+
+namespace quantd::QUANTD_ISA {
+
+extern const MatmulKernel kF32Matmuls;
+extern const MatmulKernel kF16Matmuls;
+extern const MatmulKernel kBf16Matmuls;
+
+bool NeedsFlush(const uint8_t* weights, size_t count);
+void Flush(const uint8_t* weights, size_t count, uint8_t* into);
+
+}  // namespace quantd::QUANTD_ISA
+
+// The sets that go beyond avx512 have the last of the three alone, and for mode A those of avx512.
+#if defined(__AVX512BF16__)
+#define QUANTD_MODE_A_ISA avx512
+namespace quantd::avx512 {
+extern const MatmulKernel kF32Matmuls;
+extern const MatmulKernel kF16Matmuls;
+}  // namespace quantd::avx512
+#else
+#define QUANTD_MODE_A_ISA QUANTD_ISA
+#endif
+
+#endif

@@ -1,0 +1,17 @@
+// Affine: blocks with a scale and a minimum (affine.cpp).
+#ifndef QUANTD_QUANTIZE_AFFINE_H_
+#define QUANTD_QUANTIZE_AFFINE_H_
+
+#include "quantize/quantizers.h"
+
+namespace quantd::QUANTD_ISA {
+
+QuantizeFunction QuantizeQ4_1;
+QuantizeFunction QuantizeQ5_1;
+QuantizeFunction QuantizeQ2_K;
+QuantizeFunction QuantizeQ4_K;
+QuantizeFunction QuantizeQ5_K;
+
+}  // namespace quantd::QUANTD_ISA
+
+#endif

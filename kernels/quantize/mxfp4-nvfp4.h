@@ -1,0 +1,14 @@
+// Microscale: four-bit floats under a scale of eight bits (mxfp4-nvfp4.cpp).
+#ifndef QUANTD_QUANTIZE_MXFP4_NVFP4_H_
+#define QUANTD_QUANTIZE_MXFP4_NVFP4_H_
+
+#include "quantize/quantizers.h"
+
+namespace quantd::QUANTD_ISA {
+
+QuantizeFunction QuantizeMXFP4;
+QuantizeFunction QuantizeNVFP4;
+
+}  // namespace quantd::QUANTD_ISA
+
+#endif

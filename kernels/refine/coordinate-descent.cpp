@@ -1,0 +1,271 @@
+// Refine, descent: the steps in one run of columns, each of which lowers e G eᵀ of its row.
+//
+//   Parts, slopes g = e G ──▶ scales and codes of each sub-block ──▶ d and m ──▶ each sub-block again
+//
+// A lane is a row. Lanes never meet, so that their number changes no bit. docs/formats/refine.md
+// defines the steps.
+#include <initializer_list>
+
+#include "quantize/quantizers.h"
+#include "refine/refine-lanes.h"
+
+namespace quantd::QUANTD_ISA {
+namespace {
+
+constexpr int W = kWidth;
+using F = Float<W>;
+using I = Int<W>;
+constexpr int kRun = kBlockElementsMax;
+constexpr int kSubBlockMax = 32;
+// Sums that stay in registers.
+constexpr int kTile = W == 16 ? 16 : 8;
+
+QUANTD_LANE F Zero() { return F::Set(0.0f); }
+
+// The nearest of low, low + 1, … high; `low` for what is no number.
+QUANTD_LANE F NearestStep(F value, float low, float high) {
+  const F steps = Min(Max(value - F::Set(low), Zero()), F::Set(high - low));
+  return (steps + F::Set(12582912.0f)) - F::Set(12582912.0f) + F::Set(low);
+}
+
+QUANTD_LANE F NearestOnCurve(F value) {
+  F level = F::Set(kCurveLevels[0]);
+  for (int k = 1; k < 16; ++k) {
+    const F middle = F::Set(0.5f * static_cast<float>(kCurveLevels[k - 1] + kCurveLevels[k]));
+    level = Select(value > middle, F::Set(kCurveLevels[k]), level);
+  }
+  return level;
+}
+
+F NearestHalf(F value) {
+  for (int l = 0; l < W; ++l) SetLane(value, l, FloatFromHalf(HalfFromFloat(GetLane(value, l))));
+  return value;
+}
+
+// sums[c] += u[k] · moments[k][c], k ascending.
+void AddProduct(const float* gram, const F* u, int count, int columns, F* sums) {
+  for (int first = 0; first < columns; first += kTile) {
+    F tile[kTile];
+#pragma GCC unroll 16
+    for (int c = 0; c < kTile; ++c) tile[c] = sums[first + c];
+    const float* row = gram + first;
+    for (int k = 0; k < count; ++k, row += kRefinedStride) {
+#pragma GCC unroll 16
+      for (int c = 0; c < kTile; ++c) tile[c] = tile[c] + u[k] * F::Set(row[c]);
+    }
+#pragma GCC unroll 16
+    for (int c = 0; c < kTile; ++c) sums[first + c] = tile[c];
+  }
+}
+
+// Neighbouring columns, while steps are taken in them.
+struct Stretch {
+  int count;
+  const float* gram;  // Of its first column with itself.
+  F* slopes;
+  F* added;  // To the errors.
+
+  F Gram(int j, int k) const { return F::Set(gram[j * kRefinedStride + k]); }
+  // The error of column j grows by so much. Only the columns from `next` on still need their slopes.
+  void Add(int j, F error, int next) const {
+    added[j] = added[j] + error;
+    for (int k = next; k < count; ++k) slopes[k] = slopes[k] + error * Gram(j, k);
+  }
+};
+
+class Descent {
+ public:
+  explicit Descent(const DescentRequest& request)
+      : request_(request), columns_(static_cast<int>(request.columns)), p_(request.format) {}
+
+  // Lanes without a row repeat the last one.
+  void Run(size_t first) {
+    const int rows = request_.rows - first < W ? static_cast<int>(request_.rows - first) : W;
+    for (int l = 0; l < W; ++l) {
+      const size_t row = first + static_cast<size_t>(l < rows ? l : rows - 1);
+      p_.Read(request_.blocks + row * request_.row_bytes, columns_, l);
+      for (int c = 0; c < columns_; ++c) SetLane(slopes_[c], l, request_.slopes[row * kRun + c]);
+    }
+    for (int c = 0; c < columns_; ++c) added_[c] = Zero();
+    const int sub = p_.ranges.sub_block;
+    for (int at = 0; at < columns_; at += sub) StepSubBlock(at, 0);
+    if (p_.block == kRun) StepHalves({kRun, request_.gram, slopes_, added_}, 0);
+    for (int at = 0; at < columns_; at += sub) StepSubBlock(at, at + sub);
+    for (int l = 0; l < rows; ++l) {
+      const size_t row = first + static_cast<size_t>(l);
+      p_.Write(request_.blocks + row * request_.row_bytes, columns_, l);
+      float* const errors = request_.errors + row * request_.error_stride;
+      for (int c = 0; c < columns_; ++c) errors[c] = errors[c] + GetLane(added_[c], l);
+    }
+  }
+
+ private:
+  // Columns in front of `needed` will not be looked at again.
+  void StepSubBlock(int at, int needed) {
+    const Ranges& r = p_.ranges;
+    const int count = r.sub_block;
+    const float* const gram = request_.gram + at * kRefinedStride;
+    F slopes[kSubBlockMax];
+    F added[kSubBlockMax];
+    for (int j = 0; j < count; ++j) {
+      slopes[j] = slopes_[at + j];
+      added[j] = Zero();
+    }
+    const Stretch stretch = {count, gram + at, slopes, added};
+    F& scale = p_.scale[at / count];
+    if (p_.block == count) {
+      StepHalves(stretch, at);
+    } else {
+      for (int j = 0; j < count; ++j) u_[j] = p_.d[0] * p_.level[at + j];
+      Step(stretch, scale, [&](F to) { return NearestStep(to, r.scale_low, r.scale_high); });
+      if (p_.has_m) {
+        for (int j = 0; j < count; ++j) u_[j] = p_.m[0];
+        Step(stretch, p_.minimum[at / count],
+             [&](F to) { return NearestStep(to, r.minimum_low, r.minimum_high); });
+      }
+    }
+    const F factor = p_.d[at / p_.block] * scale;
+    if (r.levels == Levels::kGrid) {
+      for (int j = 0; j < count; j += 4) StepPoint(stretch, j, factor, p_.level + at + j);
+    } else {
+      for (int j = 0; j < count; ++j) StepCode(stretch, j, factor, p_.level[at + j]);
+    }
+    AddProduct(gram + needed, added, count, columns_ - needed, slopes_ + needed);
+    for (int j = 0; j < count; ++j) added_[at + j] = added_[at + j] + added[j];
+  }
+
+  // Of the block that begins at `at`.
+  void StepHalves(const Stretch& block, int at) {
+    const int sub = p_.ranges.sub_block;
+    for (int j = 0; j < block.count; ++j) u_[j] = p_.scale[(at + j) / sub] * p_.level[at + j];
+    Step(block, p_.d[at / p_.block], NearestHalf);
+    if (!p_.has_m) return;
+    for (int j = 0; j < block.count; ++j) u_[j] = p_.minimum[(at + j) / sub];
+    Step(block, p_.m[at / p_.block], NearestHalf);
+  }
+
+  // Of a number that the weights grow with by u_.
+  template <typename Nearest>
+  void Step(const Stretch& s, F& value, const Nearest& nearest) {
+    for (int j = 0; j < s.count; ++j) y_[j] = Zero();
+    AddProduct(s.gram, u_, s.count, s.count, y_);
+    F slope = Zero();
+    F curve = Zero();
+    for (int j = 0; j < s.count; ++j) {
+      slope = slope + u_[j] * s.slopes[j];
+      curve = curve + u_[j] * y_[j];
+    }
+    const F to = nearest(value + slope / curve);
+    const F step = to - value;
+    const Mask<W> gains = (curve > Zero()) & (step * (slope + slope - step * curve) > Zero());
+    value = Select(gains, to, value);
+    const F taken = Select(gains, step, Zero());
+    for (int j = 0; j < s.count; ++j) {
+      s.slopes[j] = s.slopes[j] - taken * y_[j];
+      s.added[j] = s.added[j] - taken * u_[j];
+    }
+  }
+
+  void StepCode(const Stretch& s, int j, F factor, F& level) const {
+    const Ranges& r = p_.ranges;
+    const F slope = s.slopes[j];
+    const F wanted = level + slope * (F::Set(1.0f) / (factor * s.Gram(j, j)));
+    const F to = r.levels == Levels::kCurve
+                     ? NearestOnCurve(wanted)
+                     : NearestStep(wanted, static_cast<float>(r.level_low),
+                                   static_cast<float>(r.level_high));
+    const F step = factor * (to - level);
+    const Mask<W> gains = step * (slope + slope - step * s.Gram(j, j)) > Zero();
+    level = Select(gains, to, level);
+    s.Add(j, Select(gains, Zero() - step, Zero()), j + 1);
+  }
+
+  // The four columns from j on, which are one point of a grid.
+  void StepPoint(const Stretch& s, int j, F factor, F* levels) const {
+    F wanted[4];
+    for (int i = 0; i < 4; ++i) {
+      wanted[i] = levels[i] + s.slopes[j + i] / (factor * s.Gram(j + i, j + i));
+    }
+    if (p_.format == kIQ3_XXS) KeepParity(s, j, levels, wanted);
+    I code = I::Set(0);
+    for (int i = 3; i >= 0; --i) {
+      code = ShiftLeft<3>(code) | Truncate(Min(Magnitude(wanted[i]) * F::Set(0.25f), F::Set(7.0f)));
+    }
+    alignas(64) int32_t near[kNeighbourBatch][W];
+    ListNear(code, near);
+    const F largest = F::Set(static_cast<float>(GridLevelMax(p_.format)));
+    F best[4] = {levels[0], levels[1], levels[2], levels[3]};
+    F most = Zero();
+    for (const auto& codes : near) {
+      F to[4];
+      F step[4];
+      F gain = Zero();
+      code = I::Load(codes);
+      for (int i = 0; i < 4; ++i, code = ShiftRight<3>(code)) {
+        const I bits = code & I::Set(7);
+        const F size = Select(bits == I::Set(7), largest, ToFloat(ShiftLeft<2>(bits) + I::Set(2)));
+        to[i] = Select(wanted[i] < Zero(), Zero() - size, size);
+        step[i] = factor * (to[i] - levels[i]);
+        F slope = s.slopes[j + i];
+        for (int k = 0; k < i; ++k) slope = slope - step[k] * s.Gram(j + k, j + i);
+        gain = gain + step[i] * (slope + slope - step[i] * s.Gram(j + i, j + i));
+      }
+      const Mask<W> gains = gain > most;
+      most = Select(gains, gain, most);
+      for (int i = 0; i < 4; ++i) best[i] = Select(gains, to[i], best[i]);
+    }
+    for (int i = 0; i < 4; ++i) {
+      s.Add(j + i, factor * (levels[i] - best[i]), j + 4);
+      levels[i] = best[i];
+    }
+  }
+
+  // Eight signs of IQ3_XXS have an even number of minuses: where one would turn alone, the cheapest
+  // of the four goes to its other side.
+  static void KeepParity(const Stretch& s, int j, const F* levels, F* wanted) {
+    Mask<W> is_odd = Zero() < Zero();
+    F least = F::Set(__builtin_inff());
+    I cheapest = I::Set(0);
+    for (int i = 0; i < 4; ++i) {
+      for (const Mask<W> minus : {wanted[i] < Zero(), levels[i] < Zero()}) {
+        is_odd = (is_odd | minus) & ~(is_odd & minus);
+      }
+      const F cost = Magnitude(wanted[i]) * s.Gram(j + i, j + i);
+      cheapest = Select(cost < least, I::Set(i), cheapest);
+      least = Min(cost, least);
+    }
+    for (int i = 0; i < 4; ++i) {
+      const F other = Select(wanted[i] < Zero(), F::Set(1.0f), F::Set(-1.0f));
+      wanted[i] = Select(is_odd & (cheapest == I::Set(i)), other, wanted[i]);
+    }
+  }
+
+  // The code itself if the grid has it, else its nearest points there.
+  void ListNear(I code, int32_t (&near)[kNeighbourBatch][W]) const {
+    for (auto& codes : near) code.Store(codes);
+    for (int l = 0; l < W; ++l) {
+      const uint32_t point = p_.book->points[near[0][l]];
+      if ((point & ((1u << kBatchCountBits) - 1)) == 0) continue;
+      const uint16_t* const list =
+          p_.book->neighbours + (point >> kBatchCountBits) * kNeighbourBatch;
+      for (uint32_t n = 0; n < kNeighbourBatch; ++n) near[n][l] = list[n];
+    }
+  }
+
+  const DescentRequest& request_;
+  const int columns_;
+  Parts<W> p_;
+  F slopes_[kRun];
+  F added_[kRun];
+  F u_[kRun];
+  F y_[kRun];
+};
+
+}  // namespace
+
+void Descend(const DescentRequest& request) {
+  Descent descent(request);
+  for (size_t first = 0; first < request.rows; first += W) descent.Run(first);
+}
+
+}  // namespace quantd::QUANTD_ISA

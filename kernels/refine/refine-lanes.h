@@ -1,0 +1,176 @@
+// Refine, lanes: a run of columns of W rows as the numbers that the descent changes.
+//
+//   blocks of a row ◀──▶ Fields ◀──▶ one lane of Parts        a weight is d · scale · level + m · minimum
+//
+// A part of coordinate-descent.cpp, in a file of its own for its length.
+#ifndef QUANTD_REFINE_REFINE_LANES_H_
+#define QUANTD_REFINE_REFINE_LANES_H_
+
+#include "quantize/iq/codebook-grids.h"
+#include "quantize/iq/codebooks.h"
+#include "simd/lanes.h"
+#include "quantize/level-tables.h"
+#include "refine/block-fields.h"
+
+namespace quantd {
+namespace {
+
+enum class Levels { kEven, kCurve, kGrid };
+
+// The values that the fields of a format can take.
+struct Ranges {
+  int sub_block;
+  Levels levels;
+  int level_low;  // Of even levels.
+  int level_high;
+  float scale_low;  // Scales go in steps of 1.
+  float scale_high;
+  float minimum_low;  // Negative in K types, which subtract theirs.
+  float minimum_high;
+};
+
+constexpr Ranges RangesOf(uint32_t format) {
+  switch (format) {
+    case kQ4_0: return {32, Levels::kEven, -8, 7, 1, 1, 0, 0};
+    case kQ4_1: return {32, Levels::kEven, 0, 15, 1, 1, 1, 1};
+    case kQ5_0: return {32, Levels::kEven, -16, 15, 1, 1, 0, 0};
+    case kQ5_1: return {32, Levels::kEven, 0, 31, 1, 1, 1, 1};
+    case kQ2_K: return {16, Levels::kEven, 0, 3, 0, 15, -15, 0};
+    case kQ3_K: return {16, Levels::kEven, -4, 3, -32, 31, 0, 0};
+    case kQ4_K: return {32, Levels::kEven, 0, 15, 0, 63, -63, 0};
+    case kQ5_K: return {32, Levels::kEven, 0, 31, 0, 63, -63, 0};
+    case kQ6_K: return {16, Levels::kEven, -32, 31, -128, 127, 0, 0};
+    case kIQ4_NL: return {32, Levels::kCurve, 0, 0, 1, 1, 0, 0};
+    case kIQ4_XS: return {32, Levels::kCurve, 0, 0, -32, 31, 0, 0};
+    default: return {32, Levels::kGrid, 0, 0, 0.5f, 15.5f, 0, 0};
+  }
+}
+
+// Of a grid: the size of the three bits `step` of a code, and that of the largest.
+constexpr int GridLevel(int step) { return 4 * step + 2; }
+constexpr int GridLevelMax(uint32_t format) { return format == kIQ3_XXS ? 31 : GridLevel(7); }
+
+// By level + 128.
+struct CurveCodes {
+  uint8_t of[256] = {};
+  constexpr CurveCodes() {
+    for (uint8_t code = 0; code < 16; ++code) of[kCurveLevels[code] + 128] = code;
+  }
+};
+constexpr CurveCodes kCurveCodes;
+
+template <int W>
+QUANTD_LANE float GetLane(const Float<W>& lanes, int lane) {
+  float value;
+  memcpy(&value, reinterpret_cast<const char*>(&lanes) + lane * sizeof value, sizeof value);
+  return value;
+}
+
+template <int W, typename Number>
+QUANTD_LANE void SetLane(Float<W>& lanes, int lane, Number number) {
+  const auto value = static_cast<float>(number);
+  memcpy(reinterpret_cast<char*>(&lanes) + lane * sizeof value, &value, sizeof value);
+}
+
+template <int W>
+class Parts {
+ public:
+  explicit Parts(uint32_t index)
+      : format(index),
+        block(static_cast<int>(kFormats[index].block_elements)),
+        has_m(kFormats[index].checked == 2),
+        ranges(RangesOf(index)),
+        book(index == kIQ3_XXS ? &Iq3XxsCodebook() : index == kIQ3_S ? &Iq3SCodebook() : nullptr) {}
+
+  void Read(uint8_t* bytes, int columns, int lane) {
+    const Format& of = kFormats[format];
+    for (int at = 0; at < columns; at += block, bytes += of.block_bytes) {
+      Fields fields = {};
+      Layout<false>(bytes, fields).Transfer(format);
+      SetLane(d[at / block], lane, FloatFromHalf(LoadU16(bytes + of.check_at[0])));
+      SetLane(m[at / block], lane, has_m ? FloatFromHalf(LoadU16(bytes + of.check_at[1])) : 0.0f);
+      for (int j = 0, sub = at / ranges.sub_block; j < block / ranges.sub_block; ++j, ++sub) {
+        SetLane(scale[sub], lane, ranges.scale_low + (fields.scales[j] ^ ScaleSign()));
+        SetLane(minimum[sub], lane, ranges.minimum_high - fields.minima[j]);
+      }
+      if (ranges.levels == Levels::kGrid) {
+        ReadGrid(fields, lane);
+      } else if (ranges.levels == Levels::kCurve) {
+        for (int i = 0; i < block; ++i) SetLane(level[at + i], lane, kCurveLevels[fields.codes[i]]);
+      } else {
+        for (int i = 0; i < block; ++i)
+          SetLane(level[at + i], lane, fields.codes[i] + ranges.level_low);
+      }
+    }
+  }
+
+  void Write(uint8_t* bytes, int columns, int lane) const {
+    const Format& of = kFormats[format];
+    for (int at = 0; at < columns; at += block, bytes += of.block_bytes) {
+      Fields fields = {};
+      for (int j = 0, sub = at / ranges.sub_block; j < block / ranges.sub_block; ++j, ++sub) {
+        fields.scales[j] = Byte(GetLane(scale[sub], lane) - ranges.scale_low) ^ ScaleSign();
+        fields.minima[j] = Byte(ranges.minimum_high - GetLane(minimum[sub], lane));
+      }
+      if (ranges.levels == Levels::kGrid) {
+        WriteGrid(fields, lane);
+      } else if (ranges.levels == Levels::kCurve) {
+        for (int i = 0; i < block; ++i) {
+          fields.codes[i] = kCurveCodes.of[Byte(GetLane(level[at + i], lane) + 128)];
+        }
+      } else {
+        const auto low = static_cast<float>(ranges.level_low);
+        for (int i = 0; i < block; ++i) fields.codes[i] = Byte(GetLane(level[at + i], lane) - low);
+      }
+      memset(bytes, 0, of.block_bytes);
+      Layout<true>(bytes, fields).Transfer(format);
+      StoreHalf(bytes + of.check_at[0], GetLane(d[at / block], lane));
+      if (has_m) StoreHalf(bytes + of.check_at[1], GetLane(m[at / block], lane));
+    }
+  }
+
+  const uint32_t format;
+  const int block;  // Columns.
+  const bool has_m;
+  const Ranges ranges;
+  const Codebook* const book;
+  Float<W> level[kBlockElementsMax];
+  Float<W> scale[16];  // By sub-block.
+  Float<W> minimum[16];
+  Float<W> d[8];  // By block.
+  Float<W> m[8];
+
+ private:
+  static uint8_t Byte(float whole) { return static_cast<uint8_t>(static_cast<int>(whole)); }
+  // Q6_K alone has its scales in two's complement.
+  uint8_t ScaleSign() const { return format == kQ6_K ? 0x80 : 0; }
+
+  void ReadGrid(Fields& fields, int lane) {
+    const uint16_t* const grid = format == kIQ3_XXS ? kIq3XxsGrid : kIq3SGrid;
+    for (int i = 0; i < block; ++i) {
+      // The eighth sign of IQ3_XXS makes their number even.
+      if (format == kIQ3_XXS && i % 8 < 7) fields.signs[i | 7] ^= fields.signs[i];
+      const int step = grid[fields.codes[i / 4] | fields.ninths[i / 4] << 8] >> 3 * (i % 4) & 7;
+      const int size = step == 7 ? GridLevelMax(format) : GridLevel(step);
+      SetLane(level[i], lane, size * (1 - 2 * fields.signs[i]));
+    }
+  }
+
+  void WriteGrid(Fields& fields, int lane) const {
+    for (int point = 0; point < block / 4; ++point) {
+      int code = 0;
+      for (int i = 4 * point; i < 4 * point + 4; ++i) {
+        const float value = GetLane(level[i], lane);
+        fields.signs[i] = value < 0;
+        code |= Byte(Magnitude(value)) / 4 << 3 * (i % 4);
+      }
+      fields.codes[point] = static_cast<uint8_t>(book->indices[code]);
+      fields.ninths[point] = static_cast<uint8_t>(book->indices[code] >> 8);
+    }
+  }
+};
+
+}  // namespace
+}  // namespace quantd
+
+#endif

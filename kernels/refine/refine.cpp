@@ -1,0 +1,67 @@
+#include "refine/refine.h"
+
+#include <algorithm>
+#include <vector>
+
+#include "simd/rounding.h"
+
+namespace quantd {
+namespace {
+
+// Over all columns.
+constexpr int kPasses = 2;
+constexpr size_t kRun = kBlockElementsMax;
+
+struct alignas(64) Line {
+  uint8_t bytes[64];
+};
+
+}  // namespace
+
+void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& given,
+                const std::function<bool()>& goes_on) {
+  const Format& format = kFormats[given.format];
+  const MatmulKernel& matmuls = forward.MatmulFor(WeightType::kBF16);
+  const auto bytes_of = [&](size_t count) {
+    return count / format.block_elements * format.block_bytes;
+  };
+  const size_t rows = given.rows;
+  const size_t span = std::min(GramSpan(given.columns), given.columns);
+  const size_t row_bytes = bytes_of(given.columns);
+  std::vector<float> errors(rows * span);
+  std::vector<float> slopes(rows * kRun);
+  std::vector<float> square(kRun * kRefinedStride);
+  std::vector<Line> packed(matmuls.packed_bytes(rows, span) / sizeof(Line));
+  std::vector<const float*> error_rows(rows);
+  const uint8_t* gram = given.gram;
+  for (size_t first = 0; first < given.columns; first += span) {
+    const size_t width = std::min(span, given.columns - first);
+    uint8_t* const blocks = given.blocks + bytes_of(first);
+    for (size_t r = 0; r < rows; ++r) {
+      float* const row = errors.data() + r * span;
+      const float* const values = given.values + r * given.columns + first;
+      kernels.dequantize[given.format](blocks + r * row_bytes, width, row);
+      for (size_t c = 0; c < width; ++c) row[c] = values[c] - row[c];
+      error_rows[r] = row;
+    }
+    for (int pass = 0; pass < kPasses; ++pass) {
+      for (size_t at = 0; at < width; at += kRun) {
+        if (!goes_on()) return;
+        const size_t count = std::min(kRun, width - at);
+        const uint8_t* const lines = gram + 2 * at * width;
+        matmuls.pack(error_rows.data(), rows, width, packed[0].bytes);
+        matmuls.multiply(packed[0].bytes, rows, width, lines, 2 * width, count, slopes.data(),
+                         kRun);
+        for (size_t c = 0; c < count; ++c) {
+          kernels.dequantize[kBF16](lines + 2 * (c * width + at), count,
+                                    &square[c * kRefinedStride]);
+        }
+        kernels.descend({given.format, rows, count, square.data(), slopes.data(),
+                         errors.data() + at, span, blocks + bytes_of(at), row_bytes});
+      }
+    }
+    gram += 2 * width * width;
+  }
+}
+
+}  // namespace quantd

@@ -1,0 +1,57 @@
+// Refine: finished blocks chosen again, so that the outputs of their rows change least.
+//
+//   errors e of rows, moments G ──▶ for each run of 256 columns: g = e G ──▶ descent ──▶ blocks, errors
+//
+// docs/formats/refine.md defines every step. Read next: coordinate-descent.cpp, the descent in one run.
+#ifndef QUANTD_REFINE_REFINE_H_
+#define QUANTD_REFINE_REFINE_H_
+
+#include <functional>
+
+#include "forward/forward.h"
+#include "kernels.h"
+
+namespace quantd {
+
+// Inputs that are wider have moments for each span of their columns, and none between spans.
+inline constexpr size_t kGramSpanMax = 8192;
+
+// Columns of each span but the last.
+constexpr size_t GramSpan(size_t columns) {
+  const size_t spans = (columns + kGramSpanMax - 1) / kGramSpanMax;
+  return (columns + spans * kBlockElementsMax - 1) / (spans * kBlockElementsMax) *
+         kBlockElementsMax;
+}
+
+constexpr size_t Triangle(size_t rows) { return rows * (rows + 1) / 2; }
+
+// Bytes of the finished moments of an input: a square of bfloat16 for each span.
+constexpr size_t GramBytes(size_t columns) {
+  const size_t span = GramSpan(columns);
+  return 2 * (columns / span * span * span + columns % span * (columns % span));
+}
+
+constexpr bool IsRefinable(uint32_t format) {
+  if (format >= kQ4_0 && format <= kQ6_K) return format != kQ8_0;
+  return format == kIQ3_XXS || format == kIQ3_S || format == kIQ4_NL || format == kIQ4_XS;
+}
+
+// Rows that a caller should take at a time: the moments come from memory once for them all.
+inline constexpr size_t kRefinedRows = 256;
+
+struct RefinedRows {
+  uint32_t format;  // IsRefinable.
+  size_t rows;
+  size_t columns;
+  const uint8_t* gram;  // Of GramBytes.
+  const float* values;     // (rows, columns)
+  uint8_t* blocks;         // Of the same rows, none of them bad.
+};
+
+// `goes_on` is asked every few milliseconds; once it says no, the blocks are worthless.
+void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& rows,
+                const std::function<bool()>& goes_on);
+
+}  // namespace quantd
+
+#endif
