@@ -6,7 +6,7 @@
 
 import { readFile, writeFile } from 'node:fs/promises';
 import { cpus, release } from 'node:os';
-import { basename, join, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { type Build, buildText } from '../proto/build.ts';
 import { AREAS } from '../proto/doctor.ts';
@@ -14,7 +14,7 @@ import { exitCodes, FaultError } from '../proto/fault.ts';
 import { LOG_FOLDER } from '../proto/log-entry.ts';
 import type { HubAccess } from '../proto/requests.ts';
 import { placeOf, type RunRecord } from '../proto/run-record.ts';
-import { withoutSecrets } from '../proto/secrets.ts';
+import { withoutSecrets, withoutTextNames } from '../proto/secrets.ts';
 import { systemWords } from '../proto/system-faults.ts';
 import { printable } from '../proto/written-text.ts';
 import { dataDirectory } from './daemon.ts';
@@ -97,9 +97,11 @@ async function collect(directory: string, hub: HubAccess): Promise<Part[]> {
       await readFile(join(directory, 'daemon.err'), 'utf8').catch(() => ''),
     ],
   };
-  const secrets = [hub.token ?? '', ...runs.flatMap(secretsOf)];
+  const requests = runs.map(({ request }) => request);
+  const tokens = [hub, ...requests.map((request) => ('hub' in request ? request.hub : undefined))];
+  const secrets = tokens.map((access) => access?.token ?? '');
   return Object.entries(parts).map(([title, lines]) => {
-    const text = withoutHome(withoutSecrets(lines.join('\n'), secrets));
+    const text = withoutHome(withoutSecrets(withoutTextNames(lines.join('\n'), requests), secrets));
     return { title, lines: text.split('\n').filter(Boolean).map(printable) };
   });
 }
@@ -109,14 +111,6 @@ function runLine({ run, asked, state, request, fault }: RunRecord): string {
   const types = 'types' in request ? request.types?.join() : undefined;
   const words = [run, asked, request.kind, placeOf(request), types, state, fault?.code];
   return words.filter(Boolean).join(' ');
-}
-
-/** Even the name of a calibration text is private. */
-function secretsOf({ request }: RunRecord): string[] {
-  const token = 'hub' in request ? request.hub?.token : undefined;
-  const given = 'calibration' in request ? request.calibration : undefined;
-  const texts = Array.isArray(given) ? given : (given?.files ?? []).map(({ path }) => path);
-  return [token ?? '', ...texts.flatMap((path) => [path, basename(path)])];
 }
 
 /** The home directory has the user's name. */

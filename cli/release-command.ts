@@ -27,6 +27,7 @@ export function addReleaseCommand(program: Command): void {
       'directory for the folder <Model>-GGUF; an unfinished one is continued, a finished one gets more types',
     )
     .option('--overwrite', 'replace outputs of another run')
+    .option('--replace-types', 'list only these types in the release, not those that it had before')
     .option('--mtp <source>', "add the model's MTP head, from its checkpoint or org/name")
     .option('--card <file>', 'Markdown with your own words, for the top of the model card')
     .option('--flat-parts', 'put the parts of a split output beside the others, not into a folder')
@@ -54,6 +55,7 @@ export function addReleaseCommand(program: Command): void {
       out: resolve(options.out),
       addRebuilt: files.length === 0 ? undefined : files,
       card: options.card === undefined ? undefined : givenFile(options.card),
+      replaceTypes: options.replaceTypes,
       partFolders: options.flatParts === true ? false : undefined,
       dryRun: options.dryRun,
     };

@@ -12,6 +12,7 @@ import { type Client, ReportedFault } from './client.ts';
 import { renderEstimate } from './estimate-view.ts';
 import { renderFault } from './fault-view.ts';
 import { writeLines } from './format.ts';
+import { JsonEvents } from './json-events.ts';
 import {
   renderCalibration,
   renderCoverage,
@@ -106,12 +107,16 @@ export async function detachRun(
 }
 
 /** Shows a run that has begun already. Ctrl-C ends the view, not the run. */
-export async function followRun(client: Client, run: number, screen: Screen): Promise<number> {
+export async function followRun(
+  events: AsyncIterable<RunEvent>,
+  run: number,
+  screen: Screen,
+): Promise<number> {
   const onSignal = (): void => {
     writeLines(screen.err, ['', `run ${run} goes on: quantd attach ${run}, quantd cancel ${run}`]);
     process.exit(0);
   };
-  return await showAll(client.follow(run), screen, { note: () => undefined, onSignal });
+  return await showAll(events, screen, { note: () => undefined, onSignal });
 }
 
 interface Watcher {
@@ -175,9 +180,9 @@ interface View {
 }
 
 function jsonView({ out }: Screen): View {
+  const events = new JsonEvents();
   return {
-    show: (event) =>
-      void out.write(`${JSON.stringify({ ...event, ts: new Date().toISOString() })}\n`),
+    show: (event) => void out.write(`${events.lineOf(event, new Date())}\n`),
     // Nothing to end: every line is complete.
     end: () => undefined,
   };

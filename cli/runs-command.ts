@@ -7,8 +7,10 @@
 import { hostname } from 'node:os';
 import { isAbsolute, relative } from 'node:path';
 import { type Command, InvalidArgumentError } from 'commander';
+import type { RunEvent } from '../proto/api.ts';
 import { linesOf, type RunLine } from '../proto/run-lines.ts';
 import { hasEnded, type RunRecord } from '../proto/run-record.ts';
+import { type Client, ReportedFault } from './client.ts';
 import { connect, dataDirectory, findDaemon } from './daemon.ts';
 import { print, printJson, secondsText, tableText } from './format.ts';
 import { followRun, showEvents } from './run-command.ts';
@@ -17,6 +19,7 @@ import { type Shared, withShared } from './shared-options.ts';
 
 // A screen has room for so many runs that have ended.
 const ENDED_SHOWN = 10;
+const NO_SUCH_RUN = 'QD-7101';
 
 export function addRunsCommands(program: Command): void {
   withShared(
@@ -71,20 +74,38 @@ async function attach(wanted: number | undefined, options: Shared): Promise<void
   const screen = { out: process.stdout, err: process.stderr, json: options.json === true };
   if (record === undefined && wanted === undefined) {
     print([`no run was begun in ${directory}`]);
-  } else if (record !== undefined && (hasEnded(record) || record.state === 'stopped')) {
+  } else if (record !== undefined && !isOpen(record)) {
     const machine = (await findDaemon(directory))?.status.name ?? hostname();
     showEvents(readStory(directory, record.run), { ...screen, machine });
     process.exitCode = record.fault?.exit ?? 0;
   } else {
     const { client, status } = await connect(options);
     const run = record?.run ?? wanted ?? 0;
-    process.exitCode = await followRun(client, run, { ...screen, machine: status.name });
+    const events = eventsOfRun(client, directory, run);
+    process.exitCode = await followRun(events, run, { ...screen, machine: status.name });
   }
 }
 
+/** The events of a run from the daemon, or from the disk if it has ended before the daemon was asked. */
+export async function* eventsOfRun(
+  client: Pick<Client, 'follow'>,
+  directory: string,
+  run: number,
+): AsyncGenerator<RunEvent> {
+  try {
+    yield* client.follow(run);
+  } catch (error) {
+    if (!(error instanceof ReportedFault) || error.fault.code !== NO_SUCH_RUN) throw error;
+    const record = readRuns(directory).find((each) => each.run === run);
+    if (record === undefined || isOpen(record)) throw error;
+    yield* readStory(directory, run);
+  }
+}
+
+const isOpen = (record: RunRecord): boolean => !hasEnded(record) && record.state !== 'stopped';
+
 /** The run that `attach` follows: the current one, else the next, else the last. */
 function presentOf(records: readonly RunRecord[]): RunRecord | undefined {
-  const isOpen = (record: RunRecord): boolean => !hasEnded(record) && record.state !== 'stopped';
   return records.find(({ state }) => state === 'runs') ?? records.find(isOpen) ?? records.at(-1);
 }
 

@@ -80,7 +80,7 @@ test('a release has the digests of private texts and nothing else of them', asyn
 
 test('whoever has the texts makes it again, anybody else is told what is missing', async () => {
   const words = ['reproduce', at('own/Own-GGUF'), '--source', SOURCE];
-  const refused = await runQuantd(words, { data: at('data') });
+  const refused = await runQuantd(words, { data: at('stranger') });
   expect([refused.code, refused.stderr]).toEqual([2, expect.stringContaining('--calibration')]);
   const made = await run(...words, ...texts());
   expect(made.find(({ type }) => type === 'reproduced')).toMatchObject({ isSame: true });

@@ -14,6 +14,7 @@ import type { CleanReport, CleanRequest } from '../proto/held-data.ts';
 import type { InspectReport } from '../proto/inspect.ts';
 import type { HubAccess, RunRequest } from '../proto/requests.ts';
 import { isTrial, placeOf, RUNS_FOLDER, type RunRecord } from '../proto/run-record.ts';
+import { withoutTextNames } from '../proto/secrets.ts';
 import { messageOf } from './adapters/api/api-faults.ts';
 import type { LocalRecipes } from './adapters/api/recipe-api.ts';
 import { loadIdentity } from './adapters/disk/cluster-store.ts';
@@ -207,13 +208,14 @@ export class Service implements LocalService {
   ): Promise<void> {
     const costs = new Costs(this.#ports, () => this.#kernels.spent());
     const watch = this.watches.begin(run, request, () => costs.now(), report);
+    const masked = (text: string): string => withoutTextNames(text, [request]);
     const note = (event: RunEvent): void => {
-      if (event.type === 'notice') this.#log.write('warn', event.text, { run });
+      if (event.type === 'notice') this.#log.write('warn', masked(event.text), { run });
       watch.tell(costs.complete(event));
     };
     const startMs = performance.now();
     if ('hub' in request) this.#log.hide(request.hub?.token);
-    this.#log.write('info', `${request.kind} ${placeOf(request)} begins`, { run });
+    this.#log.write('info', masked(`${request.kind} ${placeOf(request)} begins`), { run });
     const { loss } = this.#log;
     if (loss !== undefined) {
       report({ type: 'notice', text: `the log cannot be written: ${loss}` });
@@ -225,7 +227,7 @@ export class Service implements LocalService {
     } catch (error) {
       const isWanted = error instanceof FaultError && error.kind.exit === exitCodes.interrupted;
       const level = isWanted ? 'info' : 'error';
-      this.#log.write(level, `${request.kind} has ended: ${wordsOf(error)}`, { run });
+      this.#log.write(level, `${request.kind} has ended: ${masked(wordsOf(error))}`, { run });
       throw error;
     } finally {
       this.watches.end(run, !isTrial(request));

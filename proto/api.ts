@@ -211,7 +211,7 @@ export type RunEvent =
       readonly bytesDone: number;
       readonly bytesTotal: number;
       readonly bytesPerSecond: number;
-      /** For the whole run; undefined while that is unknown. */
+      /** For the whole run; undefined while that is unknown, where `--json` prints that of the stage. */
       readonly secondsLeft?: number;
       /** For this stage alone, only while the other is unknown. */
       readonly stageSecondsLeft?: number;

@@ -214,6 +214,8 @@ export const releaseRequest = quantizeRequest.omit({ kind: true, dryRun: true })
   card: namedFile.optional(),
   /** Files in which others have signed that they made the release again. */
   addRebuilt: z.array(namedFile).max(FILES_MAX).optional(),
+  /** Whether the types that the folder has already leave the release; their files stay. */
+  replaceTypes: z.literal(true).optional(),
 });
 
 const convertRequest = z.strictObject({

@@ -82,7 +82,17 @@ test('a run that fails says what the checks find, and its report has no secret',
   const short = await patient.type(`quantd quantize ${source} ${make} --calibration ${text}.txt`);
   expect(short.stderr).toContain(text);
   expect(short.stderr).not.toContain('doctor');
-  const crash = `crash \u001b[2J ${token} http://me:x@${password}@proxy ${patient.home}/a ${invite}`;
+  // A plan leaves no record, and a name may be short.
+  const chat = JSON.stringify({ messages: [{ role: 'user', content: 'Dear diary. '.repeat(40) }] });
+  patient.write('x.js', chat);
+  const plan = await patient.type(`quantd plan ${source} --type Q4_0 -c 16 --calibration x.js`);
+  expect(plan.stdout).toContain('x.js has conversations');
+  const score = await patient.type(`quantd score ${source} f.gguf --text /letters/${text}-2.txt`);
+  expect(score.stderr).toContain('/letters');
+  const logged = await patient.type('quantd logs');
+  expect(logged.stdout).toContain('… has conversations');
+  for (const name of [text, 'x.js', '/letters']) expect(logged.stdout).not.toContain(name);
+  const crash = `crash \u001b[2J ${token} http://me:x@${password}@proxy ${patient.home}/a ${invite} ${text}-2.txt`;
   patient.write("it's data/daemon.err", crash);
 
   const { stdout } = await patient.type('quantd bugreport --out report.txt');

@@ -8,6 +8,7 @@ import { type PublishPorts, publish } from './release/publish.ts';
 import { type ReleasePorts, release } from './release/release.ts';
 import { type ReproducePorts, reproduce } from './release/reproduce.ts';
 import { type VerifyPorts, verifyRelease } from './release/verify-release.ts';
+import { keepPlainText } from './runs/kept-calibration.ts';
 import { isGgufRequest, rewriteGguf } from './runs/rewrite-gguf.ts';
 import { run } from './runs/run.ts';
 import { scoreRun } from './score/score-run.ts';
@@ -30,11 +31,13 @@ export async function startRun(
 ): Promise<void> {
   const { hall } = ports;
   const onNotice = (text: string): void => report({ type: 'notice', text });
+  const start = (own: StartPorts): Promise<void> =>
+    keepPlainText(request, report, (tried, tell) => carryOut(tried, own, tell, drain));
   try {
     if (hall !== undefined && WITH_GUESTS.includes(request.kind)) {
       const lending = new Lending({ ...ports, hall, onNotice });
-      await lending.carry(() => carryOut(request, { ...ports, lending }, report, drain));
-    } else await carryOut(request, ports, report, drain);
+      await lending.carry(() => start({ ...ports, lending }));
+    } else await start(ports);
   } catch (error) {
     // A read from a disk or hub that was called off throws the signal's own reason.
     if (!drain.aborted || error instanceof FaultError) throw error;

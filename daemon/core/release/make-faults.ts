@@ -43,7 +43,7 @@ export const makeFaults = {
     code: 'QD-6609',
     exit: exitCodes.usage,
     what: 'the folder has a release with other options',
-    hint: '--overwrite makes all its types again with your options; to add types, repeat its own',
+    hint: '--overwrite makes all its types again with your options, --replace-types drops them; to add types, repeat its own',
   },
   keptHead: {
     code: 'QD-6610',

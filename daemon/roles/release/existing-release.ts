@@ -19,7 +19,7 @@ export interface ExistingPorts {
 /** @throws FaultError otherOptions */
 export async function joinExisting(
   asked: QuantizeRequest,
-  place: string,
+  { place, replaceTypes }: { readonly place: string; readonly replaceTypes?: boolean },
   { openRelease, clock }: ExistingPorts,
   report: Report,
 ): Promise<{
@@ -39,7 +39,8 @@ export async function joinExisting(
   // A run that was stopped may be making one of them again.
   const files = new Set(all.map(({ file }) => file.replace(/\.part$/, '')));
   const { lock } = found;
-  const { request, kept } = withKept(withLayout(asked, all), { lock, place, files });
+  const staying = replaceTypes ? new Set<string>() : files;
+  const { request, kept } = withKept(withLayout(asked, all), { lock, place, files: staying });
   if (kept.length > 0) {
     const text = `the release keeps ${kept.join(', ')}; to take a type out of it, delete its file first`;
     report({ type: 'notice', text });

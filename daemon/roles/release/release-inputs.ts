@@ -20,9 +20,11 @@ import { readGivenFile } from '../inputs/read-given-file.ts';
 import type { FinishedRun } from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import type { DigestedFolder } from './digested-folder.ts';
+import { type PrivateTextPorts, rememberText } from './private-texts.ts';
 
 export interface InputPorts
-  extends Pick<RunPorts, 'openFile' | 'splitPath' | 'textDirectory' | 'kernels'> {
+  extends Pick<RunPorts, 'openFile' | 'splitPath' | 'textDirectory'>,
+    PrivateTextPorts {
   readonly openFolder: (directory: string) => FolderFiles;
 }
 
@@ -120,6 +122,9 @@ export class ReleaseInputs {
       const { sha256, bytes, tokens, chunks } = text;
       return { name: names[index] ?? '', bytes, sha256, tokens, chunks, ...formOf(text) };
     });
+    for (const [index, { sha256 }] of isPrivate ? told.files.entries() : []) {
+      await rememberText(sha256, paths[index] ?? '', this.#ports);
+    }
     const texts: LockedCalibration['texts'] = [];
     for (const [index, text] of isPrivate ? [] : told.files.entries()) {
       const { name, sha256, bytes, tokens, chunks } = text;

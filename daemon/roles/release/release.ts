@@ -173,7 +173,7 @@ class ReleaseMaker {
     this.#inputs = new ReleaseInputs(request, making.isNamed, ports, making);
     this.#startMs = ports.clock.now();
     const { imatrix, keepSplit, splitMaxBytes, splitMaxTensors } = request;
-    const { addRebuilt, card, mtp, dryRun = false, ...wanted } = request;
+    const { addRebuilt, card, mtp, replaceTypes, dryRun = false, ...wanted } = request;
     const isAsked = keepSplit || splitMaxBytes !== undefined || splitMaxTensors !== undefined;
     this.quantize = {
       ...wanted,
@@ -230,7 +230,8 @@ class ReleaseMaker {
     const { former, report, drain } = this.#making;
     this.#head = await planHead(this.#request, { described, place }, this.#ports, this.#making);
     if (former !== undefined) return this.quantize;
-    const { request, lock, files } = await joinExisting(this.quantize, place, this.#ports, report);
+    const into = { place, replaceTypes: this.#request.replaceTypes };
+    const { request, lock, files } = await joinExisting(this.quantize, into, this.#ports, report);
     this.#existing = lock;
     if (this.#head === undefined && lock !== undefined && files?.has(headFile(lock.model.name))) {
       this.#kept = await keptHead(lock, { described, place }, this.#ports, drain);

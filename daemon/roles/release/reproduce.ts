@@ -39,6 +39,7 @@ import { Progress } from '../shared/progress.ts';
 import { compareInputs } from './compare-inputs.ts';
 import { encoded } from './digested-folder.ts';
 import { checkRules } from './plan-again.ts';
+import { findText } from './private-texts.ts';
 import { type ReleasePorts, release } from './release.ts';
 import { readWhole } from './release-documents.ts';
 import { type FileChecked, verifyFiles } from './verify-file.ts';
@@ -76,7 +77,9 @@ export async function reproduce(
   tell(checkContracts(lockFile, ports));
   const id = hex(ports.sha256(new TextEncoder().encode(canonicalJson(lock))));
   const beside = `${folder.path}/../.quantd-reproduce-${id.slice(0, ID_DIGITS)}`;
-  const paths = pathsOf(lock, request, folder);
+  const isGiven = request.calibration.length > 0;
+  const calibration = isGiven ? request.calibration : await findPrivateTexts(lock, ports, drain);
+  const paths = pathsOf(lock, { ...request, calibration }, folder);
   const progress = new Progress(ports.clock, report);
   await compareInputs(lock, paths, ports, { progress, drain });
   await checkRules(lockFile, paths.source, ports, drain);
@@ -162,6 +165,17 @@ async function readSigned(
   if (wrong !== undefined) throw new FaultError(wrong.kind, wrong.detail);
   tell(findings);
   return readLock(bytes);
+}
+
+/** None, unless this machine still has all of them. */
+async function findPrivateTexts(
+  { calibration }: PureLock,
+  ports: ReproducePorts,
+  drain: AbortSignal,
+): Promise<string[]> {
+  const texts = calibration?.privateTexts ?? [];
+  const paths = await Promise.all(texts.map((text) => findText(text, ports, drain)));
+  return paths.every((path) => path !== undefined) ? paths : [];
 }
 
 function pathsOf(

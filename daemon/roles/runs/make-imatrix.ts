@@ -21,6 +21,7 @@ import { measureSource } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { demandRoom, measuringParts, sourceParts } from './check-first.ts';
+import { keepDefaultText } from './kept-calibration.ts';
 import type { RunPorts, Telling } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 
@@ -40,7 +41,7 @@ export async function makeImatrix(
     files.push(await readMatrix(ports.openFile, { path, file: ports.splitPath(path).file }));
   }
   const telling = { report, drain, progress: new Progress(ports.clock, report), goesOn: false };
-  const { calibration } = request;
+  const { calibration } = out ? await keepDefaultText(request, out, ports, report) : request;
   const place = { ...request, signal: drain };
   const source = calibration && (await ports.openSource(request.source, place));
   try {

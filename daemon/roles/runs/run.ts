@@ -10,6 +10,7 @@ import type { ModelRequest, QuantizeRequest } from '../../../proto/requests.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { coverageNotices } from '../../core/importance/importance.ts';
 import { momentsOf } from '../../core/importance/moments.ts';
+import { matrixName } from '../../core/importance/text-names.ts';
 import { idleOptions } from '../../core/plan/idle-options.ts';
 import {
   type OutputOptions,
@@ -37,6 +38,7 @@ import { doneEvent, Progress } from '../shared/progress.ts';
 import { checkFirst, filesOf } from './check-first.ts';
 import { estimate } from './estimate.ts';
 import { forecast } from './forecast.ts';
+import { keepDefaultText } from './kept-calibration.ts';
 import { makeImatrix } from './make-imatrix.ts';
 import { type Made, makeOutputs, planEvent } from './make-outputs.ts';
 import { adviseMatrix } from './matrix-advice.ts';
@@ -149,7 +151,12 @@ async function open(
   tellRepository(source, report);
   const { place, former, formerNames } = placesOf(request, found, source, ports, hooks.place);
   const completed = await hooks.complete?.(place, found);
-  const wishes = completed ? (await check(completed, ports, true)).wishes : asked;
+  const matrix = `${place}/${matrixName(found.name)}`;
+  const stated = completed ? (await check(completed, ports, true)).wishes : asked;
+  const wishes = stated && {
+    ...stated,
+    request: await keepDefaultText(stated.request, matrix, ports, report),
+  };
   const described = await withTowers(found, completed ?? request, source, drain);
   const { model, whole, name, files } = described;
   const notices = [...described.notices, ...idleOptions(model, request, asked?.recipe)];

@@ -17,7 +17,7 @@ import {
   withoutSigned,
 } from '../../core/importance/importance-matrix.ts';
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
-import { isHidden } from '../../core/importance/text-names.ts';
+import { hideNames, isHidden } from '../../core/importance/text-names.ts';
 import { outputTensor } from '../../core/models/categories.ts';
 import type { Kernels, OutputDirectory } from '../../ports.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
@@ -132,7 +132,9 @@ export async function checkImatrixPlace(
     const index = await withMatrix(openFile, at, async (matrix) => matrix.index);
     if (mayBeOf(calibration, index)) return;
     const { chunks, datasets } = calibration;
-    const why = `it is of ${index.chunks} chunks of ${index.datasets[0]}, and ${chunks.length} of ${datasets[0]} are to be measured`;
+    // The log keeps this, and the file may name a private text.
+    const [found] = hideNames(index.datasets);
+    const why = `it is of ${index.chunks} chunks of ${found}, and ${chunks.length} of ${datasets[0]} are to be measured`;
     throw new FaultError(outputFaults.otherPlan, { file, why });
   } finally {
     await directory.close();
