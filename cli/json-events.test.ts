@@ -14,10 +14,10 @@ test('progress has a time left once something is done: that of the run, else of 
   const at = (seconds: number, bytesDone: number, more: Partial<EventOf<'progress'>> = {}) => {
     const counts = { bytesDone, bytesTotal: 100, bytesPerSecond: 0 };
     const event = { type: 'progress', stage: 'measure', ...counts, ...more } as const;
-    return JSON.parse(events.lineOf(event, new Date(1000 * seconds))) as unknown;
+    return events.complete(event, 1000 * seconds);
   };
   expect(at(10, 0)).not.toHaveProperty('secondsLeft');
-  expect(at(12, 20)).toMatchObject({ v: 1, secondsLeft: 8, stageSecondsLeft: 8 });
+  expect(at(12, 20)).toMatchObject({ secondsLeft: 8, stageSecondsLeft: 8 });
   expect(at(13, 30, { stageSecondsLeft: 5 })).toMatchObject({ secondsLeft: 5 });
   const known = at(14, 40, { secondsLeft: 60 });
   expect(known).toMatchObject({ secondsLeft: 60 });

@@ -1,16 +1,14 @@
 /** JSON events: what `--json` prints for the events of a run. */
 
-import { EVENT_VERSION, type EventOf, type RunEvent } from '../proto/api.ts';
+import type { EventOf, RunEvent } from '../proto/api.ts';
 
 type Progress = EventOf<'progress'>;
 
 export class JsonEvents {
   #stage: { readonly name: string; readonly startMs: number } | undefined;
 
-  /** The recorded events of a run that has ended lack the version. */
-  lineOf(event: RunEvent, now: Date): string {
-    const timed = event.type === 'progress' ? this.#withTimeLeft(event, now.getTime()) : event;
-    return JSON.stringify({ v: EVENT_VERSION, ...timed, ts: now.toISOString() });
+  complete(event: RunEvent, nowMs: number): RunEvent {
+    return event.type === 'progress' ? this.#withTimeLeft(event, nowMs) : event;
   }
 
   /** Scripts rely on `secondsLeft` once something is done. Until the run's is known, they get the stage's. */

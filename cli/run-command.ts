@@ -5,7 +5,7 @@
  */
 
 import type { createLogUpdate } from 'log-update';
-import type { EventOf, Report, RunEvent } from '../proto/api.ts';
+import { EVENT_VERSION, type EventOf, type Report, type RunEvent } from '../proto/api.ts';
 import { exitCodes, type FaultMessage } from '../proto/fault.ts';
 import type { RunSubmission } from '../proto/requests.ts';
 import { type Client, ReportedFault } from './client.ts';
@@ -182,7 +182,12 @@ interface View {
 function jsonView({ out }: Screen): View {
   const events = new JsonEvents();
   return {
-    show: (event) => void out.write(`${events.lineOf(event, new Date())}\n`),
+    show: (told) => {
+      const event = events.complete(told, Date.now());
+      const ts = new Date().toISOString();
+      // The recorded events of a run that has ended lack the version.
+      out.write(`${JSON.stringify({ v: EVENT_VERSION, ...event, ts })}\n`);
+    },
     // Nothing to end: every line is complete.
     end: () => undefined,
   };
