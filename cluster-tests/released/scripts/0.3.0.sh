@@ -22,6 +22,14 @@ quantd imatrix "$MODEL" --calibration default-1 $SHORT --out mine.gguf
 quantd imatrix "$MODEL" --calibration default $SHORT --out mine.gguf --overwrite
 cmp mine.gguf a/M-GGUF/M-imatrix.gguf
 
+# A matrix of a CSV file as plain text stays when the command is repeated. See "Upgrading" in CHANGELOG.md.
+if quantd --version | grep -q '^0\.3\.0'; then NO_CHAT=; else NO_CHAT=--no-chat; fi
+{ echo id,text; seq 20 | sed 's/.*/&,It is & in the morning and the sun is up./'; } > set.csv
+quantd imatrix "$MODEL" --calibration set.csv $SHORT --out set.gguf $NO_CHAT
+cp set.gguf before.gguf
+quantd imatrix "$MODEL" --calibration set.csv $SHORT --out set.gguf
+cmp before.gguf set.gguf
+
 # A release has neither a private text nor its name or path, and is made again only with that text.
 quantd release "$MODEL" --name M --type Q4_K_M --calibration diary.txt $SHORT --out b
 test -z "$(grep -rl diary b; find b -name '*diary*')"

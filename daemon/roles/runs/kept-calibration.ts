@@ -1,8 +1,8 @@
 /**
  * Kept calibration: a repeated command keeps the calibration of the matrix that it has made.
  *
- * Two options changed their meaning after 0.2.0: `--calibration default` became another text, and files of
- * conversations are no longer measured as plain text. `--overwrite` measures with today's meaning.
+ * Two options changed their meaning after 0.2.0: `--calibration default` became another text, and data sets
+ * (conversations, later CSV too) are no longer measured as plain text. `--overwrite` measures with today's meaning.
  */
 
 import type { Report } from '../../../proto/api.ts';
@@ -41,7 +41,7 @@ export async function keepDefaultText<Request extends Calibrated>(
 }
 
 /**
- * Runs the request; if its conversations do not give the existing matrix, runs it again with them as plain text.
+ * Runs the request; if its data sets do not give the existing matrix, runs it again with them as plain text.
  * A matrix does not say how its texts were read, so only its numbers can tell.
  */
 export async function keepPlainText(
@@ -64,7 +64,7 @@ export async function keepPlainText(
     const isOtherMatrix = error instanceof FaultError && error.kind === outputFaults.otherPlan;
     if (!isOtherMatrix || !isMeasuringChats) throw error;
     const text =
-      'the existing matrix is not that of these conversations: trying them as plain text (--no-chat), as 0.2.0 measured them';
+      'the existing matrix is not that of this data set: trying it as plain text (--no-chat), as earlier versions measured it';
     report({ type: 'notice', text });
     await run({ ...request, calibration: { ...calibration, recognize: false } }, report);
   }
