@@ -42,16 +42,26 @@ test('speeds are bits, and what is no option is refused', () => {
   }
 });
 
-test.runIf(process.platform === 'linux')('the battery of a mouse does not count', async () => {
+test.runIf(process.platform === 'linux')('a mouse or a USB port is no battery', async () => {
   const supplies = mkdtempSync(join(tmpdir(), 'quantd-power-'));
   const add = (name: string, facts: string): void => {
     mkdirSync(join(supplies, name), { recursive: true });
     writeFileSync(join(supplies, name, 'uevent'), facts);
   };
-  add('hidpp_battery_0', 'POWER_SUPPLY_STATUS=Discharging\nPOWER_SUPPLY_SCOPE=Device\n');
+  add(
+    'hidpp_battery_0',
+    'POWER_SUPPLY_TYPE=Battery\nPOWER_SUPPLY_STATUS=Discharging\nPOWER_SUPPLY_SCOPE=Device\n',
+  );
+  add(
+    'ucsi-source-psy-1',
+    'POWER_SUPPLY_TYPE=USB\nPOWER_SUPPLY_SCOPE=System\nPOWER_SUPPLY_STATUS=Discharging\n',
+  );
   add('BAT0', 'POWER_SUPPLY_STATUS=Charging\n');
   expect(await onBattery(supplies)).toBe(false);
+  add('BAT0', 'POWER_SUPPLY_TYPE=Battery\nPOWER_SUPPLY_STATUS=Discharging\n');
+  expect(await onBattery(supplies)).toBe(true);
   add('BAT0', 'POWER_SUPPLY_STATUS=Discharging\n');
+  writeFileSync(join(supplies, 'BAT0', 'type'), 'Battery\n');
   expect(await onBattery(supplies)).toBe(true);
   rmSync(supplies, { recursive: true });
 });

@@ -79,9 +79,13 @@ export async function onBattery(supplies = '/sys/class/power_supply'): Promise<b
     return said?.stdout.includes("'Battery Power'") === true;
   }
   for (const supply of await readdir(supplies).catch(() => [])) {
-    const facts = await readFile(join(supplies, supply, 'uevent'), 'utf8').catch(() => '');
+    const read = (file: string) => readFile(join(supplies, supply, file), 'utf8').catch(() => '');
+    const facts = await read('uevent');
     // The battery of a mouse has the scope Device.
-    if (/_STATUS=Discharging$/m.test(facts) && !/_SCOPE=Device$/m.test(facts)) return true;
+    if (!/_STATUS=Discharging$/m.test(facts) || /_SCOPE=Device$/m.test(facts)) continue;
+    // A USB-C port that powers a device discharges too. Older kernels have the type only in a file of its own.
+    const type = /^POWER_SUPPLY_TYPE=(.*)$/m.exec(facts)?.[1] ?? (await read('type'));
+    if (type.trim() === 'Battery') return true;
   }
   return false;
 }
