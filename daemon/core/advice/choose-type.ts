@@ -16,7 +16,7 @@ import { parseFtype } from '../recipe/ftypes.ts';
 import { requirementsOf } from '../recipe/requirements.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { IQ_OR_K } from './choice.ts';
-import { contextOf, FITS_CONTEXT, memoryBytes } from './memory.ts';
+import { contextOf, FITS_CONTEXT, memoryBytes, memoryOptions } from './memory.ts';
 import { llamaLine, useOf } from './model-use.ts';
 import { typeAdvice } from './type-advice.ts';
 import { typicalScores } from './typical-scores.ts';
@@ -75,7 +75,10 @@ export function chooseType(question: Question): ChoiceReport {
     isCalibrated: importance !== undefined,
     types,
     typical: typicalScores,
-    best: best && { ...best, run: llamaLine(useOf(model), `-m ${shellWord(best.file)}`, context) },
+    best: best && {
+      ...best,
+      run: llamaLine(useOf(model), `-m ${shellWord(best.file)}`, memoryOptions(model, context)),
+    },
     notices,
   };
 }

@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import type { KeyValue } from '../gguf/metadata.ts';
 import { bools, i32s, u32 } from '../models/key-values.ts';
-import { cacheBytes, contextOf, memoryBytes, type Sized } from './memory.ts';
+import { cacheBytes, checkpointBytes, contextOf, memoryBytes, type Sized } from './memory.ts';
 
 const MIB = 1024 ** 2;
 
@@ -69,9 +69,32 @@ test.each([
   ['a tiny gpt-oss', 4096, 0.59, 28],
 ] as const)('%s with %i tokens', (name, context, cache, buffers) => {
   expect(cacheBytes(models[name], context) / MIB).toBeCloseTo(cache, 2);
-  const spare = memoryBytes(models[name], 1000 * MIB, context) / MIB - 1000 - cache - buffers;
+  const checkpoints = 2 * checkpointBytes(models[name], context);
+  const spare = (memoryBytes(models[name], 0, context) - checkpoints) / MIB - cache - buffers;
   expect(spare).toBeGreaterThan(0);
   expect(spare).toBeLessThan(120);
+});
+
+// The sizes are those of "created context checkpoint" in the log of `llama-cli -lv 4`, less its list of positions.
+test('a checkpoint holds the cache of the sliding layers, or the recurrent states', () => {
+  const gemma = modelOf('gemma4', 640, [
+    ...sizes(3, 256, 4),
+    ...widths(128),
+    ...widths(64, '_swa'),
+    i32s('attention.head_count_kv', [2, 2, 1]),
+    u32('attention.sliding_window', 16),
+    bools('attention.sliding_window_pattern', [true, true, false]),
+  ]);
+  const ssm = { conv_kernel: 4, state_size: 64, group_count: 2, inner_size: 256 };
+  const qwen = modelOf('qwen35', 512, [
+    ...sizes(5, 256, 2),
+    u32('nextn_predict_layers', 1),
+    u32('full_attention_interval', 4),
+    ...Object.entries(ssm).map(([key, value]) => u32(`ssm.${key}`, value)),
+  ]);
+  expect(checkpointBytes(gemma, 8192) / MIB).toBe(0.75);
+  expect(checkpointBytes(qwen, 8192) / MIB).toBeCloseTo(0.205, 3);
+  expect(checkpointBytes(models['SmolLM2 135M'], 8192)).toBe(0);
 });
 
 test('no context is longer than the model knows, and one without attention has no cache', () => {

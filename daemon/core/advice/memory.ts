@@ -1,7 +1,7 @@
 /**
  * Memory: what llama.cpp needs to run a model without a graphics card.
  *
- *   model + bytes of its file + context ──▶ memoryBytes: file + KV cache + buffers + the program
+ *   model + bytes of its file + context ──▶ memoryBytes: file + KV cache + checkpoints + buffers + the program
  *
  * docs/choose.md compares the formula with what llama.cpp reports, and with what it takes.
  */
@@ -25,12 +25,59 @@ const CACHE_STEP = 256;
 // Code, vocabulary and stacks: llama-cli takes 75 MiB beside the file and the cache of a small model.
 const PROGRAM_BYTES = 100 * 1024 ** 2;
 
+// llama.cpp's default is 32. With two it can still go back to before its last answer.
+const CHECKPOINTS = 2;
+
 export type Sized = Pick<Model, 'general' | 'parameters' | 'tensors'> & {
   readonly shape: Pick<Model['shape'], 'architecture'>;
 };
 
+/** For llama-cli, for llama-server, and for programs that make no checkpoints. */
+export type MemoryOptions = Readonly<Record<'cli' | 'server' | 'other', string>>;
+
 export function memoryBytes(model: Sized, fileBytes: number, context: number): number {
-  return fileBytes + cacheBytes(model, context) + bufferBytes(model, context) + PROGRAM_BYTES;
+  const state = cacheBytes(model, context) + recurrentBytes(model);
+  const checkpoints = CHECKPOINTS * checkpointBytes(model, context);
+  return fileBytes + state + checkpoints + bufferBytes(model, context) + PROGRAM_BYTES;
+}
+
+/**
+ * The options with which a program stays within `memoryBytes`. Each names a context, since llama.cpp would take
+ * memory for the model's longest one.
+ */
+export function memoryOptions(model: Sized, context: number): MemoryOptions {
+  const other = `-c ${context}`;
+  const hasCheckpoints = ['attention.sliding_window', 'ssm.state_size'].some((key) =>
+    numberAt(model, key),
+  );
+  if (!hasCheckpoints) return { cli: other, server: other, other };
+  // The prompt cache would hold up to 8 GiB, and each of the server's four slots has its own window.
+  const cli = `${other} --ctx-checkpoints ${CHECKPOINTS} --cache-ram 0`;
+  return { cli, server: `${cli} -np 1`, other };
+}
+
+/** A context checkpoint copies what llama.cpp cannot rewind: the cache of sliding layers and recurrent states. */
+export function checkpointBytes(model: Sized, context: number): number {
+  return cacheBytes(model, context, (layer) => isSliding(model, layer)) + recurrentBytes(model);
+}
+
+/** The convolution inputs and states of recurrent layers, in binary32; they do not grow with the context. */
+function recurrentBytes(model: Sized): number {
+  const at = (name: string): number => numberAt(model, `ssm.${name}`) ?? 0;
+  const channels = at('inner_size') + 2 * at('group_count') * at('state_size');
+  const numbers = (at('conv_kernel') - 1) * channels + at('inner_size') * at('state_size');
+  const blocks =
+    (numberAt(model, 'block_count') ?? 0) - (numberAt(model, 'nextn_predict_layers') ?? 0);
+  const layers = Array.from({ length: Math.min(blocks, LAYERS_MAX) }, (_, layer) => layer);
+  return 4 * numbers * layers.filter((layer) => !hasAttention(model, layer)).length;
+}
+
+function hasAttention(model: Sized, layer: number): boolean {
+  const interval = numberAt(model, 'full_attention_interval') || 1;
+  const heads = ['head_count', 'head_count_kv'].map((name) =>
+    numberAt(model, `attention.${name}`, layer),
+  );
+  return Boolean(heads[0]) && heads[1] !== 0 && (layer + 1) % interval === 0;
 }
 
 /** The smallest usual memory that runs the file, as the model card counts it. */
@@ -48,17 +95,19 @@ export function contextOf(model: Sized, wanted: number): number {
 const LAYERS_MAX = 4096;
 
 /** Keys and values of all layers; none for a model without attention. */
-export function cacheBytes(model: Sized, context: number): number {
+export function cacheBytes(
+  model: Sized,
+  context: number,
+  isCounted = (_layer: number): boolean => true,
+): number {
   const at = (name: string, layer?: number) => numberAt(model, `attention.${name}`, layer);
   // Layers that share the keys and values of others come last and hold none.
   const layers = (numberAt(model, 'block_count') ?? 0) - (at('shared_kv_layers') ?? 0);
-  // The layers in between are recurrent: their small state does not grow with the context.
-  const interval = numberAt(model, 'full_attention_interval') || 1;
   const window = Math.min(context, (at('sliding_window') ?? context) + BATCH_TOKENS);
   let bytes = 0;
   for (let layer = 0; layer < Math.min(layers, LAYERS_MAX); layer++) {
     const heads = at('head_count', layer) ?? 0;
-    if (heads === 0 || (layer + 1) % interval !== 0) continue;
+    if (!hasAttention(model, layer) || !isCounted(layer)) continue;
     const slides = isSliding(model, layer);
     const widthOf = (name: string): number =>
       (slides ? at(`${name}_swa`) : undefined) ?? at(name) ?? hiddenOf(model) / heads;

@@ -5,6 +5,7 @@
  */
 
 import type { Model } from '../models/family.ts';
+import type { MemoryOptions } from './memory.ts';
 
 export type ModelUse = 'chat' | 'completion' | 'embedding' | 'reranker';
 
@@ -18,17 +19,17 @@ export function useOf(model: Pick<Model, 'general' | 'parameters' | 'vocabulary'
   return keys.some(({ key }) => key === 'tokenizer.chat_template') ? 'chat' : 'completion';
 }
 
-/**
- * The line names a context, since llama.cpp would take memory for the model's longest one.
- * @param file the options that name the model
- */
-export function llamaLine(use: ModelUse, file: string, context: number): string {
-  const options = `${file} -c ${context}`;
+/** @param file the options that name the model */
+export function llamaLine(
+  use: ModelUse,
+  file: string,
+  { cli, server, other }: MemoryOptions,
+): string {
   const lines = {
-    chat: `llama-cli ${options} -p "Why is the sky blue?"`,
-    completion: `llama-completion ${options} -n 64 -p "Once upon a time"`,
-    embedding: `llama-server ${options} --embeddings`,
-    reranker: `llama-server ${options} --reranking`,
+    chat: `llama-cli ${file} ${cli} -p "Why is the sky blue?"`,
+    completion: `llama-completion ${file} ${other} -n 64 -p "Once upon a time"`,
+    embedding: `llama-server ${file} ${server} --embeddings`,
+    reranker: `llama-server ${file} ${server} --reranking`,
   };
   return lines[use];
 }

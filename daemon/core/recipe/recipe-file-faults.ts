@@ -49,7 +49,7 @@ export const recipeFileFaults = {
     code: 'QD-5410',
     exit: exitCodes.usage,
     what: 'two outputs of a recipe have the same name',
-    hint: 'give each a name of its own: name = "Q4_K_M-attn"',
+    hint: 'give each a name of its own: name = "Q4_K_M_ATTN"',
   },
   optionsWithoutType: {
     code: 'QD-5411',

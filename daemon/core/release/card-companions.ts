@@ -6,6 +6,7 @@
 
 import type { LockedOutput, PureLock } from '../../../proto/lockfile.ts';
 import { codeBlock, markdownText, shellWord } from '../../../proto/written-text.ts';
+import type { MemoryOptions } from '../advice/memory.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import { headFile, isCompanion } from '../plan/towers.ts';
 import type { CardRow } from './card-rows.ts';
@@ -15,26 +16,28 @@ import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
 export function companionSections(
   { model, outputs }: Pick<PureLock, 'model' | 'outputs'>,
   rows: readonly CardRow[],
-  context: number,
+  { server, other }: MemoryOptions,
 ): string[] {
   const row = preferred(rows);
   if (row === undefined) return [];
   const words = {
-    remote: `${remoteWords(row, rows)} -c ${context}`,
-    local: `-m ${shellWord(row.files[0])} -c ${context}`,
+    remote: `${remoteWords(row, rows)} ${server}`,
+    local: `-m ${shellWord(row.files[0])} ${server}`,
+    mtmd: `-m ${shellWord(row.files[0])} ${other}`,
   };
   const head = outputs.find(({ file }) => file === headFile(model.name));
   const towers = outputs.filter((each) => each !== head && isCompanion(each.file, model.name));
   return [towersSection(towers, words), head === undefined ? '' : headSection(head, words)];
 }
 
-/** The options that name the model. */
+/** The options that name the model and limit its memory: for llama-server, and for llama-mtmd-cli. */
 interface Words {
   readonly remote: string;
   readonly local: string;
+  readonly mtmd: string;
 }
 
-function towersSection(towers: readonly LockedOutput[], { remote, local }: Words): string {
+function towersSection(towers: readonly LockedOutput[], { remote, mtmd }: Words): string {
   const [first] = towers;
   if (first === undefined) return '';
   const has = (tensor: string): boolean => first.tensors.some(([name]) => name === tensor);
@@ -54,7 +57,7 @@ function towersSection(towers: readonly LockedOutput[], { remote, local }: Words
       downloadLine(first),
       ...inputs.map(
         ({ option }) =>
-          `llama-mtmd-cli ${local} --mmproj ${file} --jinja ${option} -p "Describe this."`,
+          `llama-mtmd-cli ${mtmd} --mmproj ${file} --jinja ${option} -p "Describe this."`,
       ),
     ]),
   ].join('\n\n');

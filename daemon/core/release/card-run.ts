@@ -5,6 +5,7 @@
  */
 
 import { codeBlock, codeText, printableLines, shellWord } from '../../../proto/written-text.ts';
+import type { MemoryOptions } from '../advice/memory.ts';
 import { llamaLine, type ModelUse } from '../advice/model-use.ts';
 import { type CardRow, PART_ENDING } from './card-rows.ts';
 import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
@@ -12,7 +13,11 @@ import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
 // llama.cpp takes files with such names for companions of a model.
 const COMPANION = /mmproj|imatrix|mtp-|eagle3-|dflash-|dspark-/;
 
-export function runSection(rows: readonly CardRow[], use: ModelUse, context: number): string {
+export function runSection(
+  rows: readonly CardRow[],
+  use: ModelUse,
+  options: MemoryOptions,
+): string {
   const row = preferred(rows);
   if (row === undefined) return '';
   const [file] = row.files;
@@ -21,12 +26,12 @@ export function runSection(rows: readonly CardRow[], use: ModelUse, context: num
     '## Run',
     `These lines take ${row.name}.${othersText(rows, row)}`,
     '[llama.cpp](https://github.com/ggml-org/llama.cpp) downloads the file and runs it:',
-    codeBlock('sh', [llamaLine(use, remoteWords(row, rows), context)]),
+    codeBlock('sh', [llamaLine(use, remoteWords(row, rows), options)]),
     ...(use === 'chat' || use === 'completion' ? ollamaLines(rows) : []),
     'In [LM Studio](https://lmstudio.ai), search for the name of this repository, or open this address:',
     codeBlock('text', [`lmstudio://open_from_hf?model=${REPOSITORY}&file=${file}`]),
     'Or download the file first:',
-    codeBlock('sh', [downloadLine(row), llamaLine(use, `-m ${shellWord(file)}`, context)]),
+    codeBlock('sh', [downloadLine(row), llamaLine(use, `-m ${shellWord(file)}`, options)]),
     ...(split === undefined || row.files.length > 1
       ? []
       : [

@@ -4,11 +4,13 @@ import { expect, test } from 'vitest';
 import { parseDocument } from 'yaml';
 import { NASTY, shapeOf } from '../../../cluster-tests/nasty-text.ts';
 import { u32 } from '../models/key-values.ts';
+import { headFile } from '../plan/towers.ts';
 import { type CardFacts, sectionOf } from './card.ts';
 import { headOf, mergeHeads } from './card-head.ts';
 import { pictureOf } from './card-picture.ts';
 import { rowsOf } from './card-rows.ts';
 import { joinCard } from './card-text.ts';
+import { hubLabel, sharedLabelWarnings } from './hub-labels.ts';
 import { lintCard } from './lint-card.ts';
 import {
   baseOf,
@@ -159,6 +161,37 @@ test.each([
   ['embedding', /feature-extraction.*llama-server -hf .* --embeddings/s],
 ] as const)('a model for %s is tried as such', (use, line) => {
   expect(cardOf({ ...facts, use })).toMatch(line);
+});
+
+test('labels are those of the hub, and two files with one label get a warning', () => {
+  const types =
+    'Q4_0 Q5_1 Q2_K Q2_K_S Q3_K_L Q4_K_M Q6_K IQ2_XXS IQ3_XS IQ3_M IQ4_NL TQ1_0 BF16 F16 MXFP4_MOE';
+  for (const type of types.split(' ')) {
+    for (const name of ['', '_R', '_MOE', '_MOE_R', '_MIXR', '-attn', '_attn'].map(
+      (end) => type + end,
+    )) {
+      expect(hubLabel(name), name).toBe(parseGGUFQuantLabel(`M-${name}.gguf`));
+    }
+  }
+  expect(sharedLabelWarnings(['Q4_K_M', 'Q4_K_M_R', 'Q4_K_M_ATTN', 'small', 'large'])).toEqual([]);
+  const names = ['Q4_K_M', 'Q4_K_M-attn', 'Q2_K_S', 'Q2_K_S_R', 'Q6_K_MOE', 'Q6_K_MOE_R'];
+  expect(sharedLabelWarnings(names)).toHaveLength(3);
+});
+
+test('the lines for a model with sliding layers limit its checkpoints and the slots of the server', () => {
+  const parameters = [...facts.model.parameters, u32('llama.attention.sliding_window', 1024)];
+  const outputs = [...facts.lock.outputs, output(headFile('M'), 'Q8_0', 1000)];
+  const card = cardOf({
+    ...facts,
+    lock: { ...facts.lock, outputs },
+    model: { ...facts.model, parameters },
+  });
+  const limits = '-c 8192 --ctx-checkpoints 2 --cache-ram 0';
+  expect(card.match(/^llama-cli .*/gm)).toEqual(Array(2).fill(expect.stringContaining(limits)));
+  expect(card.match(/^llama-server .*/gm)).toEqual(
+    Array(2).fill(expect.stringContaining(`${limits} -np 1`)),
+  );
+  expect(cardOf(facts)).not.toContain('--ctx-checkpoints');
 });
 
 test('the note of a recipe stands instead of the usual one', () => {

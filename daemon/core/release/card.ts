@@ -10,7 +10,7 @@
 import type { LayerCoverage } from '../../../proto/api.ts';
 import type { PureLock } from '../../../proto/lockfile.ts';
 import { codeBlock, codeText, markdownText } from '../../../proto/written-text.ts';
-import { contextOf, FITS_CONTEXT, type Sized } from '../advice/memory.ts';
+import { contextOf, FITS_CONTEXT, memoryOptions, type Sized } from '../advice/memory.ts';
 import type { ModelUse } from '../advice/model-use.ts';
 import type { Model } from '../models/family.ts';
 import { choiceSection, qualitySection } from './card-choice.ts';
@@ -43,11 +43,12 @@ export function sectionOf(facts: CardFacts): string {
   const { lock, model, source } = facts;
   const rows = rowsOf(lock);
   const author = source.author === undefined ? '' : `, by ${markdownText(source.author)},`;
+  const options = memoryOptions(model, contextOf(model, FITS_CONTEXT));
   const sections = [
     `${origin(lock)}${author} as GGUF files that anyone can rebuild to the byte.`,
     choiceSection(rows, model),
-    runSection(rows, facts.use, contextOf(model, FITS_CONTEXT)),
-    ...companionSections(lock, rows, contextOf(model, FITS_CONTEXT)),
+    runSection(rows, facts.use, options),
+    ...companionSections(lock, rows, options),
     chatSection(facts.chatFormat),
     qualitySection(rows),
     madeSection(facts),

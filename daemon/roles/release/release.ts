@@ -23,10 +23,12 @@ import type { Attestation } from '../../core/plan/attestation.ts';
 import { headFile } from '../../core/plan/towers.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
+import { rowsOf } from '../../core/release/card-rows.ts';
 import type { CardParts } from '../../core/release/card-text.ts';
 import { SUMS_FILE } from '../../core/release/checksums.ts';
 import { CLAIM_FILE, REBUILT_FILE, signClaim, statementOf } from '../../core/release/claims.ts';
 import { encodeComparisons, guestsSection } from '../../core/release/guests.ts';
+import { sharedLabelWarnings } from '../../core/release/hub-labels.ts';
 import { encodeLeft } from '../../core/release/left-record.ts';
 import { encodeLock, pureLockOf, wishesOf } from '../../core/release/lock.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
@@ -290,6 +292,9 @@ class ReleaseMaker {
       keepSource: this.#request.keepSource === true,
     };
     lock.outputs = await scoreOutputs(lock, scored, this.#ports, this.#making);
+    for (const text of sharedLabelWarnings(rowsOf(lock).map(({ name }) => name))) {
+      this.#making.report({ type: 'notice', text });
+    }
     const card = await this.#putCard(lock, licenseFile, made, folder);
     if (this.#making.former?.hasOllama !== false) {
       const where = { folder, place, existing: this.#existing, report: this.#making.report };

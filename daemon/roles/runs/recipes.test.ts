@@ -206,7 +206,7 @@ test('the examples of docs/recipe.md are right', async () => {
   expect(report).toMatchObject({ faults: [], warnings: [], name: 'Gemma for small machines' });
   expect(report.outputs.map(({ name, tensors }) => [name, tensors.length])).toEqual([
     ['Q4_K_M', 0],
-    ['Q4_K_M-attn', 2],
+    ['Q4_K_M_ATTN', 2],
   ]);
   const options = asked({ types: ['Q4_K_M'], tensorTypes: ['ffn_down=q8_0'] });
   expect(page).toContain(`    ${canonicalRecipe(completeRequest(options, undefined).recipe)}\n`);
