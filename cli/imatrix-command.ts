@@ -7,9 +7,9 @@
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { calibrationOf, withCalibrationOptions } from './calibration-options.ts';
-import { givenFile, paths } from './option-values.ts';
+import { paths } from './option-values.ts';
 import { withQueueOptions } from './shared-options.ts';
-import { sourceFields, withSourceOptions } from './source-options.ts';
+import { matrixFile, sourceFields, withSourceOptions } from './source-options.ts';
 import { submit } from './submit.ts';
 
 export function addImatrixCommand(program: Command): void {
@@ -44,13 +44,14 @@ export function addImatrixCommand(program: Command): void {
     if (options.out === undefined && !isOnlyShown) {
       command.error("error: required option '-o, --out <file>' not specified");
     }
+    const inFiles = options.inFile.map(matrixFile);
     return submit(options, {
       kind: 'imatrix',
-      ...sourceFields(source, options),
+      ...sourceFields(source, options, inFiles),
       out: options.out === undefined ? undefined : resolve(options.out),
       format: options.format,
       isOld,
-      inFiles: options.inFile.map(givenFile),
+      inFiles,
       showStatistics: options.showStatistics ?? false,
       overwrite: options.overwrite ?? false,
       calibration: calibration && { ...calibration, signed: isOld && false },

@@ -32,7 +32,7 @@ import {
   withQueueOptions,
 } from './shared-options.ts';
 import { sizesOf, withSizeOptions } from './size-options.ts';
-import { sourceFields, withSourceOptions } from './source-options.ts';
+import { matrixFile, sourceFields, withSourceOptions } from './source-options.ts';
 import { submit } from './submit.ts';
 
 type QuantizeOptions = OptionsOf<typeof withRecipeOptions> & { out: string; overwrite?: true };
@@ -178,7 +178,10 @@ function withOutputOptions(command: Command) {
     )
     .option('--prune-layers <numbers>', 'remove these layers, counted from 0: 20,21', layers, [])
     .addOption(
-      new Option('--imatrix <file>', 'importance matrix, .gguf or .dat').conflicts('calibration'),
+      new Option(
+        '--imatrix <file>',
+        'importance matrix, .gguf or .dat: a path, or org/name/file of a hub',
+      ).conflicts('calibration'),
     )
     .option(
       '--share-calibration',
@@ -232,9 +235,10 @@ export function quantizeRequest(
     (sizes !== undefined || refine === true) &&
     options.imatrix === undefined &&
     options.recipe === undefined;
+  const imatrix = options.imatrix === undefined ? undefined : matrixFile(options.imatrix);
   return {
     kind: 'quantize',
-    ...sourceFields(source, options),
+    ...sourceFields(source, options, imatrix && [imatrix]),
     types: options.type,
     sizes,
     refine,
@@ -253,7 +257,7 @@ export function quantizeRequest(
     splitMaxTensors: options.splitMaxTensors,
     splitMaxBytes: options.splitMaxSize,
     pruneLayers: options.pruneLayers,
-    imatrix: options.imatrix === undefined ? undefined : givenFile(options.imatrix),
+    imatrix,
     calibration: calibrationOf(options, needsText, command),
     shareCalibration: options.shareCalibration,
     includeWeights: options.includeWeights,

@@ -5,10 +5,9 @@
  */
 
 import { type Command, Option, type OptionValues } from 'commander';
-import { HUB_PREFIX } from '../proto/hub-name.ts';
 import { givenFile, list, wholeNumber } from './option-values.ts';
 import { type None, type OptionsOf, withQueueOptions } from './shared-options.ts';
-import { hubOf, sourceOf, withSourceOptions } from './source-options.ts';
+import { sourceFields, sourceOf, withSourceOptions } from './source-options.ts';
 import { submit } from './submit.ts';
 
 type ScoringOptions = OptionsOf<typeof withScoringOptions<[], None>>;
@@ -20,7 +19,10 @@ export function addScoreCommand(program: Command): void {
     .command('score')
     .description('measure how far GGUFs are from their model: KL divergence, same top token')
     .argument('<source>', 'checkpoint directory, unquantized GGUF, or org/name[@revision] of a hub')
-    .argument('<files...>', 'GGUFs of that model, by any maker: paths, or org/name/file.gguf')
+    .argument(
+      '<files...>',
+      'GGUFs of that model, by any maker: paths, org/name/file.gguf or org/name:TYPE',
+    )
     .option(
       '--text <files>',
       'texts or conversations in place of those of quantd (repeatable)',
@@ -31,15 +33,11 @@ export function addScoreCommand(program: Command): void {
     .option('-c, --ctx <n>', 'tokens per chunk; the second half counts', wholeNumber(16, 8192), 512)
     .addHelpText('after', '\ndocs/quality.md explains the figures.');
   withQueueOptions(withSourceOptions(command)).action((model, names, options) => {
-    const { chunks, ctx, keepSource } = options;
-    const source = sourceOf(model);
+    const { chunks, ctx } = options;
     const files = [...new Set(names)].map((given) => ({ path: sourceOf(given), given }));
-    const isOfHub = [source, ...files.map(({ path }) => path)].some((path) =>
-      path.startsWith(HUB_PREFIX),
-    );
-    const hub = isOfHub ? hubOf(options) : undefined;
+    const source = sourceFields(model, options, files);
     const texts = options.text.map(givenFile);
-    return submit(options, { kind: 'score', source, hub, keepSource, files, texts, chunks, ctx });
+    return submit(options, { kind: 'score', ...source, files, texts, chunks, ctx });
   });
 }
 

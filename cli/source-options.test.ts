@@ -7,6 +7,7 @@ import { Command } from 'commander';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import {
   hubOf,
+  matrixFile,
   type SourceOptions,
   sourceFields,
   sourceOf,
@@ -49,8 +50,22 @@ test.each([
   ['https://huggingface.co/org/name/tree/refs%2Fpr%2F7', 'hf:org/name@refs/pr/7'],
   ['https://huggingface.co/org/name/blob/main/q8/m.gguf', 'hf:org/name/q8/m.gguf@main'],
   ['https://huggingface.co/org/name/resolve/v1/m.gguf?download=true', 'hf:org/name/m.gguf@v1'],
-])('the page %s', (address, source) => {
+  ['hf.co/org/name', 'hf:org/name'],
+  ['huggingface.co/org/name:Q4_K_M', 'hf:org/name:Q4_K_M'],
+  ['org/name:UD-Q4_K_XL@v1', 'hf:org/name:UD-Q4_K_XL@v1'],
+  ['hf://org/name', 'hf:org/name'],
+  ['hf://org/name@refs/pr/7', 'hf:org/name@refs/pr/7'],
+  ['hf://models/org/name@refs/pr/7/q8/m.gguf', 'hf:org/name/q8/m.gguf@refs/pr/7'],
+])('the address %s', (address, source) => {
   expect(sourceOf(address)).toBe(source);
+});
+
+test('a matrix is on a hub only if its name is that of a file there, and of no folder here', () => {
+  mkdirSync('runs');
+  expect(matrixFile('org/name/imatrix.dat').path).toBe('hf:org/name/imatrix.dat');
+  for (const path of ['m.gguf', 'out/m.gguf', 'runs/old/m.gguf', '/org/name/m.gguf']) {
+    expect(matrixFile(path).path).toMatch(/^\//);
+  }
 });
 
 async function parsed(words: readonly string[]): Promise<SourceOptions> {

@@ -10,10 +10,10 @@ import { join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
 import { exitCodes } from '../proto/fault.ts';
 import { accessOfEnvironment } from '../proto/hub-access.ts';
-import { HUB_PREFIX, nameOfPage, parseHubName } from '../proto/hub-name.ts';
+import { HUB_PREFIX, nameOfAddress, parseHubName, splitTag } from '../proto/hub-name.ts';
 import type { HubAccess } from '../proto/requests.ts';
 import { ReportedFault } from './client.ts';
-import { textOf } from './option-values.ts';
+import { givenFile, textOf } from './option-values.ts';
 import type { None, OptionsOf } from './shared-options.ts';
 import { mountedPath } from './windows-path.ts';
 
@@ -45,10 +45,10 @@ export function withSourceOptions<A extends unknown[], O extends OptionValues>(
 
 /**
  * The source of a request: a path that exists comes first, `hf:` forces a repository. The address of a
- * repository's page stands for its name.
+ * repository stands for its name.
  */
 export function sourceOf(given: string): string {
-  const text = nameOfPage(given) ?? given;
+  const text = (existsSync(given) ? undefined : nameOfAddress(given)) ?? given;
   const path = resolve(text);
   const mounted = mountedPath(text);
   if (mounted !== undefined && !existsSync(path)) {
@@ -64,16 +64,30 @@ export function sourceOf(given: string): string {
   if (text.startsWith(HUB_PREFIX) || existsSync(path)) {
     return text.startsWith(HUB_PREFIX) ? text : path;
   }
-  return parseHubName(text) === undefined ? path : `${HUB_PREFIX}${text}`;
+  return parseHubName(splitTag(text).name) === undefined ? path : `${HUB_PREFIX}${text}`;
 }
 
-/** The source and the hub of a request. */
+/** An importance matrix: a path, or a file of a repository. */
+export function matrixFile(given: string): { readonly path: string; readonly given: string } {
+  const [folder = ''] = given.split('/');
+  // A mistyped name in a folder that exists is a missing file, and no question for a hub.
+  const isPath = folder === '' || existsSync(folder) || mountedPath(given) !== undefined;
+  if (isPath) return givenFile(given);
+  const path = sourceOf(given);
+  // A bare org/name has no file: it is a path such as out/imatrix.gguf.
+  const isBare = path === `${HUB_PREFIX}${given}` && parseHubName(path)?.file === undefined;
+  return isBare ? givenFile(given) : { path, given };
+}
+
+/** The source and the hub of a request. @param files may be on the hub when the source is not */
 export function sourceFields(
   text: string,
   options: SourceOptions,
+  files: readonly { readonly path: string }[] = [],
 ): { source: string; hub: HubAccess | undefined; keepSource: boolean | undefined } {
   const source = sourceOf(text);
-  const hub = source.startsWith(HUB_PREFIX) ? hubOf(options) : undefined;
+  const paths = [source, ...files.map(({ path }) => path)];
+  const hub = paths.some((path) => path.startsWith(HUB_PREFIX)) ? hubOf(options) : undefined;
   return { source, hub, keepSource: options.keepSource };
 }
 

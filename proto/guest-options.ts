@@ -1,6 +1,6 @@
 /** Guest options: what a user sets for a machine that joins as a guest, as the command and its daemon read it. */
 
-import { parseHubName } from './hub-name.ts';
+import { nameOfAddress, parseHubName } from './hub-name.ts';
 
 export const GUEST_OPTIONS = ['upload', 'download', 'hours', 'busy', 'credit', 'agree'] as const;
 
@@ -52,7 +52,7 @@ export function parseGuestOptions(
     throw bad('--credit', 'is no name of 1 to 64 characters');
   }
   const agreed = agree.map((text) => {
-    const name = parseHubName(text);
+    const name = parseHubName(nameOfAddress(text) ?? text);
     if (name !== undefined && (name.revision ?? name.file) === undefined) return name.repository;
     throw bad('--agree', 'is not ORG/NAME');
   });

@@ -23,21 +23,33 @@ const PART = '[A-Za-z0-9](?:[A-Za-z0-9._-]{0,94}[A-Za-z0-9_-])?';
 const NAME = new RegExp(
   `^(${PART}/${PART})(?:/([^@]+))?(?:@([A-Za-z0-9][A-Za-z0-9._/-]{0,199}))?$`,
 );
-const FILE = /^[^/\\\p{Cc}]+(?:\/[^/\\\p{Cc}]+){0,7}\.(?:gguf|safetensors)$/u;
+const FILE = /^[^/\\\p{Cc}]+(?:\/[^/\\\p{Cc}]+){0,7}\.(?:gguf|safetensors|dat|imatrix|gguf_file)$/u;
 
-const PAGE =
-  /^https:\/\/huggingface\.co\/([^/?#]+\/[^/?#]+)(?:\/(?:tree|blob|resolve)\/([^/?#]+)(\/[^?#]+)?)?\/?(?:[?#].*)?$/;
+const SITE = /^(?:hf:\/\/(?:models\/)?|(?:https?:\/\/)?(?:www\.)?(?:huggingface|hf)\.co\/)/;
+const PAGE = /^([^/]+\/[^/]+)\/(?:tree|blob|resolve)\/([^/]+)(\/.+)?$/;
+// As in hf://org/name@revision/file.gguf; of revisions only those below refs/ have slashes there.
+const INNER_REVISION = /^([^/@]+\/[^/@]+)@(refs\/[^/]+\/[^/]+|[^/]+)(\/.+)?$/;
+const TAG = /^((?:hf:)?[^/:@]+\/[^/:@]+):([\w.-]+)(@.+)?$/;
 
-/** The name of the repository on a page of huggingface.co; undefined for any other text. */
-export function nameOfPage(text: string): string | undefined {
-  const [, repository, revision, file = ''] = PAGE.exec(text) ?? [];
-  if (repository === undefined) return undefined;
-  const name = `${repository}${file}${revision === undefined ? '' : `@${revision}`}`;
+/**
+ * The name that an address stands for: that of a page of huggingface.co, `hf.co/org/name` as Ollama
+ * writes it, or `hf://org/name`. Undefined for any other text.
+ */
+export function nameOfAddress(text: string): string | undefined {
+  if (!SITE.test(text)) return undefined;
+  const path = text.replace(SITE, '').replace(/\/?(?:[?#].*)?$/, '');
+  const [, repository, revision, file = ''] = PAGE.exec(path) ?? INNER_REVISION.exec(path) ?? [];
   try {
-    return decodeURIComponent(name);
+    return decodeURIComponent(repository === undefined ? path : `${repository}${file}@${revision}`);
   } catch {
     return undefined;
   }
+}
+
+/** Takes the type out of `org/name:Q4_K_M`, by which llama.cpp and Ollama choose a file. */
+export function splitTag(text: string): { readonly name: string; readonly tag?: string } {
+  const [, repository, tag, revision = ''] = TAG.exec(text) ?? [];
+  return tag === undefined ? { name: text } : { name: `${repository}${revision}`, tag };
 }
 
 /** The name in `text`, with or without the prefix; undefined if it is none. */

@@ -167,6 +167,8 @@ export const quantizeRequest = z.strictObject({
   /** Measures an importance matrix first. Cannot be combined with `imatrix`. */
   calibration: calibrationRequest.optional(),
   shareCalibration,
+  /** Set to rebuild a release from before 0.4.0, where a fused tensor and its parts were unrelated. */
+  exactNames: z.literal(true).optional(),
   /** Uses only the matrix's entries whose names contain one of these, or all others. */
   includeWeights: z.array(text).max(WISHES_MAX).default([]),
   excludeWeights: z.array(text).max(WISHES_MAX).default([]),

@@ -143,6 +143,8 @@ test('the same command measures nothing again, and leaves an edited recipe alone
 
 test.each([
   [['--size', '1kB'], /QD-5601.*IQ2_XXS has/s],
+  [['--size', '4,5GB'], /QD-5601.*asked for 4 bytes.*with a unit/s],
+  [['--size', 'Q4_K_M', '--pure'], /QD-5411.*a mix ignores --pure/s],
   [['--fits', '64MB'], /QD-5601.*of memory/s],
   [['--size', '15GiB'], /QD-5602.*Q8_0 has/s],
   [['--size', 'Q4_K_M,q4_k'], /QD-5604/],

@@ -4,6 +4,7 @@ import type { Report } from '../../proto/api.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { RunRequest } from '../../proto/requests.ts';
 import { type GuestPorts, Lending } from './guests/lending.ts';
+import { fetchMatrices } from './inputs/fetch-matrices.ts';
 import { type PublishPorts, publish } from './release/publish.ts';
 import { type ReleasePorts, release } from './release/release.ts';
 import { type ReproducePorts, reproduce } from './release/reproduce.ts';
@@ -13,6 +14,7 @@ import { isGgufRequest, rewriteGguf } from './runs/rewrite-gguf.ts';
 import { run } from './runs/run.ts';
 import { scoreRun } from './score/score-run.ts';
 import { runFaults } from './shared/faults.ts';
+import { Progress } from './shared/progress.ts';
 
 export type StartPorts = ReleasePorts & VerifyPorts & ReproducePorts & PublishPorts & GuestPorts;
 
@@ -24,16 +26,19 @@ const WITH_GUESTS: readonly RunRequest['kind'][] = ['quantize', 'imatrix', 'rele
  * @throws FaultError if the run cannot end; the same request continues it
  */
 export async function startRun(
-  request: RunRequest,
-  ports: StartPorts,
+  asked: RunRequest,
+  own: StartPorts,
   report: Report,
   drain: AbortSignal,
 ): Promise<void> {
-  const { hall } = ports;
+  const { hall } = own;
   const onNotice = (text: string): void => report({ type: 'notice', text });
-  const start = (own: StartPorts): Promise<void> =>
-    keepPlainText(request, report, (tried, tell) => carryOut(tried, own, tell, drain));
   try {
+    const progress = new Progress(own.clock, report);
+    const { request, openFile } = await fetchMatrices(asked, own, progress, drain);
+    const ports = { ...own, openFile };
+    const start = (used: StartPorts): Promise<void> =>
+      keepPlainText(request, report, (tried, tell) => carryOut(tried, used, tell, drain));
     if (hall !== undefined && WITH_GUESTS.includes(request.kind)) {
       const lending = new Lending({ ...ports, hall, onNotice });
       await lending.carry(() => start({ ...ports, lending }));

@@ -7,7 +7,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
-import { HUB_PREFIX, type HubName, parseHubName } from '../../../proto/hub-name.ts';
+import { HUB_PREFIX, type HubName, parseHubName, splitTag } from '../../../proto/hub-name.ts';
 import type { HubAccess } from '../../../proto/requests.ts';
 import type { Source } from '../../ports.ts';
 import type { SourceDirectoryOptions } from '../disk/source-directory.ts';
@@ -19,6 +19,7 @@ import { openHubSource } from './hub-source.ts';
 import { HubStore } from './hub-store.ts';
 import { HubTransport, parseHubUrl } from './hub-transport.ts';
 import { openCachedRepository, openHubRepository } from './open-repository.ts';
+import { taggedFile } from './tagged-file.ts';
 
 const HUB_URL = 'https://huggingface.co';
 
@@ -39,11 +40,13 @@ export function isHubSource(source: string): boolean {
 
 /** @throws FaultError QD-25xx */
 export async function openHub(source: string, options: OpenHubOptions): Promise<Source> {
-  const name = nameOf(source);
+  const { name: untagged, tag } = splitTag(source);
+  const name = nameOf(untagged);
   const { access } = options;
   const cache =
     access.cache === undefined ? undefined : new HubCache(access.cache, name.repository);
   const repository = await findRepository(name, cache, options);
+  const file = tag === undefined ? name.file : taggedFile([...repository.files.keys()], tag);
   const folder = name.repository.replace('/', '--');
   const store = await HubStore.open(
     join(options.directory, folder, repository.commit),
@@ -51,7 +54,7 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
   );
   try {
     await store.mark(options.keep);
-    return await openHubSource(repository, store, { ...options, name, cache });
+    return await openHubSource(repository, store, { ...options, name: { ...name, file }, cache });
   } catch (error) {
     await store.close();
     throw error;

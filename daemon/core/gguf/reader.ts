@@ -9,6 +9,7 @@
  */
 
 import { assert } from '../../../proto/assert.ts';
+import type { FaultKind } from '../../../proto/fault.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { shellWord } from '../../../proto/written-text.ts';
 import type { BlockTypeName } from './block-types.ts';
@@ -282,9 +283,20 @@ function readBlockType(cursor: HeaderCursor, tensor: string): BlockTypeName {
   const id = cursor.u32();
   const type = blockTypeById(id);
   if (type === undefined) {
-    fail(cursor, ggufFaults.unknownBlockType, { tensor, byte, why: `type ${id}` });
+    fail(cursor, unknownTypeFault(id), { tensor, byte, why: `type ${id}` });
   }
   return type;
+}
+
+function unknownTypeFault(id: number): FaultKind {
+  // ik_llama.cpp numbers its own types from 133, and those with interleaved rows from 202.
+  const isOfIk = (id >= 133 && id <= 158) || (id >= 202 && id <= 399);
+  if (!isOfIk) return ggufFaults.unknownBlockType;
+  return {
+    ...ggufFaults.unknownBlockType,
+    what: 'a tensor has a block type of ik_llama.cpp, and only that program reads the file',
+    hint: 'use a GGUF that was made for llama.cpp',
+  };
 }
 
 function dataEnd({ tensors, headerEnd }: Pick<GgufFile, 'tensors' | 'headerEnd'>): number {

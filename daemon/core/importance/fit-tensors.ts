@@ -8,12 +8,12 @@
  * both mean the same. docs/imatrix.md lists what is not as it should be.
  */
 
-import { outputTensor, tokenEmbedding } from '../models/categories.ts';
+import { layerOf, outputTensor, tokenEmbedding } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { type Importance, sentence, weightsWanted } from './importance.ts';
 import { weightsOf } from './weights.ts';
 
-export type WeightedTensor = Pick<ModelTensor, 'name' | 'originalName' | 'shape'>;
+export type WeightedTensor = Pick<ModelTensor, 'name' | 'originalName' | 'aliases' | 'shape'>;
 
 /** In place of a tensor's name: embeddings as the output matrix. */
 export const TIED = 'tied embeddings';
@@ -24,6 +24,30 @@ interface FittedWeights {
   /** (slices, columns). */
   readonly weights: Float32Array;
   readonly slices: number;
+}
+
+/**
+ * Each entry under the names of the tensors that it serves. Tensors with the same input have the same sums,
+ * so the entry of a fused tensor serves its parts and the other way round, unless they have their own.
+ */
+export function servedBy<Entry extends { readonly name: string }>(
+  entries: readonly Entry[],
+  tensors: readonly WeightedTensor[],
+): { readonly name: string; readonly entry: Entry }[] {
+  const names = new Set(entries.map(({ name }) => name));
+  const own = new Set(tensors.map((tensor) => tensor.originalName ?? tensor.name));
+  const served = new Map<string, string[]>();
+  for (const { name, originalName = name, aliases = [] } of tensors) {
+    if (names.has(originalName)) continue;
+    for (const alias of aliases) {
+      // In the layer that the tensor had before others were pruned.
+      const entry = alias.replace(/\d+/, String(layerOf(originalName)));
+      if (!own.has(entry)) served.set(entry, [...(served.get(entry) ?? []), originalName]);
+    }
+  }
+  return entries.flatMap((entry) =>
+    (served.get(entry.name) ?? [entry.name]).map((name) => ({ name, entry })),
+  );
 }
 
 /** Takes the entries one by one; holds no numbers. */

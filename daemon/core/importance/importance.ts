@@ -31,6 +31,8 @@ export interface Importance {
   readonly file: string;
   /** The path as the user wrote it. */
   readonly given: string;
+  /** What messages call it, if outputs state another name than `given`. */
+  readonly typed?: string;
   /** How many entries the filters have left. */
   readonly entries: number;
   readonly dataset: string | undefined;
@@ -94,7 +96,7 @@ interface Assigned {
  * @throws FaultError sizeDiffers
  */
 export function checkSizes(
-  { file, misfits }: Importance,
+  { given, typed: file = given, misfits }: Importance,
   tensors: readonly Assigned[],
   assignments: readonly TypeAssignment[],
 ): void {

@@ -9,6 +9,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { fusionsOf } from '../models/fused-tensors.ts';
 import { importanceFaults } from './faults.ts';
 import { type ImportanceMatrix, type MatrixEntry, sortedByName } from './importance-matrix.ts';
 import { COUNT_MAX } from './statistics.ts';
@@ -57,6 +58,11 @@ export function mergeMatrices(
     measured?.chunkSize ?? files.find(({ chunkSize }) => chunkSize !== undefined)?.chunkSize;
   const chunkSize = told ?? CHUNK_SIZE_DEFAULT;
   const merged = new Map<string, Growing>();
+  const all = [...files, ...(measured === undefined ? [] : [measured])];
+  const names = new Set(all.flatMap(({ entries }) => entries.map(({ name }) => name)));
+  const add = (file: string, name: string, entry: Growing): void => {
+    for (const part of partsAmong(names, name)) addEntry(merged, file, part, entry);
+  };
   let chunkCount = 0;
   for (const matrix of files) {
     const { file } = matrix;
@@ -65,19 +71,16 @@ export function mergeMatrices(
       throw new FaultError(importanceFaults.badMetadata, { file, key: 'imatrix.chunk_size', why });
     }
     for (const entry of matrix.entries) {
-      addEntry(merged, file, entry.name, countedOf(file, entry, chunkSize));
+      add(file, entry.name, countedOf(file, entry, chunkSize));
     }
     chunkCount += Math.ceil((chunksOf(matrix) * (matrix.chunkSize ?? chunkSize)) / chunkSize);
   }
-  for (const entry of measured?.entries ?? [])
-    addEntry(merged, 'the calibration', entry.name, entry);
+  for (const entry of measured?.entries ?? []) add('the calibration', entry.name, entry);
   chunkCount += measured?.chunkCount ?? 0;
   if (chunkCount > CHUNKS_MAX) {
     throw new FaultError(importanceFaults.mergedCount, { why: `${chunkCount} chunks` });
   }
-  const datasets = [...files, ...(measured === undefined ? [] : [measured])].flatMap(
-    (matrix) => matrix.datasets,
-  );
+  const datasets = all.flatMap((matrix) => matrix.datasets);
   const entries = [...merged].map(([name, { sums, signed, counts }]): MatrixEntry => {
     const matrices = counts.length;
     return {
@@ -90,6 +93,12 @@ export function mergeMatrices(
     };
   });
   return { entries: sortedByName(entries), datasets, chunkCount, chunkSize };
+}
+
+/** The entry of a fused tensor is added to those of its parts, if another matrix has them apart. */
+function partsAmong(names: ReadonlySet<string>, name: string): readonly string[] {
+  const fusion = fusionsOf(name).find(({ fused }) => fused === name);
+  return fusion?.parts.every((part) => names.has(part)) ? fusion.parts : [name];
 }
 
 /** The older form holds means for each call; a call is a chunk. */

@@ -64,6 +64,9 @@ const SEEN_TOKENS = 32;
 // From this type on, wrong importance does little harm.
 const SAFE_TYPE = 'IQ4_XS';
 
+// A size below this was typed without its unit.
+const BARE_NUMBER_MAX = 100_000;
+
 /** The share of its size that a mix may leave unused. */
 export const SLACK = 0.005;
 
@@ -109,8 +112,15 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   const below = bySize.find(({ bytes }) => bytes <= asked);
   if (below === undefined) {
     const memory = beside > 0 ? `, and needs ${sizeText(smallest.bytes + beside)} of memory` : '';
-    const why = `${smallest.ftype.name} has ${sizeText(smallest.bytes)}${memory}`;
-    throw new FaultError(mixFaults.tooSmall, { why });
+    const least = `${smallest.ftype.name} has ${sizeText(smallest.bytes)}${memory}`;
+    const isBare = 'bytes' in size && asked < BARE_NUMBER_MAX;
+    const wanted = isBare ? `${asked} bytes` : sizeText(asked + beside);
+    const hint =
+      'give the size with a unit, and a point for decimals: --size 4.5GB (a comma separates sizes)';
+    throw new FaultError(mixFaults.tooSmall, {
+      why: `you asked for ${wanted}, but ${least}`,
+      ...(isBare && { hint }),
+    });
   }
   const isAbove = largest.bytes < asked * (1 - SLACK);
   if (isAbove && beside === 0) {

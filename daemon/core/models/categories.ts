@@ -135,6 +135,8 @@ export function layerOf(name: string): number | undefined {
 
 export interface RecipeTensor {
   readonly name: string;
+  /** As in ModelTensor. */
+  readonly aliases?: readonly string[];
   /** Elements per dimension, fastest first. */
   readonly shape: readonly number[];
   /** The tensor's type in a converted, unquantized file. */

@@ -17,7 +17,7 @@ import type { ConfigReader } from '../checkpoint/config.ts';
 import type { JsonObject } from '../checkpoint/json.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
-import type { Forward, Scaling, StoredForm } from './forward.ts';
+import type { Forward, Scaling, StoredForm, Weight } from './forward.ts';
 import type { GgufFacts } from './gguf-facts.ts';
 
 /** The source of a tensor's elements. */
@@ -49,6 +49,10 @@ export interface ModelTensor {
   readonly name: string;
   /** The name before layers were removed, which an importance matrix uses. */
   readonly originalName?: string;
+  /** The tensor that this one is fused into in other files, or the parts that they store apart. */
+  readonly aliases?: readonly string[];
+  /** Set if a GGUF has fused what the family has apart. */
+  readonly parts?: Weight['parts'];
   /** Elements per dimension, fastest first, 1 to 4 of them. */
   readonly shape: readonly number[];
   /** The shape in the file, if its rows are not those that are read. Only towers have one. */

@@ -245,6 +245,8 @@ export interface Weight {
   readonly tensor: TensorName;
   /** A tensor whose rows follow those of `tensor` in each matrix; `shape` counts both. */
   readonly joined?: TensorName;
+  /** Of a fused tensor, in the order of their rows. */
+  readonly parts?: readonly { readonly name: TensorName; readonly rows: number }[];
   /** As it lies in the source; with `blocks`, what those are widened to. */
   readonly type: WeightType;
   readonly blocks?: BlockTypeName;

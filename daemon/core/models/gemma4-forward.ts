@@ -174,7 +174,6 @@ function mixture(layer: LayerWriter, c: Gemma4Config, used: number): void {
     from: NORMED,
     routing: 'routing',
     used,
-    gateUp: 'ffn_gate_up_exps.weight',
     down: 'ffn_down_exps.weight',
     activation: 'gelu',
   });

@@ -320,7 +320,8 @@ function gemma4ConfigOf(facts: GgufFacts, architecture: string): JsonObject {
     num_global_key_value_heads: fullHeads,
     head_dim: facts.number('attention.key_length_swa'),
     global_head_dim: facts.number('attention.key_length'),
-    attention_k_eq_v: full >= 0 && !facts.has(`blk.${full}.attn_v.weight`),
+    attention_k_eq_v:
+      full >= 0 && !['v', 'qkv'].some((name) => facts.has(`blk.${full}.attn_${name}.weight`)),
     num_kv_shared_layers: facts.number('attention.shared_kv_layers', 0),
     intermediate_size: width,
     use_double_wide_mlp: feedForward.some((each) => each !== width),

@@ -6,6 +6,7 @@
  * The sums of either are the same, to the bit.
  */
 
+import { FaultError } from '../../../proto/fault.ts';
 import {
   type Checkpoint,
   isSourceDtype,
@@ -17,7 +18,9 @@ import { withoutLastOnes } from '../gguf/tensor-size.ts';
 import { isOfExperts } from './categories.ts';
 import { familyNamed } from './families.ts';
 import type { Model, ModelTensor } from './family.ts';
+import { modelFaults } from './faults.ts';
 import { GgufFacts } from './gguf-facts.ts';
+import { ggufModelFaults } from './gguf-faults.ts';
 
 /** What follows from the config where there is a checkpoint. */
 export const ROPE_FACTORS = 'rope_freqs.weight';
@@ -41,6 +44,7 @@ export function ggufCheckpoint(
   files: readonly SourceFile[],
   factors: Float32Array | undefined,
 ): Checkpoint {
+  checkForm(model);
   const config = familyNamed(model.shape.architecture)?.configOf(new GgufFacts(model, factors));
   const stored = model.tensors.filter(({ name }) => name !== ROPE_FACTORS).flatMap(storedTensor);
   const { tensors, unusable } = mergeShards([stored], undefined);
@@ -55,6 +59,26 @@ export function ggufCheckpoint(
     tensors,
     unusable,
   };
+}
+
+/** Refuses intact files that the forward pass cannot run, so that they are not called damaged. */
+function checkForm({ tensors }: Model): void {
+  const names = tensors.map(({ name }) => name);
+  const ofOllama = names.find((name) => /^(?:v|a|mm)\.|\.ssm_dt$/.test(name));
+  if (ofOllama !== undefined) {
+    const what = "the file is in Ollama's own form, which llama.cpp does not load either";
+    const hint = "use a GGUF that was made for llama.cpp, or the model's checkpoint";
+    throw new FaultError({ ...ggufModelFaults.badFact, what, hint }, { tensor: ofOllama });
+  }
+  // The factor of an expert's result can go into its routing weight, unless a bias is added first.
+  const hasBiases = names.some((name) => name.endsWith('.ffn_down_exps.bias'));
+  const factors = hasBiases ? /_exps\.scale$/ : /(?:gate|up)_exps\.scale$/;
+  const scale = names.find((name) => factors.test(name));
+  if (scale !== undefined) {
+    const what = 'quantd cannot run experts that have this scale tensor';
+    const hint = 'measure the file with llama-perplexity or llama-imatrix';
+    throw new FaultError({ ...modelFaults.unknownTensor, what, hint }, { tensor: scale });
+  }
 }
 
 /** As a checkpoint would list it. */

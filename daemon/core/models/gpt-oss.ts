@@ -108,7 +108,7 @@ function match(c: GptOssConfig, checkpoint: Checkpoint): Matched {
   const table = [...endRows, ...rows.map(layer)];
   const expected = expectTensors(checkpoint.isGguf ? inGguf(table) : table, c, c.layers);
   const { tensors, leftOut } = matchTensors(expected, checkpoint, [...needless, foreignMtp]);
-  return { tensors: tensors.flatMap(gateAndUp), leftOut };
+  return { tensors: checkpoint.isGguf ? tensors : tensors.flatMap(gateAndUp), leftOut };
 }
 
 /** The matrices of one product of all experts, in the form that the checkpoint has, and their biases. */

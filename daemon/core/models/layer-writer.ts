@@ -20,13 +20,15 @@ import type {
   TensorName,
   Weight,
 } from './forward.ts';
+import { fusionsOf } from './fused-tensors.ts';
+import { scaleName } from './gguf-forms.ts';
 
 export type Weights = ReadonlyMap<TensorName, Weight>;
 
 /** The weights of a checkpoint, by the names that layers call them. */
 export function weightsOf(tensors: readonly ModelTensor[]): Weights {
   const weights = new Map<TensorName, Weight>();
-  for (const { name, shape, keepF32, source } of tensors) {
+  for (const { name, shape, keepF32, parts, source } of tensors) {
     if (source.kind !== 'checkpoint') continue;
     const { dtype, form, scaling: found } = source;
     const scaling = found && { type: found.type, rows: found.rows, columns: found.columns };
@@ -34,7 +36,16 @@ export function weightsOf(tensors: readonly ModelTensor[]): Weights {
     // Each holds the numbers of the blocks exactly.
     const widened = dtype === 'MXFP4' ? 'BF16' : 'F32';
     const type = isSourceDtype(dtype) ? dtype : widened;
-    weights.set(name, { tensor: name, type, isKeptF32: keepF32, shape, scaling, blocks, form });
+    weights.set(name, {
+      tensor: name,
+      type,
+      isKeptF32: keepF32,
+      shape,
+      scaling,
+      blocks,
+      form,
+      parts,
+    });
   }
   return weights;
 }
@@ -66,8 +77,6 @@ interface ExpertsOptions {
   readonly from: Register;
   readonly routing: Register;
   readonly used: number;
-  /** One tensor with both, or the two. */
-  readonly gateUp: TensorName | readonly [gate: TensorName, up: TensorName];
   readonly down: TensorName;
   /** These count where the model has such tensors. */
   readonly gateBias?: TensorName;
@@ -159,7 +168,37 @@ export class LayerWriter {
     this.#operations.push({ kind: 'bias', into, weight: weight.tensor });
   }
 
+  /** Also with a part of a fused tensor, whose product is computed once for all parts. */
   product(into: Register, from: Register, name: TensorName): void {
+    const fused = this.#holder(name);
+    if (fused === name) {
+      this.#product(into, from, name);
+      return;
+    }
+    // Its register is called as the tensor.
+    if (!this.#widths.has(fused)) {
+      this.#product(fused, from, fused);
+      const bias = fused.replace(/weight$/, 'bias');
+      if (this.has(bias)) this.bias(fused, bias);
+    }
+    let first = 0;
+    for (const { name: part, rows: width } of this.#find(fused).parts ?? []) {
+      if (part === `${this.#prefix}${name}`) {
+        this.#holds(into, width);
+        this.#operations.push({
+          kind: 'take',
+          into,
+          from: fused,
+          run: this.#width(fused),
+          first,
+          width,
+        });
+      }
+      first += width;
+    }
+  }
+
+  #product(into: Register, from: Register, name: TensorName): void {
     const weight = this.#weight(name);
     const [columns = 0, rows = 1] = weight.shape;
     assert(columns === this.#width(from), `${weight.tensor} does not fit ${from}`);
@@ -167,10 +206,13 @@ export class LayerWriter {
     this.#holds(into, rows);
     this.#multiplications += columns * rows;
     this.#operations.push({ kind: 'product', into, from, weight: weight.tensor });
+    // The scale of a router, which is kept in F32, is one of its input.
+    if (!weight.isKeptF32 && this.has(scaleName(name))) this.multiply(into, scaleName(name));
   }
 
   /** Says that `from` is about to be multiplied by these tensors. */
-  collect(from: Register, names: readonly TensorName[]): void {
+  collect(from: Register, matrices: readonly TensorName[]): void {
+    const names = this.#holders(matrices);
     // The order of the weights is a part of what names earlier sums.
     for (const name of names) this.#weight(name);
     const statistic = this.#statistic(names);
@@ -244,8 +286,8 @@ export class LayerWriter {
   /** Products of the chosen experts, with what they collect. */
   experts(options: ExpertsOptions): void {
     const { into, from, used } = options;
-    const names = typeof options.gateUp === 'string' ? ([options.gateUp] as const) : options.gateUp;
-    const [name, other] = names;
+    const names = this.#holders(['ffn_gate_exps.weight', 'ffn_up_exps.weight']);
+    const [name = '', other] = names;
     const gateUp = other === undefined ? this.#weight(name) : this.#joined(name, other);
     const down = this.#weight(options.down);
     const [columns = 0, bothRows = 0, experts = 1] = gateUp.shape;
@@ -298,6 +340,19 @@ export class LayerWriter {
       inputs: this.#inputs,
       multiplications: this.#multiplications,
     };
+  }
+
+  /** The tensor that has the rows of a matrix: itself, or the one that it is fused into. */
+  #holder(name: TensorName): TensorName {
+    if (this.has(name)) return name;
+    const fusion = fusionsOf(`${this.#prefix}${name}`).find(({ fused }) =>
+      this.#weights.has(fused),
+    );
+    return fusion?.fused.slice(this.#prefix.length) ?? name;
+  }
+
+  #holders(names: readonly TensorName[]): TensorName[] {
+    return [...new Set(names.map((name) => this.#holder(name)))];
   }
 
   #weight(name: TensorName, shape?: readonly number[]): Weight {

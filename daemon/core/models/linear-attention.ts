@@ -27,26 +27,13 @@ export function linearAttention(layer: LayerWriter, options: LinearOptions): voi
   const keys = keyHeads * width;
   const values = heads * width;
 
-  const inputs = [
-    'attn_qkv_gate',
-    'attn_qkv',
-    'attn_gate',
-    'ssm_beta_alpha',
-    'ssm_beta',
-    'ssm_alpha',
-  ].filter((name) => layer.has(`${name}.weight`));
+  const inputs = ['attn_qkv', 'attn_gate', 'ssm_beta', 'ssm_alpha'];
   layer.collect(
     from,
     inputs.map((name) => `${name}.weight`),
   );
   // Each register is called as its tensor.
   for (const name of inputs) layer.product(name, from, `${name}.weight`);
-  if (inputs.includes('attn_qkv_gate')) {
-    layer.split('attn_qkv_gate', { attn_qkv: 2 * keys + values, attn_gate: values });
-  }
-  if (inputs.includes('ssm_beta_alpha')) {
-    layer.split('ssm_beta_alpha', { ssm_beta: heads, ssm_alpha: heads });
-  }
 
   layer.convolve('attn_qkv', 'ssm_conv1d.weight');
   layer.split('attn_qkv', { queries: keys, keys, values });

@@ -17,6 +17,7 @@ import { LayerWriter, type Weights, weightsOf } from './layer-writer.ts';
 import { type LinearHeads, linearAttention } from './linear-attention.ts';
 
 const EMBEDDING = 'token_embd.weight';
+const DOWN_SCALE = 'ffn_down_exps.scale';
 const HIDDEN: Register = 'hidden';
 /** What a norm makes of the hidden state, for the products after it. */
 const NORMED: Register = 'normed';
@@ -153,17 +154,15 @@ function feedForward(layer: LayerWriter, into: Register, ending = ''): void {
 }
 
 function mixture(layer: LayerWriter, used: number, activation: Activation = 'silu'): void {
-  const both = 'ffn_gate_up_exps.weight';
   layer.collect(NORMED, ['ffn_gate_inp.weight']);
   product(layer, 'router', NORMED, 'ffn_gate_inp');
-  layer.route('routing', 'router', used);
+  layer.route('routing', 'router', used, layer.has(DOWN_SCALE) ? DOWN_SCALE : undefined);
   layer.experts({
     into: BRANCH,
     from: NORMED,
     routing: 'routing',
     used,
     activation,
-    gateUp: layer.has(both) ? both : ['ffn_gate_exps.weight', 'ffn_up_exps.weight'],
     down: 'ffn_down_exps.weight',
     gateBias: 'ffn_gate_exps.bias',
     upBias: 'ffn_up_exps.bias',

@@ -49,7 +49,7 @@ export function matchQwen35(c: Qwen35Config, checkpoint: Checkpoint): Matched {
     ...sharedRows(c, isGguf),
   ];
   if (isGguf) {
-    const table = inGguf([...endRows, ...withJoined(rows, checkpoint).map(layer)]);
+    const table = inGguf([...endRows, ...rows.map(layer)]);
     const mtp = {
       pattern: new RegExp(`^blk\\.${c.textLayers}\\.`),
       reason: 'the MTP layer does not run',
@@ -160,29 +160,4 @@ function mtpRows({ layers, textLayers, hidden }: Qwen35Config): Row[] {
     norm('mtp.pre_fc_norm_hidden', `${own}.hnorm`),
     norm('mtp.norm', `${own}.shared_head_norm`),
   ];
-}
-
-/** GGUFs of other converters may have the rows of two tensors in one. */
-const joinedTensors = {
-  'attn_qkv_gate.weight': ['attn_qkv.weight', 'attn_gate.weight'],
-  'ssm_beta_alpha.weight': ['ssm_beta.weight', 'ssm_alpha.weight'],
-  'ffn_gate_up_exps.weight': ['ffn_gate_exps.weight', 'ffn_up_exps.weight'],
-};
-
-function withJoined(apart: readonly Row[], { tensors, unusable }: Checkpoint): readonly Row[] {
-  const held = [...tensors.keys(), ...unusable.keys()];
-  let rows = apart;
-  for (const [name, parts] of Object.entries(joinedTensors)) {
-    if (!held.some((each) => each.endsWith(name))) continue;
-    const both = rows.filter((row) => parts.includes(row.name));
-    const shape: Row['shape'] = (c, n) => {
-      const [first, second] = both.map((row) => row.shape(c, n));
-      return first?.with(-2, (first.at(-2) ?? 0) + (second?.at(-2) ?? 0));
-    };
-    rows = [
-      ...rows.filter((row) => !both.includes(row)),
-      { source: name, name, shape, keepF32: false },
-    ];
-  }
-  return rows;
 }

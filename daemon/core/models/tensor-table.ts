@@ -18,6 +18,7 @@ import { isUsable } from '../checkpoint/safetensors.ts';
 import { isBlockType } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';
 import { modelFaults } from './faults.ts';
+import { asStored } from './gguf-forms.ts';
 import { quoted } from './quoted.ts';
 
 /** Shapes are as the checkpoint writes them: slowest dimension first. */
@@ -55,6 +56,7 @@ interface Expected {
   readonly perExpert: readonly string[];
   readonly headRows: number | undefined;
   readonly convert: Convert | undefined;
+  readonly parts?: ModelTensor['parts'];
 }
 
 /** Unused tensors that an output does not need, and why. */
@@ -89,6 +91,11 @@ const valueHead: LeaveOut = {
 export const foreignMtp: LeaveOut = {
   pattern: MTP_TENSOR,
   reason: 'llama.cpp runs no MTP layer with this architecture',
+};
+
+const inputScales: LeaveOut = {
+  pattern: /^blk\..*\.input_scale$/,
+  reason: 'readers multiply without scales of activations',
 };
 
 export const tiedHead: LeaveOut = {
@@ -158,7 +165,8 @@ export function matchTensors(
 ): Matched {
   const unused = holdByName(sources);
   const found: { tensor: ModelTensor; position: number }[] = [];
-  for (const wanted of expected) {
+  const stored = sources.isGguf ? asStored(expected, (name) => unused.has(name)) : expected;
+  for (const wanted of stored) {
     const parts = takeParts(wanted, unused);
     if (parts === undefined) continue;
     const { name, shape, keepF32, headRows, convert } = wanted;
@@ -166,7 +174,14 @@ export function matchTensors(
       ? blocksSource(parts)
       : (microscaleSource(wanted, parts, unused) ?? eightBitSource(wanted, parts, unused));
     const source = packed ?? plainSource(wanted, parts);
-    const tensor = { name, shape: ggufShape(shape), keepF32, headRows, source };
+    const tensor = {
+      name,
+      shape: ggufShape(shape),
+      keepF32,
+      headRows,
+      parts: wanted.parts,
+      source,
+    };
     found.push({
       tensor: convert?.(tensor) ?? tensor,
       position: parts.reduce((least, { position }) => Math.min(least, position), Infinity),
@@ -175,7 +190,7 @@ export function matchTensors(
   found.sort((one, other) => one.position - other.position);
   return {
     tensors: found.map(({ tensor }) => tensor),
-    leftOut: countLeftOut(unused, [...leaveOut, valueHead]),
+    leftOut: countLeftOut(unused, [...leaveOut, valueHead, inputScales]),
   };
 }
 

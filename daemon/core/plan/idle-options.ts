@@ -11,6 +11,7 @@ import { blockTypes } from '../gguf/block-types.ts';
 import { usesImportance } from '../importance/importance.ts';
 import { outputTensor } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
+import { typeOption } from '../recipe/complete-request.ts';
 import { idlePatterns } from '../recipe/pattern-uses.ts';
 import type { Recipe, RecipeOutput } from '../recipe/recipe.ts';
 
@@ -31,6 +32,9 @@ export function idleOptions(
   const texts = [...told].map(([text, names]) =>
     names.length === outputs.length ? text : `${names.join(', ')}: ${text}`,
   );
+  const option = request.sizes && typeOption(request);
+  if (option)
+    texts.push(`${option} applies only to the outputs of --type: the search for a mix ignores it`);
   return [...texts, ...idleMatrix(model, request, outputs)];
 }
 

@@ -94,6 +94,7 @@ export function planOutputs(
   }));
   const recipeTensors = tensors.map((tensor) => ({
     name: tensor.name,
+    aliases: tensor.aliases,
     shape: tensor.shape,
     sourceType: storedType(tensor, native),
   }));

@@ -100,16 +100,22 @@ function inline({ calibration, ...outputs }: Recipe): NonNullable<QuantizeReques
 
 type Options = Omit<QuantizeRequest, 'recipe'>;
 
-/** Options that say how the outputs of `--type` are made. */
-function checkNoOptions(request: Options): void {
-  const given = [
+/** The first option that says how the outputs of `--type` are made. */
+export function typeOption(request: Options): string | undefined {
+  return [
     request.tensorTypes.length > 0 && '--tensor-type',
     request.outputTensorType !== undefined && '--output-tensor-type',
     request.tokenEmbeddingType !== undefined && '--token-embedding-type',
     request.leaveOutputTensor && '--leave-output-tensor',
     request.pure && '--pure',
   ].find((option) => option !== false);
-  if (given !== undefined) throw new FaultError(faults.optionsWithoutType, { why: given });
+}
+
+function checkNoOptions(request: Options): void {
+  const why = typeOption(request);
+  if (why === undefined) return;
+  const hint = `the search for a mix ignores ${why}: leave it out, then edit the recipe that the search writes and use --recipe`;
+  throw new FaultError(faults.optionsWithoutType, { why, ...(request.sizes && { hint }) });
 }
 
 function joinCalibrations(

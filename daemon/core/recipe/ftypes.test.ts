@@ -92,3 +92,13 @@ test('one stroke away is always suggested, nearest first', () => {
   expect(nearestNames('Q4_K_L', ['Q3_K_L', 'Q4_K_M', 'F16'])).toEqual(['Q3_K_L', 'Q4_K_M']);
   expect(nearestNames('hello', names)).toEqual([]);
 });
+
+test.each([
+  ['Q4_K_M_MIX', /--size Q4_K_M$/],
+  ['q4_k_m_mixr', /--size Q4_K_M --refine$/],
+  ['Q4_K_M_R', /--type Q4_K_M --refine$/],
+  ['UD-Q4_K_XL', /quantd recipe from/],
+  ['Q4_K_L', /quantd recipe from/],
+])('the label %s of a file leads to the command that makes it', (label, hint) => {
+  expect(faultOf(() => parseFtype(label)).toMessage().hint).toMatch(hint);
+});

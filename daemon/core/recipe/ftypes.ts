@@ -128,8 +128,24 @@ const typesByName = new Map<string, BlockTypeName>(
 export function parseFtype(text: string): Ftype {
   const ftype = byText.get(text.toUpperCase());
   if (ftype !== undefined) return ftype;
+  const other = otherName(text.toUpperCase());
+  if (other !== undefined) throw new FaultError(recipeFaults.unknownFtype, other);
   const names = [...ftypes, ...expertMixes, copy].map(({ name }) => name);
   throw new FaultError(recipeFaults.unknownFtype, { why: explainUnknown(text, names) });
+}
+
+/** How to get a file whose name ends in `label`, if that is no ftype but is seen in names of files. */
+function otherName(label: string): { why: string; hint: string } | undefined {
+  const [, base = '', mix, refined] = /^(\w+?)(_MIX)?(_R|(?<=_MIX|_MOE)R)?$/.exec(label) ?? [];
+  if (byText.has(base)) {
+    const why = `${label} names ${mix ? 'a mix of that size' : 'a refined file'}`;
+    return { why, hint: `use ${mix ? '--size' : '--type'} ${base}${refined ? ' --refine' : ''}` };
+  }
+  if (!/^(?:UD-\w{2,16}|Q\d_K_X?L)$/.test(label)) return undefined;
+  return {
+    why: `${label} is a publisher's own mix of types`,
+    hint: `copy it from one of their files: quantd recipe from org/name-GGUF:${label} > mix.toml, then use --recipe mix.toml`,
+  };
 }
 
 /**

@@ -31,22 +31,27 @@ test.each([
 });
 
 test('the first pattern that is found wins', () => {
-  const overrides = compileOverrides([
-    { pattern: 'blk\\.[01]\\.', type: 'Q8_0' },
-    { pattern: 'FFN', type: 'Q4_0' },
-    { pattern: '.', type: 'Q6_K' },
-  ]);
-  expect(findOverride(overrides, 'blk.1.ffn_up.weight')).toBe('Q8_0');
-  expect(findOverride(overrides, 'blk.11.ffn_up.weight')).toBe('Q4_0');
-  expect(findOverride(overrides, 'output.weight')).toBe('Q6_K');
-  expect(findOverride([], 'output.weight')).toBeUndefined();
+  const overrides = compileOverrides(
+    [
+      { pattern: 'blk\\.[01]\\.', type: 'Q8_0' },
+      { pattern: 'FFN', type: 'Q4_0' },
+      { pattern: '.', type: 'Q6_K' },
+    ],
+    [],
+  );
+  expect(findOverride(overrides, { name: 'blk.1.ffn_up.weight' })).toBe('Q8_0');
+  expect(findOverride(overrides, { name: 'blk.11.ffn_up.weight' })).toBe('Q4_0');
+  expect(findOverride(overrides, { name: 'output.weight' })).toBe('Q6_K');
+  expect(findOverride([], { name: 'output.weight' })).toBeUndefined();
 });
 
 test('thousands of plain patterns are compiled, and some hundred that repeat much are refused', () => {
   const types = (pattern: string, count: number): { pattern: string; type: 'Q8_0' }[] =>
     Array.from({ length: count }, (_, at) => ({ pattern: `${pattern}${at}`, type: 'Q8_0' }));
-  expect(compileOverrides(types('^blk\\.0\\.ffn_down_exps\\.weight$|', 1000))).toHaveLength(1000);
-  expect(codeOf(() => compileOverrides(types('(a{60}){60}', 300)))).toBe('QD-4104');
+  expect(compileOverrides(types('^blk\\.0\\.ffn_down_exps\\.weight$|', 1000), [])).toHaveLength(
+    1000,
+  );
+  expect(codeOf(() => compileOverrides(types('(a{60}){60}', 300), []))).toBe('QD-4104');
 });
 
 test('any text is read or refused with a fault; what is read again reads the same', () => {
@@ -56,7 +61,7 @@ test('any text is read or refused with a fault; what is read again reads the sam
       if (codeOf(() => parseTensorTypeOption(text)) !== 'no fault') return;
       const option = parseTensorTypeOption(text);
       expect(parseTensorTypeOption(`${option.pattern}=${option.type}`)).toEqual(option);
-      expect(compileOverrides([option]).length).toBe(1);
+      expect(compileOverrides([option], []).length).toBe(1);
     }),
   );
 });

@@ -6,7 +6,8 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { PATTERN_CHARACTERS_MAX } from '../../../proto/recipe-file.ts';
-import type { BlockTypeName } from '../gguf/block-types.ts';
+import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
+import type { RecipeTensor } from '../models/categories.ts';
 import { recipeFaults } from './faults.ts';
 import { parseBlockType } from './ftypes.ts';
 import { PatternSearch } from './pattern-search.ts';
@@ -22,7 +23,11 @@ export interface TensorType {
 export interface CompiledOverride {
   readonly expression: PatternSearch;
   readonly type: BlockTypeName;
+  /** Set if it matches no name of the model, so that it may be meant for tensors fused otherwise. */
+  readonly isForAliases: boolean;
 }
+
+type Named = Pick<RecipeTensor, 'name' | 'aliases'>;
 
 /**
  * Reads the PATTERN=TYPE of `--tensor-type`. The last `=` divides, for patterns may hold one.
@@ -51,7 +56,10 @@ export function tensorTypeOf(pattern: string, type: string): TensorType {
 const STEPS_MAX = 2 ** 20;
 
 /** @throws FaultError badPattern */
-export function compileOverrides(tensorTypes: readonly TensorType[]): readonly CompiledOverride[] {
+export function compileOverrides(
+  tensorTypes: readonly TensorType[],
+  tensors: readonly Named[],
+): readonly CompiledOverride[] {
   let steps = 0;
   return tensorTypes.map(({ pattern, type }) => {
     const expression = compilePattern(lowerCase(pattern));
@@ -60,16 +68,32 @@ export function compileOverrides(tensorTypes: readonly TensorType[]): readonly C
       const why = 'the patterns up to this one repeat too much together';
       throw new FaultError(recipeFaults.badPattern, { key: pattern, why });
     }
-    return { expression, type };
+    return { expression, type, isForAliases: !tensors.some(({ name }) => expression.test(name)) };
   });
 }
 
-/** The type of the first pattern that is found in the name. */
+/** The first pattern that matches the tensor; of a fused tensor the first for each of its parts. */
+export function firstMatches(
+  overrides: readonly CompiledOverride[],
+  { name, aliases = [name] }: Named,
+): CompiledOverride[] {
+  return aliases.flatMap(
+    (alias) =>
+      overrides.find(({ expression, isForAliases }) =>
+        expression.test(isForAliases ? alias : name),
+      ) ?? [],
+  );
+}
+
+/** If the parts of a fused tensor are given several types, it gets the largest. */
 export function findOverride(
   overrides: readonly CompiledOverride[],
-  name: string,
+  tensor: Named,
 ): BlockTypeName | undefined {
-  return overrides.find(({ expression }) => expression.test(name))?.type;
+  const size = (type: BlockTypeName): number =>
+    blockTypes[type].blockBytes / blockTypes[type].blockElements;
+  const types = firstMatches(overrides, tensor).map(({ type }) => type);
+  return types.sort((a, b) => size(b) - size(a))[0];
 }
 
 /** As llama-quantize does: tensor names have no capitals. `\S` becomes `\s`, there as here. */

@@ -6,16 +6,13 @@
 
 import { blockTypes } from '../gguf/block-types.ts';
 import { mayBeQuantized, outputTensor, tokenEmbedding } from '../models/categories.ts';
-import type { ModelShape } from '../models/family.ts';
+import type { ModelShape, ModelTensor } from '../models/family.ts';
 import { nearestNames } from './nearest-names.ts';
-import { compileOverrides } from './overrides.ts';
+import { compileOverrides, firstMatches } from './overrides.ts';
 import type { RecipeOutput } from './recipe.ts';
 import type { RecipeOptions } from './type-rules.ts';
 
-interface NamedTensor {
-  readonly name: string;
-  readonly shape: readonly number[];
-}
+type NamedTensor = Pick<ModelTensor, 'name' | 'aliases' | 'shape'>;
 
 interface PatternModel {
   readonly shape: ModelShape;
@@ -27,26 +24,19 @@ export function idlePatterns(
   { shape: { architecture }, tensors }: PatternModel,
   { ftype, options }: RecipeOutput,
 ): string[] {
-  const overrides = compileOverrides(options.tensorTypes);
+  const overrides = compileOverrides(options.tensorTypes, tensors);
   if (overrides.length > 0 && !blockTypes[ftype.type].quantized) {
     return [`patterns do nothing in a file of ${ftype.name}`];
   }
-  const found = overrides.map(() => false);
-  const decides = overrides.map(() => false);
-  for (const tensor of tensors) {
-    let isFree =
-      mayBeQuantized(tensor.name, tensor.shape, architecture) && !isForced(tensor.name, options);
-    for (const [index, { expression }] of overrides.entries()) {
-      if (!expression.test(tensor.name)) continue;
-      found[index] = true;
-      if (isFree) decides[index] = true;
-      isFree = false;
-    }
-  }
+  const free = tensors.filter(
+    ({ name, shape }) => mayBeQuantized(name, shape, architecture) && !isForced(name, options),
+  );
+  const deciding = new Set(free.flatMap((tensor) => firstMatches(overrides, tensor)));
   return options.tensorTypes.flatMap(({ pattern }, index) => {
-    if (decides[index] === true) return [];
+    const own = overrides.slice(index, index + 1);
+    if (own.some((override) => deciding.has(override))) return [];
     const quoted = `pattern ${JSON.stringify(pattern)}`;
-    if (found[index] === true) {
+    if (tensors.some((tensor) => firstMatches(own, tensor).length > 0)) {
       return [`${quoted} decides nothing: what it matches is kept, or named before it`];
     }
     const [near] = nearestNames(pattern, partsOf(tensors));

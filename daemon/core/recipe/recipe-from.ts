@@ -79,14 +79,29 @@ function gives(ftype: Ftype, { shape }: Model, tensors: readonly Found[]): boole
 // Their numbers fit the longest pattern.
 const LAYERS_NAMED_MAX = 64;
 
+const QKV = '.attn_qkv.weight';
+
+/**
+ * In linear attention attn_qkv is an ordinary tensor, in full attention a fused one. If a model has both kinds
+ * of layers and fuses the latter, one pattern for all layers would never reach attn_q, attn_k and attn_v.
+ */
+function hasQkvOfBothKinds(tensors: readonly Found[]): boolean {
+  const layersWith = (end: string) =>
+    new Set(tensors.filter(({ name }) => name.endsWith(end)).map(({ name }) => layerOf(name)));
+  const linear = layersWith('.ssm_out.weight');
+  return linear.size > 0 && [...layersWith(QKV)].some((layer) => !linear.has(layer));
+}
+
 /** For each name its rarer types with their layers, then the usual one for all others. */
 function patternsOf(tensors: readonly Found[]): TensorType[] {
   const names = new Map<string, Map<BlockTypeName, (number | undefined)[]>>();
+  const mixed = hasQkvOfBothKinds(tensors);
   for (const { name, sourceType: type } of tensors) {
     const layer = layerOf(name);
     // Patterns cannot name capitals, nor should a stranger's name be taken for a pattern.
     const plain = name.replace(/[^a-z0-9_]/g, (letter) => (letter === '.' ? '\\.' : '.'));
-    const pattern = `^${layer === undefined ? plain : plain.replace(/\d+/, '\\d+')}$`;
+    const isPerLayer = layer === undefined || (mixed && name.endsWith(QKV));
+    const pattern = `^${isPerLayer ? plain : plain.replace(/\d+/, '\\d+')}$`;
     const types = names.get(pattern) ?? new Map<BlockTypeName, (number | undefined)[]>();
     const layers = types.get(type) ?? [];
     layers.push(layer);

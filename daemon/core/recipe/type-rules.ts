@@ -93,7 +93,7 @@ export function assignTypes(request: TypeRequest): readonly TypeAssignment[] {
     architecture: shape.architecture,
     ftype,
     options,
-    overrides: compileOverrides(options.tensorTypes),
+    overrides: compileOverrides(options.tensorTypes, tensors),
     tied,
     mixture: new Mixture({ shape, hasImportance, valueLike, tied }, ftype),
     experts: expertRule(ftype, tensors),
@@ -110,7 +110,7 @@ function assignType(tensor: RecipeTensor, rules: Rules): TypeAssignment {
   }
 
   const category = categoryOf(name);
-  const found = findOverride(rules.overrides, name);
+  const found = findOverride(rules.overrides, tensor);
   const forced = forcedType(name, category, found, options);
   // A type given for exactly this tensor has no fallback.
   if (forced !== undefined) return { type: fitting(forced, tensor), reason: 'override' };

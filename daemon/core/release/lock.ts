@@ -124,6 +124,7 @@ export function wishesOf(
     dryRun,
     assembly,
     sizes,
+    exactNames,
     ...wishes
   } = request;
   const isAsTyped = called === undefined || (called.from === 'option' && called.id === name);

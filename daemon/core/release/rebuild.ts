@@ -22,11 +22,19 @@ export interface RebuildPaths {
   readonly imatrix: string | undefined;
 }
 
+/** The options of a release, with those that make this version act as the one that made it. */
+export function lockedOptions({
+  wishes,
+  quantd,
+}: PureLock): PureLock['wishes'] & { exactNames?: true } {
+  return /^0\.[123]\./.test(quantd) ? { ...wishes, exactNames: true } : wishes;
+}
+
 export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseRequest {
-  const { wishes, calibration, imatrix } = lock;
+  const { calibration, imatrix } = lock;
   const { source, mtp, out } = paths;
   const request = {
-    ...wishes,
+    ...lockedOptions(lock),
     ...source,
     ...(mtp && { mtp }),
     kind: 'release',

@@ -2,6 +2,8 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { MetadataValue } from '../gguf/metadata.ts';
+import type { GgufPart } from '../gguf/reader.ts';
+import { byKey } from '../gguf/split.ts';
 import { familyNamed } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { scoreFaults } from './faults.ts';
@@ -15,6 +17,23 @@ export function whyNotScored(model: Model): string | undefined {
   if (familyNamed(architecture) === undefined) return `no family is called ${architecture}`;
   const pools = Boolean(metadataOf(model, `${architecture}.pooling_type`)?.value);
   return pools ? 'it embeds or ranks texts, and predicts no tokens' : undefined;
+}
+
+/** What a GGUF is, if it is one of the files that lie beside text models; else undefined. */
+export function companionKind(parts: readonly GgufPart[]): string | undefined {
+  const values = byKey(parts.flatMap(({ gguf }) => gguf.metadata));
+  const [type, architecture] = ['type', 'architecture'].map((key) =>
+    String(values.get(`general.${key}`)?.value),
+  );
+  const names = parts.flatMap(({ gguf }) => gguf.tensors.map(({ name }) => name));
+  const has = (part: string): boolean => names.some((name) => name.includes(part));
+  if (type === 'imatrix' || has('.in_sum2')) return 'an importance matrix';
+  if (type === 'adapter') return 'an adapter';
+  if (architecture === 'clip') return 'an mmproj file';
+  const isWhole = parts.length === (parts[0]?.gguf.split?.parts ?? 1);
+  const isHead =
+    architecture?.endsWith('-assistant') || (isWhole && has('.nextn.') && !has('blk.0.'));
+  return isHead ? 'an MTP head' : undefined;
 }
 
 /** A file may have fewer layers. @throws FaultError QD-5312 */

@@ -15,6 +15,7 @@ import type { KeyValue } from '../../core/gguf/metadata.ts';
 import { checkVocabulary } from '../../core/models/check-vocabulary.ts';
 import { describeModel } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
+import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufCheckpoint, ROPE_FACTORS, whyNotMeasured } from '../../core/models/gguf-checkpoint.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { describeGguf, fileStem } from '../../core/models/gguf-model.ts';
@@ -82,7 +83,9 @@ export async function describeSource(
       ? await describeDirectory(source, request, ports, signal)
       : await describeFile(source, source.named, request, signal);
   const layers = request.kind === 'quantize' ? request.pruneLayers : [];
-  const { model, perLayerKeys } = pruneLayers(found.model, layers);
+  const { model: pruned, perLayerKeys } = pruneLayers(found.model, layers);
+  const isExact = request.kind === 'quantize' && request.exactNames;
+  const model = isExact ? pruned : { ...pruned, tensors: withAliases(pruned.tensors) };
   // Files of a hub are compared with their digests instead.
   const zero = source.remote === undefined ? await checkArrived(source, found.stored, signal) : [];
   const notices = [

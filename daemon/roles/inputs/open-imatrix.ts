@@ -14,7 +14,12 @@ import {
   type EntryFilters,
   type ImportanceEntry,
 } from '../../core/importance/entries.ts';
-import { TensorFit, TIED, type WeightedTensor } from '../../core/importance/fit-tensors.ts';
+import {
+  servedBy,
+  TensorFit,
+  TIED,
+  type WeightedTensor,
+} from '../../core/importance/fit-tensors.ts';
 import type { Importance, TensorImportance } from '../../core/importance/importance.ts';
 import {
   baseNameOf,
@@ -106,13 +111,13 @@ async function importanceFrom<E extends { readonly name: string }>(
   tensors: readonly WeightedTensor[],
   kernels: ImportancePorts['kernels'],
 ): Promise<Importance> {
-  const entries = chooseEntries(source.entries, filters);
+  const entries = chooseEntries(servedBy(source.entries, tensors), filters);
   const fit = new TensorFit(given, tensors);
   const fitted = new Map<string, TensorImportance>();
-  for (const entry of entries) {
+  for (const { name, entry } of entries) {
     const sums = await source.sums(entry);
     const divisor = await source.divisor(entry);
-    const weighted = fit.fit(entry.name, sums, divisor);
+    const weighted = fit.fit(name, sums, divisor);
     if (weighted === undefined) continue;
     const { tensor, weights, slices } = weighted;
     const tokensMin = typeof divisor === 'number' ? undefined : divisor.toSorted()[0];
@@ -123,7 +128,7 @@ async function importanceFrom<E extends { readonly name: string }>(
   return {
     file,
     given,
-    entries: entries.length,
+    entries: new Set(entries.map(({ entry }) => entry)).size,
     dataset: source.datasets[0],
     chunks: source.chunks,
     tensors: fitted,

@@ -6,7 +6,7 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedMoments } from '../../../proto/lockfile.ts';
-import type { CalibrationRequest } from '../../../proto/requests.ts';
+import type { CalibrationRequest, QuantizeRequest } from '../../../proto/requests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
 import {
@@ -19,6 +19,7 @@ import { forwardOf } from '../../core/models/families.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { whyNotMeasured } from '../../core/models/gguf-checkpoint.ts';
 import { headWishesOf, measuredModel } from '../../core/models/measured-model.ts';
+import { whyNotScored } from '../../core/score/comparable.ts';
 import type { Source } from '../../ports.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { type Measured, measure, type Reused } from './measure.ts';
@@ -88,6 +89,22 @@ export function measuredOf({ measured, whole }: DescribedSource): Checkpoint {
   throw new FaultError(measureFaults.gguf, {
     why: whyNotMeasured(whole) ?? whole.shape.architecture,
   });
+}
+
+/** Mixes and refining run the model themselves, so a given matrix does not help. @throws FaultError QD-5305 */
+export function checkRunnable(
+  { sizes, calibration, imatrix }: QuantizeRequest,
+  described: DescribedSource,
+): void {
+  if (described.measured !== undefined || !(sizes || calibration?.moments)) return;
+  // The search has a fault of its own for models that cannot be scored.
+  if (imatrix !== undefined && whyNotScored(described.whole) !== undefined) return;
+  const fault = {
+    ...measureFaults.gguf,
+    what: 'mixes and refining need an unquantized source of a family that quantd knows',
+    hint: 'give the checkpoint, or a GGUF in BF16, F16 or F32; or use --type without --size, --fits and --refine',
+  };
+  throw new FaultError(fault, { why: whyNotMeasured(described.whole) });
 }
 
 /** A matrix of the right size without measured values, for a plan. */

@@ -22,6 +22,7 @@ import { otherContract } from '../../core/release/contracts.ts';
 import type { Finding } from '../../core/release/findings.ts';
 import { RULES } from '../../core/release/lock.ts';
 import type { RebuildPaths } from '../../core/release/rebuild.ts';
+import { lockedOptions } from '../../core/release/rebuild.ts';
 import type { Source } from '../../ports.ts';
 import { type DescribePorts, describeSource, modelRead } from '../inputs/describe-source.ts';
 import { type ImportancePorts, openImatrix } from '../inputs/open-imatrix.ts';
@@ -114,8 +115,9 @@ const noImportance: Importance = {
 };
 
 /** The options of a release as a request, with the paths of this machine. */
-function wishesOf({ wishes, imatrix }: PureLock, folder: string): QuantizeRequest {
-  const request = { ...wishes, kind: 'quantize', source: '', out: '' } as const;
+function wishesOf(lock: PureLock, folder: string): QuantizeRequest {
+  const { imatrix } = lock;
+  const request = { ...lockedOptions(lock), kind: 'quantize', source: '', out: '' } as const;
   const flags = { overwrite: false, dryRun: false };
   if (imatrix === undefined) return { ...request, ...flags };
   const path = `${folder}/${imatrix.file}`;

@@ -16,7 +16,12 @@ import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts'
 import { openImatrix, useMatrix } from '../inputs/open-imatrix.ts';
 import type { KeptMoments } from '../measure/kept-moments.ts';
 import type { Measured } from '../measure/measure.ts';
-import { measureSource, plannedMoments, unmeasuredMatrix } from '../measure/measure-source.ts';
+import {
+  checkRunnable,
+  measureSource,
+  plannedMoments,
+  unmeasuredMatrix,
+} from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
 import { checkFirst, demandRoom, isSearched, measuringParts, searchParts } from './check-first.ts';
 import type { EstimatedRun } from './estimate.ts';
@@ -43,6 +48,7 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   if (request.kind !== 'quantize') return { importance: undefined };
   const { model } = described;
   const { calibration, imatrix, dryRun } = request;
+  checkRunnable(request, described);
   if (imatrix !== undefined) return { importance: await given(run, request, imatrix) };
   if (calibration === undefined) return { importance: undefined };
   if (dryRun) {
@@ -129,8 +135,8 @@ function filtersOf({ includeWeights, excludeWeights }: QuantizeRequest) {
 
 function withoutNames(importance: Importance, { name }: DescribedSource): Importance {
   const file = matrixName(name, importance.file);
-  const { dataset } = importance;
-  return { ...importance, file, given: file, dataset: dataset && hideNames([dataset])[0] };
+  const { dataset, given: typed } = importance;
+  return { ...importance, file, given: file, typed, dataset: dataset && hideNames([dataset])[0] };
 }
 
 function use(

@@ -8,11 +8,12 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests.ts';
 import { calibrationRequest } from '../../../proto/requests.ts';
 import { type FileScore, fileScore } from '../../../proto/score.ts';
+import type { GgufPart } from '../../core/gguf/reader.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import type { Model } from '../../core/models/family.ts';
 import { describeGguf } from '../../core/models/gguf-model.ts';
 import type { LayerPiece } from '../../core/plan/layer-source.ts';
-import { checkSameModel, whyNotScored } from '../../core/score/comparable.ts';
+import { checkSameModel, companionKind, whyNotScored } from '../../core/score/comparable.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { type ComparedChunk, scoreOf } from '../../core/score/figures.ts';
 import { OF_SOURCE } from '../../core/score/passes.ts';
@@ -81,9 +82,21 @@ export async function scoreFiles(
     false,
   );
   const checked: CheckedFile[] = [];
+  const splitFiles = new Set<string>();
   for (const scored of files) {
     await scored.use(async (open) => {
-      const known = await readFile(scored.name, open, source.described.model, telling);
+      const parts = await readParts(scored.name, open, drain);
+      // A pattern such as DIR/*.gguf names companions too, and every part of a split file.
+      const kind = companionKind(parts);
+      const isLastChance = checked.length === 0 && scored === files.at(-1);
+      if (kind !== undefined && !isLastChance) {
+        report({ type: 'notice', text: `skipping ${scored.name}: it is ${kind}` });
+        return;
+      }
+      const whole = scored.name.replace(/-\d{5}(?=-of-\d{5}\.gguf)/, '');
+      if (parts.length > 1 && splitFiles.has(whole)) return;
+      splitFiles.add(whole);
+      const known = await readFile(scored.name, parts, open, source.described.model, telling);
       const prepared = await prepareScored({ ...known, source: open }, scoring, {
         against: first.description,
       });
@@ -168,11 +181,24 @@ export async function knownOf(
   };
 }
 
-async function readFile(file: string, source: Source, of: Model, telling: Telling): Promise<Known> {
+async function readParts(
+  file: string,
+  source: Source,
+  drain: AbortSignal,
+): Promise<readonly GgufPart[]> {
   if (source.named === undefined) {
     throw new FaultError(scoreFaults.unscorable, { file, why: 'it is no GGUF' });
   }
-  const parts = await openGguf(source, source.named, telling.drain);
+  return await openGguf(source, source.named, drain);
+}
+
+async function readFile(
+  file: string,
+  parts: readonly GgufPart[],
+  source: Source,
+  of: Model,
+  telling: Telling,
+): Promise<Known> {
   const whole = describeGguf(parts);
   checkSameModel(file, whole, of);
   // A download that has not ended would pass for a bad file.
