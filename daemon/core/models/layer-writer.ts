@@ -207,7 +207,8 @@ export class LayerWriter {
     this.#multiplications += columns * rows;
     this.#operations.push({ kind: 'product', into, from, weight: weight.tensor });
     // The scale of a router, which is kept in F32, is one of its input.
-    if (!weight.isKeptF32 && this.has(scaleName(name))) this.multiply(into, scaleName(name));
+    const scale = scaleName(name);
+    if (!weight.isKeptF32 && scale !== name && this.has(scale)) this.multiply(into, scale);
   }
 
   /** Says that `from` is about to be multiplied by these tensors. */
