@@ -35,6 +35,7 @@ class LostDaemon extends ReportedFault {
   constructor(run?: number) {
     super({
       code: 'QD-7105',
+      areas: ['machine'],
       exit: exitCodes.environment,
       what:
         run === undefined

@@ -15,7 +15,8 @@ import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { Status } from '../proto/api.ts';
-import { FaultError, type FaultMessage } from '../proto/fault.ts';
+import { FaultError, type FaultMessage, isOneOf } from '../proto/fault.ts';
+import { handledFaults } from '../proto/handled-faults.ts';
 import { Client, ReportedFault } from './client.ts';
 import { commandFaults } from './faults.ts';
 import { writeLines } from './format.ts';
@@ -49,7 +50,6 @@ const IDLE_SECONDS = 60;
 // A daemon that ends may still be writing.
 const START_MS_MAX = 30_000;
 const LOOK_MS = 50;
-const IN_USE = 'QD-6103';
 const ERRORS_BYTES_MAX = 64 * 1024;
 
 /** The package looks for the home directory when it is loaded, and fails for a user who has none. */
@@ -105,7 +105,8 @@ export async function connect(options: ConnectOptions): Promise<Connection> {
       return { client: new Client(join(directory, 'api.sock')), status, isNew: true, close };
     } catch (error) {
       // If several commands start one at once, one daemon gets the directory and soon answers the others.
-      const isTaken = error instanceof ReportedFault && error.fault.code === IN_USE;
+      const isTaken =
+        error instanceof ReportedFault && isOneOf(error.fault, [handledFaults.locked]);
       if (!isTaken || performance.now() > endMs) throw error;
     }
   }

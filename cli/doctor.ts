@@ -87,21 +87,12 @@ export function renderFindings(findings: readonly AreaFinding[]): string[] {
   });
 }
 
-/** The faults that an area can cause, by their codes. */
-const causes: readonly (readonly [Area, RegExp])[] = [
-  ['machine', /^QD-(510[2-4]|5301|6006|6108|6404|710[25])/],
-  ['disk', /^QD-(2519|2520|5303|6003|61|640[12]|6701)/],
-  ['cluster', /^QD-(530[23]|640[2-4]|670[1236]|8[0-3])/],
-  ['hub', /^QD-250[4678]/],
-];
-
 /** Prints what the checks know beyond the fault itself. */
 export async function explainFault(
-  { code }: FaultMessage,
+  { code, areas = [] }: FaultMessage,
   dataDirectory: string,
   request: RunRequest,
 ): Promise<void> {
-  const areas = causes.filter(([, codes]) => codes.test(code)).map(([area]) => area);
   if (areas.length === 0) return;
   const named = 'out' in request ? request.out : undefined;
   const isFolder = request.kind === 'quantize' || request.kind === 'release';
@@ -109,7 +100,8 @@ export async function explainFault(
   const hub = ('hub' in request ? request.hub : undefined) ?? { offline: true };
   const news = (await examine(areas, { dataDirectory, out, hub })).filter(
     // That a failed run is unfinished is no news.
-    ({ problem, text }) => problem && problem !== 'unfinished-outputs' && !text.startsWith(code),
+    (finding) =>
+      finding.problem && finding.problem !== 'unfinished-outputs' && finding.code !== code,
   );
   if (news.length > 0)
     writeLines(process.stderr, ['quantd doctor finds:', ...renderFindings(news)]);

@@ -262,9 +262,14 @@ test('no path of one machine stands in the project', () => {
   expect(linesWith(texts, homes)).toEqual([]);
 });
 
+test('the program knows a fault by its kind, never by its number', () => {
+  const program = typescript.filter((file) => !/^cluster-tests\/|\.test\.ts$/.test(file));
+  expect(linesWith(program, /(?<!code: )'QD-\d|\/\^?QD-/)).toEqual([]);
+});
+
 test('every fault kind has its own code and a hint', async () => {
   const files = typescript.filter(
-    (file) => /faults\.ts$/.test(file) || /Faults = \{$/m.test(read(file)),
+    (file) => /faults\.ts$/.test(file) || /Faults = (inArea\(.*)?\{$/m.test(read(file)),
   );
   const codes = files.flatMap((file) =>
     [...read(file).matchAll(/code: '(QD-\d{4})'/g)].map((m) => m[1]),

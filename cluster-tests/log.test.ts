@@ -76,7 +76,7 @@ describe('two machines that log their messages', () => {
       /^the run with tower is over$/,
       /^quantize is done after/,
       /^quantize .*nowhere begins$/,
-      /^quantize has ended: QD-6201 SOURCE does not exist/,
+      /^quantize has ended: QD-6201 no such file or directory/,
       /^tower is disconnected$/,
     ];
     const found = expected.map((pattern) => texts.findIndex((text) => pattern.test(text)));

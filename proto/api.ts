@@ -136,6 +136,9 @@ export type Report = (event: RunEvent) => void;
 
 export type EventOf<T extends RunEvent['type']> = Extract<RunEvent, { type: T }>;
 
+/** `waiting`: tasks have no worker, which may be over by the time the notice is read. */
+export type NoticeKind = 'waiting';
+
 export type RunEvent =
   | {
       readonly type: 'accepted';
@@ -148,7 +151,7 @@ export type RunEvent =
   /** Another daemon takes over the data directory, and continues the run. */
   | { readonly type: 'moves' }
   /** A sentence for the user, who need not act on it. */
-  | { readonly type: 'notice'; readonly text: string }
+  | { readonly type: 'notice'; readonly text: string; readonly kind?: NoticeKind }
   /** A machine has made wrong blocks. It gets no more work of the run, and its blocks are made again. */
   | ({ readonly type: 'mismatch' } & MismatchReport)
   /** The commit of the repository, if the source is one. */

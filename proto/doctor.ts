@@ -73,6 +73,8 @@ export interface Finding {
   /** Absent if the level is ok. */
   readonly problem?: Problem;
   readonly text: string;
+  /** Set if a run would fail with this fault. */
+  readonly code?: string;
   /** Who must do what. */
   readonly hint?: string;
   /** A line for this machine's shell that mends it. */

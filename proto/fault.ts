@@ -23,12 +23,30 @@ export const exitCodes = {
 } as const;
 type ExitCode = (typeof exitCodes)[keyof typeof exitCodes];
 
+/** Where `quantd doctor` may find the cause of a fault. */
+export type FaultArea = 'machine' | 'disk' | 'cluster' | 'hub';
+
 /** One kind of fault: its public code, what happened, and what to do about it. */
 export interface FaultKind {
   readonly code: `QD-${number}`;
   readonly exit: ExitCode;
   readonly what: string;
   readonly hint: string;
+  readonly areas?: readonly FaultArea[];
+}
+
+/** A table of faults that all belong to one area. */
+export function inArea<const Kinds extends Record<string, FaultKind>>(
+  area: FaultArea,
+  kinds: Kinds,
+): Kinds {
+  const entries = Object.entries(kinds).map(([name, kind]) => [name, { areas: [area], ...kind }]);
+  return Object.fromEntries(entries);
+}
+
+/** Whether a fault, raised here or reported by another process, is one of these kinds. */
+export function isOneOf({ code }: { readonly code: string }, kinds: readonly FaultKind[]): boolean {
+  return kinds.some((kind) => kind.code === code);
 }
 
 /** Where it happened and why. `file` is as the user named it or relative to SOURCE. */
@@ -51,6 +69,7 @@ export interface FaultMessage extends FaultDetail {
   readonly exit: ExitCode;
   readonly what: string;
   readonly hint: string;
+  readonly areas?: readonly FaultArea[];
 }
 
 export class FaultError extends Error {
@@ -65,8 +84,15 @@ export class FaultError extends Error {
   }
 
   toMessage(): FaultMessage {
-    const { code, exit, what, hint } = this.kind;
-    return { ...this.detail, code, exit, what, hint: this.detail.hint ?? hint };
+    const { code, exit, what, hint, areas } = this.kind;
+    return {
+      ...this.detail,
+      code,
+      exit,
+      what,
+      hint: this.detail.hint ?? hint,
+      ...(areas && { areas }),
+    };
   }
 }
 

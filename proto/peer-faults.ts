@@ -1,10 +1,10 @@
 /** Faults of a peer's bytes, and of calls. */
 
 import { SAME_VERSION } from './build.ts';
-import { exitCodes, type FaultKind } from './fault.ts';
+import { exitCodes, inArea } from './fault.ts';
 import type { Fault } from './peer-messages.ts';
 
-export const peerFaults = {
+export const peerFaults = inArea('cluster', {
   frameTooLong: {
     code: 'QD-8101',
     exit: exitCodes.network,
@@ -23,7 +23,7 @@ export const peerFaults = {
     what: 'a peer sent a message with a field outside its limits',
     hint: SAME_VERSION,
   },
-} as const satisfies Record<string, FaultKind>;
+});
 
 /** The machine was offline for longer than the patience of a call. */
 export class AwayError extends Error {}

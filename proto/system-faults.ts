@@ -6,9 +6,9 @@
  * Callers that know more about the place give a better hint.
  */
 
-import { exitCodes, type FaultDetail, FaultError, type FaultKind } from './fault.ts';
+import { exitCodes, type FaultDetail, FaultError, type FaultKind, inArea } from './fault.ts';
 
-export const systemFaults = {
+export const systemFaults = inArea('disk', {
   diskFull: {
     code: 'QD-6102',
     exit: exitCodes.environment,
@@ -17,6 +17,7 @@ export const systemFaults = {
   },
   tooManyFiles: {
     code: 'QD-6108',
+    areas: ['machine', 'disk'],
     exit: exitCodes.environment,
     what: 'this process may open no more files',
     hint: 'raise the limit where quantd is started: ulimit -n 4096; the same command continues',
@@ -51,7 +52,7 @@ export const systemFaults = {
     what: 'the disk fails',
     hint: 'dmesg tells more; choose a directory on another disk',
   },
-} as const satisfies Record<string, FaultKind>;
+});
 
 const kinds: Readonly<Record<string, FaultKind>> = {
   ENOSPC: systemFaults.diskFull,

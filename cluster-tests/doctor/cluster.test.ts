@@ -106,7 +106,8 @@ test.skipIf(isLeftOut)('two machines, and one thing after the other between them
     'refuses',
   );
   await desk.finds('cluster', {
-    'member-refused': /attic: it runs quantd 9.9.9.*; upgrade this machine/,
+    'member-refused':
+      /attic cannot work with this machine.*it runs quantd 9.9.9.*; upgrade this machine/,
   });
   await worker.stop();
 

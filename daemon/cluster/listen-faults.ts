@@ -1,8 +1,8 @@
 /** Faults of the addresses at which this machine accepts connections. */
 
-import { exitCodes, type FaultKind } from '../../proto/fault.ts';
+import { exitCodes, inArea } from '../../proto/fault.ts';
 
-export const listenFaults = {
+export const listenFaults = inArea('cluster', {
   noLan: {
     code: 'QD-8261',
     exit: exitCodes.environment,
@@ -33,4 +33,4 @@ export const listenFaults = {
     what: 'the running daemon is closed to other machines, so none can find it',
     hint: 'end it with Ctrl-C, then: quantd join --nearby',
   },
-} as const satisfies Record<string, FaultKind>;
+});

@@ -105,11 +105,9 @@ function checkAbsence(
   return found('member-away', text, { hint: `${start}; if that runs, ${otherwise}` });
 }
 
-/** The daemon's reason has the remedy. */
-function refusal({ name, why = '' }: MemberView): Finding {
-  const [, reason = why, hint = `quantd doctor on ${name} says more`] =
-    /^(.*?)[;:] (.*)$/.exec(why) ?? [];
-  return found('member-refused', `${name}: ${reason}`, { hint });
+/** The daemon's reason includes the fix. */
+function refusal({ name, why = `run quantd doctor on ${name}` }: MemberView): Finding {
+  return found('member-refused', `${name} cannot work with this machine`, { hint: why });
 }
 
 function* checkLink(member: MemberView, link: LinkCheck, ownPort: number): Iterable<Finding> {

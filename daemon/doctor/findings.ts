@@ -9,7 +9,8 @@ const CLOCKS_APART_SECONDS_MAX = 120;
 /** What a run would end with, in its own words. @throws `error` if it is no fault */
 export function ofFault(problem: Problem, error: unknown, command?: string): Finding {
   if (!(error instanceof FaultError)) throw error;
-  return found(problem, error.message, { hint: error.toMessage().hint, command });
+  const { code, hint } = error.toMessage();
+  return { ...found(problem, error.message, { hint, command }), code };
 }
 
 /** @param aheadSeconds how far the clock of `other` is ahead of ours */

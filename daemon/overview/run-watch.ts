@@ -192,7 +192,7 @@ function noticesOf(event: RunEvent): string[] {
   if (event.type === 'mismatch')
     return [`${event.name} made wrong blocks of ${event.tensor}: its memory may be damaged`];
   // The limit says that, and only while it is true.
-  return event.type === 'notice' && !/^\d+ tasks wait for/.test(event.text) ? [event.text] : [];
+  return event.type === 'notice' && event.kind !== 'waiting' ? [event.text] : [];
 }
 
 function coverageOf({ floor, layers }: EventOf<'coverage'>): RunView['coverage'] {

@@ -31,6 +31,7 @@ export const apiFaults = {
   },
   withoutCluster: {
     code: 'QD-8271',
+    areas: ['cluster'],
     exit: exitCodes.environment,
     what: 'this daemon serves one command and is not on a network',
     hint: 'start one that is: quantd up --lan',

@@ -11,7 +11,7 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { readFile, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
+import { exitCodes, FaultError, type FaultKind, inArea, reasonOf } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import type { ClusterStore, Identity } from '../../ports.ts';
 import { identityOf, SEED_BYTES } from './cryptography.ts';
@@ -117,7 +117,7 @@ function fault(kind: FaultKind, file: string, error: unknown): FaultError {
 
 // Faults of the files that store the cluster.
 
-const clusterStoreFaults = {
+const clusterStoreFaults = inArea('cluster', {
   badIdentity: {
     code: 'QD-8251',
     exit: exitCodes.environment,
@@ -136,4 +136,4 @@ const clusterStoreFaults = {
     what: 'the file with the cluster state cannot be read',
     hint: 'restore it from a copy, or move it away and join again: quantd join TOKEN',
   },
-} as const satisfies Record<string, FaultKind>;
+});

@@ -11,7 +11,7 @@
 import { chmod, readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { UPGRADE } from '../../../proto/build.ts';
-import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { ifThere } from './file-access.ts';
 import { type Lock, type LockDescriptor, takeLock } from './lock-file.ts';
@@ -33,7 +33,7 @@ const OURS = new Set([
 const TEMPORARY = /^weights-|\.tmp$/;
 const OWN = 'choose one of your own: --data DIR, or QUANTD_DATA';
 
-const dataFaults = {
+const dataFaults = inArea('disk', {
   otherUser: {
     code: 'QD-6106',
     exit: exitCodes.environment,
@@ -52,7 +52,7 @@ const dataFaults = {
     what: 'a newer version of quantd has written the data directory',
     hint: `upgrade this one: ${UPGRADE}; or choose another: --data DIR`,
   },
-} as const satisfies Record<string, FaultKind>;
+});
 
 interface DataDirectory {
   readonly lock: Lock;

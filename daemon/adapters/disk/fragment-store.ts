@@ -18,6 +18,7 @@ import { fill, sizeOf } from './file-access.ts';
 const fragmentStoreFaults = {
   full: {
     code: 'QD-8302',
+    areas: ['cluster'],
     exit: exitCodes.environment,
     what: 'the disk that this machine offers to others is full',
     hint: 'free some space, or offer more disk: quantd up --disk 200GiB',

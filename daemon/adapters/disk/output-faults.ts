@@ -1,9 +1,10 @@
 /** Faults of the disk that concern an output. Read next: proto/system-faults.ts. */
 
-import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
 import { systemFault, systemFaults, systemWords } from '../../../proto/system-faults.ts';
 
-export const diskFaults = {
+export const diskFaults = inArea('disk', {
   cannotWrite: {
     code: 'QD-6101',
     exit: exitCodes.environment,
@@ -11,12 +12,7 @@ export const diskFaults = {
     hint: 'check that --out can be written to; the same command continues the run',
   },
   diskFull: systemFaults.diskFull,
-  locked: {
-    code: 'QD-6103',
-    exit: exitCodes.environment,
-    what: 'another run is using this directory',
-    hint: 'wait for it to end, or choose another directory',
-  },
+  locked: handledFaults.locked,
   takenOver: {
     code: 'QD-6105',
     exit: exitCodes.environment,
@@ -29,7 +25,7 @@ export const diskFaults = {
     what: 'an output file was truncated',
     hint: 'another program changed it: make it again with --overwrite',
   },
-} as const satisfies Record<string, FaultKind>;
+});
 
 /** Turns the error of a system call on `file` into a fault; faults pass unchanged. */
 export function diskFault(error: unknown, file: string): FaultError {

@@ -6,7 +6,7 @@ export const sourceFaults = {
   sourceMissing: {
     code: 'QD-6201',
     exit: exitCodes.input,
-    what: 'SOURCE does not exist',
+    what: 'no such file or directory',
     hint: 'check the path; a model of a hub is read by its name, org/name',
   },
   sourceNotDirectory: {
@@ -18,19 +18,19 @@ export const sourceFaults = {
   notRegular: {
     code: 'QD-6204',
     exit: exitCodes.input,
-    what: 'SOURCE holds a pipe, a socket or a device',
+    what: 'the model contains a pipe, a socket or a device',
     hint: 'remove it: a checkpoint consists of files only',
   },
   brokenLink: {
     code: 'QD-6205',
     exit: exitCodes.input,
-    what: 'SOURCE holds a link to a file that is not there',
+    what: 'the model contains a broken symbolic link',
     hint: 'the download is not complete: run it again with hf download REPO',
   },
   readFailed: {
     code: 'QD-6206',
     exit: exitCodes.input,
-    what: 'SOURCE cannot be read',
+    what: 'the model cannot be read',
     hint: 'check the permissions, and dmesg for disk errors',
   },
   fileShorter: {

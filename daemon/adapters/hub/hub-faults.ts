@@ -1,12 +1,13 @@
 /** Faults of a repository that SOURCE names: QD-25xx. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
 
 export const hubFaults = {
   badName: {
     code: 'QD-2501',
     exit: exitCodes.usage,
-    what: 'SOURCE is neither an existing path nor the name of a repository',
+    what: 'this is neither an existing path nor the name of a repository',
     hint: 'write org/name or org/name@revision; for a directory, a path that exists',
   },
   repositoryMissing: {
@@ -23,6 +24,7 @@ export const hubFaults = {
   },
   tokenWanted: {
     code: 'QD-2504',
+    areas: ['hub'],
     exit: exitCodes.input,
     what: 'the repository is gated, and no token was given',
     hint: 'accept its licence on its page, then: HF_TOKEN=hf_… quantd …, or --hub-token-file FILE',
@@ -35,6 +37,7 @@ export const hubFaults = {
   },
   tokenRefused: {
     code: 'QD-2506',
+    areas: ['hub'],
     exit: exitCodes.input,
     what: 'the hub rejects the token',
     hint: 'create a token with read access (write access to publish) in your account settings; public repositories need none: env -u HF_TOKEN quantd …',
@@ -63,14 +66,10 @@ export const hubFaults = {
     what: 'the hub did not say whether it made the commit',
     hint: 'run the same command again: it sends only what the repository lacks',
   },
-  unreachable: {
-    code: 'QD-2507',
-    exit: exitCodes.network,
-    what: 'the hub cannot be reached',
-    hint: 'check the connection, or name a mirror with --hub-url; the same command continues',
-  },
+  unreachable: handledFaults.hubUnreachable,
   busy: {
     code: 'QD-2508',
+    areas: ['hub'],
     exit: exitCodes.network,
     what: 'the hub is busy, or limits the number of requests',
     hint: 'wait a while; the same command continues where this one stopped',
@@ -137,12 +136,14 @@ export const hubFaults = {
   },
   noRoom: {
     code: 'QD-2519',
+    areas: ['disk'],
     exit: exitCodes.environment,
     what: 'the data directory has no room for the files of the repository',
     hint: 'free some space, or choose another place with --data; what is fetched is kept',
   },
   storeFailed: {
     code: 'QD-2520',
+    areas: ['disk'],
     exit: exitCodes.environment,
     what: 'downloaded files cannot be written to the data directory',
     hint: 'check its permissions and its disk; the same command continues',
@@ -159,12 +160,7 @@ export const hubFaults = {
     what: 'the proxy that the environment names cannot be used',
     hint: 'write it as HTTPS_PROXY=http://HOST:PORT, or name the hub in NO_PROXY',
   },
-  offline: {
-    code: 'QD-2526',
-    exit: exitCodes.input,
-    what: "HF_HUB_OFFLINE is set, and the hub's cache on this machine lacks a file",
-    hint: 'with a connection: hf download org/name, or env -u HF_HUB_OFFLINE quantd …',
-  },
+  offline: handledFaults.hubOffline,
   cacheDiffers: {
     code: 'QD-2527',
     exit: exitCodes.mismatch,

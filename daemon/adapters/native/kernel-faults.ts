@@ -5,18 +5,21 @@ import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 export const kernelFaults = {
   addonBroken: {
     code: 'QD-5102',
+    areas: ['machine'],
     exit: exitCodes.environment,
     what: 'the native kernels cannot be loaded',
     hint: 'remove the file: the next command builds them again',
   },
   isaUnavailable: {
     code: 'QD-5103',
+    areas: ['machine'],
     exit: exitCodes.environment,
     what: 'the requested instruction set is not built, or this CPU lacks it',
     hint: 'unset QUANTD_ISA, or build every set: node kernels/build.mjs --isa=all',
   },
   selfTestFailed: {
     code: 'QD-5104',
+    areas: ['machine'],
     exit: exitCodes.environment,
     what: 'a native kernel gives wrong bytes on this machine',
     hint: 'try QUANTD_ISA=scalar; if that helps, please report the CPU and the compiler',
@@ -24,7 +27,7 @@ export const kernelFaults = {
   weightNotFinite: {
     code: 'QD-5105',
     exit: exitCodes.input,
-    what: 'a weight of the checkpoint is infinite, not a number, or far too large',
+    what: 'a weight is infinite, not a number, or far too large',
     hint: 'download that file again, or report it to the author of the model',
   },
   weightUnreadable: {

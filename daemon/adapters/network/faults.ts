@@ -1,8 +1,8 @@
 /** Faults of connections, questions and pulls. */
 
-import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { exitCodes, inArea } from '../../../proto/fault.ts';
 
-export const networkFaults = {
+export const networkFaults = inArea('cluster', {
   cannotListen: {
     code: 'QD-8120',
     exit: exitCodes.environment,
@@ -39,4 +39,4 @@ export const networkFaults = {
     what: 'the identity of this machine cannot be read',
     hint: 'restore the identity file of the data directory, or remove it and join the cluster again',
   },
-} as const satisfies Record<string, FaultKind>;
+});

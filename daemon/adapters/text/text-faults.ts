@@ -1,6 +1,7 @@
 /** Faults of tokenizing text and of chat templates: QD-843x. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
 
 export const textFaults = {
   longRun: {
@@ -9,18 +10,8 @@ export const textFaults = {
     what: 'a calibration text has a stretch without breaks that is too long to tokenize',
     hint: 'remove it: such a stretch is data, not text',
   },
-  badTemplate: {
-    code: 'QD-8432',
-    exit: exitCodes.input,
-    what: 'the chat template of SOURCE cannot be parsed',
-    hint: 'leave --chat out, or repair chat_template in tokenizer_config.json',
-  },
-  refusedMessages: {
-    code: 'QD-8433',
-    exit: exitCodes.input,
-    what: 'the chat template of SOURCE rejects a conversation',
-    hint: 'use the roles, and their order, that the model was trained on',
-  },
+  badTemplate: handledFaults.badTemplate,
+  refusedMessages: handledFaults.refusedMessages,
   templateTooSlow: {
     code: 'QD-8434',
     exit: exitCodes.input,

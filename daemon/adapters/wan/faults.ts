@@ -1,8 +1,8 @@
 /** Faults of finding machines over the internet. */
 
-import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { exitCodes, inArea } from '../../../proto/fault.ts';
 
-export const wanFaults = {
+export const wanFaults = inArea('cluster', {
   notHere: {
     code: 'QD-8281',
     exit: exitCodes.environment,
@@ -27,4 +27,4 @@ export const wanFaults = {
     what: 'these are not the words that the other machine has shown',
     hint: 'type all three as quantd up --internet --word printed them: quantd join --word "…"',
   },
-} as const satisfies Record<string, FaultKind>;
+});

@@ -10,6 +10,7 @@ import { shellWord } from '../../../proto/written-text.ts';
 import type { Importance } from '../importance/importance.ts';
 import { parseCompat } from '../importance/importance-keys.ts';
 import type { Model } from '../models/family.ts';
+import { ggufModelFaults } from '../models/gguf-faults.ts';
 import { elementsOf } from '../models/size-label.ts';
 import { type OutputPlan, planOutputs } from '../plan/outputs.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
@@ -98,7 +99,8 @@ function plansOf(type: string, { model, name, importance }: Question): OutputPla
   try {
     return planOutputs(model, name, [{ name: type, ftype, options: defaultOptions }], options);
   } catch (cause) {
-    if (!(cause instanceof FaultError) || cause.kind.code !== 'QD-3303') throw cause;
+    if (!(cause instanceof FaultError) || cause.kind !== ggufModelFaults.alreadyQuantized)
+      throw cause;
     const hint = "give the model's checkpoint, or its F16 or BF16 GGUF";
     throw new FaultError(cause.kind, { ...cause.detail, hint }, { cause });
   }

@@ -1,9 +1,9 @@
 /** Faults of membership: tokens, invites, records, and who may do what. */
 
 import { SAME_VERSION } from '../../../proto/build.ts';
-import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { exitCodes, type FaultKind, inArea } from '../../../proto/fault.ts';
 
-export const tokenFaults = {
+export const tokenFaults = inArea('cluster', {
   notAToken: {
     code: 'QD-8201',
     exit: exitCodes.usage,
@@ -46,10 +46,10 @@ export const tokenFaults = {
     what: 'the invite has expired',
     hint: 'make a new one on the coordinator: quantd invite --ttl 24h; compare the clocks of both machines',
   },
-} as const satisfies Record<string, FaultKind>;
+});
 
 /** The coordinator's reasons for refusing a request to join. */
-export const joinFaults = {
+export const joinFaults = inArea('cluster', {
   unknownInvite: {
     code: 'QD-8211',
     exit: exitCodes.network,
@@ -104,9 +104,9 @@ export const joinFaults = {
     what: 'the two machines run different versions of quantd',
     hint: SAME_VERSION,
   },
-} as const satisfies Record<string, FaultKind>;
+});
 
-export const recordFaults = {
+export const recordFaults = inArea('cluster', {
   badRecord: {
     code: 'QD-8221',
     exit: exitCodes.network,
@@ -119,9 +119,9 @@ export const recordFaults = {
     what: 'the file with the cluster state is damaged',
     hint: 'restore it from a copy, or move it away and join again: quantd join TOKEN',
   },
-} as const satisfies Record<string, FaultKind>;
+});
 
-export const clusterFaults = {
+export const clusterFaults = inArea('cluster', {
   noCluster: {
     code: 'QD-8231',
     exit: exitCodes.usage,
@@ -218,7 +218,7 @@ export const clusterFaults = {
     what: 'the cluster is full',
     hint: 'revoke one that is gone: quantd peers, quantd revoke NAME',
   },
-} as const satisfies Record<string, FaultKind>;
+});
 
 export const guestFaults = {
   cannotHelp: {

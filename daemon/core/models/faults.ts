@@ -23,13 +23,13 @@ export const modelFaults = {
   missingTensor: {
     code: 'QD-2302',
     exit: exitCodes.input,
-    what: 'the checkpoint lacks a tensor that config.json asks for',
+    what: 'the model lacks a tensor that config.json asks for',
     hint: downloadAgain,
   },
   unknownTensor: {
     code: 'QD-2303',
     exit: exitCodes.input,
-    what: 'the checkpoint has tensors that do not belong to its architecture',
+    what: 'the model has tensors that do not belong to its architecture',
     hint: `if the model needs them, ${convertElsewhere}`,
   },
   tensorShape: {
@@ -41,7 +41,7 @@ export const modelFaults = {
   repeatedTensor: {
     code: 'QD-2305',
     exit: exitCodes.input,
-    what: 'two tensors of the checkpoint are the same tensor of the model',
+    what: 'the model has the same tensor under two names',
     hint: downloadAgain,
   },
   mixedDtypes: {

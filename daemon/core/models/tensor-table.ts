@@ -389,3 +389,6 @@ function countLeftOut(
   }
   return [...counts].map(([reason, count]) => ({ count, reason }));
 }
+
+export const isOfTowers = ({ reason }: Pick<LeaveOut, 'reason'>): boolean =>
+  reason === otherTowers.reason;

@@ -13,6 +13,7 @@ import { codeBlock, codeText, markdownText } from '../../../proto/written-text.t
 import { contextOf, FITS_CONTEXT, memoryOptions, type Sized } from '../advice/memory.ts';
 import type { ModelUse } from '../advice/model-use.ts';
 import type { Model } from '../models/family.ts';
+import { isOfTowers } from '../models/tensor-table.ts';
 import { choiceSection, qualitySection } from './card-choice.ts';
 import { companionSections } from './card-companions.ts';
 import { rowsOf } from './card-rows.ts';
@@ -162,7 +163,7 @@ function reproduceSection(lock: CardFacts['lock']): string {
 
 function limitsSection({ lock, model, coverage }: CardFacts): string {
   const few = coverage?.layers.reduce((sum, { belowFloor }) => sum + belowFloor, 0) ?? 0;
-  const hasTowers = model.leftOut.some(({ reason }) => reason.includes('mmproj'));
+  const hasTowers = model.leftOut.some(isOfTowers);
   const isTextOnly = hasTowers && !lock.wishes.mmproj?.length;
   const isScored = lock.outputs.some(({ score }) => score !== undefined);
   const lines = [

@@ -120,7 +120,7 @@ async function describeDirectory(
     metadata: request.metadata,
     preTokenizer: statedPreTokenizer(request),
   });
-  const leftOut = model.leftOut.map(({ count, reason }) => `${count} tensors left out: ${reason}`);
+  const leftOut = model.leftOut.map(leftOutNotice);
   const { files } = checkpoint;
   const found = source.remote?.notices ?? [];
   const guess = `nothing names this model itself: it is called ${id}, unless you give --name`;
@@ -256,4 +256,8 @@ async function readCard(
     const text = `the metadata of ${CARD} cannot be read, so licence and tags are left out: ${why}`;
     return { head: undefined, notices: [text] };
   }
+}
+
+export function leftOutNotice({ count, reason }: Model['leftOut'][number]): string {
+  return `${count} tensors left out: ${reason}`;
 }

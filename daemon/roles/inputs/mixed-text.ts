@@ -6,6 +6,7 @@
 
 import { joinNumbers } from '../../../proto/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
 import { type TextKind, textKinds } from '../../../proto/score.ts';
 import { CHUNKS_MIN } from '../../core/calibration/chunks.ts';
 import type { ChatMessage } from '../../core/calibration/conversation.ts';
@@ -80,7 +81,8 @@ export function framed(
       return template.render(...given);
     } catch (error) {
       // A template that is too slow stays a fault: the chunks must not depend on the machine.
-      if (error instanceof FaultError && error.kind.code === REFUSED) return undefined;
+      if (error instanceof FaultError && error.kind === handledFaults.refusedMessages)
+        return undefined;
       throw error;
     }
   };
@@ -89,5 +91,3 @@ export function framed(
   const isWhole = text !== undefined && (tools === undefined || text !== render(withoutCalls));
   return isWhole ? text : render(plainTurns(messages, tools));
 }
-
-const REFUSED = 'QD-8433';

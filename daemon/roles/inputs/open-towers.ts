@@ -4,19 +4,21 @@
  *   DescribedSource + request ──▶ withTowers ──▶ DescribedSource ──▶ towerOutputs
  */
 
-import { FaultError } from '../../../proto/fault.ts';
+import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests.ts';
 import type { TowerType } from '../../../proto/tower-types.ts';
 import { CONFIG_BYTES_MAX, parseJsonFile } from '../../core/checkpoint/config.ts';
+import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import { describeTowers, hasTowers } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { modelFaults } from '../../core/models/faults.ts';
 import { imageProcessor } from '../../core/models/gemma4-towers.ts';
-import { otherTowers } from '../../core/models/tensor-table.ts';
+import { isOfTowers } from '../../core/models/tensor-table.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { planTowers, towersFile } from '../../core/plan/towers.ts';
 import type { Source } from '../../ports.ts';
 import type { DescribedSource } from './describe-source.ts';
+import { leftOutNotice } from './describe-source.ts';
 import { readSmall } from './read-file.ts';
 
 /**
@@ -36,16 +38,13 @@ export async function withTowers(
   if (!isWanted) return described;
   try {
     const model = await readTowers(described, request, source, signal);
-    const notices = described.notices.filter((text) => !text.endsWith(otherTowers.reason));
+    const outdated = described.model.leftOut.filter(isOfTowers).map(leftOutNotice);
+    const notices = described.notices.filter((text) => !outdated.includes(text));
     if (mmproj === true) return { ...described, model, whole: model, notices };
     const types = mmproj === 'auto' ? (['F16'] as const) : [...new Set(mmproj)];
     return { ...described, towers: { model, types }, notices };
   } catch (error) {
-    if (
-      mmproj !== 'auto' ||
-      !(error instanceof FaultError) ||
-      !OF_THE_FILES.test(error.kind.code)
-    ) {
+    if (mmproj !== 'auto' || !(error instanceof FaultError) || !isOneOf(error.kind, OF_THE_FILES)) {
       throw error;
     }
     const { what, file, key, tensor, why } = error.toMessage();
@@ -56,7 +55,7 @@ export async function withTowers(
 }
 
 /** Faults of config and tensors: every machine finds the same, at any time. */
-const OF_THE_FILES = /^QD-2[123]/;
+const OF_THE_FILES = [checkpointFaults, modelFaults].flatMap(Object.values);
 
 async function readTowers(
   { checkpoint, called, card }: DescribedSource,

@@ -5,18 +5,21 @@ import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 export const measureFaults = {
   notEnoughMemory: {
     code: 'QD-5301',
+    areas: ['machine'],
     exit: exitCodes.environment,
     what: 'too little memory to run one chunk through a layer',
     hint: 'offer more memory: --ram 1GiB; or take shorter chunks: --ctx 256',
   },
   weightsMissing: {
     code: 'QD-5302',
+    areas: ['cluster'],
     exit: exitCodes.network,
     what: 'the weights of a layer could not be fetched',
     hint: 'look at quantd peers: the machine that reads SOURCE must stay connected',
   },
   noStage: {
     code: 'QD-5303',
+    areas: ['disk', 'cluster'],
     exit: exitCodes.environment,
     what: 'no machine has room for a layer of the model',
     hint: 'offer more disk (quantd join --disk 50GiB) or invite another machine: quantd invite',

@@ -5,18 +5,21 @@ import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 export const assemblyFaults = {
   noRoom: {
     code: 'QD-6701',
+    areas: ['disk', 'cluster'],
     exit: exitCodes.environment,
     what: 'no machine has room for an output',
     hint: 'free some space, or offer more disk on some machine: quantd up --disk 200GiB',
   },
   declined: {
     code: 'QD-6702',
+    areas: ['cluster'],
     exit: exitCodes.environment,
     what: 'a worker failed while writing an output',
     hint: 'check its disk, then run the same command again to continue',
   },
   away: {
     code: 'QD-6703',
+    areas: ['cluster'],
     exit: exitCodes.network,
     what: 'the machine that writes an output is offline',
     hint: 'start it again (quantd join) and run the same command; without it, its outputs are made again',
@@ -35,6 +38,7 @@ export const assemblyFaults = {
   },
   leftAway: {
     code: 'QD-6706',
+    areas: ['cluster'],
     exit: exitCodes.network,
     what: 'an output that was left on another machine cannot be fetched',
     hint: 'start that machine again (quantd join) and run the same command; quantd release without --leave brings outputs here, and makes again what it does not find',

@@ -1,5 +1,6 @@
 /** Coordinator parts: what a coordinator needs, and what it reports. Read next: coordinator.ts. */
 
+import type { NoticeKind } from '../../../proto/api.ts';
 import type { MadeUnit, PeerId } from '../../../proto/peer-messages.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
 import type { Plan } from '../../core/plan/plan.ts';
@@ -56,7 +57,7 @@ export interface CoordinatorParts extends Watched {
   readonly checkSource: () => Promise<void>;
   readonly onSealed: (output: number, sha256: string) => void;
   /** A sentence for the user, who need not act on it. */
-  readonly onNotice: (text: string) => void;
+  readonly onNotice: (text: string, kind?: NoticeKind) => void;
   /** Called after the first leases, with the planned tasks of each peer by name. */
   readonly onPlaced?: (shares: readonly PlannedShare[]) => void;
 }

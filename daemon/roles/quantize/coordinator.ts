@@ -209,7 +209,7 @@ export class Coordinator {
     if (now - sinceMs < WAITING_NOTICE_MS) return;
     this.#waitingSinceMs = Number.POSITIVE_INFINITY;
     const text = `${this.#schedule.waiting} tasks wait for a worker: quantd invite, quantd peers`;
-    this.#parts.onNotice(text);
+    this.#parts.onNotice(text, 'waiting');
   }
 
   /** Source bytes of the tasks that lack an extent in some output. */

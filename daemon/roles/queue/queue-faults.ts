@@ -11,6 +11,7 @@ export const queueFaults = {
   },
   keepsCrashing: {
     code: 'QD-7102',
+    areas: ['machine'],
     exit: exitCodes.failed,
     what: 'the daemon was killed again and again during this run',
     hint: 'the memory may be too small for it: try the same command with --ram 512MiB --threads 1',

@@ -351,7 +351,8 @@ function endedRecord(
     crashes: 0,
     // Its secrets are needed to continue a paused run.
     ...(state === 'paused' ? {} : { request: withoutSecrets(record.request) }),
-    fault,
+    // The format of the record has no such field.
+    fault: fault && { ...fault, areas: undefined },
     // Ended runs have two dates instead.
     ...(hasEnded({ state }) ? {} : { secondsBefore: secondsBefore + Math.max(0, seconds) }),
   };

@@ -7,7 +7,8 @@
  */
 
 import type { Report } from '../../../proto/api.ts';
-import { FaultError } from '../../../proto/fault.ts';
+import { FaultError, isOneOf } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
 import { LEFT_FILE } from '../../../proto/left-record.ts';
 import { LOCK_BYTES_MAX, LOCK_FILE, type PureLock } from '../../../proto/lockfile.ts';
 import type { CardFinding, PublishFile } from '../../../proto/publish-plan.ts';
@@ -219,7 +220,9 @@ class Publication {
       return await this.#target.list(this.#signal);
     } catch (error) {
       // It cannot be reached, or the user wants no connection.
-      const isAway = error instanceof FaultError && /^QD-25(07|26)$/.test(error.kind.code);
+      const isAway =
+        error instanceof FaultError &&
+        isOneOf(error.kind, [handledFaults.hubUnreachable, handledFaults.hubOffline]);
       if (this.#request.confirmed || !isAway) throw error;
       this.#report({ type: 'notice', text: 'the hub was not reached: what it has is not known' });
       return 'unknown';

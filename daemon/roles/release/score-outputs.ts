@@ -1,10 +1,16 @@
 /** Score outputs: gives the outputs of a release their scores, on whatever machines they lie. */
 
-import { exitCodes, FaultError } from '../../../proto/fault.ts';
+import { exitCodes, FaultError, isOneOf } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
 import type { LockedOutput, PureLock } from '../../../proto/lockfile.ts';
 import { Mutex } from '../../../proto/mutex.ts';
+import { calibrationFaults } from '../../core/calibration/faults.ts';
+import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
+import { modelFaults } from '../../core/models/faults.ts';
+import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { isCompanion } from '../../core/plan/towers.ts';
+import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports.ts';
 import type { FinishedRun } from '../runs/run.ts';
 import type { RunPorts, Telling } from '../runs/run-ports.ts';
@@ -62,8 +68,8 @@ export async function scoreOutputs(
     return scored();
   } catch (error) {
     if (!(error instanceof FaultError) || drain.aborted) throw error;
-    const { what, why, hint, exit, code } = error.toMessage();
-    if (exit !== exitCodes.input || !OF_THE_MODEL.test(code)) {
+    const { what, why, hint, exit } = error.toMessage();
+    if (exit !== exitCodes.input || !isOneOf(error.kind, OF_THE_MODEL)) {
       const detail = {
         ...error.detail,
         hint: `${hint}; --no-score ends the release without scores`,
@@ -90,7 +96,10 @@ function inputsOf({ quantd, source, wishes, outputs }: Lock, files: readonly str
 }
 
 /** Faults of config, tensors, metadata, purpose and vocabulary: every machine finds the same, at any time. */
-const OF_THE_MODEL = /^QD-(2[23]..|33..|5311|8411|8432)$/;
+const OF_THE_MODEL = [
+  ...[checkpointFaults, modelFaults, ggufModelFaults].flatMap(Object.values),
+  ...[scoreFaults.unscorable, calibrationFaults.vocabulary, handledFaults.badTemplate],
+];
 
 /** The parts of one output, whose digests are known. */
 function sourceOf(

@@ -4,7 +4,8 @@
  *   ExpectedFile ──▶ strict header ──▶ pieces, hashed in one reading ──▶ FileChecked
  */
 
-import { FaultError } from '../../../proto/fault.ts';
+import { FaultError, isOneOf } from '../../../proto/fault.ts';
+import { ggufFaults } from '../../core/gguf/faults.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
 import type { GgufFile } from '../../core/gguf/reader.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
@@ -141,7 +142,8 @@ class Checking {
     try {
       return (await this.#isGguf()) ? await readGguf(this.#opened, file) : undefined;
     } catch (error) {
-      if (!(error instanceof FaultError) || !error.kind.code.startsWith('QD-3')) throw error;
+      if (!(error instanceof FaultError) || !isOneOf(error.kind, Object.values(ggufFaults)))
+        throw error;
       const { what, code } = error.kind;
       const why = `${code} ${what}${error.detail.why === undefined ? '' : `: ${error.detail.why}`}`;
       this.#findings.push(faulty(releaseFaults.badGguf, { ...error.detail, file, why }));

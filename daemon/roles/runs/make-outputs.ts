@@ -47,7 +47,8 @@ export async function makeOutputs(making: Making): Promise<Made> {
   const { plan, outputs, place, measured, source, maker, ports, report, progress, drain } = making;
   const pool = poolOf(making);
   const { network, run, release } = pool;
-  const onNotice = (text: string): void => report({ type: 'notice', text });
+  const onNotice: CoordinatorParts['onNotice'] = (text, kind) =>
+    report({ type: 'notice', text, kind });
   const onOutput = (index: number, sha256: string, machine?: string, there?: string): void => {
     const output = outputs[index];
     if (output === undefined) return;

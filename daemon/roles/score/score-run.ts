@@ -73,13 +73,12 @@ export async function scoreRun(
   });
 }
 
-/** Readers call whatever they read SOURCE, and kernels name no file. */
+/** Kernels do not know the name of the file. */
 function blame(file: string): (cause: unknown) => never {
   return (cause) => {
     const isOfFile = cause instanceof FaultError && cause.kind.exit === exitCodes.input;
     if (!isOfFile) throw cause;
-    const what = cause.kind.what.replace(/^SOURCE|the checkpoint/, 'the file');
-    throw new FaultError({ ...cause.kind, what }, { file, ...cause.detail }, { cause });
+    throw new FaultError(cause.kind, { file, ...cause.detail }, { cause });
   };
 }
 

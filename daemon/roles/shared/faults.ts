@@ -7,7 +7,7 @@ export const numberFaults = {
   notFinite: {
     code: 'QD-5201',
     exit: exitCodes.input,
-    what: 'SOURCE contains a number that is not finite',
+    what: 'the model contains a number that is not finite',
     hint: 'it is damaged or was saved from a diverged training run; download it again',
   },
   scaleOverflow: {
@@ -21,6 +21,7 @@ export const numberFaults = {
 export const runFaults = {
   ownMismatch: {
     code: 'QD-6006',
+    areas: ['machine'],
     exit: exitCodes.environment,
     what: 'this machine got different bytes for the same blocks',
     hint: 'its memory is probably damaged: test it (memtest86+), then run the same command again on another machine',
@@ -60,6 +61,7 @@ export const outputFaults = {
   },
   notEnoughDisk: {
     code: 'QD-6003',
+    areas: ['disk'],
     exit: exitCodes.environment,
     what: 'the disk has too little room',
     hint: 'free some space (quantd clean tells what earlier runs have left), or choose an --out on another disk',
@@ -81,6 +83,7 @@ export const outputFaults = {
 const poolFaults = {
   remote: {
     code: 'QD-8301',
+    areas: ['cluster'],
     exit: exitCodes.network,
     what: 'a worker failed',
     hint: 'quantd peers tells which machines take part; run the same command again to continue',

@@ -7,11 +7,12 @@
  */
 
 import { assert } from '../../../proto/assert.ts';
+import { isOneOf } from '../../../proto/fault.ts';
 import { RefusedError } from '../../../proto/peer-faults.ts';
 import type { PeerId, Request, ResultOf, RunId } from '../../../proto/peer-messages.ts';
 import type { Doing } from '../../core/overview/sight.ts';
 import type { BlobProvider, CallOptions, ConnectedPeer, Network, Work } from '../../ports.ts';
-import { faultOf } from './faults.ts';
+import { faultOf, numberFaults } from './faults.ts';
 import { isWorking, LOCAL_PEER } from './offers.ts';
 
 interface OpenCall<Asked extends Request> {
@@ -176,7 +177,8 @@ export class Machines<Asked extends Request, Counts> {
    */
   refused(peer: PeerId, what: string, error: unknown): void {
     if (!(error instanceof RefusedError)) throw error;
-    if (error.fault?.code.startsWith('QD-52')) throw faultOf(error.fault);
+    if (error.fault && isOneOf(error.fault, Object.values(numberFaults)))
+      throw faultOf(error.fault);
     this.#refusals.set(peer, `${what}: ${error.message}`);
     if (this.#notices.get(`${peer} ${what}`) !== error.message)
       this.#notice(peer, what, error.message);

@@ -1,0 +1,38 @@
+/** Faults that an adapter raises and that a role or a command handles, neither of which may import it. */
+
+import { exitCodes, type FaultKind } from './fault.ts';
+
+export const handledFaults = {
+  hubUnreachable: {
+    code: 'QD-2507',
+    areas: ['hub'],
+    exit: exitCodes.network,
+    what: 'the hub cannot be reached',
+    hint: 'check the connection, or name a mirror with --hub-url; the same command continues',
+  },
+  hubOffline: {
+    code: 'QD-2526',
+    exit: exitCodes.input,
+    what: "HF_HUB_OFFLINE is set, and the hub's cache on this machine lacks a file",
+    hint: 'with a connection: hf download org/name, or env -u HF_HUB_OFFLINE quantd …',
+  },
+  badTemplate: {
+    code: 'QD-8432',
+    exit: exitCodes.input,
+    what: 'the chat template of SOURCE cannot be parsed',
+    hint: 'leave --chat out, or repair chat_template in tokenizer_config.json',
+  },
+  refusedMessages: {
+    code: 'QD-8433',
+    exit: exitCodes.input,
+    what: 'the chat template of SOURCE rejects a conversation',
+    hint: 'use the roles, and their order, that the model was trained on',
+  },
+  locked: {
+    code: 'QD-6103',
+    areas: ['disk'],
+    exit: exitCodes.environment,
+    what: 'another run is using this directory',
+    hint: 'wait for it to end, or choose another directory',
+  },
+} as const satisfies Record<string, FaultKind>;
