@@ -34,6 +34,6 @@ test('a file in Windows-1252 is refused, not misread', () => {
 });
 
 test('a file without an end is refused at the limit', () => {
-  expect(() => metadataFile('/dev/zero')).toThrow('2 MiB');
-  expect(() => tensorTypeFile('/dev/zero', [])).toThrow('2 MiB');
+  expect(() => metadataFile('/dev/zero')).toThrow('16 MiB');
+  expect(() => tensorTypeFile('/dev/zero', [])).toThrow('16 MiB');
 });

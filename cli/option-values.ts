@@ -83,8 +83,8 @@ export function tensorTypeFile(path: string, before: readonly string[]): string[
   return text.split(/\s+/).reduce((all, part) => tensorTypes(part, all), [...before]);
 }
 
-// No request to the daemon can be larger.
-const FILE_MIB_MAX = 2;
+// Far more than any request to the daemon can hold.
+const FILE_MIB_MAX = 16;
 
 /** The text of a small file or a pipe. @throws InvalidArgumentError */
 export function textOf(path: string): string {

@@ -28,7 +28,7 @@ const line = z
   .string()
   .min(1)
   .regex(
-    /^(?:[^\p{Cc}\p{Cf}\p{Cs}\u2028\u2029]|\p{Join_Control})*$/u,
+    /^(?:[^\p{Cc}\p{Cf}\p{Cs}\u2028\u2029]|\u200c|\u200d)*$/u,
     'holds a character that cannot be printed',
   );
 const type = z.string().min(1).max(TYPE_CHARACTERS_MAX);
