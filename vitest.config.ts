@@ -13,9 +13,9 @@ if (process.env['QUANTD_ARM_PROGRAM'] === undefined) {
 
 // The kernels are compared with llama.cpp in every run, and the interpreter with the kernels.
 if (process.env['QUANTD_SOAK'] === undefined) {
-  soakTests.push('cluster-tests/det1-model/against-llama.test.ts');
+  soakTests.push('cluster-tests/reference/against-llama.test.ts');
   // Minutes of reading; what two bits gain is seen without this.
-  soakTests.push('cluster-tests/measure/matrix-gains.test.ts');
+  soakTests.push('cluster-tests/forward/matrix-gains.test.ts');
   // Minutes too; small models are compared in every run.
   soakTests.push('cluster-tests/score/real-model.test.ts');
 }

@@ -1,10 +1,10 @@
 /** Strangers' text on a terminal. */
 
 import { expect, test } from 'vitest';
-import { NASTY } from '../cluster-tests/nasty-text.ts';
-import { renderFault } from './fault-view.ts';
+import { NASTY } from '../cluster-tests/support/hostile-text.ts';
 import { tableText, writeLines } from './format.ts';
-import { renderCopy } from './run-view.ts';
+import { renderFault } from './views/fault-view.ts';
+import { renderCopy } from './views/run-view.ts';
 
 function shown(lines: readonly string[]): string {
   const written: string[] = [];

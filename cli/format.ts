@@ -1,7 +1,7 @@
 /** Format: numbers with their units, tables, and the way of every line to the terminal. */
 
-import { EVENT_VERSION } from '../proto/api.ts';
-import { printable } from '../proto/written-text.ts';
+import { printable } from '../proto/encoding/escape.ts';
+import { EVENT_VERSION } from '../proto/events/events.ts';
 
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 

@@ -17,12 +17,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import type { Build } from '../proto/build.ts';
+import { printable, printableLines } from '../proto/encoding/escape.ts';
 import { FaultError } from '../proto/fault.ts';
-import { LOG_FOLDER } from '../proto/log-entry.ts';
-import type { Hello } from '../proto/peer-messages.ts';
-import { RUNS_FOLDER } from '../proto/run-record.ts';
+import { LOG_FOLDER } from '../proto/formats/log-entry.ts';
+import { RUNS_FOLDER } from '../proto/formats/run-record.ts';
+import type { Hello } from '../proto/peer/peer-messages.ts';
 import type { SelfTests } from '../proto/self-tests.ts';
-import { printable, printableLines } from '../proto/written-text.ts';
 import { serveLocalApi } from './adapters/api/local-api.ts';
 import { type PageFiles, PageServer } from './adapters/api/page-server.ts';
 import { loadIdentity } from './adapters/disk/cluster-store.ts';
@@ -39,9 +39,9 @@ import { withWeights } from './adapters/disk/weights-file.ts';
 import { openHubOrigin, withoutToken } from './adapters/hub/hub-origin.ts';
 import { loadForward } from './adapters/native/forward.ts';
 import { type Addon, loadFileLock, loadKernels } from './adapters/native/kernels.ts';
+import { Works } from './adapters/network/call-handlers.ts';
 import { withCalls } from './adapters/network/calls.ts';
 import { isLateStreamError } from './adapters/network/late-stream-errors.ts';
-import { Works } from './adapters/network/works.ts';
 import type { StartNode } from './cluster/cluster-node.ts';
 import {
   type OpenClusterOptions,
@@ -50,21 +50,21 @@ import {
 } from './cluster/open-cluster.ts';
 import type { Sha256 } from './core/ids/unit-id.ts';
 import { cleanName } from './core/membership/names.ts';
-import { planRegisters } from './core/models/registers.ts';
+import { planRegisters } from './core/models/forward/registers.ts';
 import { Lifetime } from './lifetime.ts';
 import { Leaving } from './overview/leaving.ts';
 import { Overviews } from './overview/overviews.ts';
 import { OwnUsage } from './overview/own-usage.ts';
-import type { Clock } from './ports.ts';
-import { GuestBook } from './roles/guests/book.ts';
+import type { Clock } from './ports/index.ts';
+import { GuestBook } from './roles/guests/ledger.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { OriginPieces } from './roles/proof/origin-pieces.ts';
 import { dropAbandoned } from './roles/runs/clean.ts';
-import { benchmarkMultiplying, multipliedWeights } from './roles/shared/benchmark-products.ts';
-import { once } from './roles/shared/once.ts';
+import { benchmarkMultiplying, multipliedWeights } from './roles/shared/benchmark-matmul.ts';
 import { Worker } from './roles/worker/worker.ts';
 import { Service } from './service.ts';
 import { parseSettings, type Settings, socketPath } from './settings.ts';
+import { once } from './util/once.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 const clock: Clock = {

@@ -8,12 +8,12 @@ import { availableParallelism, hostname, totalmem } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../proto/fault.ts';
-import { type GuestOptions, parseGuestOptions } from '../proto/guest-options.ts';
-import { accessOfEnvironment } from '../proto/hub-access.ts';
-import type { HubAccess } from '../proto/requests.ts';
+import { type GuestOptions, parseGuestOptions } from '../proto/requests/guest-options.ts';
+import { accessOfEnvironment } from '../proto/requests/hub-access.ts';
+import type { HubAccess } from '../proto/requests/requests.ts';
 import { LISTEN_MAX, parseAnnounced, parseListen } from './cluster/listen-addresses.ts';
 import type { MachineSettings } from './cluster/open-cluster.ts';
-import type { Peering } from './cluster/reach.ts';
+import type { Peering } from './cluster/reachability.ts';
 
 const settingsFaults = {
   badArgument: {

@@ -1,4 +1,4 @@
-/** Faults that an adapter raises and that a role or a command handles, neither of which may import it. */
+/** Faults that one layer raises and another handles, where the second may not import the first. */
 
 import { exitCodes, type FaultKind } from './fault.ts';
 
@@ -34,5 +34,11 @@ export const handledFaults = {
     exit: exitCodes.environment,
     what: 'another run is using this directory',
     hint: 'wait for it to end, or choose another directory',
+  },
+  noSuchRun: {
+    code: 'QD-7101',
+    exit: exitCodes.usage,
+    what: 'no run with this number is under way',
+    hint: 'quantd runs lists them',
   },
 } as const satisfies Record<string, FaultKind>;

@@ -1,7 +1,7 @@
 // Bench: the kernels beside llama.cpp's, then every other bench. docs/bench.md has the results.
 //   npm run bench                 an hour
 //   npm run bench -- --smoke      small ones, to see that they still run
-import { hasLlama, libraries } from './bench-programs.mjs';
+import { hasLlama, libraries } from './bench/bench-programs.mjs';
 import { runOrExit, setup } from './setup.mjs';
 
 const smoke = process.argv.filter((word) => word === '--smoke');
@@ -18,5 +18,5 @@ for (const name of [
   'refine',
   'search',
 ]) {
-  runOrExit(process.execPath, [`scripts/bench-${name}.mjs`, ...smoke]);
+  runOrExit(process.execPath, [`scripts/bench/bench-${name}.mjs`, ...smoke]);
 }

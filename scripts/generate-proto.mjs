@@ -1,4 +1,4 @@
-// Makes the types of peer.proto's messages, and the table that proto/peer-codec.ts reads and checks them by.
+// Makes the types of peer.proto's messages, and the table that proto/peer/peer-codec.ts reads and checks them by.
 //   node scripts/generate-proto.mjs      writes build/proto/peer.js and peer.d.ts
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -65,7 +65,7 @@ function typeOf({ type, of, isList }) {
 
 /** Writes peer.js and its types into `build/proto/`. */
 export function generateProto() {
-  const source = readFileSync(at('proto/peer.proto'), 'utf8');
+  const source = readFileSync(at('proto/peer/peer.proto'), 'utf8');
   const { root } = protobuf.parse(source, { alternateCommentMode: true, keepCase: true });
   const all = root.lookup('quantd').nestedArray.filter((each) => each instanceof protobuf.Type);
   const kinds = new Map();

@@ -1,6 +1,6 @@
 // Package layout: the folder that users have as quantd, whatever way they install it.
 //   bundles, kernels/ with the headers that they need ──▶ layOutPackage ──▶ a package for npm
-// Prebuilt kernels are added by whoever has some: where none run, the first command builds them (cli/kernels.ts).
+// Prebuilt kernels are added by whoever has some: where none run, the first command builds them (cli/client/kernels.ts).
 import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -9,7 +9,7 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const vitest = join(root, 'node_modules', 'vitest', 'vitest.mjs');
 const FOLDERS = ['proto', 'cli', 'daemon', 'cluster-tests'];
 // What names the files of the build; who imports it needs them.
-const BUILT = join(root, 'cluster-tests', 'built.ts');
+const BUILT = join(root, 'cluster-tests', 'support', 'built.ts');
 
 const read = (file) => readFileSync(join(root, file), 'utf8');
 

@@ -2,8 +2,8 @@
 
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import type { RunView } from '../../proto/overview.ts';
-import { faultText } from '../overview-view.ts';
+import type { RunView } from '../../proto/reports/overview.ts';
+import { faultText } from '../views/overview-view.ts';
 
 type Told = NonNullable<RunView['fault']>;
 

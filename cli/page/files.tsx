@@ -1,7 +1,7 @@
 /** Files: the outputs of a run as they grow, and the map of the model's tensors. */
 
-import type { MapRow, OutputLine, RunView } from '../../proto/overview.ts';
-import { coverageText, fitsText, outputText, scoreText } from '../overview-view.ts';
+import type { MapRow, OutputLine, RunView } from '../../proto/reports/overview.ts';
+import { coverageText, fitsText, outputText, scoreText } from '../views/overview-view.ts';
 
 export function Files({ run }: { run: RunView }) {
   const coverage = coverageText(run);

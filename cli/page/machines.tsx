@@ -1,10 +1,10 @@
 /** Machines: what each one does or waits for, and the buttons that add one or let this one leave. */
 
 import { useRef, useState } from 'preact/hooks';
-import type { InviteMade } from '../../proto/cluster.ts';
-import type { MachineLine, Overview } from '../../proto/overview.ts';
-import { installLine } from '../cluster-view.ts';
-import { roomText, sinceText, whyText } from '../overview-view.ts';
+import type { InviteMade } from '../../proto/reports/cluster.ts';
+import type { MachineLine, Overview } from '../../proto/reports/overview.ts';
+import { installLine } from '../views/cluster-view.ts';
+import { roomText, sinceText, whyText } from '../views/overview-view.ts';
 import { Action } from './action.tsx';
 
 const LEAVING =

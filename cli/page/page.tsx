@@ -6,8 +6,8 @@
 
 import { render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import type { Overview } from '../../proto/overview.ts';
-import { headline } from '../overview-view.ts';
+import type { Overview } from '../../proto/reports/overview.ts';
+import { headline } from '../views/overview-view.ts';
 import { Fault } from './action.tsx';
 import { Files, Tensors } from './files.tsx';
 import { Machines } from './machines.tsx';

@@ -1,8 +1,8 @@
 /** Run: the present run with its time left and what holds it up, and the others. */
 
-import type { Overview, RunView } from '../../proto/overview.ts';
+import type { Overview, RunView } from '../../proto/reports/overview.ts';
 import { secondsText } from '../format.ts';
-import { headline, leftText, limitText, sinceText } from '../overview-view.ts';
+import { headline, leftText, limitText, sinceText } from '../views/overview-view.ts';
 import { Action, Fault } from './action.tsx';
 import { Speed } from './speed.tsx';
 

@@ -2,8 +2,8 @@
 
 import { useEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
-import type { RunView } from '../../proto/overview.ts';
-import { countsSteps, stageWords } from '../../proto/stage-words.ts';
+import { countsSteps, stageWords } from '../../proto/events/stage-labels.ts';
+import type { RunView } from '../../proto/reports/overview.ts';
 import { bytesText, secondsText } from '../format.ts';
 
 const HEIGHT = 132;

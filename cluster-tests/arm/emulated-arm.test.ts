@@ -9,10 +9,10 @@
 
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
-import { endDaemons, startDaemon } from '../cluster.ts';
-import { digestsOf, startRun } from '../cluster-run.ts';
-import { startCoordinator, startWorkers } from '../measure-run.ts';
-import { makeScratch, mustRunQuantd } from '../quantd.ts';
+import { endDaemons, startDaemon } from '../support/cluster.ts';
+import { digestsOf, startRun } from '../support/cluster-run.ts';
+import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 
 const { QUANTD_ARM_PROGRAM: told = '[]' } = process.env;
 const program = JSON.parse(told) as string[];

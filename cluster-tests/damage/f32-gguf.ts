@@ -11,7 +11,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
 import type { Model, ModelTensor } from '../../daemon/core/models/family.ts';
-import { assert } from '../../proto/assert.ts';
+import { assert } from '../../daemon/util/assert.ts';
 
 export function writeF32Gguf(model: Model, source: string, into: string): void {
   const { general, parameters, vocabulary, tensors } = model;

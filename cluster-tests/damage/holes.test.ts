@@ -6,7 +6,7 @@
 import { existsSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../quantd.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 import { copyFixture } from './case.ts';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;

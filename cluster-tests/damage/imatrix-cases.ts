@@ -15,7 +15,7 @@ import {
   importanceMetadata,
   int32,
   text,
-} from '../importance/write-imatrix.ts';
+} from '../imatrix/write-imatrix.ts';
 import { smallGguf } from './any-gguf.ts';
 
 export interface ImatrixCase {

@@ -10,11 +10,11 @@ import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { Connection } from '../../cli/daemon.ts';
+import type { Connection } from '../../cli/client/daemon.ts';
 import { openImatrix } from '../../daemon/roles/inputs/open-imatrix.ts';
 import { FaultError } from '../../proto/fault.ts';
-import { imatrixDat, imatrixGguf } from '../importance/write-imatrix.ts';
-import { connectQuantd, makeScratch } from '../quantd.ts';
+import { imatrixDat, imatrixGguf } from '../imatrix/write-imatrix.ts';
+import { connectQuantd, makeScratch } from '../support/quantd.ts';
 import { type ImatrixCase, imatrixCases, sound } from './imatrix-cases.ts';
 
 const fixture = join(import.meta.dirname, '../../fixtures/tiny-gemma4');

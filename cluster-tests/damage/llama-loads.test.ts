@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, describe, expect, test } from 'vitest';
 import { describeModel } from '../../daemon/core/models/families.ts';
 import type { Model, ModelTensor } from '../../daemon/core/models/family.ts';
-import { describeVocabulary } from '../../daemon/core/models/tokenizer.ts';
+import { describeVocabulary } from '../../daemon/core/models/vocabulary/tokenizer.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { readCheckpoint } from './checkpoint-directory.ts';
 import { writeF32Gguf } from './f32-gguf.ts';

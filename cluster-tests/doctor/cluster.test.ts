@@ -7,9 +7,15 @@
 
 import { once } from 'node:events';
 import { expect, onTestFinished, test } from 'vitest';
-import { connectedNames, type Daemon, endDaemons, startDaemon, untilCluster } from '../cluster.ts';
-import { type Host, makeNetwork, whyNoNamespaces } from '../namespaces.ts';
-import { requireOrSkip, whyFails } from '../privileges.ts';
+import {
+  connectedNames,
+  type Daemon,
+  endDaemons,
+  startDaemon,
+  untilCluster,
+} from '../support/cluster.ts';
+import { type Host, makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
+import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { Patient } from './patient.ts';
 
 const isLeftOut = requireOrSkip('doctor in a cluster', whyNoNamespaces() ?? whyFails('nft', '-v'));

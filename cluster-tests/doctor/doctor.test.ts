@@ -3,9 +3,9 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { problems } from '../../proto/doctor.ts';
-import { root } from '../built.ts';
-import { type LoopbackHub, startHub, TOKEN } from '../hub/loopback-hub.ts';
+import { problems } from '../../proto/reports/doctor.ts';
+import { root } from '../support/built.ts';
+import { type LoopbackHub, startHub, TOKEN } from '../support/hub/loopback-hub.ts';
 import { Patient } from './patient.ts';
 
 async function withHub(): Promise<[Patient, LoopbackHub]> {

@@ -8,11 +8,11 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { addonPath, root } from '../built.ts';
-import { makeMemoryGroup, whyNoMemoryGroups } from '../cgroups.ts';
-import { requireOrSkip, whyNoRoot } from '../privileges.ts';
-import { connectQuantd } from '../quantd.ts';
-import { withSmallDisk } from '../small-disk.ts';
+import { addonPath, root } from '../support/built.ts';
+import { makeMemoryGroup, whyNoMemoryGroups } from '../support/cgroups.ts';
+import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
+import { connectQuantd } from '../support/quantd.ts';
+import { withSmallDisk } from '../support/small-disk.ts';
 import { Patient } from './patient.ts';
 
 const ADDON = relative(root, addonPath);

@@ -8,10 +8,10 @@ import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import type { Finding, Problem } from '../../proto/doctor.ts';
-import { shellWord } from '../../proto/written-text.ts';
-import { addonPath, launcher, root } from '../built.ts';
-import { makeScratch } from '../quantd.ts';
+import { shellWord } from '../../proto/encoding/escape.ts';
+import type { Finding, Problem } from '../../proto/reports/doctor.ts';
+import { addonPath, launcher, root } from '../support/built.ts';
+import { makeScratch } from '../support/quantd.ts';
 
 type Found = Partial<Record<Problem, Finding>>;
 

@@ -9,9 +9,9 @@ import { bitsOf, bytesOf, type Mixing, targetsOf } from '../../daemon/core/mix/t
 import { forwardOf } from '../../daemon/core/models/families.ts';
 import { type OutputOptions, planOutputs } from '../../daemon/core/plan/outputs.ts';
 import { optionsOf } from '../../daemon/roles/inputs/output-options.ts';
-import { quantizeRequest } from '../../proto/requests.ts';
-import { makeScratch, mustRunQuantd } from '../quantd.ts';
+import { quantizeRequest } from '../../proto/requests/requests.ts';
 import { openModel } from '../score/open-model.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 
 const RARE = 'blk.1.ffn_gate_up_exps.weight';
 let scratch: Awaited<ReturnType<typeof makeScratch>>;

@@ -13,7 +13,7 @@ import {
   defaultOptions,
   type TypeRequest,
 } from '../../daemon/core/recipe/type-rules.ts';
-import { makeScratch } from '../quantd.ts';
+import { makeScratch } from '../support/quantd.ts';
 import { openOracle, whyNoOracle } from './llama.ts';
 import { ask, knownNames, knownWords } from './type-rules-ask.ts';
 import { tensor } from './type-rules-models.ts';

@@ -8,7 +8,7 @@
 
 import { createHash } from 'node:crypto';
 import { expect } from 'vitest';
-import type { Kernels, QuantizeResult } from '../../daemon/ports.ts';
+import type { Kernels, QuantizeResult } from '../../daemon/ports/index.ts';
 import { ORACLE_CODEBOOK_MAX, openGgml, type QuantizeRows } from './ggml.ts';
 import { makeTargets, openKernels, type Sample } from './quantizer-samples.ts';
 import { firstOverflow, type QuantizerType, quantizerTypes, typesFor } from './quantizer-types.ts';

@@ -10,7 +10,7 @@
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import koffi from 'koffi';
-import { assert } from '../../proto/assert.ts';
+import { assert } from '../../daemon/util/assert.ts';
 
 const library = fileURLToPath(
   new URL(

@@ -2,7 +2,13 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { GGMLQuantizationType, GGUFValueType, gguf } from '@huggingface/gguf';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { connectQuantd, makeScratch, mustRunQuantd, parseEvents, type Run } from '../quantd.ts';
+import {
+  connectQuantd,
+  makeScratch,
+  mustRunQuantd,
+  parseEvents,
+  type Run,
+} from '../support/quantd.ts';
 import { openOracle, whyNoOracle } from './llama.ts';
 
 const fixtures = fileURLToPath(new URL('../../fixtures', import.meta.url));

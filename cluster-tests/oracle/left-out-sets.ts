@@ -6,7 +6,7 @@
  */
 
 import { readFileSync } from 'node:fs';
-import { stampPath } from '../built.ts';
+import { stampPath } from '../support/built.ts';
 
 /** `avx512: left out: CPU` for each set that is `built` and does not run. */
 export const leftOutLines = (built: readonly string[], runs: readonly string[]): string[] =>

@@ -2,7 +2,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { RULES } from '../../daemon/core/release/lock.ts';
-import { makeScratch } from '../quantd.ts';
+import { makeScratch } from '../support/quantd.ts';
 import { libraries, openOracle, whyNoOracle } from './llama.ts';
 import { madeModels, writeMadeGguf } from './made-gguf.ts';
 

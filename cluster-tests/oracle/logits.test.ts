@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { makeScratch, mustRunQuantd } from '../quantd.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { type Ftype, ftypes, openOracle, whyNoOracle } from './llama.ts';
 
 const fixtures = fileURLToPath(new URL('../../fixtures', import.meta.url));

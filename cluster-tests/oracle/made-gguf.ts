@@ -10,7 +10,7 @@ import { writeFile } from 'node:fs/promises';
 import { type BlockTypeName, blockTypes } from '../../daemon/core/gguf/block-types.ts';
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
 import type { KeyValue, MetadataValue } from '../../daemon/core/gguf/metadata.ts';
-import { type Random, seededRandom } from '../checkpoints/random.ts';
+import { type Random, seededRandom } from '../support/checkpoints/random.ts';
 
 export interface MadeTensor {
   readonly name: string;

@@ -17,10 +17,10 @@ import { type OutputPlan, planOutputs } from '../../daemon/core/plan/outputs.ts'
 import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
-import { writePublishedCheckpoint } from '../checkpoints/generate.ts';
-import { startHub } from '../hub/loopback-hub.ts';
-import { generatedRepository } from '../hub/repository.ts';
-import { makeScratch, parseEvents, runQuantd } from '../quantd.ts';
+import { writePublishedCheckpoint } from '../support/checkpoints/generate.ts';
+import { startHub } from '../support/hub/loopback-hub.ts';
+import { generatedRepository } from '../support/hub/repository.ts';
+import { makeScratch, parseEvents, runQuantd } from '../support/quantd.ts';
 import { openRowBytes, whyNoGgml } from './ggml.ts';
 import { ask } from './type-rules-ask.ts';
 import { gemma4Shape, gemma4Tensors, tensor } from './type-rules-models.ts';

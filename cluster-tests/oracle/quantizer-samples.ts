@@ -5,8 +5,8 @@
  */
 
 import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
-import type { ElementType, Kernels } from '../../daemon/ports.ts';
-import { addonPath } from '../built.ts';
+import type { ElementType, Kernels } from '../../daemon/ports/index.ts';
+import { addonPath } from '../support/built.ts';
 import { printLeftOut } from './left-out-sets.ts';
 import { bytesOf, type QuantizerType } from './quantizer-types.ts';
 import {

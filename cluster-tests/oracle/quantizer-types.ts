@@ -3,7 +3,7 @@
  * that a wrong table in the kernels cannot hide.
  */
 
-import type { KernelInfo } from '../../daemon/ports.ts';
+import type { KernelInfo } from '../../daemon/ports/index.ts';
 
 /** What an importance matrix does to a type: nothing, something, or nothing goes without it. */
 type ImportanceUse = 'ignored' | 'used' | 'required';

@@ -13,7 +13,7 @@ import { cpus } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { RULES } from '../../daemon/core/release/lock.ts';
-import type { Kernels } from '../../daemon/ports.ts';
+import type { Kernels } from '../../daemon/ports/index.ts';
 import { ORACLE_CODEBOOK_MAX, openGgml, type QuantizeRows, whyNoGgml } from './ggml.ts';
 import {
   makeTargets,

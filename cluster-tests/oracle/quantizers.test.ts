@@ -2,7 +2,7 @@ import { fileURLToPath } from 'node:url';
 import fc from 'fast-check';
 import { afterAll, describe, expect, test } from 'vitest';
 import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
-import type { Kernels } from '../../daemon/ports.ts';
+import type { Kernels } from '../../daemon/ports/index.ts';
 import { Comparison, difference } from './compare-quantizers.ts';
 import { whyNoGgml } from './ggml.ts';
 import {

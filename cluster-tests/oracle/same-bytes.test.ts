@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import process from 'node:process';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { writeCheckpoint } from '../checkpoints/generate.ts';
-import { type CheckpointSpec, checkpointSpecs } from '../checkpoints/spec.ts';
-import { connectQuantd, makeScratch, mustRunQuantd } from '../quantd.ts';
+import { writeCheckpoint } from '../support/checkpoints/generate.ts';
+import { type CheckpointSpec, checkpointSpecs } from '../support/checkpoints/spec.ts';
+import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { compareGguf } from './compare-gguf.ts';
 import { readGguf } from './gguf-file.ts';
 import { type Ftype, ftypes, openOracle, type QuantizeOptions, whyNoOracle } from './llama.ts';

@@ -15,7 +15,7 @@ import {
   parseEvents,
   type Run,
   runQuantd,
-} from '../quantd.ts';
+} from '../support/quantd.ts';
 import { readGguf } from './gguf-file.ts';
 import { openOracle, whyNoOracle } from './llama.ts';
 import { madeModels, writeMadeGguf } from './made-gguf.ts';

@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Tokenizer } from '@huggingface/tokenizers';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { writeCheckpoint } from '../checkpoints/generate.ts';
-import { drawSpec } from '../checkpoints/spec.ts';
-import { makeScratch, mustRunQuantd } from '../quantd.ts';
-import { mixedTexts } from '../texts/mixed-text.ts';
+import { writeCheckpoint } from '../support/checkpoints/generate.ts';
+import { drawSpec } from '../support/checkpoints/spec.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { mixedTexts } from '../support/texts/mixed-text.ts';
 import { compareTokens } from './compare-tokens.ts';
 import { openOracle, whyNoOracle } from './llama.ts';
 

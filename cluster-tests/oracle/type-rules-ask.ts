@@ -15,7 +15,7 @@ import {
   blockTypes,
 } from '../../daemon/core/gguf/block-types.ts';
 import type { TypeRequest } from '../../daemon/core/recipe/type-rules.ts';
-import { assert } from '../../proto/assert.ts';
+import { assert } from '../../daemon/util/assert.ts';
 
 const child = fileURLToPath(new URL('./type-rules-oracle.mjs', import.meta.url));
 const directory = fileURLToPath(

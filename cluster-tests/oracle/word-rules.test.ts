@@ -10,10 +10,10 @@ import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts'
 import { byteRules } from '../../daemon/core/calibration/text-rules.ts';
 import { vocabularyOf } from '../../daemon/core/calibration/vocabulary.ts';
 import type { KeyValue } from '../../daemon/core/gguf/metadata.ts';
-import { makeScratch } from '../quantd.ts';
-import { mixedTexts } from '../texts/mixed-text.ts';
-import { nastyTexts } from '../texts/nasty-texts.ts';
-import { tellingMerges, tellingTokens } from '../texts/telling-vocabulary.ts';
+import { makeScratch } from '../support/quantd.ts';
+import { mixedTexts } from '../support/texts/mixed-text.ts';
+import { tellingMerges, tellingTokens } from '../support/texts/revealing-vocabulary.ts';
+import { nastyTexts } from '../support/texts/tricky-texts.ts';
 import { compareTokens } from './compare-tokens.ts';
 import { openOracle, whyNoOracle } from './llama.ts';
 import { writeVocabularyGguf } from './vocabulary-gguf.ts';

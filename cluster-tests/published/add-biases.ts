@@ -6,9 +6,9 @@
 
 import { cp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { seededRandom } from '../checkpoints/random.ts';
-import { rewriteSafetensors } from '../checkpoints/rewrite-safetensors.ts';
-import { encodeWeights } from '../checkpoints/safetensors.ts';
+import { seededRandom } from '../support/checkpoints/random.ts';
+import { rewriteSafetensors } from '../support/checkpoints/rewrite-safetensors.ts';
+import { encodeWeights } from '../support/checkpoints/safetensors.ts';
 
 /** @param products as `q_proj` */
 export async function addBiases(

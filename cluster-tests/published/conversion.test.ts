@@ -2,7 +2,7 @@ import { copyFile, mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
-import { connectQuantd, makeScratch, mustRunQuantd } from '../quantd.ts';
+import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { eightBitNames, models, type Prompt, promptsOf, published } from './families.ts';
 import { joinExperts } from './join-experts.ts';
 import { differences, type Listing, listGguf } from './listing.ts';

@@ -9,9 +9,9 @@
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Model } from '../../daemon/core/models/family.ts';
+import type { Source } from '../../daemon/ports/source.ts';
 import { describeSource } from '../../daemon/roles/inputs/describe-source.ts';
-import type { Source } from '../../daemon/source-port.ts';
-import { readSafetensors, writeSafetensors } from '../checkpoints/rewrite-safetensors.ts';
+import { readSafetensors, writeSafetensors } from '../support/checkpoints/rewrite-safetensors.ts';
 import { published } from './families.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: the tests change any value of any file

@@ -4,25 +4,25 @@ import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts'
 import { vocabularyOf } from '../../daemon/core/calibration/vocabulary.ts';
 import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
 import { describeModel } from '../../daemon/core/models/families.ts';
-import { endDaemons } from '../cluster.ts';
-import { startRun } from '../cluster-run.ts';
 import { readCheckpoint } from '../damage/checkpoint-directory.ts';
+import { compareGguf } from '../oracle/compare-gguf.ts';
+import { readGguf } from '../oracle/gguf-file.ts';
+import { openOracle, whyNoOracle } from '../oracle/llama.ts';
+import { endDaemons } from '../support/cluster.ts';
+import { startRun } from '../support/cluster-run.ts';
 import {
   imatrixWords,
   type Measuring,
   matrixDigest,
   startCoordinator,
   startWorkers,
-} from '../measure-run.ts';
-import { compareGguf } from '../oracle/compare-gguf.ts';
-import { readGguf } from '../oracle/gguf-file.ts';
-import { openOracle, whyNoOracle } from '../oracle/llama.ts';
-import { connectQuantd, makeScratch, mustRunQuantd } from '../quantd.ts';
+} from '../support/imatrix-run.ts';
+import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { addBiases } from './add-biases.ts';
-import { writeEightBits } from './eight-bits.ts';
 import { eightBitNames, models, promptsOf, published } from './families.ts';
+import { writeEightBits } from './fp8.ts';
 
-// Conversion, logits and the forward pass: conversion.test.ts, measure/native-whole.test.ts.
+// Conversion, logits and the forward pass: conversion.test.ts, forward/native-whole.test.ts.
 const names = models.map(({ name }) => name);
 /** What users ask for, with its `general.file_type`. */
 const types = {

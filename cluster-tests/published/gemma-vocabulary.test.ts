@@ -13,13 +13,13 @@ import { brotliDecompressSync } from 'node:zlib';
 import { Template } from '@huggingface/jinja';
 import { Tokenizer } from '@huggingface/tokenizers';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { writeCheckpoint } from '../checkpoints/generate.ts';
-import type { CheckpointSpec } from '../checkpoints/spec.ts';
 import { compareTokens } from '../oracle/compare-tokens.ts';
 import { type GgufFile, readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
-import { makeScratch, mustRunQuantd } from '../quantd.ts';
-import { mixedTexts } from '../texts/mixed-text.ts';
+import { writeCheckpoint } from '../support/checkpoints/generate.ts';
+import type { CheckpointSpec } from '../support/checkpoints/spec.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { mixedTexts } from '../support/texts/mixed-text.ts';
 
 const published = fileURLToPath(
   new URL('../../fixtures/published/gemma-4-26B-A4B-it', import.meta.url),

@@ -4,7 +4,10 @@
  *   bytes of a *.safetensors ──▶ joinExperts ──▶ bytes of a *.safetensors
  */
 
-import { rewriteSafetensors, type StoredTensor } from '../checkpoints/rewrite-safetensors.ts';
+import {
+  rewriteSafetensors,
+  type StoredTensor,
+} from '../support/checkpoints/rewrite-safetensors.ts';
 
 const ofExpert = /^(.*\.mlp\.experts\.)(\d+)\.(gate|up|down)_proj\.weight$/;
 

@@ -16,7 +16,7 @@ import { compareGguf } from '../oracle/compare-gguf.ts';
 import { readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { writeLayout } from '../oracle/made-gguf.ts';
-import { connectQuantd, makeScratch, mustRunQuantd, parseEvents } from '../quantd.ts';
+import { connectQuantd, makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 import { published } from './families.ts';
 import type { Listing } from './listing.ts';
 

@@ -9,12 +9,12 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { blockTypeById } from '../../daemon/core/gguf/block-types.ts';
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
-import { startHub } from '../hub/loopback-hub.ts';
-import { memoryRepository } from '../hub/repository.ts';
 import { type GgufTensor, readGguf } from '../oracle/gguf-file.ts';
-import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../quantd.ts';
 import { scoresOf } from '../score/llama-score.ts';
 import { openModel } from '../score/open-model.ts';
+import { startHub } from '../support/hub/loopback-hub.ts';
+import { memoryRepository } from '../support/hub/repository.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 import { published } from './families.ts';
 
 type Tensor = Omit<GgufTensor, 'offset'>;

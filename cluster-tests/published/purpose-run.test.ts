@@ -8,9 +8,9 @@
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { startHub } from '../hub/loopback-hub.ts';
-import { directoryRepository } from '../hub/repository.ts';
-import { makeScratch, mustRunQuantd } from '../quantd.ts';
+import { startHub } from '../support/hub/loopback-hub.ts';
+import { directoryRepository } from '../support/hub/repository.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { openPublished } from './edited.ts';
 import { listGguf } from './listing.ts';
 

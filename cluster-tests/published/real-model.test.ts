@@ -11,11 +11,11 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Template } from '@huggingface/jinja';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { digestsOf, startRun } from '../cluster-run.ts';
-import { startCoordinator, startWorkers } from '../measure-run.ts';
 import { type Oracle, openOracle, whyNoOracle } from '../oracle/llama.ts';
-import { makeScratch, mustRunQuantd } from '../quantd.ts';
-import { isWithoutRealModel, REAL_MODEL } from '../real-model.ts';
+import { digestsOf, startRun } from '../support/cluster-run.ts';
+import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
 import { differences, type Listing, listGguf } from './listing.ts';
 
 const golden = fileURLToPath(

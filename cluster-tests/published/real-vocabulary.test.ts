@@ -14,10 +14,10 @@ import { openChatTemplate } from '../../daemon/adapters/text/chat-template.ts';
 import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts';
 import { type Vocabulary, vocabularyOf } from '../../daemon/core/calibration/vocabulary.ts';
 import { describeModel } from '../../daemon/core/models/families.ts';
-import type { TextTokenizer } from '../../daemon/ports.ts';
+import type { TextTokenizer } from '../../daemon/ports/index.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
-import { makeScratch } from '../quantd.ts';
-import { HUB, isWithoutRealModel, REAL_MODEL } from '../real-model.ts';
+import { makeScratch } from '../support/quantd.ts';
+import { HUB, isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
 
 const golden = fileURLToPath(
   new URL('../../fixtures/published/SmolLM2-135M-Instruct', import.meta.url),

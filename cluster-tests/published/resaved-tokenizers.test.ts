@@ -7,9 +7,9 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { checkVocabulary } from '../../daemon/core/models/check-vocabulary.ts';
 import type { Model } from '../../daemon/core/models/family.ts';
 import { str, strings } from '../../daemon/core/models/key-values.ts';
+import { checkVocabulary } from '../../daemon/core/models/vocabulary/check-vocabulary.ts';
 import { type Edited, openPublished, type Values } from './edited.ts';
 import { published } from './families.ts';
 

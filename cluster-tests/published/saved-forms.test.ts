@@ -10,9 +10,9 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openSource } from '../../daemon/adapters/disk/source-directory.ts';
 import { describeModel } from '../../daemon/core/models/families.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
-import { writeCheckpoint } from '../checkpoints/generate.ts';
-import { drawSpec } from '../checkpoints/spec.ts';
-import { makeScratch } from '../quantd.ts';
+import { writeCheckpoint } from '../support/checkpoints/generate.ts';
+import { drawSpec } from '../support/checkpoints/spec.ts';
+import { makeScratch } from '../support/quantd.ts';
 
 const CONTROL = 3;
 

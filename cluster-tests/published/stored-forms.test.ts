@@ -7,14 +7,14 @@ import { BadLease, leaseOf, readLease } from '../../daemon/core/plan/leased-task
 import { planConversion } from '../../daemon/core/plan/outputs.ts';
 import { planRun } from '../../daemon/core/plan/plan.ts';
 import { parseBlockType, parseFtype } from '../../daemon/core/recipe/ftypes.ts';
-import { encodeWeights } from '../checkpoints/safetensors.ts';
-import { numbersOf } from '../det1/small-layer.ts';
 import { compareGguf } from '../oracle/compare-gguf.ts';
 import { readGguf } from '../oracle/gguf-file.ts';
-import { connectQuantd, makeScratch, mustRunQuantd } from '../quantd.ts';
+import { numbersOf } from '../reference/small-layer.ts';
+import { encodeWeights } from '../support/checkpoints/safetensors.ts';
+import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { type Edited, openPublished, type Stored, type Values } from './edited.ts';
-import { writeEightBits } from './eight-bits.ts';
 import { published } from './families.ts';
+import { writeEightBits } from './fp8.ts';
 import { differences, type Listing, listGguf } from './listing.ts';
 import { unpackExperts } from './unpack-experts.ts';
 

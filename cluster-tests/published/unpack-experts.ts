@@ -8,8 +8,11 @@
 
 import { cp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { rewriteSafetensors, type StoredTensor } from '../checkpoints/rewrite-safetensors.ts';
-import { encodeWeights } from '../checkpoints/safetensors.ts';
+import {
+  rewriteSafetensors,
+  type StoredTensor,
+} from '../support/checkpoints/rewrite-safetensors.ts';
+import { encodeWeights } from '../support/checkpoints/safetensors.ts';
 
 /** By code; like llama.cpp without a negative zero. */
 const levels = [0, 0.5, 1, 1.5, 2, 3, 4, 6, 0, -0.5, -1, -1.5, -2, -3, -4, -6];

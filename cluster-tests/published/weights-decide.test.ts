@@ -4,8 +4,11 @@
  */
 
 import { describe, expect, test } from 'vitest';
-import { decodeDescription, encodeDescription } from '../../daemon/core/models/description.ts';
 import { forwardOf } from '../../daemon/core/models/families.ts';
+import {
+  decodeDescription,
+  encodeDescription,
+} from '../../daemon/core/models/forward/description.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { readHeaders } from '../../daemon/roles/inputs/read-headers.ts';
 import { type Edited, openPublished, type Stored } from './edited.ts';

@@ -6,13 +6,13 @@
 import { afterAll, describe, expect, test } from 'vitest';
 import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../daemon/core/gguf/block-types.ts';
-import { finishMoments, isRefinable, squareBytes } from '../../daemon/core/importance/moments.ts';
-import { spansOf } from '../../daemon/core/models/with-moments.ts';
-import { joinBytes } from '../../proto/bytes.ts';
-import { addonPath } from '../built.ts';
+import { finishMoments, isRefinable, squareBytes } from '../../daemon/core/importance/gram.ts';
+import { spansOf } from '../../daemon/core/models/forward/with-gram.ts';
+import { joinBytes } from '../../proto/encoding/bytes.ts';
 import { ggmlNumbers, openGgml, whyNoGgml } from '../oracle/ggml.ts';
 import { printLeftOut } from '../oracle/left-out-sets.ts';
 import { Random } from '../oracle/sample-rows.ts';
+import { addonPath } from '../support/built.ts';
 
 // More than the lanes of any instruction set, and no multiple of them.
 const [ROWS, COLUMNS, TOKENS, SHARED] = [19, 512, 2048, 24];

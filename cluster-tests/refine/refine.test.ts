@@ -8,20 +8,20 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
-import { lockFile } from '../../proto/lockfile.ts';
-import { endDaemons } from '../cluster.ts';
-import { digestsOf, past, startRun } from '../cluster-run.ts';
+import { lockFile } from '../../proto/formats/lockfile.ts';
+import { readGguf } from '../oracle/gguf-file.ts';
+import { whyNoOracle } from '../oracle/llama.ts';
+import { besideLlama, scoresOf } from '../score/llama-score.ts';
+import { endDaemons } from '../support/cluster.ts';
+import { digestsOf, past, startRun } from '../support/cluster-run.ts';
 import {
   measuredPast,
   SOURCE,
   startCoordinator,
   startWorkers,
   untilConnected,
-} from '../measure-run.ts';
-import { readGguf } from '../oracle/gguf-file.ts';
-import { whyNoOracle } from '../oracle/llama.ts';
-import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../quantd.ts';
-import { besideLlama, scoresOf } from '../score/llama-score.ts';
+} from '../support/imatrix-run.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 
 // Four groups, so that the order in which they are added counts.
 const MEASURE = ['--chunks', '56', '--ctx', '64'];

@@ -1,21 +1,21 @@
 /**
  * Timed layer: measures the moments of one layer and refines all its matrices, on one thread.
- * For scripts/bench-refine.mjs.
+ * For scripts/bench/bench-refine.mjs.
  */
 
 import { readFileSync } from 'node:fs';
 import { loadForward } from '../../daemon/adapters/native/forward.ts';
 import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../daemon/core/gguf/block-types.ts';
-import { finishMoments } from '../../daemon/core/importance/moments.ts';
+import { finishMoments } from '../../daemon/core/importance/gram.ts';
 import { sumsBytes } from '../../daemon/core/importance/statistics.ts';
+import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
+import { withMoments } from '../../daemon/core/models/forward/with-gram.ts';
 import type { Layer } from '../../daemon/core/models/forward.ts';
-import { planRegisters } from '../../daemon/core/models/registers.ts';
-import { withMoments } from '../../daemon/core/models/with-moments.ts';
-import { numbersOf } from '../det1/small-layer.ts';
-import { openLayers } from '../measure/large-layers.ts';
+import { openLayers } from '../forward/large-layers.ts';
+import { numbersOf } from '../reference/small-layer.ts';
 
-export { writeLargeLayers } from '../measure/large-layers.ts';
+export { writeLargeLayers } from '../forward/large-layers.ts';
 
 const [CHUNKS, POSITIONS] = [8, 512];
 

@@ -17,16 +17,22 @@ import {
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import type { RunEvent } from '../../proto/api.ts';
-import { LEFT_FILE, type LeftRecord } from '../../proto/left-record.ts';
-import { LOCK_FILE, type LockedOutput, type LockFile } from '../../proto/lockfile.ts';
-import { DIGEST_BYTES } from '../../proto/peer-messages.ts';
-import { connectedNames, type Daemon, endDaemons, startDaemon, untilCluster } from '../cluster.ts';
-import { digestsOf } from '../cluster-run.ts';
-import { makeNetwork, type TestNetwork, whyNoNamespaces } from '../namespaces.ts';
+import type { RunEvent } from '../../proto/events/events.ts';
+import { LOCK_FILE, type LockedOutput, type LockFile } from '../../proto/formats/lockfile.ts';
+import { LEFT_FILE, type LeftRecord } from '../../proto/formats/remote-outputs-record.ts';
+import { DIGEST_BYTES } from '../../proto/peer/peer-messages.ts';
 import { listGguf } from '../published/listing.ts';
-import { makeScratch, mustRunQuantd, parseEvents } from '../quantd.ts';
 import { sha256 } from '../simulator/sha256.ts';
+import {
+  connectedNames,
+  type Daemon,
+  endDaemons,
+  startDaemon,
+  untilCluster,
+} from '../support/cluster.ts';
+import { digestsOf } from '../support/cluster-run.ts';
+import { makeNetwork, type TestNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
+import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const SOURCE = join(root, 'fixtures', 'tiny-gemma4-e');

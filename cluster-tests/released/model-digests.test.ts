@@ -13,10 +13,10 @@ import { afterAll, expect, test } from 'vitest';
 import type { Checkpoint } from '../../daemon/core/checkpoint/checkpoint.ts';
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
-import { headWishesOf, measuredModel } from '../../daemon/core/models/measured-model.ts';
+import { headWishesOf, measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
 import { arithmeticOf } from '../../daemon/core/plan/arithmetic.ts';
 import { readSelfTests } from '../../kernels/self-tests.mjs';
-import { calibrationRequest } from '../../proto/requests.ts';
+import { calibrationRequest } from '../../proto/requests/requests.ts';
 import { readCheckpoint } from '../damage/checkpoint-directory.ts';
 import { openModel } from '../score/open-model.ts';
 

@@ -18,8 +18,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { digestsOf } from '../cluster-run.ts';
-import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../quantd.ts';
+import { digestsOf } from '../support/cluster-run.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const TYPES = 'Q8_0,Q4_0,Q5_1,Q4_K_M,Q6_K,F16';

@@ -13,10 +13,10 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { readSelfTests } from '../../kernels/self-tests.mjs';
-import type { RunEvent } from '../../proto/api.ts';
-import { root } from '../built.ts';
-import { digestsOf } from '../cluster-run.ts';
-import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../quantd.ts';
+import type { RunEvent } from '../../proto/events/events.ts';
+import { root } from '../support/built.ts';
+import { digestsOf } from '../support/cluster-run.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 
 const SOURCE = join(root, 'fixtures', 'tiny-gemma4');
 const MEASURE = ['imatrix', SOURCE, '--chunks', '64', '--ctx', '64'];

@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { encodeLock } from '../../daemon/core/release/lock.ts';
-import { type LockFile, lockFile } from '../../proto/lockfile.ts';
-import { makeScratch, mustRunQuantd, parseEvents, type Run, runQuantd } from '../quantd.ts';
+import { type LockFile, lockFile } from '../../proto/formats/lockfile.ts';
+import { makeScratch, mustRunQuantd, parseEvents, type Run, runQuantd } from '../support/quantd.ts';
 
 const SOURCE = fileURLToPath(new URL('../../fixtures/tiny-gemma4-k', import.meta.url));
 

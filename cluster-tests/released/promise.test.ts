@@ -8,8 +8,8 @@ import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
-import { LOCK_SCHEMA, type LockFile } from '../../proto/lockfile.ts';
-import { root } from '../built.ts';
+import { LOCK_SCHEMA, type LockFile } from '../../proto/formats/lockfile.ts';
+import { root } from '../support/built.ts';
 import { brokenBy, type Promised, promiseOf, unnumbered } from './promise.ts';
 
 const released = join(root, 'fixtures', 'released');

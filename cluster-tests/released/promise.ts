@@ -33,14 +33,14 @@ export async function promiseOf(root: string): Promise<Promised> {
   try {
     return {
       commands,
-      recipe: shapes.named('proto/recipe-file.ts', 'RecipeFile'),
+      recipe: shapes.named('proto/formats/recipe-file.ts', 'RecipeFile'),
       lines: shapes.printed(),
       faults: shapes.exits(),
       release: {
-        'quantd.lock.json': shapes.named('proto/lockfile.ts', 'LockFile'),
-        'quantd.lock.json.sig': shapes.named('proto/lockfile.ts', 'LockSignature'),
-        'attestations.ndjson': shapes.named('proto/lockfile.ts', 'AttestationLine'),
-        'quantd.left.json': shapes.named('proto/left-record.ts', 'LeftRecord'),
+        'quantd.lock.json': shapes.named('proto/formats/lockfile.ts', 'LockFile'),
+        'quantd.lock.json.sig': shapes.named('proto/formats/lockfile.ts', 'LockSignature'),
+        'attestations.ndjson': shapes.named('proto/formats/lockfile.ts', 'AttestationLine'),
+        'quantd.left.json': shapes.named('proto/formats/remote-outputs-record.ts', 'LeftRecord'),
       },
     };
   } finally {

@@ -16,14 +16,14 @@ import { LogFile } from '../../daemon/adapters/disk/log-file.ts';
 import { openRunRecords } from '../../daemon/adapters/disk/run-records.ts';
 import { loadForward } from '../../daemon/adapters/native/forward.ts';
 import { type Addon, loadKernels } from '../../daemon/adapters/native/kernels.ts';
-import { planRegisters } from '../../daemon/core/models/registers.ts';
+import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
 import { Service } from '../../daemon/service.ts';
 import { parseSettings } from '../../daemon/settings.ts';
 import { readSelfTests } from '../../kernels/self-tests.mjs';
-import type { RunEvent } from '../../proto/api.ts';
+import type { RunEvent } from '../../proto/events/events.ts';
 import type { SelfTests } from '../../proto/self-tests.ts';
-import { addonPath } from '../built.ts';
-import { makeScratch } from '../quantd.ts';
+import { addonPath } from '../support/built.ts';
+import { makeScratch } from '../support/quantd.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const own = readSelfTests();

@@ -10,9 +10,9 @@ import { mkdirSync, readdirSync, symlinkSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import { onTestFinished, test } from 'vitest';
-import { launcher, root } from '../built.ts';
-import { startHub, TOKEN } from '../hub/loopback-hub.ts';
-import { makeScratch } from '../quantd.ts';
+import { launcher, root } from '../support/built.ts';
+import { startHub, TOKEN } from '../support/hub/loopback-hub.ts';
+import { makeScratch } from '../support/quantd.ts';
 
 const scripts = join(root, 'cluster-tests', 'released', 'scripts');
 

@@ -11,11 +11,11 @@ import { openChatTemplate } from '../../daemon/adapters/text/chat-template.ts';
 import { readTable } from '../../daemon/adapters/text/tables.ts';
 import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts';
 import { openCalibration } from '../../daemon/roles/inputs/open-calibration.ts';
-import type { EventOf } from '../../proto/api.ts';
-import { calibrationRequest } from '../../proto/requests.ts';
-import type { Figures } from '../../proto/score.ts';
-import { root } from '../built.ts';
+import type { EventOf } from '../../proto/events/events.ts';
+import type { Figures } from '../../proto/events/score.ts';
+import { calibrationRequest } from '../../proto/requests/requests.ts';
 import { openOracle } from '../oracle/llama.ts';
+import { root } from '../support/built.ts';
 import { openModel } from './open-model.ts';
 
 type Values = Record<Exclude<keyof Figures, 'tokens'>, number>;

@@ -3,7 +3,7 @@
 import { openSource } from '../../daemon/adapters/disk/source-directory.ts';
 import type { Checkpoint } from '../../daemon/core/checkpoint/checkpoint.ts';
 import type { Model } from '../../daemon/core/models/family.ts';
-import { describeGguf } from '../../daemon/core/models/gguf-model.ts';
+import { describeGguf } from '../../daemon/core/models/from-gguf/gguf-model.ts';
 import { checkpointOfGguf } from '../../daemon/roles/inputs/describe-source.ts';
 import { openGguf } from '../../daemon/roles/inputs/open-gguf.ts';
 

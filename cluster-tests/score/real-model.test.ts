@@ -6,8 +6,8 @@
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { whyNoOracle } from '../oracle/llama.ts';
-import { makeScratch, mustRunQuantd, parseEvents } from '../quantd.ts';
-import { isWithoutRealModel, REAL_MODEL } from '../real-model.ts';
+import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
 import { besideLlama, isFar, scoresOf } from './llama-score.ts';
 
 const timeoutMs = 3_600_000;

@@ -6,16 +6,16 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import type { EventOf, RunEvent } from '../../proto/api.ts';
-import { lockFile } from '../../proto/lockfile.ts';
-import { root } from '../built.ts';
-import { type Daemon, endDaemons } from '../cluster.ts';
-import { startRun } from '../cluster-run.ts';
-import { type LoopbackHub, startHub } from '../hub/loopback-hub.ts';
-import { directoryRepository } from '../hub/repository.ts';
-import { startCoordinator, startWorkers } from '../measure-run.ts';
+import type { EventOf, RunEvent } from '../../proto/events/events.ts';
+import { lockFile } from '../../proto/formats/lockfile.ts';
 import { whyNoOracle } from '../oracle/llama.ts';
-import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../quantd.ts';
+import { root } from '../support/built.ts';
+import { type Daemon, endDaemons } from '../support/cluster.ts';
+import { startRun } from '../support/cluster-run.ts';
+import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
+import { directoryRepository } from '../support/hub/repository.ts';
+import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 import { besideLlama, isFar, scoresOf } from './llama-score.ts';
 
 const SOURCE = 'fixtures/published/qwen3-moe';

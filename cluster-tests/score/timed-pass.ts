@@ -1,17 +1,17 @@
-/** Timed pass: the first layer and the head of a file's pass, for scripts/bench-score.mjs. */
+/** Timed pass: the first layer and the head of a file's pass, for scripts/bench/bench-score.mjs. */
 
 import { basename } from 'node:path';
 import { loadForward } from '../../daemon/adapters/native/forward.ts';
 import { forwardOf, tensorsOf } from '../../daemon/core/models/families.ts';
+import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
+import { rotationsOf } from '../../daemon/core/models/forward/rope-angles.ts';
 import type { Layer } from '../../daemon/core/models/forward.ts';
-import { planRegisters } from '../../daemon/core/models/registers.ts';
-import { rotationsOf } from '../../daemon/core/models/rotation.ts';
 import { weightSources } from '../../daemon/core/plan/layer-source.ts';
 import { OF_SOURCE, scoredModel, unrounded } from '../../daemon/core/score/passes.ts';
-import { assert } from '../../proto/assert.ts';
+import { assert } from '../../daemon/util/assert.ts';
 import { openModel } from './open-model.ts';
 
-export { writeLargeLayers } from '../measure/large-layers.ts';
+export { writeLargeLayers } from '../forward/large-layers.ts';
 
 /** CPU seconds; the file stands for its source too. */
 export async function timePass(

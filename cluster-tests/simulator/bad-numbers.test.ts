@@ -6,7 +6,7 @@
 
 import { expect, test } from 'vitest';
 import { nothingPlanted, type OwnKernels, type Plant } from './daemons.ts';
-import { calmNetwork } from './false-network.ts';
+import { calmNetwork } from './fakes/network.ts';
 import { simulate } from './simulate.ts';
 
 /** Norms are the only tensors of one row that are stored in full. */

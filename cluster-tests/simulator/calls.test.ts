@@ -4,13 +4,13 @@
  */
 
 import { beforeEach, expect, test } from 'vitest';
+import { Works } from '../../daemon/adapters/network/call-handlers.ts';
 import { withCalls } from '../../daemon/adapters/network/calls.ts';
-import { Works } from '../../daemon/adapters/network/works.ts';
-import type { CallOptions, Network, Work } from '../../daemon/ports.ts';
-import { AwayError, RefusedError } from '../../proto/peer-faults.ts';
-import type { MemberRole, Run } from '../../proto/peer-messages.ts';
-import { diceOf } from './dice.ts';
-import { FalseNetwork, peerIdOf, peerOf } from './false-network.ts';
+import type { CallOptions, Network, Work } from '../../daemon/ports/index.ts';
+import { AwayError, RefusedError } from '../../proto/peer/peer-faults.ts';
+import type { MemberRole, Run } from '../../proto/peer/peer-messages.ts';
+import { FalseNetwork, peerIdOf, peerOf } from './fakes/network.ts';
+import { diceOf } from './rng.ts';
 import { Process, World } from './world.ts';
 
 const [CALLER, WORKER] = [peerIdOf('nas'), peerIdOf('tower')];

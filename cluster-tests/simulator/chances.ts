@@ -7,17 +7,17 @@
  */
 
 import { attestedBytes } from '../../daemon/core/plan/attestation.ts';
-import type { CallOptions, Network } from '../../daemon/ports.ts';
-import { GuestBook } from '../../daemon/roles/guests/book.ts';
-import { Lending } from '../../daemon/roles/guests/lending.ts';
-import { type Job, Twice } from '../../daemon/roles/guests/twice.ts';
-import { Answer } from '../../daemon/roles/shared/answer.ts';
-import { AwayError, RefusedError } from '../../proto/peer-faults.ts';
-import type { Lease, MadeUnit } from '../../proto/peer-messages.ts';
+import type { CallOptions, Network } from '../../daemon/ports/index.ts';
+import { type Job, Twice } from '../../daemon/roles/guests/cross-check.ts';
+import { GuestBook } from '../../daemon/roles/guests/ledger.ts';
+import { Lending } from '../../daemon/roles/guests/offloading.ts';
+import { Answer } from '../../daemon/util/deferred.ts';
+import { AwayError, RefusedError } from '../../proto/peer/peer-faults.ts';
+import type { Lease, MadeUnit } from '../../proto/peer/peer-messages.ts';
 import { falseSignature, isSigned } from './daemons.ts';
-import { diceOf } from './dice.ts';
-import { peerOf } from './false-network.ts';
-import { keptFiles } from './kept-files.ts';
+import { keptFiles } from './fakes/durable-files.ts';
+import { peerOf } from './fakes/network.ts';
+import { diceOf } from './rng.ts';
 import { sha256 } from './sha256.ts';
 import { Process, World } from './world.ts';
 

@@ -9,29 +9,29 @@
 
 import { withCalls } from '../../daemon/adapters/network/calls.ts';
 import type { Plan } from '../../daemon/core/plan/plan.ts';
-import type { Guests, Lending } from '../../daemon/roles/guests/lending.ts';
-import { partOfLinks } from '../../daemon/roles/membership/part-of-links.ts';
+import type { Guests, Lending } from '../../daemon/roles/guests/offloading.ts';
+import { partOfLinks } from '../../daemon/roles/membership/split-links.ts';
 import { PlacementRecord } from '../../daemon/roles/outputs/placement-record.ts';
 import { outputFaults, runFaults } from '../../daemon/roles/shared/faults.ts';
 import { FaultError } from '../../proto/fault.ts';
-import type { PeerId } from '../../proto/peer-messages.ts';
+import type { PeerId } from '../../proto/peer/peer-messages.ts';
 import { Account } from './account.ts';
 import { buildsOf, type WorldBuild } from './builds.ts';
 import { coordinate, hold, kernelsOf, type Life, type Plant, type Pool } from './daemons.ts';
-import type { Dice } from './dice.ts';
-import { type DiskWitness, FalseDisk } from './false-disk.ts';
-import { FragmentDisk } from './false-fragment-store.ts';
-import type { KernelSpeed } from './false-kernels.ts';
-import { FalseNetwork, peerIdOf, peerOf } from './false-network.ts';
-import { falseSource } from './false-source.ts';
-import { keptFiles, stepOf } from './kept-files.ts';
+import { type DiskWitness, FalseDisk } from './fakes/disk.ts';
+import { keptFiles, stepOf } from './fakes/durable-files.ts';
+import { FragmentDisk } from './fakes/fragment-store.ts';
+import type { KernelSpeed } from './fakes/kernels.ts';
+import { FalseNetwork, peerIdOf, peerOf } from './fakes/network.ts';
+import { falseSource } from './fakes/source.ts';
+import type { Visitors } from './guests.ts';
 import { LeaseAccount } from './lease-account.ts';
 import { Machine } from './machine.ts';
 import type { Measuring } from './measuring.ts';
 import type { InventedModel } from './model.ts';
+import type { Dice } from './rng.ts';
 import type { PlannedMisfortune, Scenario } from './scenario.ts';
 import { Violation } from './violation.ts';
-import type { Visitors } from './visitors.ts';
 import { Died, type Process, type World } from './world.ts';
 
 // From the end of all trouble to the last sealed output: some time-outs one after the other.

@@ -9,11 +9,11 @@ import type { MappedOutput } from '../../daemon/core/plan/assembly-map.ts';
 import { outputExtents } from '../../daemon/core/plan/extent-list.ts';
 import { type CollectParts, collectOutput } from '../../daemon/roles/outputs/collect-outputs.ts';
 import { FaultError } from '../../proto/fault.ts';
-import type { BlobName } from '../../proto/peer-messages.ts';
-import { diceOf } from './dice.ts';
-import { FalseDisk, unwatched } from './false-disk.ts';
-import { falseKernels } from './false-kernels.ts';
-import { peerIdOf } from './false-network.ts';
+import type { BlobName } from '../../proto/peer/peer-messages.ts';
+import { FalseDisk, unwatched } from './fakes/disk.ts';
+import { falseKernels } from './fakes/kernels.ts';
+import { peerIdOf } from './fakes/network.ts';
+import { diceOf } from './rng.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 import { Process, World } from './world.ts';
 

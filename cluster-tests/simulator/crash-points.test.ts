@@ -5,7 +5,7 @@
  */
 
 import { expect, test } from 'vitest';
-import { calmNetwork } from './false-network.ts';
+import { calmNetwork } from './fakes/network.ts';
 import type { QuantizeScenario } from './scenario.ts';
 import { simulate } from './simulate.ts';
 

@@ -4,7 +4,7 @@
  *   Life: process + disks + network ──▶ coordinate, or hold
  */
 
-import { Works } from '../../daemon/adapters/network/works.ts';
+import { Works } from '../../daemon/adapters/network/call-handlers.ts';
 import type { Plan } from '../../daemon/core/plan/plan.ts';
 import type {
   DurableFiles,
@@ -14,8 +14,8 @@ import type {
   Methods,
   Network,
   Source,
-} from '../../daemon/ports.ts';
-import type { Guests } from '../../daemon/roles/guests/lending.ts';
+} from '../../daemon/ports/index.ts';
+import type { Guests } from '../../daemon/roles/guests/offloading.ts';
 import type { Measured } from '../../daemon/roles/measure/measure.ts';
 import { Assembler } from '../../daemon/roles/outputs/assembler.ts';
 import { finishOutputs } from '../../daemon/roles/outputs/collect-outputs.ts';
@@ -31,18 +31,18 @@ import {
 } from '../../daemon/roles/proof/origin-pieces.ts';
 import { SourceProof } from '../../daemon/roles/proof/source-proof.ts';
 import { Coordinator } from '../../daemon/roles/quantize/coordinator.ts';
-import type { RepeatWishes } from '../../daemon/roles/quantize/repeats.ts';
-import { TaskMaker } from '../../daemon/roles/quantize/task-maker.ts';
+import type { RepeatWishes } from '../../daemon/roles/quantize/rechecks.ts';
+import { TaskMaker } from '../../daemon/roles/quantize/task-runner.ts';
 import type { Offer } from '../../daemon/roles/shared/offers.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
 import { Worker, type WorkerParts } from '../../daemon/roles/worker/worker.ts';
-import type { Hello } from '../../proto/peer-messages.ts';
+import type { Hello } from '../../proto/peer/peer-messages.ts';
 import type { WorldBuild } from './builds.ts';
-import type { FalseDisk } from './false-disk.ts';
-import type { FragmentDisk } from './false-fragment-store.ts';
-import { falseHeldOutputs } from './false-held-outputs.ts';
-import { falseHasher } from './false-hub.ts';
-import { falseKernels, type KernelSpeed } from './false-kernels.ts';
+import type { FalseDisk } from './fakes/disk.ts';
+import type { FragmentDisk } from './fakes/fragment-store.ts';
+import { falseHeldOutputs } from './fakes/held-outputs.ts';
+import { falseHasher } from './fakes/hub.ts';
+import { falseKernels, type KernelSpeed } from './fakes/kernels.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 import type { Process } from './world.ts';
 

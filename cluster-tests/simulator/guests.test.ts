@@ -10,10 +10,10 @@ import { outputFaults } from '../../daemon/roles/shared/faults.ts';
 import { FaultError } from '../../proto/fault.ts';
 import { chanceOf, playLiars } from './chances.ts';
 import { nothingPlanted, type Plant } from './daemons.ts';
-import { calmNetwork } from './false-network.ts';
+import { calmNetwork } from './fakes/network.ts';
+import type { Undo, Visitor } from './guests.ts';
 import { sha256 } from './sha256.ts';
 import { type GuestOptions, simulateGuests } from './simulate.ts';
-import type { Undo, Visitor } from './visitors.ts';
 
 const HONEST: Visitor[] = [{ owner: 'a' }, { owner: 'b' }];
 const CALM = { network: calmNetwork, misfortunes: [], deathAtDisk: undefined, badWrites: 0 };

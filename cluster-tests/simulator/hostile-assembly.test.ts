@@ -4,25 +4,31 @@
  */
 
 import { beforeEach, expect, test } from 'vitest';
+import { Works } from '../../daemon/adapters/network/call-handlers.ts';
 import { withCalls } from '../../daemon/adapters/network/calls.ts';
-import { Works } from '../../daemon/adapters/network/works.ts';
 import { hex, outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
 import { assemblyMap, type MappedOutput } from '../../daemon/core/plan/assembly-map.ts';
 import { journalHead } from '../../daemon/core/plan/extent-journal.ts';
 import { outputExtents } from '../../daemon/core/plan/extent-list.ts';
-import type { HeldOutputs, Network } from '../../daemon/ports.ts';
+import type { HeldOutputs, Network } from '../../daemon/ports/index.ts';
 import { openAssemblers } from '../../daemon/roles/outputs/open-assemblers.ts';
 import { PlacementRecord } from '../../daemon/roles/outputs/placement-record.ts';
 import { RemoteAssembler } from '../../daemon/roles/outputs/remote-assembler.ts';
 import { Outputs } from '../../daemon/roles/worker/outputs.ts';
-import type { Assemble, BlobName, MemberRole, Request, Result } from '../../proto/peer-messages.ts';
-import { diceOf } from './dice.ts';
-import { FalseDisk, unwatched } from './false-disk.ts';
-import { FragmentDisk } from './false-fragment-store.ts';
-import { falseHeldOutputs } from './false-held-outputs.ts';
-import { falseKernels } from './false-kernels.ts';
-import { FalseNetwork, peerIdOf, peerOf } from './false-network.ts';
-import { keptFiles } from './kept-files.ts';
+import type {
+  Assemble,
+  BlobName,
+  MemberRole,
+  Request,
+  Result,
+} from '../../proto/peer/peer-messages.ts';
+import { FalseDisk, unwatched } from './fakes/disk.ts';
+import { keptFiles } from './fakes/durable-files.ts';
+import { FragmentDisk } from './fakes/fragment-store.ts';
+import { falseHeldOutputs } from './fakes/held-outputs.ts';
+import { falseKernels } from './fakes/kernels.ts';
+import { FalseNetwork, peerIdOf, peerOf } from './fakes/network.ts';
+import { diceOf } from './rng.ts';
 import { sha256 } from './sha256.ts';
 import { Process, World } from './world.ts';
 

@@ -6,7 +6,7 @@
  */
 
 import type { Plan } from '../../daemon/core/plan/plan.ts';
-import type { PeerId, PeerMessage } from '../../proto/peer-messages.ts';
+import type { PeerId, PeerMessage } from '../../proto/peer/peer-messages.ts';
 import { Violation } from './violation.ts';
 
 export class LeaseAccount {

@@ -4,10 +4,10 @@
  *   start ──▶ Process ──▶ kill, cutPower, stall ──▶ start again, with what the disks kept
  */
 
-import type { PeerId } from '../../proto/peer-messages.ts';
-import type { FalseDisk } from './false-disk.ts';
-import type { FragmentDisk } from './false-fragment-store.ts';
-import type { FalseNetwork } from './false-network.ts';
+import type { PeerId } from '../../proto/peer/peer-messages.ts';
+import type { FalseDisk } from './fakes/disk.ts';
+import type { FragmentDisk } from './fakes/fragment-store.ts';
+import type { FalseNetwork } from './fakes/network.ts';
 import { Process, type World } from './world.ts';
 
 interface MachineParts {

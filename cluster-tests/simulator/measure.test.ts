@@ -8,7 +8,7 @@
 
 import { describe, expect, test } from 'vitest';
 import type { OlderBuild } from './builds.ts';
-import { calmNetwork } from './false-network.ts';
+import { calmNetwork } from './fakes/network.ts';
 import type { MeasureScenario } from './scenario.ts';
 import { simulateMeasure } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';

@@ -15,17 +15,17 @@ import type { MatrixEntry } from '../../daemon/core/importance/importance-matrix
 import { sumsBytes } from '../../daemon/core/importance/statistics.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
 import type { Model } from '../../daemon/core/models/family.ts';
+import { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
 import type { Forward } from '../../daemon/core/models/forward.ts';
-import { measuredModel } from '../../daemon/core/models/measured-model.ts';
 import { weightSources } from '../../daemon/core/plan/layer-source.ts';
-import type { Layer, Source, Weight } from '../../daemon/ports.ts';
+import type { Layer, Source, Weight } from '../../daemon/ports/index.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
-import { assert } from '../../proto/assert.ts';
-import { writeCheckpoint } from '../checkpoints/generate.ts';
-import type { CheckpointSpec } from '../checkpoints/spec.ts';
-import { measuredEntries } from '../importance/measured-entries.ts';
-import { makeScratch } from '../quantd.ts';
-import { embedRows, mixAll, NUMBER_TOKEN, passLayer } from './false-forward.ts';
+import { assert } from '../../daemon/util/assert.ts';
+import { measuredEntries } from '../imatrix/measured-entries.ts';
+import { writeCheckpoint } from '../support/checkpoints/generate.ts';
+import type { CheckpointSpec } from '../support/checkpoints/spec.ts';
+import { makeScratch } from '../support/quantd.ts';
+import { embedRows, mixAll, NUMBER_TOKEN, passLayer } from './fakes/forward.ts';
 import { sha256Hex } from './sha256.ts';
 
 /** Tokens of a chunk: what is simulated is the way of the states, not their size. */

@@ -5,18 +5,18 @@
  */
 
 import type { MatrixEntry } from '../../daemon/core/importance/importance-matrix.ts';
-import type { GuestPorts } from '../../daemon/roles/guests/lending.ts';
+import type { GuestPorts } from '../../daemon/roles/guests/offloading.ts';
 import { measure } from '../../daemon/roles/measure/measure.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
-import type { RunEvent } from '../../proto/api.ts';
-import { assert } from '../../proto/assert.ts';
-import type { CalibrationRequest } from '../../proto/requests.ts';
+import { assert } from '../../daemon/util/assert.ts';
+import type { RunEvent } from '../../proto/events/events.ts';
+import type { CalibrationRequest } from '../../proto/requests/requests.ts';
 import { type CoordinatorPorts, type Life, offerOf, type StageTools } from './daemons.ts';
-import { falseForward } from './false-forward.ts';
-import { FalseHub } from './false-hub.ts';
-import { falseSource } from './false-source.ts';
-import { KeptMeasurements } from './kept-files.ts';
+import { KeptMeasurements } from './fakes/durable-files.ts';
+import { falseForward } from './fakes/forward.ts';
+import { FalseHub } from './fakes/hub.ts';
+import { falseSource } from './fakes/source.ts';
 import {
   CHUNK_TOKENS,
   calibrationIds,

@@ -15,7 +15,7 @@ import { numberBytes } from '../../daemon/core/importance/weights.ts';
 import type { ModelTensor } from '../../daemon/core/models/family.ts';
 import { tensorRows } from '../../daemon/core/models/row-groups.ts';
 import { type OutputRequest, type Plan, planRun } from '../../daemon/core/plan/plan.ts';
-import type { Dice } from './dice.ts';
+import type { Dice } from './rng.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 
 export interface InventedModel {

@@ -6,11 +6,11 @@
  * The code itself stays as it is: a check is undone by answering it with what it wants to hear.
  */
 
-import type { ConnectedPeer, Links, NetworkListener } from '../../daemon/ports.ts';
+import type { ConnectedPeer, Links, NetworkListener } from '../../daemon/ports/index.ts';
 import { fragmentKey } from '../../daemon/roles/proof/fragment-digests.ts';
-import type { PeerMessage } from '../../proto/peer-messages.ts';
+import type { PeerMessage } from '../../proto/peer/peer-messages.ts';
 import { type HolderPorts, nothingPlanted, type OwnKernels, type Plant } from './daemons.ts';
-import { calmNetwork, type NetworkTrouble } from './false-network.ts';
+import { calmNetwork, type NetworkTrouble } from './fakes/network.ts';
 import type { MeasureScenario, QuantizeScenario, Scenario } from './scenario.ts';
 import { sha256 } from './sha256.ts';
 

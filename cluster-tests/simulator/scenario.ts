@@ -6,10 +6,10 @@
  * Each kind of trouble is off in many runs, so that the others show what they do alone.
  */
 
-import type { LinkSpeed } from '../../daemon/ports.ts';
+import type { LinkSpeed } from '../../daemon/ports/index.ts';
 import type { OlderBuild } from './builds.ts';
-import type { Dice } from './dice.ts';
-import { calmNetwork, type NetworkTrouble } from './false-network.ts';
+import { calmNetwork, type NetworkTrouble } from './fakes/network.ts';
+import type { Dice } from './rng.ts';
 
 type Misfortune =
   | { readonly kind: 'kill' | 'power cut'; readonly awayMs: number }

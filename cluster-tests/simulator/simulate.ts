@@ -9,10 +9,11 @@
 
 import { Cluster } from './cluster.ts';
 import { nothingPlanted, type Plant } from './daemons.ts';
-import { diceOf } from './dice.ts';
+import { Visitors, type Visits } from './guests.ts';
 import { worldModel } from './measured-model.ts';
 import { Measuring } from './measuring.ts';
 import { inventModel } from './model.ts';
+import { diceOf } from './rng.ts';
 import {
   inventMeasureScenario,
   inventScenario,
@@ -21,7 +22,6 @@ import {
   type Scenario,
 } from './scenario.ts';
 import { Violation } from './violation.ts';
-import { Visitors, type Visits } from './visitors.ts';
 import { World } from './world.ts';
 
 export interface Outcome {

@@ -7,12 +7,12 @@
 import { describe, expect, test } from 'vitest';
 import type { OutputExtentIndex } from '../../daemon/core/plan/extent-list.ts';
 import { Assembler } from '../../daemon/roles/outputs/assembler.ts';
-import type { FormerFile } from '../../daemon/roles/outputs/find-former.ts';
-import { type TakenOver, takeOver } from '../../daemon/roles/outputs/take-over.ts';
+import type { FormerFile } from '../../daemon/roles/outputs/find-previous.ts';
+import { type TakenOver, takeOver } from '../../daemon/roles/outputs/reuse-blocks.ts';
 import { FaultError } from '../../proto/fault.ts';
-import { diceOf } from './dice.ts';
-import { FalseDisk, unwatched } from './false-disk.ts';
+import { FalseDisk, unwatched } from './fakes/disk.ts';
 import { type Made, names, outputWith, ROW_BYTES } from './headed-output.ts';
+import { diceOf } from './rng.ts';
 import { sha256 } from './sha256.ts';
 import { Process, World } from './world.ts';
 

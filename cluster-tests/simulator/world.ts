@@ -6,11 +6,11 @@
  * Roles wait for promises, so after each event everything that can go on goes on until it waits
  * again; nothing but an event of the queue ends such a wait. One seed is therefore one course of
  * events. A process that has died gets no event any more: what it awaited never comes. One that
- * stands still gets its events later, in their order. Read next: false-network.ts, simulate.ts.
+ * stands still gets its events later, in their order. Read next: network.ts, simulate.ts.
  */
 
-import type { Clock } from '../../daemon/ports.ts';
-import type { Dice } from './dice.ts';
+import type { Clock } from '../../daemon/ports/index.ts';
+import type { Dice } from './rng.ts';
 
 interface Entry {
   atMs: number;

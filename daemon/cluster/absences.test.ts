@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { Links, NetworkListener } from '../ports.ts';
+import type { Links, NetworkListener } from '../ports/index.ts';
 import { Absences } from './absences.ts';
 
 test('why a member is away is news once, until it was connected', () => {

@@ -4,8 +4,8 @@
  *   refusals, calls without an answer, connections ──▶ Absences ──▶ `quantd peers`, the log, `join`
  */
 
-import type { PeerId } from '../../proto/peer-messages.ts';
-import type { Links } from '../ports.ts';
+import type { PeerId } from '../../proto/peer/peer-messages.ts';
+import type { Links } from '../ports/index.ts';
 
 export interface Absence {
   /** For the user; undefined as long as nobody has tried to connect. */

@@ -10,7 +10,7 @@ import { lookup } from 'node:dns/promises';
 import { FaultError, reasonOf } from '../../proto/fault.ts';
 import { plainAddress } from '../core/membership/address.ts';
 import { listenFaults } from './listen-faults.ts';
-import { DEFAULT_PORT } from './reach.ts';
+import { DEFAULT_PORT } from './reachability.ts';
 
 // A name in a home network has one address for each network.
 const HOSTS_MAX = 4;

@@ -7,14 +7,14 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { Mutex } from '../../proto/mutex.ts';
-import { GUEST_EPOCH } from '../../proto/peer-messages.ts';
+import { GUEST_EPOCH } from '../../proto/peer/peer-messages.ts';
 import type { AskTarget, NodeOptions, PeerNode } from '../adapters/network/peer-node.ts';
 import type { ClusterState, NetworkKey } from '../core/membership/cluster-state.ts';
 import type { Admission } from '../roles/membership/admission.ts';
 import { type Membership, newestKey } from '../roles/membership/membership.ts';
 import type { StableNetwork } from '../roles/membership/stable-network.ts';
-import { answerCheckups } from './checkup.ts';
+import { Mutex } from '../util/mutex.ts';
+import { answerCheckups } from './connectivity-check.ts';
 
 export const JOIN_PROTOCOL = '/quantd/join/1';
 export const LEAVE_PROTOCOL = '/quantd/leave/1';

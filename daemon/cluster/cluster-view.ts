@@ -1,8 +1,13 @@
 /** Cluster view: collects for the local API what membership and network know. */
 
 import { buildOf } from '../../proto/build.ts';
-import type { ClusterView, InviteView, MemberView, NearbyView } from '../../proto/cluster.ts';
-import type { PeerId } from '../../proto/peer-messages.ts';
+import type { PeerId } from '../../proto/peer/peer-messages.ts';
+import type {
+  ClusterView,
+  InviteView,
+  MemberView,
+  NearbyView,
+} from '../../proto/reports/cluster.ts';
 import {
   type Invite,
   type InviteContext,
@@ -12,7 +17,7 @@ import {
 import { cleanName } from '../core/membership/names.ts';
 import { fingerprintOf } from '../core/membership/peer-id.ts';
 import type { AdmitRecord } from '../core/membership/records.ts';
-import type { ConnectedPeer } from '../ports.ts';
+import type { ConnectedPeer } from '../ports/index.ts';
 import { type Membership, newestKey } from '../roles/membership/membership.ts';
 import type { Absence } from './absences.ts';
 

@@ -8,6 +8,8 @@
  */
 
 import { isOlder } from '../../proto/build.ts';
+import { FaultError, type FaultMessage, reasonOf } from '../../proto/fault.ts';
+import type { Hello } from '../../proto/peer/peer-messages.ts';
 import type {
   Approved,
   Checkup,
@@ -18,12 +20,10 @@ import type {
   Left,
   Revoked,
   WordsMade,
-} from '../../proto/cluster.ts';
-import type { InviteRequest } from '../../proto/cluster-requests.ts';
-import { FaultError, type FaultMessage, reasonOf } from '../../proto/fault.ts';
-import type { AskedView } from '../../proto/guests.ts';
-import type { LocalCluster } from '../../proto/local-cluster.ts';
-import type { Hello } from '../../proto/peer-messages.ts';
+} from '../../proto/reports/cluster.ts';
+import type { AskedView } from '../../proto/reports/guests.ts';
+import type { LocalCluster } from '../../proto/reports/local-cluster.ts';
+import type { InviteRequest } from '../../proto/requests/cluster-requests.ts';
 import type { Internet } from '../adapters/wan/internet.ts';
 import { isPlace, plainAddress } from '../core/membership/address.ts';
 import { clusterFaults } from '../core/membership/faults.ts';
@@ -31,22 +31,22 @@ import { isOpenToHome } from '../core/membership/ledger.ts';
 import { fingerprintOf } from '../core/membership/peer-id.ts';
 import type { AdmitRecord } from '../core/membership/records.ts';
 import { decodeToken, TOKEN_ADDRESSES_MAX } from '../core/membership/token.ts';
-import type { Clock, Links, Log } from '../ports.ts';
+import type { Clock, Links, Log } from '../ports/index.ts';
 import { Admission, type Departed } from '../roles/membership/admission.ts';
 import { checkInvite } from '../roles/membership/joining.ts';
 import { MemberExchange } from '../roles/membership/member-exchange.ts';
 import type { Membership } from '../roles/membership/membership.ts';
 import { Absences, twinText } from './absences.ts';
+import { Whereabouts } from './address-book.ts';
 import { askedAddresses } from './asked-addresses.ts';
-import { checkLinks } from './checkup.ts';
 import { ClusterNode, type NodeBasis, type StartNode, serviceTag } from './cluster-node.ts';
 import { viewCluster, viewInvite, viewMembers, viewNearby } from './cluster-view.ts';
+import { checkLinks } from './connectivity-check.ts';
 import { addressesForGuests, type Guests } from './guests.ts';
 import { attemptJoin } from './join-attempt.ts';
-import { Meeting } from './meeting.ts';
 import type { PackageOffer } from './package-offer.ts';
-import type { Reach } from './reach.ts';
-import { Whereabouts } from './whereabouts.ts';
+import { Meeting } from './pairing.ts';
+import type { Reach } from './reachability.ts';
 
 // After this time the machine leaves without telling the coordinator, which shows it as offline.
 const GOODBYE_MS_MAX = 6000;

@@ -8,23 +8,23 @@
  */
 
 import { randomInt } from 'node:crypto';
-import type { ClusterView } from '../../proto/cluster.ts';
 import { FaultError } from '../../proto/fault.ts';
-import type { GuestsView, GuestView } from '../../proto/guests.ts';
 import { parseHubName } from '../../proto/hub-name.ts';
-import type { PeerId } from '../../proto/peer-messages.ts';
-import type { HubAccess } from '../../proto/requests.ts';
+import type { PeerId } from '../../proto/peer/peer-messages.ts';
+import type { ClusterView } from '../../proto/reports/cluster.ts';
+import type { GuestsView, GuestView } from '../../proto/reports/guests.ts';
+import type { HubAccess } from '../../proto/requests/requests.ts';
 import { isPublic } from '../adapters/hub/hub-origin.ts';
 import { withCalls } from '../adapters/network/calls.ts';
 import { guestFaults } from '../core/membership/faults.ts';
 import { fingerprintOf, publicKeyOf } from '../core/membership/peer-id.ts';
 import { Roster } from '../core/membership/roster.ts';
-import type { Clock, Links } from '../ports.ts';
-import type { GuestBook } from '../roles/guests/book.ts';
-import type { Door } from '../roles/guests/hall.ts';
+import type { Clock, Links } from '../ports/index.ts';
+import type { Door } from '../roles/guests/guest-network.ts';
+import type { GuestBook } from '../roles/guests/ledger.ts';
 import { Admission } from '../roles/membership/admission.ts';
 import type { Membership } from '../roles/membership/membership.ts';
-import { partOfLinks } from '../roles/membership/part-of-links.ts';
+import { partOfLinks } from '../roles/membership/split-links.ts';
 import { StableNetwork } from '../roles/membership/stable-network.ts';
 import type { GuestWorker } from '../roles/worker/guest-worker.ts';
 import { hostOf, isLoopback, isPrivate } from './listen-addresses.ts';

@@ -7,11 +7,11 @@
 import { statfs } from 'node:fs/promises';
 import type { Build } from '../../proto/build.ts';
 import { buildOf } from '../../proto/build.ts';
-import type { GuestSettings } from '../../proto/guest-options.ts';
-import type { Hello } from '../../proto/peer-messages.ts';
-import type { HubAccess } from '../../proto/requests.ts';
+import { printable } from '../../proto/encoding/escape.ts';
+import type { Hello } from '../../proto/peer/peer-messages.ts';
+import type { GuestSettings } from '../../proto/requests/guest-options.ts';
+import type { HubAccess } from '../../proto/requests/requests.ts';
 import type { SelfTests } from '../../proto/self-tests.ts';
-import { printable } from '../../proto/written-text.ts';
 import {
   loadIdentity,
   openClusterStore,
@@ -24,8 +24,8 @@ import { Internet } from '../adapters/wan/internet.ts';
 import { CONTRACT, type Sha256 } from '../core/ids/unit-id.ts';
 import { cleanName } from '../core/membership/names.ts';
 import { programDigest } from '../core/plan/used-kernels.ts';
-import type { Clock, Kernels, Log } from '../ports.ts';
-import type { GuestBook } from '../roles/guests/book.ts';
+import type { Clock, Kernels, Log } from '../ports/index.ts';
+import type { GuestBook } from '../roles/guests/ledger.ts';
 import { Membership } from '../roles/membership/membership.ts';
 import { benchmarkSpeed } from '../roles/shared/benchmark-speed.ts';
 import { GuestWorker } from '../roles/worker/guest-worker.ts';
@@ -33,8 +33,8 @@ import { Cluster } from './cluster.ts';
 import type { StartNode } from './cluster-node.ts';
 import { Guests } from './guests.ts';
 import { PackageOffer } from './package-offer.ts';
-import type { Peering } from './reach.ts';
-import { Reach } from './reach.ts';
+import type { Peering } from './reachability.ts';
+import { Reach } from './reachability.ts';
 
 /** The settings of a daemon that concern its cluster. */
 export interface MachineSettings extends Build {

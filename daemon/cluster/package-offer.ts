@@ -5,12 +5,12 @@
  */
 
 import type { Build } from '../../proto/build.ts';
-import type { PackageView } from '../../proto/cluster.ts';
-import { Mutex } from '../../proto/mutex.ts';
+import type { PackageView } from '../../proto/reports/cluster.ts';
 import { packOwn } from '../adapters/package/own-package.ts';
 import { PackageServer } from '../adapters/package/package-server.ts';
-import type { Log } from '../ports.ts';
-import { once } from '../roles/shared/once.ts';
+import type { Log } from '../ports/index.ts';
+import { Mutex } from '../util/mutex.ts';
+import { once } from '../util/once.ts';
 import { hostOf } from './listen-addresses.ts';
 
 const NO_PACKAGE =

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { type GuestOptions, parseGuestOptions } from '../../proto/guest-options.ts';
+import { type GuestOptions, parseGuestOptions } from '../../proto/requests/guest-options.ts';
 import { onBattery, whyPause } from './pauses.ts';
 
 const parse = (options: GuestOptions) => parseGuestOptions(options, (option) => new Error(option));

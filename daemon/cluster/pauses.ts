@@ -9,8 +9,8 @@ import { readdir, readFile } from 'node:fs/promises';
 import { cpus } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { Clock } from '../ports.ts';
-import { every } from '../roles/shared/every.ts';
+import type { Clock } from '../ports/index.ts';
+import { every } from '../roles/shared/interval.ts';
 
 export interface PauseWishes {
   /** From the first hour until the second, by the machine's own time. */

@@ -2,12 +2,12 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Checkup, LinkCheck, MemberView } from '../../proto/cluster.ts';
-import { type DoctorRequest, type Finding, fine, found } from '../../proto/doctor.ts';
+import type { Checkup, LinkCheck, MemberView } from '../../proto/reports/cluster.ts';
+import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
 import { loadIdentity, openClusterStore, readPeerPort } from '../adapters/disk/cluster-store.ts';
 import { cryptography } from '../adapters/disk/cryptography.ts';
 import { isLoopback } from '../cluster/listen-addresses.ts';
-import { DEFAULT_PORT } from '../cluster/reach.ts';
+import { DEFAULT_PORT } from '../cluster/reachability.ts';
 import { Membership } from '../roles/membership/membership.ts';
 import { checkClock, ofFault } from './findings.ts';
 import { askDaemon, portHolder } from './holders.ts';

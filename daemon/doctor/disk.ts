@@ -3,11 +3,11 @@
 import { existsSync } from 'node:fs';
 import { access, constants, stat, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { type DoctorRequest, type Finding, fine, found } from '../../proto/doctor.ts';
-import { type CleanReport, cleanRequest } from '../../proto/held-data.ts';
-import { hasEnded } from '../../proto/run-record.ts';
+import { shellWord } from '../../proto/encoding/escape.ts';
+import { hasEnded } from '../../proto/formats/run-record.ts';
+import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
+import { type CleanReport, cleanRequest } from '../../proto/reports/held-data.ts';
 import { systemWords } from '../../proto/system-faults.ts';
-import { shellWord } from '../../proto/written-text.ts';
 import { checkDataDirectory, isOpenToOthers } from '../adapters/disk/data-directory.ts';
 import { openDurableFolders } from '../adapters/disk/durable-files.ts';
 import { namesIn } from '../adapters/disk/file-access.ts';

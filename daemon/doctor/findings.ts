@@ -1,7 +1,7 @@
 /** Findings that several areas make. */
 
-import { type Finding, found, type Problem } from '../../proto/doctor.ts';
 import { FaultError } from '../../proto/fault.ts';
+import { type Finding, found, type Problem } from '../../proto/reports/doctor.ts';
 
 // Invites may be good for minutes only, and logs of several machines are sorted by their times.
 const CLOCKS_APART_SECONDS_MAX = 120;

@@ -8,7 +8,7 @@ import { namesIn } from '../adapters/disk/file-access.ts';
 import { isAlive, type LockOwner, readOwner, whoWeAre } from '../adapters/disk/lock-owner.ts';
 import { socketPath } from '../settings.ts';
 
-// Longer than the daemon tries its members (cluster/checkup.ts), shorter than the command waits.
+// Longer than the daemon tries its members (cluster/connectivity-check.ts), shorter than the command waits.
 const ANSWER_MS_MAX = 6000;
 const LISTENS = '0A';
 

@@ -1,8 +1,8 @@
 /** Hub: whether it answers, whether it takes the token, and what time it has. */
 
-import { type DoctorRequest, type Finding, fine, found } from '../../proto/doctor.ts';
-import type { HubAccess } from '../../proto/requests.ts';
-import { type Greeting, greetHub } from '../adapters/hub/greet-hub.ts';
+import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
+import type { HubAccess } from '../../proto/requests/requests.ts';
+import { type Greeting, greetHub } from '../adapters/hub/probe-hub.ts';
 import { checkClock, ofFault } from './findings.ts';
 
 export async function* checkHub({ hub }: DoctorRequest): AsyncIterable<Finding> {

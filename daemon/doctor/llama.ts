@@ -1,7 +1,7 @@
 /** llama.cpp: whether there is a program to try a GGUF with. */
 
 import { spawnSync } from 'node:child_process';
-import { type Finding, fine, found } from '../../proto/doctor.ts';
+import { type Finding, fine, found } from '../../proto/reports/doctor.ts';
 import { codeOf } from '../../proto/system-faults.ts';
 
 // It looks for graphics cards first.

@@ -6,8 +6,8 @@
 
 import '../polyfill.ts';
 import { json } from 'node:stream/consumers';
-import type { Area, DoctorRequest, Finding } from '../../proto/doctor.ts';
 import { reasonOf } from '../../proto/fault.ts';
+import type { Area, DoctorRequest, Finding } from '../../proto/reports/doctor.ts';
 
 type Check = (request: DoctorRequest) => AsyncIterable<Finding>;
 

@@ -1,6 +1,6 @@
 import { deflateRawSync } from 'node:zlib';
 import { expect, test } from 'vitest';
-import type { MachineLine } from '../../proto/overview.ts';
+import type { MachineLine } from '../../proto/reports/overview.ts';
 import { pack, unpack } from './exchange.ts';
 
 const machine: MachineLine = {

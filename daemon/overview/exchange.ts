@@ -6,9 +6,13 @@
  */
 
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
-import { OVERVIEW_TEXT_MAX, type SharedOverview, sharedOverview } from '../../proto/overview.ts';
-import type { PeerId, Usage } from '../../proto/peer-messages.ts';
-import type { Clock, Links } from '../ports.ts';
+import type { PeerId, Usage } from '../../proto/peer/peer-messages.ts';
+import {
+  OVERVIEW_TEXT_MAX,
+  type SharedOverview,
+  sharedOverview,
+} from '../../proto/reports/overview.ts';
+import type { Clock, Links } from '../ports/index.ts';
 
 /** As in peer.proto, and what that may be when it is unpacked. */
 const PACKED_BYTES_MAX = 60_000;

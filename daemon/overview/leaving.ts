@@ -1,7 +1,7 @@
 /** Leaving: lets a machine finish the tasks that it has, and take no others. */
 
-import type { Request } from '../../proto/peer-messages.ts';
-import type { Method, Methods } from '../ports.ts';
+import type { Request } from '../../proto/peer/peer-messages.ts';
+import type { Method, Methods } from '../ports/index.ts';
 
 export class Leaving {
   readonly #running = new Set<Promise<unknown>>();

@@ -6,22 +6,27 @@
  */
 
 import { basename } from 'node:path';
-import type { Status } from '../../proto/api.ts';
-import type { ClusterView, Left, MemberView } from '../../proto/cluster.ts';
+import type { Status } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
-import type { MachineLine, Overview, RunView, SharedOverview } from '../../proto/overview.ts';
-import { runRequest } from '../../proto/requests.ts';
-import { linesOf, type RunLine } from '../../proto/run-lines.ts';
-import { isTrial, type RunRecord, takesTurns } from '../../proto/run-record.ts';
+import { isTrial, type RunRecord, takesTurns } from '../../proto/formats/run-record.ts';
+import type { ClusterView, Left, MemberView } from '../../proto/reports/cluster.ts';
+import type {
+  MachineLine,
+  Overview,
+  RunView,
+  SharedOverview,
+} from '../../proto/reports/overview.ts';
+import { linesOf, type RunLine } from '../../proto/reports/run-lines.ts';
+import { runRequest } from '../../proto/requests/requests.ts';
 import type { LocalOverviews } from '../adapters/api/overview-api.ts';
 import { readLatestRecords } from '../adapters/disk/run-records.ts';
 import type { Cluster } from '../cluster/cluster.ts';
-import { limitOf } from '../core/overview/limit.ts';
+import { limitOf } from '../core/overview/bottleneck.ts';
 import { machineLines, type UntimedLine } from '../core/overview/machine-lines.ts';
-import type { Clock } from '../ports.ts';
+import type { Clock } from '../ports/index.ts';
 import { queueFaults } from '../roles/queue/queue-faults.ts';
 import type { RunQueue } from '../roles/queue/run-queue.ts';
-import { every } from '../roles/shared/every.ts';
+import { every } from '../roles/shared/interval.ts';
 import { LOCAL_PEER } from '../roles/shared/offers.ts';
 import type { Settings } from '../settings.ts';
 import { Exchange } from './exchange.ts';

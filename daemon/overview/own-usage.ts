@@ -4,8 +4,8 @@
  *   kernels ──▶ OwnUsage.timing ──▶ the same kernels;  tick, each second ──▶ Usage
  */
 
-import type { Usage } from '../../proto/peer-messages.ts';
-import type { Clock, ForwardKernels, Kernels } from '../ports.ts';
+import type { Usage } from '../../proto/peer/peer-messages.ts';
+import type { Clock, ForwardKernels, Kernels } from '../ports/index.ts';
 import { Busy, within } from '../roles/runs/costs.ts';
 
 // Long enough for the gap between two tasks, short enough for somebody who watches.

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { RunEvent } from '../../proto/api.ts';
+import type { RunEvent } from '../../proto/events/events.ts';
 import { Story } from './run-watch.ts';
 
 const sight = (file: string, bytes: number, cells: string) => ({

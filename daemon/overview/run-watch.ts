@@ -4,10 +4,10 @@
  *   RunEvents + Watch (roles/shared/watch.ts) ──▶ RunWatch ──▶ RunEvents with `secondsLeft`, and a RunView
  */
 
-import type { EventOf, Report, RunEvent } from '../../proto/api.ts';
-import type { OutputLine, RunView } from '../../proto/overview.ts';
+import type { EventOf, Report, RunEvent } from '../../proto/events/events.ts';
+import type { OutputLine, RunView } from '../../proto/reports/overview.ts';
 import { stagesOfRun, TimeLeft } from '../core/estimate/time-left.ts';
-import type { Sight } from '../core/overview/sight.ts';
+import type { Sight } from '../core/overview/snapshot.ts';
 import type { Forecast, Watch } from '../roles/shared/watch.ts';
 
 type Progress = EventOf<'progress'>;

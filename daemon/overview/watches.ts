@@ -5,13 +5,13 @@
  */
 
 import { basename } from 'node:path';
-import type { Report, RunEvent, StageCosts } from '../../proto/api.ts';
+import type { Report, RunEvent, StageCosts } from '../../proto/events/events.ts';
 import { type FaultMessage, placesIn } from '../../proto/fault.ts';
-import type { RunView } from '../../proto/overview.ts';
-import type { RunRequest } from '../../proto/requests.ts';
-import type { RunLine } from '../../proto/run-lines.ts';
-import type { RunRecord } from '../../proto/run-record.ts';
-import type { Clock } from '../ports.ts';
+import type { RunRecord } from '../../proto/formats/run-record.ts';
+import type { RunView } from '../../proto/reports/overview.ts';
+import type { RunLine } from '../../proto/reports/run-lines.ts';
+import type { RunRequest } from '../../proto/requests/requests.ts';
+import type { Clock } from '../ports/index.ts';
 import { Shares } from './own-usage.ts';
 import { RunWatch, Story } from './run-watch.ts';
 

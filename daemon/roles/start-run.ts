@@ -1,15 +1,15 @@
 /** Start run: gives each request to the role that carries it out. */
 
-import type { Report } from '../../proto/api.ts';
+import type { Report } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
-import type { RunRequest } from '../../proto/requests.ts';
-import { type GuestPorts, Lending } from './guests/lending.ts';
+import type { RunRequest } from '../../proto/requests/requests.ts';
+import { type GuestPorts, Lending } from './guests/offloading.ts';
 import { fetchMatrices } from './inputs/fetch-matrices.ts';
 import { type PublishPorts, publish } from './release/publish.ts';
 import { type ReleasePorts, release } from './release/release.ts';
 import { type ReproducePorts, reproduce } from './release/reproduce.ts';
 import { type VerifyPorts, verifyRelease } from './release/verify-release.ts';
-import { keepPlainText } from './runs/kept-calibration.ts';
+import { keepPlainText } from './runs/previous-calibration.ts';
 import { isGgufRequest, rewriteGguf } from './runs/rewrite-gguf.ts';
 import { run } from './runs/run.ts';
 import { scoreRun } from './score/score-run.ts';

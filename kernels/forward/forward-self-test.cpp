@@ -12,7 +12,7 @@
 namespace quantd {
 namespace {
 
-// Made by `build/kernels/check-forward-ops --hashes`, and by cluster-tests/det1/. They change only
+// Made by `build/kernels/check-forward-ops --hashes`, and by cluster-tests/reference/. They change only
 // when samples change; where a kernel changes them, the kernel is wrong.
 struct Stored {
   const char* operation;

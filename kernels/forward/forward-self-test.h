@@ -1,5 +1,5 @@
 // Forward self-test: every operation of the forward pass against a stored hash, as self-test.h does
-// for the kernels that make blocks. The hashes are those of cluster-tests/det1/, which carries out
+// for the kernels that make blocks. The hashes are those of cluster-tests/reference/, which carries out
 // the same operations on the same samples in another language.
 #ifndef QUANTD_FORWARD_FORWARD_SELF_TEST_H_
 #define QUANTD_FORWARD_FORWARD_SELF_TEST_H_

@@ -1,7 +1,7 @@
 /**
  * Local API: serves the commands of this machine's user.
  *
- *   socket in the data directory ──▶ proto/api.ts requests ──▶ LocalService (ports.ts)
+ *   socket in the data directory ──▶ proto/events/events.ts requests ──▶ LocalService (index.ts)
  *
  * Other users cannot open the socket's directory, and the only other way in is the page (page-server.ts).
  */
@@ -13,8 +13,11 @@ import { createAdaptorServer } from '@hono/node-server';
 import { type Context, Hono, type HonoRequest } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
 import { stream } from 'hono/streaming';
-import { EVENT_VERSION, type RunEvent } from '../../../proto/api.ts';
-import type { Left } from '../../../proto/cluster.ts';
+import { EVENT_VERSION, type RunEvent } from '../../../proto/events/events.ts';
+import { exitCodes, FaultError, type FaultMessage } from '../../../proto/fault.ts';
+import type { Left } from '../../../proto/reports/cluster.ts';
+import { type CleanReport, cleanRequest } from '../../../proto/reports/held-data.ts';
+import type { LocalCluster } from '../../../proto/reports/local-cluster.ts';
 import {
   agreeRequest,
   inviteRequest,
@@ -23,14 +26,11 @@ import {
   nearbyRequest,
   resumeRequest,
   whichRequest,
-} from '../../../proto/cluster-requests.ts';
-import { exitCodes, FaultError, type FaultMessage } from '../../../proto/fault.ts';
-import { type CleanReport, cleanRequest } from '../../../proto/held-data.ts';
-import type { LocalCluster } from '../../../proto/local-cluster.ts';
-import { inspectRequest, runSubmission } from '../../../proto/requests.ts';
+} from '../../../proto/requests/cluster-requests.ts';
+import { inspectRequest, runSubmission } from '../../../proto/requests/requests.ts';
 import { systemWords } from '../../../proto/system-faults.ts';
-import type { LocalService, Log } from '../../ports.ts';
-import type { LocalRuns, Submitted } from '../../queue-port.ts';
+import type { LocalService, Log } from '../../ports/index.ts';
+import type { LocalRuns, Submitted } from '../../ports/queue.ts';
 import { apiFaults, messageOf, parseBody } from './api-faults.ts';
 import { type LocalOverviews, overviewRoutes } from './overview-api.ts';
 import type { PageServer } from './page-server.ts';

@@ -1,8 +1,8 @@
-/** Overview API: the routes of proto/overview.ts. */
+/** Overview API: the routes of proto/reports/overview.ts. */
 
 import { Hono } from 'hono';
-import type { Left } from '../../../proto/cluster.ts';
-import { type Overview, pageRequest } from '../../../proto/overview.ts';
+import type { Left } from '../../../proto/reports/cluster.ts';
+import { type Overview, pageRequest } from '../../../proto/reports/overview.ts';
 import { parseBody } from './api-faults.ts';
 import type { PageServer } from './page-server.ts';
 

@@ -18,7 +18,7 @@ import { type Context, Hono } from 'hono';
 import { streamSSE } from 'hono/streaming';
 import * as z from 'zod';
 import { FaultError } from '../../../proto/fault.ts';
-import type { PageAddress } from '../../../proto/overview.ts';
+import type { PageAddress } from '../../../proto/reports/overview.ts';
 import { systemWords } from '../../../proto/system-faults.ts';
 import { apiFaults } from './api-faults.ts';
 

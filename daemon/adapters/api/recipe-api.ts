@@ -1,12 +1,16 @@
 /**
  * Recipe API: the routes of commands about recipes.
  *
- *   proto/recipe-requests.ts ──▶ LocalRecipes ──▶ proto/recipe-report.ts
+ *   proto/requests/recipe-requests.ts ──▶ LocalRecipes ──▶ proto/reports/recipe-report.ts
  */
 
 import { Hono } from 'hono';
-import type { ChoiceReport } from '../../../proto/choice.ts';
-import type { RecipeListing, RecipeReport, ShippedRecipe } from '../../../proto/recipe-report.ts';
+import type { ChoiceReport } from '../../../proto/reports/choice.ts';
+import type {
+  RecipeListing,
+  RecipeReport,
+  ShippedRecipe,
+} from '../../../proto/reports/recipe-report.ts';
 import {
   type ChooseRequest,
   chooseRequest,
@@ -15,7 +19,7 @@ import {
   recipeCheckRequest,
   recipeFromRequest,
   recipeShowRequest,
-} from '../../../proto/recipe-requests.ts';
+} from '../../../proto/requests/recipe-requests.ts';
 import { parseBody } from './api-faults.ts';
 
 /** The daemon's answers about recipes. Every method may throw a FaultError. */

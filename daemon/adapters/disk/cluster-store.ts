@@ -2,7 +2,7 @@
  * Cluster store: this machine's key and its state of the cluster, in the data directory.
  *
  *   identity    32 bytes, the seed of its Ed25519 key; made once
- *   cluster     JSON, see proto/cluster-file.ts
+ *   cluster     JSON, see proto/formats/cluster-file.ts
  *   peer-port   the port that it used last, so that its address stays the same
  *
  * Only their owner can read them. Each is replaced as a whole: after a crash it is the old or the new one.
@@ -13,7 +13,7 @@ import { readFile, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { exitCodes, FaultError, type FaultKind, inArea, reasonOf } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
-import type { ClusterStore, Identity } from '../../ports.ts';
+import type { ClusterStore, Identity } from '../../ports/index.ts';
 import { identityOf, SEED_BYTES } from './cryptography.ts';
 import { replaceFile, syncDirectory } from './whole-file.ts';
 

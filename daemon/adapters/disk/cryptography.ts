@@ -1,7 +1,7 @@
 /**
  * Cryptography: Node's random numbers, digests and Ed25519 signatures, behind the ports of membership.
  *
- *   32 bytes of seed ──▶ identityOf ──▶ Identity (ports.ts)
+ *   32 bytes of seed ──▶ identityOf ──▶ Identity (index.ts)
  */
 
 import {
@@ -16,7 +16,7 @@ import {
   timingSafeEqual,
   verify,
 } from 'node:crypto';
-import type { Cryptography, Identity, RunningDigest } from '../../ports.ts';
+import type { Cryptography, Identity, RunningDigest } from '../../ports/index.ts';
 
 export const SEED_BYTES = 32;
 

@@ -13,7 +13,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { requireOrSkip, whyNoRoot } from '../../../cluster-tests/privileges.ts';
+import { requireOrSkip, whyNoRoot } from '../../../cluster-tests/support/privileges.ts';
 import { openDataDirectory } from './data-directory.ts';
 
 const scratch = mkdtempSync(join(tmpdir(), 'quantd-data-'));

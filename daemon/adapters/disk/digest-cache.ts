@@ -8,7 +8,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
-import { Mutex } from '../../../proto/mutex.ts';
+import { Mutex } from '../../util/mutex.ts';
 import type { FileIdentity } from './file-identity.ts';
 import { replaceFile } from './whole-file.ts';
 

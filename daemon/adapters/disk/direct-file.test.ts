@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import fc from 'fast-check';
 import { afterAll, expect, test, vi } from 'vitest';
-import { addonPath } from '../../../cluster-tests/built.ts';
+import { addonPath } from '../../../cluster-tests/support/built.ts';
 import { loadKernels } from '../native/kernels.ts';
 import { openOutputDirectory } from './output-files.ts';
 

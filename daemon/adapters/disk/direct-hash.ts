@@ -6,7 +6,7 @@
  * The event loop reads and the addon hashes, so that none of its threads waits for a disk.
  */
 
-import type { PieceDigests } from '../../ports.ts';
+import type { PieceDigests } from '../../ports/index.ts';
 import type { DirectFile } from './direct-file.ts';
 
 /** The pieces to digest; see `OutputFile.hash`. */

@@ -6,8 +6,8 @@
 
 import { mkdir, readFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { assert } from '../../../proto/assert.ts';
-import type { DurableFiles, DurableFolders } from '../../ports.ts';
+import type { DurableFiles, DurableFolders } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { namesIn } from './file-access.ts';
 import { replaceFile, syncDirectory } from './whole-file.ts';
 

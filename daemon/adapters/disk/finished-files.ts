@@ -9,8 +9,8 @@
 
 import { mkdir, readdir, readFile, rm, stat, utimes } from 'node:fs/promises';
 import { join } from 'node:path';
-import { assert } from '../../../proto/assert.ts';
-import type { FinishedFiles } from '../../ports.ts';
+import type { FinishedFiles } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { replaceFile } from './whole-file.ts';
 
 // Importance matrices of dense models take some megabytes, those of the largest some hundred.

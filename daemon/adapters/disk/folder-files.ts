@@ -6,8 +6,8 @@
 
 import { appendFile, readFile, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { assert } from '../../../proto/assert.ts';
-import type { FolderFiles } from '../../ports.ts';
+import type { FolderFiles } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { allocatedBytes, ifThere } from './file-access.ts';
 import { makeFolder } from './make-folder.ts';
 import { diskFault } from './output-faults.ts';

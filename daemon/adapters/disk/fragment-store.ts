@@ -10,9 +10,9 @@
 
 import { mkdir, open, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { assert } from '../../../proto/assert.ts';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
-import type { FragmentStore, OfferedDisk } from '../../ports.ts';
+import type { FragmentStore, OfferedDisk } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { fill, sizeOf } from './file-access.ts';
 
 const fragmentStoreFaults = {

@@ -8,8 +8,8 @@
 
 import { lstat, readdir, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { type HeldItem, MOMENTS_INDEX, MOMENTS_KEPT } from '../../../proto/held-data.ts';
-import type { FragmentStore, HeldData } from '../../ports.ts';
+import { type HeldItem, MOMENTS_INDEX, MOMENTS_KEPT } from '../../../proto/reports/held-data.ts';
+import type { FragmentStore, HeldData } from '../../ports/index.ts';
 import { namesIn } from './file-access.ts';
 import { isFolderInUse } from './folders-in-use.ts';
 

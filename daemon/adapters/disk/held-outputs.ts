@@ -8,8 +8,8 @@
 
 import { rm, rmdir } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { assert } from '../../../proto/assert.ts';
-import type { HeldOutputs } from '../../ports.ts';
+import type { HeldOutputs } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { namesIn, sizeOf } from './file-access.ts';
 import { releaseFolder, takeFolder } from './folders-in-use.ts';
 import { openOutputDirectory } from './output-files.ts';

@@ -7,7 +7,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { addonPath } from '../../../cluster-tests/built.ts';
+import { addonPath } from '../../../cluster-tests/support/built.ts';
 import { loadFileLock } from '../native/kernels.ts';
 import { type LockOptions, takeLock } from './lock-file.ts';
 import { spell, whoWeAre } from './lock-owner.ts';

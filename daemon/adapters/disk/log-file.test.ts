@@ -11,8 +11,8 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { NASTY } from '../../../cluster-tests/nasty-text.ts';
-import type { LogEntry } from '../../../proto/log-entry.ts';
+import { NASTY } from '../../../cluster-tests/support/hostile-text.ts';
+import type { LogEntry } from '../../../proto/formats/log-entry.ts';
 import { LogFile, type LogFileOptions } from './log-file.ts';
 
 let directory = '';

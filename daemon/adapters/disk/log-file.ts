@@ -1,7 +1,7 @@
 /**
  * Log file: writes the daemon's log, which `quantd logs` shows.
  *
- *   write ──▶ secrets masked ──▶ one JSON line ──▶ <data>/log/000001.log, … (proto/log-entry.ts)
+ *   write ──▶ secrets masked ──▶ one JSON line ──▶ <data>/log/000001.log, … (proto/formats/log-entry.ts)
  *
  * Each line is written before `write` returns, so that the last lines of a dying process are there; writing to the
  * page cache takes some microseconds. A line that cannot be written is dropped and counted: no run waits for the
@@ -19,6 +19,8 @@ import {
   writeSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import { jsonLine } from '../../../proto/encoding/escape.ts';
+import { withoutSecrets } from '../../../proto/encoding/redact.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import {
   type LogEntry,
@@ -26,10 +28,8 @@ import {
   type LogSubject,
   logFileName,
   logNumbers,
-} from '../../../proto/log-entry.ts';
-import { withoutSecrets } from '../../../proto/secrets.ts';
-import { jsonLine } from '../../../proto/written-text.ts';
-import type { Log } from '../../ports.ts';
+} from '../../../proto/formats/log-entry.ts';
+import type { Log } from '../../ports/index.ts';
 
 /** Some 40,000 lines: a long run with all its messages. */
 const FILE_BYTES_MAX: number = 8 * 1024 * 1024;

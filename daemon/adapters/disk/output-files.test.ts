@@ -15,7 +15,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { codeOfEnd } from '../../../cluster-tests/fault-code.ts';
+import { codeOfEnd } from '../../../cluster-tests/support/fault-code.ts';
 import { openOutputDirectory } from './output-files.ts';
 
 const scratch = mkdtempSync(join(tmpdir(), 'quantd-outputs-'));

@@ -19,7 +19,7 @@ import type {
   OutputDirectory,
   OutputFile,
   PieceDigests,
-} from '../../ports.ts';
+} from '../../ports/index.ts';
 import { DirectFile, type PageMemory } from './direct-file.ts';
 import type { FileHasher } from './direct-hash.ts';
 import { hashDirect } from './direct-hash.ts';

@@ -10,11 +10,11 @@
 import { readdir, readFile, rm, rmdir, stat, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
-import type { RebuildFolder } from '../../release-ports.ts';
+import type { RebuildFolder } from '../../ports/release.ts';
 import { allocatedBytes, freeBytes, ifThere } from './file-access.ts';
 import { makeFolder } from './make-folder.ts';
 import { diskFault } from './output-faults.ts';
-import { folderFaults } from './release-folder-faults.ts';
+import { folderFaults } from './release-folder.ts';
 
 const MARK = '.quantd-reproducing';
 

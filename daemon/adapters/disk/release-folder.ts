@@ -1,7 +1,7 @@
 /**
  * Release folder: a finished release on a local disk, for reading only.
  *
- *   path ──▶ openReleaseFolder ──▶ ReleaseFolder (release-ports.ts): list, open, read, hash
+ *   path ──▶ openReleaseFolder ──▶ ReleaseFolder (ports/release.ts): list, open, read, hash
  *
  * The real path of a file must be inside the folder: a release comes from
  * strangers, and a link in it could name any file of this machine.
@@ -10,12 +10,11 @@
 import { constants, type Dirent } from 'node:fs';
 import { open, readdir, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join, sep } from 'node:path';
-import { FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
-import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../release-ports.ts';
+import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
 import type { FileHasher } from './direct-hash.ts';
 import { fill } from './file-access.ts';
-import { folderFaults } from './release-folder-faults.ts';
 
 // A release has some ten files for each type; a folder with so many is something else.
 const ENTRIES_MAX = 10_000;
@@ -129,6 +128,54 @@ async function faultsOf<Result>(file: string, action: () => Promise<Result>): Pr
     throw new FaultError(kind, { file, why: code }, { cause: error });
   }
 }
+
+const { mismatch, input } = exitCodes;
+const again = 'get the file again from where the release is published';
+
+export const folderFaults = {
+  notFolder: {
+    code: 'QD-6550',
+    exit: input,
+    what: 'the path to verify is neither a folder nor a file',
+    hint: 'name the folder that holds quantd.lock.json, or a file of it',
+  },
+  tooMany: {
+    code: 'QD-6551',
+    exit: input,
+    what: 'the folder has too many files to be a release',
+    hint: 'name the folder that holds quantd.lock.json, or a file of it',
+  },
+  missing: {
+    code: 'QD-6552',
+    exit: mismatch,
+    what: 'a file of the release is missing',
+    hint: again,
+  },
+  outside: {
+    code: 'QD-6553',
+    exit: mismatch,
+    what: 'an entry of the release is a link or a special file',
+    hint: 'put the file itself into the folder: cp --dereference',
+  },
+  unreadable: {
+    code: 'QD-6554',
+    exit: mismatch,
+    what: 'a file of the release cannot be read',
+    hint: 'check its permissions and the disk',
+  },
+  endsEarly: {
+    code: 'QD-6555',
+    exit: mismatch,
+    what: 'a file of the release shrank while it was read',
+    hint: 'wait until no program writes to it, then verify it again',
+  },
+  inTheWay: {
+    code: 'QD-6556',
+    exit: exitCodes.usage,
+    what: 'the folder for the reproduced release exists already',
+    hint: 'choose another --out, or remove the folder',
+  },
+} as const satisfies Record<string, FaultKind>;
 
 const kinds: ReadonlyMap<string, FaultKind> = new Map<string, FaultKind>([
   ['ENOENT', folderFaults.missing],

@@ -1,10 +1,10 @@
 /**
- * Run records: stores the records of runs in the data directory (proto/run-record.ts).
+ * Run records: stores the records of runs in the data directory (proto/formats/run-record.ts).
  *
  *   DIR/runs ──▶ openRunRecords ──▶ the highest number, unfinished runs, and functions to write them
  */
 
-import type { RunEvent } from '../../../proto/api.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
 import {
   hasEnded,
   LAST_RUN_FILE,
@@ -13,8 +13,8 @@ import {
   recordFileName,
   recordNumbers,
   storyFileName,
-} from '../../../proto/run-record.ts';
-import type { RunRecords } from '../../queue-port.ts';
+} from '../../../proto/formats/run-record.ts';
+import type { RunRecords } from '../../ports/queue.ts';
 import { openDurableFiles, readText } from './durable-files.ts';
 
 // Enough for some months with a run each night.

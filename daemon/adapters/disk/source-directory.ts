@@ -1,7 +1,7 @@
 /**
  * Source directory: a checkpoint or the files of a GGUF on a local disk, for reading only.
  *
- *   path ──▶ openSource ──▶ Source (ports.ts): list, read, digest, checkUnchanged
+ *   path ──▶ openSource ──▶ Source (index.ts): list, read, digest, checkUnchanged
  *
  * Links to files are followed, because the Hugging Face cache keeps a snapshot as links into its
  * blobs; links to directories are not. Each file is compared with what `list` saw whenever it is
@@ -13,7 +13,7 @@ import { type FileHandle, open, readdir, realpath, stat } from 'node:fs/promises
 import { basename, dirname, join } from 'node:path';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { codeOf, systemFault, systemFaults } from '../../../proto/system-faults.ts';
-import type { Kernels, Source, SourceEntry } from '../../ports.ts';
+import type { Kernels, Source, SourceEntry } from '../../ports/index.ts';
 import { DigestCache } from './digest-cache.ts';
 import { fill } from './file-access.ts';
 import { type FileIdentity, identityOf, isOneFile, isUntouched } from './file-identity.ts';

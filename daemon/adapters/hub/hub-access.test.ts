@@ -8,8 +8,12 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { type LoopbackHub, startHub, TOKEN } from '../../../cluster-tests/hub/loopback-hub.ts';
-import { memoryRepository } from '../../../cluster-tests/hub/repository.ts';
+import {
+  type LoopbackHub,
+  startHub,
+  TOKEN,
+} from '../../../cluster-tests/support/hub/loopback-hub.ts';
+import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
 import { FaultError, type FaultMessage } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
 import { faultOfReply, Passing } from './hub-replies.ts';

@@ -9,10 +9,10 @@ import { cp, mkdir, readdir, readFile, rename, symlink, writeFile } from 'node:f
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { type LoopbackHub, startHub } from '../../../cluster-tests/hub/loopback-hub.ts';
-import { memoryRepository } from '../../../cluster-tests/hub/repository.ts';
-import type { HubAccess } from '../../../proto/requests.ts';
-import type { Source } from '../../ports.ts';
+import { type LoopbackHub, startHub } from '../../../cluster-tests/support/hub/loopback-hub.ts';
+import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
+import type { HubAccess } from '../../../proto/requests/requests.ts';
+import type { Source } from '../../ports/index.ts';
 import { openHub } from './open-hub.ts';
 
 const TENSORS = 'model.safetensors';

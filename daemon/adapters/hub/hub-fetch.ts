@@ -7,7 +7,7 @@
  */
 
 import { setMaxListeners } from 'node:events';
-import { FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import type { HubFile } from './hub-file.ts';
 import type { HubRange, HubRepository } from './hub-repository.ts';
 import type { HubStore } from './hub-store.ts';

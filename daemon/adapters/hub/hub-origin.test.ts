@@ -5,8 +5,12 @@
 
 import { createHash } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { type LoopbackHub, startHub, TOKEN } from '../../../cluster-tests/hub/loopback-hub.ts';
-import { memoryRepository } from '../../../cluster-tests/hub/repository.ts';
+import {
+  type LoopbackHub,
+  startHub,
+  TOKEN,
+} from '../../../cluster-tests/support/hub/loopback-hub.ts';
+import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
 import { openHubOrigin } from './hub-origin.ts';
 
 const content = 'tensors and more tensors';

@@ -11,8 +11,8 @@
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { HubName } from '../../../proto/hub-name.ts';
-import type { SourceOrigin } from '../../../proto/peer-messages.ts';
-import type { HubAccess } from '../../../proto/requests.ts';
+import type { SourceOrigin } from '../../../proto/peer/peer-messages.ts';
+import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { hubFaults } from './hub-faults.ts';
 import { type HubRepository, readInto } from './hub-repository.ts';
 import type { HubTransport } from './hub-transport.ts';

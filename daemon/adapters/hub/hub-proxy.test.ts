@@ -4,10 +4,10 @@
  */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { type LoopbackHub, startHub } from '../../../cluster-tests/hub/loopback-hub.ts';
-import { startProxy } from '../../../cluster-tests/hub/loopback-proxy.ts';
-import { memoryRepository } from '../../../cluster-tests/hub/repository.ts';
-import { accessOfEnvironment } from '../../../proto/hub-access.ts';
+import { type LoopbackHub, startHub } from '../../../cluster-tests/support/hub/loopback-hub.ts';
+import { startProxy } from '../../../cluster-tests/support/hub/loopback-proxy.ts';
+import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
+import { accessOfEnvironment } from '../../../proto/requests/hub-access.ts';
 import { readInto } from './hub-repository.ts';
 import { transportOf } from './open-hub.ts';
 import { openHubRepository } from './open-repository.ts';

@@ -6,7 +6,7 @@
 
 import type { Dispatcher } from 'undici';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import type { HubProxy } from '../../../proto/hub-access.ts';
+import type { HubProxy } from '../../../proto/requests/hub-access.ts';
 import { hubFaults } from './hub-faults.ts';
 
 // A proxy cannot reach a hub on this machine.

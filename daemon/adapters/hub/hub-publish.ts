@@ -1,7 +1,7 @@
 /**
  * Hub publish: sends files to a repository of a hub, in one commit.
  *
- *   org/name, access ──▶ openPublishTarget ──▶ PublishTarget (publish-port.ts)
+ *   org/name, access ──▶ openPublishTarget ──▶ PublishTarget (ports/publish.ts)
  *
  * The library makes the repository, asks which files go to the storage (LFS), sends those that the
  * storage lacks, and makes the commit. Its requests pass through hub-transport.ts, which tries again, and
@@ -10,11 +10,11 @@
  */
 
 import { setMaxListeners } from 'node:events';
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
-import type { HubAccess } from '../../../proto/requests.ts';
-import type { PublishedFile, PublishedState, PublishTarget, SentFile } from '../../ports.ts';
+import type { HubAccess } from '../../../proto/requests/requests.ts';
+import type { PublishedFile, PublishedState, PublishTarget, SentFile } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { blobName } from './blob-name.ts';
 import { DiskBlob } from './disk-blob.ts';
 import { hubFaults } from './hub-faults.ts';

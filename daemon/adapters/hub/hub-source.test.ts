@@ -10,11 +10,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { type LoopbackHub, type Rule, startHub } from '../../../cluster-tests/hub/loopback-hub.ts';
-import { memoryRepository } from '../../../cluster-tests/hub/repository.ts';
+import {
+  type LoopbackHub,
+  type Rule,
+  startHub,
+} from '../../../cluster-tests/support/hub/loopback-hub.ts';
+import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import { readInto } from './hub-repository.ts';
 import { openHubSource } from './hub-source.ts';
 import { HubStore } from './hub-store.ts';

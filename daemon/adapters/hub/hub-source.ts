@@ -1,7 +1,7 @@
 /**
  * Hub source: a repository of a hub as a checkpoint, or the files of one GGUF in it.
  *
- *   org/name@revision ──▶ openHubSource ──▶ Source (ports.ts) at one commit
+ *   org/name@revision ──▶ openHubSource ──▶ Source (index.ts) at one commit
  *
  * Small files are downloaded whole, and compared with their digest before use. Of
  * tensor files only the fragments with headers are downloaded at first. When there is a plan,
@@ -12,9 +12,9 @@
 import { dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import type { HubName } from '../../../proto/hub-name.ts';
-import { Mutex } from '../../../proto/mutex.ts';
-import { FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
-import type { RemoteFiles, Source, SourceEntry } from '../../ports.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
+import type { RemoteFiles, Source, SourceEntry } from '../../ports/index.ts';
+import { Mutex } from '../../util/mutex.ts';
 import {
   isPartOf,
   openSourceDirectory,

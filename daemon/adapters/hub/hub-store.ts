@@ -23,9 +23,9 @@ import {
 } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
-import { Mutex } from '../../../proto/mutex.ts';
-import { FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { codeOf, systemFault, systemFaults } from '../../../proto/system-faults.ts';
+import { Mutex } from '../../util/mutex.ts';
 import { fill, freeBytes, sizeOf } from '../disk/file-access.ts';
 import { releaseFolder, takeFolder } from '../disk/folders-in-use.ts';
 import { TEMPORARY_MARK } from '../disk/held-data.ts';

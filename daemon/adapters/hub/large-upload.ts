@@ -11,7 +11,7 @@
 import { createHash, type Hash } from 'node:crypto';
 import * as z from 'zod';
 import { FaultError } from '../../../proto/fault.ts';
-import type { SentFile } from '../../ports.ts';
+import type { SentFile } from '../../ports/index.ts';
 import { DiskBlob } from './disk-blob.ts';
 import { hubFaults } from './hub-faults.ts';
 import type { HubTransport } from './hub-transport.ts';

@@ -5,8 +5,8 @@
  */
 
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { type LoopbackHub, startHub } from '../../../cluster-tests/hub/loopback-hub.ts';
-import { memoryRepository } from '../../../cluster-tests/hub/repository.ts';
+import { type LoopbackHub, startHub } from '../../../cluster-tests/support/hub/loopback-hub.ts';
+import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
 import type { HubRepository } from './hub-repository.ts';
 import { HubTransport, parseHubUrl } from './hub-transport.ts';

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { addonPath } from '../../../cluster-tests/built.ts';
+import { addonPath } from '../../../cluster-tests/support/built.ts';
 import { loadKernels } from './kernels.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quantd-file-hash-'));

@@ -2,19 +2,19 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { addonPath } from '../../../cluster-tests/built.ts';
-import { runSlowly, type SlowWave } from '../../../cluster-tests/det1/slow-layer.ts';
+import { runSlowly, type SlowWave } from '../../../cluster-tests/reference/interpreter.ts';
 import {
   numbersOf,
   POSITIONS_MAX,
   type SmallModel,
   smallLayer,
   writeSmallLayer,
-} from '../../../cluster-tests/det1/small-layer.ts';
+} from '../../../cluster-tests/reference/small-layer.ts';
+import { addonPath } from '../../../cluster-tests/support/built.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
-import { planRegisters } from '../../core/models/registers.ts';
-import type { ForwardKernels, LayerJob, PlacedWeight, PreparedLayer } from '../../ports.ts';
+import { planRegisters } from '../../core/models/forward/registers.ts';
+import type { ForwardKernels, LayerJob, PlacedWeight, PreparedLayer } from '../../ports/index.ts';
 import { loadForward } from './forward.ts';
 import { kernelFaults } from './kernel-faults.ts';
 

@@ -18,7 +18,7 @@ import type {
   PreparedLayer,
   RotationAngles,
   WeightPiece,
-} from '../../ports.ts';
+} from '../../ports/index.ts';
 import { kernelFaults } from './kernel-faults.ts';
 import {
   cancellable,

@@ -1,5 +1,5 @@
 import { afterAll, expect, test } from 'vitest';
-import { addonPath } from '../../../cluster-tests/built.ts';
+import { addonPath } from '../../../cluster-tests/support/built.ts';
 import { loadKernels } from './kernels.ts';
 
 const kernels = loadKernels({ addonPath, threads: 1 });

@@ -5,10 +5,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterAll, expect, test } from 'vitest';
-import { addonPath } from '../../../cluster-tests/built.ts';
 import { printLeftOut } from '../../../cluster-tests/oracle/left-out-sets.ts';
+import { addonPath } from '../../../cluster-tests/support/built.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { QuantizeJob } from '../../ports.ts';
+import type { QuantizeJob } from '../../ports/index.ts';
 import { kernelFaults } from './kernel-faults.ts';
 import { loadKernels } from './kernels.ts';
 

@@ -1,7 +1,7 @@
 /**
  * Kernels: the native addon behind the port of the same name.
  *
- *   build/kernels/quantd.node ──▶ loadKernels ──▶ Kernels (ports.ts)
+ *   build/kernels/quantd.node ──▶ loadKernels ──▶ Kernels (index.ts)
  *
  * Before use, every kernel is compared with a stored hash: a machine that computes wrong
  * bytes must not make any. Read next: kernels/addon/addon.cpp.
@@ -11,7 +11,6 @@ import { setMaxListeners } from 'node:events';
 import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
 import { getSystemErrorName } from 'node:util';
-import { assert } from '../../../proto/assert.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type {
   KernelInfo,
@@ -19,7 +18,8 @@ import type {
   PieceDigests,
   QuantizeJob,
   QuantizeResult,
-} from '../../ports.ts';
+} from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import type { PageMemory } from '../disk/direct-file.ts';
 import type { FileHasher, FilePieces, StepHasher } from '../disk/direct-hash.ts';
 import type { LockDescriptor } from '../disk/lock-file.ts';

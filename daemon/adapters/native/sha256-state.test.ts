@@ -11,8 +11,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterAll, expect, test } from 'vitest';
-import { addonPath } from '../../../cluster-tests/built.ts';
-import { finish, goOn } from '../../../cluster-tests/hub/chain-hash.ts';
+import { addonPath } from '../../../cluster-tests/support/built.ts';
+import { finish, goOn } from '../../../cluster-tests/support/hub/chain-hash.ts';
 import { firstState } from '../../core/plan/file-segments.ts';
 import { loadKernels } from './kernels.ts';
 

@@ -3,7 +3,7 @@
 import type { Multiaddr } from '@multiformats/multiaddr';
 import { multiaddr } from '@multiformats/multiaddr';
 import { FaultError } from '../../../proto/fault.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { networkFaults } from './faults.ts';
 
 /** A machine has a few interfaces; a longer list would only make many calls. */

@@ -9,7 +9,7 @@
 
 import { setMaxListeners } from 'node:events';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import { type BlobName, FRAGMENT_BYTES, type PeerId } from '../../../proto/peer-messages.ts';
+import { type BlobName, FRAGMENT_BYTES, type PeerId } from '../../../proto/peer/peer-messages.ts';
 import { BLOCKS_ASKED_MAX } from './block-limits.ts';
 import type { BlockStream } from './block-stream.ts';
 import type { BlockStreamPool } from './block-stream-pool.ts';

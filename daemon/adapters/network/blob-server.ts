@@ -10,18 +10,18 @@
 import type { Connection, Stream } from '@libp2p/interface';
 import { decode, encode } from 'it-length-prefixed';
 import { pipe } from 'it-pipe';
-import { Credit } from '../../../proto/credit.ts';
 import {
   BLOCK_REQUEST_BYTES_MAX,
   decodeBlockRequest,
   encodeBlockReply,
-} from '../../../proto/peer-codec.ts';
-import type { BlockRequest, PeerId } from '../../../proto/peer-messages.ts';
-import type { BlobProvider, ConnectedPeer } from '../../ports.ts';
+} from '../../../proto/peer/peer-codec.ts';
+import type { BlockRequest, PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { BlobProvider, ConnectedPeer } from '../../ports/index.ts';
+import { Credit } from '../../util/semaphore.ts';
 import { BLOCK_STREAMS_MAX, BLOCKS_ASKED_MAX } from './block-limits.ts';
 import { type Chunk, received, sendAll } from './byte-streams.ts';
 import type { ControlLinks } from './control-links.ts';
-import type { GuestBudget } from './guest-places.ts';
+import type { GuestBudget } from './guest-limits.ts';
 import type { Tally } from './tally.ts';
 
 /** Bytes for all peers together that are read, but not sent yet. */

@@ -3,8 +3,8 @@
  * trips, and limits the blocks on their way.
  */
 
-import type { PeerId } from '../../../proto/peer-messages.ts';
-import { Waiters } from '../../../proto/waiters.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import { Waiters } from '../../util/waiters.ts';
 import { BLOCK_STREAMS_MAX, BLOCK_STREAMS_TOTAL_MAX } from './block-limits.ts';
 import { BlockStream } from './block-stream.ts';
 import type { ControlLinks } from './control-links.ts';

@@ -9,13 +9,13 @@
 
 import type { Connection, Stream, StreamMessageEvent } from '@libp2p/interface';
 import { encode } from 'it-length-prefixed';
-import { assert } from '../../../proto/assert.ts';
 import {
   BLOCK_REPLY_BYTES_MAX,
   decodeBlockReply,
   encodeBlockRequest,
-} from '../../../proto/peer-codec.ts';
-import type { BlockRequest } from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-codec.ts';
+import type { BlockRequest } from '../../../proto/peer/peer-messages.ts';
+import { assert } from '../../util/assert.ts';
 import { BLOCK_PROTOCOL, BLOCKS_ASKED_MAX } from './block-limits.ts';
 
 /** A stream with open requests that is silent for so long is dead. */

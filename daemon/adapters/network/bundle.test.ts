@@ -17,8 +17,8 @@ import {
   madeIdentities,
   madeNode,
   until,
-} from '../../../cluster-tests/made-nodes.ts';
-import { type BlobName, FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
+} from '../../../cluster-tests/support/network/loopback-nodes.ts';
+import { type BlobName, FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import type { PeerNode } from './peer-node.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quantd-bundle-'));

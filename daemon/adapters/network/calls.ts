@@ -1,15 +1,15 @@
 /**
  * Calls: asks another machine for work, and awaits its answer.
  *
- *   call ──▶ works.ts on the other machine ──▶ part, part, … answer ──▶ use ──▶ release
+ *   call ──▶ call-handlers.ts on the other machine ──▶ part, part, … answer ──▶ use ──▶ release
  *
  * A link delivers in order or ends, so nothing is sent twice on it. The simulator runs this code too.
  */
 
-import { resultKindOf } from '../../../proto/peer-codec.ts';
-import { AwayError, RefusedError } from '../../../proto/peer-faults.ts';
-import type { PeerId, Reply, Request, ResultOf } from '../../../proto/peer-messages.ts';
-import type { CallOptions, Clock, Links, Network } from '../../ports.ts';
+import { resultKindOf } from '../../../proto/peer/peer-codec.ts';
+import { AwayError, RefusedError } from '../../../proto/peer/peer-faults.ts';
+import type { PeerId, Reply, Request, ResultOf } from '../../../proto/peer/peer-messages.ts';
+import type { CallOptions, Clock, Links, Network } from '../../ports/index.ts';
 
 interface OpenCall {
   readonly to: PeerId;

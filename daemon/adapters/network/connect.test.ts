@@ -11,9 +11,9 @@ import {
   madeNode,
   rawPeer,
   until,
-} from '../../../cluster-tests/made-nodes.ts';
-import type { MemberRole, PeerId, PeerMessage } from '../../../proto/peer-messages.ts';
-import type { ConnectedPeer } from '../../ports.ts';
+} from '../../../cluster-tests/support/network/loopback-nodes.ts';
+import type { MemberRole, PeerId, PeerMessage } from '../../../proto/peer/peer-messages.ts';
+import type { ConnectedPeer } from '../../ports/index.ts';
 import { keyedHandshakes } from './libp2p-node.ts';
 import type { PeerNode } from './peer-node.ts';
 

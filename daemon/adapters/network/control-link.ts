@@ -14,8 +14,8 @@ import {
   decodePeerMessage,
   encodePeerMessage,
   FRAME_BYTES_MAX,
-} from '../../../proto/peer-codec.ts';
-import type { Hello, PeerId, PeerMessage } from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-codec.ts';
+import type { Hello, PeerId, PeerMessage } from '../../../proto/peer/peer-messages.ts';
 import { type Chunk, received } from './byte-streams.ts';
 import type { Way } from './link-log.ts';
 

@@ -10,13 +10,13 @@
 import type { Connection, Libp2p, Stream } from '@libp2p/interface';
 import { peerIdFromString } from '@libp2p/peer-id';
 import { whyOtherKernels, whyOtherVersion } from '../../../proto/build.ts';
-import type { Hello, PeerId, PeerMessage, SumsHeld } from '../../../proto/peer-messages.ts';
-import { Waiters } from '../../../proto/waiters.ts';
-import type { ConnectedPeer, LinkSpeed, Log, NetworkListener } from '../../ports.ts';
+import type { Hello, PeerId, PeerMessage, SumsHeld } from '../../../proto/peer/peer-messages.ts';
+import type { ConnectedPeer, LinkSpeed, Log, NetworkListener } from '../../ports/index.ts';
+import { Waiters } from '../../util/waiters.ts';
+import type { Gate } from './connection-gater.ts';
 import { ControlLink } from './control-link.ts';
-import type { Gate } from './gate.ts';
+import { hostOf, type Twins } from './duplicate-identities.ts';
 import { LinkLog } from './link-log.ts';
-import { hostOf, type Twins } from './twins.ts';
 
 export const CONTROL_PROTOCOL = '/quantd/control/1';
 

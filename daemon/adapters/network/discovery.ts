@@ -8,7 +8,7 @@
 
 import { type PeerInfo, start, stop } from '@libp2p/interface';
 import { type MulticastDNSComponents, mdns } from '@libp2p/mdns';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 
 /** Called each time that mDNS reports a peer; libp2p itself reports only the first time. */
 export type Discovered = (peer: PeerId, addresses: readonly string[]) => void;

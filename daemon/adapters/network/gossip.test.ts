@@ -1,6 +1,11 @@
 import { afterEach, expect, test } from 'vitest';
-import { connected, madeIdentities, madeNode, until } from '../../../cluster-tests/made-nodes.ts';
-import type { MemberRole, PeerId, SumsHeld } from '../../../proto/peer-messages.ts';
+import {
+  connected,
+  madeIdentities,
+  madeNode,
+  until,
+} from '../../../cluster-tests/support/network/loopback-nodes.ts';
+import type { MemberRole, PeerId, SumsHeld } from '../../../proto/peer/peer-messages.ts';
 import type { PeerNode } from './peer-node.ts';
 
 const nodes: PeerNode[] = [];

@@ -5,9 +5,9 @@
  */
 
 import { type GossipSub, TopicValidatorResult } from '@libp2p/gossipsub';
-import { decodePeerMessage, encodePeerMessage } from '../../../proto/peer-codec.ts';
-import type { PeerId, SumsHeld } from '../../../proto/peer-messages.ts';
-import type { Gate } from './gate.ts';
+import { decodePeerMessage, encodePeerMessage } from '../../../proto/peer/peer-codec.ts';
+import type { PeerId, SumsHeld } from '../../../proto/peer/peer-messages.ts';
+import type { Gate } from './connection-gater.ts';
 
 const TOPIC = 'quantd/sums/1';
 

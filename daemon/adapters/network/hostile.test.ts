@@ -13,13 +13,13 @@ import {
   madeNode,
   rawPeer,
   until,
-} from '../../../cluster-tests/made-nodes.ts';
+} from '../../../cluster-tests/support/network/loopback-nodes.ts';
 import {
   encodeBlockRequest,
   encodePeerMessage,
   FRAME_BYTES_MAX,
-} from '../../../proto/peer-codec.ts';
-import { FRAGMENT_BYTES, type PeerMessage } from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-codec.ts';
+import { FRAGMENT_BYTES, type PeerMessage } from '../../../proto/peer/peer-messages.ts';
 import type { PeerNode } from './peer-node.ts';
 
 const CONTROL = '/quantd/control/1';

@@ -5,7 +5,7 @@
  */
 
 import { inspect } from 'node:util';
-import { printableLines } from '../../../proto/written-text.ts';
+import { printableLines } from '../../../proto/encoding/escape.ts';
 
 const LATE_ERRORS = new Set([
   'StreamStateError',

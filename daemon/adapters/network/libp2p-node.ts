@@ -25,15 +25,15 @@ import { yamux } from '@libp2p/yamux';
 import type { Multiaddr } from '@multiformats/multiaddr';
 import { createLibp2p, type Libp2pOptions } from 'libp2p';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import { FRAME_BYTES_MAX } from '../../../proto/peer-codec.ts';
-import { GUEST_EPOCH, type PeerId } from '../../../proto/peer-messages.ts';
+import { FRAME_BYTES_MAX } from '../../../proto/peer/peer-codec.ts';
+import { GUEST_EPOCH, type PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { Gate } from './connection-gater.ts';
 import { type Discovered, discovery, Seeker } from './discovery.ts';
+import { drawAgent } from './duplicate-identities.ts';
 import { networkFaults } from './faults.ts';
-import type { Gate } from './gate.ts';
-import { GUEST_CONNECTIONS_MAX, limitGuests } from './guest-places.ts';
+import { GUEST_CONNECTIONS_MAX, limitGuests } from './guest-limits.ts';
 import type { NetworkKey, NodeOptions } from './node-options.ts';
 import { RaceDial } from './race-dial.ts';
-import { drawAgent } from './twins.ts';
 
 /** More than the machines of a home or an office; each connection takes buffers of some MiB. */
 const CONNECTIONS_MAX = 64;

@@ -1,14 +1,14 @@
 /**
  * Link log: writes to the daemon's log what happens on control links.
  *
- *   members that connect and disconnect, runs that begin and end, messages ──▶ LinkLog ──▶ Log (ports.ts)
+ *   members that connect and disconnect, runs that begin and end, messages ──▶ LinkLog ──▶ Log (index.ts)
  *
  * Single messages are logged only with QUANTD_LOG=peers: kind, peer, size and numbers,
  * never the bytes, which may contain a network key.
  */
 
-import type { PeerId, PeerMessage } from '../../../proto/peer-messages.ts';
-import type { ConnectedPeer, Log } from '../../ports.ts';
+import type { PeerId, PeerMessage } from '../../../proto/peer/peer-messages.ts';
+import type { ConnectedPeer, Log } from '../../ports/index.ts';
 
 /** Numbers of a list that are logged: enough to follow a task, few enough for a line. */
 const NUMBERS_MAX = 8;

@@ -4,8 +4,8 @@
  *   bytes that arrive and leave ──▶ the fastest of the last busy seconds ──▶ LinkSpeed
  */
 
-import type { PeerId } from '../../../proto/peer-messages.ts';
-import type { LinkSpeed } from '../../ports.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { LinkSpeed } from '../../ports/index.ts';
 
 /** 40 Mbit/s up and 100 down, as in many homes: assumed until something has been measured. */
 const TO_DEFAULT = 12e6;

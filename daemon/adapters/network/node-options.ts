@@ -1,8 +1,8 @@
 /** Node options: the options of a node, and types that its parts share. */
 
 import type { ComponentLogger, Transport } from '@libp2p/interface';
-import type { Hello, MemberRole, PeerId } from '../../../proto/peer-messages.ts';
-import type { Log } from '../../ports.ts';
+import type { Hello, MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { Log } from '../../ports/index.ts';
 
 /** The network key changes when a member is removed; members that were offline have the old one. */
 export interface NetworkKey {

@@ -10,33 +10,33 @@
 import type { Connection, Stream } from '@libp2p/interface';
 import { peerIdFromString } from '@libp2p/peer-id';
 import { multiaddr } from '@multiformats/multiaddr';
-import { assert } from '../../../proto/assert.ts';
 import {
   type BlobName,
   FRAGMENT_BYTES,
   type PeerId,
   type PeerMessage,
   type SumsHeld,
-} from '../../../proto/peer-messages.ts';
-import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports.ts';
+} from '../../../proto/peer/peer-messages.ts';
+import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { ADDRESSES_MAX } from './addresses.ts';
 import { pullBlob } from './blob-pull.ts';
 import { BlobServer } from './blob-server.ts';
 import { BLOCK_PROTOCOL, BLOCK_STREAMS_MAX } from './block-limits.ts';
 import { BlockStreamPool } from './block-stream-pool.ts';
+import { Gate } from './connection-gater.ts';
 import { CONTROL_PROTOCOL, ControlLinks, connectionsTo } from './control-links.ts';
 import type { Discovered } from './discovery.ts';
-import { Gate } from './gate.ts';
+import { Twins } from './duplicate-identities.ts';
 import { gossip, onGossip } from './gossip.ts';
-import { GuestBudget } from './guest-places.ts';
+import { GuestBudget } from './guest-limits.ts';
 import { guardLateStreamErrors } from './late-stream-errors.ts';
 import { type MadeNode, makeLibp2p, startLibp2p } from './libp2p-node.ts';
 import { LinkMeters } from './link-meters.ts';
 import type { Access, AskTarget, NodeCounters, NodeOptions } from './node-options.ts';
-import { type Answerer, Questions } from './questions.ts';
 import { Redial } from './redial.ts';
+import { type Answerer, Questions } from './request-response.ts';
 import { Tally } from './tally.ts';
-import { Twins } from './twins.ts';
 
 export type {
   Access,

@@ -7,10 +7,10 @@ import {
   serving,
   sha256,
   until,
-} from '../../../cluster-tests/made-nodes.ts';
+} from '../../../cluster-tests/support/network/loopback-nodes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { type BlobName, FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
-import type { BlobProvider } from '../../ports.ts';
+import { type BlobName, FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
+import type { BlobProvider } from '../../ports/index.ts';
 import { BlockStream } from './block-stream.ts';
 import type { PeerNode } from './peer-node.ts';
 

@@ -8,7 +8,7 @@
 import type { Libp2p } from '@libp2p/interface';
 import { peerIdFromString } from '@libp2p/peer-id';
 import { reasonOf } from '../../../proto/fault.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { ADDRESSES_MAX, dialable } from './addresses.ts';
 import { DialError } from './dial-error.ts';
 import type { NodeOptions } from './node-options.ts';

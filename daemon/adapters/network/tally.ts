@@ -1,6 +1,6 @@
 /** Tally: a sum for each peer. */
 
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 
 export class Tally {
   readonly #sums = new Map<PeerId, number>();

@@ -9,7 +9,7 @@
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, isIPv6 } from 'node:net';
-import type { Log } from '../../ports.ts';
+import type { Log } from '../../ports/index.ts';
 import type { OwnPackage } from './own-package.ts';
 
 // A home has fewer machines, and each downloads the package once.

@@ -11,7 +11,7 @@
 import { createContext, Script } from 'node:vm';
 import { Environment, Interpreter, parse, tokenize } from '@huggingface/jinja';
 import { FaultError } from '../../../proto/fault.ts';
-import type { ChatTemplate } from '../../ports.ts';
+import type { ChatTemplate } from '../../ports/index.ts';
 import { textFaults } from './text-faults.ts';
 
 // Published templates take a few milliseconds; the rest is for busy machines.

@@ -16,9 +16,9 @@ import {
   type RowGroup,
   snappyUncompress,
 } from 'hyparquet';
-import { encodingHint } from '../../../proto/decode-text.ts';
+import { encodingHint } from '../../../proto/encoding/decode-text.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import type { Table, TableRow } from '../../ports.ts';
+import type { Table, TableRow } from '../../ports/index.ts';
 
 const BLOCK_BYTES = 1024 * 1024;
 const CSV_ROW_BYTES_MAX = 64 * 1024 * 1024;

@@ -5,7 +5,7 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { TextVocabulary } from '../../ports.ts';
+import type { TextVocabulary } from '../../ports/index.ts';
 import { openTextTokenizer } from './text-tokenizer.ts';
 
 const bytes = Array.from(

@@ -5,16 +5,16 @@
  *
  * Hugging Face's library merges; the rest is done here, because it
  * differs from llama.cpp. docs/calibration.md has the rules. Read next:
- * byte-words.ts and scored-words.ts for the text between special tokens.
+ * byte-level-bpe.ts and sentencepiece.ts for the text between special tokens.
  */
 
-import { joinNumbers } from '../../../proto/bytes.ts';
-import type { TextTokenizer, TextVocabulary } from '../../ports.ts';
-import { ByteWords } from './byte-words.ts';
-import { type Merge, mergeParts, openMerger } from './merger.ts';
-import { ScoredWords } from './scored-words.ts';
-import { TextSeams } from './text-seams.ts';
-import { wordRules } from './word-rules.ts';
+import { joinNumbers } from '../../../proto/encoding/bytes.ts';
+import type { TextTokenizer, TextVocabulary } from '../../ports/index.ts';
+import { type Merge, mergeParts, openMerger } from './bpe-merges.ts';
+import { ByteWords } from './byte-level-bpe.ts';
+import { wordRules } from './pre-tokenizers.ts';
+import { ScoredWords } from './sentencepiece.ts';
+import { TextSeams } from './split-points.ts';
 import type { Words } from './words.ts';
 
 // Characters that are tokenized before other work gets its turn, in some 15 ms.
@@ -167,7 +167,7 @@ function cutBy(text: string, special: Special): Fragment[] {
 
 // Gemma words: tokenizes the text between special tokens, for vocabularies of llama.cpp's kind gemma4.
 // A group of line breaks becomes one token if the vocabulary has it, and is never merged with text. There
-// are no other words: text is cut where no merge can reach across (text-seams.ts), which only saves
+// are no other words: text is cut where no merge can reach across (split-points.ts), which only saves
 // time.
 
 class GemmaWords implements Words {

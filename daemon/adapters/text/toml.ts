@@ -5,7 +5,7 @@
  */
 
 import { parse, TomlError } from 'smol-toml';
-import { decodeText, encodingHint } from '../../../proto/decode-text.ts';
+import { decodeText, encodingHint } from '../../../proto/encoding/decode-text.ts';
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 
 // A recipe has four levels; the brackets of a hostile one must not fill the stack.

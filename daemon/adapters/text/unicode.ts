@@ -1,7 +1,7 @@
 /**
  * Unicode: defines letters, marks and digits, whatever version this Node has.
  *
- *   `letters` and the like ──▶ classes for expressions with the flag `v`  (read next: word-rules.ts)
+ *   `letters` and the like ──▶ classes for expressions with the flag `v`  (read next: pre-tokenizers.ts)
  *
  * The same text must give the same ids on every machine, those of llama.cpp, whose tables have
  * Unicode 15.1. To it, characters of later versions are none of these, so they are

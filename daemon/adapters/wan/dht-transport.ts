@@ -22,9 +22,9 @@ import {
 import { AbstractMultiaddrConnection } from '@libp2p/utils';
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr';
 import { WayError } from '../network/dial-error.ts';
+import { keyIn } from './dht-address.ts';
+import type { Punches } from './hole-punches.ts';
 import type { DhtServer, DhtSocket, Directory, KeyPair } from './hyperdht.ts';
-import { keyIn } from './place.ts';
-import type { Punches } from './punches.ts';
 
 /** The caller speaks first, and may have kept the stream for its next dial. */
 const SILENCE_MS_MAX = 30_000;

@@ -8,13 +8,21 @@ import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import process from 'node:process';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
-import { makeDirectory, type TestDirectory } from '../../../cluster-tests/directory.ts';
-import { connected, madeIdentities, madeKey, madeNode } from '../../../cluster-tests/made-nodes.ts';
-import { pullFromPlaced } from '../../../cluster-tests/placed-nodes.ts';
-import { GUEST_EPOCH } from '../../../proto/peer-messages.ts';
+import { pullFromPlaced } from '../../../cluster-tests/support/network/dht-nodes.ts';
+import {
+  makeDirectory,
+  type TestDirectory,
+} from '../../../cluster-tests/support/network/local-dht.ts';
+import {
+  connected,
+  madeIdentities,
+  madeKey,
+  madeNode,
+} from '../../../cluster-tests/support/network/loopback-nodes.ts';
+import { GUEST_EPOCH } from '../../../proto/peer/peer-messages.ts';
+import { callerSeed } from './dht-address.ts';
 import { type DhtSocket, type Directory, loadHyperdht } from './hyperdht.ts';
 import { Internet, type InternetOptions } from './internet.ts';
-import { callerSeed } from './place.ts';
 
 const BLOB_BYTES = 50e6;
 // Who is let in is connected in some 40 ms.

@@ -8,12 +8,14 @@
  */
 
 import { lookup } from 'node:dns/promises';
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { GUEST_EPOCH } from '../../../proto/peer-messages.ts';
+import { GUEST_EPOCH } from '../../../proto/peer/peer-messages.ts';
+import { assert } from '../../util/assert.ts';
 import type { NodeOptions } from '../network/peer-node.ts';
+import { callerSeed, nodeIn, placeOf, placeSeed } from './dht-address.ts';
 import { DhtTransport } from './dht-transport.ts';
 import { wanFaults } from './faults.ts';
+import { Punches } from './hole-punches.ts';
 import {
   type DhtPackages,
   type Directory,
@@ -21,9 +23,7 @@ import {
   type KeyPair,
   loadHyperdht,
 } from './hyperdht.ts';
-import { type EndMeeting, expectOthers, sayPlace } from './meeting.ts';
-import { callerSeed, nodeIn, placeOf, placeSeed } from './place.ts';
-import { Punches } from './punches.ts';
+import { type EndMeeting, expectOthers, sayPlace } from './rendezvous.ts';
 
 /** The pause between attempts to get through a router with changing ports; a daemon calls few machines. */
 const PUNCH_MS = 5000;

@@ -4,14 +4,14 @@
  *   Model + memory ──▶ chooseType ──▶ ChoiceReport
  */
 
-import type { ChoiceReport, TypeChoice } from '../../../proto/choice.ts';
+import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { shellWord } from '../../../proto/written-text.ts';
+import type { ChoiceReport, TypeChoice } from '../../../proto/reports/choice.ts';
 import type { Importance } from '../importance/importance.ts';
 import { parseCompat } from '../importance/importance-keys.ts';
 import type { Model } from '../models/family.ts';
 import { ggufModelFaults } from '../models/gguf-faults.ts';
-import { elementsOf } from '../models/size-label.ts';
+import { elementsOf } from '../models/metadata/size-label.ts';
 import { type OutputPlan, planOutputs } from '../plan/outputs.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 import { requirementsOf } from '../recipe/requirements.ts';

@@ -1,6 +1,6 @@
 /** Typical scores: mean KL divergences of types on real models. docs/choose.md says how they were measured. */
 
-import type { TypicalScores } from '../../../proto/choice.ts';
+import type { TypicalScores } from '../../../proto/reports/choice.ts';
 
 export const typicalScores: readonly TypicalScores[] = [
   {

@@ -7,7 +7,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { CalibrationRequest, ModelRequest } from '../../../proto/requests.ts';
+import type { CalibrationRequest, ModelRequest } from '../../../proto/requests/requests.ts';
 import { calibrationFaults as faults } from './faults.ts';
 
 /** @throws FaultError QD-8412 to QD-8415 */

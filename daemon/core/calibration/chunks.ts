@@ -8,8 +8,8 @@
  * docs/calibration.md. Read next: vocabulary.ts, samples.ts.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import { digestFields, type Sha256 } from '../ids/unit-id.ts';
 import { calibrationFaults as faults } from './faults.ts';
 

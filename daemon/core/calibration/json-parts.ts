@@ -7,7 +7,7 @@
  * stand on a line each or follow each other in any way. Read next: samples.ts.
  */
 
-import { joinBytes } from '../../../proto/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 
 export interface JsonPart {
   readonly text: string;

@@ -12,7 +12,7 @@ import { type Json, type JsonObject, parseJson } from '../checkpoint/json.ts';
 import { type Content, conversationsOf, isMessage, isSampleColumn } from './conversation.ts';
 import { calibrationFaults as faults } from './faults.ts';
 import { type Fail, JsonParts } from './json-parts.ts';
-import { type Label, labelOf } from './mix.ts';
+import { type Label, labelOf } from './text-blend.ts';
 
 export interface Sample {
   /** For messages: `line 3`, or `sample 3` of a list; undefined for a whole file. */

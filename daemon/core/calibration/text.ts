@@ -7,8 +7,8 @@
  * CR LF too, because llama-imatrix measures them so; only a byte order mark at the beginning is removed.
  */
 
+import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { shellWord } from '../../../proto/written-text.ts';
 import { decodeUtf8 } from '../checkpoint/config.ts';
 import { calibrationFaults as faults } from './faults.ts';
 

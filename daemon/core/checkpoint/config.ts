@@ -6,7 +6,7 @@
  * Read next: json.ts, the parser; models/family.ts, which asks for the values.
  */
 
-import { decodeText } from '../../../proto/decode-text.ts';
+import { decodeText } from '../../../proto/encoding/decode-text.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { checkpointFaults } from './faults.ts';
 import type { Json, JsonObject } from './json.ts';

@@ -2,7 +2,7 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { codeOf } from '../../../cluster-tests/fault-code.ts';
+import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
 import type { SourceTensor } from './checkpoint.ts';
 import { chooseTensorFiles, mergeShards, parseShardIndex, type ShardIndex } from './shard-index.ts';
 

@@ -6,8 +6,13 @@
  * The same plan and offers give the same estimate. docs/plan.md explains each figure.
  */
 
-import type { EstimatedPeer, EstimateFault, Remedy, RunEstimate } from '../../../proto/estimate.ts';
-import type { LinkSpeed } from '../schedule/travel.ts';
+import type {
+  EstimatedPeer,
+  EstimateFault,
+  Remedy,
+  RunEstimate,
+} from '../../../proto/events/estimate.ts';
+import type { LinkSpeed } from '../schedule/transfer-time.ts';
 import { type FitFault, type FitRemedy, faultsOf, RESERVE_BYTES } from './fit.ts';
 import { type PeerWork, placeWork, type WeakPeer } from './place-work.ts';
 import { type EstimateRequest, outputBytes } from './request.ts';

@@ -6,7 +6,7 @@
  * A remedy counts only if the work, placed again with it, has no fault of the same kind.
  */
 
-import type { Remedy } from '../../../proto/estimate.ts';
+import type { Remedy } from '../../../proto/events/estimate.ts';
 import type { FaultKind } from '../../../proto/fault.ts';
 import { exitCodes } from '../../../proto/fault.ts';
 import { LEASES_BEYOND_THREADS, type PeerWork, type PlacedWork, placeWork } from './place-work.ts';

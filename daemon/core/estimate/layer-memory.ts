@@ -8,9 +8,9 @@
  * promised with it is kept.
  */
 
+import { planRegisters } from '../models/forward/registers.ts';
+import { spansOf } from '../models/forward/with-gram.ts';
 import type { Layer, Operation, Weight } from '../models/forward.ts';
-import { planRegisters } from '../models/registers.ts';
-import { spansOf } from '../models/with-moments.ts';
 
 interface WaveSize {
   readonly chunks: number;

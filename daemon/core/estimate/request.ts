@@ -5,13 +5,13 @@
  */
 
 import type { BlockTypeName } from '../gguf/block-types.ts';
-import { squareBytes } from '../importance/moments.ts';
+import { squareBytes } from '../importance/gram.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { taskExtents } from '../plan/extent-list.ts';
 import { isMadeWithImportance, type Plan, type Task } from '../plan/plan.ts';
 import type { PeerOffer } from '../schedule/schedule.ts';
 import type { LayerCost } from '../schedule/stages.ts';
-import type { LinkSpeed } from '../schedule/travel.ts';
+import type { LinkSpeed } from '../schedule/transfer-time.ts';
 
 export interface EstimateOffer extends PeerOffer {
   /** The machine's name in JSON: `local` for the one that has SOURCE, which people know as `called`. */

@@ -7,11 +7,11 @@
  * together. Measuring is not: each machine keeps its layers, and the slowest one counts.
  */
 
-import type { RunEstimate } from '../../../proto/estimate.ts';
+import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import type { Plan } from '../plan/plan.ts';
 import type { Stage } from '../schedule/stages.ts';
-import { travelSeconds } from '../schedule/travel.ts';
+import { travelSeconds } from '../schedule/transfer-time.ts';
 import { type PeerWork, type PlacedWork, placeWork } from './place-work.ts';
 import {
   type EstimateOffer,

@@ -5,7 +5,7 @@
  * are in docs/formats/quantization.md. A new type needs its kernels too: ARCHITECTURE.md, "Where do I change it?".
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 
 interface BlockType {
   /** `ggml_type`, as GGUF tensor infos have it. */

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { anyRequest, fileOf } from '../../../cluster-tests/damage/any-gguf.ts';
-import { codeOf } from '../../../cluster-tests/fault-code.ts';
+import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
 import { COPY_BYTES_MAX, type CopiedFile, planCopy } from './copy-plan.ts';
 import { cutTensors, type PartLimit, partName, planMerge, planSplit } from './cut-parts.ts';
 import { layoutGguf } from './layout.ts';

@@ -7,8 +7,8 @@
  * pass relies on the checks of the first.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import { ggufFaults } from './faults.ts';
 import { ARRAY_ELEMENTS_MAX, KEY_BYTES_MAX, KEYS_MAX, STRING_BYTES_MAX } from './limits.ts';
 import type { ArrayValue, KeyValue, MetadataValue, NumberType, WideType } from './metadata.ts';

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { anyRequest } from '../../../cluster-tests/damage/any-gguf.ts';
-import { codeOf } from '../../../cluster-tests/fault-code.ts';
+import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
 import { ggufFaults } from './faults.ts';
 import { type LayoutTensor, layoutGguf, mergeMetadata, quantizedOrder, setKey } from './layout.ts';
 import type { KeyValue, MetadataValue } from './metadata.ts';

@@ -7,8 +7,8 @@
  * place, in any order and by any machine. The reader is reader.ts; the format is docs/formats/gguf.md.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import type { BlockTypeName } from './block-types.ts';
 import { blockTypes } from './block-types.ts';
 import {

@@ -8,10 +8,10 @@
  * limits are limits.ts, the format is docs/formats/gguf.md, writing is layout.ts.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { FaultKind } from '../../../proto/fault.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { shellWord } from '../../../proto/written-text.ts';
+import { assert } from '../../util/assert.ts';
 import type { BlockTypeName } from './block-types.ts';
 import { blockTypeById } from './block-types.ts';
 import { ggufFaults } from './faults.ts';

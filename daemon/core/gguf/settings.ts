@@ -4,7 +4,7 @@
  *   "general.tags=str[]:[\"a\"]" + the value before ──▶ parseSetting ──▶ key, MetadataValue
  *
  * `int` and `float` mean the type that the key has already, so that readers find what they expect.
- * Read next: retouch.ts.
+ * Read next: edit-metadata.ts.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

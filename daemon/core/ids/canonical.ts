@@ -3,10 +3,10 @@
  *
  *   value ──▶ canonicalJson ──▶ text; keys in ascending order of their UTF-16 units, no spaces
  *
- * Read next: proto/lockfile.ts, whose pure part is compared in this form.
+ * Read next: proto/formats/lockfile.ts, whose pure part is compared in this form.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 
 /**
  * A property that is undefined counts as absent. Objects inside objects are as deep as their schema

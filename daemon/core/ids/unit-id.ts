@@ -7,8 +7,8 @@
  * restarted run finds its finished units by id. Everything the result depends on must be in it.
  */
 
-import { hex, joinBytes } from '../../../proto/bytes.ts';
-import type { RunId } from '../../../proto/peer-messages.ts';
+import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
+import type { RunId } from '../../../proto/peer/peer-messages.ts';
 
 // As which ids and digests are written.
 export { hex };

@@ -9,7 +9,7 @@
  * every cluster, whatever its speed, stops after the same one.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 import type { MeasuredLayer } from './measured.ts';
 import { readCounts, viewStatistics } from './statistics.ts';
 

@@ -7,7 +7,7 @@
  * a machine stands in a file: of the texts' paths the last part is kept.
  */
 
-import { joinBytes } from '../../../proto/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { KeyValue } from '../gguf/metadata.ts';

@@ -7,7 +7,7 @@
  * order of the columns. docs/imatrix.md has the formulas.
  */
 
-import type { EntryStats } from '../../../proto/importance-statistics.ts';
+import type { EntryStats } from '../../../proto/events/importance-statistics.ts';
 import { layerOf } from '../models/categories.ts';
 import type { MatrixEntry } from './importance-matrix.ts';
 
@@ -119,7 +119,7 @@ function ratio(over: number, under: number): number {
   return under > 0 ? over / under : 0;
 }
 
-/** Of a positive number, to some 14 digits. That of models/rotation.ts is too slow for millions. */
+/** Of a positive number, to some 14 digits. That of forward/rope-angles.ts is too slow for millions. */
 function ln(x: number): number {
   let [rest, doublings] = [x, 0];
   for (; rest >= Math.SQRT2; doublings++) rest /= 2;

@@ -8,9 +8,9 @@
  * roles/measure/finished-matrices.ts.
  */
 
-import type { RunEvent } from '../../../proto/api.ts';
-import { joinBytes } from '../../../proto/bytes.ts';
-import type { Comparison } from '../../../proto/guests.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
+import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { ImportanceMatrix, MatrixEntry } from './importance-matrix.ts';
 import { numberBytes, readNumbers } from './weights.ts';
 

@@ -9,8 +9,8 @@
  * the nearest, ties to even. An integer is 16 bytes, little endian, two's complement.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import type { Statistic } from '../models/forward.ts';
 import { importanceFaults } from './faults.ts';
 import { placeOfSum, SUM_BYTES } from './statistics.ts';

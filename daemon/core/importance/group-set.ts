@@ -7,7 +7,7 @@
  * representation and one encoding: equal sets have equal digests.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 
 /** The groups [first, end). */
 interface GroupRange {

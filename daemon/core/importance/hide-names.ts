@@ -4,8 +4,8 @@
  *   file ──▶ withoutNames ──▶ file with imatrix.datasets of hideNames (text-names.ts)
  */
 
-import { assert } from '../../../proto/assert.ts';
-import { joinBytes } from '../../../proto/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
+import { assert } from '../../util/assert.ts';
 import { carriedMetadata, planCopy } from '../gguf/copy-plan.ts';
 import { parseGguf } from '../gguf/reader.ts';
 import { COUNT_BYTES, readEntryCount, readEntryHead, readTail } from './dat-entries.ts';

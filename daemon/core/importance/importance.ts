@@ -7,8 +7,8 @@
  * the cases. Reading the file: roles/inputs/open-imatrix.ts.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import type { TypeAssignment } from '../models/categories.ts';
 import { categoryOf } from '../models/categories.ts';

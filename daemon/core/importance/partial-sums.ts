@@ -7,14 +7,14 @@
  * has which groups is kept by roles/measure/sums-store.ts.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import { CONTRACT, digestFields, type Sha256 } from '../ids/unit-id.ts';
 import type { Statistic } from '../models/forward.ts';
 import { importanceFaults } from './faults.ts';
 import { addFixed } from './fixed-point.ts';
+import { addMoments } from './gram.ts';
 import { areDisjoint, encodeGroups, type GroupSet, unionOf } from './group-set.ts';
-import { addMoments } from './moments.ts';
 import { COUNT_BYTES, countsOffset, momentsOffset, placeOfSum } from './statistics.ts';
 
 /** The statistics of one layer over a set of groups. */

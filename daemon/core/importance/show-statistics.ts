@@ -1,7 +1,7 @@
 /**
  * Show statistics: what an importance matrix says of a model's tensors, in a few numbers each.
  *
- *   ImportanceMatrix ──▶ statisticsOf ──▶ ImportanceStatistics (proto) ──▶ cli/statistics-view.ts
+ *   ImportanceMatrix ──▶ statisticsOf ──▶ ImportanceStatistics (proto) ──▶ cli/views/statistics-view.ts
  *
  * The numbers of llama-imatrix --show-statistics, by the definitions in docs/imatrix.md.
  * They are only shown: nothing is made from them.
@@ -11,7 +11,7 @@ import type {
   ImportanceStatistics,
   LayerStatistics,
   TensorStatistics,
-} from '../../../proto/importance-statistics.ts';
+} from '../../../proto/events/importance-statistics.ts';
 import { statsOf } from './entry-stats.ts';
 import { type ImportanceMatrix, type MatrixEntry, sortedByName } from './importance-matrix.ts';
 

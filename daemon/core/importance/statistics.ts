@@ -6,15 +6,15 @@
  * The bytes: for every statistic in order its `matrices × columns` sums, matrix after matrix, as
  * signed 128-bit integers of 16 bytes, those of the squares and, if it is signed, as many of the numbers;
  * then for every statistic in the same order its `matrices`
- * counts, unsigned 64-bit; then moments, if there are any (moments.ts). All little endian. The same bytes go through memory, disk and network.
+ * counts, unsigned 64-bit; then moments, if there are any (gram.ts). All little endian. The same bytes go through memory, disk and network.
  * fixed-point.ts explains the integers; partial-sums.ts merges them.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import type { Statistic } from '../models/forward.ts';
 import { importanceFaults } from './faults.ts';
-import { momentsBytes } from './moments.ts';
+import { momentsBytes } from './gram.ts';
 
 /** Bytes of a sum. */
 export const SUM_BYTES = 16;

@@ -6,7 +6,7 @@
  * The four letters that look like others are never written; i and l are read as 1, o as 0.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 
 const DIGITS = '0123456789abcdefghjkmnpqrstvwxyz';
 const lookAlikes: Readonly<Record<string, string>> = { i: '1', l: '1', o: '0' };

@@ -7,7 +7,7 @@
  * one encoding only, so bytes can be signed and compared. Read next: token.ts, records.ts.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 
 const U16_MAX = 0xffff;
 const encoder = new TextEncoder();

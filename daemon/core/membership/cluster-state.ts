@@ -4,14 +4,14 @@
  *   ClusterState ──▶ stateToFile ──▶ JSON ──▶ stateFromFile ──▶ ClusterState
  */
 
-import { fromHex } from '../../../proto/bytes.ts';
+import { fromHex } from '../../../proto/encoding/bytes.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import {
   CLUSTER_FILE_VERSION,
   type ClusterFile,
   clusterFile,
-} from '../../../proto/cluster-file.ts';
-import { FaultError } from '../../../proto/fault.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+} from '../../../proto/formats/cluster-file.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../ids/unit-id.ts';
 import { recordFaults } from './faults.ts';
 import type { Invite } from './ledger.ts';

@@ -7,9 +7,9 @@
  * The handshake has proven both peer ids by then. The layout is in docs/formats/membership-format.md.
  */
 
-import { fromHex } from '../../../proto/bytes.ts';
+import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../ids/unit-id.ts';
 import { ByteReader, ByteWriter } from './byte-cursor.ts';
 import type { NetworkKey } from './cluster-state.ts';

@@ -8,7 +8,7 @@
  */
 
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
-import type { MemberRole, PeerId } from '../../../proto/peer-messages.ts';
+import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { joinFaults } from './faults.ts';
 import type { Roster } from './roster.ts';
 

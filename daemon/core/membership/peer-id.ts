@@ -7,8 +7,8 @@
  * (00, length 24h) of the key's protobuf (type 08 01, data 12 20 and 32 bytes).
  */
 
-import { assert } from '../../../proto/assert.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import { assert } from '../../util/assert.ts';
 import type { Sha256 } from '../ids/unit-id.ts';
 import { encodeBase32 } from './base32.ts';
 

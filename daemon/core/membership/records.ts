@@ -7,10 +7,10 @@
  * check every record, wherever it comes from. The layout is in docs/formats/membership-format.md.
  */
 
-import { assert } from '../../../proto/assert.ts';
-import { fromHex, joinBytes } from '../../../proto/bytes.ts';
+import { fromHex, joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { MemberRole, PeerId } from '../../../proto/peer-messages.ts';
+import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
+import { assert } from '../../util/assert.ts';
 import { hex } from '../ids/unit-id.ts';
 import { ByteReader, ByteWriter } from './byte-cursor.ts';
 import { recordFaults } from './faults.ts';

@@ -1,6 +1,6 @@
 /** Roles of members, in a byte. */
 
-import type { MemberRole } from '../../../proto/peer-messages.ts';
+import type { MemberRole } from '../../../proto/peer/peer-messages.ts';
 import type { ByteReader, ByteWriter } from './byte-cursor.ts';
 
 const roles: readonly MemberRole[] = ['worker', 'coordinator', 'guest'];

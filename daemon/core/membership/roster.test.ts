@@ -1,7 +1,7 @@
 import { createPrivateKey, createPublicKey, generateKeyPairSync, sign, verify } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { codeOf } from '../../../cluster-tests/fault-code.ts';
+import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
 import { type Invite, inviteState, keptInvites, spendInvite, usesLeft } from './ledger.ts';
 import { peerIdOf } from './peer-id.ts';
 import { type MemberRecord, openRecord, type Sign, sealRecord, type Verify } from './records.ts';

@@ -7,7 +7,7 @@
  * revokes. So the order of arrival does not matter, and older records can be dropped.
  */
 
-import type { MemberRole, PeerId } from '../../../proto/peer-messages.ts';
+import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../ids/unit-id.ts';
 
 import { type AdmitRecord, type MemberRecord, openRecord, type Verify } from './records.ts';

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { codeOf } from '../../../cluster-tests/fault-code.ts';
+import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
 import { peerIdOf, publicKeyOf } from './peer-id.ts';
 import {
   decodeToken,

@@ -8,10 +8,10 @@
  * The layout is in docs/formats/membership-format.md.
  */
 
-import { assert } from '../../../proto/assert.ts';
-import { joinBytes } from '../../../proto/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { MemberRole, PeerId } from '../../../proto/peer-messages.ts';
+import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
+import { assert } from '../../util/assert.ts';
 import type { Sha256 } from '../ids/unit-id.ts';
 import { readAddress, writeAddress } from './address.ts';
 import { decodeBase32, encodeBase32, foreignCharacter } from './base32.ts';

@@ -4,11 +4,11 @@
  *   divergence of each probe + error of each tensor in each type ──▶ costs ──▶ allocate.ts ──▶ RecipeOutput
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
-import { elementsOf } from '../models/size-label.ts';
+import { elementsOf } from '../models/metadata/size-label.ts';
 import type { TensorType } from '../recipe/overrides.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';

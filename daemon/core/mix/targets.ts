@@ -4,9 +4,9 @@
  *   sizes of the request + model ──▶ targetsOf ──▶ Target of each  (read next: finalists.ts)
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { MixSize } from '../../../proto/requests.ts';
+import type { MixSize } from '../../../proto/requests/requests.ts';
+import { assert } from '../../util/assert.ts';
 import { contextOf, FITS_CONTEXT, memoryBytes } from '../advice/memory.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
@@ -14,8 +14,8 @@ import type { Importance, TensorImportance } from '../importance/importance.ts';
 import { isOfExperts, mayBeQuantized, tokenEmbedding } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
 import type { Forward } from '../models/forward.ts';
+import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
-import { elementsOf } from '../models/size-label.ts';
 import type { OutputPlan } from '../plan/outputs.ts';
 import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';

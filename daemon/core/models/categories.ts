@@ -1,7 +1,7 @@
 /**
  * Categories: the kind of a tensor for the rules, from its name alone.
  *
- *   name ──▶ categoryOf ──▶ Category  (read next: mixture.ts)
+ *   name ──▶ categoryOf ──▶ Category  (read next: ftype-rules.ts)
  *
  * The names are those of GGUF files as llama.cpp reads them; the order of the lists is part of
  * the rule, since `ffn_gate_up_exps` is a gate because it is looked for after `ffn_up`.

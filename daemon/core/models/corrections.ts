@@ -3,17 +3,17 @@
  *
  *   Checkpoint ──▶ correctionNotices ──▶ sentences
  *
- * The readers of the single values correct them (rope.ts, pre-tokenizer.ts, token-table.ts); here is only
+ * The readers of the single values correct them (rope-config.ts, pre-tokenizer.ts, token-table.ts); here is only
  * the telling.
  */
 
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../checkpoint/config.ts';
-import { textConfig } from './decoder-config.ts';
-import { ruleNotices } from './pre-tokenizer.ts';
+import { textConfig } from './families/decoder-config.ts';
+import { ropeNotices } from './families/rope-config.ts';
 import { quoted } from './quoted.ts';
-import { ropeNotices } from './rope.ts';
-import { tokensWithoutRow } from './token-table.ts';
+import { ruleNotices } from './vocabulary/pre-tokenizer.ts';
+import { tokensWithoutRow } from './vocabulary/token-table.ts';
 
 /** How many tokens a sentence names. */
 const NAMES_MAX = 4;

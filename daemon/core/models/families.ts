@@ -7,26 +7,26 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { CalledModel, GivenMetadata } from '../../../proto/requests.ts';
+import type { CalledModel, GivenMetadata } from '../../../proto/requests/requests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import type { ConfigReader } from '../checkpoint/config.ts';
+import { gemma4 } from './families/gemma4.ts';
+import { gemma4Assistant } from './families/gemma4-assistant.ts';
+import { gptOss } from './families/gpt-oss.ts';
+import { llama } from './families/llama.ts';
+import { mistral3 } from './families/mistral3.ts';
+import { qwen2 } from './families/qwen2.ts';
+import { qwen3 } from './families/qwen3.ts';
+import { qwen3Moe } from './families/qwen3-moe.ts';
+import { qwen35, qwen35Moe } from './families/qwen35.ts';
+import { smollm3 } from './families/smollm3.ts';
 import type { Described, DescribeOptions, Model, ModelFamily, ModelTensor } from './family.ts';
 import { modelFaults } from './faults.ts';
 import type { Forward } from './forward.ts';
-import { gemma4 } from './gemma4.ts';
-import { gemma4Assistant } from './gemma4-assistant.ts';
-import { generalKeys } from './general-keys.ts';
-import { gptOss } from './gpt-oss.ts';
-import { llama } from './llama.ts';
-import { mistral3 } from './mistral3.ts';
-import { purposeOf, withPurpose, withQuestion } from './purpose.ts';
+import { generalKeys } from './metadata/general-keys.ts';
+import { purposeOf, withPurpose, withQuestion } from './metadata/model-task.ts';
+import { countElements, sizeLabel } from './metadata/size-label.ts';
 import { quoted } from './quoted.ts';
-import { qwen2 } from './qwen2.ts';
-import { qwen3 } from './qwen3.ts';
-import { qwen3Moe } from './qwen3-moe.ts';
-import { qwen35, qwen35Moe } from './qwen35.ts';
-import { countElements, sizeLabel } from './size-label.ts';
-import { smollm3 } from './smollm3.ts';
 import { otherTowers } from './tensor-table.ts';
 
 const families: readonly ModelFamily[] = [

@@ -1,6 +1,6 @@
 /** Foreign texts inside messages: short, and without anything that could move a terminal's cursor. */
 
-import { printable } from '../../../proto/written-text.ts';
+import { printable } from '../../../proto/encoding/escape.ts';
 
 // Long enough for every real name; a foreign text must not fill the screen.
 const QUOTED_CHARACTERS_MAX = 80;

@@ -7,7 +7,7 @@
  * every unit's id.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 import type { SourceRange } from '../checkpoint/checkpoint.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';

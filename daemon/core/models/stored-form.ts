@@ -7,7 +7,7 @@
  * converted to the disk first.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 import type { SourceRange } from '../checkpoint/checkpoint.ts';
 import type { ModelTensor } from './family.ts';
 import type { StoredForm } from './forward.ts';

@@ -9,8 +9,8 @@
  * a GGUF with a silently dropped weight loads and answers nonsense.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import type { Checkpoint, SourceTensor, UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
 import { MTP_TENSOR } from '../checkpoint/mtp.ts';

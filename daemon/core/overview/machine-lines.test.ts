@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { MemberView } from '../../../proto/cluster.ts';
+import type { MemberView } from '../../../proto/reports/cluster.ts';
 import { type MachineFacts, machineLines, type RunNow } from './machine-lines.ts';
 
 const member = (name: string, more: Partial<MemberView> = {}): MemberView => ({

@@ -4,13 +4,13 @@
  *   members, their usage, the run's stage and sight ──▶ machineLines ──▶ a line each
  */
 
-import type { ClusterView, MemberView, NearbyView } from '../../../proto/cluster.ts';
-import type { EstimatedPeer } from '../../../proto/estimate.ts';
-import type { GuestView, VisitView } from '../../../proto/guests.ts';
-import type { MachineLine } from '../../../proto/overview.ts';
-import type { Usage } from '../../../proto/peer-messages.ts';
-import { stageWords } from '../../../proto/stage-words.ts';
-import type { Doing } from './sight.ts';
+import type { EstimatedPeer } from '../../../proto/events/estimate.ts';
+import { stageWords } from '../../../proto/events/stage-labels.ts';
+import type { Usage } from '../../../proto/peer/peer-messages.ts';
+import type { ClusterView, MemberView, NearbyView } from '../../../proto/reports/cluster.ts';
+import type { GuestView, VisitView } from '../../../proto/reports/guests.ts';
+import type { MachineLine } from '../../../proto/reports/overview.ts';
+import type { Doing } from './snapshot.ts';
 
 export interface RunNow {
   /** Undefined before its first one, and between two. */

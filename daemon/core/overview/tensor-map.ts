@@ -1,6 +1,6 @@
-/** Tensor map: the tensors of a plan by kind and layer, with how far each is (proto/overview.ts). */
+/** Tensor map: the tensors of a plan by kind and layer, with how far each is (proto/reports/overview.ts). */
 
-import { MAP_LAYERS_MAX, MAP_ROWS_MAX, type MapRow } from '../../../proto/overview.ts';
+import { MAP_LAYERS_MAX, MAP_ROWS_MAX, type MapRow } from '../../../proto/reports/overview.ts';
 
 export interface MappedTask {
   readonly tensor: string;

@@ -5,8 +5,8 @@ import { fileURLToPath } from 'node:url';
 import { beforeAll, expect, test } from 'vitest';
 import { readCheckpoint } from '../../../cluster-tests/damage/checkpoint-directory.ts';
 import { forwardOf } from '../models/families.ts';
+import { measuredModel } from '../models/forward/measured-model.ts';
 import type { Forward } from '../models/forward.ts';
-import { measuredModel } from '../models/measured-model.ts';
 import { arithmeticOf, isAsReleased } from './arithmetic.ts';
 import { releasedOperations } from './earlier-kernels.ts';
 

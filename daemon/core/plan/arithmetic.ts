@@ -10,9 +10,9 @@
 import type { Digests } from '../../../proto/self-tests.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
+import type { MeasuredModel } from '../models/forward/measured-model.ts';
+import { rotationsOf } from '../models/forward/rope-angles.ts';
 import type { Forward, Layer } from '../models/forward.ts';
-import type { MeasuredModel } from '../models/measured-model.ts';
-import { rotationsOf } from '../models/rotation.ts';
 import { releasedOperations } from './earlier-kernels.ts';
 import { digestOver, digestsOf, usedOperations } from './used-kernels.ts';
 

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { Assemble } from '../../../proto/peer-messages.ts';
+import type { Assemble } from '../../../proto/peer/peer-messages.ts';
 import { hex, outputId, type UnitId } from '../ids/unit-id.ts';
 import { assemblyMap, BadAssembly, type MappedOutput, readAssemblyMap } from './assembly-map.ts';
 import { outputExtents } from './extent-list.ts';

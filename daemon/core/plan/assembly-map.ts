@@ -11,8 +11,8 @@
  * by one id.
  */
 
-import { fromHex } from '../../../proto/bytes.ts';
-import type { Assemble } from '../../../proto/peer-messages.ts';
+import { fromHex } from '../../../proto/encoding/bytes.ts';
+import type { Assemble } from '../../../proto/peer/peer-messages.ts';
 import type { GgufLayout } from '../gguf/layout.ts';
 import { hex, outputId, type Sha256, type UnitId } from '../ids/unit-id.ts';
 import { type OutputExtents, outputExtents } from './extent-list.ts';

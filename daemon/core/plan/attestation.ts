@@ -6,7 +6,7 @@
  * A unit's id covers its inputs and the contract, so that id and digest say the whole of it.
  */
 
-import type { MadeUnit, PeerId, StageLease } from '../../../proto/peer-messages.ts';
+import type { MadeUnit, PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../ids/unit-id.ts';
 
 // So that no signature of another purpose can be taken for one of these.

@@ -15,7 +15,7 @@
  * `check` is the first four bytes of the SHA-256 of the record's other bytes.
  */
 
-import { fromHex, joinBytes } from '../../../proto/bytes.ts';
+import { fromHex, joinBytes } from '../../../proto/encoding/bytes.ts';
 import { hex, type Sha256 } from '../ids/unit-id.ts';
 import { type OutputExtentIndex, outputExtentIndex } from './extent-list.ts';
 

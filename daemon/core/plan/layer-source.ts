@@ -7,8 +7,8 @@
  * layer has all it needs to quantize it. Read next: row-groups.ts.
  */
 
-import { assert } from '../../../proto/assert.ts';
-import { FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
+import { assert } from '../../util/assert.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { TensorName, Weight } from '../models/forward.ts';
 import { cutRowGroups, scalingOf, sourceRowBytes, tensorRows } from '../models/row-groups.ts';

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { mostOf } from '../../../proto/peer-codec.ts';
-import { FRAGMENT_BYTES, type Lease, type SourcePiece } from '../../../proto/peer-messages.ts';
+import { mostOf } from '../../../proto/peer/peer-codec.ts';
+import { FRAGMENT_BYTES, type Lease, type SourcePiece } from '../../../proto/peer/peer-messages.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { TaskExtentIndex } from './extent-list.ts';

@@ -7,7 +7,7 @@
  * that no bytes can be made under the id of others, and checks every length that it will allocate.
  */
 
-import { mostOf } from '../../../proto/peer-codec.ts';
+import { mostOf } from '../../../proto/peer/peer-codec.ts';
 import {
   FRAGMENT_BYTES,
   type Lease,
@@ -15,11 +15,11 @@ import {
   type PeerId,
   type RunId,
   type SourceOrigin,
-} from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-messages.ts';
 import { isSourceDtype } from '../checkpoint/checkpoint.ts';
 import { type BlockTypeName, blockTypes, isBlockType, rowBytes } from '../gguf/block-types.ts';
 import type { Sha256, UnitId } from '../ids/unit-id.ts';
-import { isRefinable, squareBytes } from '../importance/moments.ts';
+import { isRefinable, squareBytes } from '../importance/gram.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { StoredForm } from '../models/forward.ts';
 import {

@@ -4,20 +4,20 @@
  *   Model + RecipeOutputs + options ──▶ planOutputs ──▶ OutputPlan[] ──▶ plan.ts
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import { alignmentOf } from '../gguf/copy-plan.ts';
 import { cutTensors, type PartLimit } from '../gguf/cut-parts.ts';
 import { layoutGguf, mergeMetadata, quantizedOrder } from '../gguf/layout.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import { withoutLastOnes } from '../gguf/tensor-size.ts';
+import { REFINING } from '../importance/gram.ts';
 import { checkSizes, type Importance } from '../importance/importance.ts';
 import { type Compat, importanceKeys } from '../importance/importance-keys.ts';
-import { REFINING } from '../importance/moments.ts';
 import { type TypeAssignment, tokenEmbedding } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
-import { checkSources, leavePackedExperts } from '../models/gguf-source.ts';
+import { checkSources, leavePackedExperts } from '../models/from-gguf/gguf-source.ts';
 import { estimateData } from '../recipe/estimate.ts';
 import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
@@ -29,8 +29,8 @@ import {
 } from '../recipe/requirements.ts';
 import { assignTypes } from '../recipe/type-rules.ts';
 import { planFaults } from './faults.ts';
-import { formerFiles } from './former-names.ts';
 import type { OutputRequest } from './plan.ts';
+import { formerFiles } from './previous-names.ts';
 import { cutBy, cutShards, type Shard } from './shards.ts';
 
 export interface OutputPlan extends OutputRequest {
@@ -60,7 +60,7 @@ export interface OutputOptions {
   /** `--override-kv`, in the order they were given. */
   readonly overrides: readonly KeyValue[];
   readonly importance: Importance | undefined;
-  /** Earlier versions' names for the model; see former-names.ts. */
+  /** Earlier versions' names for the model; see previous-names.ts. */
   readonly formerNames?: readonly string[];
   readonly compat: Compat;
   /** The name of the only output, without its ending; by default it consists of model and type. */

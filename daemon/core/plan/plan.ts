@@ -7,15 +7,15 @@
  * extent is one unit's result; outputs that want the same type of a tensor share the run.
  */
 
-import { assert } from '../../../proto/assert.ts';
-import { fromHex } from '../../../proto/bytes.ts';
+import { fromHex } from '../../../proto/encoding/bytes.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
+import { assert } from '../../util/assert.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { GgufLayout } from '../gguf/layout.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { type Field, outputId, type Sha256, type UnitId, unitId } from '../ids/unit-id.ts';
+import { isRefinable, type MomentsOf, REFINED, REFINING } from '../importance/gram.ts';
 import { sliceOf, type TensorImportance, usesImportance } from '../importance/importance.ts';
-import { isRefinable, type MomentsOf, REFINED, REFINING } from '../importance/moments.ts';
 import { numberBytes } from '../importance/weights.ts';
 import { tokenEmbedding } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';

@@ -7,7 +7,7 @@
  * it is, and its file's name says it too: `<stem>-00001-of-00003.gguf`.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 import { splitKeys as partKeys, partName } from '../gguf/cut-parts.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import type { ModelTensor } from '../models/family.ts';

@@ -7,7 +7,7 @@ import { readCheckpoint } from '../../../cluster-tests/damage/checkpoint-directo
 import { readSelfTests } from '../../../kernels/self-tests.mjs';
 import { blockTypes } from '../gguf/block-types.ts';
 import { forwardOf } from '../models/families.ts';
-import { measuredModel } from '../models/measured-model.ts';
+import { measuredModel } from '../models/forward/measured-model.ts';
 import {
   blocksArithmetic,
   digestOver,

@@ -7,7 +7,7 @@
  * So a kernel that is added or changed touches only what uses it.
  */
 
-import { joinBytes } from '../../../proto/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';

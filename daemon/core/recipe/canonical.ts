@@ -13,7 +13,7 @@ import type {
   RecipeFile,
   RecipeFileCalibration,
   RecipeFileOutput,
-} from '../../../proto/recipe-file.ts';
+} from '../../../proto/formats/recipe-file.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { hex, type Sha256 } from '../ids/unit-id.ts';
 import { lowerCase } from './overrides.ts';

@@ -11,7 +11,7 @@ import {
   type CalibrationRequest,
   calibrationRequest,
   type QuantizeRequest,
-} from '../../../proto/requests.ts';
+} from '../../../proto/requests/requests.ts';
 import { plainRecipe } from './canonical.ts';
 import { parseBlockType, parseFtype } from './ftypes.ts';
 import { parseTensorTypeOption } from './overrides.ts';

@@ -4,7 +4,7 @@
  *   tensors + assignments ──▶ estimateData ──▶ bytes, bits per weight
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 import { rowBytes } from '../gguf/block-types.ts';
 import type { TypeAssignment } from '../models/categories.ts';
 

@@ -4,7 +4,7 @@
  *   name, alias or number ──▶ parseFtype ──▶ Ftype  (read next: type-rules.ts)
  *
  * An ftype is not the type of every tensor: it is a default type and a set of exceptions
- * (mixture.ts). docs/recipe.md tells the whole way.
+ * (ftype-rules.ts). docs/recipe.md tells the whole way.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

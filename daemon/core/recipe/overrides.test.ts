@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { codeOf } from '../../../cluster-tests/fault-code.ts';
-import { PATTERN_CHARACTERS_MAX } from '../../../proto/recipe-file.ts';
+import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
+import { PATTERN_CHARACTERS_MAX } from '../../../proto/formats/recipe-file.ts';
 import { compileOverrides, findOverride, parseTensorTypeOption } from './overrides.ts';
 
 test('PATTERN=TYPE is read, the pattern in lower case, the last = divides', () => {

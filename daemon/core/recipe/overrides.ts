@@ -5,7 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { PATTERN_CHARACTERS_MAX } from '../../../proto/recipe-file.ts';
+import { PATTERN_CHARACTERS_MAX } from '../../../proto/formats/recipe-file.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import type { RecipeTensor } from '../models/categories.ts';
 import { recipeFaults } from './faults.ts';

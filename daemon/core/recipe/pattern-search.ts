@@ -8,7 +8,7 @@
  * of the engine, and references to groups, for which this would not hold, are refused.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 import { type CharacterSet, type PatternNode, parsePattern } from './pattern-parse.ts';
 
 type Instruction =

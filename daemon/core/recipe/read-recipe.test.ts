@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { parse, stringify } from 'smol-toml';
 import { expect, test } from 'vitest';
-import { type QuantizeRequest, quantizeRequest } from '../../../proto/requests.ts';
+import { type QuantizeRequest, quantizeRequest } from '../../../proto/requests/requests.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import { canonicalRecipe, plainRecipe, recipeDigest } from './canonical.ts';
 import { completeRequest } from './complete-request.ts';

@@ -7,8 +7,8 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { RecipeFile, RecipeFileOutput } from '../../../proto/recipe-file.ts';
-import { PATTERNS_MAX } from '../../../proto/requests.ts';
+import type { RecipeFile, RecipeFileOutput } from '../../../proto/formats/recipe-file.ts';
+import { PATTERNS_MAX } from '../../../proto/requests/requests.ts';
 import { quoted } from '../models/quoted.ts';
 import { parseBlockType, parseFtype } from './ftypes.ts';
 import { explainUnknown } from './nearest-names.ts';

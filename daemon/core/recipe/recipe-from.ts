@@ -5,13 +5,13 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { ShippedRecipe } from '../../../proto/recipe-report.ts';
+import type { ShippedRecipe } from '../../../proto/reports/recipe-report.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import { quantizedOrder } from '../gguf/layout.ts';
 import { layerOf, mayBeQuantized } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
+import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
-import { elementsOf } from '../models/size-label.ts';
 import { expertMixes, type Ftype, ftypes, parseFtype } from './ftypes.ts';
 import type { TensorType } from './overrides.ts';
 import { renderRecipe } from './render-recipe.ts';

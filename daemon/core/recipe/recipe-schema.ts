@@ -1,5 +1,5 @@
 /**
- * Recipe schema: what the schema of proto/recipe-file.ts finds wrong, as faults that say where.
+ * Recipe schema: what the schema of proto/formats/recipe-file.ts finds wrong, as faults that say where.
  *
  *   plain values ──▶ checkSchema ──▶ RecipeFile | FaultError[], one for each thing that is wrong
  */
@@ -13,7 +13,7 @@ import {
   recipeFileCalibration,
   recipeFileOutput,
   recipeMix,
-} from '../../../proto/recipe-file.ts';
+} from '../../../proto/formats/recipe-file.ts';
 import { quoted } from '../models/quoted.ts';
 import { explainUnknown } from './nearest-names.ts';
 import { recipeFileFaults as faults } from './recipe-file-faults.ts';

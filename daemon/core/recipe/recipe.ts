@@ -5,8 +5,8 @@
  *                                                                  └──▶ canonical.ts, its digest
  */
 
-import type { RecipeFileCalibration } from '../../../proto/recipe-file.ts';
-import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests.ts';
+import type { RecipeFileCalibration } from '../../../proto/formats/recipe-file.ts';
+import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
 import type { Ftype } from './ftypes.ts';
 import type { RecipeOptions } from './type-rules.ts';
 

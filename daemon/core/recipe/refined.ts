@@ -5,8 +5,8 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { QuantizeRequest } from '../../../proto/requests.ts';
-import { isRefinable } from '../importance/moments.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import { isRefinable } from '../importance/gram.ts';
 import type { Recipe, RecipeOutput } from './recipe.ts';
 import { recipeFileFaults as faults } from './recipe-file-faults.ts';
 

@@ -4,7 +4,7 @@
  *   RecipeFile ──▶ renderRecipe ──▶ text, of which a parser makes the same values
  */
 
-import type { RecipeFile, RecipeFileOutput } from '../../../proto/recipe-file.ts';
+import type { RecipeFile, RecipeFileOutput } from '../../../proto/formats/recipe-file.ts';
 
 /** For the plain values of `plainRecipe`, which contain no mixes. */
 export function renderRecipe({ recipe, name, calibration, output }: RecipeFile): string {

@@ -5,8 +5,8 @@
  *   ftype ──▶ requirementsOf ──▶ what it would need of a usual model, for lists and help
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import {
   categoryOf,

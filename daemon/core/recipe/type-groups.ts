@@ -1,10 +1,10 @@
 /**
  * Type groups: lists the types of an output's tensors in as few lines as possible.
  *
- *   placed tensors ──▶ typeGroups ──▶ RecipeReport (proto/recipe-report.ts)
+ *   placed tensors ──▶ typeGroups ──▶ RecipeReport (proto/reports/recipe-report.ts)
  */
 
-import type { TensorGroup } from '../../../proto/recipe-report.ts';
+import type { TensorGroup } from '../../../proto/reports/recipe-report.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { layerOf } from '../models/categories.ts';
 

@@ -5,11 +5,11 @@
  *
  * The same types as llama-quantize gives, for every ftype. requirements.ts then checks which of them
  * quantd can make, so the rules also cover types without a kernel.
- * Read next: mixture.ts (the tables) and docs/recipe.md (the order in prose).
+ * Read next: ftype-rules.ts (the tables) and docs/recipe.md (the order in prose).
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import {
   type Category,
@@ -24,8 +24,8 @@ import {
 import type { ModelShape } from '../models/family.ts';
 import { type ExpertRule, expertRule } from './expert-rule.ts';
 import { recipeFaults } from './faults.ts';
+import { Mixture } from './ftype-rules.ts';
 import type { Ftype } from './ftypes.ts';
-import { Mixture } from './mixture.ts';
 import {
   type CompiledOverride,
   compileOverrides,

@@ -5,14 +5,14 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { PureLock } from '../../../proto/lockfile.ts';
-import { recipeFile } from '../../../proto/recipe-file.ts';
-import type { QuantizeRequest } from '../../../proto/requests.ts';
+import type { PureLock } from '../../../proto/formats/lockfile.ts';
+import { recipeFile } from '../../../proto/formats/recipe-file.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../ids/canonical.ts';
-import { towersFile } from '../plan/towers.ts';
+import { towersFile } from '../plan/mmproj.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 import { refinedName } from '../recipe/refined.ts';
-import { rowsOf } from './card-rows.ts';
+import { rowsOf } from './card/card-rows.ts';
 import { makeFaults } from './make-faults.ts';
 import { lockedTowers, releaseCommand } from './release-command.ts';
 

@@ -7,8 +7,8 @@
  * its bytes depend on, so anyone who makes the unit again can check what the machine signed.
  */
 
-import { base64 } from '../../../proto/bytes.ts';
-import { type AttestationLine, attestationLine } from '../../../proto/lockfile.ts';
+import { base64 } from '../../../proto/encoding/bytes.ts';
+import { type AttestationLine, attestationLine } from '../../../proto/formats/lockfile.ts';
 import { hex } from '../ids/unit-id.ts';
 import type { Attestation } from '../plan/attestation.ts';
 

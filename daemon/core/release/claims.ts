@@ -9,10 +9,10 @@
  */
 
 import type { Build } from '../../../proto/build.ts';
-import { base64, joinBytes } from '../../../proto/bytes.ts';
-import { type Claim, claimEnvelope, claimStatement } from '../../../proto/claim.ts';
+import { base64, joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { PureLock } from '../../../proto/lockfile.ts';
+import { type Claim, claimEnvelope, claimStatement } from '../../../proto/formats/claim.ts';
+import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { peerIdOf, publicKeyOf } from '../membership/peer-id.ts';
 import { claimFaults } from './claim-faults.ts';
 import { parseStrictly } from './read-lock.ts';

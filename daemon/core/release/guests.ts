@@ -4,8 +4,8 @@
  *   comparisons ──▶ guests.ndjson, and a section of REPRODUCE.md
  */
 
-import { type Comparison, GUESTS_FILE, type Signed } from '../../../proto/guests.ts';
-import { codeText, markdownText } from '../../../proto/written-text.ts';
+import { codeText, markdownText } from '../../../proto/encoding/escape.ts';
+import { type Comparison, GUESTS_FILE, type Signed } from '../../../proto/reports/guests.ts';
 
 export function encodeComparisons(comparisons: readonly Comparison[]): string {
   return comparisons.map((compared) => `${JSON.stringify(compared)}\n`).join('');

@@ -1,7 +1,7 @@
 /** Goal: whoever reads that a header was written by other rules also reads what they changed. */
 
 import { expect, test } from 'vitest';
-import { makeSmallRelease } from '../../../cluster-tests/small-release.ts';
+import { makeSmallRelease } from '../../../cluster-tests/support/small-release.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import { type GgufFile, parseGguf } from '../gguf/reader.ts';

@@ -5,7 +5,7 @@
  *   header that is there + header as it is planned ──▶ otherKeys ──▶ what makes them two
  */
 
-import { LOCK_FILE, type PureLock } from '../../../proto/lockfile.ts';
+import { LOCK_FILE, type PureLock } from '../../../proto/formats/lockfile.ts';
 import type { GgufFile } from '../gguf/reader.ts';
 import { releaseFaults } from './faults.ts';
 import { type Finding, warning } from './findings.ts';

@@ -1,7 +1,7 @@
 /**
  * Lock: the pure part of a lockfile, from a run whose outputs are sealed.
  *
- *   model + request + calibration + digests ──▶ pureLockOf ──▶ PureLock   (proto/lockfile.ts)
+ *   model + request + calibration + digests ──▶ pureLockOf ──▶ PureLock   (proto/formats/lockfile.ts)
  */
 
 import {
@@ -12,17 +12,21 @@ import {
   type PureLock,
   type Wishes,
   wishes as wishesSchema,
-} from '../../../proto/lockfile.ts';
-import type { CalibrationRequest, CalledModel, QuantizeRequest } from '../../../proto/requests.ts';
+} from '../../../proto/formats/lockfile.ts';
+import type {
+  CalibrationRequest,
+  CalledModel,
+  QuantizeRequest,
+} from '../../../proto/requests/requests.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
-import { REFINED, REFINING } from '../importance/moments.ts';
+import { REFINED, REFINING } from '../importance/gram.ts';
 import { forwardOf } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
-import { headWishesOf, measuredModel } from '../models/measured-model.ts';
+import { headWishesOf, measuredModel } from '../models/forward/measured-model.ts';
+import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
-import { elementsOf } from '../models/size-label.ts';
 import { digestOver, digestsOf, usedOperations } from '../plan/used-kernels.ts';
 import { HEADER_RULES } from './header-rules.ts';
 

@@ -4,9 +4,9 @@
  *   line ──▶ readAttestation ──▶ unit ids and digests, or a fault
  */
 
-import { fromHex } from '../../../proto/bytes.ts';
+import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { type AttestationLine, attestationLine } from '../../../proto/lockfile.ts';
+import { type AttestationLine, attestationLine } from '../../../proto/formats/lockfile.ts';
 import { publicKeyOf } from '../membership/peer-id.ts';
 import { attestedBytes } from '../plan/attestation.ts';
 import { ATTESTATIONS_FILE } from './attestations.ts';

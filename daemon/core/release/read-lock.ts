@@ -3,7 +3,7 @@
  *
  *   bytes ──▶ readLock ──▶ LockFile ──▶ releaseFiles ──▶ every file of the release, each once
  *
- * The schema is proto/lockfile.ts. A name in it cannot leave the folder; what two readers could take
+ * The schema is proto/formats/lockfile.ts. A name in it cannot leave the folder; what two readers could take
  * for different things (a key given twice, two digests for one file) is refused.
  */
 
@@ -18,7 +18,7 @@ import {
   lockHead,
   type PureLock,
   SIGNATURE_FILE,
-} from '../../../proto/lockfile.ts';
+} from '../../../proto/formats/lockfile.ts';
 import { decodeUtf8 } from '../checkpoint/config.ts';
 import { type Json, parseJson } from '../checkpoint/json.ts';
 import { releaseFaults } from './faults.ts';

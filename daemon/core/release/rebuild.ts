@@ -5,8 +5,8 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { LOCK_FILE, type LockedText, type PureLock } from '../../../proto/lockfile.ts';
-import type { ReleaseRequest } from '../../../proto/requests.ts';
+import { LOCK_FILE, type LockedText, type PureLock } from '../../../proto/formats/lockfile.ts';
+import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { releaseFaults } from './faults.ts';
 
 export interface RebuildPaths {

@@ -4,10 +4,10 @@
  *   PureLock + where its files lie ──▶ releaseCommand ──▶ text
  */
 
-import type { PureLock } from '../../../proto/lockfile.ts';
-import { shellWord } from '../../../proto/written-text.ts';
+import { shellWord } from '../../../proto/encoding/escape.ts';
+import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { defaultDataset } from '../importance/text-names.ts';
-import { isFlatPart } from './card-rows.ts';
+import { isFlatPart } from './card/card-rows.ts';
 import { REBUILT_FILE } from './claims.ts';
 import { textsOf } from './rebuild.ts';
 import { headWords, RECIPE_FILE, sourceWord } from './shell.ts';

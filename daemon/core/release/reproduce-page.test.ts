@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { NASTY, shapeOf } from '../../../cluster-tests/nasty-text.ts';
-import { makeSmallRelease } from '../../../cluster-tests/small-release.ts';
+import { NASTY, shapeOf } from '../../../cluster-tests/support/hostile-text.ts';
+import { makeSmallRelease } from '../../../cluster-tests/support/small-release.ts';
 import { reproducePageOf } from './reproduce-page.ts';
 
 const { files, lock } = makeSmallRelease();

@@ -7,10 +7,10 @@
  */
 
 import { type Build, buildText, howToGet } from '../../../proto/build.ts';
-import type { LockedRun, PureLock } from '../../../proto/lockfile.ts';
-import { codeBlock, codeText, markdownText } from '../../../proto/written-text.ts';
+import { codeBlock, codeText, markdownText } from '../../../proto/encoding/escape.ts';
+import type { LockedRun, PureLock } from '../../../proto/formats/lockfile.ts';
 import { SUMS_FILE } from './checksums.ts';
-import { makerOf } from './maker.ts';
+import { makerOf } from './producer.ts';
 import { pureFiles } from './read-lock.ts';
 import { textsOf } from './rebuild.ts';
 import { type Places, releaseCommand } from './release-command.ts';

@@ -1,7 +1,7 @@
 /** Shell: the options of a release, for commands that a page prints. */
 
-import type { PureLock } from '../../../proto/lockfile.ts';
-import { shellWord } from '../../../proto/written-text.ts';
+import { shellWord } from '../../../proto/encoding/escape.ts';
+import type { PureLock } from '../../../proto/formats/lockfile.ts';
 
 type Inputs = Pick<PureLock, 'source' | 'mtp' | 'calibration'>;
 

@@ -7,9 +7,9 @@
  * for people to know.
  */
 
-import { base64 } from '../../../proto/bytes.ts';
+import { base64 } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { LOCK_FILE, lockSignature, SIGNATURE_FILE } from '../../../proto/lockfile.ts';
+import { LOCK_FILE, lockSignature, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
 import { PUBLIC_KEY_BYTES, peerIdOf } from '../membership/peer-id.ts';
 import { releaseFaults } from './faults.ts';
 import { type Finding, faulty, warning } from './findings.ts';

@@ -10,7 +10,7 @@ import { expect, test } from 'vitest';
 import { Measurement } from './measurement.ts';
 import type { MeasurementEffect, MeasurementEvent, MeasuringPeer } from './measurement-events.ts';
 import type { LayerCost } from './stages.ts';
-import type { LinkSpeed } from './travel.ts';
+import type { LinkSpeed } from './transfer-time.ts';
 
 type LeaseEffect = Extract<MeasurementEffect, { kind: 'lease' }>;
 

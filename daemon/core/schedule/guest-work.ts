@@ -4,9 +4,9 @@
  *   tasks ──▶ workOf ──▶ the time of a guest, by its processor and its line ──▶ savingTime
  */
 
-import type { Hello } from '../../../proto/peer-messages.ts';
+import type { Hello } from '../../../proto/peer/peer-messages.ts';
 import type { Task } from '../plan/plan.ts';
-import type { LinkSpeed } from './travel.ts';
+import type { LinkSpeed } from './transfer-time.ts';
 
 interface Work {
   /** Source bytes that take as long in Q4_K, by which machines tell their speed. */

@@ -5,7 +5,7 @@
  */
 
 import type { Stage, UnplacedLayers } from './stages.ts';
-import type { LinkSpeed } from './travel.ts';
+import type { LinkSpeed } from './transfer-time.ts';
 
 export type PeerId = string;
 

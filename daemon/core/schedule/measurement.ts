@@ -7,10 +7,10 @@
  * begins with exists or is being made: a group's chunks pass from peer to peer one by one. After every
  * event, the stored sums and the existing states alone decide what must run, so
  * that losses in any order end in the same sums. Read next: group-progress.ts (what must still
- * run), stages.ts (on which peer), paces.ts (who is slower than offered), measurement-events.ts.
+ * run), stages.ts (on which peer), throughput.ts (who is slower than offered), measurement-events.ts.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 import { GroupProgress, type LayerRange, type Lease, told } from './group-progress.ts';
 import { LostWork } from './lost-work.ts';
 import type {
@@ -20,10 +20,10 @@ import type {
   PeerId,
 } from './measurement-events.ts';
 import { freest, isUsable, type Peer } from './measuring-peer.ts';
-import { Paces } from './paces.ts';
 import { type PlacedPlan, Placing } from './placing.ts';
 import { isSamePlacement, type Stage } from './stages.ts';
-import type { LinkSpeed } from './travel.ts';
+import { Paces } from './throughput.ts';
+import type { LinkSpeed } from './transfer-time.ts';
 
 export interface MeasurementPlan extends PlacedPlan {
   /** Chunks of each group. */

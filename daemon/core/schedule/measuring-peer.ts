@@ -6,7 +6,7 @@
 
 import type { Lease } from './group-progress.ts';
 import type { MeasuringPeer } from './measurement-events.ts';
-import type { LinkSpeed } from './travel.ts';
+import type { LinkSpeed } from './transfer-time.ts';
 
 export interface Peer extends MeasuringPeer {
   /** The latest measurement of its link. */

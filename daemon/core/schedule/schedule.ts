@@ -8,7 +8,7 @@
  * which order it was made. Read next: placement.ts (who makes what).
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 import type { OutputExtentIndex, TaskExtentIndex } from '../plan/extent-list.ts';
 import type { Plan, Task } from '../plan/plan.ts';
 import { layerOf, placeTasks } from './placement.ts';

@@ -11,9 +11,9 @@
  * all layers it gets whole groups instead: no stage waits for it, and less passes its link.
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 import { levelSpeeds } from './placement.ts';
-import { type LayerTravel, type LinkSpeed, travelSeconds } from './travel.ts';
+import { type LayerTravel, type LinkSpeed, travelSeconds } from './transfer-time.ts';
 
 export interface LayerCost {
   /** The size of its weights. */

@@ -4,8 +4,8 @@
  *   four numbers a token (kernels/DET-1.md, "Comparison") ──▶ scoreOf ──▶ FileScore
  */
 
-import type { Figure, Figures, FileScore } from '../../../proto/score.ts';
-import { ln } from '../models/rotation.ts';
+import type { Figure, Figures, FileScore } from '../../../proto/events/score.ts';
+import { ln } from '../models/forward/rope-angles.ts';
 
 export const COMPARE_NUMBERS = 4;
 

@@ -5,12 +5,13 @@
  *   file:   layers ──▶ last norm ───────────────────┴─▶ compare ──▶ four numbers a token (figures.ts)
  */
 
-import { assert } from '../../../proto/assert.ts';
+import { assert } from '../../util/assert.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { SUM_BYTES } from '../importance/statistics.ts';
-import { decodeDescription } from '../models/description.ts';
 import { forwardOf, tensorsOf } from '../models/families.ts';
 import type { ModelTensor } from '../models/family.ts';
+import { decodeDescription } from '../models/forward/description.ts';
+import { countedOf, type MeasuredModel, measuredModel } from '../models/forward/measured-model.ts';
 import type {
   Forward,
   Layer,
@@ -19,7 +20,6 @@ import type {
   TensorName,
   Weight,
 } from '../models/forward.ts';
-import { countedOf, type MeasuredModel, measuredModel } from '../models/measured-model.ts';
 import { COMPARE_NUMBERS } from './figures.ts';
 
 /** In a file's pass, in front of the names of the source's tensor and files. No path inside a source begins so. */

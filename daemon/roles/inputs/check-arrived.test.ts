@@ -6,7 +6,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import { checkArrived } from './check-arrived.ts';
 
 const FILE = 'model.safetensors';

@@ -11,7 +11,7 @@ import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
 import { checkpointFaults as faults } from '../../core/checkpoint/faults.ts';
 import { matricesIn, type StoredTensor, tornAt } from '../../core/checkpoint/zero-run.ts';
 import type { GgufPart } from '../../core/gguf/reader.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 
 // So many bytes of weights are never all zero by chance.
 const PROBE_BYTES = 4096;

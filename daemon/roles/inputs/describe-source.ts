@@ -5,26 +5,30 @@
  */
 
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import type { CalledModel, ModelRequest } from '../../../proto/requests.ts';
-import type { TowerType } from '../../../proto/tower-types.ts';
+import type { TowerType } from '../../../proto/requests/mmproj-types.ts';
+import type { CalledModel, ModelRequest } from '../../../proto/requests/requests.ts';
 import type { Checkpoint, SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { parseTextFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
 import type { KeyValue } from '../../core/gguf/metadata.ts';
-import { checkVocabulary } from '../../core/models/check-vocabulary.ts';
 import { describeModel } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
+import {
+  ggufCheckpoint,
+  ROPE_FACTORS,
+  whyNotMeasured,
+} from '../../core/models/from-gguf/gguf-checkpoint.ts';
+import { describeGguf, fileStem } from '../../core/models/from-gguf/gguf-model.ts';
+import { pruneLayers } from '../../core/models/from-gguf/prune.ts';
 import { withAliases } from '../../core/models/fused-tensors.ts';
-import { ggufCheckpoint, ROPE_FACTORS, whyNotMeasured } from '../../core/models/gguf-checkpoint.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
-import { describeGguf, fileStem } from '../../core/models/gguf-model.ts';
-import { fileStemOf, findName, type ModelName } from '../../core/models/model-name.ts';
-import { pruneLayers } from '../../core/models/prune.ts';
-import { purposeNotices } from '../../core/models/purpose.ts';
+import { fileStemOf, findName, type ModelName } from '../../core/models/metadata/model-name.ts';
+import { purposeNotices } from '../../core/models/metadata/model-task.ts';
+import { checkVocabulary } from '../../core/models/vocabulary/check-vocabulary.ts';
 import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
-import { cardHead, isPublic, withoutPlaces } from '../../core/release/source-card.ts';
-import type { Source } from '../../ports.ts';
+import { cardHead, isPublic, withoutPlaces } from '../../core/release/card/source-card.ts';
+import type { Source } from '../../ports/index.ts';
 import { runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
 import { checkArrived, storedInCheckpoint, storedInGguf, zerosNotice } from './check-arrived.ts';

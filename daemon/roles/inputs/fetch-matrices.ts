@@ -6,12 +6,12 @@
  * They stay in memory: a repository can be open only once, and SOURCE may be in the same one.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
-import type { HubAccess, RunRequest } from '../../../proto/requests.ts';
+import type { HubAccess, RunRequest } from '../../../proto/requests/requests.ts';
 import { importanceFaults } from '../../core/importance/faults.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import type { Progress } from '../shared/progress.ts';
 import { fileIn, readBytes } from './read-file.ts';
 import type { OpenFile } from './read-given-file.ts';

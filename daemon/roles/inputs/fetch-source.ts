@@ -1,8 +1,8 @@
 /** Fetch source: brings the tensor files of a repository to this machine, once a plan needs them. */
 
-import type { Report } from '../../../proto/api.ts';
+import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import { runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
 import { type DescribedSource, modelRead } from './describe-source.ts';

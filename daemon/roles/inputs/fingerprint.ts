@@ -3,7 +3,7 @@
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import type { Model } from '../../core/models/family.ts';
 import { cutRowGroups } from '../../core/models/row-groups.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import type { Progress } from '../shared/progress.ts';
 
 /** The digest of every file with a wanted tensor. */

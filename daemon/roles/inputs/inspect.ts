@@ -1,10 +1,9 @@
 /**
  * Inspect: reads the header of a model file, never a tensor, and reports its content.
  *
- *   file ──▶ inspectFile ──▶ InspectReport (proto/inspect.ts) ──▶ cli/inspect-view.ts
+ *   file ──▶ inspectFile ──▶ InspectReport (proto/reports/inspect.ts) ──▶ cli/views/inspect-view.ts
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type {
   InspectEntry,
@@ -14,12 +13,13 @@ import type {
   InspectTotals,
   InspectTypeTotal,
   InspectValue,
-} from '../../../proto/inspect.ts';
+} from '../../../proto/reports/inspect.ts';
 import { parseSafetensorsHeader } from '../../core/checkpoint/safetensors.ts';
 import type { KeyValue, MetadataValue } from '../../core/gguf/metadata.ts';
 import { type GgufFile, parseGguf } from '../../core/gguf/reader.ts';
 import { firstOf } from '../../core/gguf/stored-elements.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { runFaults } from '../shared/faults.ts';
 import { type FileReader, fileIn, readBytes, readSafetensorsHeader } from './read-file.ts';
 

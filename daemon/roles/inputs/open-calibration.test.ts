@@ -11,7 +11,7 @@ import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
-import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests.ts';
+import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
 import { openSource, openSourceFile } from '../../adapters/disk/source-directory.ts';
 import { openChatTemplate } from '../../adapters/text/chat-template.ts';
 import { readTable } from '../../adapters/text/tables.ts';
@@ -21,7 +21,7 @@ import { vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { isUsersText } from '../../core/importance/text-names.ts';
 import { describeModel } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
-import { framed } from './mixed-text.ts';
+import { framed } from './blended-text.ts';
 import { type OpenedCalibration, openCalibration } from './open-calibration.ts';
 import { openCheckpoint } from './open-checkpoint.ts';
 

@@ -6,10 +6,10 @@
  * Conversations are read block by block, and nothing is read behind the last chunk that is measured.
  */
 
-import type { CalibrationFile, Report } from '../../../proto/api.ts';
-import { joinNumbers } from '../../../proto/bytes.ts';
+import { joinNumbers } from '../../../proto/encoding/bytes.ts';
+import type { CalibrationFile, Report } from '../../../proto/events/events.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
-import type { CalibrationRequest } from '../../../proto/requests.ts';
+import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import {
   type Calibration,
   CHUNKS_MIN,
@@ -18,15 +18,15 @@ import {
 } from '../../core/calibration/chunks.ts';
 import { type Content, plainText } from '../../core/calibration/conversation.ts';
 import { calibrationFaults as faults } from '../../core/calibration/faults.ts';
-import { type Label, plainTurns } from '../../core/calibration/mix.ts';
 import { paragraphsOf, type Sample, sampleFormatOf } from '../../core/calibration/samples.ts';
 import { CALIBRATION_BYTES_MAX, calibrationText, checkHead } from '../../core/calibration/text.ts';
+import { type Label, plainTurns } from '../../core/calibration/text-blend.ts';
 import { type Vocabulary, vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { defaultDataset } from '../../core/importance/text-names.ts';
 import type { Model } from '../../core/models/family.ts';
-import type { ChatTemplate, Kernels, TextTokenizer, TextVocabulary } from '../../ports.ts';
-import { framed, mixChunks } from './mixed-text.ts';
+import type { ChatTemplate, Kernels, TextTokenizer, TextVocabulary } from '../../ports/index.ts';
+import { framed, mixChunks } from './blended-text.ts';
 import { readBytes } from './read-file.ts';
 import { type OpenFile, openGiven, readGivenFile } from './read-given-file.ts';
 import {

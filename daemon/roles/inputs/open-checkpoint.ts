@@ -27,8 +27,8 @@ import {
 import { checkpointFaults as faults } from '../../core/checkpoint/faults.ts';
 import type { JsonObject } from '../../core/checkpoint/json.ts';
 import { hasNonFinite, inputProblem, MTP_TENSOR, withoutMtp } from '../../core/checkpoint/mtp.ts';
-import { PIECE_MODEL_BYTES_MAX } from '../../core/checkpoint/piece-model.ts';
 import { parseSafetensorsHeader } from '../../core/checkpoint/safetensors.ts';
+import { PIECE_MODEL_BYTES_MAX } from '../../core/checkpoint/sentencepiece-model.ts';
 import {
   chooseTensorFiles,
   INDEX_BYTES_MAX,
@@ -44,13 +44,13 @@ import {
   refuseAdapter,
   refuseQuantized,
   refuseUnfinished,
-} from '../../core/checkpoint/unusual.ts';
+} from '../../core/checkpoint/unsupported.ts';
 import { correctionNotices } from '../../core/models/corrections.ts';
-import { type OlderFiles, olderTokenizer } from '../../core/models/older-tokenizer.ts';
-import { restoreTokenizer } from '../../core/models/restore-tokenizer.ts';
-import { withSpecialMap } from '../../core/models/special-tokens.ts';
-import { correctConfig, type Ends, endsOf, saysTied } from '../../core/models/weights-decide.ts';
-import type { Source } from '../../ports.ts';
+import { correctConfig, type Ends, endsOf, saysTied } from '../../core/models/infer-config.ts';
+import { type OlderFiles, olderTokenizer } from '../../core/models/vocabulary/legacy-tokenizer.ts';
+import { restoreTokenizer } from '../../core/models/vocabulary/restore-tokenizer.ts';
+import { withSpecialMap } from '../../core/models/vocabulary/special-tokens.ts';
+import type { Source } from '../../ports/index.ts';
 import { type FileReader, fileIn, readBytes, readSafetensorsHeader } from './read-file.ts';
 
 interface OpenedCheckpoint {

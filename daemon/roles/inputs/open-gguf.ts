@@ -1,11 +1,11 @@
 /**
  * Opens a GGUF as a source: reads the headers of all its files, never a tensor.
  *
- *   Source of one named file ──▶ openGguf ──▶ GgufPart[]  (read next: core/models/gguf-model.ts)
+ *   Source of one named file ──▶ openGguf ──▶ GgufPart[]  (read next: models/from-gguf/gguf-model.ts)
  */
 
 import type { GgufPart } from '../../core/gguf/reader.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import { readGguf } from './inspect.ts';
 import { fileIn } from './read-file.ts';
 

@@ -27,7 +27,7 @@ import {
   type MatrixEntry,
 } from '../../core/importance/importance-matrix.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
-import type { Kernels } from '../../ports.ts';
+import type { Kernels } from '../../ports/index.ts';
 import type { OpenFile } from './read-given-file.ts';
 import { withMatrix } from './read-imatrix.ts';
 

@@ -4,10 +4,10 @@
  *   QuantizeRequest ──▶ file ──▶ TOML ──▶ Recipe ──▶ CompleteRequest (core/recipe)
  */
 
+import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { RECIPE_BYTES_MAX } from '../../../proto/recipe-file.ts';
-import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests.ts';
-import { shellWord } from '../../../proto/written-text.ts';
+import { RECIPE_BYTES_MAX } from '../../../proto/formats/recipe-file.ts';
+import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { type CompleteRequest, completeRequest } from '../../core/recipe/complete-request.ts';
 import { type RecipeReading, readRecipe } from '../../core/recipe/read-recipe.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';

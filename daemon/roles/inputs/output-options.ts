@@ -5,7 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { QuantizeRequest } from '../../../proto/requests.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { PartLimit } from '../../core/gguf/cut-parts.ts';
 import { importanceFaults } from '../../core/importance/faults.ts';
 import { parseCompat } from '../../core/importance/importance-keys.ts';

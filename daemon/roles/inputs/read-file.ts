@@ -5,7 +5,7 @@
  */
 
 import { HEADER_LENGTH_BYTES, readHeaderLength } from '../../core/checkpoint/safetensors.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 
 /** A file for reading. Reading past its end is a fault. */
 export interface FileReader {

@@ -2,7 +2,7 @@
 
 import type { Checkpoint, SourceFile, UnusableTensor } from '../../core/checkpoint/checkpoint.ts';
 import { CONFIG_BYTES_MAX, parseJsonFile } from '../../core/checkpoint/config.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import { fileIn, readSafetensorsHeader } from './read-file.ts';
 
 const CONFIG = 'config.json';

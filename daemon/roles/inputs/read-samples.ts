@@ -10,7 +10,7 @@ import {
   samplesOfRow,
 } from '../../core/calibration/samples.ts';
 import { CALIBRATION_BYTES_MAX } from '../../core/calibration/text.ts';
-import type { Table, TableRow } from '../../ports.ts';
+import type { Table, TableRow } from '../../ports/index.ts';
 import { type FileReader, readBytes } from './read-file.ts';
 
 export type ReadTable = (table: Table) => AsyncIterable<TableRow>;

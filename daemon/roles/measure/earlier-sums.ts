@@ -7,9 +7,9 @@
  * So one folder never has sums of two kinds, whichever version runs next.
  */
 
-import type { RunEvent } from '../../../proto/api.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
-import type { DurableFolders } from '../../ports.ts';
+import type { DurableFolders } from '../../ports/index.ts';
 
 interface MeasurementNames {
   /** A digest of checkpoint, texts and options. */

@@ -7,8 +7,8 @@
  * Until the run has ended its sums stay, since other machines know by them what they store.
  */
 
-import type { RunEvent } from '../../../proto/api.ts';
-import { joinBytes } from '../../../proto/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
 import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   decodeFinished,
@@ -16,7 +16,7 @@ import {
   type FinishedMatrix,
   type MatrixEvent,
 } from '../../core/importance/finished-matrix.ts';
-import type { FinishedFiles, Kernels } from '../../ports.ts';
+import type { FinishedFiles, Kernels } from '../../ports/index.ts';
 
 interface FinishedPorts {
   readonly finished: FinishedFiles;

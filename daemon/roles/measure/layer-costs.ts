@@ -6,7 +6,7 @@
 
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
-import type { MeasuredModel } from '../../core/models/measured-model.ts';
+import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { LayerCost } from '../../core/schedule/stages.ts';
 import { stateBytes } from './stage-io.ts';
 

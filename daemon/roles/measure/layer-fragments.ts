@@ -8,16 +8,16 @@
  * Read next: measure-blobs.ts; pulled-weights.ts and fetched-weights.ts are the other end.
  */
 
-import { joinBytes } from '../../../proto/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import {
   DIGEST_BYTES,
   type PeerId,
   type SourceBlob,
   type StageLease,
-} from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-messages.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import { fragmentsOf, type LayerPiece } from '../../core/plan/layer-source.ts';
-import type { Network } from '../../ports.ts';
+import type { Network } from '../../ports/index.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { digestAt } from '../proof/origin-pieces.ts';
 import type { Measuring } from './prepare-measure.ts';

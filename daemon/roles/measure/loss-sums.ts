@@ -7,7 +7,6 @@
  * as in llama-perplexity. Numbers: kernels/DET-1.md, "Perplexity".
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { addFixed, writeFixed } from '../../core/importance/fixed-point.ts';
 import {
   COUNT_BYTES,
@@ -15,9 +14,10 @@ import {
   momentsOffset,
   SUM_BYTES,
 } from '../../core/importance/statistics.ts';
+import { lossStatistic } from '../../core/models/forward/measured-model.ts';
+import { ln } from '../../core/models/forward/rope-angles.ts';
 import type { Statistic } from '../../core/models/forward.ts';
-import { lossStatistic } from '../../core/models/measured-model.ts';
-import { ln } from '../../core/models/rotation.ts';
+import { assert } from '../../util/assert.ts';
 
 const NUMBERS_A_TOKEN = 3;
 

@@ -4,8 +4,8 @@
  *   pulls ◀── the description, digests and bytes of the source, embeddings, inputs of layers, states
  */
 
-import type { BlobName, PeerId, StateBlob } from '../../../proto/peer-messages.ts';
-import type { BlobProvider, Network } from '../../ports.ts';
+import type { BlobName, PeerId, StateBlob } from '../../../proto/peer/peer-messages.ts';
+import type { BlobProvider, Network } from '../../ports/index.ts';
 import { partOf } from '../shared/machines.ts';
 import { LayerFragments } from './layer-fragments.ts';
 import type { OwnStage } from './own-stage.ts';

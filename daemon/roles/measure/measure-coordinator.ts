@@ -6,10 +6,14 @@
  * core/schedule/measurement.ts decides which machine runs what.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { RefusedError } from '../../../proto/peer-faults.ts';
-import type { PeerId, StageLease, StageReport, StateBlob } from '../../../proto/peer-messages.ts';
+import { RefusedError } from '../../../proto/peer/peer-faults.ts';
+import type {
+  PeerId,
+  StageLease,
+  StageReport,
+  StateBlob,
+} from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sourceBytesOf } from '../../core/plan/layer-source.ts';
@@ -20,21 +24,22 @@ import type {
   MeasuringPeer,
   StateInput,
 } from '../../core/schedule/measurement-events.ts';
-import type { ConnectedPeer, LinkSpeed } from '../../ports.ts';
-import type { Guests } from '../guests/lending.ts';
-import { Answer } from '../shared/answer.ts';
-import { every } from '../shared/every.ts';
+import type { ConnectedPeer, LinkSpeed } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
+import { Answer } from '../../util/deferred.ts';
+import { TaskGroup } from '../../util/task-group.ts';
+import type { Guests } from '../guests/offloading.ts';
 import { runFaults } from '../shared/faults.ts';
+import { every } from '../shared/interval.ts';
 import { introduce } from '../shared/introduce.ts';
 import { type Machine, Machines, type Share } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
-import { TaskGroup } from '../shared/task-group.ts';
 import type { Watched } from '../shared/watch.ts';
 import { layerCosts } from './layer-costs.ts';
-import { LentGroups } from './lent-groups.ts';
 import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
-import { measureSight } from './measure-sight.ts';
+import { measureSight } from './measure-snapshot.ts';
+import { LentGroups } from './offloaded-groups.ts';
 import { type OwnStage, openOwnStage } from './own-stage.ts';
 import type { MeasurePorts, MeasureTelling, Measuring } from './prepare-measure.ts';
 import { stateBytes } from './stage-io.ts';
@@ -168,7 +173,7 @@ export class MeasureCoordinator {
     return this.#of.store.sums(layer, groupSet(measured));
   }
 
-  /** Ends what runs: begun-groups.ts knows how far it was. @param isSealed as Machines.stop */
+  /** Ends what runs: group-checkpoints.ts knows how far it was. @param isSealed as Machines.stop */
   async close(isSealed: boolean | undefined): Promise<void> {
     this.#ports.watch?.show(undefined);
     this.stop.abort();

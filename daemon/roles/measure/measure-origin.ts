@@ -12,7 +12,7 @@
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { type Field, hex, runId } from '../../core/ids/unit-id.ts';
 import { type FilePiece, pieceKey, piecesByFile } from '../../core/plan/file-segments.ts';
-import type { DurableFiles, Network, Source } from '../../ports.ts';
+import type { DurableFiles, Network, Source } from '../../ports/index.ts';
 import { FileChains } from '../proof/file-chains.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { ownPieces, type ProofPorts, segmentsOf, sharedOf } from '../proof/open-proof.ts';

@@ -5,22 +5,22 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { LockedMoments } from '../../../proto/lockfile.ts';
-import type { CalibrationRequest, QuantizeRequest } from '../../../proto/requests.ts';
+import type { LockedMoments } from '../../../proto/formats/lockfile.ts';
+import type { CalibrationRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
+import { unmeasuredMoments } from '../../core/importance/gram.ts';
 import {
   type ImportanceMatrix,
   type MatrixEntry,
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
-import { unmeasuredMoments } from '../../core/importance/moments.ts';
 import { forwardOf } from '../../core/models/families.ts';
+import { headWishesOf, measuredModel } from '../../core/models/forward/measured-model.ts';
 import type { Statistic } from '../../core/models/forward.ts';
-import { whyNotMeasured } from '../../core/models/gguf-checkpoint.ts';
-import { headWishesOf, measuredModel } from '../../core/models/measured-model.ts';
+import { whyNotMeasured } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { type Measured, measure, type Reused } from './measure.ts';
 import { measureFaults } from './measure-faults.ts';

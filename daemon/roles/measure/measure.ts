@@ -7,9 +7,9 @@
  * interruptions. Read next: measure-coordinator.ts.
  */
 
-import type { RunEvent } from '../../../proto/api.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { sizeText } from '../../core/estimate/size-text.ts';
 import {
@@ -20,24 +20,24 @@ import {
 } from '../../core/importance/coverage.ts';
 import type { MatrixEvent } from '../../core/importance/finished-matrix.ts';
 import { toBinary32 } from '../../core/importance/fixed-point.ts';
+import { momentsBytes } from '../../core/importance/gram.ts';
 import {
   type ImportanceMatrix,
   type MatrixEntry,
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
 import { layerEntries, type MeasuredLayer } from '../../core/importance/measured.ts';
-import { momentsBytes } from '../../core/importance/moments.ts';
 import { momentsOffset, readCounts, viewStatistics } from '../../core/importance/statistics.ts';
 import { datasetsOf } from '../../core/importance/text-names.ts';
-import type { MeasuredModel } from '../../core/models/measured-model.ts';
-import { lossStatistic } from '../../core/models/measured-model.ts';
-import type { GuestPorts, Guests } from '../guests/lending.ts';
+import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
+import { lossStatistic } from '../../core/models/forward/measured-model.ts';
+import type { GuestPorts, Guests } from '../guests/offloading.ts';
 import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { runFaults } from '../shared/faults.ts';
 import { findFinished, finishedId, isMatrixEvent, keepFinished } from './finished-matrices.ts';
-import { findMoments, type KeptMoments, MomentsWriter, momentsId } from './kept-moments.ts';
+import { findMoments, type KeptMoments, MomentsWriter, momentsId } from './gram-store.ts';
 import { MeasureCoordinator, type MeasureShare } from './measure-coordinator.ts';
 import {
   type BeginningMeasurement,

@@ -4,12 +4,12 @@
  *   source or fetched pieces ──▶ Stage;  tokens ──▶ ModelFront
  */
 
-import { assert } from '../../../proto/assert.ts';
 import type { WeightSource } from '../../core/plan/layer-source.ts';
-import type { WeightPiece } from '../../ports.ts';
+import type { WeightPiece } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import type { FileChains } from '../proof/file-chains.ts';
-import { KeptBlobs } from './kept-blobs.ts';
-import { ModelFront } from './model-front.ts';
+import { KeptBlobs } from './blob-store.ts';
+import { ModelFront } from './input-embeddings.ts';
 import type { MeasurePorts, Measuring } from './prepare-measure.ts';
 import { Stage } from './stage.ts';
 

@@ -6,17 +6,16 @@
  * Read next: measure.ts, measure-origin.ts.
  */
 
-import type { RunEvent } from '../../../proto/api.ts';
-import { assert } from '../../../proto/assert.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { CalibrationRequest } from '../../../proto/requests.ts';
+import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
 import { CONTRACT, type Field, runId, type Sha256 } from '../../core/ids/unit-id.ts';
-import { encodeDescription, type PassWishes } from '../../core/models/description.ts';
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
-import { headWishesOf, measuredModel } from '../../core/models/measured-model.ts';
+import { encodeDescription, type PassWishes } from '../../core/models/forward/description.ts';
+import { headWishesOf, measuredModel } from '../../core/models/forward/measured-model.ts';
 import { arithmeticOf, isAsReleased } from '../../core/plan/arithmetic.ts';
 import { tensorPieces } from '../../core/plan/file-segments.ts';
 import { type LayerPiece, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
@@ -32,7 +31,8 @@ import type {
   Network,
   Source,
   WeightPiece,
-} from '../../ports.ts';
+} from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';

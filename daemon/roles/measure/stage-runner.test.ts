@@ -5,8 +5,8 @@
  */
 
 import { expect, test } from 'vitest';
-import { madeModel } from '../../../cluster-tests/measure/made-layers.ts';
-import type { LayerJob, LayerResult } from '../../ports.ts';
+import { madeModel } from '../../../cluster-tests/forward/made-layers.ts';
+import type { LayerJob, LayerResult } from '../../ports/index.ts';
 import {
   type StageIo,
   type StageResult,

@@ -4,19 +4,19 @@
  *   states in front of `from` ──▶ layer after layer ──▶ states in front of `to`, sums of each layer
  *
  * While one wave is computed, the next is fetched and the last one stored. Waves and slices change only
- * the time, not the result. Read next: wave-plan.ts; kernels/DET-1.md defines what a layer computes.
+ * the time, not the result. Read next: ubatch-plan.ts; kernels/DET-1.md defines what a layer computes.
  */
 
-import { assert } from '../../../proto/assert.ts';
-import { Credit } from '../../../proto/credit.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
+import { countedOf, type MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { Layer, Register, StateRegister, Statistic } from '../../core/models/forward.ts';
-import { countedOf, type MeasuredModel } from '../../core/models/measured-model.ts';
 import { listOf, roundedOf } from '../../core/score/passes.ts';
-import type { Clock, LayerJob, PreparedLayer } from '../../ports.ts';
-import { Answer } from '../shared/answer.ts';
+import type { Clock, LayerJob, PreparedLayer } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
+import { Answer } from '../../util/deferred.ts';
+import { Credit } from '../../util/semaphore.ts';
 import { LossSums } from './loss-sums.ts';
-import { LEASES_AT_A_TIME, planWaves, WAVES_IN_MEMORY, type WavePlan } from './wave-plan.ts';
+import { LEASES_AT_A_TIME, planWaves, WAVES_IN_MEMORY, type WavePlan } from './ubatch-plan.ts';
 
 export interface StageTask {
   /** Layers [from, to). */

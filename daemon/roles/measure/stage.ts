@@ -7,7 +7,6 @@
  * machines for it.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import type {
   LayerInputsBlob,
   PeerId,
@@ -16,13 +15,13 @@ import type {
   StageReport,
   StateBlob,
   SumsHeld,
-} from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-messages.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import type { ModelTensor } from '../../core/models/family.ts';
+import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
+import { rotationsOf } from '../../core/models/forward/rope-angles.ts';
 import type { Forward, Layer } from '../../core/models/forward.ts';
-import type { MeasuredModel } from '../../core/models/measured-model.ts';
-import { rotationsOf } from '../../core/models/rotation.ts';
 import { sourceBytesOf, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
 import type {
   Clock,
@@ -32,11 +31,12 @@ import type {
   RotationAngles,
   WeightPiece,
   Work,
-} from '../../ports.ts';
+} from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
-import { BegunGroups, type BegunPorts } from './begun-groups.ts';
-import type { KeptBlob, KeptBlobs } from './kept-blobs.ts';
-import type { ModelFront } from './model-front.ts';
+import type { KeptBlob, KeptBlobs } from './blob-store.ts';
+import { BegunGroups, type BegunPorts } from './group-checkpoints.ts';
+import type { ModelFront } from './input-embeddings.ts';
 import { bytesOfNumbers, gather, scatter, stateBytes } from './stage-io.ts';
 import { type StageIo, StageRunner } from './stage-runner.ts';
 

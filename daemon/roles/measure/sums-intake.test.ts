@@ -5,9 +5,9 @@
 
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { madeStatistics, madeModel as model } from '../../../cluster-tests/measure/made-layers.ts';
+import { madeStatistics, madeModel as model } from '../../../cluster-tests/forward/made-layers.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
-import type { DurableFiles } from '../../ports.ts';
+import type { DurableFiles } from '../../ports/index.ts';
 import { SumsIntake, type SumsOf } from './sums-intake.ts';
 import { SumsStore } from './sums-store.ts';
 

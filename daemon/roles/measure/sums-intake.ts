@@ -4,15 +4,15 @@
  *   reported, or gossip ──▶ still needed? ──▶ pulled once, compared with the digest ──▶ stored ◀── computed here
  */
 
-import { Credit } from '../../../proto/credit.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { PeerId, SumsHeld } from '../../../proto/peer-messages.ts';
+import type { PeerId, SumsHeld } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
-import { tryAgain } from '../shared/try-again.ts';
-import { Turns } from '../shared/turns.ts';
+import { Turns } from '../../util/keyed-mutex.ts';
+import { Credit } from '../../util/semaphore.ts';
+import { tryAgain } from '../shared/retry.ts';
 import { measureFaults } from './measure-faults.ts';
 import type { MeasurePorts, Measuring } from './prepare-measure.ts';
 import { isSame } from './sums-store.ts';

@@ -9,7 +9,7 @@ import { expect, test } from 'vitest';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
-import type { DurableFiles } from '../../ports.ts';
+import type { DurableFiles } from '../../ports/index.ts';
 import { SumsStore } from './sums-store.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();

@@ -7,10 +7,8 @@
  * After a crash the next start reads the files again.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { Mutex } from '../../../proto/mutex.ts';
-import { DIGEST_BYTES } from '../../../proto/peer-messages.ts';
+import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
@@ -18,7 +16,9 @@ import { type GroupSet, groupCount, groupSet, groupsOf } from '../../core/import
 import { type LayerSums, mergeSums } from '../../core/importance/partial-sums.ts';
 import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
-import type { DurableFiles } from '../../ports.ts';
+import type { DurableFiles } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
+import { Mutex } from '../../util/mutex.ts';
 
 interface Stored {
   readonly name: string;

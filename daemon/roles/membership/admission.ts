@@ -8,7 +8,7 @@
 
 import { isOlder, UPGRADE } from '../../../proto/build.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
-import type { MemberRole, PeerId } from '../../../proto/peer-messages.ts';
+import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { ClusterState, NetworkKey } from '../../core/membership/cluster-state.ts';
 import { clusterFaults, guestFaults, joinFaults } from '../../core/membership/faults.ts';

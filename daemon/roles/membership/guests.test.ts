@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
-import type { MemberRole } from '../../../proto/peer-messages.ts';
+import type { MemberRole } from '../../../proto/peer/peer-messages.ts';
 import { cryptography, identityOf } from '../../adapters/disk/cryptography.ts';
 import { sealRecord } from '../../core/membership/records.ts';
 import { decodeToken } from '../../core/membership/token.ts';

@@ -8,7 +8,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { GUEST_EPOCH } from '../../../proto/peer-messages.ts';
+import { GUEST_EPOCH } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { NetworkKey } from '../../core/membership/cluster-state.ts';
 import { clusterFaults, guestFaults, joinFaults } from '../../core/membership/faults.ts';

@@ -8,7 +8,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { clusterFaults } from '../../core/membership/faults.ts';
 import { decodeOfferRequest, encodeOfferAnswer } from '../../core/membership/offer-messages.ts';

@@ -4,11 +4,11 @@
  */
 
 import { expect, test } from 'vitest';
-import type { PeerMessage } from '../../../proto/peer-messages.ts';
+import type { PeerMessage } from '../../../proto/peer/peer-messages.ts';
 import { cryptography, identityOf } from '../../adapters/disk/cryptography.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { type MemberRecord, NO_INVITE, sealRecord } from '../../core/membership/records.ts';
-import type { ClusterStore, ConnectedPeer, Links, NetworkListener } from '../../ports.ts';
+import type { ClusterStore, ConnectedPeer, Links, NetworkListener } from '../../ports/index.ts';
 import { MemberExchange } from './member-exchange.ts';
 import { Membership, newestKey } from './membership.ts';
 

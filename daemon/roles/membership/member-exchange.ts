@@ -8,10 +8,10 @@
  */
 
 import { reasonOf } from '../../../proto/fault.ts';
-import type { PeerId, PeerMessage } from '../../../proto/peer-messages.ts';
+import type { PeerId, PeerMessage } from '../../../proto/peer/peer-messages.ts';
 import type { ClusterState } from '../../core/membership/cluster-state.ts';
 import { Roster } from '../../core/membership/roster.ts';
-import type { ConnectedPeer, Links } from '../../ports.ts';
+import type { ConnectedPeer, Links } from '../../ports/index.ts';
 import { type Membership, newestKey } from './membership.ts';
 
 // Half of the longest message, and fewer records than a message may have.

@@ -5,11 +5,11 @@
 
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { codeOfEnd } from '../../../cluster-tests/fault-code.ts';
+import { codeOfEnd } from '../../../cluster-tests/support/fault-code.ts';
 import { cryptography, identityOf } from '../../adapters/disk/cryptography.ts';
 import { decodeJoinAnswer } from '../../core/membership/join-messages.ts';
 import { decodeToken, type InviteToken } from '../../core/membership/token.ts';
-import type { ClusterStore, Identity } from '../../ports.ts';
+import type { ClusterStore, Identity } from '../../ports/index.ts';
 import { Admission } from './admission.ts';
 import { adoptAnswer, checkInvite, joinRequest } from './joining.ts';
 import { Membership, newestKey } from './membership.ts';

@@ -8,11 +8,9 @@
  * Read next: admission.ts (the cluster owner's side), joining.ts (the joiner's), member-exchange.ts.
  */
 
-import { assert } from '../../../proto/assert.ts';
-import { MEMBER_ADDRESSES_MAX, NETWORK_KEYS_MAX } from '../../../proto/cluster-file.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { Mutex } from '../../../proto/mutex.ts';
-import { GUEST_EPOCH, type MemberRole, type PeerId } from '../../../proto/peer-messages.ts';
+import { MEMBER_ADDRESSES_MAX, NETWORK_KEYS_MAX } from '../../../proto/formats/cluster-file.ts';
+import { GUEST_EPOCH, type MemberRole, type PeerId } from '../../../proto/peer/peer-messages.ts';
 import {
   type ClusterState,
   type NetworkKey,
@@ -26,7 +24,9 @@ import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { NO_INVITE, sealRecord } from '../../core/membership/records.ts';
 import { Roster } from '../../core/membership/roster.ts';
 import { NETWORK_KEY_BYTES } from '../../core/membership/token.ts';
-import type { ClusterStore, Cryptography, Identity } from '../../ports.ts';
+import type { ClusterStore, Cryptography, Identity } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
+import { Mutex } from '../../util/mutex.ts';
 
 interface MembershipPorts {
   readonly identity: Identity;

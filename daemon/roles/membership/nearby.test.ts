@@ -10,7 +10,7 @@ import { cryptography } from '../../adapters/disk/cryptography.ts';
 import { networkFaults } from '../../adapters/network/faults.ts';
 import { decodeOfferAnswer, encodeOfferRequest } from '../../core/membership/offer-messages.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
-import type { Clock } from '../../ports.ts';
+import type { Clock } from '../../ports/index.ts';
 import { Lobby } from './lobby.ts';
 import { Nearby } from './nearby.ts';
 

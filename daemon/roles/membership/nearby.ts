@@ -8,8 +8,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
-import { Waiters } from '../../../proto/waiters.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import {
   decodeOfferAnswer,
@@ -18,7 +17,8 @@ import {
   type OfferRequest,
 } from '../../core/membership/offer-messages.ts';
 import { fingerprintOf, publicKeyOf } from '../../core/membership/peer-id.ts';
-import type { Clock } from '../../ports.ts';
+import type { Clock } from '../../ports/index.ts';
+import { Waiters } from '../../util/waiters.ts';
 import { chooseByName } from './lobby.ts';
 
 // Anyone can announce names on a local network, and a person reads the list.

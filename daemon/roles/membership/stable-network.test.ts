@@ -1,7 +1,7 @@
 /** Goal: whoever listens sees one network, whatever nodes come and go behind it. */
 
 import { expect, test } from 'vitest';
-import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports.ts';
+import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports/index.ts';
 import { StableNetwork } from './stable-network.ts';
 
 class FalseNetwork implements Links {

@@ -8,9 +8,9 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { PeerId, PeerMessage, SumsHeld } from '../../../proto/peer-messages.ts';
+import type { PeerId, PeerMessage, SumsHeld } from '../../../proto/peer/peer-messages.ts';
 import { clusterFaults } from '../../core/membership/faults.ts';
-import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports.ts';
+import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports/index.ts';
 
 export class StableNetwork implements Links {
   readonly self: PeerId;

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import fc from 'fast-check';
 import { afterAll, expect, test } from 'vitest';
-import { addonPath } from '../../../cluster-tests/built.ts';
+import { addonPath } from '../../../cluster-tests/support/built.ts';
 import { openOutputDirectory } from '../../adapters/disk/output-files.ts';
 import { loadKernels } from '../../adapters/native/kernels.ts';
 import type { UnitId } from '../../core/ids/unit-id.ts';
@@ -19,7 +19,7 @@ import {
   outputExtents,
 } from '../../core/plan/extent-list.ts';
 import type { OutputExtent, PlannedOutput } from '../../core/plan/plan.ts';
-import type { OutputDirectory, OutputFile } from '../../ports.ts';
+import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
 import { outputFaults } from '../shared/faults.ts';
 import { Assembler } from './assembler.ts';
 

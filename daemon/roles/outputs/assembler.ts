@@ -8,7 +8,6 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { Mutex } from '../../../proto/mutex.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   journalHead,
@@ -18,7 +17,8 @@ import {
   type StoredExtent,
 } from '../../core/plan/extent-journal.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
-import type { OutputDirectory, OutputFile } from '../../ports.ts';
+import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
+import { Mutex } from '../../util/mutex.ts';
 import { outputFaults } from '../shared/faults.ts';
 import type {
   AssembledOutput,

@@ -9,10 +9,10 @@
 
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
-import type { Clock, Kernels, Network, OutputDirectory } from '../../ports.ts';
+import type { Clock, Kernels, Network, OutputDirectory } from '../../ports/index.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
-import { tryAgain } from '../shared/try-again.ts';
+import { tryAgain } from '../shared/retry.ts';
 import { Assembler, COMMIT_BYTES } from './assembler.ts';
 import { assemblyFaults } from './assembly-faults.ts';
 import type { OpenedAssemblers } from './open-assemblers.ts';

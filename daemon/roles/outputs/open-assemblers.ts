@@ -8,18 +8,18 @@
  * core/plan/output-placement.ts, collect-outputs.ts (what happens to them in the end).
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { Mutex } from '../../../proto/mutex.ts';
-import { mostOf } from '../../../proto/peer-codec.ts';
-import type { OutputPlace, PeerId, RunId } from '../../../proto/peer-messages.ts';
+import { mostOf } from '../../../proto/peer/peer-codec.ts';
+import type { OutputPlace, PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { placeOutputs } from '../../core/plan/output-placement.ts';
 import type { Plan, PlannedOutput } from '../../core/plan/plan.ts';
 import { heldName } from '../../core/plan/shards.ts';
 import { Schedule } from '../../core/schedule/schedule.ts';
-import type { Clock, Network, OutputDirectory } from '../../ports.ts';
+import type { Clock, Network, OutputDirectory } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
+import { Mutex } from '../../util/mutex.ts';
 import { outputFaults } from '../shared/faults.ts';
 import {
   isWorking,
@@ -29,13 +29,13 @@ import {
   offerOf,
   plannedShares,
 } from '../shared/offers.ts';
-import { untilHere } from '../shared/until-here.ts';
+import { untilHere } from '../shared/wait-for-peers.ts';
 import { Assembler } from './assembler.ts';
 import { assemblyFaults } from './assembly-faults.ts';
 import type { OutputAssembler } from './output-assembler.ts';
 import type { PlacedBefore, PlacedOn, PlacementRecord } from './placement-record.ts';
 import { type BegunThere, RemoteAssembler } from './remote-assembler.ts';
-import { type TakenOver, type TakeOverPorts, takeOver } from './take-over.ts';
+import { type TakenOver, type TakeOverPorts, takeOver } from './reuse-blocks.ts';
 
 interface OpenAssemblersParts {
   readonly plan: Plan;

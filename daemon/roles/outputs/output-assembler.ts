@@ -6,7 +6,7 @@
  * For this machine's disk it is assembler.ts, for another's remote-assembler.ts.
  */
 
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { OutputExtentIndex, OutputExtents } from '../../core/plan/extent-list.ts';
 

@@ -6,11 +6,11 @@
  * Written before the machine hears of the output, so that no output is ever forgotten.
  */
 
-import type { PlacedElsewhere } from '../../../proto/held-data.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { PlacedElsewhere } from '../../../proto/reports/held-data.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
-import type { DurableFiles, DurableFolders } from '../../ports.ts';
+import type { DurableFiles, DurableFolders } from '../../ports/index.ts';
 
 export interface PlacedOn {
   readonly peer: PeerId;

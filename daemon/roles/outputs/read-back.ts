@@ -8,8 +8,8 @@
  */
 
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
-import { BATCH_BYTES } from '../../core/release/pieces.ts';
-import type { OutputFile } from '../../ports.ts';
+import { BATCH_BYTES } from '../../core/release/verify/pieces.ts';
+import type { OutputFile } from '../../ports/index.ts';
 
 /** Bytes that are verified together: the header, an extent, or the padding behind one. */
 export interface Piece {

@@ -8,7 +8,7 @@
  */
 
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import { AwayError, RefusedError } from '../../../proto/peer-faults.ts';
+import { AwayError, RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type {
   Assemble,
   OutputPlace,
@@ -16,13 +16,13 @@ import type {
   Request,
   StoredExtents,
   Verified,
-} from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { assemblyMap, type MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import { heldName } from '../../core/plan/shards.ts';
-import type { CallOptions, Clock, Network } from '../../ports.ts';
-import { Answer } from '../shared/answer.ts';
+import type { CallOptions, Clock, Network } from '../../ports/index.ts';
+import { Answer } from '../../util/deferred.ts';
 import { runFaults } from '../shared/faults.ts';
 import { introduce } from '../shared/introduce.ts';
 import { partOf } from '../shared/machines.ts';

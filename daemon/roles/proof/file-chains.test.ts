@@ -5,7 +5,7 @@
 
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { finish, goOn } from '../../../cluster-tests/hub/chain-hash.ts';
+import { finish, goOn } from '../../../cluster-tests/support/hub/chain-hash.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import {
   type FilePiece,
@@ -13,7 +13,7 @@ import {
   firstState,
   pieceKey,
 } from '../../core/plan/file-segments.ts';
-import type { DurableFiles, FragmentStore } from '../../ports.ts';
+import type { DurableFiles, FragmentStore } from '../../ports/index.ts';
 import { FileChains } from './file-chains.ts';
 import { OriginPieces, type OriginReader, type PieceHasher } from './origin-pieces.ts';
 import { PieceRecords } from './piece-records.ts';

@@ -12,16 +12,15 @@
  * piece-records.ts, core/plan/file-segments.ts.
  */
 
-import { Credit } from '../../../proto/credit.ts';
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
-import { mostOf } from '../../../proto/peer-codec.ts';
+import { mostOf } from '../../../proto/peer/peer-codec.ts';
 import {
   DIGEST_BYTES,
   type PeerId,
   type RunId,
   SHA256_STATE_BYTES,
   type SourceOrigin,
-} from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   type FilePiece,
@@ -30,7 +29,8 @@ import {
   pieceKey,
 } from '../../core/plan/file-segments.ts';
 import { digestOf } from '../../core/plan/plan.ts';
-import type { FragmentStore, Network, PieceDigests } from '../../ports.ts';
+import type { FragmentStore, Network, PieceDigests } from '../../ports/index.ts';
+import { Credit } from '../../util/semaphore.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import {
   type ChainLink,

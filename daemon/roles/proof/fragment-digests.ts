@@ -4,11 +4,11 @@
  *   piece of a file ──▶ SHA-256 of each of its fragments, read once
  */
 
-import { Mutex } from '../../../proto/mutex.ts';
-import { FRAGMENT_BYTES } from '../../../proto/peer-messages.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { type FilePiece, pieceKey } from '../../core/plan/file-segments.ts';
-import type { Kernels, Source } from '../../ports.ts';
+import type { Kernels, Source } from '../../ports/index.ts';
+import { Mutex } from '../../util/mutex.ts';
 
 export class FragmentDigests {
   readonly #source: Pick<Source, 'read'>;

@@ -9,11 +9,11 @@ import { layoutGguf } from '../../core/gguf/layout.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import { type FilePiece, taskPieces } from '../../core/plan/file-segments.ts';
 import { type Plan, planRun } from '../../core/plan/plan.ts';
-import type { DurableFiles, Source } from '../../ports.ts';
+import type { DurableFiles, Source } from '../../ports/index.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
-import { keepRight } from './keep-right.ts';
 import { type ProofPorts, type ProvenRun, settleSource } from './open-proof.ts';
 import { PieceRecords } from './piece-records.ts';
+import { keepRight } from './proven-extents.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 const clock = { now: () => 0, after: () => () => undefined };

@@ -7,8 +7,7 @@
  * made with the source as it is now. Read next: source-proof.ts.
  */
 
-import { assert } from '../../../proto/assert.ts';
-import type { RunId, SourceOrigin } from '../../../proto/peer-messages.ts';
+import type { RunId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { ROW_GROUP_BYTES_MAX } from '../../core/models/row-groups.ts';
@@ -27,7 +26,8 @@ import type {
   FragmentStore,
   Network,
   Source,
-} from '../../ports.ts';
+} from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
@@ -35,7 +35,6 @@ import { isWorking } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import type { FileChains } from './file-chains.ts';
 import { FragmentDigests } from './fragment-digests.ts';
-import { keepRight } from './keep-right.ts';
 import {
   isSameFragments,
   OriginPieces,
@@ -43,6 +42,7 @@ import {
   type PieceHasher,
 } from './origin-pieces.ts';
 import { PieceRecords } from './piece-records.ts';
+import { keepRight } from './proven-extents.ts';
 import { SourceProof } from './source-proof.ts';
 
 export interface ProofPorts {

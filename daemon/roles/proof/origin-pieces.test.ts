@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest';
 import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
-import type { FragmentStore } from '../../ports.ts';
+import type { FragmentStore } from '../../ports/index.ts';
 import { OriginPieces, type PieceHasher } from './origin-pieces.ts';
 
 const ORIGIN = { hubUrl: 'http://hub', repository: 'org/name', commit: 'cd'.repeat(20) };

@@ -8,17 +8,17 @@
  * the SHA-256 of the file computed over all pieces before anything is sealed. Read next: source-proof.ts.
  */
 
-import { joinBytes } from '../../../proto/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import {
   DIGEST_BYTES,
   FRAGMENT_BYTES,
   type RunId,
   type SourceOrigin,
-} from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { FilePiece } from '../../core/plan/file-segments.ts';
-import type { Clock, FragmentStore, PieceDigests } from '../../ports.ts';
+import type { Clock, FragmentStore, PieceDigests } from '../../ports/index.ts';
 import { fragmentKey } from './fragment-digests.ts';
 
 /** Reads ranges of a repository's files at one commit, and stores nothing. */

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
-import type { DurableFiles } from '../../ports.ts';
+import type { DurableFiles } from '../../ports/index.ts';
 import { PieceRecords } from './piece-records.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();

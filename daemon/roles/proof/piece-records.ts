@@ -7,12 +7,12 @@
  * again. So records are written once a second. Read next: source-proof.ts.
  */
 
-import { Mutex } from '../../../proto/mutex.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
-import { Waiters } from '../../../proto/waiters.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
-import type { Clock, DurableFiles } from '../../ports.ts';
+import type { Clock, DurableFiles } from '../../ports/index.ts';
+import { Mutex } from '../../util/mutex.ts';
+import { Waiters } from '../../util/waiters.ts';
 import { isSameFragments, type PiecePlace } from './origin-pieces.ts';
 
 export interface PieceRecord extends PiecePlace {

@@ -8,8 +8,8 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { hashInPieces } from '../../../cluster-tests/hub/chain-hash.ts';
-import { FRAGMENT_BYTES, type PeerMessage } from '../../../proto/peer-messages.ts';
+import { hashInPieces } from '../../../cluster-tests/support/hub/chain-hash.ts';
+import { FRAGMENT_BYTES, type PeerMessage } from '../../../proto/peer/peer-messages.ts';
 import {
   fileSegments,
   firstState,
@@ -17,7 +17,7 @@ import {
   taskPieces,
 } from '../../core/plan/file-segments.ts';
 import { type Plan, planRun } from '../../core/plan/plan.ts';
-import type { DurableFiles, FragmentStore } from '../../ports.ts';
+import type { DurableFiles, FragmentStore } from '../../ports/index.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { OriginPieces, type OriginReader, type PieceHasher } from './origin-pieces.ts';
 import { PieceRecords } from './piece-records.ts';

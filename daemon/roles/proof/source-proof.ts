@@ -10,16 +10,16 @@
  * Read next: file-chains.ts, open-proof.ts.
  */
 
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import { type FilePiece, pieceKey, taskPieces } from '../../core/plan/file-segments.ts';
 import type { Plan } from '../../core/plan/plan.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { FileChains, type FileChainsParts } from './file-chains.ts';
-import { keepRight } from './keep-right.ts';
 import { fragmentSizes } from './origin-pieces.ts';
+import { keepRight } from './proven-extents.ts';
 
 interface SourceProofParts extends Omit<FileChainsParts, 'fileDigests'> {
   readonly plan: Plan;

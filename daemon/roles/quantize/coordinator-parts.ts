@@ -1,20 +1,20 @@
 /** Coordinator parts: what a coordinator needs, and what it reports. Read next: coordinator.ts. */
 
-import type { NoticeKind } from '../../../proto/api.ts';
-import type { MadeUnit, PeerId } from '../../../proto/peer-messages.ts';
+import type { NoticeKind } from '../../../proto/events/events.ts';
+import type { MadeUnit, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
 import type { Plan } from '../../core/plan/plan.ts';
-import type { Clock, Kernels, Network, Source } from '../../ports.ts';
-import type { Guests } from '../guests/lending.ts';
-import type { KeptMoments } from '../measure/kept-moments.ts';
+import type { Clock, Kernels, Network, Source } from '../../ports/index.ts';
+import type { Guests } from '../guests/offloading.ts';
+import type { KeptMoments } from '../measure/gram-store.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import type { FragmentDigests } from '../proof/fragment-digests.ts';
 import type { SourceProof } from '../proof/source-proof.ts';
 import type { Offer, PlannedShare } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import type { Watched } from '../shared/watch.ts';
-import type { RepeatWishes } from './repeats.ts';
-import type { TaskMaker } from './task-maker.ts';
+import type { RepeatWishes } from './rechecks.ts';
+import type { TaskMaker } from './task-runner.ts';
 
 /** Extents that the coordinator's own machine made. */
 export interface OwnWork {

@@ -6,10 +6,9 @@
  * It decides nothing itself: schedule.ts decides who makes what, and when an output is sealed.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { RefusedError } from '../../../proto/peer-faults.ts';
-import type { BlobName, Lease, LeaseAnswer, PeerId } from '../../../proto/peer-messages.ts';
+import { RefusedError } from '../../../proto/peer/peer-faults.ts';
+import type { BlobName, Lease, LeaseAnswer, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
@@ -18,20 +17,21 @@ import { type FilePiece, pieceKey, taskPieces } from '../../core/plan/file-segme
 import { leaseOf } from '../../core/plan/leased-task.ts';
 import type { Task } from '../../core/plan/plan.ts';
 import { Schedule, type ScheduleEffect, type ScheduleEvent } from '../../core/schedule/schedule.ts';
-import type { BlobProvider, Work } from '../../ports.ts';
+import type { BlobProvider, Work } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
+import { Answer } from '../../util/deferred.ts';
+import { TaskGroup } from '../../util/task-group.ts';
 import { COMMIT_BYTES } from '../outputs/assembler.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
-import { Answer } from '../shared/answer.ts';
-import { every } from '../shared/every.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
+import { every } from '../shared/interval.ts';
 import { Machines, partOf, type Share } from '../shared/machines.ts';
 import { LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
-import { TaskGroup } from '../shared/task-group.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
-import { LentTasks } from './lent-tasks.ts';
-import { QuantizeSight } from './quantize-sight.ts';
-import { Repeats } from './repeats.ts';
+import { LentTasks } from './offloaded-tasks.ts';
+import { QuantizeSight } from './quantize-snapshot.ts';
+import { Repeats } from './rechecks.ts';
 import { type Made, Results } from './results.ts';
 
 export type { CoordinatorParts, OwnWork } from './coordinator-parts.ts';

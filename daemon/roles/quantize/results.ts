@@ -6,14 +6,14 @@
  * One answer for a task is written at a time, and no extent twice. Read next: outputs/assembler.ts.
  */
 
-import { Credit } from '../../../proto/credit.ts';
 import { reasonOf } from '../../../proto/fault.ts';
-import { RefusedError } from '../../../proto/peer-faults.ts';
-import type { MadeUnit, PeerId } from '../../../proto/peer-messages.ts';
+import { RefusedError } from '../../../proto/peer/peer-faults.ts';
+import type { MadeUnit, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Extent } from '../../core/plan/plan.ts';
+import { Turns } from '../../util/keyed-mutex.ts';
+import { Credit } from '../../util/semaphore.ts';
 import type { MadeBlocks } from '../outputs/output-assembler.ts';
-import { pullChecked } from '../shared/try-again.ts';
-import { Turns } from '../shared/turns.ts';
+import { pullChecked } from '../shared/retry.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 
 /** An answer of this machine crosses no wire, and brings the bytes along. */

@@ -11,8 +11,8 @@ import type { TensorErrors } from '../../core/mix/finalists.ts';
 import type { FreeTensor } from '../../core/mix/targets.ts';
 import { tensorRows } from '../../core/models/row-groups.ts';
 import { PROBE_TYPE } from '../../core/score/passes.ts';
-import type { Kernels, Source } from '../../ports.ts';
-import { TaskMaker } from './task-maker.ts';
+import type { Kernels, Source } from '../../ports/index.ts';
+import { TaskMaker } from './task-runner.ts';
 
 /** @throws FaultError if the source cannot be read, or has a number that is not finite */
 export async function sampleErrors(

@@ -1,14 +1,10 @@
 /** Faults of runs as such, whatever they make. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
 
 export const queueFaults = {
-  noSuchRun: {
-    code: 'QD-7101',
-    exit: exitCodes.usage,
-    what: 'no run with this number is under way',
-    hint: 'quantd runs lists them',
-  },
+  noSuchRun: handledFaults.noSuchRun,
   keepsCrashing: {
     code: 'QD-7102',
     areas: ['machine'],

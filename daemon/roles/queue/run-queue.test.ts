@@ -4,11 +4,11 @@
  */
 
 import { expect, test } from 'vitest';
-import type { Report, RunEvent } from '../../../proto/api.ts';
+import type { Report, RunEvent } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
-import { type RunRequest, runRequest } from '../../../proto/requests.ts';
-import type { RunRecord } from '../../../proto/run-record.ts';
-import type { QueuePorts, Submitted } from '../../queue-port.ts';
+import type { RunRecord } from '../../../proto/formats/run-record.ts';
+import { type RunRequest, runRequest } from '../../../proto/requests/requests.ts';
+import type { QueuePorts, Submitted } from '../../ports/queue.ts';
 import { runFaults } from '../shared/faults.ts';
 import { RunQueue } from './run-queue.ts';
 

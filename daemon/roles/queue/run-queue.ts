@@ -3,12 +3,11 @@
  *
  *   request ──▶ submit ──▶ waits for its turn ──▶ carryOut ──▶ done, failed, stopped or paused
  *
- * Each record is durable before anybody hears of it. Read next: proto/run-record.ts.
+ * Each record is durable before anybody hears of it. Read next: proto/formats/run-record.ts.
  */
 
-import type { EventOf, RunEvent } from '../../../proto/api.ts';
+import type { EventOf, RunEvent } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../../../proto/fault.ts';
-import { type RunRequest, runRequest } from '../../../proto/requests.ts';
 import {
   hasEnded,
   isAhead,
@@ -18,8 +17,9 @@ import {
   type RunRecord,
   type RunState,
   takesTurns,
-} from '../../../proto/run-record.ts';
-import type { Listener, LocalRuns, QueuePorts, Submitted, Wishes } from '../../queue-port.ts';
+} from '../../../proto/formats/run-record.ts';
+import { type RunRequest, runRequest } from '../../../proto/requests/requests.ts';
+import type { Listener, LocalRuns, QueuePorts, Submitted, Wishes } from '../../ports/queue.ts';
 import { runFaults } from '../shared/faults.ts';
 import { queueFaults } from './queue-faults.ts';
 

@@ -6,8 +6,7 @@
  * If a run continues after a crash, it still has the earlier lines.
  */
 
-import { Mutex } from '../../../proto/mutex.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { type Attestation, attestedBytes } from '../../core/plan/attestation.ts';
 import type { Plan } from '../../core/plan/plan.ts';
@@ -16,7 +15,8 @@ import {
   encodeAttestation,
   keepAttestations,
 } from '../../core/release/attestations.ts';
-import type { FolderFiles, Identity } from '../../ports.ts';
+import type { FolderFiles, Identity } from '../../ports/index.ts';
+import { Mutex } from '../../util/mutex.ts';
 import type { OwnWork } from '../quantize/coordinator.ts';
 import { encoded } from './digested-folder.ts';
 

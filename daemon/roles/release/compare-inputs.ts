@@ -5,11 +5,11 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { PureLock } from '../../../proto/lockfile.ts';
+import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type RebuildPaths, textsOf } from '../../core/release/rebuild.ts';
-import type { Kernels, Source } from '../../ports.ts';
+import type { Kernels, Source } from '../../ports/index.ts';
 import { digestFiles } from '../inputs/fingerprint.ts';
 import type { OpenFile } from '../inputs/read-given-file.ts';
 import type { RunPorts } from '../runs/run-ports.ts';

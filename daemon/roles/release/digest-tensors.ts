@@ -1,23 +1,23 @@
 /**
  * Digest tensors: reads every sealed output once, for the SHA-256 of each tensor.
  *
- *   outputs ──▶ pieces ──▶ OutputFile.hash ──▶ LockedOutput[]   (proto/lockfile.ts)
+ *   outputs ──▶ pieces ──▶ OutputFile.hash ──▶ LockedOutput[]   (proto/formats/lockfile.ts)
  *
  * An output on another machine is read through the network and not stored: the signer has seen all
  * bytes that it signs.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { LockedOutput } from '../../../proto/lockfile.ts';
+import type { LockedOutput } from '../../../proto/formats/lockfile.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
-import { type Piece, piecesOf } from '../../core/release/pieces.ts';
-import type { OutputDirectory, RunningDigest } from '../../ports.ts';
+import { type Piece, piecesOf } from '../../core/release/verify/pieces.ts';
+import type { OutputDirectory, RunningDigest } from '../../ports/index.ts';
 import { assemblyFaults } from '../outputs/assembly-faults.ts';
 import type { Progress } from '../shared/progress.ts';
 import { hashPieces } from './hash-pieces.ts';
-import type { LeftFile } from './left-outputs.ts';
+import type { LeftFile } from './remote-outputs.ts';
 
 interface DigestRequest {
   readonly outputs: readonly OutputPlan[];

@@ -4,9 +4,9 @@
  *   name, content ──▶ put ──▶ FolderFiles, and { file, bytes, sha256 }
  */
 
-import type { PureLock } from '../../../proto/lockfile.ts';
+import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { hex } from '../../core/ids/unit-id.ts';
-import type { FolderFiles, Kernels } from '../../ports.ts';
+import type { FolderFiles, Kernels } from '../../ports/index.ts';
 
 type Digested = PureLock['files'][number];
 

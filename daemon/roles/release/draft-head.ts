@@ -4,29 +4,29 @@
  *   --mtp ──▶ planHead: does it fit model and folder ──▶ makeHead: a run of its own ──▶ its lines for the lockfile
  */
 
-import type { EventOf, Report, RunEvent } from '../../../proto/api.ts';
-import { assert } from '../../../proto/assert.ts';
+import type { EventOf, Report, RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { PureLock } from '../../../proto/lockfile.ts';
+import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import {
   type QuantizeRequest,
   quantizeRequest,
   type ReleaseRequest,
-} from '../../../proto/requests.ts';
+} from '../../../proto/requests/requests.ts';
 import { hex } from '../../core/ids/unit-id.ts';
+import { checkHead } from '../../core/models/families/gemma4-assistant.ts';
 import { modelFaults } from '../../core/models/faults.ts';
-import { checkHead } from '../../core/models/gemma4-assistant.ts';
-import { describeGguf } from '../../core/models/gguf-model.ts';
+import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
+import { headFile } from '../../core/plan/mmproj.ts';
 import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
-import { headFile } from '../../core/plan/towers.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { wantedFiles } from '../inputs/fingerprint.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
-import { checkFirst, filesOf } from '../runs/check-first.ts';
+import { checkFirst, filesOf } from '../runs/preflight.ts';
 import { type FinishedRun, run } from '../runs/run.ts';
 import type { Run, RunPorts, Telling } from '../runs/run-ports.ts';
 import { Progress } from '../shared/progress.ts';

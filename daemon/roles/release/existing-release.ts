@@ -1,15 +1,15 @@
 /** Existing release: what a folder has already, and what follows from it for a request. */
 
-import type { Report } from '../../../proto/api.ts';
-import { LOCK_BYTES_MAX, LOCK_FILE, type PureLock } from '../../../proto/lockfile.ts';
-import type { QuantizeRequest } from '../../../proto/requests.ts';
+import type { Report } from '../../../proto/events/events.ts';
+import { LOCK_BYTES_MAX, LOCK_FILE, type PureLock } from '../../../proto/formats/lockfile.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { withKept } from '../../core/release/added-types.ts';
-import { isFlatPart } from '../../core/release/card-rows.ts';
+import { isFlatPart } from '../../core/release/card/card-rows.ts';
 import { readLock } from '../../core/release/read-lock.ts';
-import type { Clock } from '../../ports.ts';
-import type { ReleaseFolder } from '../../release-ports.ts';
-import { readLeftOutputs } from './left-outputs.ts';
+import type { Clock } from '../../ports/index.ts';
+import type { ReleaseFolder } from '../../ports/release.ts';
 import { asFinding, readWhole } from './release-documents.ts';
+import { readLeftOutputs } from './remote-outputs.ts';
 
 export interface ExistingPorts {
   readonly openRelease: (path: string) => Promise<ReleaseFolder>;

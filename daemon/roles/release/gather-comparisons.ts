@@ -1,8 +1,8 @@
 /** Gather comparisons: what guests have made of a release, in this run and before a type was added. */
 
-import { type Comparison, comparison, GUESTS_FILE } from '../../../proto/guests.ts';
-import type { PureLock } from '../../../proto/lockfile.ts';
-import type { FolderFiles } from '../../ports.ts';
+import type { PureLock } from '../../../proto/formats/lockfile.ts';
+import { type Comparison, comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';
+import type { FolderFiles } from '../../ports/index.ts';
 import type { FinishedRun } from '../runs/run.ts';
 
 /** @param before the release that the folder had */

@@ -5,8 +5,8 @@
  *   pieces in order ──▶ batches for one read ──▶ OutputFile.hash ──▶ SHA-256 of the whole
  */
 
-import { BATCH_BYTES, batchesOf } from '../../core/release/pieces.ts';
-import type { OutputFile } from '../../ports.ts';
+import { BATCH_BYTES, batchesOf } from '../../core/release/verify/pieces.ts';
+import type { OutputFile } from '../../ports/index.ts';
 
 interface Telling<Piece> {
   /** Gets each batch of pieces, with their SHA-256. */

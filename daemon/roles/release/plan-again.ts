@@ -4,30 +4,30 @@
  *   PureLock + Source + the release's importance matrix ──▶ planAgain ──▶ Plan, and the differences
  */
 
-import type { LockFile, PureLock } from '../../../proto/lockfile.ts';
-import type { QuantizeRequest } from '../../../proto/requests.ts';
+import type { LockFile, PureLock } from '../../../proto/formats/lockfile.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
+import { momentsOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
-import { momentsOf } from '../../core/importance/moments.ts';
+import { headFile, isCompanion } from '../../core/plan/mmproj.ts';
 import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
 import { type Plan, planRun } from '../../core/plan/plan.ts';
-import { headFile, isCompanion } from '../../core/plan/towers.ts';
+import type { Finding } from '../../core/release/findings.ts';
+import { RULES } from '../../core/release/lock.ts';
+import type { RebuildPaths } from '../../core/release/rebuild.ts';
+import { lockedOptions } from '../../core/release/rebuild.ts';
 import {
   comparePlan,
   compareSource,
   compareTypes,
   lockedDigests,
-} from '../../core/release/compare-plan.ts';
-import { otherContract } from '../../core/release/contracts.ts';
-import type { Finding } from '../../core/release/findings.ts';
-import { RULES } from '../../core/release/lock.ts';
-import type { RebuildPaths } from '../../core/release/rebuild.ts';
-import { lockedOptions } from '../../core/release/rebuild.ts';
-import type { Source } from '../../ports.ts';
+} from '../../core/release/verify/compare-plan.ts';
+import { otherContract } from '../../core/release/verify/contracts.ts';
+import type { Source } from '../../ports/index.ts';
 import { type DescribePorts, describeSource, modelRead } from '../inputs/describe-source.ts';
+import { towerOutputs, withTowers } from '../inputs/open-encoders.ts';
 import { type ImportancePorts, openImatrix } from '../inputs/open-imatrix.ts';
 import { openRecipe, type RecipePorts } from '../inputs/open-recipe.ts';
-import { towerOutputs, withTowers } from '../inputs/open-towers.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 

@@ -5,7 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { LockedText } from '../../../proto/lockfile.ts';
+import type { LockedText } from '../../../proto/formats/lockfile.ts';
 import { hex, runId } from '../../core/ids/unit-id.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import type { RunPorts } from '../runs/run-ports.ts';

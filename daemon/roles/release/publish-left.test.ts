@@ -7,25 +7,29 @@
 
 import { createHash } from 'node:crypto';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { type LoopbackHub, startHub, TOKEN } from '../../../cluster-tests/hub/loopback-hub.ts';
 import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
+import {
+  type LoopbackHub,
+  startHub,
+  TOKEN,
+} from '../../../cluster-tests/support/hub/loopback-hub.ts';
 import {
   type Files,
   makeSmallRelease,
   memoryFolder,
-} from '../../../cluster-tests/small-release.ts';
-import type { RunEvent } from '../../../proto/api.ts';
+} from '../../../cluster-tests/support/small-release.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { LEFT_FILE, type LeftOutput } from '../../../proto/left-record.ts';
-import { LOCK_FILE, type LockedOutput } from '../../../proto/lockfile.ts';
-import type { BlobName } from '../../../proto/peer-messages.ts';
+import { LOCK_FILE, type LockedOutput } from '../../../proto/formats/lockfile.ts';
+import { LEFT_FILE, type LeftOutput } from '../../../proto/formats/remote-outputs-record.ts';
+import type { BlobName } from '../../../proto/peer/peer-messages.ts';
 import { openPublishTarget } from '../../adapters/hub/hub-publish.ts';
 import { parseYaml } from '../../adapters/text/yaml.ts';
 import { hex } from '../../core/ids/unit-id.ts';
-import { encodeLeft } from '../../core/release/left-record.ts';
 import { encodeLock } from '../../core/release/lock.ts';
+import { encodeLeft } from '../../core/release/remote-outputs.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';
-import type { ConnectedPeer } from '../../ports.ts';
+import type { ConnectedPeer } from '../../ports/index.ts';
 import { type PublishPorts, publish } from './publish.ts';
 
 const REPOSITORY = 'my-org/tiny-GGUF';

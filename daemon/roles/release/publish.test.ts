@@ -9,12 +9,16 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
-import { addonPath } from '../../../cluster-tests/built.ts';
-import { type LoopbackHub, startHub, TOKEN } from '../../../cluster-tests/hub/loopback-hub.ts';
 import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
-import type { RunEvent } from '../../../proto/api.ts';
+import { addonPath } from '../../../cluster-tests/support/built.ts';
+import {
+  type LoopbackHub,
+  startHub,
+  TOKEN,
+} from '../../../cluster-tests/support/hub/loopback-hub.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { PublishRequest } from '../../../proto/publish-request.ts';
+import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
 import { openReleaseFolder } from '../../adapters/disk/release-folder.ts';
 import { openPublishTarget } from '../../adapters/hub/hub-publish.ts';
 import { type Addon, loadKernels } from '../../adapters/native/kernels.ts';

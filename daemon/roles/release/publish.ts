@@ -3,18 +3,18 @@
  *
  *   PublishRequest ──▶ files, digests, card ──▶ what is there ──▶ one commit ──▶ listed as sent
  *
- * Outputs on other machines are sent from there (left-outputs.ts).
+ * Outputs on other machines are sent from there (remote-outputs.ts).
  */
 
-import type { Report } from '../../../proto/api.ts';
+import { shellWord } from '../../../proto/encoding/escape.ts';
+import type { Report } from '../../../proto/events/events.ts';
+import type { CardFinding, PublishFile } from '../../../proto/events/publish-plan.ts';
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
+import { LOCK_BYTES_MAX, LOCK_FILE, type PureLock } from '../../../proto/formats/lockfile.ts';
+import { LEFT_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
-import { LEFT_FILE } from '../../../proto/left-record.ts';
-import { LOCK_BYTES_MAX, LOCK_FILE, type PureLock } from '../../../proto/lockfile.ts';
-import type { CardFinding, PublishFile } from '../../../proto/publish-plan.ts';
-import type { PublishRequest } from '../../../proto/publish-request.ts';
-import type { HubAccess } from '../../../proto/requests.ts';
-import { shellWord } from '../../../proto/written-text.ts';
+import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
+import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { isUsersText, namedTexts } from '../../core/importance/text-names.ts';
 import {
@@ -24,23 +24,23 @@ import {
   decodeCard,
   splitCard,
   withRepository,
-} from '../../core/release/card-text.ts';
+} from '../../core/release/card/card-text.ts';
+import { withHint } from '../../core/release/card/lint-card.ts';
 import { readSums, SUMS_BYTES_MAX, SUMS_FILE } from '../../core/release/checksums.ts';
 import { largeFiles } from '../../core/release/large-files.ts';
-import { withHint } from '../../core/release/lint-card.ts';
 import { readLock } from '../../core/release/read-lock.ts';
 import { releaseCommand } from '../../core/release/release-command.ts';
-import type { Clock, Network, PublishedState, PublishTarget, SentFile } from '../../ports.ts';
-import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../release-ports.ts';
+import type { Clock, Network, PublishedState, PublishTarget, SentFile } from '../../ports/index.ts';
+import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
 import { readGguf } from '../inputs/inspect.ts';
 import { runFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { encoded } from './digested-folder.ts';
 import { evenPieces, hashPieces } from './hash-pieces.ts';
-import { type LeftFile, missingOf, readLeftOutputs } from './left-outputs.ts';
 import { publishFaults } from './publish-faults.ts';
 import { lintHead, refuseFaulty } from './release-card.ts';
 import { asFinding, readSome } from './release-documents.ts';
+import { type LeftFile, missingOf, readLeftOutputs } from './remote-outputs.ts';
 
 export interface PublishPorts {
   readonly openRelease: (path: string) => Promise<ReleaseFolder>;

@@ -1,12 +1,12 @@
-/** Put Ollama: writes the files that Ollama takes from a repository (core/release/ollama-files.ts). */
+/** Put Ollama: writes the files that Ollama takes from a repository (release/card/ollama-files.ts). */
 
-import type { Report } from '../../../proto/api.ts';
-import type { PureLock } from '../../../proto/lockfile.ts';
+import type { Report } from '../../../proto/events/events.ts';
+import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { useOf } from '../../core/advice/model-use.ts';
 import { templateOf } from '../../core/calibration/vocabulary.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { Model } from '../../core/models/family.ts';
-import { ollamaFiles, PROBE } from '../../core/release/ollama-files.ts';
+import { ollamaFiles, PROBE } from '../../core/release/card/ollama-files.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { type DigestedFolder, encoded } from './digested-folder.ts';
 import { asFinding } from './release-documents.ts';

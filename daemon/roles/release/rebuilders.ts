@@ -7,8 +7,8 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { LockedOutput, LockFile } from '../../../proto/lockfile.ts';
-import type { ReleaseRequest } from '../../../proto/requests.ts';
+import type { LockedOutput, LockFile } from '../../../proto/formats/lockfile.ts';
+import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { claimFaults } from '../../core/release/claim-faults.ts';
 import {
   openClaim,
@@ -18,8 +18,8 @@ import {
 } from '../../core/release/claims.ts';
 import type { Finding } from '../../core/release/findings.ts';
 import type { Verify } from '../../core/release/signature.ts';
-import type { FolderFiles } from '../../ports.ts';
-import type { ReleaseFolder } from '../../release-ports.ts';
+import type { FolderFiles } from '../../ports/index.ts';
+import type { ReleaseFolder } from '../../ports/release.ts';
 import { type OpenFile, readGivenFile } from '../inputs/read-given-file.ts';
 import { asFinding, readWhole } from './release-documents.ts';
 

@@ -4,22 +4,21 @@
  *   lock, model, --card, the README.md that is there ──▶ putCard ──▶ README.md, picture, digest of the section
  */
 
-import type { Report } from '../../../proto/api.ts';
+import { markdownText } from '../../../proto/encoding/escape.ts';
+import type { Report } from '../../../proto/events/events.ts';
+import type { CardFinding } from '../../../proto/events/publish-plan.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import type { PureLock } from '../../../proto/lockfile.ts';
-import type { CardFinding } from '../../../proto/publish-plan.ts';
-import type { ReleaseRequest } from '../../../proto/requests.ts';
-import { markdownText } from '../../../proto/written-text.ts';
+import type { PureLock } from '../../../proto/formats/lockfile.ts';
+import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { useOf } from '../../core/advice/model-use.ts';
 import { templateOf } from '../../core/calibration/vocabulary.ts';
 import { parseJsonFile } from '../../core/checkpoint/config.ts';
-import { ADAPTER_FILE } from '../../core/checkpoint/unusual.ts';
+import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { Model } from '../../core/models/family.ts';
-import { type CardFacts, sectionOf } from '../../core/release/card.ts';
-import { headOf, mergeHeads } from '../../core/release/card-head.ts';
-import { PICTURE_FILE, pictureOf } from '../../core/release/card-picture.ts';
-import { rowsOf } from '../../core/release/card-rows.ts';
+import { type CardFacts, sectionOf } from '../../core/release/card/card.ts';
+import { PICTURE_FILE, pictureOf } from '../../core/release/card/card-chart.ts';
+import { rowsOf } from '../../core/release/card/card-rows.ts';
 import {
   CARD_BYTES_MAX,
   CARD_FILE,
@@ -28,16 +27,17 @@ import {
   joinCard,
   sectionDigest,
   splitCard,
-} from '../../core/release/card-text.ts';
-import { lintCard } from '../../core/release/lint-card.ts';
-import { makeFaults } from '../../core/release/make-faults.ts';
+} from '../../core/release/card/card-text.ts';
+import { headOf, mergeHeads } from '../../core/release/card/front-matter.ts';
+import { lintCard } from '../../core/release/card/lint-card.ts';
 import {
   baseOf,
   type SourceCard,
   sourceCardOf,
   statedHead,
-} from '../../core/release/source-card.ts';
-import type { FolderFiles, Source } from '../../ports.ts';
+} from '../../core/release/card/source-card.ts';
+import { makeFaults } from '../../core/release/make-faults.ts';
+import type { FolderFiles, Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { readSmall } from '../inputs/read-file.ts';
 import { readGivenFile } from '../inputs/read-given-file.ts';

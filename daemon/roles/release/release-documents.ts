@@ -10,13 +10,13 @@ import {
   LOCK_FILE,
   type LockFile,
   SIGNATURE_FILE,
-} from '../../../proto/lockfile.ts';
+} from '../../../proto/formats/lockfile.ts';
 import { compareSums, readSums, SUMS_BYTES_MAX, SUMS_FILE } from '../../core/release/checksums.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, faulty } from '../../core/release/findings.ts';
 import { pureFiles, readLock } from '../../core/release/read-lock.ts';
 import { checkSignature, SIGNATURE_BYTES_MAX, type Verify } from '../../core/release/signature.ts';
-import type { ReleaseFile, ReleaseFolder } from '../../release-ports.ts';
+import type { ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
 import { readBytes } from '../inputs/read-file.ts';
 
 export interface Documents {

@@ -4,17 +4,17 @@
  *   source, texts, matrix ──▶ ReleaseInputs ──▶ copies in the folder, and their lines in the lockfile
  */
 
-import type { CalibrationFile, EventOf, Report } from '../../../proto/api.ts';
+import type { CalibrationFile, EventOf, Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { LockedCalibration, PureLock } from '../../../proto/lockfile.ts';
-import type { ReleaseRequest } from '../../../proto/requests.ts';
+import type { LockedCalibration, PureLock } from '../../../proto/formats/lockfile.ts';
+import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { CONTRACT, hex } from '../../core/ids/unit-id.ts';
 import { withoutNames } from '../../core/importance/hide-names.ts';
 import { datasetsOf, defaultDataset, matrixName } from '../../core/importance/text-names.ts';
 import { calibrationOptions } from '../../core/release/lock.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import { PLAIN_NAME } from '../../core/release/rebuild.ts';
-import type { FolderFiles, Source } from '../../ports.ts';
+import type { FolderFiles, Source } from '../../ports/index.ts';
 import { readSmall } from '../inputs/read-file.ts';
 import { readGivenFile } from '../inputs/read-given-file.ts';
 import type { FinishedRun } from '../runs/run.ts';

@@ -7,41 +7,41 @@
  * continues it. Outputs may stay on other machines. Read next: core/release/lock.ts; docs/release.md.
  */
 
-import type { EventOf, Report, RunEvent } from '../../../proto/api.ts';
-import { assert } from '../../../proto/assert.ts';
 import type { Build } from '../../../proto/build.ts';
-import { base64 } from '../../../proto/bytes.ts';
-import { type Comparison, GUESTS_FILE } from '../../../proto/guests.ts';
-import { LEFT_FILE } from '../../../proto/left-record.ts';
-import type { LockedOutput, PureLock } from '../../../proto/lockfile.ts';
-import { LOCK_FILE, SIGNATURE_FILE } from '../../../proto/lockfile.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
-import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests.ts';
+import { base64 } from '../../../proto/encoding/bytes.ts';
+import type { EventOf, Report, RunEvent } from '../../../proto/events/events.ts';
+import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
+import { LOCK_FILE, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
+import { LEFT_FILE } from '../../../proto/formats/remote-outputs-record.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import { type Comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';
+import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { withScoring } from '../../core/estimate/estimate-run.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
-import { headFile } from '../../core/plan/towers.ts';
+import { headFile } from '../../core/plan/mmproj.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
-import { rowsOf } from '../../core/release/card-rows.ts';
-import type { CardParts } from '../../core/release/card-text.ts';
+import { rowsOf } from '../../core/release/card/card-rows.ts';
+import type { CardParts } from '../../core/release/card/card-text.ts';
 import { SUMS_FILE } from '../../core/release/checksums.ts';
 import { CLAIM_FILE, REBUILT_FILE, signClaim, statementOf } from '../../core/release/claims.ts';
 import { encodeComparisons, guestsSection } from '../../core/release/guests.ts';
 import { sharedLabelWarnings } from '../../core/release/hub-labels.ts';
-import { encodeLeft } from '../../core/release/left-record.ts';
 import { encodeLock, pureLockOf, wishesOf } from '../../core/release/lock.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
+import { encodeLeft } from '../../core/release/remote-outputs.ts';
 import { reproducePageOf } from '../../core/release/reproduce-page.ts';
 import { RECIPE_FILE } from '../../core/release/shell.ts';
 import type { Verify } from '../../core/release/signature.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';
-import type { FolderFiles, Identity, RunningDigest, Source } from '../../ports.ts';
+import type { FolderFiles, Identity, RunningDigest, Source } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
+import { madeTowers } from '../inputs/open-encoders.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
-import { madeTowers } from '../inputs/open-towers.ts';
 import type { OwnWork } from '../quantize/coordinator.ts';
-import type { OutputPlaces } from '../runs/output-places.ts';
+import type { OutputPlaces } from '../runs/output-paths.ts';
 import { type FinishedRun, run } from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { Progress } from '../shared/progress.ts';
@@ -60,11 +60,11 @@ import {
 } from './draft-head.ts';
 import { type ExistingPorts, joinExisting } from './existing-release.ts';
 import { gatherComparisons } from './gather-comparisons.ts';
-import { LeftReader } from './left-reader.ts';
 import { putOllama } from './put-ollama.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
 import { putCard, readOwnWords, readSourceCard } from './release-card.ts';
 import { checkNames, type InputPorts, ReleaseInputs } from './release-inputs.ts';
+import { LeftReader } from './remote-output-reader.ts';
 import { scoreOutputs } from './score-outputs.ts';
 
 export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {

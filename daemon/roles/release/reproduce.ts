@@ -6,25 +6,23 @@
  * The folder of the result stays until the comparison has ended, so that the same command can resume.
  */
 
-import type { EventOf, Report, RunEvent } from '../../../proto/api.ts';
+import type { EventOf, Report, RunEvent } from '../../../proto/events/events.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
-import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import {
   LOCK_BYTES_MAX,
   LOCK_FILE,
   type LockFile,
   type PureLock,
-} from '../../../proto/lockfile.ts';
-import type { ReproduceRequest } from '../../../proto/release-requests.ts';
+} from '../../../proto/formats/lockfile.ts';
+import { HUB_PREFIX } from '../../../proto/hub-name.ts';
+import type { ReproduceRequest } from '../../../proto/requests/release-requests.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { hex } from '../../core/ids/unit-id.ts';
+import { OLLAMA_FILES } from '../../core/release/card/ollama-files.ts';
 import { signClaim, statementOf } from '../../core/release/claims.ts';
-import { compareLocks } from '../../core/release/compare-locks.ts';
-import { checkContracts } from '../../core/release/contracts.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, messageOf } from '../../core/release/findings.ts';
-import { OLLAMA_FILES } from '../../core/release/ollama-files.ts';
 import { pureFiles, readLock } from '../../core/release/read-lock.ts';
 import {
   folderName,
@@ -33,7 +31,9 @@ import {
   textsOf,
 } from '../../core/release/rebuild.ts';
 import { checkSignature, SIGNATURE_BYTES_MAX, type Verify } from '../../core/release/signature.ts';
-import type { RebuildFolder, ReleaseFolder } from '../../release-ports.ts';
+import { compareLocks } from '../../core/release/verify/compare-locks.ts';
+import { checkContracts } from '../../core/release/verify/contracts.ts';
+import type { RebuildFolder, ReleaseFolder } from '../../ports/release.ts';
 import { outputFaults } from '../shared/faults.ts';
 import { Progress } from '../shared/progress.ts';
 import { compareInputs } from './compare-inputs.ts';

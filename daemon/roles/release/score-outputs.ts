@@ -1,22 +1,22 @@
 /** Score outputs: gives the outputs of a release their scores, on whatever machines they lie. */
 
 import { exitCodes, FaultError, isOneOf } from '../../../proto/fault.ts';
+import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
-import type { LockedOutput, PureLock } from '../../../proto/lockfile.ts';
-import { Mutex } from '../../../proto/mutex.ts';
 import { calibrationFaults } from '../../core/calibration/faults.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { modelFaults } from '../../core/models/faults.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
-import { isCompanion } from '../../core/plan/towers.ts';
+import { isCompanion } from '../../core/plan/mmproj.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
+import { Mutex } from '../../util/mutex.ts';
 import type { FinishedRun } from '../runs/run.ts';
 import type { RunPorts, Telling } from '../runs/run-ports.ts';
 import { knownOf, type Scored, scoreFiles, sealedSource } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
-import { LeftReader } from './left-reader.ts';
+import { LeftReader } from './remote-output-reader.ts';
 
 type Lock = Omit<PureLock, 'files'>;
 

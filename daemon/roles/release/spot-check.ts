@@ -4,20 +4,20 @@
  *   Plan + seed ──▶ some extents of some outputs ──▶ TaskMaker ──▶ bytes of the release ──▶ findings
  */
 
-import type { SpotReport } from '../../../proto/verify.ts';
+import type { SpotReport } from '../../../proto/events/verify.ts';
 import { rowBytes } from '../../core/gguf/block-types.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Placement, Plan, Task } from '../../core/plan/plan.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
-import { drawDistinct } from '../../core/release/draw.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, faulty } from '../../core/release/findings.ts';
-import type { Kernels, Source } from '../../ports.ts';
-import type { ReleaseFolder } from '../../release-ports.ts';
-import { type MadeExtent, TaskMaker } from '../quantize/task-maker.ts';
-import type { MomentsCache } from '../shared/moments-cache.ts';
+import { drawDistinct } from '../../core/release/verify/seeded-random.ts';
+import type { Kernels, Source } from '../../ports/index.ts';
+import type { ReleaseFolder } from '../../ports/release.ts';
+import { type MadeExtent, TaskMaker } from '../quantize/task-runner.ts';
+import type { MomentsCache } from '../shared/gram-cache.ts';
 import type { Progress } from '../shared/progress.ts';
 import { asFinding, withFile } from './release-documents.ts';
 import type { Attested } from './verify-attestations.ts';

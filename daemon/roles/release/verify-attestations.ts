@@ -10,8 +10,8 @@ import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, faulty } from '../../core/release/findings.ts';
 import { ATTESTATIONS_BYTES_MAX, readAttestation } from '../../core/release/read-attestations.ts';
 import type { Verify } from '../../core/release/signature.ts';
-import type { Clock } from '../../ports.ts';
-import type { ReleaseFolder } from '../../release-ports.ts';
+import type { Clock } from '../../ports/index.ts';
+import type { ReleaseFolder } from '../../ports/release.ts';
 import { asFinding, readWhole } from './release-documents.ts';
 
 /** By unit id: the SHA-256 that was signed, in hex, and the signers. */

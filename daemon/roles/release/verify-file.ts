@@ -9,18 +9,18 @@ import { ggufFaults } from '../../core/gguf/faults.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
 import type { GgufFile } from '../../core/gguf/reader.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import { releaseFaults } from '../../core/release/faults.ts';
+import { type Finding, faulty } from '../../core/release/findings.ts';
+import type { ReleaseFile as ListedFile } from '../../core/release/read-lock.ts';
 import {
   comparePieces,
   compareTable,
   ggufPieces,
   wantedOf,
-} from '../../core/release/compare-pieces.ts';
-import { releaseFaults } from '../../core/release/faults.ts';
-import { type Finding, faulty } from '../../core/release/findings.ts';
-import type { Piece } from '../../core/release/pieces.ts';
-import type { ReleaseFile as ListedFile } from '../../core/release/read-lock.ts';
-import type { Kernels } from '../../ports.ts';
-import type { ReleaseFile, ReleaseFolder } from '../../release-ports.ts';
+} from '../../core/release/verify/compare-pieces.ts';
+import type { Piece } from '../../core/release/verify/pieces.ts';
+import type { Kernels } from '../../ports/index.ts';
+import type { ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
 import { readGguf } from '../inputs/inspect.ts';
 import { readBytes } from '../inputs/read-file.ts';
 import type { Progress } from '../shared/progress.ts';

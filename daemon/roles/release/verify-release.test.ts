@@ -9,17 +9,22 @@ import {
   memoryFolder,
   putLock,
   SIGNER,
-} from '../../../cluster-tests/small-release.ts';
-import type { RunEvent } from '../../../proto/api.ts';
+} from '../../../cluster-tests/support/small-release.ts';
 import { UPGRADE } from '../../../proto/build.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { LEFT_FILE } from '../../../proto/left-record.ts';
-import { LOCK_FILE, LOCK_SCHEMA, type LockFile, SIGNATURE_FILE } from '../../../proto/lockfile.ts';
+import {
+  LOCK_FILE,
+  LOCK_SCHEMA,
+  type LockFile,
+  SIGNATURE_FILE,
+} from '../../../proto/formats/lockfile.ts';
+import { LEFT_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import { cryptography } from '../../adapters/disk/cryptography.ts';
 import { compareSums, readSums } from '../../core/release/checksums.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
-import { encodeLeft } from '../../core/release/left-record.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
+import { encodeLeft } from '../../core/release/remote-outputs.ts';
 import { checkSignature } from '../../core/release/signature.ts';
 import { type VerifyPorts, verifyRelease } from './verify-release.ts';
 

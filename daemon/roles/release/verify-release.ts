@@ -7,14 +7,13 @@
  * machines are named, but not read.
  */
 
-import type { Report } from '../../../proto/api.ts';
-import { assert } from '../../../proto/assert.ts';
 import type { Build } from '../../../proto/build.ts';
+import type { Report } from '../../../proto/events/events.ts';
+import type { SpotReport } from '../../../proto/events/verify.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { LEFT_FILE } from '../../../proto/left-record.ts';
-import { LOCK_FILE, SIGNATURE_FILE } from '../../../proto/lockfile.ts';
-import type { VerifyRequest } from '../../../proto/release-requests.ts';
-import type { SpotReport } from '../../../proto/verify.ts';
+import { LOCK_FILE, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
+import { LEFT_FILE } from '../../../proto/formats/remote-outputs-record.ts';
+import type { VerifyRequest } from '../../../proto/requests/release-requests.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
 import { parseGguf } from '../../core/gguf/reader.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
@@ -23,7 +22,7 @@ import {
   CARD_FILE,
   checkSection,
   decodeCard,
-} from '../../core/release/card-text.ts';
+} from '../../core/release/card/card-text.ts';
 import { SUMS_FILE } from '../../core/release/checksums.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, faulty, messageOf, warning } from '../../core/release/findings.ts';
@@ -33,17 +32,17 @@ import {
   otherHeaders,
   otherKeys,
 } from '../../core/release/header-rules.ts';
-import { compareMaker } from '../../core/release/maker.ts';
+import { compareMaker } from '../../core/release/producer.ts';
 import { releaseFiles } from '../../core/release/read-lock.ts';
 import type { Verify } from '../../core/release/signature.ts';
-import type { Clock, Kernels, Source } from '../../ports.ts';
-import type { FolderEntry, ReleaseFolder } from '../../release-ports.ts';
+import type { Clock, Kernels, Source } from '../../ports/index.ts';
+import type { FolderEntry, ReleaseFolder } from '../../ports/release.ts';
+import { assert } from '../../util/assert.ts';
 import { readGguf } from '../inputs/inspect.ts';
-import { findLocked, type MomentsPorts } from '../measure/kept-moments.ts';
+import { findLocked, type MomentsPorts } from '../measure/gram-store.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { runFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
-import { readLeftOutputs } from './left-outputs.ts';
 import { type PlannedAgain, type PlanPorts, planAgain } from './plan-again.ts';
 import { countRebuilders } from './rebuilders.ts';
 import {
@@ -53,6 +52,7 @@ import {
   readSome,
   withFile,
 } from './release-documents.ts';
+import { readLeftOutputs } from './remote-outputs.ts';
 import { spotCheck } from './spot-check.ts';
 import { type Attested, verifyAttestations } from './verify-attestations.ts';
 import { type ExpectedFile, type FileChecked, verifyFiles } from './verify-file.ts';

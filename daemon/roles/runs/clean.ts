@@ -6,11 +6,11 @@
  * It never touches the files of a current run, nor a finished output, which has no other copy.
  */
 
-import type { CleanReport, CleanRequest, HeldItem } from '../../../proto/held-data.ts';
+import { placeOf } from '../../../proto/formats/run-record.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
-import type { RunRequest } from '../../../proto/requests.ts';
-import { placeOf } from '../../../proto/run-record.ts';
-import type { DurableFolders, HeldData } from '../../ports.ts';
+import type { CleanReport, CleanRequest, HeldItem } from '../../../proto/reports/held-data.ts';
+import type { RunRequest } from '../../../proto/requests/requests.ts';
+import type { DurableFolders, HeldData } from '../../ports/index.ts';
 import { placedElsewhere } from '../outputs/placement-record.ts';
 
 interface CleanPorts {

@@ -21,22 +21,22 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeEach, expect, test } from 'vitest';
-import { addonPath } from '../../../cluster-tests/built.ts';
 import { smallGguf } from '../../../cluster-tests/damage/any-gguf.ts';
-import { codeOfEnd } from '../../../cluster-tests/fault-code.ts';
-import type { RunEvent } from '../../../proto/api.ts';
+import { addonPath } from '../../../cluster-tests/support/built.ts';
+import { codeOfEnd } from '../../../cluster-tests/support/fault-code.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
 import {
   type GgufRequest,
   mergeRequest,
   retouchRequest,
   splitRequest,
-} from '../../../proto/gguf-requests.ts';
+} from '../../../proto/requests/gguf-requests.ts';
 import { openOutputDirectory } from '../../adapters/disk/output-files.ts';
 import { openSource, openSourceFile } from '../../adapters/disk/source-directory.ts';
 import { loadKernels } from '../../adapters/native/kernels.ts';
 import { COPY_BYTES_MAX } from '../../core/gguf/copy-plan.ts';
 import { layoutGguf } from '../../core/gguf/layout.ts';
-import type { OutputDirectory, Source } from '../../ports.ts';
+import type { OutputDirectory, Source } from '../../ports/index.ts';
 import { type RewritePorts, rewriteGguf } from './rewrite-gguf.ts';
 
 const kernels = loadKernels({ addonPath, threads: 2 });

@@ -8,7 +8,7 @@
  * before it counts.
  */
 
-import type { Report } from '../../../proto/api.ts';
+import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import { COPY_BYTES_MAX, type CopiedFile } from '../../core/gguf/copy-plan.ts';
@@ -20,7 +20,7 @@ import {
   type OutputExtents,
   outputExtents,
 } from '../../core/plan/extent-list.ts';
-import type { Clock, Kernels, OutputDirectory, OutputFile, Source } from '../../ports.ts';
+import type { Clock, Kernels, OutputDirectory, OutputFile, Source } from '../../ports/index.ts';
 import { Assembler, COMMIT_BYTES } from '../outputs/assembler.ts';
 import type { AssembledOutput } from '../outputs/output-assembler.ts';
 import { outputFaults } from '../shared/faults.ts';

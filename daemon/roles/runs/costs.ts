@@ -4,8 +4,8 @@
  *   RunPorts ──▶ Costs.ports ──▶ run ──▶ RunEvents ──▶ Costs.complete ──▶ `done` with its costs
  */
 
-import type { RunEvent, StageCosts } from '../../../proto/api.ts';
-import type { Clock, OutputDirectory, OutputFile, Source } from '../../ports.ts';
+import type { RunEvent, StageCosts } from '../../../proto/events/events.ts';
+import type { Clock, OutputDirectory, OutputFile, Source } from '../../ports/index.ts';
 import type { RunPorts } from './run-ports.ts';
 
 /** Seconds that the kernels' threads have computed so far, for all runs together. */

@@ -7,9 +7,9 @@
  * core/estimate/estimate-run.ts.
  */
 
-import type { RunEvent } from '../../../proto/api.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests.ts';
+import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { estimateRun } from '../../core/estimate/estimate-run.ts';
@@ -24,25 +24,25 @@ import { sumsBytes } from '../../core/importance/statistics.ts';
 import { FINALIST_TOKENS, probesOf, searchTokens } from '../../core/mix/probes.ts';
 import { mayBeQuantized } from '../../core/models/categories.ts';
 import { forwardOf } from '../../core/models/families.ts';
-import type { Forward, Weight } from '../../core/models/forward.ts';
 import {
   headWishesOf,
   type MeasuredModel,
   measuredModel,
-} from '../../core/models/measured-model.ts';
+} from '../../core/models/forward/measured-model.ts';
+import type { Forward, Weight } from '../../core/models/forward.ts';
 import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
+import { isCompanion } from '../../core/plan/mmproj.ts';
 import type { Plan } from '../../core/plan/plan.ts';
-import { isCompanion } from '../../core/plan/towers.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
 import { POOL_WAVE_CHUNKS, quick, unrounded } from '../../core/score/passes.ts';
-import type { PlacedWeight } from '../../ports.ts';
+import type { PlacedWeight } from '../../ports/index.ts';
 import { layerCosts } from '../measure/layer-costs.ts';
 import { stageRegisters } from '../measure/stage-runner.ts';
-import { leastWaveBytes } from '../measure/wave-plan.ts';
-import { benchmarkProducts, LAYER_SHARE } from '../shared/benchmark-products.ts';
+import { leastWaveBytes } from '../measure/ubatch-plan.ts';
+import { benchmarkProducts, LAYER_SHARE } from '../shared/benchmark-matmul.ts';
 import { type BusyClock, benchmarkHashing, benchmarkTypes } from '../shared/benchmark-types.ts';
 import { isWorking, localOffer, offerOf } from '../shared/offers.ts';
-import { filesOf, isLeft } from './check-first.ts';
+import { filesOf, isLeft } from './preflight.ts';
 import type { PlannedRun, RunPorts } from './run-ports.ts';
 
 export interface EstimatedRun extends PlannedRun {

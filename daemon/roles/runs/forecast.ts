@@ -2,15 +2,15 @@
 
 import { estimateRun, withScoring } from '../../core/estimate/estimate-run.ts';
 import { taskSeconds } from '../../core/estimate/request.ts';
+import { momentsOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
-import { momentsOf } from '../../core/importance/moments.ts';
 import { unmeasuredMix } from '../../core/mix/finalists.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { planRun } from '../../core/plan/plan.ts';
 import { modelRead } from '../inputs/describe-source.ts';
 import { plannedMoments } from '../measure/measure-source.ts';
-import { isSearched, mixingOf } from './check-first.ts';
 import { type EstimatedRun, estimateRequest } from './estimate.ts';
+import { isSearched, mixingOf } from './preflight.ts';
 import type { Run } from './run-ports.ts';
 
 // Timing the machine takes longer than quantizing a smaller source.

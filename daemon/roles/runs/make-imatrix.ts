@@ -4,14 +4,14 @@
  *   MakeImatrixRequest ──▶ measured, read from files, or both added ──▶ .gguf or .dat
  */
 
-import type { Report } from '../../../proto/api.ts';
-import { assert } from '../../../proto/assert.ts';
-import type { CalibrationRequest, MakeImatrixRequest } from '../../../proto/requests.ts';
+import type { Report } from '../../../proto/events/events.ts';
+import type { CalibrationRequest, MakeImatrixRequest } from '../../../proto/requests/requests.ts';
 import { withoutSigned } from '../../core/importance/importance-matrix.ts';
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { statisticsOf } from '../../core/importance/show-statistics.ts';
 import { hideNames } from '../../core/importance/text-names.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { tellRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
@@ -20,8 +20,8 @@ import type { Measured, Reused } from '../measure/measure.ts';
 import { measureSource } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
-import { demandRoom, measuringParts, sourceParts } from './check-first.ts';
-import { keepDefaultText } from './kept-calibration.ts';
+import { demandRoom, measuringParts, sourceParts } from './preflight.ts';
+import { keepDefaultText } from './previous-calibration.ts';
 import type { RunPorts, Telling } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 

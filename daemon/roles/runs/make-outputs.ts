@@ -4,16 +4,16 @@
  *   PlannedRun ──▶ an assembler for each output ──▶ Coordinator ──▶ sealed; collected, or left where they are
  */
 
-import type { OutputSummary, PeerWork, RunEvent } from '../../../proto/api.ts';
-import type { LeftRecord } from '../../../proto/left-record.ts';
+import type { OutputSummary, PeerWork, RunEvent } from '../../../proto/events/events.ts';
+import type { LeftRecord } from '../../../proto/formats/remote-outputs-record.ts';
 import { fitsGb } from '../../core/advice/memory.ts';
 import { hex, runId } from '../../core/ids/unit-id.ts';
-import { elementsOf } from '../../core/models/size-label.ts';
+import { elementsOf } from '../../core/models/metadata/size-label.ts';
+import { isCompanion } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
-import { isCompanion } from '../../core/plan/towers.ts';
 import { encodeAttestation } from '../../core/release/attestations.ts';
-import type { OutputDirectory } from '../../ports.ts';
-import type { Guests, Lending } from '../guests/lending.ts';
+import type { OutputDirectory } from '../../ports/index.ts';
+import type { Guests, Lending } from '../guests/offloading.ts';
 import type { Measured } from '../measure/measure.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
@@ -22,11 +22,11 @@ import { type OutputAssembler, storedBytes } from '../outputs/output-assembler.t
 import { PlacementRecord, placedBefore } from '../outputs/placement-record.ts';
 import { provideSource } from '../proof/open-proof.ts';
 import { Coordinator, type CoordinatorParts } from '../quantize/coordinator.ts';
-import type { Mismatch } from '../quantize/repeats.ts';
-import { placesIn } from '../quantize/task-maker.ts';
+import type { Mismatch } from '../quantize/rechecks.ts';
+import { placesIn } from '../quantize/task-runner.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
-import { isLeft } from './check-first.ts';
-import { placesInUse } from './output-places.ts';
+import { placesInUse } from './output-paths.ts';
+import { isLeft } from './preflight.ts';
 import type { PlannedRun } from './run-ports.ts';
 
 interface Making extends PlannedRun, Pick<CoordinatorParts, 'maker' | 'onAttested'> {

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, expect, test } from 'vitest';
-import { quantizeRequest } from '../../../proto/requests.ts';
+import { quantizeRequest } from '../../../proto/requests/requests.ts';
 import { openSource, openSourceFile } from '../../adapters/disk/source-directory.ts';
 import { parseToml } from '../../adapters/text/toml.ts';
 import { parseYaml } from '../../adapters/text/yaml.ts';

@@ -5,21 +5,25 @@
  *   ChooseRequest ──▶ choose ──▶ ChoiceReport
  */
 
-import type { ChoiceReport } from '../../../proto/choice.ts';
 import { FaultError, type FaultMessage } from '../../../proto/fault.ts';
+import type { ChoiceReport } from '../../../proto/reports/choice.ts';
 import type {
   PlannedOutput,
   RecipeListing,
   RecipeOutputReport,
   RecipeReport,
   ShippedRecipe,
-} from '../../../proto/recipe-report.ts';
+} from '../../../proto/reports/recipe-report.ts';
 import type {
   ChooseRequest,
   RecipeCheckRequest,
   RecipeFromRequest,
-} from '../../../proto/recipe-requests.ts';
-import { calibrationRequest, type HubAccess, quantizeRequest } from '../../../proto/requests.ts';
+} from '../../../proto/requests/recipe-requests.ts';
+import {
+  calibrationRequest,
+  type HubAccess,
+  quantizeRequest,
+} from '../../../proto/requests/requests.ts';
 import { chooseType } from '../../core/advice/choose-type.ts';
 import { typeAdvice, typicalBits } from '../../core/advice/type-advice.ts';
 import type { Importance } from '../../core/importance/importance.ts';
@@ -34,7 +38,7 @@ import { recipeFrom } from '../../core/recipe/recipe-from.ts';
 import { requirementsOf } from '../../core/recipe/requirements.ts';
 import { typeGroups } from '../../core/recipe/type-groups.ts';
 import { typeRecipe } from '../../core/recipe/type-recipe.ts';
-import type { Kernels } from '../../ports.ts';
+import type { Kernels } from '../../ports/index.ts';
 import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
 import { totalsOf } from '../inputs/inspect.ts';
 import { useMatrix } from '../inputs/open-imatrix.ts';

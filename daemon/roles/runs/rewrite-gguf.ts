@@ -3,18 +3,18 @@
  *
  *   GgufRequest ──▶ headers of SOURCE ──▶ CopiedFile[] ──▶ copyGguf ──▶ RunEvents
  *
- * core/gguf/ decides what the files will be: cut-parts.ts and retouch.ts.
+ * core/gguf/ decides what the files will be: cut-parts.ts and edit-metadata.ts.
  */
 
-import type { KeyChange, Report, RunEvent } from '../../../proto/api.ts';
+import type { KeyChange, Report, RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type {
   GgufRequest,
   MergeRequest,
   RetouchRequest,
   SplitRequest,
-} from '../../../proto/gguf-requests.ts';
-import type { RunRequest } from '../../../proto/requests.ts';
+} from '../../../proto/requests/gguf-requests.ts';
+import type { RunRequest } from '../../../proto/requests/requests.ts';
 import { templateOfFile } from '../../core/checkpoint/chat-templates.ts';
 import type { CopiedFile } from '../../core/gguf/copy-plan.ts';
 import {
@@ -23,11 +23,11 @@ import {
   planMerge,
   planSplit,
 } from '../../core/gguf/cut-parts.ts';
+import { planRetouch } from '../../core/gguf/edit-metadata.ts';
 import type { GgufPart } from '../../core/gguf/reader.ts';
-import { planRetouch } from '../../core/gguf/retouch.ts';
 import { rewriteFaults } from '../../core/gguf/rewrite-faults.ts';
 import { readUtf8 } from '../../core/gguf/utf8.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';

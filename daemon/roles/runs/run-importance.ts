@@ -4,9 +4,9 @@
  *   QuantizeRequest ──▶ openImatrix, or measureSource + writeImatrix ──▶ Weighed  (read next: run.ts)
  */
 
-import type { LockedMoments } from '../../../proto/lockfile.ts';
-import type { QuantizeRequest } from '../../../proto/requests.ts';
-import type { WrittenPart } from '../../core/estimate/room.ts';
+import type { LockedMoments } from '../../../proto/formats/lockfile.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import type { WrittenPart } from '../../core/estimate/disk-space.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import type { ImportanceMatrix } from '../../core/importance/importance-matrix.ts';
 import { datasetsOf, hideNames, matrixName } from '../../core/importance/text-names.ts';
@@ -14,7 +14,7 @@ import type { DescribedSource } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts';
 import { openImatrix, useMatrix } from '../inputs/open-imatrix.ts';
-import type { KeptMoments } from '../measure/kept-moments.ts';
+import type { KeptMoments } from '../measure/gram-store.ts';
 import type { Measured } from '../measure/measure.ts';
 import {
   checkRunnable,
@@ -23,9 +23,9 @@ import {
   unmeasuredMatrix,
 } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
-import { checkFirst, demandRoom, isSearched, measuringParts, searchParts } from './check-first.ts';
 import type { EstimatedRun } from './estimate.ts';
 import { forecast } from './forecast.ts';
+import { checkFirst, demandRoom, isSearched, measuringParts, searchParts } from './preflight.ts';
 import type { Run, RunPorts } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 

@@ -1,8 +1,8 @@
 /** Run ports: what a run needs of the world, and what its steps hand to each other. */
 
-import type { Report } from '../../../proto/api.ts';
-import type { PeerId } from '../../../proto/peer-messages.ts';
-import type { HubAccess, ModelRequest } from '../../../proto/requests.ts';
+import type { Report } from '../../../proto/events/events.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { HubAccess, ModelRequest } from '../../../proto/requests/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Importance } from '../../core/importance/importance.ts';
@@ -17,16 +17,16 @@ import type {
   Network,
   OutputDirectory,
   Source,
-} from '../../ports.ts';
-import type { GuestPorts } from '../guests/lending.ts';
+} from '../../ports/index.ts';
+import type { GuestPorts } from '../guests/offloading.ts';
 import type { DescribedSource, DescribePorts } from '../inputs/describe-source.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import type { RecipePorts } from '../inputs/open-recipe.ts';
-import type { KeptMoments } from '../measure/kept-moments.ts';
+import type { KeptMoments } from '../measure/gram-store.ts';
 import type { MeasureTools } from '../measure/prepare-measure.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
-import type { RepeatWishes } from '../quantize/repeats.ts';
+import type { RepeatWishes } from '../quantize/rechecks.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import type { Watched } from '../shared/watch.ts';

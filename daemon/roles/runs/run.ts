@@ -4,14 +4,13 @@
  *   check ──▶ open the source ──▶ measure ──▶ search ──▶ plan ──▶ quantize and seal ──▶ forget what is no longer needed
  */
 
-import type { Report } from '../../../proto/api.ts';
-import { assert } from '../../../proto/assert.ts';
-import type { ModelRequest, QuantizeRequest } from '../../../proto/requests.ts';
+import type { Report } from '../../../proto/events/events.ts';
+import type { ModelRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
+import { momentsOf } from '../../core/importance/gram.ts';
 import { coverageNotices } from '../../core/importance/importance.ts';
-import { momentsOf } from '../../core/importance/moments.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
-import { idleOptions } from '../../core/plan/idle-options.ts';
+import { planTowers } from '../../core/plan/mmproj.ts';
 import {
   type OutputOptions,
   type OutputPlan,
@@ -19,30 +18,31 @@ import {
   planOutputs,
 } from '../../core/plan/outputs.ts';
 import { planRun, type TaskOrder } from '../../core/plan/plan.ts';
-import { planTowers } from '../../core/plan/towers.ts';
+import { idleOptions } from '../../core/plan/unused-options.ts';
 import { type CompleteRequest, withMixes } from '../../core/recipe/complete-request.ts';
 import { parseFtype } from '../../core/recipe/ftypes.ts';
 import type { RecipeOutput } from '../../core/recipe/recipe.ts';
 import { checkRefined } from '../../core/recipe/refined.ts';
+import { assert } from '../../util/assert.ts';
+import { once } from '../../util/once.ts';
 import { type DescribedSource, describeSource, modelRead } from '../inputs/describe-source.ts';
 import { tellRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
+import { towerOutputs, withTowers } from '../inputs/open-encoders.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
-import { towerOutputs, withTowers } from '../inputs/open-towers.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import type { CoordinatorParts } from '../quantize/coordinator.ts';
-import { TaskMaker } from '../quantize/task-maker.ts';
-import { once } from '../shared/once.ts';
+import { TaskMaker } from '../quantize/task-runner.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
-import { checkFirst, filesOf } from './check-first.ts';
 import { estimate } from './estimate.ts';
 import { forecast } from './forecast.ts';
-import { keepDefaultText } from './kept-calibration.ts';
 import { makeImatrix } from './make-imatrix.ts';
 import { type Made, makeOutputs, planEvent } from './make-outputs.ts';
 import { adviseMatrix } from './matrix-advice.ts';
-import { type ChoosePlaces, placesOf } from './output-places.ts';
+import { type ChoosePlaces, placesOf } from './output-paths.ts';
+import { checkFirst, filesOf } from './preflight.ts';
+import { keepDefaultText } from './previous-calibration.ts';
 import { importanceOf, type Weighed } from './run-importance.ts';
 import type { PlannedRun, Run, RunPorts } from './run-ports.ts';
 import { searchMixes } from './search-mixes.ts';

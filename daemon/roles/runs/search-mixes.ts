@@ -6,11 +6,10 @@
  * What is measured is stored, so the same command continues. Read next: core/mix/README.md.
  */
 
-import type { EventOf, Report } from '../../../proto/api.ts';
-import { assert } from '../../../proto/assert.ts';
+import type { EventOf, Report } from '../../../proto/events/events.ts';
+import type { Figure } from '../../../proto/events/score.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
-import { calibrationRequest, type QuantizeRequest } from '../../../proto/requests.ts';
-import type { Figure } from '../../../proto/score.ts';
+import { calibrationRequest, type QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { hex, runId } from '../../core/ids/unit-id.ts';
 import type { Importance } from '../../core/importance/importance.ts';
@@ -35,18 +34,19 @@ import { plainRecipe } from '../../core/recipe/canonical.ts';
 import { type RecipeOutput, recipeCalibration } from '../../core/recipe/recipe.ts';
 import { withRefined } from '../../core/recipe/refined.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
+import { assert } from '../../util/assert.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import { openCalibration } from '../inputs/open-calibration.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { sampleErrors } from '../quantize/sample-errors.ts';
-import { TaskMaker } from '../quantize/task-maker.ts';
+import { TaskMaker } from '../quantize/task-runner.ts';
 import { probeSource } from '../score/probe.ts';
 import { knownOf, scoreFiles, sealedSource } from '../score/score-files.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import { Progress } from '../shared/progress.ts';
-import { finalistFiles, mixingOf } from './check-first.ts';
 import { makeOutputs } from './make-outputs.ts';
+import { finalistFiles, mixingOf } from './preflight.ts';
 import type { Run } from './run-ports.ts';
 
 // With a given matrix: twice the turns of the default text's kinds.

@@ -4,7 +4,7 @@
  *   ImportanceMatrix ──▶ bytes ──▶ <file>.part ──▶ <file>
  */
 
-import type { EventOf } from '../../../proto/api.ts';
+import type { EventOf } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import { hex } from '../../core/ids/unit-id.ts';
@@ -19,7 +19,7 @@ import {
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { hideNames, isHidden } from '../../core/importance/text-names.ts';
 import { outputTensor } from '../../core/models/categories.ts';
-import type { Kernels, OutputDirectory } from '../../ports.ts';
+import type { Kernels, OutputDirectory } from '../../ports/index.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import { readMatrix, withMatrix } from '../inputs/read-imatrix.ts';
 import { outputFaults } from '../shared/faults.ts';

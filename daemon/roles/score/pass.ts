@@ -7,10 +7,10 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
-import type { PassWishes } from '../../core/models/description.ts';
+import type { PassWishes } from '../../core/models/forward/description.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { listOf, POOL_WAVE_CHUNKS, passOf } from '../../core/score/passes.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { measureAll } from '../measure/measure.ts';
 import {

@@ -7,7 +7,7 @@
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { scoreOf } from '../../core/score/figures.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { openFetching, type Prepared } from '../measure/prepare-measure.ts';
 import { type Known, listsOf, prepareScored, runPass, type Scoring } from './pass.ts';

@@ -4,14 +4,14 @@
  *   the source's pass ──▶ the input of its output matrix, as sums;  that matrix ──▶ a copy, piece by piece
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { groupSizes } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { type LayerPiece, weightSources } from '../../core/plan/layer-source.ts';
 import { OF_SOURCE } from '../../core/score/passes.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { openFetching, type Prepared } from '../measure/prepare-measure.ts';
 import { SumsStore } from '../measure/sums-store.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';

@@ -4,20 +4,20 @@
  *   texts ──▶ chunks;  headers of all files, checked ──▶ reference.ts ──▶ pass.ts ──▶ FileScore of each
  */
 
+import { type FileScore, fileScore } from '../../../proto/events/score.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { CalibrationRequest } from '../../../proto/requests.ts';
-import { calibrationRequest } from '../../../proto/requests.ts';
-import { type FileScore, fileScore } from '../../../proto/score.ts';
+import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
+import { calibrationRequest } from '../../../proto/requests/requests.ts';
 import type { GgufPart } from '../../core/gguf/reader.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import type { Model } from '../../core/models/family.ts';
-import { describeGguf } from '../../core/models/gguf-model.ts';
+import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
 import type { LayerPiece } from '../../core/plan/layer-source.ts';
 import { checkSameModel, companionKind, whyNotScored } from '../../core/score/comparable.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { type ComparedChunk, scoreOf } from '../../core/score/figures.ts';
 import { OF_SOURCE } from '../../core/score/passes.ts';
-import type { Source, SourceEntry, WeightPiece } from '../../ports.ts';
+import type { Source, SourceEntry, WeightPiece } from '../../ports/index.ts';
 import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
 import { checkpointOfGguf, type DescribedSource } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';

@@ -1,10 +1,10 @@
 /** Score run: opens the source and the files of a ScoreRequest, on disks or hubs, for score-files.ts. */
 
-import type { Report } from '../../../proto/api.ts';
+import type { Report } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
-import { quantizeRequest, type ScoreRequest } from '../../../proto/requests.ts';
+import { quantizeRequest, type ScoreRequest } from '../../../proto/requests/requests.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
-import type { Source } from '../../ports.ts';
+import type { Source } from '../../ports/index.ts';
 import { type DescribePorts, describeSource } from '../inputs/describe-source.ts';
 import { tellRepository } from '../inputs/fetch-source.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { Clock, Kernels, QuantizeJob } from '../../ports.ts';
+import type { Clock, Kernels, QuantizeJob } from '../../ports/index.ts';
 import { benchmarkSpeed } from './benchmark-speed.ts';
 
 // Goal: the rating is that of the fastest job, whatever the neighbours do. Method: kernels whose

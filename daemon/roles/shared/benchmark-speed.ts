@@ -8,7 +8,7 @@
  */
 
 import { blockTypes } from '../../core/gguf/block-types.ts';
-import type { Clock, Kernels } from '../../ports.ts';
+import type { Clock, Kernels } from '../../ports/index.ts';
 
 // Fits the cache of one core, and takes a kernel well below 10 ms.
 const ROWS = 32;

@@ -6,7 +6,7 @@
 import { expect, test } from 'vitest';
 import { blockTypes } from '../../core/gguf/block-types.ts';
 import type { Plan } from '../../core/plan/plan.ts';
-import type { Kernels, QuantizeJob } from '../../ports.ts';
+import type { Kernels, QuantizeJob } from '../../ports/index.ts';
 import { type BusyClock, benchmarkHashing, benchmarkTypes, timed } from './benchmark-types.ts';
 
 const READING_MS = 2;

@@ -7,12 +7,12 @@
  * of its processors: so the estimate is for a machine without other work.
  */
 
-import { joinBytes } from '../../../proto/bytes.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { type Making, makingsOf, type QuantizeCosts } from '../../core/estimate/request.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../core/gguf/block-types.ts';
-import { squareBytes } from '../../core/importance/moments.ts';
+import { squareBytes } from '../../core/importance/gram.ts';
 import type { Plan } from '../../core/plan/plan.ts';
-import type { Clock, KernelInfo, Kernels, QuantizeJob } from '../../ports.ts';
+import type { Clock, KernelInfo, Kernels, QuantizeJob } from '../../ports/index.ts';
 import { madeSource } from './benchmark-speed.ts';
 
 const ROWS = 64;

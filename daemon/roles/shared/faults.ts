@@ -1,7 +1,7 @@
 /** Faults of planning a run, making its blocks and writing its outputs. */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
-import type { Fault } from '../../../proto/peer-messages.ts';
+import type { Fault } from '../../../proto/peer/peer-messages.ts';
 
 export const numberFaults = {
   notFinite: {

@@ -1,7 +1,7 @@
 /** Introduce: sends a machine the addresses of another whose bytes it needs. */
 
-import type { PeerId } from '../../../proto/peer-messages.ts';
-import type { ConnectedPeer, Links } from '../../ports.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { ConnectedPeer, Links } from '../../ports/index.ts';
 
 /** Once for each pair of connections: after a new one, either machine may be elsewhere. */
 const met = new WeakMap<ConnectedPeer, WeakSet<ConnectedPeer>>();

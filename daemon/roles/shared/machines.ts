@@ -6,12 +6,12 @@
  * Only these machines can pull anything of the run. Read next: worker/worker.ts, the other end.
  */
 
-import { assert } from '../../../proto/assert.ts';
 import { isOneOf } from '../../../proto/fault.ts';
-import { RefusedError } from '../../../proto/peer-faults.ts';
-import type { PeerId, Request, ResultOf, RunId } from '../../../proto/peer-messages.ts';
-import type { Doing } from '../../core/overview/sight.ts';
-import type { BlobProvider, CallOptions, ConnectedPeer, Network, Work } from '../../ports.ts';
+import { RefusedError } from '../../../proto/peer/peer-faults.ts';
+import type { PeerId, Request, ResultOf, RunId } from '../../../proto/peer/peer-messages.ts';
+import type { Doing } from '../../core/overview/snapshot.ts';
+import type { BlobProvider, CallOptions, ConnectedPeer, Network, Work } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { faultOf, numberFaults } from './faults.ts';
 import { isWorking, LOCAL_PEER } from './offers.ts';
 

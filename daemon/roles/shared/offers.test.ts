@@ -1,8 +1,8 @@
 /** Goal: a machine at the end of a thin link gets no more to quantize than passes there and back. */
 
 import { expect, test } from 'vitest';
-import type { Hello } from '../../../proto/peer-messages.ts';
-import type { ConnectedPeer } from '../../ports.ts';
+import type { Hello } from '../../../proto/peer/peer-messages.ts';
+import type { ConnectedPeer } from '../../ports/index.ts';
 import { offerOf } from './offers.ts';
 
 const KERNELS = 1e8;

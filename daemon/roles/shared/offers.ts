@@ -6,7 +6,7 @@
 
 import type { Plan } from '../../core/plan/plan.ts';
 import type { PeerOffer, Schedule } from '../../core/schedule/schedule.ts';
-import type { ConnectedPeer } from '../../ports.ts';
+import type { ConnectedPeer } from '../../ports/index.ts';
 
 /** What this machine offers to its own run. */
 export interface Offer {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { EventOf } from '../../../proto/api.ts';
-import type { Clock } from '../../ports.ts';
+import type { EventOf } from '../../../proto/events/events.ts';
+import type { Clock } from '../../ports/index.ts';
 import { Progress } from './progress.ts';
 
 test('neither earlier work nor the preparation counts for the time that is left', () => {

@@ -4,8 +4,8 @@
  *   bytes done ──▶ Progress.add ──▶ `progress` events, a few a second
  */
 
-import type { EventOf, RunEvent } from '../../../proto/api.ts';
-import type { Clock } from '../../ports.ts';
+import type { EventOf, RunEvent } from '../../../proto/events/events.ts';
+import type { Clock } from '../../ports/index.ts';
 
 type ProgressEvent = Extract<RunEvent, { type: 'progress' }>;
 

@@ -1,7 +1,7 @@
 /** Watch: what a run shows beside its events, to whoever looks at it. Read next: daemon/overview/. */
 
-import type { RunEstimate } from '../../../proto/estimate.ts';
-import type { Sight } from '../../core/overview/sight.ts';
+import type { RunEstimate } from '../../../proto/events/estimate.ts';
+import type { Sight } from '../../core/overview/snapshot.ts';
 import type { Task } from '../../core/plan/plan.ts';
 
 export interface Forecast {

@@ -8,14 +8,14 @@
  * the coordinator has. Read next: origin-pieces.ts.
  */
 
-import { joinBytes } from '../../../proto/bytes.ts';
-import type { PeerId, RunId, SourceOrigin } from '../../../proto/peer-messages.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
+import type { PeerId, RunId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
-import type { WeightPiece } from '../../ports.ts';
+import type { WeightPiece } from '../../ports/index.ts';
 import type { OriginPieces } from '../proof/origin-pieces.ts';
-import { tryAgain } from '../shared/try-again.ts';
+import { tryAgain } from '../shared/retry.ts';
 import { type PullPorts, placedPieces, provideAll, pullPiece } from './source-pieces.ts';
 
 interface FetchedWeightsParts extends PullPorts {

@@ -1,12 +1,12 @@
 /** Goal: a guest does only what its user has agreed to, whatever a coordinator asks. */
 
 import { expect, test } from 'vitest';
-import { diceOf } from '../../../cluster-tests/simulator/dice.ts';
-import { keptFiles } from '../../../cluster-tests/simulator/kept-files.ts';
+import { keptFiles } from '../../../cluster-tests/simulator/fakes/durable-files.ts';
+import { diceOf } from '../../../cluster-tests/simulator/rng.ts';
 import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
 import { Process, World } from '../../../cluster-tests/simulator/world.ts';
-import type { Ask, Lease, Request } from '../../../proto/peer-messages.ts';
-import type { BlobProvider, Links, Method, Methods } from '../../ports.ts';
+import type { Ask, Lease, Request } from '../../../proto/peer/peer-messages.ts';
+import type { BlobProvider, Links, Method, Methods } from '../../ports/index.ts';
 import { type GuestWishes, GuestWorker } from './guest-worker.ts';
 
 const origin = { hubUrl: 'http://hub', repository: 'org/name', commit: 'ab'.repeat(20) };

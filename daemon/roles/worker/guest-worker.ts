@@ -7,14 +7,14 @@
  * machine is no guest.
  */
 
-import type { AskedView, VisitView } from '../../../proto/guests.ts';
-import { Mutex } from '../../../proto/mutex.ts';
-import type { Ask, Lease, SourceOrigin, StageLease } from '../../../proto/peer-messages.ts';
+import type { Ask, Lease, SourceOrigin, StageLease } from '../../../proto/peer/peer-messages.ts';
+import type { AskedView, VisitView } from '../../../proto/reports/guests.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { attestedBytes, signedSums } from '../../core/plan/attestation.ts';
-import type { Clock, DurableFiles, Links, Method, Methods, Work } from '../../ports.ts';
+import type { Clock, DurableFiles, Links, Method, Methods, Work } from '../../ports/index.ts';
+import { Answer } from '../../util/deferred.ts';
+import { Mutex } from '../../util/mutex.ts';
 import type { OpenOrigin } from '../proof/origin-pieces.ts';
-import { Answer } from '../shared/answer.ts';
 
 /** What the user of a guest has said. */
 export interface GuestWishes {

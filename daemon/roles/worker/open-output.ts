@@ -6,8 +6,7 @@
  * It is open as long as the call `assemble` lasts. The file stays on the disk. Read next: outputs/assembler.ts.
  */
 
-import { fromHex, hex } from '../../../proto/bytes.ts';
-import type { Credit } from '../../../proto/credit.ts';
+import { fromHex, hex } from '../../../proto/encoding/bytes.ts';
 import type {
   Assemble,
   Disown,
@@ -15,7 +14,7 @@ import type {
   Seal,
   Verified,
   Write,
-} from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-messages.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import {
   assemblyMapBytes,
@@ -23,15 +22,16 @@ import {
   readAssemblyMap,
 } from '../../core/plan/assembly-map.ts';
 import { type OutputExtentIndex, outputExtentIndex } from '../../core/plan/extent-list.ts';
-import type { Clock, Kernels, Links, Work } from '../../ports.ts';
+import type { Clock, Kernels, Links, Work } from '../../ports/index.ts';
+import { Answer } from '../../util/deferred.ts';
+import { Turns } from '../../util/keyed-mutex.ts';
+import type { Credit } from '../../util/semaphore.ts';
+import { TaskGroup } from '../../util/task-group.ts';
 import { Assembler, COMMIT_BYTES } from '../outputs/assembler.ts';
 import { extentBits, setBits } from '../outputs/extent-bits.ts';
-import { Answer } from '../shared/answer.ts';
-import { every } from '../shared/every.ts';
-import { TaskGroup } from '../shared/task-group.ts';
-import { pullChecked, tryAgain } from '../shared/try-again.ts';
-import { Turns } from '../shared/turns.ts';
-import { findHeld, moveHeld } from './former-outputs.ts';
+import { every } from '../shared/interval.ts';
+import { pullChecked, tryAgain } from '../shared/retry.ts';
+import { findHeld, moveHeld } from './previous-outputs.ts';
 import type { ReleaseFolders } from './release-folders.ts';
 
 export interface OutputPorts {

@@ -4,12 +4,12 @@
  *   assemble ──▶ OpenOutput ◀── write, disown, seal      close ──▶ durable, or deleted      sealed bytes ──▶ pulls
  */
 
-import { hex } from '../../../proto/bytes.ts';
-import { Credit } from '../../../proto/credit.ts';
-import type { Assemble, Close, OutputPlace, PeerId } from '../../../proto/peer-messages.ts';
-import type { HeldOutputs, Methods, OfferedDisk, Work } from '../../ports.ts';
-import { every } from '../shared/every.ts';
-import { Turns } from '../shared/turns.ts';
+import { hex } from '../../../proto/encoding/bytes.ts';
+import type { Assemble, Close, OutputPlace, PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { HeldOutputs, Methods, OfferedDisk, Work } from '../../ports/index.ts';
+import { Turns } from '../../util/keyed-mutex.ts';
+import { Credit } from '../../util/semaphore.ts';
+import { every } from '../shared/interval.ts';
 import { OpenOutput, type OutputPorts } from './open-output.ts';
 import { ReleaseFolders } from './release-folders.ts';
 import { SealedOutputs } from './sealed-outputs.ts';

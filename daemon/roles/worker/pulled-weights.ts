@@ -6,11 +6,11 @@
  * Quantizing uses the same pieces under the same names, so no source byte crosses the network twice.
  */
 
-import { DIGEST_BYTES } from '../../../proto/peer-messages.ts';
+import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { fragmentsOf, type LayerPiece, type WeightSource } from '../../core/plan/layer-source.ts';
-import type { WeightPiece } from '../../ports.ts';
+import type { WeightPiece } from '../../ports/index.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
-import { tryAgain } from '../shared/try-again.ts';
+import { tryAgain } from '../shared/retry.ts';
 import {
   type From,
   type PiecePorts,

@@ -8,9 +8,9 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { OutputPlace } from '../../../proto/peer-messages.ts';
+import type { OutputPlace } from '../../../proto/peer/peer-messages.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
-import type { HeldOutputs, OfferedDisk, OutputDirectory } from '../../ports.ts';
+import type { HeldOutputs, OfferedDisk, OutputDirectory } from '../../ports/index.ts';
 import { outputFaults } from '../shared/faults.ts';
 
 interface OpenFolder {

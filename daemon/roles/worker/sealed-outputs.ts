@@ -4,13 +4,13 @@
  *   release, id of the output, place ──▶ SealedOutputs ──▶ bytes of the file
  *
  * No coordinator has to open them: the journal beside a file says which output it
- * is. Read next: outputs.ts (who may ask), left-reader.ts (who asks).
+ * is. Read next: outputs.ts (who may ask), remote-output-reader.ts (who asks).
  */
 
-import type { BlobName } from '../../../proto/peer-messages.ts';
+import type { BlobName } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { journalOutput } from '../../core/plan/extent-journal.ts';
-import type { Clock, HeldOutputs, OutputDirectory, OutputFile } from '../../ports.ts';
+import type { Clock, HeldOutputs, OutputDirectory, OutputFile } from '../../ports/index.ts';
 import type { ReleaseFolders } from './release-folders.ts';
 
 interface SealedOutputsParts {

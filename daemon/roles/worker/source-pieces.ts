@@ -3,7 +3,7 @@
  *
  *   piece ──▶ own store, compared with its fragments, else pulled into it        pieces ──▶ provideAll ──▶ placedPieces
  *
- * Read next: make-lease.ts (for quantizing), pulled-weights.ts and fetched-weights.ts (for measuring).
+ * Read next: run-lease.ts (for quantizing), pulled-weights.ts and fetched-weights.ts (for measuring).
  */
 
 import {
@@ -11,13 +11,13 @@ import {
   type PeerId,
   type RunId,
   type SourcePiece,
-} from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
-import type { Clock, FragmentStore, Kernels, Network, WeightPiece } from '../../ports.ts';
+import type { Clock, FragmentStore, Kernels, Network, WeightPiece } from '../../ports/index.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
-import { tryAgain } from '../shared/try-again.ts';
+import { tryAgain } from '../shared/retry.ts';
 
 export interface PullPorts {
   readonly network: Pick<Network, 'pull'>;

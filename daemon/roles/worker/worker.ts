@@ -1,14 +1,13 @@
 /**
  * Worker: the methods that coordinators call on this machine, and the blobs that they leave to be pulled.
  *
- *   lease ──▶ make-lease.ts      stage ──▶ measure/stage.ts      assemble, write, seal ──▶ outputs.ts
+ *   lease ──▶ run-lease.ts      stage ──▶ measure/stage.ts      assemble, write, seal ──▶ outputs.ts
  *
  * What the calls of a run share stays in memory until the last of them has ended.
  */
 
-import type { HelpView } from '../../../proto/api.ts';
-import { joinBytes } from '../../../proto/bytes.ts';
-import { Credit } from '../../../proto/credit.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
+import type { HelpView } from '../../../proto/events/events.ts';
 import type {
   BlobName,
   ExtentBlob,
@@ -18,19 +17,20 @@ import type {
   Run,
   RunId,
   StageLease,
-} from '../../../proto/peer-messages.ts';
+} from '../../../proto/peer/peer-messages.ts';
 import { passOf } from '../../core/score/passes.ts';
-import type { Kernels, Methods, Work } from '../../ports.ts';
-import { KeptBlobs } from '../measure/kept-blobs.ts';
+import type { Kernels, Methods, Work } from '../../ports/index.ts';
+import { Answer } from '../../util/deferred.ts';
+import { Credit } from '../../util/semaphore.ts';
+import { KeptBlobs } from '../measure/blob-store.ts';
 import { Stage, type StagePorts } from '../measure/stage.ts';
-import { TaskMaker } from '../quantize/task-maker.ts';
-import { Answer } from '../shared/answer.ts';
+import { TaskMaker } from '../quantize/task-runner.ts';
 import { partOf } from '../shared/machines.ts';
-import { pullChecked } from '../shared/try-again.ts';
+import { pullChecked } from '../shared/retry.ts';
 import { FetchedWeights } from './fetched-weights.ts';
-import { type LeasePorts, type LeasesOfRun, makeLease } from './make-lease.ts';
 import { Outputs, type OutputsParts } from './outputs.ts';
 import { PulledWeights } from './pulled-weights.ts';
+import { type LeasePorts, type LeasesOfRun, makeLease } from './run-lease.ts';
 
 export type WorkerParts = Omit<
   LeasePorts & StagePorts & OutputsParts,

@@ -1,0 +1,188 @@
+/**
+ * Client: asks a daemon over its socket.
+ *
+ *   request ──▶ socket ──▶ JSON answer, or one event a line
+ */
+
+import { existsSync } from 'node:fs';
+import { type IncomingMessage, request } from 'node:http';
+import { dirname } from 'node:path';
+import { createInterface } from 'node:readline';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { RunEvent, Status } from '../../proto/events/events.ts';
+import { exitCodes, FaultError, type FaultMessage } from '../../proto/fault.ts';
+import type { CleanReport, CleanRequest } from '../../proto/reports/held-data.ts';
+import type { InspectReport } from '../../proto/reports/inspect.ts';
+import type { HubAccess, RunRequest, RunSubmission } from '../../proto/requests/requests.ts';
+import { commandFaults } from '../faults.ts';
+
+const LOOK_MS = 100;
+// The old daemon finishes its tasks before the next one starts.
+const TAKING_OVER_MS_MAX = 60_000;
+
+/** A fault that the daemon reported. */
+export class ReportedFault extends Error {
+  readonly fault: FaultMessage;
+
+  constructor(fault: FaultMessage) {
+    super(fault.what);
+    this.fault = fault;
+  }
+}
+
+/** The daemon has ended during a run without being told to. */
+class LostDaemon extends ReportedFault {
+  constructor(run?: number) {
+    super({
+      code: 'QD-7105',
+      areas: ['machine'],
+      exit: exitCodes.environment,
+      what:
+        run === undefined
+          ? 'the daemon was killed before it answered'
+          : `the daemon was killed while it carried out run ${run}; what is finished is kept`,
+      why: 'a signal, or the memory ran out; quantd logs has its last words',
+      hint:
+        run === undefined
+          ? 'the same command starts it again'
+          : `the same command continues, and so does quantd attach ${run}`,
+    });
+  }
+}
+
+export class Client {
+  readonly #socketPath: string;
+
+  constructor(socketPath: string) {
+    this.#socketPath = socketPath;
+  }
+
+  async status(): Promise<Status> {
+    return (await this.ask('GET', '/v1/status')) as Status;
+  }
+
+  /** Deletes what runs have left in the data directory, or only lists it. */
+  async clean(request: Partial<CleanRequest>): Promise<CleanReport> {
+    return (await this.ask('POST', '/v1/clean', request)) as CleanReport;
+  }
+
+  async inspect(file: string, hub?: HubAccess): Promise<InspectReport> {
+    return (await this.ask('POST', '/v1/inspect', { file, hub })) as InspectReport;
+  }
+
+  /** Ends a run; the same request continues it. */
+  async stop(run: number): Promise<void> {
+    await this.ask('DELETE', `/v1/runs/${run}`);
+  }
+
+  /** Ends a run until the next daemon begins. */
+  async pause(run: number): Promise<void> {
+    await this.ask('POST', `/v1/runs/${run}/pause`);
+  }
+
+  /** Ends the daemon. */
+  async end(): Promise<void> {
+    await this.ask('POST', '/v1/end');
+  }
+
+  /** The run's events, until it is done or a fault ended it. */
+  run(request: RunRequest, wishes: Omit<RunSubmission, 'request'> = {}): AsyncGenerator<RunEvent> {
+    return this.#events('POST', '/v1/runs', { request, ...wishes });
+  }
+
+  /** The events of a run that has begun already. */
+  follow(run: number): AsyncGenerator<RunEvent> {
+    return this.#events('GET', `/v1/runs/${run}`);
+  }
+
+  async *#events(method: string, path: string, body?: object): AsyncGenerator<RunEvent> {
+    const answer = await this.#send(method, path, body);
+    if (answer.statusCode !== 200) throw await faultOf(answer);
+    let run = 0;
+    try {
+      for await (const line of linesOf(answer)) {
+        const event = JSON.parse(line) as RunEvent;
+        if (event.type === 'accepted') run = event.run;
+        yield event;
+        if (event.type === 'done' || event.type === 'fault') return;
+        if (event.type === 'moves') return yield* this.#followOn(run);
+      }
+    } finally {
+      // Whoever hears no more of a run that goes on would keep the process alive.
+      answer.destroy();
+    }
+    const directory = dirname(this.#socketPath);
+    if (existsSync(directory)) throw new LostDaemon(run);
+    throw new FaultError(commandFaults.dataGone, { file: directory });
+  }
+
+  /** The events of the same run in the daemon that takes over. */
+  async *#followOn(run: number): AsyncGenerator<RunEvent> {
+    let hasBegun = false;
+    for (const endMs = performance.now() + TAKING_OVER_MS_MAX; ; await delay(LOOK_MS)) {
+      try {
+        for await (const event of this.follow(run)) {
+          hasBegun = true;
+          yield event;
+        }
+        return;
+      } catch (error) {
+        // The old daemon is still ending, or the next one does not answer yet or has not read its runs.
+        if (hasBegun || performance.now() > endMs) throw error;
+      }
+    }
+  }
+
+  /** The answer of one endpoint; undefined where it has none. @throws ReportedFault */
+  async ask(method: string, path: string, body?: unknown): Promise<unknown> {
+    const answer = await this.#send(method, path, body);
+    if (answer.statusCode === undefined || answer.statusCode >= 300) throw await faultOf(answer);
+    const text = await textOf(answer);
+    return text === '' ? undefined : JSON.parse(text);
+  }
+
+  #send(method: string, path: string, body?: unknown): Promise<IncomingMessage> {
+    // Before the request begins: without its body the daemon would wait for a minute.
+    const text = body === undefined ? undefined : JSON.stringify(body);
+    return new Promise((resolve, reject) => {
+      const sent = request(
+        {
+          socketPath: this.#socketPath,
+          method,
+          path,
+          headers: { host: 'localhost', 'content-type': 'application/json' },
+        },
+        resolve,
+      );
+      // Without a daemon the socket reports an error; a daemon that breaks off its answer was killed.
+      sent.once('error', (error: NodeJS.ErrnoException) => {
+        reject(error.code === 'ECONNRESET' ? new LostDaemon() : error);
+      });
+      sent.end(text);
+    });
+  }
+}
+
+/** The lines of an answer; they just end if the daemon was killed. */
+async function* linesOf(answer: IncomingMessage): AsyncGenerator<string> {
+  try {
+    yield* createInterface({ input: answer, crlfDelay: Number.POSITIVE_INFINITY });
+  } catch (error) {
+    if (answer.complete) throw error;
+  }
+}
+
+async function faultOf(answer: IncomingMessage): Promise<Error> {
+  const text = await textOf(answer);
+  try {
+    return new ReportedFault(JSON.parse(text) as FaultMessage);
+  } catch {
+    return new Error(`the daemon answered ${answer.statusCode}: ${text.slice(0, 200)}`);
+  }
+}
+
+async function textOf(answer: IncomingMessage): Promise<string> {
+  const parts: Buffer[] = [];
+  for await (const part of answer) parts.push(part as Buffer);
+  return Buffer.concat(parts).toString('utf8');
+}

@@ -1,0 +1,262 @@
+/**
+ * Daemon: finds the one of a data directory, or starts it.
+ *
+ *   options ──▶ connect ──▶ the daemon that all commands share, and that outlives them
+ *           ──▶ connectOwn ──▶ one that ends with its command
+ */
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { closeSync, existsSync, fstatSync, ftruncateSync, openSync, statSync } from 'node:fs';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { dirname, join, resolve } from 'node:path';
+import { createInterface } from 'node:readline';
+import { setTimeout as delay } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import type { Status } from '../../proto/events/events.ts';
+import { FaultError, type FaultMessage, isOneOf } from '../../proto/fault.ts';
+import { handledFaults } from '../../proto/handled-faults.ts';
+import { commandFaults } from '../faults.ts';
+import { writeLines } from '../format.ts';
+import { Client, ReportedFault } from './client.ts';
+import { provideKernels } from './kernels.ts';
+
+export interface Connection {
+  readonly client: Client;
+  /** Its status when it was found or had started. */
+  readonly status: Status;
+  /** Whether this command has started it. */
+  readonly isNew: boolean;
+  /** Ends a daemon that is the command's own; the shared one stays. */
+  close(): Promise<void>;
+}
+
+export interface ConnectOptions {
+  readonly data?: string;
+  readonly threads?: string;
+  readonly ram?: string;
+}
+
+interface OwnOptions extends ConnectOptions {
+  /** More arguments for the daemon. */
+  readonly words?: readonly string[];
+  /** The daemon to start; tests name the built one. */
+  readonly script?: string;
+}
+
+/** The daemon waits so long for the next command, and then gives its memory back. */
+const IDLE_SECONDS = 60;
+// A daemon that ends may still be writing.
+const START_MS_MAX = 30_000;
+const LOOK_MS = 50;
+const ERRORS_BYTES_MAX = 64 * 1024;
+
+/** The package looks for the home directory when it is loaded, and fails for a user who has none. */
+const ownPaths = await import('env-paths').then(
+  ({ default: envPaths }) => envPaths('quantd', { suffix: '' }),
+  () => undefined,
+);
+const ownDirectory = ownPaths?.data;
+export const cacheDirectory: string | undefined = ownPaths?.cache;
+
+/** @throws FaultError where none is named and the user has no home directory */
+export function dataDirectory(option: string | undefined): string {
+  const chosen = option ?? process.env['QUANTD_DATA'];
+  if (chosen !== undefined) return resolve(chosen);
+  if (ownDirectory !== undefined) return ownDirectory;
+  throw new FaultError(commandFaults.noHome);
+}
+
+/** Whether commands find this data directory without `--data`. */
+export const isFound = (directory: string): boolean => directory === ownDirectory;
+
+interface Found {
+  readonly client: Client;
+  readonly status: Status;
+}
+
+/** The daemon that answers in the data directory, and its answer; undefined where none does. */
+export async function findDaemon(directory: string): Promise<Found | undefined> {
+  const client = new Client(join(directory, 'api.sock'));
+  try {
+    return { client, status: await client.status() };
+  } catch {
+    return undefined;
+  }
+}
+
+/** The daemon that the commands of a data directory share. The first command starts it. */
+export async function connect(options: ConnectOptions): Promise<Connection> {
+  const directory = dataDirectory(options.data);
+  const words = wordsOf(options);
+  const manner = mannerOf(words);
+  const close = async (): Promise<void> => undefined;
+  const shared = ['--resume', '--idle', String(IDLE_SECONDS), '--manner', manner];
+  for (const endMs = performance.now() + START_MS_MAX; ; await delay(LOOK_MS)) {
+    const found = await findDaemon(directory);
+    const isFit = found?.status.manner === undefined || found.status.manner === manner;
+    if (found !== undefined && (isFit || isBusy(found))) {
+      return { ...found, isNew: false, close };
+    }
+    await found?.client.end();
+    try {
+      const status = await startShared(directory, ['--data', directory, ...words, ...shared]);
+      return { client: new Client(join(directory, 'api.sock')), status, isNew: true, close };
+    } catch (error) {
+      // If several commands start one at once, one daemon gets the directory and soon answers the others.
+      const isTaken =
+        error instanceof ReportedFault && isOneOf(error.fault, [handledFaults.locked]);
+      if (!isTaken || performance.now() > endMs) throw error;
+    }
+  }
+}
+
+/**
+ * Starts a daemon that ends with its command. It uses the data directory, or a temporary one if another
+ * daemon is using that.
+ */
+export async function connectOwn(options: OwnOptions): Promise<Connection> {
+  const directory = dataDirectory(options.data);
+  const other = await makeWay(directory, isBusy);
+  const own = other === undefined ? undefined : await mkdtemp(join(tmpdir(), 'quantd-'));
+  const place = own ?? directory;
+  const { script = bundledDaemon(), words = [] } = options;
+  const child = startDaemon(script, ['--child', '--data', place, ...wordsOf(options), ...words]);
+  const status = await readiness(child);
+  const close = async (): Promise<void> => {
+    await stopChild(child);
+    if (own !== undefined) await rm(own, { recursive: true, force: true });
+  };
+  return { client: new Client(join(place, 'api.sock')), status, isNew: true, close };
+}
+
+/**
+ * Ends a daemon that only serves commands, so that another can have its data directory.
+ * @param stays decides whether such a daemon may keep the directory
+ * @returns the daemon that keeps the directory, if any
+ */
+export async function makeWay(
+  directory: string,
+  stays: (found: Found) => boolean = () => false,
+): Promise<Found | undefined> {
+  const found = await findDaemon(directory);
+  if (found?.status.manner === undefined || stays(found)) return found;
+  await found.client.end();
+  const endMs = performance.now() + START_MS_MAX;
+  // The daemon removes its lock last.
+  while (existsSync(join(directory, 'lock')) && performance.now() < endMs) await delay(LOOK_MS);
+  return undefined;
+}
+
+export const isBusy = ({ status }: Found): boolean => status.runs.length > 0;
+
+function wordsOf({ threads, ram }: ConnectOptions): string[] {
+  return [
+    ...(threads === undefined ? [] : ['--threads', threads]),
+    ...(ram === undefined ? [] : ['--ram', ram]),
+  ];
+}
+
+/**
+ * A digest of the program, its options and the environment that it reads. An idle daemon with another digest
+ * is replaced.
+ */
+function mannerOf(words: readonly string[]): string {
+  const { mtimeMs } = statSync(bundledDaemon());
+  const read = /^(QUANTD_ISA|QUANTD_LOG|NODE_.*|SSL_CERT_.*|(https?|no|all)_proxy)$/i;
+  const environment = Object.entries(process.env).filter(([name]) => read.test(name));
+  const program = [process.execPath, bundledDaemon(), mtimeMs];
+  const told = JSON.stringify([program, words, environment.sort()]);
+  return createHash('sha256').update(told).digest('hex').slice(0, 16);
+}
+
+/** The daemon's bundle, beside that of the command line. */
+export function bundledDaemon(): string {
+  return fileURLToPath(new URL('./daemon.mjs', import.meta.url));
+}
+
+/**
+ * V8 counts the buffers of the network as heap. By its own rule it marks the whole heap, some 35 ms of
+ * CPU, at least once a second while states cross the wire: 5 % of two machines of one core. If the heap may
+ * grow to three times what is alive, that costs next to nothing, and 20 MB more memory.
+ */
+const HEAP_OPTIONS = ['--heap-growing-percent=200'];
+
+function nodeWords(script: string, args: readonly string[]): string[] {
+  const addon = provideKernels(dirname(script), cacheDirectory);
+  return [...HEAP_OPTIONS, script, '--addon', addon, ...args];
+}
+
+/** The daemon has its own process group: the command gets Ctrl-C, and tells the daemon what to do. */
+export function startDaemon(
+  script: string,
+  args: readonly string[],
+  detached: boolean = true,
+): ChildProcess {
+  return spawn(process.execPath, nodeWords(script, args), {
+    stdio: ['pipe', 'pipe', 'inherit'],
+    detached,
+  });
+}
+
+/** Starts a daemon in a session of its own, without the command's terminal, pipes and working directory. */
+async function startShared(directory: string, args: readonly string[]): Promise<Status> {
+  const errors = openErrors(directory);
+  const child = spawn(process.execPath, nodeWords(bundledDaemon(), args), {
+    stdio: ['ignore', 'pipe', errors ?? 'ignore'],
+    detached: true,
+    cwd: '/',
+  });
+  if (errors !== undefined) closeSync(errors);
+  try {
+    return await readiness(child);
+  } finally {
+    child.stdout?.destroy();
+    child.unref();
+  }
+}
+
+/** A file for the last words of V8 or the kernels; undefined before the directory exists. */
+function openErrors(directory: string): number | undefined {
+  try {
+    const file = openSync(join(directory, 'daemon.err'), 'a', 0o600);
+    if (fstatSync(file).size > ERRORS_BYTES_MAX) ftruncateSync(file);
+    return file;
+  } catch {
+    return undefined;
+  }
+}
+
+interface Ready {
+  readonly status: Status;
+  /** Sentences for the user who has started it. */
+  readonly notices: readonly string[];
+}
+
+/** Resolves with the daemon's first status, or throws the fault it could not start for. */
+export async function readiness(child: ChildProcess): Promise<Status> {
+  const exited = new Promise<never>((_, reject) => {
+    child.once('error', reject);
+    child.once('exit', (code, signal) => {
+      reject(new Error(`the daemon ended with ${signal ?? `code ${code}`}`));
+    });
+  });
+  exited.catch(() => undefined);
+  if (child.stdout === null) throw new Error('the daemon has no standard output');
+  const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+  const first = await Promise.race([lines.next(), exited]);
+  if (first.done === true) return exited;
+  const message = JSON.parse(first.value) as Ready | { fault: FaultMessage };
+  if ('fault' in message) throw new ReportedFault(message.fault);
+  for (const notice of message.notices) writeLines(process.stderr, [`quantd: ${notice}`]);
+  return message.status;
+}
+
+function stopChild(child: ChildProcess): Promise<void> {
+  return new Promise((resolve) => {
+    if (child.exitCode !== null || child.signalCode !== null) resolve();
+    child.once('exit', () => resolve());
+    child.stdin?.end();
+  });
+}

@@ -1,0 +1,72 @@
+/**
+ * Kernels: the native addon for this machine, built at the first use if the package has none that runs here.
+ *
+ *   build/kernels/, a folder of the user's, prebuilds/ ──▶ provideKernels ──▶ a path for the daemon
+ */
+
+import { spawnSync } from 'node:child_process';
+import { accessSync, constants, existsSync, mkdirSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import type { Build } from '../../proto/build.ts';
+import { exitCodes, FaultError } from '../../proto/fault.ts';
+import { commandFaults } from '../faults.ts';
+
+declare const QUANTD_BUILD: Build;
+
+const ADDON = 'quantd.node';
+
+/** @param cache a folder of the user's; undefined for a user without a home. @throws FaultError `noKernels` */
+export function provideKernels(buildDirectory: string, cache: string | undefined): string {
+  const addon = kernelsPath(buildDirectory, cache);
+  if (!existsSync(addon)) build(join(buildDirectory, '../kernels/build.mjs'), dirname(addon));
+  return addon;
+}
+
+/** Where the addon is, or is to be built. */
+export function kernelsPath(buildDirectory: string, cache: string | undefined): string {
+  const own = join(buildDirectory, 'kernels');
+  if (existsSync(join(own, ADDON))) return join(own, ADDON);
+  const home = dirname(buildDirectory);
+  const platform = `${process.platform}-${process.arch}`;
+  const packaged = join(home, 'prebuilds', platform, ADDON);
+  if (canLoad(packaged)) return packaged;
+  const { version, commit = '' } = QUANTD_BUILD;
+  const users = ['kernels', version, commit, platform].join('-');
+  const into = cache === undefined || canWrite(home) ? own : join(cache, users);
+  return join(into, ADDON);
+}
+
+function canLoad(addon: string): boolean {
+  try {
+    return createRequire(import.meta.url)(addon) !== undefined;
+  } catch {
+    return false;
+  }
+}
+
+function canWrite(folder: string): boolean {
+  try {
+    accessSync(folder, constants.W_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function build(script: string, into: string): void {
+  mkdirSync(into, { recursive: true });
+  const { status, stderr } = spawnSync(process.execPath, [script, `--into=${into}`], {
+    // Standard output belongs to the command.
+    stdio: ['ignore', 2, 'pipe'],
+    encoding: 'utf8',
+    maxBuffer: 2 ** 28,
+  });
+  if (status === 0) return;
+  const lines = stderr.trim().split('\n');
+  const why = lines.find((line) => /\berror\b/.test(line)) ?? lines.at(-1) ?? '';
+  if (status !== exitCodes.environment) throw new FaultError(commandFaults.noKernels, { why });
+  const [reason = '', command] = lines;
+  const hint = `${command}; then run this again`;
+  throw new FaultError(commandFaults.noKernels, { why: reason.replace('kernels: ', ''), hint });
+}

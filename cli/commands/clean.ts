@@ -1,0 +1,45 @@
+/**
+ * Clean command: gives back the disk that interrupted runs have taken of the data directory.
+ *
+ *   arguments ──▶ what would be freed ──▶ "go on?" ──▶ freed
+ */
+
+import type { Command } from 'commander';
+import type { CleanReport } from '../../proto/reports/held-data.ts';
+import { connect, dataDirectory } from '../client/daemon.ts';
+import { print, printJson } from '../format.ts';
+import { seconds } from '../options/option-values.ts';
+import { dataOption, jsonOption } from '../options/shared-options.ts';
+import { isAnsweredYes } from '../run/confirm-run.ts';
+import { renderFreed, renderHeld } from '../views/disk-usage-view.ts';
+
+export function addCleanCommand(program: Command): void {
+  program
+    .command('clean')
+    .description('delete what interrupted runs have left in the data directory')
+    .option('--all', 'also what saves later runs time: kept sources, importance matrices')
+    .option('--older-than <time>', 'only what has not been used for this long, such as 7d', seconds)
+    .option('--dry-run', 'only say what would be freed')
+    .option('--yes', 'do not ask')
+    .addOption(dataOption())
+    .addOption(jsonOption())
+    .addHelpText('after', '\nFiles of runs under way stay, and so does every finished output.')
+    .action(async (options) => {
+      const { json = false, all = false, olderThan = 0, yes = false } = options;
+      const { client } = await connect(options);
+      const ask = (dryRun: boolean): Promise<CleanReport> =>
+        client.clean({ dryRun, all, olderThanSeconds: olderThan });
+      if (json) {
+        const dryRun = options.dryRun === true;
+        printJson({ type: 'clean', dryRun, ...(await ask(dryRun)) });
+        return;
+      }
+      const found = await ask(true);
+      print(renderHeld(found, dataDirectory(options.data)));
+      if (options.dryRun === true || found.freed.length === 0) return;
+      const { stdin, stderr } = process;
+      const isAsked = !yes && stdin.isTTY === true && stderr.isTTY === true;
+      if (isAsked && !(await isAnsweredYes('free it? [y/N] ', { in: stdin, err: stderr }))) return;
+      print([renderFreed(await ask(false))]);
+    });
+}

@@ -1,0 +1,192 @@
+/**
+ * Cluster commands: up, join, invite, invites, revoke, peers, approve, leave.
+ *
+ *   arguments ──▶ ClusterClient ──▶ text or NDJSON
+ */
+
+import { type Command, Option } from 'commander';
+import { FaultError } from '../../proto/fault.ts';
+import type { Left, Revoked } from '../../proto/reports/cluster.ts';
+import type { Client } from '../client/client.ts';
+import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
+import { connectOwn, dataDirectory, findDaemon, isBusy, makeWay } from '../client/daemon.ts';
+import { commandFaults } from '../faults.ts';
+import { print, printJson } from '../format.ts';
+import { collect, seconds, wholeNumber } from '../options/option-values.ts';
+import { type Shared, withShared } from '../options/shared-options.ts';
+import {
+  renderApproved,
+  renderInvite,
+  renderInvites,
+  renderPeers,
+  renderRevoked,
+} from '../views/cluster-view.ts';
+import { renderFreed } from '../views/disk-usage-view.ts';
+import { withMachineOptions } from './foreground.ts';
+import { agree, withGuestOptions } from './guests.ts';
+import { runJoin } from './join.ts';
+import { runUp } from './up.ts';
+
+export function addClusterCommands(program: Command): void {
+  withMachineOptions(
+    program
+      .command('up')
+      .description('run a daemon until Ctrl-C, as the cluster’s coordinator')
+      .option(
+        '--repeat <percent>',
+        'tasks that a second machine makes too, which finds broken memory (default: 1)',
+      )
+      .option('--word', 'show three words too, by which a machine in another home finds this one'),
+  )
+    .option('--no-invite', 'make and print no invite; quantd invite does')
+    .action(async (options) => {
+      process.exitCode = await runUp(options);
+    });
+  const join = withMachineOptions(
+    program
+      .command('join')
+      .description('work for a cluster until Ctrl-C; without a token, resume as its member')
+      .argument('[token...]', 'the invite; - reads it from standard input')
+      .option('--nearby', 'wait to be found on the local network and approved')
+      .option('--word <words>', 'join over the internet with the words that up --word shows')
+      .option(
+        '--new-identity',
+        'get a new identity, where this disk or data directory was copied from another machine',
+      )
+      .option(
+        '--at <address>',
+        'address of the coordinator, if those in the invite do not work: HOST:PORT (repeatable)',
+        collect,
+      ),
+  );
+  withGuestOptions(join).action(async (words, options) => {
+    process.exitCode = await runJoin(words, options);
+  });
+  addInviteCommands(program);
+  addMemberCommands(program);
+}
+
+function addInviteCommands(program: Command): void {
+  withShared(program.command('invite').description('make an invite for other machines'))
+    .option('--uses <n>', 'number of machines that may use it', wholeNumber(1, 1000), 1)
+    .addOption(
+      new Option('--ttl <time>', 'time until it expires, such as 12h')
+        .argParser(seconds)
+        .default(86_400, '24h'),
+    )
+    .addOption(
+      new Option('--role <role>', 'role of the machines that use it; a guest is a stranger')
+        .choices(['worker', 'coordinator', 'guest'])
+        .default('worker'),
+    )
+    .option('--for <model>', 'for guests: check first that they can download ORG/NAME')
+    .option(
+      '--announce <address>',
+      'put this address into the invite too, such as that of a router or container: HOST:PORT (repeatable)',
+      collect,
+    )
+    .action(async ({ uses, ttl, role, announce, for: model, ...options }) => {
+      if (model !== undefined && role !== 'guest') {
+        throw new FaultError(commandFaults.badUsage, { why: '--for needs --role guest' });
+      }
+      await withRunning(options, async (cluster) => {
+        const invite = await cluster.invite({ uses, ttlSeconds: ttl, role, announce, model });
+        if (options.json === true) printJson({ type: 'invite', ...invite });
+        else print(renderInvite(invite, Date.now()));
+      });
+    });
+  withShared(program.command('invites').description('list invites')).action(async (options) => {
+    await withAny(options, async (cluster) => {
+      const invites = await cluster.invites();
+      if (options.json === true) printJson({ type: 'invites', invites });
+      else print(renderInvites(invites, Date.now()));
+    });
+  });
+  withShared(program.command('revoke').description('revoke an invite or a membership'))
+    .argument('[which]', 'id of an invite; name or fingerprint of a member')
+    .option('--away', 'all members that are not connected, in place of one')
+    .action(async (which, { away, ...options }) => {
+      const tell = (revoked: Revoked): void => {
+        if (options.json === true) printJson({ type: 'revoked', ...revoked });
+        else print(renderRevoked(revoked));
+      };
+      if ((which === undefined) !== (away === true)) {
+        throw new FaultError(commandFaults.badUsage, {
+          why: 'quantd revoke takes the name of a member, the id of an invite, or --away',
+        });
+      }
+      if (which === undefined) {
+        await withRunning(options, async (cluster) => tell(await cluster.revokeAway()));
+      } else await withAny(options, async (cluster) => tell(await cluster.revoke(which)));
+    });
+}
+
+function addMemberCommands(program: Command): void {
+  withShared(program.command('peers').description('show the machines of the cluster')).action(
+    async (options) => {
+      await withRunning(options, async (cluster) => {
+        const view = await cluster.view();
+        if (options.json === true) printJson({ type: 'peers', ...view });
+        else print(renderPeers(view));
+      });
+    },
+  );
+  withShared(program.command('approve').description('approve a machine that waits nearby'))
+    .argument('<machine>', 'its name or fingerprint')
+    .action(async (which, options) => {
+      await withRunning(options, async (cluster) => {
+        const approved = await cluster.approve(which);
+        if (options.json === true) printJson({ type: 'approved', ...approved });
+        else print(renderApproved(approved));
+      });
+    });
+  withShared(
+    program.command('agree').description('as a guest: help with a model that is asked for'),
+  )
+    .argument('<model>', 'ORG/NAME, as quantd join and quantd peers show it')
+    .action(async (which, options) => {
+      await withRunning(options, (cluster) => agree(cluster, which, options.json));
+    });
+  withShared(program.command('leave').description('leave the cluster'))
+    .option('--end', 'end the cluster that this machine created, for all its members')
+    .option('--after-task', 'first finish the tasks that this machine has, and take no others')
+    .action(async ({ end = false, afterTask, ...options }) => {
+      if (afterTask && options.json !== true) print(['finishing the present tasks']);
+      await withAny(options, async (_, client) => {
+        const left = (await client.ask('POST', '/v1/cluster/leave', { end, afterTask })) as Left;
+        const { freed } = left;
+        if (options.json === true) return printJson({ type: 'left', ...left });
+        const away = 'the coordinator could not be reached: it shows this machine as away';
+        print(['this machine has left its cluster', ...(left.wasTold ? [] : [away])]);
+        if (freed.length > 0) print([renderFreed({ freed })]);
+      });
+    });
+}
+
+/** Uses the running daemon. */
+async function withRunning(
+  options: Shared,
+  work: (cluster: ClusterClient) => Promise<void>,
+): Promise<void> {
+  const directory = dataDirectory(options.data);
+  const running = await findDaemon(directory);
+  if (running === undefined) {
+    throw new FaultError(commandFaults.noDaemon, { file: directory });
+  }
+  await work(clusterClient(running.client));
+}
+
+/** Uses the running daemon, or starts one that knows the cluster but accepts no connections. */
+async function withAny(
+  options: Shared,
+  work: (cluster: ClusterClient, client: Client) => Promise<void>,
+): Promise<void> {
+  const running = await makeWay(dataDirectory(options.data), isBusy);
+  if (running !== undefined) return await work(clusterClient(running.client), running.client);
+  const connection = await connectOwn({ ...options, words: ['--peering', 'join'] });
+  try {
+    await work(clusterClient(connection.client), connection.client);
+  } finally {
+    await connection.close();
+  }
+}

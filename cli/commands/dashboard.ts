@@ -1,0 +1,50 @@
+/** `quantd dashboard`: lets the daemon serve its page, prints the address, and opens it. */
+
+import { spawn } from 'node:child_process';
+import type { Command } from 'commander';
+import type { PageAddress } from '../../proto/reports/overview.ts';
+import { connect, dataDirectory, findDaemon } from '../client/daemon.ts';
+import { print, printJson } from '../format.ts';
+import { wholeNumber } from '../options/option-values.ts';
+import { dataOption, jsonOption } from '../options/shared-options.ts';
+
+export function addDashboardCommand(program: Command): void {
+  program
+    .command('dashboard')
+    .description('show machines and runs in a browser')
+    .option('--port <n>', 'port on 127.0.0.1 (default: a free one)', wholeNumber(1, 65_535))
+    .option('--no-open', 'only print the address')
+    .addOption(dataOption())
+    .addOption(jsonOption())
+    .action(async ({ port, open, json, data }) => {
+      // Looking is no reason to replace a daemon that has other options.
+      const { client, status } =
+        (await findDaemon(dataDirectory(data))) ?? (await connect({ data }));
+      const { url, once } = (await client.ask('POST', '/v1/page', { port })) as PageAddress;
+      if (json === true) return printJson({ type: 'dashboard', url });
+      const opener = open && process.stdout.isTTY ? openerOf(process.env) : undefined;
+      const { port: at } = new URL(url);
+      print([
+        url,
+        'Whoever has this address on this machine can see and cancel your runs.',
+        ...(opener ? [] : [`From another machine, first: ssh -N -L ${at}:127.0.0.1:${at} HOST`]),
+        ...(status.manner ? ['It ends after a minute without a run or an open page.'] : []),
+      ]);
+      // Without a browser the user still has the address.
+      if (opener)
+        spawn(opener, [once], DETACHED)
+          .once('error', () => undefined)
+          .unref();
+    });
+}
+
+const DETACHED = { stdio: 'ignore', detached: true } as const;
+
+/** The program that opens an address; undefined where no screen is. */
+function openerOf(environment: NodeJS.ProcessEnv): string | undefined {
+  const { BROWSER, DISPLAY, WAYLAND_DISPLAY, WSL_DISTRO_NAME, SSH_CONNECTION } = environment;
+  if (BROWSER) return BROWSER;
+  if (WSL_DISTRO_NAME) return 'explorer.exe';
+  if (process.platform === 'darwin') return SSH_CONNECTION ? undefined : 'open';
+  return DISPLAY || WAYLAND_DISPLAY ? 'xdg-open' : undefined;
+}

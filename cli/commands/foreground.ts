@@ -1,0 +1,202 @@
+/**
+ * Foreground: a daemon that runs as long as its command, and reports members that come and go.
+ *
+ *   options ──▶ startForeground ──▶ client, ended ──▶ followCluster
+ */
+
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Command, OptionValues } from 'commander';
+import type { Status } from '../../proto/events/events.ts';
+import { exitCodes, FaultError } from '../../proto/fault.ts';
+import type { ClusterView } from '../../proto/reports/cluster.ts';
+import { GUEST_OPTIONS, type GuestOptions } from '../../proto/requests/guest-options.ts';
+import { Client } from '../client/client.ts';
+import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
+import { bundledDaemon, dataDirectory, readiness, startDaemon } from '../client/daemon.ts';
+import { commandFaults } from '../faults.ts';
+import { print, printJson } from '../format.ts';
+import { collect } from '../options/option-values.ts';
+import { dataOption, jsonOption, type None, type OptionsOf } from '../options/shared-options.ts';
+import { hubOf, withHubOptions } from '../options/source-options.ts';
+import { HelpLines } from '../run/worker-progress.ts';
+import { renderChange } from '../views/cluster-view.ts';
+import { visitLines } from '../views/guest-view.ts';
+import { hearYes } from './guests.ts';
+
+export function withMachineOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  return withHubOptions(command)
+    .addOption(dataOption())
+    .option('--name <name>', 'name of this machine')
+    .option('--lan', 'accept connections from the private networks of this machine')
+    .option(
+      '--listen <address>',
+      'accept connections at this address: HOST:PORT (repeatable)',
+      collect,
+    )
+    .option(
+      '--announce <address>',
+      'another address that leads here, such as that of the host of a container: HOST:PORT (repeatable)',
+      collect,
+    )
+    .option('--internet', 'let machines in other homes find this one, through a public directory')
+    .option('--dht <node>', 'use your own directory instead: HOST:PORT (repeatable)', collect)
+    .option('--ram <size>', 'memory to offer, such as 8GiB')
+    .option('--disk <size>', 'disk space to offer, such as 50GiB (default: half of the free space)')
+    .option('--threads <n>', 'worker threads; with 0 it computes nothing for others')
+    .addOption(jsonOption());
+}
+
+export interface ForegroundOptions
+  extends OptionsOf<typeof withMachineOptions<[], None>>,
+    GuestOptions {
+  readonly repeat?: string;
+  /** Commander sets this to false for --no-invite. */
+  readonly invite?: boolean;
+  readonly newIdentity?: boolean;
+  /** For join the words; for up whether to show some. */
+  readonly word?: string | boolean;
+}
+
+export interface Foreground {
+  readonly directory: string;
+  readonly status: Status;
+  readonly client: Client;
+  readonly cluster: ClusterClient;
+  /** Resolves with the exit code of the daemon. */
+  readonly ended: Promise<number>;
+  /** A worker's daemon ends when the machine is no longer a member. */
+  readonly isWorker: boolean;
+  /** Whether a signal has told the daemon to end; earlier questions may then get no answer. */
+  isEnding(): boolean;
+  stop(): void;
+}
+
+// Often enough for a person who waits, and cheap.
+const FOLLOW_INTERVAL_MS = 1000;
+
+/** Starts a daemon that accepts connections as the options say; Ctrl-C ends it. */
+export async function startForeground(
+  options: ForegroundOptions,
+  begins: 'up' | 'join',
+): Promise<Foreground> {
+  const directory = dataDirectory(options.data);
+  const words = [
+    ...['--child', '--resume', '--data', directory, '--peering', begins],
+    ...machineWords(options),
+    ...(options.newIdentity === true ? ['--new-identity'] : []),
+  ];
+  // Not as arguments, which every user of the machine can read.
+  const { url = '', token = '', login = '' } = hubOf(options);
+  const named = login === '' ? token : '';
+  Object.assign(process.env, { HF_ENDPOINT: url, HF_TOKEN: named, HF_TOKEN_PATH: login });
+  // In the same process group, so that Ctrl-C reaches the daemon itself.
+  const child = startDaemon(bundledDaemon(), words, false);
+  let isEnding = false;
+  const ended = new Promise<number>((resolve, reject) => {
+    child.once('exit', (code, signal) => {
+      if (code !== null || isEnding) resolve(code ?? exitCodes.interrupted);
+      // The daemon was killed, and not by this command.
+      else reject(new FaultError(commandFaults.killed, { why: killedBy(signal) }));
+    });
+  });
+  ended.catch(() => undefined);
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
+    process.on(signal, () => {
+      isEnding = true;
+      // On Ctrl-C a terminal signals the daemon too, but a container only its first process. A word in
+      // the pipe does not count as a second signal, which would mean "end now".
+      if (signal === 'SIGTERM') child.kill(signal);
+      else child.stdin?.end('end\n');
+    });
+  }
+  const status = await readiness(child).catch(async (error: unknown) => {
+    // The user ended it before it had started.
+    if (isEnding) process.exit(await ended);
+    throw error;
+  });
+  const client = new Client(join(directory, 'api.sock'));
+  const isWorker = begins === 'join';
+  return {
+    directory,
+    status,
+    client,
+    cluster: clusterClient(client),
+    ended,
+    isWorker,
+    isEnding: () => isEnding,
+    stop: () => child.kill('SIGTERM'),
+  };
+}
+
+/** Arguments for a daemon or `quantd up`: what this machine offers, and how others reach it. */
+export function machineWords(options: ForegroundOptions): string[] {
+  const values = ['name', 'ram', 'disk', 'threads', 'repeat', 'listen', 'announce', 'dht'] as const;
+  return [
+    ...[...values, ...GUEST_OPTIONS].flatMap((key) =>
+      [options[key] ?? []].flat().map((value) => `--${key}=${value}`),
+    ),
+    ...(options.lan === true ? ['--lan'] : []),
+    ...(options.internet === true || options.word !== undefined ? ['--internet'] : []),
+  ];
+}
+
+function killedBy(signal: NodeJS.Signals | null): string {
+  const memory = signal === 'SIGKILL' ? ', as the system does where the memory runs out' : '';
+  return `it ended by ${signal}${memory}`;
+}
+
+/**
+ * Prints members that come and go until the daemon ends; resolves with its exit code.
+ * @throws FaultError if the daemon was killed
+ */
+export async function followCluster(
+  { client, cluster, ended, isWorker, stop }: Foreground,
+  { json = false }: { readonly json?: boolean },
+  first?: ClusterView,
+): Promise<number> {
+  let isOver = false;
+  const over = (): void => {
+    isOver = true;
+  };
+  ended.then(over, over);
+  // A question that is there already has to be shown too.
+  let before: ClusterView | undefined = first && { ...first, visit: first.visit && { asked: [] } };
+  const stopHearing = hearYes(cluster, () => before, json);
+  const helping = await HelpLines.open(client, json);
+  try {
+    while (!isOver) {
+      const after = await cluster.view().catch(() => undefined);
+      await helping.look();
+      if (after !== undefined) {
+        tellChange(before, after, json);
+        if (isWorker && hasLeft(before, after)) {
+          stop();
+          await ended;
+          return after.state === 'none' ? 0 : exitCodes.environment;
+        }
+        before = after;
+      }
+      helping.draw();
+      await Promise.race([ended, delay(FOLLOW_INTERVAL_MS, undefined, { ref: false })]);
+    }
+    return await ended;
+  } finally {
+    stopHearing();
+    helping.end();
+  }
+}
+
+function tellChange(before: ClusterView | undefined, after: ClusterView, json: boolean): void {
+  const known = before === undefined ? [] : visitLines(before);
+  const news = visitLines(after).filter((line) => !known.includes(line));
+  const lines = [...renderChange(before, after), ...news];
+  if (lines.length > 0 && json) printJson({ type: 'cluster', ...after });
+  else if (lines.length > 0) print(lines);
+}
+
+function hasLeft(before: ClusterView | undefined, { state }: ClusterView): boolean {
+  return before?.state === 'member' && (state === 'none' || state === 'revoked');
+}

@@ -1,0 +1,72 @@
+/**
+ * Guest commands: the options of a guest, and the answer of its user.
+ *
+ *   ClusterView.visit ──▶ what will be fetched ──▶ yes, or quantd agree ──▶ the daemon
+ */
+
+import { createInterface } from 'node:readline';
+import type { Command, OptionValues } from 'commander';
+import { FaultError } from '../../proto/fault.ts';
+import type { ClusterView } from '../../proto/reports/cluster.ts';
+import type { AskedView } from '../../proto/reports/guests.ts';
+import type { ClusterClient } from '../client/cluster-client.ts';
+import { commandFaults } from '../faults.ts';
+import { bytesText, print, printJson } from '../format.ts';
+import { collect } from '../options/option-values.ts';
+
+export function withGuestOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  return command
+    .option('--upload <speed>', 'as a guest: the most to send, such as 20Mbit')
+    .option('--download <speed>', 'as a guest: the most to fetch, such as 100Mbit')
+    .option('--hours <hours>', 'as a guest: work only between these hours, such as 22-7')
+    .option(
+      '--busy <percent>',
+      'as a guest: pause while other programs use more of the processor (default: 50)',
+    )
+    .option('--credit <name>', 'as a guest: let releases name who has lent this machine')
+    .option(
+      '--agree <repository>',
+      'as a guest: help with ORG/NAME without being asked (repeatable)',
+      collect,
+    );
+}
+
+/** `quantd agree`. */
+export async function agree(cluster: ClusterClient, which: string, json = false): Promise<void> {
+  const { asked = [] } = (await cluster.view()).visit ?? {};
+  const found = asked.find(({ repository, commit }) =>
+    [repository, `${repository}@${commit}`].includes(which),
+  );
+  if (found === undefined) {
+    const why = `nobody asks this machine to help with ${which}`;
+    throw new FaultError(commandFaults.badUsage, { why, hint: 'quantd peers shows what is asked' });
+  }
+  await cluster.agree(found);
+  if (json) printJson({ type: 'agreed', ...found });
+  else print([agreedLine(found)]);
+}
+
+/** Takes "yes" at a terminal for the last question that `shown` has. @returns what ends that */
+export function hearYes(
+  cluster: ClusterClient,
+  shown: () => ClusterView | undefined,
+  json: boolean,
+): () => void {
+  if (json || !process.stdin.isTTY || shown()?.visit === undefined) return () => undefined;
+  const reader = createInterface({ input: process.stdin, terminal: false });
+  reader.on('line', (line) => {
+    const asked = shown()?.visit?.asked.at(-1);
+    if (asked === undefined || !/^y(es)?$/i.test(line.trim())) return;
+    cluster.agree(asked).then(
+      () => print([agreedLine(asked)]),
+      (error: unknown) => print([String(error)]),
+    );
+  });
+  return () => reader.close();
+}
+
+function agreedLine({ repository, commit, bytes }: AskedView): string {
+  return `agreed to ${repository} at ${commit.slice(0, 8)}, up to ${bytesText(bytes)}`;
+}

@@ -1,0 +1,194 @@
+/**
+ * `quantd join`: makes this machine a member, and works for the cluster until Ctrl-C.
+ *
+ * The token goes to the daemon over its socket, since every user can read the arguments of a process.
+ */
+
+import { setTimeout as delay } from 'node:timers/promises';
+import { shellWord } from '../../proto/encoding/escape.ts';
+import { FaultError } from '../../proto/fault.ts';
+import type { ClusterView, Joined } from '../../proto/reports/cluster.ts';
+import { GUEST_OPTIONS } from '../../proto/requests/guest-options.ts';
+import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
+import { dataDirectory, makeWay } from '../client/daemon.ts';
+import { commandFaults } from '../faults.ts';
+import { print, printJson } from '../format.ts';
+import { mountedPath } from '../options/windows-path.ts';
+import { readInput, readPasted } from '../read-stdin.ts';
+import { firewallLines, isPlace } from '../views/cluster-view.ts';
+import {
+  type Foreground,
+  type ForegroundOptions,
+  followCluster,
+  startForeground,
+} from './foreground.ts';
+
+const ASK_AGAIN_MS = 1000;
+const SIGNAL_MS = 100;
+/** Longer than a machine takes that can be reached at once. */
+const PATIENCE_MS = 8000;
+
+export interface JoinOptions extends ForegroundOptions {
+  readonly nearby?: true;
+  readonly at?: readonly string[];
+}
+
+/**
+ * @param words the token, as one word or as several if line breaks have split it; `-` reads it from
+ *   standard input; without words the membership resumes
+ */
+export async function runJoin(words: readonly string[], options: JoinOptions): Promise<number> {
+  const token = words.join('') === '-' ? await readInvite() : words.join(' ');
+  const mounted = mountedPath(token);
+  if (mounted !== undefined) {
+    const why = `${token} is a path of Windows`;
+    throw new FaultError(commandFaults.badUsage, {
+      why,
+      hint: `quantd join - < ${shellWord(mounted)}`,
+    });
+  }
+  const running = await makeWay(dataDirectory(options.data));
+  if (options.newIdentity === true) {
+    const hint = whyNoNewIdentity(running !== undefined, token.trim() !== '', options);
+    if (hint !== undefined) {
+      const why = '--new-identity begins a new membership';
+      throw new FaultError(commandFaults.badUsage, { why, hint });
+    }
+  }
+  if (running !== undefined) {
+    if (GUEST_OPTIONS.some((option) => options[option] !== undefined)) {
+      throw new FaultError(commandFaults.badUsage, {
+        why: 'a daemon is running, whose limits as a guest cannot be changed',
+        hint: 'end it first, with Ctrl-C where it runs; then run this command again',
+      });
+    }
+    // The daemon keeps running where it was started.
+    const cluster = clusterClient(running.client);
+    await checkDirectory(cluster, options);
+    tell(await begin(cluster, token, options), options);
+    return 0;
+  }
+  // The coordinator can find a waiting machine only if it accepts connections.
+  const lan = options.lan ?? (options.listen === undefined ? options.nearby : undefined);
+  const foreground = await startForeground({ ...options, lan }, 'join');
+  let view: ClusterView;
+  try {
+    const stopSaying = sayPatience(options);
+    const answer = await begin(foreground.cluster, token, options).finally(stopSaying);
+    tell(answer, options);
+    view = await foreground.cluster.view();
+    if ('waitsFor' in answer) void tellLater(foreground, options);
+  } catch (error) {
+    // A signal may have ended the daemon before this command notices.
+    await delay(SIGNAL_MS);
+    if (foreground.isEnding()) return foreground.ended;
+    foreground.stop();
+    await foreground.ended;
+    throw error;
+  }
+  return followCluster(foreground, options, view);
+}
+
+function whyNoNewIdentity(
+  isRunning: boolean,
+  hasToken: boolean,
+  { nearby }: JoinOptions,
+): string | undefined {
+  if (isRunning) return 'end the daemon that runs with the old one first: Ctrl-C there';
+  if (hasToken || nearby === true) return undefined;
+  return 'give it an invite: quantd join TOKEN --new-identity';
+}
+
+/** @throws FaultError where the daemon that runs asks no directory, and is to ask one now */
+async function checkDirectory(
+  cluster: ClusterClient,
+  { internet, dht }: JoinOptions,
+): Promise<void> {
+  if (internet !== true && dht === undefined) return;
+  const { listens } = await cluster.view();
+  if (listens.some(isPlace)) return;
+  throw new FaultError(commandFaults.badUsage, {
+    why: 'a daemon is running, started without --internet and --dht',
+    hint: 'end it first, with Ctrl-C where it runs; then run this command again',
+  });
+}
+
+function readInvite(): Promise<string> {
+  return process.stdin.isTTY ? readPasted('invite (qd1…): ') : readInput();
+}
+
+/** Prints after a while that the daemon is still trying. @returns what cancels that */
+function sayPatience({ json }: JoinOptions): () => void {
+  const timer = setTimeout(() => {
+    const text = 'still calling the other machine; some routers let it through after a minute only';
+    if (json !== true) print([text]);
+  }, PATIENCE_MS);
+  return () => clearTimeout(timer);
+}
+
+/** Prints "joined" when the coordinator has answered. */
+async function tellLater({ cluster, isEnding }: Foreground, options: JoinOptions): Promise<void> {
+  while (!isEnding()) {
+    await delay(ASK_AGAIN_MS, undefined, { ref: false });
+    // The daemon is ending, and the command ends with it.
+    const answer = await cluster.resume().catch(() => undefined);
+    if (answer === undefined) return;
+    if (answer.waitsFor === undefined) return tell(answer, options);
+  }
+}
+
+async function begin(
+  cluster: ClusterClient,
+  token: string,
+  { nearby, at, word }: JoinOptions,
+): Promise<Joined | ClusterView> {
+  if (token.trim() !== '') return cluster.join(token, at);
+  if (typeof word !== 'string' && nearby !== true) return cluster.resume(at);
+  await cluster.waitNearby(typeof word === 'string' ? word : undefined);
+  return cluster.view();
+}
+
+function tell(answer: Joined | ClusterView, { json, word }: JoinOptions): void {
+  const isWaiting = 'state' in answer;
+  const isJoined = !isWaiting && answer.waitsFor === undefined;
+  if (json === true) {
+    printJson({
+      type: isWaiting ? 'nearby' : isJoined ? 'joined' : 'waiting',
+      ...answer,
+    });
+  } else print(isWaiting ? waitingText(answer, word) : joinedText(answer));
+}
+
+function waitingText(
+  { name, fingerprint, listens }: ClusterView,
+  word: JoinOptions['word'],
+): string[] {
+  if (word !== undefined) {
+    return [
+      `${name} (${fingerprint}) looks for the machine that has shown these words, which must still run.`,
+      `When it is found, both owners agree: there with quantd approve ${fingerprint}, here with what is printed then.`,
+      'If that takes more than half a minute, compare the words.',
+    ];
+  }
+  return [
+    `${name} (${fingerprint}) waits for a coordinator on this network.`,
+    `There: quantd up --lan, then quantd approve ${fingerprint}`,
+    ...firewallLines(listens),
+  ];
+}
+
+function joinedText({ coordinator, fingerprint, role, seconds, waitsFor }: Joined): string[] {
+  if (waitsFor !== undefined) {
+    return [
+      `waits for ${coordinator} (${fingerprint}): ${waitsFor}`,
+      'It keeps trying. If that machine has moved: quantd join --at HOST:PORT',
+    ];
+  }
+  return [
+    `joined ${coordinator} (${fingerprint}) as ${role} in ${seconds.toFixed(1)} s`,
+    role === 'guest'
+      ? 'This machine fetches and computes nothing until you agree to a model. Ctrl-C stops it,'
+      : 'This machine receives weights and texts of the runs that it helps with. Ctrl-C stops it,',
+    'quantd join resumes, quantd leave ends the membership.',
+  ];
+}

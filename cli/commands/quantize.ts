@@ -1,0 +1,271 @@
+/**
+ * Quantize, plan, convert and mmproj: the commands that make GGUFs of a checkpoint or of another GGUF.
+ *
+ *   arguments ──▶ QuantizeRequest ──▶ the daemon
+ */
+
+import { statSync } from 'node:fs';
+import { basename, dirname, resolve } from 'node:path';
+import { type Command, Option } from 'commander';
+import { TOWER_TYPES } from '../../proto/requests/mmproj-types.ts';
+import type { QuantizeRequest } from '../../proto/requests/requests.ts';
+import { calibrationOf, withCalibrationOptions } from '../options/calibration-options.ts';
+import {
+  collect,
+  givenFile,
+  layers,
+  list,
+  metadataFile,
+  partBytes,
+  tensorTypeFile,
+  tensorTypes,
+  towerTypes,
+  wholeNumber,
+} from '../options/option-values.ts';
+import {
+  type None,
+  type OptionsOf,
+  withDaemonOptions,
+  withGroup,
+  withQueueOptions,
+} from '../options/shared-options.ts';
+import { sizesOf, withSizeOptions } from '../options/size-options.ts';
+import { matrixFile, sourceFields, withSourceOptions } from '../options/source-options.ts';
+import { showPlan } from '../run/confirm-run.ts';
+import { submit } from '../run/submit.ts';
+import { scoreChunksOf, withScoringOptions } from './score.ts';
+
+type QuantizeOptions = OptionsOf<typeof withRecipeOptions> & { out: string; overwrite?: true };
+
+export function addQuantizeCommand(program: Command): void {
+  const command = program
+    .command('quantize')
+    .description('make a GGUF of each type from a checkpoint or another GGUF');
+  const quantize = withRecipeOptions(command)
+    .requiredOption(
+      '-o, --out <dir>',
+      'directory of the outputs, or FILE.gguf for one type; what is unfinished is continued',
+    )
+    .option('--overwrite', 'replace outputs of another run')
+    .option('--yes', 'do not ask before a run of more than ten minutes')
+    .option('--dry-run', 'print the plan and its estimate, as quantd plan does; write nothing')
+    .option('--plan', 'the same');
+  withQueueOptions(quantize).action((source, options) => {
+    const dryRun = options.dryRun ?? options.plan ?? false;
+    return submit(options, { ...quantizeRequest(source, options, command), dryRun });
+  });
+}
+
+export function addPlanCommand(program: Command): void {
+  const command = program
+    .command('plan')
+    .description('estimate the time, memory and disk that a run takes on each machine');
+  const plan = withScoringOptions(withRecipeOptions(command))
+    .option('-o, --out <dir>', 'where the outputs would go (default: here)')
+    .addHelpText('after', '\nIt writes nothing, and exits with 3 if the run does not fit.');
+  withDaemonOptions(plan).action((source, options) => {
+    const request = quantizeRequest(source, { out: '.', ...options }, command);
+    return submit(
+      options,
+      {
+        ...request,
+        mmproj: request.mmproj ?? 'auto',
+        scoreChunks: scoreChunksOf(options),
+        dryRun: true,
+      },
+      showPlan,
+    );
+  });
+}
+
+export function addConvertCommand(program: Command): void {
+  const convert = program
+    .command('convert')
+    .description('convert a checkpoint to an unquantized GGUF')
+    .requiredOption('--type <type>', 'BF16, F16 or F32');
+  addConversion(convert, undefined);
+  const mmproj = program
+    .command('mmproj')
+    .description("convert a checkpoint's towers for pictures and sound to a GGUF of their own")
+    .option('--type <type>', TOWER_TYPES.join(', '), 'F16');
+  addConversion(mmproj, true);
+}
+
+function addConversion(typed: Command<[], { type: string }>, mmproj: true | undefined): void {
+  const command = typed
+    .argument('<source>', 'checkpoint directory, or org/name[@revision] of a hub')
+    .requiredOption('-o, --out <file>', 'the file to make')
+    .option('--name <model>', "the model's name in metadata")
+    .option('--metadata <file>', 'JSON with values of general.*, or its file', metadataFile)
+    .option('--overwrite', 'replace the file');
+  withQueueOptions(withSourceOptions(command)).action((source, options) =>
+    submit(options, {
+      kind: 'convert',
+      mmproj,
+      ...sourceFields(source, options),
+      type: options.type,
+      out: resolve(options.out),
+      name: options.name,
+      metadata: options.metadata,
+      overwrite: options.overwrite ?? false,
+    }),
+  );
+}
+
+/** SOURCE, and every option that describes the outputs. */
+export function withRecipeOptions(command: Command) {
+  const sourced = command.argument(
+    '<source>',
+    'checkpoint directory, a GGUF (any part of a split one), or org/name[@revision] of a hub',
+  );
+  const described = withGroup(withGroup(sourced, withOutputOptions), withSizeOptions);
+  const measured = withGroup(
+    withGroup(described, withRefineOptions),
+    withCalibrationOptions<[], None>,
+  );
+  return withSourceOptions(measured)
+    .option(
+      '--pool-outputs',
+      'write the outputs to the disks of all machines, then collect them here',
+    )
+    .option('--leave', 'write them there and leave them there');
+}
+
+function withRefineOptions(command: Command) {
+  return command
+    .option(
+      '--refine',
+      'also make each output with less error at the same size, as NAME-TYPE_R.gguf (docs/refine.md)',
+    )
+    .option('--keep-moments', 'keep what refining has measured, for later runs');
+}
+
+function withOutputOptions(command: Command) {
+  return command
+    .option('--type <types>', 'Q4_K_M,Q8_0,… (repeatable)', list, [])
+    .option('--recipe <file>', 'take the outputs from a recipe (docs/recipe.md); --type adds more')
+    .option(
+      '--name <model>',
+      "the model's name in metadata and file names (of a GGUF: in the latter)",
+    )
+    .option(
+      '--tensor-type <pattern=type>',
+      'type for the tensors whose names match (repeatable)',
+      tensorTypes,
+      [],
+    )
+    .option(
+      '--tensor-type-file <file>',
+      'the same from a file, one per line; these come first',
+      tensorTypeFile,
+      [],
+    )
+    .option('--output-tensor-type <type>', 'type of output.weight')
+    .option('--token-embedding-type <type>', 'type of token_embd.weight')
+    .option('--leave-output-tensor', 'do not quantize output.weight')
+    .option('--pure', 'use one type for all tensors, no mixtures')
+    .option('--allow-requantize', 'also quantize tensors that are already quantized')
+    .option('--keep-split', 'split the outputs like SOURCE')
+    .addOption(
+      new Option('--split-max-tensors <n>', 'split outputs into parts with this many tensors')
+        .argParser(wholeNumber(1))
+        .conflicts(['splitMaxSize', 'keepSplit']),
+    )
+    .addOption(
+      new Option('--split-max-size <size>', 'split outputs into parts of this size: 500M or 20G')
+        .argParser(partBytes)
+        .conflicts('keepSplit'),
+    )
+    .option('--prune-layers <numbers>', 'remove these layers, counted from 0: 20,21', layers, [])
+    .addOption(
+      new Option(
+        '--imatrix <file>',
+        'importance matrix, .gguf or .dat: a path, or org/name/file of a hub',
+      ).conflicts('calibration'),
+    )
+    .option(
+      '--share-calibration',
+      'let files name your texts and matrix; a release then contains the texts',
+    )
+    .option('--include-weights <part>', 'entries to use, by name part (repeatable)', collect, [])
+    .option('--exclude-weights <part>', 'entries to skip, by name part (repeatable)', collect, [])
+    .option(
+      '--override-kv <key=type:value>',
+      'set metadata; int, float, bool or str (repeatable)',
+      collect,
+      [],
+    )
+    .option(
+      '--metadata <file>',
+      'JSON with values of general.*, such as {"general.author": "…"}, or its file',
+      metadataFile,
+    )
+    .option(
+      '--mmproj <types>',
+      'files for pictures and sound: F16,BF16,F32,Q8_0 or none (default of release and plan: F16)',
+      towerTypes,
+    )
+    .option('--compat <tool>', 'llama-quantize: write the same header as that tool, too');
+}
+
+/** `--out` may name one output as a file; an existing directory is one whatever its name ends in. */
+function placeOf(
+  { out, type, recipe }: QuantizeOptions,
+  mixes = 0,
+): Pick<QuantizeRequest, 'out' | 'file'> {
+  const path = resolve(out);
+  const isOne = type.length + mixes === 1 && recipe === undefined && /[^/]\.gguf$/.test(out);
+  if (!isOne || statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) {
+    return { out: path, file: undefined };
+  }
+  return { out: dirname(path), file: basename(path) };
+}
+
+export function quantizeRequest(
+  source: string,
+  options: QuantizeOptions,
+  command: Command,
+): Omit<QuantizeRequest, 'dryRun'> {
+  const sizes = sizesOf(options, command);
+  const { refine, keepMoments } = options;
+  if (keepMoments && !refine && options.recipe === undefined) {
+    command.error('error: --keep-moments needs --refine');
+  }
+  const needsText =
+    (sizes !== undefined || refine === true) &&
+    options.imatrix === undefined &&
+    options.recipe === undefined;
+  const imatrix = options.imatrix === undefined ? undefined : matrixFile(options.imatrix);
+  return {
+    kind: 'quantize',
+    ...sourceFields(source, options, imatrix && [imatrix]),
+    types: options.type,
+    sizes,
+    refine,
+    keepMoments,
+    recipe: options.recipe === undefined ? undefined : givenFile(options.recipe),
+    ...placeOf(options, sizes?.length),
+    name: options.name,
+    overwrite: options.overwrite ?? false,
+    tensorTypes: [...options.tensorTypeFile, ...options.tensorType],
+    outputTensorType: options.outputTensorType,
+    tokenEmbeddingType: options.tokenEmbeddingType,
+    leaveOutputTensor: options.leaveOutputTensor ?? false,
+    pure: options.pure ?? false,
+    allowRequantize: options.allowRequantize ?? false,
+    keepSplit: options.keepSplit ?? false,
+    splitMaxTensors: options.splitMaxTensors,
+    splitMaxBytes: options.splitMaxSize,
+    pruneLayers: options.pruneLayers,
+    imatrix,
+    calibration: calibrationOf(options, needsText, command),
+    shareCalibration: options.shareCalibration,
+    includeWeights: options.includeWeights,
+    excludeWeights: options.excludeWeights,
+    overrideKv: options.overrideKv,
+    metadata: options.metadata,
+    mmproj: options.mmproj,
+    compat: options.compat,
+    assembly: options.leave === true ? 'left' : options.poolOutputs === true ? 'pooled' : undefined,
+  };
+}

@@ -1,0 +1,53 @@
+/**
+ * Reproduce command: makes a release again from its lockfile, and compares every byte.
+ *
+ *   arguments ──▶ ReproduceRequest ──▶ the daemon
+ */
+
+import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import { list } from '../options/option-values.ts';
+import { withQueueOptions } from '../options/shared-options.ts';
+import { headFields, hubOf, sourceFields, withSourceOptions } from '../options/source-options.ts';
+import { submit } from '../run/submit.ts';
+
+// A release has the file of all rebuilders under another name, and the command may run in its folder.
+const ATTEST_FILE = 'rebuilt-here.ndjson';
+
+export function addReproduceCommand(program: Command): void {
+  const command = program
+    .command('reproduce')
+    .description('make a release again from its lockfile, and compare every byte')
+    .argument('<lockfile>', 'quantd.lock.json, in the folder of the release')
+    .option('--source <source>', 'the source that it was made from')
+    .option('--mtp <source>', 'the source that its MTP head was made from')
+    .option(
+      '--calibration <files>',
+      'its calibration texts, in the order of the lockfile (default: those of the release)',
+      list,
+      [],
+    )
+    .option('--out <dir>', 'directory for the result (default: beside the folder)')
+    .option('--keep', 'keep the result')
+    .option(
+      '--attest [file]',
+      `sign that the same files came out, for their publisher (default: ${ATTEST_FILE})`,
+    )
+    .addHelpText('after', '\nExits with 0 only if every byte is the same, else with 6.');
+  withQueueOptions(withSourceOptions(command)).action((lockfile, options) => {
+    const { source, calibration, out, keep = false, attest } = options;
+    return submit(options, {
+      kind: 'reproduce',
+      release: resolve(lockfile),
+      calibration: calibration.map((path) => resolve(path)),
+      keep,
+      ...(source === undefined
+        ? // The lockfile may name a repository.
+          { source, hub: hubOf(options), keepSource: options.keepSource }
+        : sourceFields(source, options)),
+      ...headFields(options),
+      out: out === undefined ? undefined : resolve(out),
+      attest: attest === undefined ? undefined : resolve(attest === true ? ATTEST_FILE : attest),
+    });
+  });
+}

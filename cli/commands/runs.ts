@@ -1,0 +1,163 @@
+/**
+ * Runs commands: runs, attach, cancel.
+ *
+ *   <data>/runs, the daemon ──▶ a table, or the events of one run
+ */
+
+import { hostname } from 'node:os';
+import { isAbsolute, relative } from 'node:path';
+import { type Command, InvalidArgumentError } from 'commander';
+import type { RunEvent } from '../../proto/events/events.ts';
+import { hasEnded, type RunRecord } from '../../proto/formats/run-record.ts';
+import { handledFaults } from '../../proto/handled-faults.ts';
+import { linesOf, type RunLine } from '../../proto/reports/run-lines.ts';
+import { type Client, ReportedFault } from '../client/client.ts';
+import { connect, dataDirectory, findDaemon } from '../client/daemon.ts';
+import { readRuns, readStory } from '../client/run-files.ts';
+import { print, printJson, secondsText, tableText } from '../format.ts';
+import { type Shared, withShared } from '../options/shared-options.ts';
+import { followRun, showEvents } from '../run/show-run.ts';
+
+// A screen has room for so many runs that have ended.
+const ENDED_SHOWN = 10;
+
+export function addRunsCommands(program: Command): void {
+  withShared(
+    program
+      .command('runs')
+      .description('list runs: running, waiting, done and failed')
+      .option('--all', 'include those that ended long ago'),
+  ).action(async ({ data, json, all }) => {
+    const directory = dataDirectory(data);
+    const status = (await findDaemon(directory))?.status;
+    // Read after the daemon has answered, so that a run that ends meanwhile counts as ended.
+    const records = readRuns(directory);
+    const old = all === true ? [] : records.filter(hasEnded).slice(0, -ENDED_SHOWN);
+    const lines = linesOf(
+      records.filter((record) => !old.includes(record)),
+      status?.runs,
+      new Date(),
+    );
+    if (json === true) for (const line of lines) printJson({ type: 'run', ...line });
+    else if (lines.length > 0) print(renderRuns(lines));
+    else print([`no run was begun in ${directory}`]);
+  });
+  withShared(
+    program
+      .command('attach')
+      .description('follow a run; Ctrl-C does not stop it')
+      .argument('[run]', 'its number (default: the current run, or the last one)', runNumber),
+  ).action(attach);
+  withShared(
+    program
+      .command('cancel')
+      .description('stop a run; the same command continues it')
+      .argument('<run>', 'its number in quantd runs', runNumber),
+  ).action(async (run, options) => {
+    const { client } = await connect(options);
+    await client.stop(run);
+    if (options.json === true) printJson({ type: 'cancelled', run });
+    else print([`run ${run} is stopping; the same command continues it`]);
+  });
+}
+
+function runNumber(text: string): number {
+  if (/^[1-9]\d{0,14}$/.test(text)) return Number(text);
+  throw new InvalidArgumentError('It is a number of quantd runs.');
+}
+
+async function attach(wanted: number | undefined, options: Shared): Promise<void> {
+  const directory = dataDirectory(options.data);
+  const records = readRuns(directory);
+  const record =
+    wanted === undefined ? presentOf(records) : records.find(({ run }) => run === wanted);
+  const screen = { out: process.stdout, err: process.stderr, json: options.json === true };
+  if (record === undefined && wanted === undefined) {
+    print([`no run was begun in ${directory}`]);
+  } else if (record !== undefined && !isOpen(record)) {
+    const machine = (await findDaemon(directory))?.status.name ?? hostname();
+    showEvents(readStory(directory, record.run), { ...screen, machine });
+    process.exitCode = record.fault?.exit ?? 0;
+  } else {
+    const { client, status } = await connect(options);
+    const run = record?.run ?? wanted ?? 0;
+    const events = eventsOfRun(client, directory, run);
+    process.exitCode = await followRun(events, run, { ...screen, machine: status.name });
+  }
+}
+
+/** The events of a run from the daemon, or from the disk if it has ended before the daemon was asked. */
+export async function* eventsOfRun(
+  client: Pick<Client, 'follow'>,
+  directory: string,
+  run: number,
+): AsyncGenerator<RunEvent> {
+  try {
+    yield* client.follow(run);
+  } catch (error) {
+    if (!(error instanceof ReportedFault) || error.fault.code !== handledFaults.noSuchRun.code)
+      throw error;
+    const record = readRuns(directory).find((each) => each.run === run);
+    if (record === undefined || isOpen(record)) throw error;
+    yield* readStory(directory, run);
+  }
+}
+
+const isOpen = (record: RunRecord): boolean => !hasEnded(record) && record.state !== 'stopped';
+
+/** The run that `attach` follows: the current one, else the next, else the last. */
+function presentOf(records: readonly RunRecord[]): RunRecord | undefined {
+  return records.find(({ state }) => state === 'runs') ?? records.find(isOpen) ?? records.at(-1);
+}
+
+// Runs view: a table of runs, with the reason below each line that has one.
+
+// If there are more, only their number is shown: the files' names have the types.
+const TYPES_SHOWN = 3;
+const HEAD = ['run', 'state', 'since', 'took', 'done', 'what'];
+const RIGHT = [0, 3, 4];
+
+function renderRuns(lines: readonly RunLine[]): string[] {
+  const rows = lines.map(({ run, state, since, seconds, share, ...line }) => [
+    ...[
+      String(run),
+      line.stage === 'stopping' ? 'stopping' : state,
+      timeText(since),
+      seconds > 0 ? secondsText(seconds) : '',
+    ],
+    share === null ? '' : `${Math.floor(100 * share)} %`,
+    whatText(line),
+  ]);
+  const [head = '', ...table] = tableText([HEAD, ...rows], RIGHT);
+  return [head, ...lines.flatMap((line, index) => [table[index] ?? '', ...whyText(line)])];
+}
+
+function whyText({ why, state, fault }: RunLine): string[] {
+  const hint = state === 'failed' && fault?.hint ? [fault.hint] : [];
+  return [...(why === null ? [] : [why]), ...hint.map((text) => `hint: ${text}`)].map(
+    (text) => `     ${text}`,
+  );
+}
+
+type What = Pick<RunLine, 'kind' | 'source' | 'types' | 'out' | 'stage' | 'secondsLeft'>;
+
+function whatText({ kind, source, types, out, stage, secondsLeft }: What): string {
+  const named = types.length > TYPES_SHOWN ? `${types.length} types` : types.join(',');
+  const made = named === '' ? '' : ` as ${named}`;
+  const place = out === null ? '' : ` in ${pathText(out)}`;
+  const left = secondsLeft === null ? '' : `, ${secondsText(secondsLeft)} left`;
+  const part = stage === null || stage === 'stopping' ? '' : ` (${stage}${left})`;
+  return `${kind} ${pathText(source)}${made}${place}${part}`;
+}
+
+/** The path as the user would type it here, if that is shorter. */
+function pathText(path: string): string {
+  const near = isAbsolute(path) ? relative(process.cwd(), path) || '.' : path;
+  return near.startsWith('..') ? path : near;
+}
+
+/** `2026-12-24 06:12`, in local time. */
+function timeText(iso: string): string {
+  // Swedish dates have the form of ISO 8601.
+  return new Date(iso).toLocaleString('sv-SE').slice(0, 16);
+}

@@ -1,0 +1,58 @@
+/**
+ * Score command: measures how far GGUFs are from their source; and the same as options of a release.
+ *
+ *   arguments ──▶ ScoreRequest ──▶ the daemon
+ */
+
+import { type Command, Option, type OptionValues } from 'commander';
+import { givenFile, list, wholeNumber } from '../options/option-values.ts';
+import { type None, type OptionsOf, withQueueOptions } from '../options/shared-options.ts';
+import { sourceFields, sourceOf, withSourceOptions } from '../options/source-options.ts';
+import { submit } from '../run/submit.ts';
+
+type ScoringOptions = OptionsOf<typeof withScoringOptions<[], None>>;
+
+const CHUNKS = 16;
+
+export function addScoreCommand(program: Command): void {
+  const command = program
+    .command('score')
+    .description('measure how far GGUFs are from their model: KL divergence, same top token')
+    .argument('<source>', 'checkpoint directory, unquantized GGUF, or org/name[@revision] of a hub')
+    .argument(
+      '<files...>',
+      'GGUFs of that model, by any maker: paths, org/name/file.gguf or org/name:TYPE',
+    )
+    .option(
+      '--text <files>',
+      'texts or conversations in place of those of quantd (repeatable)',
+      list,
+      [],
+    )
+    .option('--chunks <n>', 'most chunks of each text', wholeNumber(2), CHUNKS)
+    .option('-c, --ctx <n>', 'tokens per chunk; the second half counts', wholeNumber(16, 8192), 512)
+    .addHelpText('after', '\ndocs/quality.md explains the figures.');
+  withQueueOptions(withSourceOptions(command)).action((model, names, options) => {
+    const { chunks, ctx } = options;
+    const files = [...new Set(names)].map((given) => ({ path: sourceOf(given), given }));
+    const source = sourceFields(model, options, files);
+    const texts = options.text.map(givenFile);
+    return submit(options, { kind: 'score', ...source, files, texts, chunks, ctx });
+  });
+}
+
+export function withScoringOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  const chunks = new Option(
+    '--score-chunks <n>',
+    'chunks on which a release scores each file; 0 for none',
+  );
+  return command
+    .addOption(chunks.argParser(wholeNumber(0)).default(CHUNKS).env('QUANTD_SCORE_CHUNKS'))
+    .option('--no-score', 'do not measure how far the files of a release are from the source');
+}
+
+export function scoreChunksOf({ score, scoreChunks }: ScoringOptions): number | undefined {
+  return score === false || scoreChunks === 0 ? undefined : scoreChunks;
+}

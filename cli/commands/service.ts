@@ -1,0 +1,69 @@
+/**
+ * `quantd service`: runs `quantd up` whenever the machine runs.
+ *
+ *   options of up ──▶ a unit of systemd, an agent of launchd ──▶ started, now and after each restart
+ */
+
+import { existsSync, realpathSync, rmSync } from 'node:fs';
+import type { Command } from 'commander';
+import { FaultError } from '../../proto/fault.ts';
+import { dataDirectory, makeWay } from '../client/daemon.ts';
+import { commandFaults } from '../faults.ts';
+import { print } from '../format.ts';
+import { managerOf } from '../service/service-manager.ts';
+import { lastingWords } from '../service/service-unit.ts';
+import { type ForegroundOptions, machineWords, withMachineOptions } from './foreground.ts';
+
+export function addServiceCommands(program: Command): void {
+  const service = program
+    .command('service')
+    .description('run quantd up whenever this machine runs');
+  withMachineOptions(
+    service.command('install').description('start quantd up now and after each restart'),
+  )
+    .addHelpText('after', '\nIt takes the options of quantd up. Repeat it to change them.')
+    .action(async (options) => {
+      if (options.hubTokenFile !== undefined) {
+        const hint = 'it takes the token that hf auth login has left';
+        throw new FaultError(commandFaults.badUsage, { why: '--hub-token-file', hint });
+      }
+      const directory = dataDirectory(options.data);
+      const manager = managerOf(process.platform);
+      const isOurs = existsSync(manager.path);
+      if (!isOurs && (await makeWay(directory)) !== undefined) {
+        const hint = 'end it first: Ctrl-C where quantd up runs';
+        throw new FaultError(commandFaults.alreadyRuns, { file: directory, hint });
+      }
+      const left = await manager
+        .install(upWords(directory, options), directory)
+        .catch((error: unknown) => {
+          if (!isOurs) rmSync(manager.path, { force: true });
+          throw error;
+        });
+      print([
+        `quantd up runs now, and after each restart: ${manager.path}`,
+        ...left,
+        'quantd status shows it, quantd invite lets machines in, quantd service remove ends it',
+      ]);
+    });
+  service
+    .command('remove')
+    .description('stop quantd up for good; data and runs stay')
+    .action(async () => {
+      const manager = managerOf(process.platform);
+      if (!existsSync(manager.path)) return print([`there is no service: ${manager.path}`]);
+      await manager.remove();
+      print(['the service has ended and does not come back']);
+    });
+}
+
+/** The arguments for this program's `up`, without an invite, which would end in the system's log. */
+function upWords(directory: string, options: ForegroundOptions): string[] {
+  // A version manager may have put a link into a directory that the next restart empties.
+  const launcher = realpathSync(process.argv[1] ?? '');
+  return lastingWords(process.execPath, launcher, [
+    ...['up', '--no-invite', '--data', directory],
+    ...machineWords(options),
+    ...(options.hubUrl ? [`--hub-url=${options.hubUrl}`] : []),
+  ]);
+}

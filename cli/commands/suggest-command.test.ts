@@ -1,0 +1,53 @@
+/**
+ * Goal: whoever types what other tools take, or what he guesses, is told the whole command.
+ * Method: words as people type them, against commands of the shape of quantd's own.
+ */
+
+import { Command } from 'commander';
+import { expect, test } from 'vitest';
+import { addImatrixCommand } from './imatrix.ts';
+import { addQuantizeCommand } from './quantize.ts';
+import { rightCommand } from './suggest-command.ts';
+
+const program = new Command('quantd').exitOverride().configureOutput({ writeErr: () => undefined });
+addQuantizeCommand(program);
+addImatrixCommand(program);
+for (const command of program.commands) command.action(() => undefined);
+
+function triedAfter(typed: string): string | undefined {
+  const words = typed.split(' ');
+  try {
+    program.parse(words, { from: 'user' });
+  } catch (error) {
+    return rightCommand(program, words, String(error));
+  }
+  throw new Error('it was understood');
+}
+
+test.each([
+  ['quantize in.gguf out.gguf Q4_K_M', 'quantize in.gguf --type Q4_K_M --out out.gguf'],
+  [
+    'quantize --imatrix i.gguf in.gguf out.gguf Q4_K_M 8',
+    'quantize in.gguf --imatrix i.gguf --type Q4_K_M --out out.gguf --threads 8',
+  ],
+  ['quantize m --type Q4_K_M Q8_0 --out d', 'quantize m --type Q4_K_M,Q8_0 --out d'],
+  ['quantize m --outtype q8_0 --outfile x.gguf', 'quantize m --type q8_0 --out x.gguf'],
+  ['quantize m --tipe Q8_0 -o d', 'quantize m --type Q8_0 --out d'],
+  ['quantize m Q8_0', 'quantize m --type Q8_0 --out DIR'],
+  ['quantize', 'quantize SOURCE --type Q4_K_M --out DIR'],
+  ['org/name Q8_0', 'quantize org/name --type Q8_0 --out DIR'],
+  ['quantise m --type Q8_0 --out d', 'quantize m --type Q8_0 --out d'],
+  [
+    'quantize m --type Q8_0 --calibration a.txt b.txt --out d',
+    'quantize m --type Q8_0 --calibration a.txt,b.txt --out d',
+  ],
+  ['imatrix -m m -f t.txt -o i.gguf -ngl 99', 'imatrix m --calibration t.txt --out i.gguf'],
+  ['imatrix m t.txt -o i.gguf', 'imatrix m --out i.gguf --calibration t.txt'],
+])('%s', (typed, right) => {
+  expect(triedAfter(typed)).toBe(`quantd ${right}`);
+});
+
+test.each(['frobnicate', 'quantize m --type Q8_0 --out d --frob', 'imatrix m --chunks many -o d'])(
+  'nothing is guessed of %s',
+  (typed) => expect(triedAfter(typed)).toBeUndefined(),
+);

@@ -1,0 +1,155 @@
+/**
+ * Right command: the whole command that was probably meant, where what was typed is none.
+ *
+ *   words, the commands that there are ──▶ rightCommand ──▶ `quantd quantize in.gguf --type Q4_K_M --out out.gguf`
+ *
+ * People type what llama-quantize, llama-imatrix and convert_hf_to_gguf.py take, put blanks for commas, and
+ * leave out what they do not know yet.
+ */
+
+import type { CommandUnknownOpts, Option } from 'commander';
+import { shellWord } from '../../proto/encoding/escape.ts';
+
+/** What others call the options of quantd; SOURCE is an argument. */
+const otherNames: ReadonlyMap<string, string> = new Map(
+  Object.entries({
+    '--out': '-o --output --outfile --out-file --output-file --outdir --out-dir --output-dir',
+    '--type': '-t -q --types --quant --quants --quantize --quantization --qtype --ftype --outtype',
+    '--calibration': '-f --file --text --dataset --calibration-data --calibration-file',
+    '--ctx': '--ctx-size',
+    SOURCE: '-m -i --model --source --input',
+    // quantd computes on processors only.
+    '': '-ngl --gpu-layers --n-gpu-layers',
+  }).flatMap(([own, names]) => names.split(' ').map((name) => [name, own] as const)),
+);
+
+/** Options whose values follow each other with commas. */
+const lists: readonly string[] = ['--type', '--calibration'];
+const TYPE = /^(I?Q\d|TQ\d|BF16$|F16$|F32$|FP16$|MXFP4|NVFP4|COPY$)[A-Z0-9_,]*$/i;
+
+class Words {
+  readonly #command: CommandUnknownOpts;
+  readonly #arguments: string[] = [];
+  readonly #options = new Map<string, string[]>();
+
+  constructor(command: CommandUnknownOpts) {
+    this.#command = command;
+  }
+
+  /** @returns whether every word has its place */
+  take(words: readonly string[]): boolean {
+    const rest = [...words];
+    for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
+      if (!/^-[a-z-]/i.test(word)) this.#arguments.push(word);
+      else if (!this.#takeOption(word, rest)) return false;
+    }
+    return this.#arguments.length === 0 || this.#place();
+  }
+
+  #takeOption(word: string, rest: string[]): boolean {
+    const [, name = word, inline] = /^(--[^=]+)=(.*)$/s.exec(word) ?? [];
+    const option = this.#optionOf(name);
+    const own = option?.long ?? otherNames.get(name);
+    if (own === undefined) return false;
+    const takes = option === undefined || option.required;
+    const value = inline ?? (takes && !rest[0]?.startsWith('-') ? rest.shift() : undefined);
+    return this.#add(own, value);
+  }
+
+  #optionOf(name: string): Option | undefined {
+    return this.#command.options.find(({ short, long }) => short === name || long === name);
+  }
+
+  #add(name: string, value: string | undefined): boolean {
+    if (name === 'SOURCE' && value !== undefined) this.#arguments.unshift(value);
+    if (name === 'SOURCE' || name === '') return true;
+    // The number of threads, as llama.cpp's tools take it.
+    const isThreads = name === '--type' && /^\d+$/.test(value ?? '');
+    const own = this.#optionOf(isThreads ? '--threads' : name)?.long;
+    if (own === undefined || own === null) return false;
+    this.#options.set(own, [
+      ...(this.#options.get(own) ?? []),
+      ...(value === undefined ? [] : [value]),
+    ]);
+    return true;
+  }
+
+  /** Gives each word that is too many to the option that it belongs to. */
+  #place(): boolean {
+    const [source, ...more] = this.#arguments.filter((word) => !this.#isType(word));
+    const types = this.#arguments.filter((word) => this.#isType(word));
+    this.#arguments.splice(0, this.#arguments.length, ...(source === undefined ? [] : [source]));
+    return (
+      types.every((type) => this.#add('--type', type)) &&
+      more.every((word) => {
+        if (/^\d+$/.test(word)) return this.#add('--threads', word);
+        const isText = /\.(txt|jsonl?|raw)$/i.test(word);
+        if (isText && this.#add('--calibration', word)) return true;
+        const needed = this.#command.options.filter(({ mandatory }) => mandatory);
+        const lacking = ['--out', ...needed.map(({ long }) => long ?? '')].find((name) => {
+          return !this.#options.has(name) && this.#optionOf(name) !== undefined;
+        });
+        return lacking !== undefined && this.#add(lacking, word);
+      })
+    );
+  }
+
+  #isType(word: string): boolean {
+    return TYPE.test(word) && this.#optionOf('--type') !== undefined;
+  }
+
+  /** The whole command; names in capitals stand for what it lacks, as the error has `said`. */
+  text(said: string): string {
+    const { options, registeredArguments } = this.#command;
+    const places = registeredArguments.flatMap((argument, index) => {
+      const word = this.#arguments[index];
+      if (word !== undefined) return [shellWord(word)];
+      const isNeeded = argument.required || said.includes(`argument '${argument.name()}'`);
+      return isNeeded ? [argument.name().toUpperCase()] : [];
+    });
+    const needsType = this.#optionOf('--type') !== undefined && !this.#options.has('--recipe');
+    const needed = options.filter(({ mandatory, long, flags }) => {
+      const isNeeded = mandatory || said.includes(`'${flags}' not`);
+      return (isNeeded || (long === '--type' && needsType)) && !this.#options.has(long ?? '');
+    });
+    const given = [...this.#options].flatMap(([name, values]) => {
+      if (values.length === 0) return [name];
+      const joined = lists.includes(name) ? [values.join(',')] : values;
+      return joined.flatMap((value) => [name, shellWord(value)]);
+    });
+    const lacking = needed.flatMap(({ long, flags }) => {
+      const example = this.#command.name() === 'convert' ? 'BF16' : 'Q4_K_M';
+      const name = /<([^>]+)/.exec(flags)?.[1]?.toUpperCase() ?? 'VALUE';
+      return [long ?? '', long === '--type' ? example : name];
+    });
+    return ['quantd', this.#command.name(), ...places, ...given, ...lacking].join(' ');
+  }
+}
+
+/**
+ * @param words behind `quantd`
+ * @param said the error, which may name the command or option that is meant
+ * @returns undefined if nothing better than what was typed is known
+ */
+export function rightCommand(
+  program: CommandUnknownOpts,
+  words: readonly string[],
+  said: string,
+): string | undefined {
+  // A value that is wrong stays wrong in another order.
+  if (/ invalid|cannot be| is needed/.test(said)) return undefined;
+  const [, guess = ''] = /Did you mean (\S+)\?/.exec(said) ?? [];
+  const typed = program.commands.find((command) => command.name() === words[0]);
+  const meant = typed ?? program.commands.find((command) => command.name() === guess);
+  // A model or a type in place of a command.
+  const isModel = meant === undefined && /[/.]|^I?Q\d/i.test(words[0] ?? '');
+  const command = isModel ? program.commands.find((each) => each.name() === 'quantize') : meant;
+  if (command === undefined || command.commands.length > 0) return undefined;
+  const text = said.includes('needs --calibration') ? ['--calibration', 'default'] : [];
+  const rest = [...(isModel ? words : words.slice(1)), ...text];
+  const found = new Words(command);
+  const wrong = guess.startsWith('--') ? rest.findIndex((word) => said.includes(`'${word}'`)) : -1;
+  if (!found.take(rest.map((word, index) => (index === wrong ? guess : word)))) return undefined;
+  const right = found.text(said);
+  return right === ['quantd', ...words.map(shellWord)].join(' ') ? undefined : right;
+}

@@ -1,0 +1,45 @@
+/**
+ * Verify command: checks whether a folder is the release that its lockfile describes.
+ *
+ *   arguments ──▶ VerifyRequest ──▶ the daemon
+ */
+
+import { randomInt } from 'node:crypto';
+import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import { wholeNumber } from '../options/option-values.ts';
+import { withDaemonOptions } from '../options/shared-options.ts';
+import { sourceFields, withSourceOptions } from '../options/source-options.ts';
+import { submit } from '../run/submit.ts';
+
+const SPOT_DEFAULT = 16;
+const SEED_MAX = 2 ** 32 - 1;
+// Short enough to be typed again.
+const SEED_DRAWN_MAX = 1_000_000;
+
+export function addVerifyCommand(program: Command): void {
+  const command = program
+    .command('verify')
+    .description('check a release offline: signature, checksums, GGUFs, recipe')
+    .argument('<release>', 'folder of a release, or a file of it, or any GGUF')
+    .option('--source <source>', 'also recompute a part of the blocks from this source')
+    .option('--spot <n>', 'number of row groups to recompute', wholeNumber(0), SPOT_DEFAULT)
+    .option(
+      '--seed <n>',
+      'choose the same ones as an earlier run, which printed this number',
+      wholeNumber(0, SEED_MAX),
+    )
+    .option('--signer <peer>', 'require a signature by this peer id')
+    .addHelpText('after', '\nLists every problem and exits with 6 if there are any.');
+  withDaemonOptions(withSourceOptions(command)).action((release, options) => {
+    const { source, signer, spot } = options;
+    return submit(options, {
+      kind: 'verify',
+      release: resolve(release),
+      spot,
+      seed: options.seed ?? randomInt(SEED_DRAWN_MAX),
+      ...(source === undefined ? {} : sourceFields(source, options)),
+      signer,
+    });
+  });
+}

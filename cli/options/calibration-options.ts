@@ -1,0 +1,113 @@
+/**
+ * Calibration options: what quantize and imatrix have in common about measuring.
+ *
+ *   options ──▶ calibrationOf ──▶ the `calibration` of a request
+ */
+
+import { Command, Option, type OptionValues } from 'commander';
+import type { CalibrationRequest } from '../../proto/requests/requests.ts';
+import { givenFile, list, wholeNumber } from './option-values.ts';
+import type { None, OptionsOf } from './shared-options.ts';
+
+type CalibrationOptions = OptionsOf<typeof withCalibrationOptions<[], None>>;
+
+// The bounds that the local API has too, so that a wrong number is told with its option.
+const CHUNK_TOKENS_MIN = 16;
+const CHUNK_TOKENS_MAX = 2 ** 20;
+const REPLICAS_MAX = 256;
+const DEFAULT_TEXT = 'default';
+const OWN_TEXTS = [DEFAULT_TEXT, 'default-1'];
+
+export function withCalibrationOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  const calibration = new Option(
+    '--calibration <files>',
+    'texts to measure an importance matrix with, which can halve the error below 6 bits: files (repeatable), default, or default-1 (that of 0.2.0)',
+  );
+  return command
+    .addOption(calibration.argParser(list).default<string[]>([], 'none'))
+    .option(
+      '--chat',
+      "format paragraphs with the model's chat template, as is done with conversations",
+    )
+    .option('--no-chat', 'measure a file of conversations as plain text')
+    .option(
+      '-c, --ctx <n>',
+      'tokens per chunk (default: 512)',
+      wholeNumber(CHUNK_TOKENS_MIN, CHUNK_TOKENS_MAX),
+    )
+    .option('--chunks <n>', 'measure at most this many chunks', wholeNumber(1))
+    .option('--from-chunk <n>', 'skip this many chunks at the beginning', wholeNumber(0))
+    .addOption(
+      new Option('--chunk <n>', 'another name of --from-chunk')
+        .argParser(wholeNumber(0))
+        .conflicts('fromChunk'),
+    )
+    .option('--parse-special', 'read the names of special tokens in a text as special tokens')
+    .option('--process-output', 'measure output.weight too')
+    .option('--tied-output', 'measure the input of tied embeddings, for mixes alone')
+    .option('--old-imatrix', 'write the matrix as 0.2.0 did, without .in_sum and .stats')
+    .option('--ppl', 'print the perplexity of the text')
+    .option(
+      '--min-expert-tokens <n>',
+      'continue beyond --chunks until every expert has seen this many tokens',
+      wholeNumber(1),
+    )
+    .option(
+      '--replicas <n>',
+      'machines that process the same layers, each for a part of the chunks (default: 1)',
+      wholeNumber(1, REPLICAS_MAX),
+    )
+    .option('--wave <n>', 'most chunks that a layer processes at a time', wholeNumber(1));
+}
+
+/**
+ * The calibration that the options ask for; undefined without one.
+ * @param fallsBack to the default text, if no text is given
+ * @param command that has the options; it exits if they contradict each other
+ */
+export function calibrationOf(
+  options: CalibrationOptions,
+  fallsBack: boolean,
+  command: Pick<Command, 'error'>,
+): CalibrationRequest | undefined {
+  if (options.calibration.length === 0 && !fallsBack) {
+    // The other options say how to measure, and without a text there is nothing to measure.
+    const [, ...ways] = withCalibrationOptions(new Command()).options;
+    const given = ways.find((way) => way.attributeName() in options);
+    if (given !== undefined) command.error(`error: ${given.long} needs --calibration`);
+    return undefined;
+  }
+  const texts = options.calibration.length > 0 ? options.calibration : [DEFAULT_TEXT];
+  const files = texts.filter((text) => !OWN_TEXTS.includes(text)).map(givenFile);
+  if (files.length < texts.length && new Set(texts).size > 1) {
+    command.error('error: --calibration default cannot be mixed with other texts');
+  }
+  const request = requestOf(files, options);
+  return texts.includes(DEFAULT_TEXT) ? { ...request, mixed: true } : request;
+}
+
+function requestOf(
+  files: CalibrationRequest['files'],
+  options: CalibrationOptions,
+): CalibrationRequest {
+  const { chunks, minExpertTokens, wave } = options;
+  return {
+    files,
+    default: files.length === 0,
+    chat: options.chat ?? false,
+    ...(options.chat === true ? {} : { recognize: options.chat === undefined }),
+    parseSpecial: options.parseSpecial ?? false,
+    ctx: options.ctx ?? 512,
+    fromChunk: options.fromChunk ?? options.chunk ?? 0,
+    processOutput: options.processOutput ?? false,
+    tiedOutput: options.tiedOutput,
+    ppl: options.ppl ?? false,
+    ...(options.oldImatrix && { signed: false }),
+    replicas: options.replicas ?? 1,
+    chunks,
+    minExpertTokens,
+    waveChunks: wave,
+  };
+}

@@ -1,0 +1,153 @@
+/**
+ * Option values: the texts behind options as lists and numbers.
+ *
+ *   text (and what came before) ──▶ list, layers, collect, wholeNumber ──▶ values
+ */
+
+import { closeSync, existsSync, openSync, readSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { InvalidArgumentError } from 'commander';
+import { decodeText, encodingHint } from '../../proto/encoding/decode-text.ts';
+import { reasonOf } from '../../proto/fault.ts';
+import { TOWER_TYPES, type TowerType } from '../../proto/requests/mmproj-types.ts';
+import type { GivenMetadata } from '../../proto/requests/requests.ts';
+
+/** Adds comma-separated values to those of earlier uses of the option. */
+export function list(text: string, before: readonly string[]): string[] {
+  return [
+    ...before,
+    ...text
+      .split(',')
+      .map((part) => part.trim())
+      .filter((part) => part !== ''),
+  ];
+}
+
+/** Numbers of layers, with commas between them. */
+export function layers(text: string, before: readonly number[]): number[] {
+  const numbers = list(text, []).map((part) => {
+    if (/^\d{1,6}$/.test(part)) return Number(part);
+    throw new InvalidArgumentError(`${JSON.stringify(part)} is not the number of a layer.`);
+  });
+  return [...before, ...numbers];
+}
+
+/** A JSON object, or the file that holds one, with metadata by key; the daemon checks each value. */
+export function metadataFile(given: string): GivenMetadata {
+  const text = given.startsWith('{') ? given : textOf(given);
+  let value: unknown;
+  try {
+    value = JSON.parse(text);
+  } catch (error) {
+    const why = reasonOf(error).split('\n')[0];
+    throw new InvalidArgumentError(`It cannot be read as JSON: ${why}.`);
+  }
+  if (typeof value === 'object' && value !== null && !Array.isArray(value)) {
+    // Nothing inside of other values is sent: the daemon refuses their keys by name.
+    const isFlat = (given: unknown): boolean =>
+      [given].flat().every((one) => typeof one !== 'object');
+    const entries = Object.entries(value).map(([key, given]) => [
+      key,
+      isFlat(given) ? given : null,
+    ]);
+    return Object.fromEntries(entries) as GivenMetadata;
+  }
+  throw new InvalidArgumentError('It must hold an object, such as {"general.author": "…"}.');
+}
+
+/** Adds one value to those of earlier uses of the option. */
+export function collect(text: string, before: readonly string[] = []): string[] {
+  return [...before, text];
+}
+
+/** `PATTERN=TYPE`, or several with commas between them; any other comma belongs to a pattern. */
+export function tensorTypes(text: string, before: readonly string[]): string[] {
+  return [...before, ...text.split(/(?<=[^?]=\w+)\s*,\s*/).filter((part) => part !== '')];
+}
+
+/** A file for a request: the daemon works in another folder. */
+export function givenFile(given: string): { readonly path: string; readonly given: string } {
+  return { path: resolve(given), given };
+}
+
+/** Comma-separated paths, as llama.cpp's tools take them; a path that exists with its comma is one file. */
+export function paths(text: string, before: readonly string[]): string[] {
+  return existsSync(text) ? [...before, text] : list(text, before);
+}
+
+/** `PATTERN=TYPE`, separated by blanks or line ends; lines that begin with # are comments. */
+export function tensorTypeFile(path: string, before: readonly string[]): string[] {
+  const text = textOf(path).replace(/^#.*$/gm, '').trim();
+  if (text === '')
+    throw new InvalidArgumentError('It must hold PATTERN=TYPE, such as ffn_down=q6_k.');
+  return text.split(/\s+/).reduce((all, part) => tensorTypes(part, all), [...before]);
+}
+
+// Far more than any request to the daemon can hold.
+const FILE_MIB_MAX = 16;
+
+/** The text of a small file or a pipe. @throws InvalidArgumentError */
+export function textOf(path: string): string {
+  const bytes = new Uint8Array(FILE_MIB_MAX * 2 ** 20 + 1);
+  let length = 0;
+  try {
+    const file = openSync(path, 'r');
+    for (let read = 1; read > 0 && length < bytes.length; length += read) {
+      read = readSync(file, bytes.subarray(length));
+    }
+    closeSync(file);
+  } catch (error) {
+    const why = error instanceof Error && 'code' in error ? String(error.code) : 'unreadable';
+    throw new InvalidArgumentError(`It cannot be read: ${why}.`);
+  }
+  if (length === bytes.length) {
+    throw new InvalidArgumentError(`It is larger than the limit of ${FILE_MIB_MAX} MiB.`);
+  }
+  const text = decodeText(bytes.subarray(0, length));
+  if (text !== undefined) return text;
+  throw new InvalidArgumentError(`It is not UTF-8 or UTF-16; ${encodingHint(path)}`);
+}
+
+// The local API accepts numbers of chunks and tokens up to this.
+const NUMBER_MAX = 2 ** 31 - 1;
+
+/** A whole number of at least `least`. */
+export function wholeNumber(least: number, most = NUMBER_MAX): (text: string) => number {
+  return (text) => {
+    const number = /^\d{1,10}$/.test(text) ? Number(text) : Number.NaN;
+    if (number >= least && number <= most) return number;
+    const range = most === NUMBER_MAX ? `of at least ${least}` : `from ${least} to ${most}`;
+    throw new InvalidArgumentError(`It must be a whole number ${range}.`);
+  };
+}
+
+const UNIT_BYTES: Readonly<Record<string, number>> = { M: 10 ** 6, G: 10 ** 9 };
+
+/** Bytes of a size as llama-gguf-split takes it. */
+export function partBytes(text: string): number {
+  const [, digits, unit = ''] = /^(\d{1,6})([MG])$/.exec(text) ?? [];
+  const bytes = Number(digits) * (UNIT_BYTES[unit] ?? 0);
+  if (bytes > 0) return bytes;
+  throw new InvalidArgumentError('It must be a number with M or G behind it, such as 500M or 20G.');
+}
+
+const SECONDS: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600, d: 86_400 };
+
+/** `24h`, `30m`, `90s`, `7d` as seconds. */
+export function seconds(text: string): number {
+  const match = /^(\d{1,6})([smhd])$/.exec(text);
+  const value = Number(match?.[1] ?? 0) * (SECONDS[match?.[2] ?? ''] ?? 0);
+  if (value > 0) return value;
+  throw new InvalidArgumentError('Write it as 90s, 30m, 24h or 7d.');
+}
+
+/** `F16,BF16` or `none`; repeatable. */
+export function towerTypes(text: string, before: TowerType[] = []): TowerType[] {
+  if (text.toLowerCase() === 'none') return [];
+  const types = text.split(',').map((name) => {
+    const type = TOWER_TYPES.find((each) => each === name.trim().toUpperCase());
+    if (type !== undefined) return type;
+    throw new InvalidArgumentError(`It must be none, or some of ${TOWER_TYPES.join(',')}.`);
+  });
+  return [...before, ...types];
+}

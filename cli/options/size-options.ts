@@ -1,0 +1,62 @@
+/** Size options: how large a mix may be, and the memory that a file must fit. */
+
+import { type Command, InvalidArgumentError } from 'commander';
+import type { QuantizeRequest } from '../../proto/requests/requests.ts';
+import { wholeNumber } from './option-values.ts';
+
+type Sizes = NonNullable<QuantizeRequest['sizes']>;
+
+export function withSizeOptions(command: Command) {
+  return command
+    .option(
+      '--size <sizes>',
+      'search for the best mix of this size: 15GiB, 4.5GB, or that of a type (repeatable)',
+      fileSizes,
+      [],
+    )
+    .option(
+      '--fits <size>',
+      'search for the best mix that runs in this much memory, such as 16GB',
+      memorySize,
+    )
+    .option(
+      '--fits-ctx <tokens>',
+      'context that must fit too, such as 32k (default: 8k)',
+      contextTokens,
+    );
+}
+
+export function sizesOf(
+  { size, fits, fitsCtx }: { size: Sizes; fits?: number; fitsCtx?: number },
+  command: Pick<Command, 'error'>,
+): Sizes | undefined {
+  if (fits === undefined && fitsCtx !== undefined) command.error('error: --fits-ctx needs --fits');
+  const all = [...size, ...(fits === undefined ? [] : [{ fitsBytes: fits, context: fitsCtx }])];
+  return all.length === 0 ? undefined : all;
+}
+
+/** As hubs and disks count them, GB are decimal and GiB binary. A name stands for the size of that type. */
+function fileSizes(text: string, before: Sizes): Sizes {
+  const sizes = text.split(',').map((one): Sizes[number] => {
+    if (/^[A-Z]\w*$/i.test(one)) return { type: one };
+    const [, number, unit = '', binary] =
+      /^(\d{1,15}(?:\.\d{1,6})?) ?(?:([KMGT])(?:(i)?B)?|B)?$/i.exec(one) ?? [];
+    const power = unit === '' ? 0 : 1 + 'KMGT'.indexOf(unit.toUpperCase());
+    const bytes = Math.round(Number(number) * (binary ? 1024 : 1000) ** power);
+    if (bytes > 0 && Number.isSafeInteger(bytes)) return { bytes };
+    throw new InvalidArgumentError('Write it as 15GiB, 4.5GB, bytes, or a type such as Q4_K_M.');
+  });
+  return [...before, ...sizes];
+}
+
+/** The gigabytes of memory are binary, however they are written. */
+export function memorySize(text: string): number {
+  const [, number, unit = ''] = /^(\d{1,6}(?:\.\d{1,3})?) ?([MGT])(?:i?B)?$/i.exec(text) ?? [];
+  const bytes = Math.floor(Number(number) * 1024 ** (2 + 'MGT'.indexOf(unit.toUpperCase())));
+  if (bytes > 0 && Number.isSafeInteger(bytes)) return bytes;
+  throw new InvalidArgumentError('Write it with its unit, such as 8GB, 5.5GB or 800MB.');
+}
+
+export function contextTokens(text: string): number {
+  return wholeNumber(1)(text.replace(/^(\d{1,6})k$/i, (_, count) => String(count * 1024)));
+}

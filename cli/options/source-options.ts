@@ -1,0 +1,150 @@
+/**
+ * Source options: whether SOURCE is a path or a repository of a hub, and how the hub is reached.
+ *
+ *   arguments, environment ──▶ sourceOf, hubOf ──▶ fields of a request
+ */
+
+import { existsSync, readFileSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
+import { exitCodes } from '../../proto/fault.ts';
+import { HUB_PREFIX, nameOfAddress, parseHubName, splitTag } from '../../proto/hub-name.ts';
+import { accessOfEnvironment } from '../../proto/requests/hub-access.ts';
+import type { HubAccess } from '../../proto/requests/requests.ts';
+import { ReportedFault } from '../client/client.ts';
+import { givenFile, textOf } from './option-values.ts';
+import type { None, OptionsOf } from './shared-options.ts';
+import { mountedPath } from './windows-path.ts';
+
+/** `hubTokenFile` has the content of the file. */
+export type HubOptions = OptionsOf<typeof withHubOptions<[], None>>;
+export type SourceOptions = OptionsOf<typeof withSourceOptions<[], None>>;
+
+export function withHubOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  return command
+    .addOption(
+      new Option('--hub-url <url>', 'hub or mirror (default: https://huggingface.co)').env(
+        'HF_ENDPOINT',
+      ),
+    )
+    .option(
+      '--hub-token-file <file>',
+      'file with the token for it (default: HF_TOKEN, or that of hf auth login)',
+      readToken,
+    );
+}
+
+export function withSourceOptions<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  return withHubOptions(command).option('--keep-source', 'keep downloaded files for the next run');
+}
+
+/**
+ * The source of a request: a path that exists comes first, `hf:` forces a repository. The address of a
+ * repository stands for its name.
+ */
+export function sourceOf(given: string): string {
+  const text = (existsSync(given) ? undefined : nameOfAddress(given)) ?? given;
+  const path = resolve(text);
+  const mounted = mountedPath(text);
+  if (mounted !== undefined && !existsSync(path)) {
+    const what = 'SOURCE is a Windows path, which WSL does not know';
+    throw new ReportedFault({
+      code: 'QD-6201',
+      exit: exitCodes.input,
+      file: text,
+      what,
+      hint: `in WSL it is ${mounted}`,
+    });
+  }
+  if (text.startsWith(HUB_PREFIX) || existsSync(path)) {
+    return text.startsWith(HUB_PREFIX) ? text : path;
+  }
+  return parseHubName(splitTag(text).name) === undefined ? path : `${HUB_PREFIX}${text}`;
+}
+
+/** An importance matrix: a path, or a file of a repository. */
+export function matrixFile(given: string): { readonly path: string; readonly given: string } {
+  const [folder = ''] = given.split('/');
+  // A mistyped name in a folder that exists is a missing file, and no question for a hub.
+  const isPath = folder === '' || existsSync(folder) || mountedPath(given) !== undefined;
+  if (isPath) return givenFile(given);
+  const path = sourceOf(given);
+  // A bare org/name has no file: it is a path such as out/imatrix.gguf.
+  const isBare = path === `${HUB_PREFIX}${given}` && parseHubName(path)?.file === undefined;
+  return isBare ? givenFile(given) : { path, given };
+}
+
+/** The source and the hub of a request. @param files may be on the hub when the source is not */
+export function sourceFields(
+  text: string,
+  options: SourceOptions,
+  files: readonly { readonly path: string }[] = [],
+): { source: string; hub: HubAccess | undefined; keepSource: boolean | undefined } {
+  const source = sourceOf(text);
+  const paths = [source, ...files.map(({ path }) => path)];
+  const hub = paths.some((path) => path.startsWith(HUB_PREFIX)) ? hubOf(options) : undefined;
+  return { source, hub, keepSource: options.keepSource };
+}
+
+export function hubOf({ hubUrl, hubTokenFile }: HubOptions): HubAccess {
+  const { HF_HUB_CACHE, HUGGINGFACE_HUB_CACHE } = process.env;
+  return {
+    ...accessOfEnvironment(process.env),
+    ...(hubUrl === undefined || hubUrl === '' ? {} : { url: hubUrl }),
+    ...(hubTokenFile === undefined ? tokenOfUser() : { token: hubTokenFile }),
+    cache: resolve(expanded(HF_HUB_CACHE || HUGGINGFACE_HUB_CACHE) ?? join(hubHome(), 'hub')),
+  };
+}
+
+/** A path of the environment: in files of settings no shell has replaced `~` and `$HOME`. */
+function expanded(path: string | undefined): string | undefined {
+  return path?.replace(/^~(?=\/|$)|\$HOME\b|\$\{HOME\}/g, () => homedir()) || undefined;
+}
+
+/** The folder in which Hugging Face's own programs keep files of the user. */
+function hubHome(): string {
+  const { HF_HOME, XDG_CACHE_HOME } = process.env;
+  return (
+    expanded(HF_HOME) ?? join(expanded(XDG_CACHE_HOME) ?? join(homedir(), '.cache'), 'huggingface')
+  );
+}
+
+/** The token as Hugging Face's own programs find it: the environment, else that of `hf auth login`. */
+function tokenOfUser(): Pick<HubAccess, 'token' | 'login'> {
+  const { HF_TOKEN, HUGGING_FACE_HUB_TOKEN, HF_TOKEN_PATH } = process.env;
+  const stated = [HF_TOKEN, HUGGING_FACE_HUB_TOKEN].find((token) => token?.trim());
+  if (stated !== undefined) return { token: stated.trim() };
+  const login = resolve(expanded(HF_TOKEN_PATH) ?? join(hubHome(), 'token'));
+  try {
+    const token = readFileSync(login, 'utf8').trim();
+    return token === '' ? {} : { token, login };
+  } catch {
+    // Without a login: public repositories need no token.
+    return {};
+  }
+}
+
+// A token is one short line; a longer file is something else.
+const TOKEN_FILE_LENGTH_MAX = 512;
+
+/** The token itself, since the daemon may not be able to read the file. */
+function readToken(path: string): string {
+  const text = textOf(path).trim();
+  if (text.length > 0 && text.length <= TOKEN_FILE_LENGTH_MAX) return text;
+  throw new InvalidArgumentError('It must hold a token and nothing else.');
+}
+
+/** The source of an MTP head. It may be on the hub when the model is not. */
+export function headFields(options: HubOptions & { mtp?: string }): {
+  mtp?: string;
+  hub?: HubAccess;
+} {
+  if (options.mtp === undefined) return {};
+  const { source, hub } = sourceFields(options.mtp, options);
+  return { mtp: source, ...(hub && { hub }) };
+}

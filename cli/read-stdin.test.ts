@@ -1,0 +1,39 @@
+import { PassThrough } from 'node:stream';
+import { expect, test } from 'vitest';
+import { mountedPath } from './options/windows-path.ts';
+import { readPasted, textOf } from './read-stdin.ts';
+
+test('text is read as Windows writes it', () => {
+  const wide = Buffer.from('\ufeffqd1abc\r\n', 'utf16le');
+  const texts = [
+    wide,
+    wide.subarray(2),
+    Buffer.from(wide).swap16(),
+    Buffer.from('\ufeffqd1abc\r\n'),
+  ];
+  for (const bytes of texts) expect(textOf(bytes)).toBe('qd1abc\r\n');
+  expect(textOf(new Uint8Array())).toBe('');
+});
+
+// A terminal sends a carriage return for each line break.
+test.each([
+  ['one line and Enter', ['qd1ab\r'], 'qd1ab'],
+  ['several lines, the last without a line break', ['  qd1ab\r  cd\r  ef'], 'qd1ab\ncd\nef'],
+  ['the same from Windows, in pieces', ['\r\n"qd1ab\r\nc', 'd\r\n', 'ef"'], '"qd1ab\ncd\nef"'],
+  ['marks around a paste', ['\u001b[200~qd1ab\rcd\u001b[201~'], 'qd1ab\ncd'],
+])('a paste is read to its end: %s', async (_name, pieces, wanted) => {
+  const [input, output] = [new PassThrough(), new PassThrough()];
+  const pasted = readPasted('invite: ', input, output);
+  for (const piece of pieces) {
+    input.write(piece);
+    await new Promise((resolve) => setTimeout(resolve, 20));
+  }
+  expect((await pasted).trim().replaceAll(/\n +/g, '\n')).toBe(wanted);
+});
+
+test('a path of Windows has another name in WSL', () => {
+  expect(mountedPath('C:\\Downloads\\invite.txt', 'linux')).toBe('/mnt/c/Downloads/invite.txt');
+  expect(mountedPath('d:/models', 'linux')).toBe('/mnt/d/models');
+  expect(mountedPath('C:\\Downloads', 'win32')).toBeUndefined();
+  expect(mountedPath('models/a', 'linux')).toBeUndefined();
+});

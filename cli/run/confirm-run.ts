@@ -1,0 +1,110 @@
+/**
+ * Plan command: shows what a run needs, and asks before a run that takes long.
+ *
+ *   request ──▶ dry run ──▶ the estimate ──▶ an exit code, or "go on?"
+ */
+
+import { createInterface } from 'node:readline';
+import type { RunEstimate } from '../../proto/events/estimate.ts';
+import type { RunEvent } from '../../proto/events/events.ts';
+import { exitCodes } from '../../proto/fault.ts';
+import type {
+  QuantizeRequest,
+  ReleaseRequest,
+  RunRequest,
+  RunSubmission,
+} from '../../proto/requests/requests.ts';
+import type { Client } from '../client/client.ts';
+import { bytesText, secondsText, writeLines } from '../format.ts';
+import { type Screen, showEvents, showRun } from './show-run.ts';
+
+const RELEASE_HAS = 'the files below and the matrix, model card, checksums, signed lockfile';
+
+/** Resolves with the exit code, which is `environment` if the run does not fit. */
+export async function showPlan(
+  client: Client,
+  submission: RunSubmission,
+  screen: Screen,
+): Promise<number> {
+  const { request } = submission;
+  let fits = true;
+  const code = await showRun(client, submission, screen, (event) => {
+    if (event.type === 'estimate') fits = event.faults.length === 0;
+    if (event.type !== 'plan' || request.kind !== 'release' || screen.json) return;
+    writeLines(screen.out, [`release  ${request.out}/${event.model}-GGUF · ${RELEASE_HAS}`]);
+  });
+  return code === 0 && !fits ? exitCodes.environment : code;
+}
+
+// Before a longer or larger run a person wants to be asked.
+const ASKED_SECONDS_MIN = 600;
+const ASKED_BYTES_MIN = 10 * 1024 ** 3;
+
+type Extent = Pick<RunEstimate, 'seconds' | 'sourceBytes' | 'outputBytes'>;
+
+/** Why to ask before the run; undefined if it is neither long nor large. */
+export function whyAsked({ seconds, sourceBytes, outputBytes }: Extent): string | undefined {
+  if (seconds !== null) {
+    return seconds > ASKED_SECONDS_MIN ? `this takes about ${secondsText(seconds)}` : undefined;
+  }
+  const bytes = sourceBytes + outputBytes;
+  if (bytes < ASKED_BYTES_MIN) return undefined;
+  return `this reads and writes ${bytesText(bytes)}, and how long it takes is unknown`;
+}
+
+// Back to the beginning of the line, and clear it.
+const CLEAR_LINE = '\r\u001b[2K';
+
+export interface Terminal extends Screen {
+  readonly in: NodeJS.ReadStream;
+}
+
+/**
+ * Shows the estimate of a run that will take long and asks whether to begin it. Only a person at a
+ * terminal is asked.
+ * @returns whether to go on
+ */
+export async function mayBegin(
+  client: Pick<Client, 'run'>,
+  request: RunRequest,
+  terminal: Terminal,
+): Promise<boolean> {
+  const trial = dryRunOf(request);
+  const isTerminal = terminal.in.isTTY === true && terminal.err.isTTY === true;
+  if (trial === undefined || terminal.json || !isTerminal) return true;
+  const events: RunEvent[] = [];
+  terminal.err.write('planning');
+  for await (const event of client.run(trial)) events.push(event);
+  terminal.err.write(CLEAR_LINE);
+  const estimate = events.find((event) => event.type === 'estimate');
+  // The run itself reports what is wrong with the request.
+  const why = estimate && whyAsked(estimate);
+  if (why === undefined) return true;
+  showEvents(
+    events.filter(({ type }) => type !== 'done'),
+    terminal,
+  );
+  return await isAnsweredYes(`${why}: continue? [y/N] `, terminal);
+}
+
+/** The same request as a dry run; undefined if the command has none. */
+function dryRunOf(request: RunRequest): QuantizeRequest | ReleaseRequest | undefined {
+  if (request.kind !== 'quantize' && request.kind !== 'release') return undefined;
+  return request.dryRun === true ? undefined : { ...request, dryRun: true };
+}
+
+/** Everything but a yes means no, also the end of the input and Ctrl-C. */
+export function isAnsweredYes(
+  question: string,
+  { in: input, err: output }: Pick<Terminal, 'in' | 'err'>,
+): Promise<boolean> {
+  const asking = createInterface({ input, output });
+  return new Promise((resolve) => {
+    asking.once('SIGINT', () => asking.close());
+    asking.once('close', () => resolve(false));
+    asking.question(question, (answer) => {
+      resolve(/^y(es)?$/i.test(answer.trim()));
+      asking.close();
+    });
+  });
+}

@@ -1,0 +1,108 @@
+/**
+ * Doctor: runs the checks of daemon/doctor/, all areas at once, and writes their findings as text.
+ *
+ *   areas ──▶ examine ──▶ findings ──▶ renderFindings
+ *   the fault of a run ──▶ explainFault ──▶ problems of the areas that may have caused it
+ */
+
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { dirname } from 'node:path';
+import { createInterface } from 'node:readline';
+import { shellWord } from '../../proto/encoding/escape.ts';
+import { type FaultMessage, reasonOf } from '../../proto/fault.ts';
+import { type Area, type DoctorRequest, type Finding, found } from '../../proto/reports/doctor.ts';
+import type { RunRequest } from '../../proto/requests/requests.ts';
+import { bundledDaemon, cacheDirectory, isFound } from '../client/daemon.ts';
+import { kernelsPath } from '../client/kernels.ts';
+import { readRuns } from '../client/run-files.ts';
+import { writeLines } from '../format.ts';
+
+// With its own start the command then takes less than ten.
+const SECONDS_MAX = 9;
+
+export interface AreaFinding extends Finding {
+  readonly area: Area;
+}
+
+export async function examine(
+  areas: readonly Area[],
+  places: Pick<DoctorRequest, 'dataDirectory' | 'out' | 'hub'>,
+): Promise<AreaFinding[]> {
+  const { dataDirectory } = places;
+  const build = dirname(bundledDaemon());
+  const request: DoctorRequest = {
+    ...places,
+    dataOption: isFound(dataDirectory) ? '' : ` --data ${shellWord(dataDirectory)}`,
+    addonPath: kernelsPath(build, cacheDirectory),
+    runs: readRuns(dataDirectory),
+  };
+  const all = areas.map(async (area) => {
+    const findings = await check(`${build}/doctor.mjs`, area, request);
+    return findings.map((finding) => ({ area, ...finding }));
+  });
+  return (await Promise.all(all)).flat();
+}
+
+async function check(script: string, area: Area, request: DoctorRequest): Promise<Finding[]> {
+  const findings: Finding[] = [];
+  let why = '';
+  const child = spawn(process.execPath, [script, area]);
+  // Not as an argument, where other users could read the token.
+  child.stdin.on('error', () => undefined).end(JSON.stringify(request));
+  createInterface(child.stdout).on('line', (line) => findings.push(JSON.parse(line) as Finding));
+  createInterface(child.stderr).on('line', (line) => {
+    why = line;
+  });
+  const signal = AbortSignal.timeout(1000 * SECONDS_MAX);
+  try {
+    const [code, killedBy] = await once(child, 'close', { signal });
+    if (code === 0) return findings;
+    why = killedBy ?? why;
+  } catch (error) {
+    why = signal.aborted ? `no answer in ${SECONDS_MAX} s` : reasonOf(error);
+    // A process that waits for a dead disk may not even die.
+    child.kill('SIGKILL');
+    for (const pipe of child.stdio) pipe?.destroy();
+    child.unref();
+  }
+  const hint =
+    'see whether the machine is overloaded or a disk hangs (top, sudo dmesg); if not, report it: quantd bugreport';
+  return [...findings, found('check-failed', `the checks did not end: ${why}`, { hint })];
+}
+
+/** One line for an area without problems; else each problem with its remedy. */
+export function renderFindings(findings: readonly AreaFinding[]): string[] {
+  return [...new Set(findings.map(({ area }) => area))].flatMap((area) => {
+    const line = (level: string, text: string): string =>
+      `${level.padEnd(8)} ${area.padEnd(10)} ${text}`;
+    const own = findings.filter((finding) => finding.area === area);
+    const wrong = own.filter(({ level }) => level !== 'ok');
+    if (wrong.length === 0) return line('ok', own.map(({ text }) => text).join(' · '));
+    return wrong.flatMap(({ level, text, hint, command }) => [
+      line(level, text),
+      `  hint: ${hint}`,
+      ...(command === undefined ? [] : [`  type: ${command}`]),
+    ]);
+  });
+}
+
+/** Prints what the checks know beyond the fault itself. */
+export async function explainFault(
+  { code, areas = [] }: FaultMessage,
+  dataDirectory: string,
+  request: RunRequest,
+): Promise<void> {
+  if (areas.length === 0) return;
+  const named = 'out' in request ? request.out : undefined;
+  const isFolder = request.kind === 'quantize' || request.kind === 'release';
+  const out = named === undefined || isFolder ? named : dirname(named);
+  const hub = ('hub' in request ? request.hub : undefined) ?? { offline: true };
+  const news = (await examine(areas, { dataDirectory, out, hub })).filter(
+    // That a failed run is unfinished is no news.
+    (finding) =>
+      finding.problem && finding.problem !== 'unfinished-outputs' && finding.code !== code,
+  );
+  if (news.length > 0)
+    writeLines(process.stderr, ['quantd doctor finds:', ...renderFindings(news)]);
+}

@@ -1,0 +1,374 @@
+/**
+ * Run command: sends a run to the daemon and shows its events.
+ *
+ *   request ──▶ Client.run ──▶ terminal, plain lines, or NDJSON ──▶ exit code
+ */
+
+import type { createLogUpdate } from 'log-update';
+import {
+  EVENT_VERSION,
+  type EventOf,
+  type Report,
+  type RunEvent,
+} from '../../proto/events/events.ts';
+import { exitCodes, type FaultMessage } from '../../proto/fault.ts';
+import type { RunSubmission } from '../../proto/requests/requests.ts';
+import { type Client, ReportedFault } from '../client/client.ts';
+import { writeLines } from '../format.ts';
+import { renderEstimate } from '../views/estimate-view.ts';
+import { renderFault } from '../views/fault-view.ts';
+import {
+  renderCalibration,
+  renderCoverage,
+  renderImatrix,
+  renderMeasured,
+  renderPerplexity,
+} from '../views/imatrix-view.ts';
+import { renderMix } from '../views/mix-view.ts';
+import {
+  renderAssembly,
+  renderCopied,
+  renderCopy,
+  renderDone,
+  renderLayers,
+  renderMismatch,
+  renderOutputs,
+  renderPlacement,
+  renderPlan,
+  renderProgress,
+  renderPublish,
+  renderPublished,
+  renderRelease,
+  renderRepository,
+  renderSeconds,
+  renderTakenOver,
+  renderWork,
+} from '../views/run-view.ts';
+import { renderAdvice, renderScore, renderScores } from '../views/score-view.ts';
+import { renderStatistics } from '../views/statistics-view.ts';
+import { renderFinding, renderVerdict } from '../views/verify-view.ts';
+import { JsonEvents } from './json-events.ts';
+import { withOwnName } from './local-name.ts';
+
+// A log file needs a sign of life from time to time, not every step.
+const PLAIN_INTERVAL_MS = 10_000;
+// The width for files and pipes, which may have long lines.
+const WIDTH_DEFAULT = 200;
+
+export interface Screen {
+  readonly out: NodeJS.WriteStream;
+  readonly err: NodeJS.WriteStream;
+  readonly json: boolean;
+  /** The name of the daemon's machine. */
+  readonly machine: string;
+  /** Called after the fault that ends a run is shown as text. */
+  readonly explain?: (fault: FaultMessage) => Promise<void>;
+  /** Events that are not shown as text. */
+  readonly hidden?: readonly RunEvent['type'][];
+}
+
+/**
+ * Begins a run and shows it. Ctrl-C ends the run.
+ * @param watch called with each event before it is shown
+ * @returns the exit code
+ */
+export async function showRun(
+  client: Client,
+  { request, ...wishes }: RunSubmission,
+  screen: Screen,
+  watch: Report = () => undefined,
+): Promise<number> {
+  let run: number | undefined;
+  let signals = 0;
+  const onSignal = (signal: NodeJS.Signals): void => {
+    signals++;
+    if (signals > 1 || run === undefined) process.exit(exitCodes.interrupted);
+    writeLines(screen.err, ['', 'the run is stopping; Ctrl-C again does not wait for it']);
+    const ending = signal === 'SIGTERM' ? client.pause(run) : client.stop(run);
+    ending.catch(() => process.exit(exitCodes.interrupted));
+  };
+  const note = (event: RunEvent): void => {
+    if (event.type === 'accepted') run = event.run;
+    watch(event);
+  };
+  return await showAll(client.run(request, wishes), screen, { note, onSignal });
+}
+
+/** Begins a run and returns at once. */
+export async function detachRun(
+  client: Client,
+  { request, ...wishes }: RunSubmission,
+  { out, json }: Screen,
+): Promise<number> {
+  for await (const event of client.run(request, wishes)) {
+    if (event.type !== 'accepted') continue;
+    const { run } = event;
+    const text = `run ${run} goes on by itself: quantd runs, quantd attach ${run}, quantd cancel ${run}`;
+    if (json) out.write(`${JSON.stringify(event)}\n`);
+    else writeLines(out, [text]);
+    break;
+  }
+  return 0;
+}
+
+/** Shows a run that has begun already. Ctrl-C ends the view, not the run. */
+export async function followRun(
+  events: AsyncIterable<RunEvent>,
+  run: number,
+  screen: Screen,
+): Promise<number> {
+  const onSignal = (): void => {
+    writeLines(screen.err, ['', `run ${run} goes on: quantd attach ${run}, quantd cancel ${run}`]);
+    process.exit(0);
+  };
+  return await showAll(events, screen, { note: () => undefined, onSignal });
+}
+
+interface Watcher {
+  readonly note: Report;
+  readonly onSignal: (signal: NodeJS.Signals) => void;
+}
+
+async function showAll(
+  events: AsyncIterable<RunEvent>,
+  screen: Screen,
+  { note, onSignal }: Watcher,
+): Promise<number> {
+  const view = screen.json ? jsonView(screen) : new TextView(screen, await makeBar(screen));
+  const interrupt = (signal: NodeJS.Signals): void => {
+    // Otherwise the bar would stay with its time left, and erase the lines below it.
+    view.end();
+    onSignal(signal);
+  };
+  process.on('SIGINT', interrupt).on('SIGTERM', interrupt);
+  try {
+    let code: number = exitCodes.failed;
+    for await (const event of events) {
+      if (event.type === 'done') code = 0;
+      if (event.type === 'fault') code = event.exit;
+      note(event);
+      view.show(event);
+      if (event.type === 'fault' && !screen.json) await screen.explain?.(event);
+    }
+    return code;
+  } catch (error) {
+    // A daemon that is killed sends no fault itself.
+    if (screen.json || !(error instanceof ReportedFault)) throw error;
+    view.show({ type: 'fault', ...error.fault });
+    await screen.explain?.(error.fault);
+    return error.fault.exit;
+  } finally {
+    view.end();
+    process.off('SIGINT', interrupt).off('SIGTERM', interrupt);
+  }
+}
+
+export type Bar = ReturnType<typeof createLogUpdate>;
+
+/** A progress bar, at a terminal only: loading the package and its tables of Unicode takes 30 ms. */
+export async function makeBar({ err }: Pick<Screen, 'err'>): Promise<Bar | undefined> {
+  if (!err.isTTY) return undefined;
+  const { createLogUpdate } = await import('log-update');
+  return createLogUpdate(err);
+}
+
+/** Shows the events of a run that has ended. */
+export function showEvents(events: readonly RunEvent[], screen: Screen): void {
+  const view = screen.json ? jsonView(screen) : new TextView(screen, undefined);
+  for (const event of events) view.show(event);
+  view.end();
+}
+
+interface View {
+  show(event: RunEvent): void;
+  end(): void;
+}
+
+function jsonView({ out }: Screen): View {
+  const events = new JsonEvents();
+  return {
+    show: (told) => {
+      const event = events.complete(told, Date.now());
+      const ts = new Date().toISOString();
+      // The recorded events of a run that has ended lack the version.
+      out.write(`${JSON.stringify({ v: EVENT_VERSION, ...event, ts })}\n`);
+    },
+    // Nothing to end: every line is complete.
+    end: () => undefined,
+  };
+}
+
+class TextView implements View {
+  readonly #screen: Screen;
+  readonly #bar: Bar | undefined;
+  readonly #outputs: EventOf<'output'>[] = [];
+  readonly #copied: EventOf<'copied'>[] = [];
+  readonly #scores: EventOf<'score'>[] = [];
+  #advice: readonly string[] = [];
+  #files: readonly string[] = [];
+  #plainMs = Date.now();
+  #hasMatrix = false;
+  #hasVerdict = false;
+  /** Hints that were printed already: a hundred damaged tensors need the same one. */
+  readonly #hints = new Set<string>();
+  #release: EventOf<'release'> | undefined;
+  #isCopy = false;
+
+  constructor(screen: Screen, bar: Bar | undefined) {
+    this.#screen = screen;
+    this.#bar = bar;
+  }
+
+  show(told: RunEvent): void {
+    if (this.#screen.hidden?.includes(told.type)) return;
+    const event = withOwnName(told, this.#screen.machine);
+    switch (event.type) {
+      case 'plan':
+        this.#files = event.outputs.map(({ file }) => file);
+        this.#lines(renderPlan(event));
+        break;
+      case 'progress':
+        this.#progress(event);
+        break;
+      case 'imatrix':
+        this.#hasMatrix = true;
+        this.#lines(renderImatrix(event));
+        break;
+      case 'release':
+        this.#release = event;
+        break;
+      case 'score':
+        this.#scores.push(event);
+        // The lockfile of a release has the details.
+        if (this.#outputs.length === 0) this.#lines(renderScore(event));
+        break;
+      case 'matrix-advice':
+        this.#advice = ['', ...renderAdvice(event, this.#outputs.length > 0)];
+        break;
+      case 'finding':
+        this.#lines(renderFinding(event, this.#hints));
+        break;
+      case 'reproduced':
+      case 'verified':
+        this.#hasVerdict = true;
+        this.#lines(renderVerdict(event));
+        break;
+      case 'copy':
+        this.#isCopy = true;
+        this.#lines(renderCopy(event));
+        break;
+      case 'copied':
+        this.#copied.push(event);
+        break;
+      case 'publish':
+        this.#hasVerdict = true;
+        this.#lines(renderPublish(event));
+        break;
+      case 'output':
+        this.#outputs.push(event);
+        break;
+      case 'done':
+        this.#lines(this.#ending(event));
+        break;
+      case 'fault':
+        this.#bar?.clear();
+        writeLines(this.#screen.err, renderFault(event));
+        break;
+      default:
+        this.#lines(toldLines(event, this.#screen.out.columns || WIDTH_DEFAULT));
+    }
+  }
+
+  end(): void {
+    this.#bar?.clear();
+    this.#bar?.done();
+  }
+
+  #ending(event: EventOf<'done'>): string[] {
+    if (this.#hasVerdict) return [renderSeconds(event)];
+    if (this.#isCopy && event.outputs === 0) return ['nothing was made'];
+    if (this.#isCopy) return ['', ...renderCopied(this.#copied), '', renderSeconds(event)];
+    const scores = renderScores(this.#scores);
+    if (event.outputs === 0 && scores.length > 0) return [...scores, '', renderSeconds(event)];
+    if (event.outputs === 0 && !this.#hasMatrix)
+      return [...this.#advice.slice(1), 'dry run: nothing was made'];
+    if (event.outputs === 0) return ['', renderSeconds(event)];
+    const ending = [...renderWork(event), renderDone(event)];
+    const release = this.#release === undefined ? [] : renderRelease(this.#release);
+    return [
+      '',
+      ...renderOutputs(this.#inOrder()),
+      ...scores,
+      ...this.#advice,
+      ...release,
+      '',
+      ...ending,
+    ];
+  }
+
+  /** The outputs in the order in which the user named the types. */
+  #inOrder(): EventOf<'output'>[] {
+    const place = ({ file }: { file: string }): number => this.#files.indexOf(file);
+    return this.#outputs.toSorted((a, b) => place(a) - place(b));
+  }
+
+  #progress(event: EventOf<'progress'>): void {
+    if (this.#bar !== undefined) {
+      // A terminal that does not know its width says 0.
+      this.#bar(renderProgress(event, this.#screen.err.columns || 80));
+    } else if (event.stage === 'stopping' || Date.now() - this.#plainMs >= PLAIN_INTERVAL_MS) {
+      this.#plainMs = Date.now();
+      writeLines(this.#screen.err, [renderProgress(event, 200)]);
+    }
+  }
+
+  #lines(lines: readonly string[]): void {
+    if (lines.length === 0) return;
+    this.#bar?.clear();
+    writeLines(this.#screen.out, lines);
+  }
+}
+
+/** The lines of an event that needs no memory of earlier ones; none for the others. */
+function toldLines(event: RunEvent, width: number): readonly string[] {
+  switch (event.type) {
+    case 'accepted':
+      return event.since === undefined ? [] : [`run      ${event.run} of this command goes on`];
+    case 'waits':
+      return [`waits    behind run ${event.behind.join(', ')} (quantd runs)`];
+    case 'moves':
+      return ['another daemon takes the run over'];
+    case 'repository':
+      return [renderRepository(event)];
+    case 'mix':
+      return renderMix(event);
+    case 'layers':
+      return renderLayers(event);
+    case 'estimate':
+      return renderEstimate(event);
+    case 'placement':
+      return renderPlacement(event);
+    case 'assembly':
+      return renderAssembly(event);
+    case 'taken-over':
+      return [renderTakenOver(event)];
+    case 'notice':
+      return [`note     ${event.text}`];
+    case 'mismatch':
+      return renderMismatch(event);
+    case 'calibration':
+      return renderCalibration(event);
+    case 'measured':
+      return renderMeasured(event);
+    case 'coverage':
+      return renderCoverage(event);
+    case 'perplexity':
+      return [renderPerplexity(event)];
+    case 'statistics':
+      return renderStatistics(event, width);
+    case 'published':
+      return renderPublished(event);
+    default:
+      return [];
+  }
+}

@@ -1,0 +1,30 @@
+import { expect, test, vi } from 'vitest';
+import type { HelpView } from '../../proto/events/events.ts';
+import type { Client } from '../client/client.ts';
+import { printJson } from '../format.ts';
+import { helpText } from '../views/status-view.ts';
+import { HelpLines } from './worker-progress.ts';
+
+const nas: HelpView = { machine: 'nas', steps: 0, sourceBytes: 0, outputs: 0 };
+
+vi.mock('../format.ts', { spy: true });
+
+test('a daemon says when it begins to work for a machine, and when that is over', async () => {
+  const answers: HelpView[][] = [[], [nas], [{ ...nas, steps: 480 }], []];
+  const client = { status: async () => ({ helps: answers.shift() }) } as unknown as Client;
+  const said: object[] = [];
+  vi.mocked(printJson).mockImplementation((value) => said.push(value));
+  const lines = await HelpLines.open(client, true);
+  for (const _ of [...answers]) await lines.look();
+  expect(said).toEqual([
+    { type: 'helps', helps: [nas] },
+    { type: 'helps', helps: [] },
+  ]);
+});
+
+test('what a machine has done for another is one line', () => {
+  expect(helpText(nas)).toBe('nas: preparing');
+  expect(helpText({ ...nas, steps: 480, sourceBytes: 2 ** 30, outputs: 1 })).toBe(
+    'nas: 480 steps measured, 1.00 GiB quantized, 1 output on this disk',
+  );
+});

@@ -1,0 +1,96 @@
+/**
+ * Service manager: tells the system's own, systemd or launchd, to run a command and to end it.
+ *
+ *   a platform ──▶ managerOf ──▶ install, remove
+ */
+
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { homedir, userInfo } from 'node:os';
+import { dirname, join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { FaultError } from '../../proto/fault.ts';
+import { commandFaults } from '../faults.ts';
+import { AGENT_LABEL, launchdAgent, STOP_SECONDS, systemdUnit, UNIT_NAME } from './service-unit.ts';
+
+interface Manager {
+  /** The path of the file that describes the service. */
+  readonly path: string;
+  /**
+   * Writes the file and starts the service; one that runs ends first.
+   * @returns what the user still has to do. @throws FaultError `noService`
+   */
+  install(words: readonly string[], directory: string): Promise<string[]>;
+  /** Ends the service and removes the file. @throws FaultError `noService` */
+  remove(): Promise<void>;
+}
+
+export function managerOf(platform: NodeJS.Platform): Manager {
+  return platform === 'darwin' ? launchd() : systemd();
+}
+
+const LOOK_MS = 200;
+
+function launchd(): Manager {
+  const path = join(homedir(), 'Library', 'LaunchAgents', `${AGENT_LABEL}.plist`);
+  const domain = `gui/${userInfo().uid}`;
+  const agent = `${domain}/${AGENT_LABEL}`;
+  /** launchd refuses an agent while it still has one of that name, and it has one until its process ends. */
+  const end = async (): Promise<void> => {
+    const endMs = performance.now() + (STOP_SECONDS + 10) * 1000;
+    spawnSync('launchctl', ['bootout', agent]);
+    while (spawnSync('launchctl', ['print', agent]).status === 0 && performance.now() < endMs) {
+      await delay(LOOK_MS);
+    }
+  };
+  return {
+    path,
+    install: async (words, directory) => {
+      write(path, launchdAgent(words, join(directory, 'service.log')));
+      await end();
+      run('launchctl', 'bootstrap', domain, path);
+      return [];
+    },
+    remove: async () => {
+      await end();
+      rmSync(path);
+    },
+  };
+}
+
+function systemd(): Manager {
+  const configuration = process.env['XDG_CONFIG_HOME'] || join(homedir(), '.config');
+  const path = join(configuration, 'systemd', 'user', UNIT_NAME);
+  const systemctl = (...words: string[]): void => run('systemctl', '--user', ...words);
+  return {
+    path,
+    install: async (words) => {
+      write(path, systemdUnit(words));
+      systemctl('daemon-reload');
+      systemctl('enable', UNIT_NAME);
+      systemctl('restart', UNIT_NAME);
+      // Without this the service begins when its user logs in, and ends with the last session.
+      const linger = ['enable-linger', userInfo().username];
+      if (spawnSync('loginctl', linger).status === 0) return [];
+      const command = `sudo loginctl ${linger.join(' ')}`;
+      return [`it ends when you log out, unless an administrator has run: ${command}`];
+    },
+    remove: async () => {
+      systemctl('disable', '--now', UNIT_NAME);
+      rmSync(path);
+      systemctl('daemon-reload');
+    },
+  };
+}
+
+function write(path: string, text: string): void {
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, text);
+}
+
+function run(command: string, ...args: string[]): void {
+  const { status, stderr, error } = spawnSync(command, args, { encoding: 'utf8' });
+  if (status === 0) return;
+  const why = error?.message ?? stderr.trim();
+  throw new FaultError(commandFaults.noService, { why: `${[command, ...args].join(' ')}: ${why}` });
+}

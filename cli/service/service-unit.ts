@@ -1,0 +1,96 @@
+/**
+ * Service unit: `quantd up` as the system's own service manager starts it.
+ *
+ *   node, launcher, words ──▶ lastingWords ──▶ systemdUnit, launchdAgent ──▶ the text of a file
+ */
+
+import { shellWord } from '../../proto/encoding/escape.ts';
+
+export const UNIT_NAME = 'quantd.service';
+export const AGENT_LABEL = 'quantd';
+
+// The daemon finishes and writes its current tasks before it ends.
+export const STOP_SECONDS = 120;
+const RESTART_SECONDS = 10;
+
+/**
+ * The words that start a program of Node, now and after an upgrade of Node.
+ *
+ * nvm, fnm, Homebrew and others have a folder for each version, and remove it with the version. A shell
+ * then takes the last of the folders beside it.
+ */
+export function lastingWords(
+  node: string,
+  launcher: string,
+  words: readonly string[],
+  version: string = process.versions.node,
+): string[] {
+  if (![node, launcher].some((path) => path.includes(version))) return [node, launcher, ...words];
+  const find = (path: string): string => {
+    const parts = path.split('/').map((part) => (part.includes(version) ? '*' : quoted(part)));
+    return `last ${quoted(path)} ${parts.join('/')}`;
+  };
+  const last = 'last() { for found; do :; done; [ ! -e "$1" ] || found=$1; }';
+  const script = `${last}; ${find(node)}; node=$found; ${find(launcher)}; exec "$node" "$found" "$@"`;
+  return ['/bin/sh', '-c', script, 'quantd', ...words];
+}
+
+const quoted = (text: string): string => (text === '' ? '' : shellWord(text));
+
+/** A unit for `systemctl --user`. */
+export function systemdUnit(words: readonly string[]): string {
+  return `# Written by quantd service install, which writes it anew.
+[Unit]
+Description=quantd, which makes GGUF files with the machines at home
+
+[Service]
+ExecStart=${words.map(systemdWord).join(' ')}
+Restart=on-failure
+RestartSec=${RESTART_SECONDS}
+# The command tells its daemon.
+KillMode=mixed
+TimeoutStopSec=${STOP_SECONDS}
+
+[Install]
+WantedBy=default.target
+`;
+}
+
+/** systemd reads `%` and `$` also between quotes. */
+function systemdWord(word: string): string {
+  const escaped = word.replace(/[\\"]/g, '\\$&').replaceAll('%', '%%').replaceAll('$', '$$$$');
+  return /^[\w@:,./=+-]+$/.test(word) ? word : `"${escaped}"`;
+}
+
+/** An agent for `launchctl`. */
+export function launchdAgent(words: readonly string[], log: string): string {
+  const strings = words.map((word) => `    <string>${xmlText(word)}</string>`).join('\n');
+  return `<?xml version="1.0" encoding="UTF-8"?>
+<!DOCTYPE plist PUBLIC "-//Apple//DTD PLIST 1.0//EN" "http://www.apple.com/DTDs/PropertyList-1.0.dtd">
+<plist version="1.0">
+<dict>
+  <key>Label</key>
+  <string>${AGENT_LABEL}</string>
+  <key>ProgramArguments</key>
+  <array>
+${strings}
+  </array>
+  <key>RunAtLoad</key>
+  <true/>
+  <key>KeepAlive</key>
+  <dict>
+    <key>SuccessfulExit</key>
+    <false/>
+  </dict>
+  <key>ExitTimeOut</key>
+  <integer>${STOP_SECONDS}</integer>
+  <key>StandardErrorPath</key>
+  <string>${xmlText(log)}</string>
+</dict>
+</plist>
+`;
+}
+
+function xmlText(text: string): string {
+  return text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
+}

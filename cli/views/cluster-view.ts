@@ -1,0 +1,240 @@
+/**
+ * Cluster view: members, invites and machines nearby, as text.
+ *
+ *   ClusterView, InviteView ──▶ lines
+ */
+
+import { isOlder } from '../../proto/build.ts';
+import type {
+  Approved,
+  ClusterView,
+  InviteMade,
+  InviteView,
+  MemberView,
+  NearbyView,
+  PackageView,
+  Revoked,
+} from '../../proto/reports/cluster.ts';
+import { bytesText, secondsText, tableText } from '../format.ts';
+import { guestChanges, guestLines, visitLines } from './guest-view.ts';
+
+const states = {
+  none: 'in no cluster',
+  nearby: 'waits for a coordinator nearby',
+  coordinator: 'coordinator',
+  member: 'member',
+  revoked: 'removed from its cluster',
+} as const satisfies Record<ClusterView['state'], string>;
+
+export function renderPeers(view: ClusterView): string[] {
+  const cluster = view.cluster === undefined ? '' : ` · cluster ${view.cluster}`;
+  const rows = view.members.map(memberRow);
+  const header = [
+    'name',
+    'fingerprint',
+    'role',
+    'state',
+    'ISA',
+    'threads',
+    'RAM',
+    'speed',
+    'address',
+  ];
+  return [
+    `${view.name} (${view.fingerprint}) · ${states[view.state]}${cluster}`,
+    ...(rows.length > 0 ? tableText([header, ...rows], [5, 6, 7]) : []),
+    ...view.members.filter(({ why }) => why !== undefined).map(absenceLine),
+    ...upgradeLines(view),
+    ...guestLines(view.guests),
+    ...visitLines(view),
+    ...renderNearby(view),
+  ];
+}
+
+function memberRow(member: MemberView): string[] {
+  const { threads, ramBytes, bytesPerSecond } = member;
+  return [
+    member.name,
+    member.fingerprint,
+    member.role,
+    member.isSelf ? 'here' : member.isConnected ? 'connected' : 'away',
+    member.isa ?? '',
+    threads === undefined ? '' : String(threads),
+    ramBytes === undefined ? '' : bytesText(ramBytes),
+    bytesPerSecond === undefined ? '' : `${bytesText(bytesPerSecond)}/s`,
+    addressText(member.addresses[0] ?? ''),
+  ];
+}
+
+/** Whether a directory leads there. */
+export function isPlace(address: string): boolean {
+  return address.includes('/hole/');
+}
+
+/** The address without the peer id, and without the machine's key in a directory. */
+export function addressText(address: string): string {
+  if (isPlace(address)) return 'through the internet';
+  const [, host] = /^\/ip4\/([^/]+)\/udp\//.exec(address) ?? [];
+  if (host !== undefined) return `${host}, through the internet`;
+  const [, kind, at = '', port] = /^\/ip([46])\/([^/]+)\/tcp\/(\d+)/.exec(address) ?? [];
+  if (kind === undefined) return address.replace(/\/p2p\/.*$/, '');
+  return `${kind === '6' ? `[${at}]` : at}:${port}`;
+}
+
+function absenceLine({ name, why, lastSeen, isConnected }: MemberView): string {
+  if (isConnected) return `${name}: ${why}`;
+  const seen = lastSeen === undefined ? '' : `; last seen ${new Date(lastSeen).toLocaleString()}`;
+  return `${name} is away: ${why}${seen}`;
+}
+
+function upgradeLines({ members, package: served }: ClusterView): string[] {
+  const own = members.find(({ isSelf }) => isSelf)?.version ?? '';
+  const older = members.filter(({ version }) => version !== undefined && isOlder(version, own));
+  if (older.length === 0 || served === undefined) return [];
+  const names = older.map(({ name }) => name).join(', ');
+  return [`This installs quantd ${own} on ${names}:`, `  ${installLine(served, 'quantd join')}`];
+}
+
+/** Machines that wait for an answer of this machine's owner. */
+function renderNearby(view: ClusterView): string[] {
+  return [...view.nearby.map(nearbyLine), ...view.offers.map(offerLine)];
+}
+
+export function nearbyLine(machine: NearbyView): string {
+  const who = `${machine.name} (${machine.fingerprint})`;
+  if (machine.why !== undefined) {
+    return `${who} waits to join and cannot be asked: ${machine.why}. Check that its firewall allows this port.`;
+  }
+  return machine.isApproved
+    ? `${who} was invited; its owner must approve this there`
+    : `${who} waits to join: quantd approve ${argument(machine)}`;
+}
+
+function offerLine(machine: NearbyView): string {
+  const who = `${machine.name} (${machine.fingerprint})`;
+  return machine.isApproved
+    ? `${who} was approved and will send an invite`
+    : `${who} invites this machine: quantd approve ${argument(machine)}`;
+}
+
+export function renderApproved({ name, fingerprint, isOneSided }: Approved): string[] {
+  const next = isOneSided ? 'its owner must approve this machine there' : 'it will send an invite';
+  return [`${name} (${fingerprint}) is approved: ${next}`];
+}
+
+/** The name, if a shell takes it as it is, else the fingerprint. */
+function argument({ name, fingerprint }: NearbyView): string {
+  return /^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(name) ? name : fingerprint;
+}
+
+export function renderInvites(invites: readonly InviteView[], nowMs: number): string[] {
+  if (invites.length === 0) return ['no invites', '  hint: quantd invite'];
+  const rows = invites.map((invite) => [
+    invite.id,
+    invite.role,
+    `${invite.usesLeft} of ${invite.uses}`,
+    expiryText(invite, nowMs),
+    invite.state,
+  ]);
+  return tableText([['id', 'role', 'uses left', 'expires', 'state'], ...rows], []);
+}
+
+export function renderRevoked({ kind, which, invitesEnded }: Revoked): string[] {
+  const invites = `${invitesEnded} open invites ended with it; quantd invite makes new ones`;
+  return [
+    `revoked: ${which}`,
+    ...(kind === 'member' ? ['the network key has changed for all others'] : []),
+    ...(invitesEnded > 0 ? [invites] : []),
+  ];
+}
+
+function expiryText({ expires }: InviteView, nowMs: number): string {
+  const seconds = (Date.parse(expires) - nowMs) / 1000;
+  return seconds > 0 ? `in ${secondsText(seconds)}` : `${secondsText(-seconds)} ago`;
+}
+
+const invited = {
+  worker: 'other machine',
+  coordinator: 'machine that may start runs, too',
+  guest: 'machine that somebody lends you',
+} as const satisfies Record<InviteMade['role'], string>;
+
+const GUEST_LINES = [
+  'Guests of one invite never confirm each other and are put out together: give each person their own.',
+  'They download the model themselves, without a token: they cannot help with a gated, private or local one.',
+];
+
+/** The commands to type on another machine, and how long the invite is valid. */
+export function renderInvite(invite: InviteMade, nowMs: number): string[] {
+  const which = invited[invite.role];
+  const uses = invite.uses === 1 ? 'one machine' : `${invite.uses} machines`;
+  return [
+    `Run this on each ${which}, and paste the invite below when it asks for it:`,
+    '',
+    '  quantd join -',
+    ...(invite.needsInternet === true ? ['  quantd join - --internet      in another home'] : []),
+    '',
+    `The invite (good for ${uses}, expires ${expiryText(invite, nowMs)}):`,
+    '',
+    `  ${invite.token}`,
+    '',
+    ...(invite.role === 'guest' ? GUEST_LINES : []),
+    ...(invite.package === undefined ? [] : fetchLines(invite.package)),
+  ];
+}
+
+function fetchLines(served: PackageView): string[] {
+  return [
+    'Where quantd is not installed, this fetches it from here, checks it, and then asks for the invite qd1…:',
+    '',
+    `  ${installLine(served, 'quantd join -')}`,
+    '',
+  ];
+}
+
+/** The command that opens the ports in a firewall; none if only this machine can connect. */
+export function firewallLines(listens: readonly string[], served?: PackageView): string[] {
+  const outer = listens.find((address) => !/^\/ip4\/127\.|^\/ip6\/::1\//.test(address));
+  const port = outer === undefined ? undefined : /\/tcp\/(\d+)/.exec(outer)?.[1];
+  if (port === undefined) return [];
+  const ports = [port, ...(served === undefined ? [] : [new URL(served.url).port])];
+  const words = ports.map((each) => `--add-port=${each}/tcp`).join(' ');
+  return [`firewall sudo ufw allow ${ports.join()}/tcp, or: sudo firewall-cmd ${words}`];
+}
+
+/** The changes that a person wants to see while a daemon runs. */
+export function renderChange(before: ClusterView | undefined, after: ClusterView): string[] {
+  const former = new Map((before?.members ?? []).map((member) => [member.peer, member]));
+  // A new member is reported when it connects, not when it is admitted.
+  const changed = after.members.filter(
+    ({ peer, isSelf, isConnected }) =>
+      !isSelf && isConnected !== (former.get(peer)?.isConnected ?? false),
+  );
+  const staying = new Set(after.members.map(({ peer }) => peer));
+  const gone = [...former.values()].filter(({ peer, isSelf }) => !isSelf && !staying.has(peer));
+  const known = new Set(before === undefined ? [] : renderNearby(before));
+  return [
+    ...changed.map((member) => `${member.name} (${member.fingerprint}) is ${connection(member)}`),
+    ...gone.map(({ name, fingerprint }) => `${name} (${fingerprint}) left the cluster`),
+    ...guestChanges(before, after),
+    ...renderNearby(after).filter((line) => !known.has(line)),
+    ...(before !== undefined && before.state !== after.state
+      ? [`this machine is now: ${states[after.state]}`]
+      : []),
+  ];
+}
+
+function connection(member: MemberView): string {
+  return member.isConnected
+    ? `connected · ${member.isa} · ${member.threads} threads · ${bytesText(member.bytesPerSecond ?? 0)}/s`
+    : 'away';
+}
+
+// Install line: the command that installs this quantd on a machine with none or another version.
+
+/** Downloads, checks and installs quantd, then runs `next`. */
+export function installLine({ url, sha256 }: PackageView, next: string): string {
+  const name = new URL(url).pathname.slice(1);
+  const check = `echo '${sha256}  ${name}' | sha256sum -c`;
+  return `curl -fO '${url}' && ${check} && npm install -g ./${name} && ${next}`;
+}

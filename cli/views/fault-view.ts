@@ -1,0 +1,14 @@
+/** A fault as a person reads it: what, where, why, and what to do. */
+
+import { type FaultMessage, placesIn } from '../../proto/fault.ts';
+import { withPages } from '../docs-links.ts';
+
+export function renderFault(fault: FaultMessage): string[] {
+  const where = placesIn(fault);
+  return [
+    `error[${fault.code}]: ${fault.what}`,
+    ...(where.length > 0 ? [`  --> ${where.join('  ')}`] : []),
+    ...(fault.why === undefined ? [] : [`  cause: ${fault.why}`]),
+    ...(fault.hint === '' ? [] : [`  hint: ${withPages(fault.hint)}`]),
+  ];
+}

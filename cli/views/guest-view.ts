@@ -1,0 +1,45 @@
+/** Guest view: a coordinator's guests, and a guest's own state, as text. */
+
+import type { ClusterView } from '../../proto/reports/cluster.ts';
+import type { GuestsView } from '../../proto/reports/guests.ts';
+import { bytesText, tableText } from '../format.ts';
+
+/** What a guest's user is asked, and why the machine pauses. */
+export function visitLines({ visit }: ClusterView): string[] {
+  const asked = (visit?.asked ?? []).map(
+    ({ repository, commit, hubUrl, bytes }) =>
+      `asked to help with ${repository} at commit ${commit}: this downloads and stores up to ${bytesText(bytes)} ` +
+      `from ${hubUrl}, without your token, and gets the inputs of its work from the coordinator. ` +
+      `To agree, type yes where quantd join runs, or: quantd agree ${repository}`,
+  );
+  return [...new Set(asked), ...(visit?.pause === undefined ? [] : [`pauses ${visit.pause}`])];
+}
+
+export function guestLines(guests: readonly GuestsView[] = []): string[] {
+  if (guests.length === 0) return [];
+  const rows = guests.flatMap(({ invite, machines }) =>
+    machines.map(({ name, fingerprint, state, done, confirmed, waiting }, at) => [
+      ...[at === 0 ? invite : '', name, fingerprint, state],
+      ...[done, confirmed, waiting].map(String),
+    ]),
+  );
+  const header = ['invite', 'guest', 'fingerprint', 'state', 'done', 'confirmed', 'waiting'];
+  return [
+    '',
+    ...tableText([header, ...rows], [4, 5, 6]),
+    ...guests.flatMap(({ invite, out }) => (out ? `${invite} was put out: ${out.why}` : [])),
+  ];
+}
+
+/** Guests that have come, gone or were put out. */
+export function guestChanges(before: ClusterView | undefined, after: ClusterView): string[] {
+  const linesOf = (view: ClusterView | undefined): string[] =>
+    (view?.guests ?? []).flatMap(({ invite, machines }) =>
+      machines.map(
+        ({ name, fingerprint, state }) =>
+          `guest ${name} (${fingerprint}) of invite ${invite}: ${state}`,
+      ),
+    );
+  const known = linesOf(before);
+  return linesOf(after).filter((line) => !known.includes(line));
+}

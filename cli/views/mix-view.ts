@@ -1,0 +1,17 @@
+/** Mix view: what the search for a mix has found, as text. */
+
+import type { EventOf } from '../../proto/events/events.ts';
+import { bytesText } from '../format.ts';
+
+export function renderMix(mix: EventOf<'mix'>): string[] {
+  const finalists = mix.finalists.flatMap(({ way, kld }) => {
+    if (kld === undefined) return [];
+    const figure = `${kld.value.toPrecision(3)} ± ${kld.error.toPrecision(2)}`;
+    return `  ${way === mix.way ? '>' : ' '} ${way.padEnd(16)} KL divergence ${figure} on calibration text`;
+  });
+  return [
+    `mix      ${mix.name} · ${bytesText(mix.bytes)} of ${bytesText(mix.bytesAsked)}`,
+    ...finalists,
+    ...(mix.recipe === undefined ? [] : [`recipe   ${mix.recipe}`]),
+  ];
+}

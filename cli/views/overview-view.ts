@@ -1,0 +1,126 @@
+/**
+ * Overview view: the sentences of an overview, which the page and `quantd status` share, and its lines at a terminal.
+ *
+ *   Overview ──▶ sentences ──▶ renderOverview, or page/
+ */
+
+import { countsSteps, stageWords } from '../../proto/events/stage-labels.ts';
+import type { MachineLine, OutputLine, Overview, RunView } from '../../proto/reports/overview.ts';
+import { bytesText, countedText, secondsText, tableText } from '../format.ts';
+
+const standings = {
+  waits: 'waits for its turn',
+  paused: 'paused',
+  stopped: 'cancelled',
+  failed: 'failed',
+  'cut off': 'cut off',
+} as const;
+
+/** The one thing to know of a run. */
+export function headline({ state, stage, seconds, secondsLeft, limit }: RunView): string {
+  if (state === 'done') return `done in ${secondsText(seconds)}`;
+  if (state !== 'runs') return standings[state];
+  if (limit?.kind === 'stuck') return 'waits for a worker';
+  return secondsLeft === null ? stageWords(stage) : `${secondsText(secondsLeft)} left`;
+}
+
+/** `quantizing: 1.20 GiB of 3.00 GiB left`; undefined if no stage has begun, or all have ended. */
+export function leftText({ stage, left, total }: RunView): string | undefined {
+  if (stage === null || total === 0) return undefined;
+  const amount = countsSteps(stage)
+    ? `${left} of ${countedText(total, 'step')}`
+    : `${bytesText(left)} of ${bytesText(total)}`;
+  return `${stageWords(stage)}: ${amount} left`;
+}
+
+export function limitText({ limit, why }: RunView): string | undefined {
+  if (limit?.kind === 'stuck') return `${limit.why}: quantd invite adds one`;
+  return limit ? `held up by ${limit.why}` : (why ?? undefined);
+}
+
+export function whyText({ why, isLeaving }: MachineLine): string {
+  return isLeaving ? `${why}; leaves after its tasks` : why;
+}
+
+/** `1.00 GiB offered, 120 MiB used, 80.0 MiB needed`, as far as that is known. */
+export function roomText(room: MachineLine['memory']): string {
+  return (['offered', 'used', 'needed'] as const)
+    .flatMap((key) => (room[key] === undefined ? [] : `${bytesText(room[key])} ${key}`))
+    .join(', ');
+}
+
+/** In local time; with the date if it is not today. */
+export function sinceText(iso: string): string {
+  // Swedish dates have the form of ISO 8601.
+  const [day, time = ''] = new Date(iso).toLocaleString('sv-SE').split(' ');
+  return day === new Date().toLocaleDateString('sv-SE') ? time : `${day} ${time.slice(0, 5)}`;
+}
+
+export function outputText({ state, bytes, bytesDone, machine }: OutputLine): string {
+  const stored = `${bytesText(bytesDone)} of ${bytesText(bytes)}`;
+  const text = {
+    grows: `${stored} written`,
+    unfinished: `${bytesText(bytes)}, unfinished`,
+    verifying: `${bytesText(bytes)}, being verified`,
+    sealed: `${bytesText(bytes)}, verified and sealed`,
+    given: bytesText(bytes),
+  }[state];
+  return machine === undefined ? text : `${text}, on ${machine}`;
+}
+
+export function fitsText({ fitsGb }: OutputLine): string {
+  return fitsGb === undefined ? '' : `fits ${fitsGb} GB`;
+}
+
+export function scoreText({ score }: OutputLine): string {
+  if (score === undefined) return '';
+  return `KL divergence ${score.kld.toPrecision(3)}, same top token ${(100 * score.sameTop).toFixed(1)} %`;
+}
+
+export function coverageText({ coverage }: RunView): string | undefined {
+  if (coverage === undefined) return undefined;
+  const { experts, below, floor, least } = coverage;
+  return below === 0
+    ? `each of ${experts} experts has seen at least ${least} tokens`
+    : `${below} of ${experts} experts have seen fewer than ${floor} tokens`;
+}
+
+export function faultText({ code, what, why }: NonNullable<RunView['fault']>): string {
+  return `${code} ${what}${why === undefined ? '' : `: ${why}`}`;
+}
+
+export function renderOverview({ machines, run, from }: Overview): string[] {
+  const rows = machines.map((one) => [`  ${one.name}`, one.state, `since ${sinceText(one.since)}`]);
+  const lines = tableText(rows, []).flatMap((line, at) => machineLines(line, machines[at]));
+  return [
+    ...(run === undefined ? [] : ['', ...runLines(run, from)]),
+    '',
+    from === undefined ? 'machines' : `machines, as ${from} sees them`,
+    ...lines,
+  ];
+}
+
+function machineLines(head: string, machine: MachineLine | undefined): string[] {
+  if (machine === undefined) return [];
+  const rooms = (['memory', 'disk'] as const).flatMap((key) => {
+    return roomText(machine[key]) === '' ? [] : `${key} ${roomText(machine[key])}`;
+  });
+  const approval = machine.mayApprove ? `: quantd approve ${machine.fingerprint}` : '';
+  const below = rooms.length === 0 ? [] : [`      ${rooms.join(' · ')}`];
+  return [`${head}  ${whyText(machine)}${approval}`, ...below];
+}
+
+function runLines(run: RunView, from: string | undefined): string[] {
+  const { fault } = run;
+  const facts = [leftText(run), limitText(run), coverageText(run)];
+  const faults = fault === undefined ? [] : [faultText(fault), `hint: ${fault.hint}`];
+  const outputs = run.outputs.map((output) => [
+    `  ${output.file}`,
+    ...[outputText(output), fitsText(output), scoreText(output)],
+  ]);
+  return [
+    `run ${run.run}${from === undefined ? '' : ` of ${from}`} · ${run.kind} ${run.model} · ${headline(run)}`,
+    ...[...facts, ...faults].flatMap((text) => (text === undefined ? [] : `  ${text}`)),
+    ...tableText(outputs, []),
+  ];
+}

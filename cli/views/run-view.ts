@@ -1,0 +1,267 @@
+/**
+ * Run view: a run's events as text.
+ *
+ *   RunEvent ──▶ renderPlan, renderProgress, renderOutputs ──▶ lines
+ */
+
+import { shellWord } from '../../proto/encoding/escape.ts';
+import type { EventOf } from '../../proto/events/events.ts';
+import { stageWords } from '../../proto/events/stage-labels.ts';
+import { bytesText, countedText, countText, secondsText, tableText } from '../format.ts';
+
+/** The commit of the repository that a run uses. */
+export function renderRepository({ repository, commit }: EventOf<'repository'>): string {
+  return `source   ${repository} at commit ${commit}`;
+}
+
+export function renderPlan(plan: EventOf<'plan'>): string[] {
+  const rows = plan.outputs.map((output) => [
+    `  ${output.file}`,
+    bytesText(output.bytes),
+    `${output.bitsPerWeight.toFixed(2)} bits per weight`,
+    output.bytesDone > 0 ? `${bytesText(output.bytesDone)} already made` : '',
+  ]);
+  return [
+    `model    ${plan.model}${fromText(plan.modelFrom)} · ${plan.architecture} · ${plan.tensors} tensors · ${countText(plan.elements)} weights`,
+    `plan     ${bytesText(plan.sourceBytes)} to read · ${hereText(plan)}`,
+    ...tableText(rows, [1, 2]),
+    ...renderLarger(plan),
+  ];
+}
+
+/** Why files are larger than their types let expect. */
+function renderLarger({ outputs, tensors }: EventOf<'plan'>): string[] {
+  const larger = outputs.filter(({ fallbacks }) => fallbacks > 0);
+  if (larger.length === 0) return [];
+  const counts = [...new Set(larger.map(({ fallbacks }) => fallbacks))];
+  const count = `${counts.length > 1 ? 'up to ' : ''}${Math.max(...counts)} of ${tensors}`;
+  const types = [...new Set(larger.map(({ ftype }) => ftype))].join(', ');
+  return [`note     ${count} tensors are too narrow for ${types}, and get a larger type`];
+}
+
+const places = {
+  option: undefined,
+  repository: 'named after its repository',
+  card: 'named as in its model card',
+  folder: 'named after its folder',
+  config: 'named as in config.json',
+} as const;
+
+/** Where the model's name comes from, unless the user gave it. */
+function fromText(from: EventOf<'plan'>['modelFrom']): string {
+  const place = from && places[from];
+  return place === undefined ? '' : ` (${place})`;
+}
+
+/** The share of each machine. */
+export function renderPlacement({ peers }: EventOf<'placement'>): string[] {
+  const total = peers.reduce((sum, { sourceBytes }) => sum + sourceBytes, 0);
+  const rows = peers.map(({ name, sourceBytes }) => [
+    `  ${name}`,
+    bytesText(sourceBytes),
+    total > 0 ? `${((100 * sourceBytes) / total).toFixed(0)} %` : '',
+  ]);
+  return ['shares of the work', ...tableText(rows, [1, 2])];
+}
+
+/** The layers of each machine; machines with the same layers share a line. */
+export function renderLayers({ stages }: EventOf<'layers'>): string[] {
+  const rows = stages.map(({ from, to, names }) => [
+    to - from === 1 ? `  layer ${from}` : `  layers ${from} to ${to - 1}`,
+    names.join(', '),
+  ]);
+  return ['layers that each machine measures', ...tableText(rows, [])];
+}
+
+/** A machine that has made wrong blocks; the JSON of the run has the evidence. */
+export function renderMismatch(event: EventOf<'mismatch'>): string[] {
+  const { name, peer, tensor, digest, expected } = event;
+  return [
+    `warning  ${name} made wrong blocks of ${tensor}: its memory may be damaged`,
+    `         it signed SHA-256 ${digest} as ${peer};`,
+    `         ${expected} comes out on this machine, twice`,
+    '         It gets nothing more of this run, and what it made since this command began is made again.',
+    '         Outputs that it helped with before may have such blocks, too: make them again with --overwrite.',
+  ];
+}
+
+/** The blocks of an earlier run that an output reuses, and the file that had them. */
+export function renderTakenOver(taken: EventOf<'taken-over'>): string {
+  const { file, from, bytes, isWhole, fromStays } = taken;
+  const what = isWhole ? 'all of its blocks' : `${bytesText(bytes)} of its blocks`;
+  if (file === from) return `kept     ${file}: ${what}, under a new header`;
+  return `kept     ${file}: ${what}, from ${from}${fromStays ? ', which stays' : ''}`;
+}
+
+/** The machine that writes each output. */
+export function renderAssembly({ outputs }: EventOf<'assembly'>): string[] {
+  return [
+    'machines that write the files',
+    ...tableText(
+      outputs.map(({ file, machine }) => [`  ${file}`, machine]),
+      [],
+    ),
+  ];
+}
+
+/** What each machine has done, if there were several. */
+export function renderWork({ peers }: EventOf<'done'>): string[] {
+  if (peers.length < 2) return [];
+  const rows = peers.map(({ name, sourceBytes, resultBytes }) => [
+    name,
+    bytesText(sourceBytes),
+    bytesText(resultBytes),
+  ]);
+  return [...tableText([['machine', 'read', 'made'], ...rows], [1, 2]), ''];
+}
+
+function hereText({ threads, isa }: EventOf<'plan'>): string {
+  if (threads === 0) return 'made by other machines';
+  return `${countedText(threads, 'thread')} · ${isa}`;
+}
+
+const BAR_WIDTH = 24;
+
+export function renderProgress(progress: EventOf<'progress'>, width: number): string {
+  const { stage, bytesDone, bytesTotal, bytesPerSecond } = progress;
+  const share = bytesTotal > 0 ? Math.min(1, bytesDone / bytesTotal) : 1;
+  const filled = Math.round(share * BAR_WIDTH);
+  if (stage === 'stopping') return `stopping at ${(share * 100).toFixed(0)} %`.slice(0, width);
+  const parts = [
+    stageWords(stage).padEnd(19),
+    `[${'#'.repeat(filled)}${'.'.repeat(BAR_WIDTH - filled)}]`,
+    `${(share * 100).toFixed(0).padStart(3)} %`,
+    ...(stage === 'search'
+      ? []
+      : [
+          stage === 'measure' || stage === 'score'
+            ? stepsText(progress)
+            : `${bytesText(bytesPerSecond)}/s`,
+        ]),
+    timeText(progress),
+  ];
+  const line = parts.join('  ').trimEnd();
+  // In a narrow terminal the bar gives way to the time.
+  return (line.length > width ? parts.toSpliced(1, 1).join('  ').trimEnd() : line).slice(0, width);
+}
+
+function timeText({ secondsLeft, stageSecondsLeft }: EventOf<'progress'>): string {
+  if (secondsLeft !== undefined) return `${secondsText(secondsLeft)} left`;
+  return stageSecondsLeft === undefined ? '' : `${secondsText(stageSecondsLeft)} for this stage`;
+}
+
+/** Progress of a measurement, which counts chunks times layers. */
+function stepsText({ bytesDone, bytesTotal, bytesPerSecond }: EventOf<'progress'>): string {
+  return `${bytesDone} of ${bytesTotal} steps  ${bytesPerSecond}/s`;
+}
+
+export function renderOutputs(outputs: readonly EventOf<'output'>[]): string[] {
+  const rows = outputs.map((output) => [
+    output.machine === undefined ? output.path : `${output.machine}: ${output.path}`,
+    bytesText(output.bytes),
+    output.bitsPerWeight.toFixed(2),
+    output.sha256,
+  ]);
+  return tableText([['file', 'size', 'bits per weight', 'SHA-256'], ...rows], [1, 2]);
+}
+
+/** For a run that made no quantized output. */
+export function renderSeconds({ seconds }: EventOf<'done'>): string {
+  return `done in ${secondsText(seconds)}`;
+}
+
+/** One line: how long the run took, and how much of the source it read. */
+export function renderDone(done: EventOf<'done'>): string {
+  const rate = done.seconds > 0 ? done.sourceBytesRead / done.seconds : 0;
+  return [
+    `done in ${secondsText(done.seconds)}`,
+    `${bytesText(done.sourceBytesRead)} of ${bytesText(done.sourceBytes)} source read (${bytesText(rate)}/s)`,
+  ].join(' · ');
+}
+
+/** The folder of the release, and the command that checks it. */
+export function renderRelease({ path, files, peer }: EventOf<'release'>): string[] {
+  return [
+    '',
+    `release  ${path} · ${files} files · signed by ${peer}`,
+    `check    quantd verify ${shellWord(path)}`,
+    `publish  quantd publish ${shellWord(path)} --repo ORG/NAME`,
+  ];
+}
+
+// GGUF view: the events of splitting, merging and retouching as text.
+
+/** The files that will be written, and the keys that change. */
+export function renderCopy({ source, tensors, bytes, files, changes }: EventOf<'copy'>): string[] {
+  const rows = files.map((file) => [
+    `  ${file.file}`,
+    bytesText(file.bytes),
+    countedText(file.tensors, 'tensor'),
+  ]);
+  const keys = changes.map(({ key, from, to }) => [
+    `  ${key}`,
+    `${from ?? 'not there'} → ${to ?? 'removed'}`,
+  ]);
+  return [
+    `source   ${source} · ${tensors} tensors · ${bytesText(bytes)}`,
+    ...tableText(rows, [1, 2]),
+    ...(keys.length === 0 ? [] : ['keys', ...tableText(keys, [])]),
+  ];
+}
+
+/** The files that were written. */
+export function renderCopied(files: readonly EventOf<'copied'>[]): string[] {
+  const rows = files.map(({ path, bytes, sha256 }) => [path, bytesText(bytes), sha256]);
+  return tableText([['file', 'size', 'SHA-256'], ...rows], [1]);
+}
+
+// Publish view: what is sent to a hub, as text.
+
+const states = { new: '', changed: 'replaces another', same: 'there already' } as const;
+
+export function renderPublish(plan: EventOf<'publish'>): string[] {
+  const rows = plan.files.map(({ file, bytes, isLarge, state, machine }) => [
+    `  ${file}`,
+    bytesText(bytes),
+    isLarge ? 'LFS' : '',
+    [states[state], machine === undefined ? '' : `on ${machine}`].filter(Boolean).join(', '),
+  ]);
+  const sent = plan.files.filter(({ state }) => state !== 'same');
+  const bytes = sent.reduce((sum, file) => sum + file.bytes, 0);
+  const place = `${plan.repository} on ${plan.hubUrl}${existenceText(plan)}`;
+  return [
+    `publish  ${place} · ${sent.length} of ${plan.files.length} files to send, ${bytesText(bytes)}`,
+    ...tableText(rows, [1]),
+    ...staleLines(plan),
+    ...plan.card.flatMap(({ severity, key, text, hint }) => [
+      `card     ${severity}: ${key === undefined ? '' : `${key} `}${text}`,
+      ...(hint === undefined ? [] : [`         ${hint}`]),
+    ]),
+  ];
+}
+
+function staleLines({ stale }: EventOf<'publish'>): string[] {
+  if (stale === undefined || stale.files.length === 0) return [];
+  const which = `${countedText(stale.files.length, 'file')} of the repository that the release does not have`;
+  return [
+    stale.prune
+      ? `delete   ${which}; its history keeps them`
+      : `keep     ${which}; --prune deletes them`,
+    ...stale.files.map((file) => `  ${file}`),
+  ];
+}
+
+function existenceText({ exists, private: isPrivate }: EventOf<'publish'>): string {
+  if (exists === undefined) return ' (not asked)';
+  return exists ? '' : ` (new${isPrivate ? ', private' : ''})`;
+}
+
+export function renderPublished(event: EventOf<'published'>): string[] {
+  const { files, bytes, commit, url, deleted = 0 } = event;
+  if (files + deleted === 0) return [`all of it is there already, at commit ${commit}`];
+  const pruned = deleted === 0 ? '' : `, and deleted ${deleted}`;
+  return [
+    `sent     ${countedText(files, 'file')}, ${bytesText(bytes)}${pruned}, as commit ${commit}`,
+    url,
+  ];
+}

@@ -1,0 +1,63 @@
+/** Score view: the figures of files as tables, and what an importance matrix would gain. */
+
+import type { EventOf } from '../../proto/events/events.ts';
+import type { Figure, Figures } from '../../proto/events/score.ts';
+import { bytesText, secondsText, tableText } from '../format.ts';
+
+/** One file, by kinds of text. */
+export function renderScore({ file, kinds, all }: EventOf<'score'>): string[] {
+  const row = ({ kind, ...of }: Figures & { readonly kind: string }): string[] => [
+    `  ${kind}`,
+    ...[of.kld, of.kldMedian, of.kld99].map(figureText),
+    percentText(of.sameTop),
+    figureText(of.lnPplRatio),
+  ];
+  const rows = [...kinds, ...(kinds.length > 1 ? [{ ...all, kind: 'all' }] : [])].map(row);
+  const head = ['  text', 'KL divergence', 'median', '99 %', 'same top token', 'ln PPL ratio'];
+  return [
+    '',
+    `score    ${file} · ${all.tokens} tokens`,
+    ...tableText([head, ...rows], [1, 2, 3, 4, 5]),
+  ];
+}
+
+/** All files, the largest first. */
+export function renderScores(scores: readonly EventOf<'score'>[]): string[] {
+  if (scores.length === 0) return [];
+  const rows = scores
+    .toSorted((a, b) => b.bytes - a.bytes)
+    .map(({ file, bytes, all }) => [
+      file,
+      bytesText(bytes),
+      figureText(all.kld),
+      percentText(all.sameTop),
+    ]);
+  return [
+    '',
+    ...tableText([['file', 'size', 'KL divergence', 'same top token'], ...rows], [1, 2, 3]),
+    'Less divergence is better: 0 is the source itself. ± is one standard error.',
+  ];
+}
+
+export function renderAdvice(
+  { types, seconds }: EventOf<'matrix-advice'>,
+  areMade: boolean,
+): string[] {
+  const what = types.length > 2 ? `${types.length} of these types` : types.join(' and ');
+  return [
+    `better   an importance matrix can halve the error of ${what}`,
+    '         (SmolLM2-1.7B in Q4_K_M: KL divergence 0.042 instead of 0.098).',
+    `         Add --calibration default${areMade ? ' --overwrite' : ''}: about ${secondsText(seconds)} more here.`,
+  ];
+}
+
+/** With two digits of its error. */
+function figureText({ value, error }: Figure): string {
+  if (error === 0) return String(value);
+  const digits = Math.min(7, Math.max(0, 1 - Math.floor(Math.log10(error))));
+  return `${value.toFixed(digits)} ± ${error.toFixed(digits)}`;
+}
+
+function percentText({ value, error }: Figure): string {
+  return `${(100 * value).toFixed(1)} ± ${(100 * error).toFixed(1)} %`;
+}

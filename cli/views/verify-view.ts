@@ -1,0 +1,91 @@
+/**
+ * Verify view: the findings and the result of a verification, as text.
+ *
+ *   finding, verified, reproduced events ──▶ renderFinding, renderVerdict ──▶ lines
+ */
+
+import type { EventOf } from '../../proto/events/events.ts';
+import { bytesText, countedText } from '../format.ts';
+import { renderFault } from './fault-view.ts';
+
+/** @param told hints that were printed already; the finding's own is added */
+export function renderFinding(finding: EventOf<'finding'>, told: Set<string>): string[] {
+  const hint = told.has(finding.hint) ? '' : finding.hint;
+  told.add(hint);
+  const [first = '', ...rest] = renderFault({ ...finding, hint });
+  return [finding.severity === 'warning' ? first.replace(/^error/, 'warning') : first, ...rest];
+}
+
+/** The last lines of a verification, or of a comparison with a rebuilt release. */
+export function renderVerdict(event: EventOf<'verified'> | EventOf<'reproduced'>): string[] {
+  return event.type === 'verified' ? renderVerified(event) : renderReproduced(event);
+}
+
+function renderVerified(report: EventOf<'verified'>): string[] {
+  const { model, madeBy, signer, files, bytes, tensors, sha256, types, spot, attestedUnits } =
+    report;
+  const { rebuilt } = report;
+  const rows = [
+    ...(model === undefined ? [] : [`release  ${model} · made by quantd ${madeBy}`]),
+    ...(signer === undefined ? [] : [`signed   by ${signer}, if that is who you trust`]),
+    `read     ${countedText(files, 'file')} · ${bytesText(bytes)} · ${tensors} tensors`,
+    ...(attestedUnits === 0
+      ? []
+      : [`attested ${attestedUnits} units, signed by those who made them`]),
+    ...(rebuilt === undefined ? [] : [`rebuilt  ${rebuiltText(rebuilt)}`]),
+    ...(sha256 === undefined ? [] : [`SHA-256  ${sha256}`]),
+    `types    ${typeTexts[types]}`,
+    ...(spot === undefined
+      ? []
+      : [
+          `spot     ${spot.groups} row groups (${bytesText(spot.bytes)}) made again · --seed ${spot.seed}`,
+        ]),
+  ];
+  return [...rows, '', verdict(report)];
+}
+
+function rebuiltText(keys: number): string {
+  const who = keys === 1 ? 'by one other key' : `by ${keys} other keys`;
+  return `${who}, to the same bytes; one person can have many`;
+}
+
+const typeTexts = {
+  source: 'planned again from the source',
+  lockfile: 'compared with the lockfile (with the recipe: --source SOURCE)',
+  nothing: 'not compared: there is no lockfile',
+} as const;
+
+function renderReproduced(report: EventOf<'reproduced'>): string[] {
+  const { model, isSame, files, bytes, tensors, differences, reworded, headersBy, path } = report;
+  const { attested } = report;
+  const kept = path === undefined ? [] : [`kept     ${path}`];
+  if (!isSame) {
+    const count = countedText(differences, 'difference');
+    return ['', ...kept, `not reproduced: ${model} came out with ${count}`];
+  }
+  const compared = `${files} files, ${tensors} tensors and ${bytesText(bytes)}`;
+  const all = reworded === undefined && headersBy === undefined ? 'all of its ' : '';
+  const headers =
+    headersBy === undefined
+      ? ''
+      : `, but for headers, which quantd ${headersBy} wrote by other rules`;
+  const signed =
+    attested === undefined
+      ? []
+      : [
+          `signed   ${attested}: send it to the publisher, who adds it with quantd release … --add-rebuilt FILE`,
+        ];
+  return [
+    ...['', ...kept, ...signed],
+    `reproduced: ${model} is the same in ${all}${compared}${headers}`,
+  ];
+}
+
+function verdict({ faults, warnings, types, left: away }: EventOf<'verified'>): string {
+  const left = warnings === 0 ? '' : `, ${countedText(warnings, 'warning')}`;
+  if (faults > 0) return `not verified: ${countedText(faults, 'fault')}${left}`;
+  if (types === 'nothing') return `nothing is wrong, as far as it shows without a lockfile${left}`;
+  if (away === undefined) return `verified: every byte is what it should be${left}`;
+  const outputs = away === 1 ? 'an output that lies' : `${away} outputs that lie`;
+  return `verified but for ${outputs} on other machines: every byte here is what it should be`;
+}

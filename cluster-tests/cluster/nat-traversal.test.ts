@@ -1,0 +1,112 @@
+/**
+ * Goal: machines in two homes find each other through both routers, or are told why not, and stay
+ * together when a provider changes an address or a link is thin.
+ *
+ * Method: real daemons behind routers of Linux, and a directory of the test's own between them.
+ *
+ * @module-tag long
+ */
+
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import {
+  connectedNames,
+  type Daemon,
+  endDaemons,
+  startDaemon,
+  untilCluster,
+} from '../support/cluster.ts';
+import { digestsOf } from '../support/cluster-run.ts';
+import { pullFromPlaced } from '../support/network/dht-nodes.ts';
+import { type Homes, makeHomes, type Router } from '../support/network/home-routers.ts';
+import { whyNoNamespaces } from '../support/network/namespaces.ts';
+import { requireOrSkip, whyFails } from '../support/privileges.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+
+const obstacle = whyNoNamespaces() ?? whyFails('nft', '--version') ?? whyFails('tc', '-V');
+
+// What people wait for without wondering; a machine with nothing else to do takes a third of it.
+const EVEN_SECONDS = 3;
+const REFUSED_SECONDS = 10;
+const RENUMBERED_SECONDS = 15;
+const UNEVEN_SECONDS = 45;
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let homes: Homes;
+let count = 0;
+
+describe.skipIf(requireOrSkip('routers of two homes', obstacle))('two homes', () => {
+  beforeAll(async () => {
+    scratch = await makeScratch('homes');
+  });
+  afterEach(async () => {
+    await endDaemons();
+    await homes.remove();
+  });
+  afterAll(() => scratch.remove());
+
+  /** A coordinator in the first home, and the attempt of a machine in the other to join it. */
+  async function meet(...routers: [Router, Router]): Promise<[Daemon, () => Promise<Daemon>]> {
+    homes = await makeHomes(routers);
+    const [desk, attic] = homes.machines;
+    const data = (name: string): string => join(scratch.path, `${name}-${++count}`);
+    const up = ['up', '--internet', '--dht', homes.directory, '--name', 'desk', '--threads', '0'];
+    const coordinator = await startDaemon(up, { data: data('desk'), prefix: desk.prefix });
+    const words = ['join', coordinator.token, '--name', 'attic', '--threads', '1'];
+    return [coordinator, () => startDaemon(words, { data: data('attic'), prefix: attic.prefix })];
+  }
+
+  test('behind usual routers make the same bytes as one machine, over a thin link', async () => {
+    const [desk, join_] = await meet('even', 'even');
+    const attic = await join_();
+    expect(attic.first).toMatchObject({ type: 'joined', coordinator: 'desk' });
+    expect(attic.first['seconds']).toBeLessThan(EVEN_SECONDS);
+    const words = ['quantize', 'fixtures/tiny-gemma4', '--type', 'Q4_K_M', '--yes'];
+    const [alone, together] = [join(scratch.path, 'alone'), join(scratch.path, 'together')];
+    await mustRunQuantd([...words, '--out', alone]);
+    homes.machines[0].run('tc qdisc add dev e0 root tbf rate 8mbit burst 16kb latency 100ms');
+    await mustRunQuantd([...words, '--out', together], { data: desk.data });
+    expect(digestsOf(together)).toEqual(digestsOf(alone));
+    const { stdout } = await mustRunQuantd(['logs'], { data: desk.data });
+    expect(stdout).toContain('attic is connected');
+    expect(stdout).not.toContain('attic is disconnected');
+
+    // The links break without a word, and are there again when the directory knows the new address.
+    const startMs = performance.now();
+    homes.renumber();
+    await untilCluster(desk, (view) => connectedNames(view).length === 0, 'lost');
+    await untilCluster(desk, (view) => connectedNames(view).length === 1, 'found again');
+    expect(performance.now() - startMs).toBeLessThan(1000 * RENUMBERED_SECONDS);
+  });
+
+  test('eight pulls at once fill a thin link, and what keeps it alive still passes', async () => {
+    homes = await makeHomes(['even', 'even']);
+    const [desk, attic] = homes.machines;
+    for (const { run } of [desk, attic]) {
+      run('tc qdisc add dev e0 root tbf rate 8mbit burst 16kb latency 100ms');
+    }
+    const { directory } = homes;
+    const spawns = [desk.spawn, attic.spawn] as const;
+    const report = await pullFromPlaced({ directory, spawns, blobBytes: 1e6, pulls: 8 });
+    expect(report).toMatchObject({ isRight: true, losses: 0 });
+    // After 4.5 s of silence a machine counts as gone.
+    expect(report.echoMs).toBeLessThan(4000);
+  });
+
+  test.each<[Router, Router]>([
+    ['even', 'uneven'],
+    ['uneven', 'even'],
+  ])('join where the routers are %s and %s', async (...routers) => {
+    const [, attempt] = await meet(...routers);
+    const { first } = await attempt();
+    expect(first).toMatchObject({ type: 'joined', coordinator: 'desk' });
+    expect(first['seconds']).toBeLessThan(UNEVEN_SECONDS);
+  });
+
+  test('are told what helps where both routers are uneven', async () => {
+    const [, attempt] = await meet('uneven', 'uneven');
+    const startMs = performance.now();
+    await expect(attempt()).rejects.toThrow(/forward a TCP port on one of them/);
+    expect(performance.now() - startMs).toBeLessThan(1000 * REFUSED_SECONDS);
+  });
+});

@@ -1,0 +1,114 @@
+/**
+ * Browser: Debian's chromium, with the page of a daemon in it.
+ *
+ *   data directory ──▶ quantd dashboard ──▶ openPage ──▶ what a person sees, presses and hears
+ */
+
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { type Browser, chromium, type Page } from 'playwright-core';
+import { expect } from 'vitest';
+import { mustRunQuantd, parseEvents } from '../support/quantd.ts';
+
+const executablePath = spawnSync('sh', ['-c', 'command -v chromium'], {
+  encoding: 'utf8',
+}).stdout.trim();
+export const whyNoBrowser = executablePath === '' ? 'it needs chromium' : undefined;
+
+const WIDTHS = [360, 768, 1280];
+const WAIT_MS = 60_000;
+const TABS_MAX = 30;
+
+export function launch(): Promise<Browser> {
+  const args = ['--disable-gpu', '--disable-quic', '--disable-background-networking'];
+  return chromium.launch({ executablePath, args });
+}
+
+export async function addressOf(data: string): Promise<string> {
+  return String(parseEvents(await mustRunQuantd(['dashboard', '--json'], { data }))[0]?.['url']);
+}
+
+export interface Opened {
+  readonly page: Page;
+  /** Errors of scripts, refusals of the content security policy, and requests to other addresses. */
+  readonly complaints: readonly string[];
+}
+
+export async function openPage(browser: Browser, data: string): Promise<Opened> {
+  const url = await addressOf(data);
+  const context = await browser.newContext({ permissions: ['clipboard-read', 'clipboard-write'] });
+  const page = await context.newPage();
+  const complaints: string[] = [];
+  page.setDefaultTimeout(WAIT_MS);
+  page.on('pageerror', (error) => complaints.push(error.message));
+  page.on(
+    'console',
+    (said) => /Content Security/.test(said.text()) && complaints.push(said.text()),
+  );
+  page.on('request', (asked) => asked.url().startsWith(url) || complaints.push(asked.url()));
+  await page.goto(url);
+  await page.getByRole('heading', { name: 'Machines' }).waitFor();
+  return { page, complaints };
+}
+
+/** Reaches the button of this name with the Tab key alone, and presses Enter. */
+export async function press(page: Page, name: string | RegExp): Promise<void> {
+  const button = page.getByRole('button', { name });
+  await button.waitFor();
+  for (let tabs = 0; (await button.and(page.locator(':focus')).count()) === 0; tabs++) {
+    if (tabs === TABS_MAX) throw new Error(`the keyboard does not reach ${name}`);
+    await page.keyboard.press('Tab');
+  }
+  await page.keyboard.press('Enter');
+}
+
+// Runs in the page: texts and controls that leave the window, lie on each other, or are too pale (WCAG AA).
+const FLAWS = `(() => {
+  const flaws = [], boxes = [];
+  const light = (colour) => colour.match(/[\\d.]+/g).slice(0, 3).map((part) => part / 255)
+    .map((part) => (part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4))
+    .reduce((sum, part, at) => sum + part * [0.2126, 0.7152, 0.0722][at], 0.05);
+  const behind = (element) => {
+    const { backgroundColor } = getComputedStyle(element);
+    return backgroundColor === 'rgba(0, 0, 0, 0)' ? behind(element.parentElement) : backgroundColor;
+  };
+  for (const texts = document.createTreeWalker(document.body, 4); texts.nextNode(); ) {
+    const node = texts.currentNode, owner = node.parentElement, name = node.data.trim();
+    if (name === '' || owner.closest('.unseen, noscript')) continue;
+    const ratio = light(getComputedStyle(owner).color) / light(behind(owner));
+    if (Math.max(ratio, 1 / ratio) < 4.5) flaws.push('too pale: ' + name);
+    const range = document.createRange();
+    range.selectNode(node);
+    const isCut = getComputedStyle(owner).textOverflow === 'ellipsis';
+    for (const box of (isCut ? owner : range).getClientRects()) boxes.push({ name, owner, box });
+  }
+  for (const owner of document.querySelectorAll('button, input, progress, canvas, .map > div'))
+    boxes.push({ name: owner.outerHTML.slice(0, 40), owner, box: owner.getBoundingClientRect() });
+  for (const [at, { name, owner, box }] of boxes.entries()) {
+    if (box.left < 0 || box.right > innerWidth) flaws.push('outside: ' + name);
+    for (const other of boxes.slice(0, at)) {
+      const wide = Math.min(box.right, other.box.right) - Math.max(box.left, other.box.left);
+      const high = Math.min(box.bottom, other.box.bottom) - Math.max(box.top, other.box.top);
+      if (wide > 1 && high > 1 && !owner.contains(other.owner)) flaws.push(name + ' on ' + other.name);
+    }
+  }
+  return flaws;
+})()`;
+
+/** Checks the page in three sizes and both themes, and as a screen reader has it. */
+export async function look(page: Page, step: string): Promise<void> {
+  const pictures = process.env['QUANTD_PICTURES'];
+  for (const width of WIDTHS) {
+    await page.setViewportSize({ width, height: 720 });
+    for (const colorScheme of ['dark', 'light'] as const) {
+      await page.emulateMedia({ colorScheme });
+      await page.evaluate('new Promise((end) => requestAnimationFrame(() => setTimeout(end)))');
+      expect(await page.evaluate(FLAWS), `${step} ${width} ${colorScheme}`).toEqual([]);
+      if (pictures === undefined) continue;
+      const path = join(pictures, `${step}-${width}-${colorScheme}.png`);
+      await page.screenshot({ path, fullPage: true });
+    }
+  }
+  const spoken = await page.locator('body').ariaSnapshot();
+  expect(spoken).not.toMatch(/- (button|textbox|progressbar|img|heading|region)(:|$| \[)/m);
+}

@@ -1,0 +1,213 @@
+/**
+ * Goal: who installs the package has the program, without a compiler and without a registry, and it
+ * makes the same bytes as a checkout. Method: the tarball is made and installed with npm by an
+ * ordinary user who has nothing in the PATH but Node, npm and a shell.
+ *
+ * @module-tag long
+ */
+
+import { execFileSync, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { readdirSync, readFileSync, rmSync } from 'node:fs';
+import { mkdir, symlink } from 'node:fs/promises';
+import { delimiter, dirname, join } from 'node:path';
+import process from 'node:process';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { fetchNode, fetchNpm, supportedNodes, supportedNpms } from '../../scripts/node-builds.mjs';
+import { packagedAddon, root } from '../support/built.ts';
+import { digestsOf } from '../support/cluster-run.ts';
+import { makeUser, type Started, type User } from '../support/install/installed.ts';
+import { lendCompiler } from '../support/install/shared-objects.ts';
+import { makeDirectory } from '../support/network/local-dht.ts';
+import { makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
+import { requireOrSkip, whyFails } from '../support/privileges.ts';
+import { makeScratch, mustRunQuantd, type Run } from '../support/quantd.ts';
+
+const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
+  version: string;
+};
+const SOURCE = 'fixtures/tiny-gemma4';
+const WORDS = ['--type', 'Q4_K_M', '--name', 'tiny'];
+const TARBALL_BYTES_MAX = 6_000_000;
+const reason = process.platform === 'linux' ? undefined : 'the package is made on Linux';
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let reference: Map<string, string>;
+
+/** Makes the package; its path. */
+function pack(name: string, ...words: string[]): string {
+  const into = join(scratch.path, name);
+  const script = join(root, 'scripts/package.mjs');
+  execFileSync(process.execPath, [script, '--into', into, ...words], { stdio: 'pipe' });
+  return join(into, `quantd-${version}.tgz`);
+}
+
+async function must(run: Promise<Run>): Promise<string> {
+  const { code, stdout, stderr } = await run;
+  expect(code, `${stdout}\n${stderr}`).toBe(0);
+  return stdout;
+}
+
+/** By a directory of the test's own: what it takes has come with the package. */
+async function openToInternet(user: User): Promise<void> {
+  const directory = await makeDirectory();
+  const up = user.start(['quantd', 'up', '--internet', '--dht', directory.node]);
+  try {
+    expect(await untilSaid(up, /In another terminal/)).toContain('quantd join');
+  } finally {
+    up.kill();
+    await once(up, 'exit');
+    await directory.remove();
+  }
+}
+
+/** The main job as the user does it, with the bytes of the checkout; then nothing of it is left. */
+async function useAndUninstall(user: User): Promise<void> {
+  const source = user.give(join(root, SOURCE), 'Modèle 1');
+  expect(await must(user.run(['quantd', '--version']))).toContain(version);
+  await must(user.run(['quantd', 'quantize', source, ...WORDS, '--out', 'out']));
+  await openToInternet(user);
+  expect(digestsOf(join(user.home, 'out'))).toEqual(reference);
+  await must(user.run(['npm', 'uninstall', '-g', 'quantd']));
+  for (const folder of ['bin', 'lib/node_modules']) {
+    expect(readdirSync(join(user.home, 'npm packages', folder))).toEqual([]);
+  }
+}
+
+/** All that it has said when the pattern is in it; an error where it ends before. */
+async function untilSaid({ stdout }: Started, pattern: RegExp): Promise<string> {
+  let said = '';
+  // Whose output nobody takes would end.
+  const texts = stdout.setEncoding('utf8').iterator({ destroyOnReturn: false });
+  for await (const text of texts) {
+    said += text;
+    if (pattern.test(said)) return said;
+  }
+  throw new Error(`it ended after:\n${said}`);
+}
+
+describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
+  beforeAll(async () => {
+    scratch = await makeScratch('package');
+    const out = join(scratch.path, 'reference');
+    await mustRunQuantd(['quantize', SOURCE, ...WORDS, '--out', out]);
+    reference = digestsOf(out);
+    expect(reference.size).toBe(1);
+  });
+  afterAll(() => scratch.remove());
+
+  const install = async (user: User, tarball: string): Promise<Run> => {
+    const given = user.give(tarball, 'quantd.tgz');
+    return user.run(['npm', 'install', '-g', '--offline', given]);
+  };
+
+  test('installs without a compiler, makes the same bytes and leaves nothing', async () => {
+    const tarball = pack('here', '--here');
+    expect(readFileSync(tarball).length).toBeLessThan(TARBALL_BYTES_MAX);
+    const user = await makeUser(process.execPath);
+    try {
+      await must(install(user, tarball));
+      await useAndUninstall(user);
+
+      // Where none of its kernels run the first command builds some, or says what to install.
+      const unpacked = join(scratch.path, 'package');
+      execFileSync('tar', ['xzf', tarball, '-C', scratch.path]);
+      rmSync(join(unpacked, 'prebuilds'), { recursive: true });
+      execFileSync('npm', ['pack', unpacked, '--pack-destination', scratch.path], {
+        stdio: 'pipe',
+      });
+      await must(install(user, join(scratch.path, `quantd-${version}.tgz`)));
+      const refused = await user.run(['quantd', 'quantize', 'Modèle 1', ...WORDS, '--out', 'none']);
+      expect(refused.code).toBe(3);
+      expect(refused.stderr).toContain('apt-get install g++');
+    } finally {
+      await user.remove();
+    }
+  });
+
+  test('reaches another machine by the line that up prints', async (context) => {
+    const reason = whyNoNamespaces() ?? whyFails('curl', '--version');
+    context.skip(requireOrSkip('fetching the package', reason));
+    const network = await makeNetwork(2);
+    const users: User[] = [];
+    try {
+      for (const { prefix } of network.hosts) {
+        const commands = ['curl', 'sha256sum'];
+        users.push(await makeUser(process.execPath, { commands, before: prefix }));
+      }
+      const [nas, laptop] = users;
+      if (nas === undefined || laptop === undefined) throw new Error('not two users');
+      await must(install(nas, pack('served', '--here')));
+      const up = nas.start(['quantd', 'up', '--lan', '--name', 'nas']);
+      const said = await untilSaid(up, /In another terminal/);
+      const [, token = ''] = /^ {2}(qd1\S+)/m.exec(said) ?? [];
+      const [line = ''] = /curl .*/.exec(said) ?? [];
+      expect(line).not.toContain(token);
+      const join = laptop.start(['sh', '-c', line]);
+      join.stdin.end(token);
+      expect(await untilSaid(join, /joined .*/)).toContain('joined nas');
+    } finally {
+      await network.remove();
+      for (const user of users) await user.remove();
+    }
+  });
+
+  const supported = supportedNodes.map(
+    (node, index) => [node, supportedNpms[index] ?? ''] as const,
+  );
+  describe.each(supported)('with Node %s and npm %s', (nodeVersion, npmVersion) => {
+    test('installs from the whole tarball', async () => {
+      const user = await makeUser(fetchNode(nodeVersion), { npm: fetchNpm(npmVersion) });
+      try {
+        await must(install(user, pack('whole')));
+        await useAndUninstall(user);
+      } finally {
+        await user.remove();
+      }
+    });
+
+    test('installs from a git URL', async () => {
+      // Like people who build programs: with git, a compiler, and a cache of npm's.
+      const home = join(scratch.path, `Zoë Müller ${nodeVersion}`);
+      const tools = join(home, 'tools');
+      await mkdir(tools, { recursive: true });
+      await lendCompiler(root, tools);
+      await symlink(join(fetchNpm(npmVersion), 'bin/npm-cli.js'), join(tools, 'npm'));
+      const folders = [join(home, 'bin'), tools, dirname(fetchNode(nodeVersion))];
+      const PATH = [...folders, process.env['PATH']].join(delimiter);
+      const env = {
+        ...process.env,
+        PATH,
+        npm_config_prefix: home,
+        QUANTD_DATA: join(home, 'data'),
+      };
+      const run = (command: string, ...words: string[]): string =>
+        execFileSync(command, words, { cwd: home, env, encoding: 'utf8', stdio: 'pipe' });
+      run('npm', 'install', '-g', '--allow-git=all', `git+file://${root}`);
+      run('quantd', 'quantize', join(root, SOURCE), ...WORDS, '--out', 'out');
+      expect(digestsOf(join(home, 'out'))).toEqual(reference);
+      run('npm', 'uninstall', '-g', 'quantd');
+      expect(readdirSync(join(home, 'lib/node_modules'))).toEqual([]);
+    });
+  });
+
+  test('the kernels run on any system that Node 22 runs on, and those for Arm pass their self-test', () => {
+    pack('whole');
+    for (const platform of ['linux-x64', 'linux-arm64']) {
+      const words = ['--version-info', packagedAddon(platform)];
+      const needs = execFileSync('readelf', words, { encoding: 'utf8' });
+      expect(needs).not.toContain('GLIBCXX');
+      const minors = [...needs.matchAll(/GLIBC_2\.(\d+)/g)].map(([, minor]) => Number(minor));
+      expect(Math.max(...minors)).toBeLessThanOrEqual(28);
+    }
+    const [, node24 = ''] = supportedNodes;
+    const arm = process.arch === 'arm64';
+    const emulator = arm ? [] : ['qemu-aarch64', '-L', '/usr/aarch64-linux-gnu'];
+    const [command = '', ...words] = [
+      ...[...emulator, fetchNode(node24, 'linux-arm64')],
+      ...[join(root, 'kernels/self-test.mjs'), packagedAddon('linux-arm64')],
+    ];
+    const { stdout, stderr } = spawnSync(command, words, { encoding: 'utf8' });
+    expect(stdout, stderr).toBe('self-test passed: neon, scalar\n');
+  });
+});

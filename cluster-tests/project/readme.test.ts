@@ -1,0 +1,62 @@
+/**
+ * Goal: what the README shows works as it stands there.
+ * Method: each of its commands is run, with a small model for the real one and a folder of the test's.
+ */
+
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
+import { makeScratch, runQuantd } from '../support/quantd.ts';
+
+const root = fileURLToPath(new URL('../..', import.meta.url));
+const shown = readFileSync(join(root, 'README.md'), 'utf8')
+  .split('\n')
+  .flatMap((line) => /^ {4}(?:cli\/)?quantd (.*?)(?:\s+#.*)?$/.exec(line)?.[1] ?? [])
+  .map((words) => words.split(/\s+/));
+const isOfCluster = ([command]: readonly string[]): boolean =>
+  command === 'up' || command === 'join';
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+beforeAll(async () => {
+  scratch = await makeScratch('readme');
+});
+afterAll(() => scratch.remove());
+
+const places: Readonly<Record<string, string>> = {
+  'HuggingFaceTB/SmolLM2-135M-Instruct': join(root, 'fixtures/published/smollm'),
+  SOURCE: join(root, 'fixtures/published/smollm'),
+  'DIR/MODEL-GGUF': 'DIR/smollm-GGUF',
+  // Nothing is sent to a hub here.
+  '--yes': '--dry-run',
+};
+
+test('it begins with the commands of a fresh clone', () => {
+  const commands = [
+    ...readFileSync(join(root, 'README.md'), 'utf8').matchAll(/^ {4}(\S.*?)(?: {2,}#.*)?$/gm),
+  ];
+  const [demo, tests, main] = commands.map(([, command]) => command);
+  expect([demo, tests]).toEqual(['npm run demo', 'npm test']);
+  expect(main).toMatch(/^cli\/quantd quantize \S+\/\S+ /);
+});
+
+test('there are commands', () => {
+  expect(shown.map(([command]) => command)).toEqual(
+    expect.arrayContaining(['quantize', 'up', 'release', 'publish']),
+  );
+});
+
+test.each(shown.filter((words) => !isOfCluster(words)))('quantd %s %s …', async (...words) => {
+  const given = words.map((word) => places[word] ?? word);
+  // Publishing asks the hub what it has, which only its own test may do.
+  const local = given[0] === 'publish' ? ['verify', given[1] ?? ''] : given;
+  const { code, stderr } = await runQuantd(local, { directory: scratch.path });
+  expect(code, stderr).toBe(0);
+});
+
+test('machines join by the line that up prints', async () => {
+  const coordinator = await startCoordinator(scratch.path);
+  const workers = await startWorkers(scratch.path, coordinator, [{ name: 'a' }]);
+  for (const machine of [...workers, coordinator]) await machine.stop();
+});

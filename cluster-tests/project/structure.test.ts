@@ -1,0 +1,310 @@
+/** The rules of the code's shape that the linter cannot know. */
+
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { dirname, join, normalize, relative } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { describe, expect, test } from 'vitest';
+
+const root = fileURLToPath(new URL('../..', import.meta.url));
+const LINES_MAX = 500;
+const FILES_MAX = 30;
+/** Of daemon, cli and proto without tests. Whoever raises it says in the commit what a user gets for it. */
+const LINES_BUDGET = 87_200;
+
+function filesBelow(directory: string, ending: RegExp): string[] {
+  return readdirSync(join(root, directory), { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile() && ending.test(entry.name))
+    .map((entry) => relative(root, join(entry.parentPath, entry.name)));
+}
+
+const read = (file: string): string => readFileSync(join(root, file), 'utf8');
+const typescript = ['proto', 'daemon', 'cli', 'cluster-tests'].flatMap((folder) =>
+  filesBelow(folder, /\.tsx?$/),
+);
+const native = filesBelow('kernels', /\.(cpp|h)$/);
+const scripts = [...filesBelow('scripts', /\.mjs$/), ...filesBelow('kernels', /\.mjs$/)];
+const code = [...typescript, ...native, ...scripts].filter((file) => !file.includes('.generated.'));
+
+/** `file:line` of every line of `files` that `pattern` matches. */
+function linesWith(files: readonly string[], pattern: RegExp): string[] {
+  return files.flatMap((file) =>
+    read(file)
+      .split('\n')
+      .flatMap((line, index) => (pattern.test(line) ? [`${file}:${index + 1}`] : [])),
+  );
+}
+
+test('there is code to look at', () => {
+  expect(typescript.length).toBeGreaterThan(50);
+  expect(native.length).toBeGreaterThan(10);
+});
+
+test(`no file has more than ${LINES_MAX} lines`, () => {
+  const long = code.filter((file) => read(file).split('\n').length > LINES_MAX);
+  expect(long).toEqual([]);
+});
+
+test(`no folder has more than ${FILES_MAX} files, not counting tests`, () => {
+  const folders = ['proto', 'daemon', 'cli', 'kernels', 'scripts', 'cluster-tests']
+    .flatMap((folder) => filesBelow(folder, /(?<!\.test\.ts)$/))
+    .map((file) => dirname(file));
+  const crowded = [...new Set(folders)].filter(
+    (folder) => folders.filter((other) => other === folder).length > FILES_MAX,
+  );
+  expect(crowded).toEqual([]);
+});
+
+test('the program stays within its budget of lines', () => {
+  const program = typescript.filter((file) => !/^cluster-tests\/|\.test\.ts$/.test(file));
+  const lines = program.reduce((sum, file) => sum + read(file).split('\n').length - 1, 0);
+  expect(lines).toBeLessThanOrEqual(LINES_BUDGET);
+});
+
+test('every file begins by saying what it is for', () => {
+  // A .cpp whose .h tells it need not tell it again.
+  const silent = code.filter(
+    (file) =>
+      !native.includes(file.replace(/\.cpp$/, '.h')) &&
+      !/^(#!.*\n)?(\/\*\*|\/\/|#pragma once\n+\/\/)/.test(read(file)) &&
+      !/\.test\.ts$/.test(file),
+  );
+  expect(silent).toEqual([]);
+});
+
+describe('layers', () => {
+  const core = typescript.filter(
+    (file) => /^daemon\/core\//.test(file) && !/\.test\.ts$/.test(file),
+  );
+
+  test('the core neither waits nor throws dice', () => {
+    expect(linesWith(core, /\basync\b|\bawait\b|Math\.random|\bPromise</)).toEqual([]);
+  });
+
+  test('the core imports only itself, proto/ and assert', () => {
+    const allowed = /^(daemon\/core\/|proto\/|daemon\/util\/assert\.ts$)/;
+    const outside = imports.filter(({ from, to }) => core.includes(from) && !allowed.test(to));
+    expect([...linesWith(core, /from '(?!\.)/), ...outside]).toEqual([]);
+  });
+
+  test('util/ imports nothing else of the daemon', () => {
+    const own = imports.filter(({ from }) => from.startsWith('daemon/util/'));
+    expect(own.filter(({ to }) => !/^(daemon\/util|proto)\//.test(to))).toEqual([]);
+  });
+
+  test('core/ holds folders, no files of its own', () => {
+    expect(core.filter((file) => file.split('/').length === 3)).toEqual([]);
+  });
+
+  test('ports are types', () => {
+    expect(
+      linesWith(
+        filesBelow('daemon/ports', /\.ts$/),
+        /^import (?!type)|^export (const|function|class|let)/,
+      ),
+    ).toEqual([]);
+  });
+
+  test('packages outside adapters/ are named here on purpose', () => {
+    const imports = typescript
+      .filter((file) => !/\.test\.ts$|^cluster-tests\//.test(file))
+      .filter((file) => !file.startsWith('daemon/adapters/'))
+      .flatMap((file) =>
+        [...read(file).matchAll(/from '([^'.][^']*)'/g)].map(
+          (match) => `${file.split('/')[0]}: ${match[1]}`,
+        ),
+      )
+      .filter((entry) => !entry.includes(': node:'));
+    expect([...new Set(imports)].sort()).toEqual([
+      'cli: @commander-js/extra-typings',
+      'cli: commander',
+      'cli: log-update',
+      'cli: preact',
+      'cli: preact/hooks',
+      'cli: uplot',
+      'proto: protobufjs/minimal.js',
+      'proto: zod',
+    ]);
+  });
+});
+
+/** Every import of a file of the program by another; what tests import is their affair. */
+const imports = typescript
+  .filter((file) => /^(proto|cli|daemon)\//.test(file) && !/\.test\.ts$/.test(file))
+  .flatMap((file) =>
+    [...read(file).matchAll(/(?:from |import\()'(\.[^']+)'/g)].map(([, target = '']) => ({
+      from: file,
+      to: normalize(join(dirname(file), target)),
+    })),
+  );
+
+/** The imports that lead in a circle, where `placeOf` says which files count as one. */
+function circles(placeOf: (file: string) => string): string[] {
+  let left = imports.filter(({ from, to }) => placeOf(from) !== placeOf(to));
+  for (let count = -1; count !== left.length; ) {
+    count = left.length;
+    const importing = new Set(left.map(({ from }) => placeOf(from)));
+    const imported = new Set(left.map(({ to }) => placeOf(to)));
+    // Whatever imports nothing, or is imported by nothing, is in no circle.
+    left = left.filter(({ from, to }) => importing.has(placeOf(to)) && imported.has(placeOf(from)));
+  }
+  return left.map(({ from, to }) => `${from} imports ${to}`);
+}
+
+test('no file imports itself by way of others', () => {
+  expect(circles((file) => file)).toEqual([]);
+});
+
+test('no module imports itself by way of others', () => {
+  // The files of daemon/ itself are above the modules.
+  const moduleOf = (file: string): string =>
+    /^(daemon\/(core|roles|adapters)\/[^/]+|daemon\/[^/]+|cli|proto)(?=\/)/.exec(file)?.[0] ?? file;
+  expect(circles(moduleOf)).toEqual([]);
+});
+
+test('no folder of a module imports itself by way of others', () => {
+  // Files beside subfolders may be above them (cli/main.ts) or below them (cli/format.ts).
+  const parents = new Set(imports.map(({ from }) => dirname(dirname(from))));
+  expect(circles((file) => (parents.has(dirname(file)) ? file : dirname(file)))).toEqual([]);
+});
+
+describe('rooms', () => {
+  const rooms = ['daemon/roles', 'daemon/adapters'].flatMap((floor) =>
+    readdirSync(join(root, floor), { withFileTypes: true })
+      .filter((entry) => entry.isDirectory())
+      .map(({ name }) => `${floor}/${name}`),
+  );
+  const head = (room: string): string => `${room}/README.md`;
+  /** The files that a room's head names as doors; undefined where every file is one. */
+  const doorsOf = (room: string): string[] | undefined => {
+    const [, doors = ''] = /^Doors:(.*?)^\S/ms.exec(read(head(room))) ?? [];
+    if (doors.startsWith(' every file')) return undefined;
+    return [...doors.matchAll(/^ {4}(\S+\.ts) /gm)].map(([, file]) => `${room}/${file}`);
+  };
+
+  test.each(rooms)('%s is entered by its doors, and each of them is used', (room) => {
+    const entries = imports.filter(
+      ({ from, to }) => dirname(to) === room && dirname(from) !== room,
+    );
+    const doors = doorsOf(room);
+    const wrong = entries
+      .filter(({ to }) => doors !== undefined && !doors.includes(to))
+      .map(
+        ({ from, to }) => `${from} imports ${to}. Use a door of ${head(room)}, or name it there.`,
+      );
+    expect(wrong).toEqual([]);
+    const unused = (doors ?? [])
+      .filter((door) => !entries.some(({ to }) => to === door))
+      .map((door) => `${door} is a door that nobody uses. Take it out of ${head(room)}.`);
+    expect(unused).toEqual([]);
+  });
+});
+
+test('the glossary of ARCHITECTURE.md stays short', () => {
+  const [, words = ''] = /^## Words$(.*?)^## /ms.exec(read('ARCHITECTURE.md')) ?? [];
+  const lines = words
+    .split('\n')
+    .filter((line) => line.startsWith('|'))
+    .slice(2);
+  expect(lines.length).toBeGreaterThan(10);
+  expect(lines.length).toBeLessThanOrEqual(30);
+});
+
+describe('"Where do I change it?" in ARCHITECTURE.md', () => {
+  const [, table = ''] =
+    /^## Where do I change it\?$(.*?)^\[/ms.exec(read('ARCHITECTURE.md')) ?? [];
+  // Below the two lines of its head.
+  const lines = table
+    .split('\n')
+    .filter((line) => line.startsWith('|'))
+    .slice(2);
+
+  test('has lines', () => {
+    expect(lines.length).toBeGreaterThan(10);
+  });
+
+  test.each(lines)('%s', (line) => {
+    const cells =
+      /^\| [^|]+ \| \[[\w/-]+\]\(([\w/-]+)\/\) \| `([^`]+)` \| `([^`]+\.test\.ts)` \|$/.exec(line);
+    expect(cells, 'each line names one room, a file in it and a test').not.toBeNull();
+    const [, room = '', file = '', tested = ''] = cells ?? [];
+    const missing = [`${room}/README.md`, `${room}/${file}`, tested].filter(
+      (path) => !existsSync(join(root, path)),
+    );
+    expect(missing).toEqual([]);
+  });
+});
+
+test('no code is left half done', () => {
+  const marks = new RegExp(['TO' + 'DO', 'FIX' + 'ME', '@ts-' + 'ignore', 'as ' + 'any'].join('|'));
+  expect(
+    linesWith(
+      code.filter((file) => !file.endsWith('structure.test.ts')),
+      marks,
+    ),
+  ).toEqual([]);
+});
+
+test('the number of runtime packages is raised on purpose', () => {
+  const { dependencies } = JSON.parse(read('package.json')) as { dependencies: object };
+  expect(Object.keys(dependencies)).toHaveLength(39);
+});
+
+test('versions are exact', () => {
+  const { dependencies, devDependencies } = JSON.parse(read('package.json')) as Record<
+    string,
+    Record<string, string>
+  >;
+  const loose = Object.entries({ ...dependencies, ...devDependencies }).filter(
+    ([, version]) => !/^\d+\.\d+\.\d+$/.test(version),
+  );
+  expect(loose).toEqual([]);
+});
+
+test('tests find what is built through built.ts, by which test:quick knows who needs it', () => {
+  const tests = typescript.filter((file) => /^cluster-tests\/|\.test\.ts$/.test(file));
+  const others = tests.filter((file) => !/\/(built|structure\.test)\.ts$/.test(file));
+  expect(linesWith(others, /quantd\.node|daemon\.mjs/)).toEqual([]);
+});
+
+test('lines reach a terminal through writeLines alone', () => {
+  const cli = typescript.filter((file) => /^cli\//.test(file) && !/\.test\.ts$/.test(file));
+  // The others write questions, a recipe that comes with quantd, and a mark of their own.
+  const others = linesWith(cli, /console\.|\.write\((?!`\$\{JSON\.stringify)/);
+  expect([...new Set(others.map((place) => place.replace(/:\d+$/, '')))].sort()).toEqual([
+    ...['cli/commands/recipe.ts', 'cli/format.ts', 'cli/read-stdin.ts', 'cli/run/confirm-run.ts'],
+  ]);
+});
+
+test('no path of one machine stands in the project', () => {
+  const texts = [
+    ...code,
+    'README.md',
+    'ARCHITECTURE.md',
+    'CHANGELOG.md',
+    'CONTRIBUTING.md',
+    ...filesBelow('docs', /\.md$/),
+  ];
+  const homes = new RegExp(['/ho' + 'me/', '/ro' + 'ot/', '/wo' + 'rk/', '/Us' + 'ers/'].join('|'));
+  expect(linesWith(texts, homes)).toEqual([]);
+});
+
+test('the program knows a fault by its kind, never by its number', () => {
+  const program = typescript.filter((file) => !/^cluster-tests\/|\.test\.ts$/.test(file));
+  expect(linesWith(program, /(?<!code: )'QD-\d|\/\^?QD-/)).toEqual([]);
+});
+
+test('every fault kind has its own code and a hint', async () => {
+  const files = typescript.filter(
+    (file) => /faults\.ts$/.test(file) || /Faults = (inArea\(.*)?\{$/m.test(read(file)),
+  );
+  const codes = files.flatMap((file) =>
+    [...read(file).matchAll(/code: '(QD-\d{4})'/g)].map((m) => m[1]),
+  );
+  expect(codes.length).toBeGreaterThan(40);
+  expect(new Set(codes).size).toBe(codes.length);
+  const withoutHint = files.filter((file) => {
+    const text = read(file);
+    return (text.match(/code: 'QD-/g) ?? []).length > (text.match(/\bhint:/g) ?? []).length;
+  });
+  expect(withoutHint).toEqual([]);
+});

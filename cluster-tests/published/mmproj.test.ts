@@ -1,0 +1,212 @@
+/**
+ * Goal: the mmproj file and the MTP head are those of llama.cpp's own converter.
+ * Method: the listings of its files, llama.cpp itself, and the sizes of published files.
+ */
+
+import { spawnSync } from 'node:child_process';
+import { cp, readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { imageProcessor } from '../../daemon/core/models/families/gemma4-encoders.ts';
+import { describeTowers } from '../../daemon/core/models/families.ts';
+import { planTowers } from '../../daemon/core/plan/mmproj.ts';
+import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
+import { readGguf } from '../oracle/gguf-file.ts';
+import { openOracle, whyNoOracle } from '../oracle/llama.ts';
+import { readSafetensors, writeSafetensors } from '../support/checkpoints/rewrite-safetensors.ts';
+import {
+  connectQuantd,
+  makeScratch,
+  mustRunQuantd,
+  parseEvents,
+  runQuantd,
+} from '../support/quantd.ts';
+import { published } from './families.ts';
+import { differences, type Listing, listGguf } from './listing.ts';
+import { publishedTowers, writeTowerShapes } from './mmproj-shapes.ts';
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let daemon: Awaited<ReturnType<typeof connectQuantd>>;
+const at = (...names: string[]): string => join(scratch.path, ...names);
+const shared = () => ({ data: at('data') });
+beforeAll(async () => {
+  scratch = await makeScratch('towers');
+  daemon = await connectQuantd(at('data'));
+});
+afterAll(async () => {
+  await daemon.close();
+  await scratch.remove();
+});
+
+const BOTH = join(published, 'gemma4-e-vision-audio');
+const OFFICIAL = join(BOTH, 'mmproj-official-F16.gguf');
+const SOFTPLUS = 'a.blk.0.per_dim_scale.weight';
+
+async function made(command: string, source: string, type: string): Promise<string> {
+  const out = at(`${command}-${source.replace(/.*\//, '')}-${type}.gguf`);
+  await mustRunQuantd([command, source, '--type', type, '--out', out], shared());
+  return out;
+}
+
+async function expectListed(file: string, ...listing: string[]): Promise<void> {
+  const official = JSON.parse(await readFile(join(published, ...listing), 'utf8')) as Listing;
+  const ours = await listGguf(file);
+  const found = differences(ours, official);
+  expect(found.filter((line) => !line.startsWith(SOFTPLUS))).toEqual([]);
+  expect(Object.keys(ours.keys)).toEqual(Object.keys(official.keys));
+}
+
+test.each(['dense', 'moe-vision', 'e-vision-audio', 'unified'])(
+  'the towers of gemma4-%s are converted as by llama.cpp',
+  async (kind) => {
+    for (const type of ['F16', 'BF16']) {
+      const file = await made('mmproj', join(published, `gemma4-${kind}`), type);
+      await expectListed(file, `gemma4-${kind}`, `mmproj-official-${type}.json`);
+    }
+  },
+);
+
+test('an MTP head is converted as by llama.cpp', async () => {
+  const file = await made('convert', join(published, 'gemma4-assistant'), 'BF16');
+  await expectListed(file, 'gemma4-assistant', 'official-BF16.json');
+});
+
+async function softplusOf(file: string): Promise<Float32Array> {
+  const { bytes = [] } = (await readGguf(file)).tensors.find(({ name }) => name === SOFTPLUS) ?? {};
+  return new Float32Array(Uint8Array.from(bytes).buffer);
+}
+
+test('softplus is that of the official file, to the last bit but one', async () => {
+  const ours = await softplusOf(await made('mmproj', BOTH, 'F16'));
+  const theirs = await softplusOf(OFFICIAL);
+  expect(ours).toHaveLength(16);
+  for (const [index, value] of theirs.entries()) {
+    expect(Math.abs((ours[index] ?? 0) / value - 1)).toBeLessThanOrEqual(2 ** -23);
+  }
+});
+
+/** A copy of the checkpoint with both towers. */
+async function edited(
+  name: string,
+  edit: (tensors: ReturnType<typeof readSafetensors>['tensors']) => typeof tensors,
+): Promise<string> {
+  await cp(BOTH, at(name), { recursive: true });
+  const weights = at(name, 'model.safetensors');
+  await writeFile(
+    weights,
+    writeSafetensors(edit(readSafetensors(await readFile(weights)).tensors)),
+  );
+  return at(name);
+}
+
+test('softplus is right far from 0 too', async () => {
+  const values = [-120, -80, -20, -3, -0.5, 0, 0.25, 1, 2, 5, 9, 15, 19.5, 20, 21, 256];
+  const halves = Uint16Array.from(
+    new Uint32Array(Float32Array.from(values).buffer),
+    (x) => x >>> 16,
+  );
+  const bytes = Buffer.from(halves.buffer);
+  const source = await edited('far', (tensors) =>
+    tensors.map((tensor) =>
+      tensor.name.endsWith('per_dim_scale') ? { ...tensor, bytes } : tensor,
+    ),
+  );
+  const wanted = values.map((x) => (x > 20 ? x : Math.log1p(Math.fround(Math.exp(x)))));
+  expect(await softplusOf(await made('mmproj', source, 'F32'))).toEqual(Float32Array.from(wanted));
+});
+
+test('towers that lack a tensor are refused if asked for, and else left out with the cause', async () => {
+  const lost = 'layers.1.mlp.up_proj.input_min';
+  const source = await edited('lost', (all) => all.filter(({ name }) => !name.endsWith(lost)));
+  const words = ['plan', source, '--type', 'Q8_0', '--no-score'];
+  const asked = await runQuantd([...words, '--mmproj', 'F16'], shared());
+  expect(asked).toMatchObject({ code: 4, stderr: expect.stringContaining(lost) });
+  const { stdout, stderr } = await mustRunQuantd(words, shared());
+  expect(stdout + stderr).toMatch(/there will be no mmproj file: .*up_proj\.input_min/);
+  expect(stdout).not.toContain('mmproj-');
+});
+
+test.each([
+  ['a model without towers', [join(published, 'qwen3')], 'has no towers'],
+  ['a type that no tower has', [BOTH, '--type', 'Q4_K_M'], 'none of F16'],
+])('%s is refused', async (_, words, why) => {
+  const run = await runQuantd(['mmproj', ...words, '--out', at('no.gguf')], shared());
+  expect(run).toMatchObject({ code: 4, stderr: expect.stringContaining(why) });
+});
+
+// Publishers' `general.*` keys differ by so much; the size of everything else is known to the byte.
+const METADATA_BYTES_APART = 512;
+
+test.each(publishedTowers)('the towers of $name have the published sizes', async (model) => {
+  await writeTowerShapes(at(model.name), model);
+  const source = await openSourceDirectory(at(model.name), { hashFile: () => expect.fail() });
+  const { checkpoint } = await openCheckpoint(source).finally(() => source.close());
+  const towers = describeTowers(checkpoint, model.name, { processor: imageProcessor() });
+  for (const [type, [whole, withoutMetadata]] of Object.entries(model.bytes)) {
+    const { fileBytes, dataStart, tensors } = planTowers(towers, 'file', type).layout;
+    const list = tensors.reduce(
+      (sum, { name, shape }) => sum + 24 + name.length + 8 * shape.length,
+      0,
+    );
+    if (withoutMetadata) expect(fileBytes - dataStart + list, type).toBe(withoutMetadata);
+    expect(Math.abs(fileBytes - whole), type).toBeLessThan(METADATA_BYTES_APART);
+  }
+});
+
+test.each(publishedTowers.filter(({ name }) => name.includes('26B')))(
+  'quantd plan has the towers of $name without being asked',
+  { tags: 'long' },
+  async (model) => {
+    await writeTowerShapes(at(model.name), model);
+    const words = ['plan', at(model.name), '--type', 'F16', '--no-score', '--json'];
+    const plan = parseEvents(await runQuantd(words, shared())).find(({ type }) => type === 'plan');
+    const bytes = expect.closeTo(1_193_058_528, -3);
+    expect(plan).toMatchObject({ outputs: [{}, { file: `mmproj-${model.name}-F16.gguf`, bytes }] });
+  },
+);
+
+describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
+  const oracle = openOracle();
+  afterAll(() => oracle.close());
+
+  test('refuses the towers as a model, and quantizes them', async () => {
+    const input = await made('mmproj', join(published, 'gemma4-dense'), 'F16');
+    await expect(oracle.logits(input, [[2]])).rejects.toThrow();
+    await oracle.quantize({ input, output: at('theirs.gguf'), ftype: 'Q8_0' });
+    const ours = await listGguf(await made('mmproj', join(published, 'gemma4-dense'), 'Q8_0'));
+    const types = ({ tensors }: Listing) => new Map(tensors.map(({ name, type }) => [name, type]));
+    // It leaves the patches as it finds them; its converter writes them in F32.
+    const theirs = types(await listGguf(at('theirs.gguf'))).set('v.patch_embd.weight', 'F32');
+    expect(types(ours)).toEqual(theirs);
+  });
+});
+
+const ANSWER_BYTES = 100;
+const hasMtmd = spawnSync('llama-mtmd-cli', ['--version']).status === 0;
+if (!hasMtmd) console.warn('Pictures and sound in llama.cpp: left out, no llama-mtmd-cli in PATH');
+
+test.skipIf(!hasMtmd)(
+  'llama-mtmd-cli answers to a picture and a sound as with the official file',
+  { tags: 'long' },
+  async () => {
+    const model = await made('convert', BOTH, 'F32');
+    // The likeliest token of a random model is the one before it, whatever it has seen.
+    const drawn = '--temp 1.5 --seed 1 --top-k 0 --top-p 1 --min-p 0 --ignore-eos -n 200 -t 1';
+    const answers = (towers: string): string[] =>
+      [
+        ['--image', join(BOTH, 'image.png')],
+        ['--audio', join(BOTH, 'sound.wav')],
+      ].map((input) => {
+        const words = ['-m', model, '--mmproj', towers, '--jinja', ...input, '-p', 'What is it?'];
+        const run = spawnSync('llama-mtmd-cli', [...words, ...drawn.split(' ')]);
+        expect(run.status, String(run.stderr)).toBe(0);
+        // On a busy machine it ends before it has written its last tokens.
+        expect(run.stdout.length).toBeGreaterThan(ANSWER_BYTES);
+        return run.stdout.toString('latin1', 0, ANSWER_BYTES);
+      });
+    const official = answers(OFFICIAL);
+    expect(new Set(official).size).toBe(2);
+    expect(answers(await made('mmproj', BOTH, 'F16'))).toEqual(official);
+  },
+);

@@ -1,0 +1,125 @@
+/**
+ * Goal: what can be refused is refused before anything is measured or fetched.
+ * Method: folders and disks that a run cannot write to, for runs that would measure first.
+ */
+
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import type { Connection } from '../../cli/client/daemon.ts';
+import { takeLock } from '../../daemon/adapters/disk/lock-file.ts';
+import { loadFileLock } from '../../daemon/adapters/native/kernels.ts';
+import { addonPath } from '../support/built.ts';
+import { startHub } from '../support/hub/loopback-hub.ts';
+import { directoryRepository } from '../support/hub/repository.ts';
+import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
+import {
+  connectQuantd,
+  makeScratch,
+  mustRunQuantd,
+  parseEvents,
+  runQuantd,
+} from '../support/quantd.ts';
+import { withSmallDisk } from '../support/small-disk.ts';
+
+const SOURCE = 'fixtures/tiny-gemma4';
+const CHUNKS = 17;
+const calibration = ['--calibration', 'default', '--ctx', '32', '--chunks', String(CHUNKS)];
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let data: string;
+let daemon: Connection;
+const at = (name: string): string => join(scratch.path, name);
+beforeAll(async () => {
+  scratch = await makeScratch('refused');
+  data = at('data');
+  // For all of them: starting one takes longer than to refuse.
+  daemon = await connectQuantd(data);
+});
+afterAll(async () => {
+  await daemon.close();
+  await scratch.remove();
+});
+
+/** The fault of a run that must not have begun with anything long. */
+async function refusal(command: string, ...words: string[]): Promise<Record<string, unknown>> {
+  const run = await runQuantd([command, SOURCE, ...calibration, ...words, '--json'], { data });
+  const events = parseEvents(run);
+  const stages = new Set(events.flatMap(({ stage }) => (stage === undefined ? [] : [stage])));
+  // Its digests tell what has been measured before: they are remembered.
+  stages.delete('fingerprint');
+  expect([...stages]).toEqual([]);
+  return events.at(-1) ?? {};
+}
+
+const quantized = (out: string): string[] => ['--type', 'Q4_K_M', '--out', at(out)];
+
+test('a file that quantd did not make, and one of another model', async () => {
+  mkdirSync(at('foreign'));
+  writeFileSync(at('foreign/tiny-gemma4-Q4_K_M.gguf'), 'mine');
+  expect(await refusal('quantize', ...quantized('foreign'))).toMatchObject({ code: 'QD-6002' });
+  const other = ['fixtures/tiny-gemma4-k', '--name', 'tiny-gemma4', ...quantized('other')];
+  await mustRunQuantd(['quantize', ...other], { data });
+  expect(await refusal('quantize', ...quantized('other'))).toMatchObject({ code: 'QD-6001' });
+});
+
+test('an importance matrix of another measurement', { tags: 'long' }, async () => {
+  const fewer = ['--calibration', 'default', '--ctx', '32', '--chunks', '2'];
+  mkdirSync(at('measured'));
+  const matrix = at('measured/tiny-gemma4-imatrix.gguf');
+  await mustRunQuantd(['imatrix', SOURCE, ...fewer, '--out', matrix], { data });
+  const fault = { code: 'QD-6001', file: 'tiny-gemma4-imatrix.gguf' };
+  expect(await refusal('quantize', ...quantized('measured'))).toMatchObject(fault);
+  expect(await refusal('imatrix', '--out', matrix)).toMatchObject(fault);
+  // One that was copied there, of which no journal tells.
+  mkdirSync(at('copied'));
+  cpSync(matrix, at('copied/tiny-gemma4-imatrix.gguf'));
+  expect(await refusal('quantize', ...quantized('copied'))).toMatchObject(fault);
+});
+
+test('what others have signed cannot be read, or not be checked', async () => {
+  const release = ['--type', 'Q8_0', '--out', at('signed'), '--add-rebuilt'];
+  expect(await refusal('release', ...release, at('nothing'))).toMatchObject({ code: 'QD-6563' });
+  writeFileSync(at('words'), 'I made it again\n');
+  expect(await refusal('release', ...release, at('words'))).toMatchObject({ code: 'QD-6561' });
+});
+
+test('a folder that another run works in', async () => {
+  mkdirSync(at('busy/.quantd'), { recursive: true });
+  const lock = await takeLock(at('busy/.quantd/lock'), loadFileLock(addonPath));
+  expect(await refusal('quantize', ...quantized('busy'))).toMatchObject({ code: 'QD-6103' });
+  expect(await refusal('imatrix', '--out', at('busy/m.gguf'))).toMatchObject({ code: 'QD-6103' });
+  await lock.release();
+});
+
+describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => {
+  test('a disk that is read-only, or too small', async () => {
+    await withSmallDisk(at('disk'), '2m', async (disk) => {
+      const out = ['--type', 'Q4_K_M', '--out', join(disk.path, 'out')];
+      expect(await refusal('quantize', ...out)).toMatchObject({ code: 'QD-6003', exit: 3 });
+      disk.closeForWriting();
+      expect(await refusal('imatrix', '--out', join(disk.path, 'm.gguf'))).toMatchObject({
+        exit: 3,
+      });
+    });
+  });
+
+  test('one disk for the source and the outputs, with room for either', {
+    tags: 'long',
+  }, async () => {
+    const hub = await startHub(await directoryRepository(SOURCE, { name: 'test-org/tiny' }));
+    // 64 MiB stay free; the source has 9.3 MiB and the output 3.4.
+    await withSmallDisk(at('shared'), '75m', async (disk) => {
+      const out = ['--type', 'Q4_K_M', '--out', join(disk.path, 'out')];
+      const words = ['quantize', 'test-org/tiny', ...out, '--hub-url', hub.url, '--json'];
+      const run = await runQuantd(words, { data: join(disk.path, 'data') });
+      const fault = parseEvents(run).at(-1);
+      expect(fault).toMatchObject({ code: 'QD-6003', why: expect.stringContaining('of SOURCE') });
+      // Two headers, of a fragment each.
+      const fetched = [...hub.served].filter(([file]) => file.endsWith('.safetensors'));
+      expect(fetched.map(([, bytes]) => bytes)).toEqual([2 ** 20, 2 ** 20]);
+      await mustRunQuantd(words, { data: at('data-elsewhere') });
+    });
+    await hub.close();
+  });
+});

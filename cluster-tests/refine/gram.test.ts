@@ -1,0 +1,173 @@
+/**
+ * Goal: the moments of a layer are Σ x xᵀ of the weighted tokens, with the same bits for any threads, waves
+ * and instruction sets.
+ * Method: the sums are computed here once more, in binary64.
+ */
+
+import { expect, test } from 'vitest';
+import { loadForward } from '../../daemon/adapters/native/forward.ts';
+import {
+  momentsOffset,
+  readCounts,
+  sumsBytes,
+  viewStatistics,
+} from '../../daemon/core/importance/statistics.ts';
+import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
+import { spansOf, withMoments } from '../../daemon/core/models/forward/with-gram.ts';
+import type { Layer } from '../../daemon/core/models/forward.ts';
+import { openLayers } from '../forward/large-layers.ts';
+import { Random } from '../oracle/sample-rows.ts';
+import { addonPath, root } from '../support/built.ts';
+
+const [CHUNKS, POSITIONS] = [3, 37];
+const TOKENS = CHUNKS * POSITIONS;
+const random = new Random(44);
+const bells = (length: number): Float32Array => Float32Array.from({ length }, () => random.bell());
+type Opened = Awaited<ReturnType<typeof openLayers>>;
+
+/** @param wave chunks at a time */
+async function sumsOf(
+  layer: Layer,
+  state: Readonly<Record<string, Float32Array>>,
+  {
+    isa,
+    threads = 1,
+    wave = CHUNKS,
+    model,
+  }: { isa?: string; threads?: number; wave?: number; model?: Opened },
+): Promise<Buffer> {
+  const kernels = loadForward({ addonPath, threads, isa, planRegisters });
+  try {
+    const weights = model === undefined ? [] : layer.weights.map(model.placed);
+    const prepared = await kernels.prepareLayer(layer, weights, model?.angles ?? []);
+    const scratch = new Uint8Array(prepared.scratchBytes(wave, POSITIONS)).fill(0xff);
+    const sums = Buffer.alloc(sumsBytes(layer.statistics));
+    for (let chunk = 0; chunk < CHUNKS; chunk += wave) {
+      const own = Object.entries(state).map(([register, all]) => {
+        const numbers = all.length / CHUNKS;
+        return [register, all.slice(chunk * numbers, (chunk + wave) * numbers)] as const;
+      });
+      await prepared.run({
+        chunks: wave,
+        positions: POSITIONS,
+        state: new Map(own),
+        scratch,
+        sums,
+      });
+    }
+    return sums;
+  } finally {
+    kernels.close();
+  }
+}
+
+const momentsIn = ({ statistics }: Layer, sums: Buffer): Float32Array =>
+  new Float32Array(sums.buffer, momentsOffset(statistics));
+
+function layerOf(columns: number): Layer {
+  return {
+    operations: [{ kind: 'moments', from: 'x', statistic: 0, hidden: 'hidden' }],
+    statistics: [{ names: [], matrices: 1, columns, moments: { tensors: [], matrices: 1 } }],
+    reads: [
+      { register: 'hidden', width: 2 },
+      { register: 'x', width: columns },
+    ],
+    ...{ weights: [], registers: new Map(), leaves: [], inputs: [], multiplications: 0 },
+  };
+}
+
+test.each([96, 1056, 8192 + 96])('%i columns', async (columns) => {
+  const state = { x: bells(TOKENS * columns), hidden: bells(TOKENS * 2) };
+  const layer = layerOf(columns);
+  const found = momentsIn(layer, await sumsOf(layer, state, {}));
+  expect(found[0]).toBe(TOKENS);
+  const weighted = (token: number, column: number): number => {
+    const [a = 0, b = 0] = state.hidden.subarray(2 * token);
+    return (state.x[token * columns + column] ?? 0) / Math.sqrt((a * a + b * b) / 2 + 2 ** -20);
+  };
+  let [at, first] = [1, 0];
+  for (const span of spansOf(columns)) {
+    const drawn = Array.from({ length: 300 }, () => [random.below(span), random.below(span)]);
+    for (const pair of [...drawn, [0, 0], [span - 1, 0], [span - 1, span - 1]]) {
+      const [row, column] = [Math.max(...pair), Math.min(...pair)];
+      const terms = Array.from(
+        { length: TOKENS },
+        (_, t) => weighted(t, first + row) * weighted(t, first + column),
+      );
+      const wanted = terms.reduce((sum, term) => sum + term);
+      // Each factor is rounded to bfloat16.
+      const bound = terms.reduce((sum, term) => sum + Math.abs(term), 0) / 2 ** 7;
+      expect(Math.abs((found[at + (row * (row + 1)) / 2 + column] ?? 0) - wanted)).toBeLessThan(
+        bound,
+      );
+    }
+    at += (span * (span + 1)) / 2;
+    first += span;
+  }
+  expect(at).toBe(found.length);
+});
+
+test('a layer with experts: the same bits everywhere, and all else as without moments', async () => {
+  const model = await openLayers(`${root}/fixtures/published/qwen35-moe`, POSITIONS);
+  const [plain] = model.forward.layers;
+  if (plain === undefined) throw new Error('the model has layers');
+  const layer = withMoments(plain);
+  const state = { hidden: bells(TOKENS * model.forward.hiddenWidth) };
+  const sums = await sumsOf(layer, state, { model });
+  const before = await sumsOf(plain, state, { model });
+  expect(sums.subarray(0, before.length).equals(before)).toBe(true);
+
+  const kernels = loadForward({ addonPath, threads: 1, planRegisters });
+  kernels.close();
+  for (const isa of kernels.isas) {
+    const again = await sumsOf(layer, state, { model, isa, threads: 3, wave: 1 });
+    expect(again.equals(sums), isa).toBe(true);
+  }
+
+  const found: Record<string, number[]> = {};
+  let at = 0;
+  for (const { statistic, counts } of viewStatistics(layer.statistics, sums)) {
+    const { moments, columns } = statistic;
+    if (moments === undefined) continue;
+    const each = 1 + (columns * (columns + 1)) / 2;
+    const tokens = Array.from(
+      { length: moments.matrices },
+      (_, n) => momentsIn(layer, sums)[at + n * each] ?? 0,
+    );
+    expect(tokens).toEqual(moments.matrices === 1 ? [TOKENS] : readCounts(counts));
+    found[moments.tensors.join(' ').replace(/blk\.0\.|\.weight/g, '')] = tokens;
+    at += moments.matrices * each;
+  }
+  expect(Object.entries(found).map(([names, { length }]) => `${names}: ${length}`)).toEqual([
+    'attn_qkv attn_gate ssm_beta ssm_alpha: 1',
+    'ssm_out: 1',
+    'ffn_gate_exps ffn_up_exps ffn_gate_shexp ffn_up_shexp: 1',
+    'ffn_down_exps: 6',
+    'ffn_down_shexp: 1',
+  ]);
+});
+
+const published = ['llama3', 'ministral3-fp8', 'mistral', 'qwen2', 'qwen3', 'qwen3-moe', 'smollm3'];
+const sources = ['tiny-gemma4', 'tiny-gemma4-e', ...published.map((name) => `published/${name}`)];
+
+test.each(sources)('%s: every matrix that is quantized has moments', async (name) => {
+  const { forward } = await openLayers(`${root}/fixtures/${name}`, POSITIONS);
+  for (const layer of [...forward.layers, forward.head]) {
+    const matrices = layer.weights.filter(
+      ({ isKeptF32, shape: [columns = 0] }) => !isKeptF32 && columns % 32 === 0,
+    );
+    const wanted = matrices.flatMap(({ tensor, joined }) => [tensor, joined ?? []].flat());
+    const found = withMoments(layer).statistics.flatMap(({ moments }) => moments?.tensors ?? []);
+    expect(found.toSorted()).toEqual(wanted.toSorted());
+  }
+});
+
+test('moments that no file could hold are refused', () => {
+  const layer: Layer = {
+    ...layerOf(2 ** 17),
+    operations: [{ kind: 'collect', from: 'x', statistic: 0 }],
+    statistics: [{ names: ['w'], matrices: 1, columns: 2 ** 17 }],
+    weights: [{ tensor: 'w', type: 'BF16', isKeptF32: false, shape: [2 ** 17, 1] }],
+  };
+  expect(() => withMoments(layer)).toThrow('too large to refine');
+});

@@ -1,0 +1,172 @@
+/**
+ * Goal: what a system refuses on an ordinary day is said in plain words, with what to do and exit code 3; it
+ * is never called a bug.
+ * Method: the real conditions: full and read-only disks, limits, other users, folders that disappear.
+ */
+
+import { execFileSync, spawnSync } from 'node:child_process';
+import {
+  chmodSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  renameSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { root } from '../support/built.ts';
+import { startRun } from '../support/cluster-run.ts';
+import { imatrixWords, measuredPast } from '../support/imatrix-run.ts';
+import { requireOrSkip, whyFails, whyNoRoot } from '../support/privileges.ts';
+import {
+  connectQuantd,
+  makeScratch,
+  mustRunQuantd,
+  parseEvents,
+  runQuantd,
+} from '../support/quantd.ts';
+import { withSmallDisk } from '../support/small-disk.ts';
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+const at = (name: string): string => join(scratch.path, name);
+beforeAll(async () => {
+  scratch = await makeScratch('trouble');
+});
+afterAll(() => scratch.remove());
+
+const words = (out: string): string[] => [
+  ...['quantize', 'fixtures/tiny-gemma4', '--type', 'Q4_K_M', '--out', out, '--json'],
+];
+
+/** The fault that a run in this data directory ends with. */
+async function faultOf(data: string, out: string): Promise<Record<string, unknown>> {
+  const run = await runQuantd(words(out), { data });
+  expect(run.stderr).not.toContain('    at ');
+  return parseEvents(run).at(-1) ?? {};
+}
+
+describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limits', () => {
+  test('a data directory on a full disk: it can still be cleaned, then all goes on', async () => {
+    await withSmallDisk(at('full'), '1m', async (disk) => {
+      const data = join(disk.path, 'data');
+      const parts = join(data, 'hub/org--name', 'a'.repeat(40), 'parts');
+      mkdirSync(parts, { recursive: true });
+      writeFileSync(join(parts, 'model.safetensors.part'), new Uint8Array(500_000));
+      disk.fill();
+      expect((await mustRunQuantd(['clean'], { data })).stdout).toMatch(/^freed 49\d KiB$/m);
+      await mustRunQuantd(words(at('out')), { data });
+    });
+  });
+
+  test('a disk that is read-only, for the data directory and for the outputs', async () => {
+    await withSmallDisk(at('closed'), '100m', async (disk) => {
+      const folder = join(disk.path, 'folder');
+      disk.closeForWriting();
+      expect(await faultOf(folder, at('out'))).toMatchObject({ code: 'QD-6114', exit: 3 });
+      expect(await faultOf(at('data'), folder)).toMatchObject({ code: 'QD-6109', exit: 3 });
+    });
+  });
+
+  test('no more files may be opened', async () => {
+    const daemon = await connectQuantd(at('data'));
+    const { pid } = await daemon.client.status();
+    const open = readdirSync(`/proc/${pid}/fd`).length;
+    execFileSync('prlimit', ['--pid', String(pid), `--nofile=${open + 3}`]);
+    const fault = await faultOf(at('data'), at('limited'));
+    expect(fault).toMatchObject({
+      code: 'QD-6108',
+      exit: 3,
+      hint: expect.stringMatching(/ulimit/),
+    });
+    await daemon.close();
+  });
+
+  test('another user’s folder, and a user without a home', () => {
+    // Where anyone may run it, wherever this checkout lies.
+    const program = at('program');
+    for (const part of ['build', 'cli']) {
+      cpSync(join(root, part), join(program, part), {
+        recursive: true,
+        filter: (path) => !/package|prebuilds|\.test\.ts$/.test(path.slice(root.length)),
+      });
+    }
+    chmodSync(scratch.path, 0o755);
+    cpSync(join(root, 'fixtures/tiny-gemma4'), at('source'), { recursive: true });
+    mkdirSync(at('theirs'));
+    mkdirSync(at('own'));
+    chmodSync(at('own'), 0o777);
+    const run = (
+      more: readonly string[],
+      data?: string,
+    ): { status: number | null; stderr: string } => {
+      const { HOME: _, QUANTD_DATA: __, XDG_DATA_HOME: ___, ...environment } = process.env;
+      const env = { ...environment, ...(data === undefined ? {} : { QUANTD_DATA: data }) };
+      const user = { uid: 54_321, gid: 54_321, cwd: '/' };
+      const quantd = [join(program, 'cli/quantd'), ...more];
+      return spawnSync(process.execPath, quantd, { encoding: 'utf8', env, ...user });
+    };
+    const wanted = ['quantize', at('source'), '--type', 'Q8_0', '--out', at('theirs')];
+    const refused = run(wanted, at('own/data'));
+    expect(refused.stderr).toContain('error[QD-6110]: this user has no right to do that');
+    expect(refused.status).toBe(3);
+    const homeless = run(['status']);
+    expect(homeless.stderr).toMatch(/^error\[QD-1005\].*\n {2}hint: name one: --data DIR/m);
+    expect(homeless.status).toBe(3);
+  });
+});
+
+test('a pipe that is closed ends it without a word', () => {
+  const command = 'node cli/quantd inspect "$0" 2>&1 | true; echo "$PIPESTATUS"';
+  const file = join(root, 'fixtures/tiny-gemma4/model-00001-of-00002.safetensors');
+  const env = { ...process.env, QUANTD_DATA: at('data-pipe') };
+  const run = spawnSync('bash', ['-c', command, file], { cwd: root, encoding: 'utf8', env });
+  expect(run.stdout).toBe('130\n');
+  expect(run.stderr).toBe('');
+});
+
+test('sums that somebody deletes while they are measured', { tags: 'long' }, async () => {
+  const data = at('data-deleted');
+  const daemon = await connectQuantd(data, ['--threads', '1']);
+  const run = startRun(imatrixWords(scratch.path, 'deleted', { chunks: 64, ctx: 64 }), data);
+  await run.until(measuredPast(0.5));
+  renameSync(join(data, 'measurements'), at('away'));
+  await expect(run.done).rejects.toThrow('QD-6112');
+  // What is missing is measured again.
+  await startRun(imatrixWords(scratch.path, 'deleted', { chunks: 64, ctx: 64 }), data).done;
+  expect(existsSync(at('deleted.gguf'))).toBe(true);
+  await daemon.close();
+});
+
+test('a data directory that is moved away under a run', { tags: 'long' }, async () => {
+  const data = at('data-moved');
+  const run = startRun(imatrixWords(scratch.path, 'moved', { chunks: 64, ctx: 256 }), data);
+  await run.until(measuredPast(0.1));
+  renameSync(data, at('elsewhere'));
+  // Whoever notices first says it: the daemon at its next file, or the command, whose daemon is gone.
+  await expect(run.done).rejects.toThrow(/QD-6112|QD-1008/);
+});
+
+const noExfat =
+  whyNoRoot() ??
+  whyFails('which', 'mount.exfat-fuse', 'mkfs.exfat') ??
+  whyFails('test', '-e', '/dev/fuse', '-a', '-e', '/dev/loop-control');
+if (noExfat !== undefined) console.log(`a drive without sockets: left out, ${noExfat}`);
+test.skipIf(noExfat !== undefined)('a drive without sockets', { tags: 'long' }, async () => {
+  const [image, drive] = [at('image'), at('drive')];
+  execFileSync('truncate', ['-s', '64M', image]);
+  execFileSync('mkfs.exfat', [image]);
+  mkdirSync(drive);
+  const device = execFileSync('losetup', ['-f', '--show', image], { encoding: 'utf8' }).trim();
+  execFileSync('mount.exfat-fuse', [device, drive]);
+  try {
+    expect(await faultOf(join(drive, 'data'), at('out'))).toMatchObject({
+      code: 'QD-7003',
+      exit: 3,
+    });
+  } finally {
+    execFileSync('umount', [drive]);
+    execFileSync('losetup', ['-d', device]);
+  }
+});

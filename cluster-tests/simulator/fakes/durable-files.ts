@@ -1,0 +1,72 @@
+/**
+ * Kept files: small files that outlive the processes of a machine, as adapters/disk/durable-files.ts has them.
+ *
+ *   Map that belongs to the machine ──▶ keptFiles ──▶ DurableFiles
+ *
+ * Each write is durable when it is said to be, and not at all before.
+ */
+
+import type { DurableFiles, DurableFolders } from '../../../daemon/ports/index.ts';
+import { recordsId } from '../../../daemon/roles/measure/earlier-sums.ts';
+import type { WorldBuild } from '../builds.ts';
+import { sha256 } from '../sha256.ts';
+import type { Process } from '../world.ts';
+
+type Step = <T>(what: string, work: () => T) => Promise<T>;
+
+// Of the inputs, in the name of sums.
+const INPUT_DIGITS = 32;
+
+/** Each takes a while. */
+export const stepOf =
+  (process: Process, name: string, mostMs: number): Step =>
+  (what, work) =>
+    process.later(process.world.dice.skewed(0, mostMs), `${name}: ${what}`, work);
+
+const atOnce: Step = async (_, work) => work();
+
+export function keptFiles(files: Map<string, Uint8Array>, step: Step = atOnce): DurableFiles {
+  return {
+    list: () => step('list', () => [...files.keys()]),
+    read: (name) => step('read', () => files.get(name)?.slice()),
+    write: (name, bytes) => {
+      const copy = bytes.slice();
+      return step('write', () => void files.set(name, copy));
+    },
+    remove: (name) => step('remove', () => void files.delete(name)),
+    drop: () => step('drop', () => files.clear()),
+  };
+}
+
+/** What the coordinator's data directory holds of measurements, over all its lives. */
+export class KeptMeasurements {
+  /** Whether there are records of what came from a hub. */
+  readonly #hasRecords: boolean;
+  readonly #kept = new Map<string, Map<string, Uint8Array>>();
+  readonly #records = new Set<string>();
+
+  constructor(hasRecords: boolean) {
+    this.#hasRecords = hasRecords;
+  }
+
+  openFor(process: Process, { namesArithmetic }: WorldBuild): DurableFolders {
+    const step = stepOf(process, 'sums', 30);
+    return {
+      open: async (id) => {
+        if (this.#records.has(id) && !this.#hasRecords) return keptFiles(new Map());
+        this.#records.add(recordsId(sha256, id));
+        const name = namesArithmetic ? id : id.slice(0, INPUT_DIGITS);
+        const files = this.#kept.get(name) ?? new Map<string, Uint8Array>();
+        this.#kept.set(name, files);
+        return keptFiles(files, step);
+      },
+      list: async () => (namesArithmetic ? [...this.#kept.keys()] : []),
+      path: (id, name) => `${id}/${name}`,
+      rename: (id, to) =>
+        process.later(1, 'sums: rename', () => {
+          this.#kept.set(to, this.#kept.get(id) ?? new Map());
+          this.#kept.delete(id);
+        }),
+    };
+  }
+}

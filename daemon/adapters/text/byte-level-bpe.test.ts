@@ -1,0 +1,59 @@
+/**
+ * Goal: cutting a long text into sections changes none of the ids of a byte-level vocabulary.
+ * Method: its words, found in the whole text at once, each cut for itself.
+ */
+
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import {
+  tellingMerges,
+  tellingTokens,
+} from '../../../cluster-tests/support/texts/revealing-vocabulary.ts';
+import type { TextRule, TextVocabulary } from '../../ports/index.ts';
+import { wordRules } from './pre-tokenizers.ts';
+import { openTextTokenizer } from './text-tokenizer.ts';
+
+const special = 'a b- ';
+
+const vocabulary = (rule: TextRule): TextVocabulary => ({
+  rule,
+  tokens: [special, ...tellingTokens],
+  merges: tellingMerges,
+  specials: [{ id: 0, text: special, always: true }],
+});
+
+const pieces = [
+  ..."a B ß 漢 e\u0301 \u0301 1 ٣ a's B'll ' - / … \ufeff".split(' '),
+  ...[' ', '  ', '\n', '\r\n', '\t', '\u0085', '\u00a0', ' \n ', special],
+];
+const texts = fc
+  .array(fc.constantFrom(...pieces), { minLength: 1, maxLength: 60 })
+  .map((parts) => parts.join(''));
+
+const byteRules = Object.keys(wordRules) as (keyof typeof wordRules)[];
+
+test.each(byteRules)('sections of a long text are cut where nothing changes: %s', async (rule) => {
+  const tokenizer = openTextTokenizer(vocabulary(rule), { parseSpecial: false });
+  const idsOf = async (text: string): Promise<number[]> => [...(await tokenizer.encode(text))];
+  await fc.assert(
+    fc.asyncProperty(texts, fc.nat({ max: 12 }), async (text, length) => {
+      // The first section ends within the text.
+      const long = special.repeat(817) + 'b'.repeat(length) + text;
+      const expected: number[] = [];
+      for (const [index, part] of long.split(special).entries()) {
+        if (index > 0) expected.push(0);
+        for (const word of part.match(wordRules[rule].word) ?? []) {
+          expected.push(...(await idsOf(word)));
+        }
+      }
+      expect(await idsOf(long)).toEqual(expected);
+    }),
+    { numRuns: 300 },
+  );
+});
+
+test('a text in which no word ends is refused', async () => {
+  const tokenizer = openTextTokenizer(vocabulary('qwen2'), { parseSpecial: false });
+  await expect(tokenizer.encode('b'.repeat(70_000))).rejects.toThrow(/QD-8431.*70000 characters/);
+  expect(await tokenizer.encode('b '.repeat(70_000))).toHaveLength(70_001);
+});

@@ -1,0 +1,75 @@
+/**
+ * Word rules: cut a text into words before merging, for byte-level vocabularies.
+ *
+ *   `tokenizer.ggml.pre` ──▶ wordRules ──▶ an expression, each match of which is a word
+ *
+ * The expressions are those of the published tokenizer.json files, written for JavaScript, except
+ * where llama.cpp differs: docs/calibration.md says where.
+ */
+
+import type { TextRule } from '../../ports/index.ts';
+import { blanks, digits, letters, marks } from './unicode.ts';
+
+export interface WordRule {
+  /** Global; its matches cover the whole text. */
+  readonly word: RegExp;
+  /** Whether a word that is a token becomes that token, whatever the merges say. */
+  readonly wholeWords: boolean;
+}
+
+function rule(words: readonly string[], options: { readonly wholeWords: boolean }): WordRule {
+  return { word: new RegExp(words.join('|'), 'gv'), ...options };
+}
+
+const merged = { wholeWords: false };
+const whole = { wholeWords: true };
+
+// The same as `(?i:…)`, which Node 20 does not support.
+const ending = "'(?:[sStTmMdD]|[rR][eE]|[vV][eE]|[lL][lL])";
+/** The one character that may stand before the letters of a word. */
+const front = `[^\\r\\n${letters}${digits}]?`;
+const signs = ` ?[^${blanks}${letters}${digits}]+`;
+const gaps = [`${blanks}*[\\r\\n]+`, `${blanks}+(?!${visible()})`, `${blanks}+`];
+// llama.cpp takes every other letter for both a capital and a small one.
+const capitals = `[[${letters}${marks}]--[a-z]]`;
+const smalls = `[[${letters}${marks}]--[A-Z]]`;
+const cased = [`${front}${capitals}*${smalls}+`, `${front}${capitals}+${smalls}*`];
+const gpt2 = ["'(?:[stmd]|re|ve|ll)", ` ?${letters}+`, signs];
+const llama = [ending, `${front}${letters}+`, `${digits}{1,3}`, `${signs}[\\r\\n]*`, ...gaps];
+
+function visible(but = ''): string {
+  return `[^${blanks}${but}]`;
+}
+
+export const wordRules: Readonly<Record<Exclude<TextRule, 'gemma4' | 'llama'>, WordRule>> = {
+  'gpt-2': rule([...gpt2, ` ?${digits}+`, `${blanks}+(?!${visible()})`, `${blanks}+`], merged),
+  // Digits are cut out first, one by one, so that blanks before one stay together.
+  smollm: rule([...gpt2, digits, `${blanks}+(?!${visible(digits)})`, `${blanks}+`], merged),
+  'llama-bpe': rule(llama, whole),
+  'smaug-bpe': rule(llama, merged),
+  qwen2: rule([ending, `${front}${letters}+`, digits, `${signs}[\\r\\n]*`, ...gaps], merged),
+  qwen35: rule(
+    [
+      ...[ending, `${front}[${letters}${marks}]+`, digits],
+      ...[` ?[^${blanks}${letters}${marks}${digits}]+[\\r\\n]*`, ...gaps],
+    ],
+    merged,
+  ),
+  'gpt-4o': rule(
+    [
+      ...cased.map((word) => `${word}(?:${ending})?`),
+      ...[`${digits}{1,3}`, `${signs}[\\r\\n\\/]*`, ...gaps],
+    ],
+    merged,
+  ),
+  tekken: rule([...cased, digits, `${signs}[\\r\\n\\/]*`, ...gaps], whole),
+};
+
+/**
+ * Places where every rule begins a new word: at a character that is no letter, mark or digit behind a letter
+ * or digit (except the apostrophe of `it's`), and at a space behind a visible character.
+ */
+export const seams = new RegExp(
+  `(?<=[${letters}${digits}])[^${letters}${marks}${digits}']|(?<=${visible()}) `,
+  'gv',
+);

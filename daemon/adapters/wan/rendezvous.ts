@@ -1,0 +1,76 @@
+/**
+ * Meeting: two machines that have the same words find each other, by a topic of the directory.
+ *
+ *   who waits ── lookup, "my peer id and my place" ──▶ who has told the words
+ *
+ * Nodes of the directory see the topic, and could announce themselves there: each side speaks only to keys
+ * that follow from the words. What is told here is checked later, by the Noise between the two nodes.
+ */
+
+import { callerSeed, hostSeed, topicOf } from './dht-address.ts';
+import type { DhtSocket, Directory, Hyperdht, Hyperswarm } from './hyperdht.ts';
+
+// A peer id and the address in the directory.
+const LINE = /^(\w{1,128}) ([\w./]{1,256})\n$/;
+const LINE_CHARACTERS_MAX = 400;
+/** The other machine may announce itself a moment later. */
+const LOOK_AGAIN_MS = 5000;
+
+interface MeetingParts {
+  readonly hyperdht: Hyperdht;
+  readonly hyperswarm: Hyperswarm;
+  /** Used only for this meeting, and closed with it. */
+  readonly directory: Directory;
+  /** Derived from the words. */
+  readonly key: Uint8Array;
+}
+
+/** Ends the meeting. */
+export type EndMeeting = () => Promise<void>;
+
+/** For the machine that shows the words: reports each machine that waits with them. */
+export function expectOthers(
+  { hyperdht, hyperswarm, directory: dht, key }: MeetingParts,
+  found: (peer: string, place: string) => void,
+): EndMeeting {
+  const { publicKey } = hyperdht.keyPair(callerSeed(key));
+  const keyPair = hyperdht.keyPair(hostSeed(key));
+  const swarm = new hyperswarm({ dht, keyPair, firewall: (caller) => !publicKey.equals(caller) });
+  swarm.on('connection', (socket: DhtSocket) => {
+    let text = '';
+    socket.on('error', () => undefined);
+    socket.on('data', (data: Uint8Array) => {
+      text += Buffer.from(data).toString('latin1');
+      const [, peer, place] = LINE.exec(text) ?? [];
+      if (peer !== undefined && place !== undefined) found(peer, place);
+      else if (text.length > LINE_CHARACTERS_MAX) socket.destroy();
+    });
+  });
+  swarm.join(Buffer.from(topicOf(key)), { server: true, client: false });
+  return () => swarm.destroy({ force: true });
+}
+
+/** For the machine whose user types the words: says where it waits. */
+export function sayPlace(
+  { hyperdht, hyperswarm, directory: dht, key }: MeetingParts,
+  self: string,
+  place: string,
+): EndMeeting {
+  const { publicKey } = hyperdht.keyPair(hostSeed(key));
+  const keyPair = hyperdht.keyPair(callerSeed(key));
+  const swarm = new hyperswarm({ dht, keyPair, firewall: (host) => !publicKey.equals(host) });
+  const topic = Buffer.from(topicOf(key));
+  const discovery = swarm.join(topic, { server: false, client: true });
+  const timer = setInterval(() => {
+    // A failure does not matter: the next search replaces this one.
+    if (swarm.connections.size === 0) discovery.refresh().catch(() => undefined);
+  }, LOOK_AGAIN_MS);
+  swarm.on('connection', (socket: DhtSocket) => {
+    socket.on('error', () => undefined);
+    socket.write(Buffer.from(`${self} ${place}\n`));
+  });
+  return () => {
+    clearInterval(timer);
+    return swarm.destroy({ force: true });
+  };
+}

@@ -1,0 +1,34 @@
+/** Goal: what goes to one disk counts together, and what goes to another does not. */
+
+import { expect, test } from 'vitest';
+import { missingRoom } from './disk-space.ts';
+
+const GIB = 1024 ** 3;
+const one = { id: 'one', freeBytes: 10 * GIB };
+const other = { id: 'other', freeBytes: 10 * GIB };
+
+test('each part alone may fit where all of them do not', () => {
+  const outputs = { name: 'outputs', bytes: 6 * GIB };
+  const source = { name: 'SOURCE', bytes: 5 * GIB };
+  expect(missingRoom([{ ...outputs, disk: one }])).toBeUndefined();
+  expect(
+    missingRoom([
+      { ...outputs, disk: one },
+      { ...source, disk: other },
+    ]),
+  ).toBeUndefined();
+  expect(
+    missingRoom([
+      { ...outputs, disk: one },
+      { ...source, disk: one },
+    ]),
+  ).toBe(
+    '6.00 GiB of outputs and 5.00 GiB of SOURCE are to be written to one disk, 10.0 GiB are free there',
+  );
+});
+
+test('a full disk is good enough for a run that writes nothing more', () => {
+  const disk = { id: 'full', freeBytes: 0 };
+  expect(missingRoom([{ name: 'outputs', bytes: 0, disk }])).toBeUndefined();
+  expect(missingRoom([{ name: 'outputs', bytes: 1, disk: undefined }])).toBeUndefined();
+});

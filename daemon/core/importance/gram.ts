@@ -1,0 +1,148 @@
+/**
+ * Moments: Σ x xᵀ of the inputs of a layer, from the sums of groups to what refining reads.
+ *
+ *   triangles of binary32, group after group ──▶ addMoments ──▶ finishMoments ──▶ squares of bfloat16
+ *
+ * They are not whole numbers, which would take four times the room: so groups are added in their order.
+ * docs/formats/refine.md defines the numbers.
+ */
+
+import type { LockedMoments } from '../../../proto/formats/lockfile.ts';
+import type { BlockTypeName } from '../gguf/block-types.ts';
+import { spansOf, triangle, triangleNumbers } from '../models/forward/with-gram.ts';
+import type { Statistic } from '../models/forward.ts';
+
+/** Raise the version with a change of any step: it is a part of ids, headers and lockfiles. */
+export const REFINING = { method: 'descent', version: 1 } as const;
+/** The name of its self-test, beside those of the types. */
+export const REFINED = 'refined';
+
+const refinable: ReadonlySet<BlockTypeName> = new Set([
+  ...(['Q4_0', 'Q4_1', 'Q5_0', 'Q5_1', 'Q2_K', 'Q3_K', 'Q4_K', 'Q5_K', 'Q6_K'] as const),
+  ...(['IQ4_NL', 'IQ4_XS', 'IQ3_XXS', 'IQ3_S'] as const),
+]);
+
+export function isRefinable(type: BlockTypeName): boolean {
+  return refinable.has(type);
+}
+
+const NUMBER_BYTES = 4;
+const DAMPING_MIN = 0.3;
+
+/** Bytes of the finished moments of one input. */
+export function squareBytes(columns: number): number {
+  return spansOf(columns).reduce((sum, span) => sum + 2 * span * span, 0);
+}
+
+const matrixBytes = (columns: number): number => NUMBER_BYTES * (1 + triangleNumbers(columns));
+
+/** Bytes that end the sums of a layer: for each matrix with moments its tokens, then its triangles. */
+export function momentsBytes(statistics: readonly Statistic[]): number {
+  return statistics.reduce((sum, { moments, columns }) => {
+    return moments === undefined ? sum : sum + moments.matrices * matrixBytes(columns);
+  }, 0);
+}
+
+const viewOf = ({ buffer, byteOffset, byteLength }: Uint8Array): DataView =>
+  new DataView(buffer, byteOffset, byteLength);
+
+/** Both have only moments; `added` are those of the next group. */
+export function addMoments(into: Uint8Array, added: Uint8Array): void {
+  const [a, b] = [viewOf(into), viewOf(added)];
+  for (let at = 0; at < into.length; at += NUMBER_BYTES) {
+    a.setFloat32(at, a.getFloat32(at, true) + b.getFloat32(at, true), true);
+  }
+}
+
+interface FinishedMoments extends Omit<LockedMoments, 'digests'> {
+  /** Each makes the squares of one matrix, which are large; undefined if no token has reached it. */
+  readonly matrices: readonly (() => Uint8Array | undefined)[];
+}
+
+/** @param sums of a layer, over all groups */
+export function finishMoments(
+  statistics: readonly Statistic[],
+  sums: Uint8Array,
+): FinishedMoments[] {
+  return statistics.flatMap(({ moments, columns }, index) => {
+    if (moments === undefined) return [];
+    const own = sums.subarray(sums.length - momentsBytes(statistics.slice(index)));
+    const matrices = Array.from({ length: moments.matrices }, (_, matrix) => {
+      return () => squaresOf(viewOf(own.subarray(matrix * matrixBytes(columns))), columns);
+    });
+    return { tensors: [...moments.tensors], columns, matrices };
+  });
+}
+
+function squaresOf(numbers: DataView, columns: number): Uint8Array | undefined {
+  const tokens = numbers.getFloat32(0, true);
+  if (!(tokens > 0)) return undefined;
+  const squares = new Uint16Array(squareBytes(columns) / 2);
+  let [from, to] = [NUMBER_BYTES, 0];
+  for (const span of spansOf(columns)) {
+    const lower = new DataView(numbers.buffer, numbers.byteOffset + from);
+    writeSquare(lower, span, tokens, squares.subarray(to));
+    from += NUMBER_BYTES * triangle(span);
+    to += span * span;
+  }
+  return new Uint8Array(squares.buffer);
+}
+
+// Rows and columns of a tile, whose mirror image stays in the cache.
+const TILE = 16;
+
+/** The mean of the diagonal becomes 1; the fewer tokens a column has, the more is added to it. */
+function writeSquare(lower: DataView, span: number, tokens: number, square: Uint16Array): void {
+  const at = (row: number, column: number): number =>
+    lower.getFloat32(NUMBER_BYTES * (triangle(row) + column), true);
+  let trace = 0;
+  for (let row = 0; row < span; row++) trace += at(row, row);
+  const factor = span / trace;
+  for (let top = 0; top < span; top += TILE) {
+    const end = Math.min(top + TILE, span);
+    for (let left = 0; left <= top; left += TILE) {
+      for (let row = top; row < end; row++) {
+        for (let column = left; column < Math.min(left + TILE, row); column++) {
+          const half = bfloat16Of(at(row, column) * factor);
+          square[row * span + column] = half;
+          square[column * span + row] = half;
+        }
+      }
+    }
+  }
+  const damping = Math.max(DAMPING_MIN, (2 * span) / tokens);
+  for (let row = 0; row < span; row++) {
+    square[row * span + row] = bfloat16Of(at(row, row) * factor + damping);
+  }
+}
+
+const single = new Float32Array(1);
+const bits = new Uint32Array(single.buffer);
+
+/** Nearest even; +0 for what the products do not take (kernels/DET-1.md §6). */
+function bfloat16Of(value: number): number {
+  const size = Math.abs(value);
+  if (!(size >= 2 ** -55 && size < 2 ** 32)) return 0;
+  single[0] = value;
+  const word = bits[0] ?? 0;
+  return (word + 0x7fff + ((word >>> 16) & 1)) >>> 16;
+}
+
+/** Finds the digest of the moments of a tensor's matrix, in hex. */
+export type MomentsOf = (tensor: string, columns: number, matrix: number) => string | undefined;
+
+export function momentsOf(entries: readonly LockedMoments[]): MomentsOf {
+  const byName = new Map(entries.flatMap((entry) => entry.tensors.map((name) => [name, entry])));
+  return (tensor, columns, matrix) => {
+    const entry = byName.get(tensor);
+    if (entry?.columns !== columns) return undefined;
+    return entry.digests[entry.digests.length === 1 ? 0 : matrix] ?? undefined;
+  };
+}
+
+/** Entries of the right size without measured values, for a plan. */
+export function unmeasuredMoments(statistics: readonly Statistic[]): LockedMoments[] {
+  return statistics.flatMap(({ moments, columns }) => {
+    return moments ? { tensors: [...moments.tensors], columns, digests: ['0'.repeat(64)] } : [];
+  });
+}

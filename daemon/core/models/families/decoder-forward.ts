@@ -1,0 +1,200 @@
+/**
+ * Plain decoder: the forward pass that most language models share.
+ *
+ *   DecoderConfig + the model's tensors ──▶ plainForward ──▶ Forward
+ *
+ * In each layer norm, attention and its sum with the hidden state, then norm, a gated feed-forward
+ * (silu) or experts, and their sum. Biases, sinks, norms of heads and a shared expert count where a layer
+ * has their tensors. The numbers follow kernels/DET-1.md, the entries of an importance matrix are those
+ * that llama-imatrix collects. Read next: layer-writer.ts.
+ */
+
+import { assert } from '../../../util/assert.ts';
+import type { ModelTensor } from '../family.ts';
+import { LayerWriter, type Weights, weightsOf } from '../forward/layer-writer.ts';
+import type { Activation, Forward, Front, Layer, Register, RotationTable } from '../forward.ts';
+import type { DecoderConfig } from './decoder-config.ts';
+import { type LinearHeads, linearAttention } from './linear-attention.ts';
+
+const EMBEDDING = 'token_embd.weight';
+const DOWN_SCALE = 'ffn_down_exps.scale';
+const HIDDEN: Register = 'hidden';
+/** What a norm makes of the hidden state, for the products after it. */
+const NORMED: Register = 'normed';
+/** What is added to the hidden state. */
+const BRANCH: Register = 'branch';
+
+/** Of `tablesOf`. */
+const USUAL_TABLE = 0;
+const GROWING_TABLE = 1;
+
+interface PlainOptions {
+  /** The rows of q and k stand in pairs, as in a GGUF whose reader rotates neighbours. */
+  readonly isPaired?: boolean;
+  /** Behind the rows of each head of q are as many of a gate for its result. */
+  readonly hasGatedHeads?: boolean;
+  /** Of the layers that have linear attention. */
+  readonly linear?: LinearHeads;
+  /** Keys that a query of the layer sees; 0 is all. */
+  readonly windowOf?: (layer: number) => number;
+  /** Of experts; silu unless told. */
+  readonly activation?: Activation;
+}
+
+export function plainForward(
+  config: DecoderConfig,
+  tensors: readonly ModelTensor[],
+  options: PlainOptions,
+): Forward {
+  const weights = weightsOf(tensors);
+  const state = [{ register: HIDDEN, width: config.hidden }];
+  return {
+    hiddenWidth: config.hidden,
+    vocabulary: config.vocabulary,
+    front: frontOf(weights),
+    layers: Array.from({ length: config.layers }, (_, n) =>
+      layerOf({ ...config, ...options }, weights, n),
+    ),
+    head: headOf(config, weights),
+    tables: tablesOf(config),
+    cuts: Array.from({ length: config.layers + 1 }, () => state),
+  };
+}
+
+function frontOf(weights: Weights): Front {
+  const table = weights.get(EMBEDDING);
+  assert(table !== undefined, `the model has no ${EMBEDDING}`);
+  const front = new LayerWriter(weights, '');
+  front.read(HIDDEN, table.shape[0] ?? 0);
+  front.leave(HIDDEN);
+  return { lookups: [{ into: HIDDEN, table, factor: 1 }], layer: front.finish() };
+}
+
+/** What is rotated, and the tensor that it comes from. */
+const rotated = [
+  ['queries', 'attn_q'],
+  ['keys', 'attn_k'],
+] as const;
+
+function layerOf(c: DecoderConfig & PlainOptions, weights: Weights, n: number): Layer {
+  const { epsilon, linear } = c;
+  const layer = new LayerWriter(weights, `blk.${n}.`);
+  layer.read(HIDDEN, c.hidden);
+
+  layer.norm(NORMED, HIDDEN, { weight: 'attn_norm.weight', epsilon });
+  if (linear !== undefined && layer.has('ssm_a')) {
+    linearAttention(layer, { ...linear, into: BRANCH, from: NORMED, epsilon });
+  } else attention(layer, c, n);
+  layer.add(HIDDEN, HIDDEN, BRANCH);
+
+  const weight = layer.has('ffn_norm.weight') ? 'ffn_norm.weight' : 'post_attention_norm.weight';
+  layer.norm(NORMED, HIDDEN, { weight, epsilon });
+  if (c.mixture === undefined) feedForward(layer, BRANCH);
+  else mixture(layer, c.mixture.used, c.activation);
+  layer.add(HIDDEN, HIDDEN, BRANCH);
+
+  layer.leave(HIDDEN);
+  return layer.finish();
+}
+
+/** Fills queries, keys and values. */
+function project(layer: LayerWriter, c: DecoderConfig & PlainOptions): void {
+  const { headDim: width } = c;
+  layer.collect(NORMED, ['attn_q.weight', 'attn_k.weight', 'attn_v.weight']);
+  for (const [register, name] of rotated) {
+    if (c.isPaired) {
+      product(layer, `paired ${register}`, NORMED, name);
+      layer.unpair(register, `paired ${register}`, width);
+    } else if (c.hasGatedHeads && register === 'queries') {
+      product(layer, 'gated queries', NORMED, name);
+      layer.split('gated queries', { queries: width, gates: width });
+    } else product(layer, register, NORMED, name);
+  }
+  product(layer, 'values', NORMED, 'attn_v');
+}
+
+function attention(layer: LayerWriter, c: DecoderConfig & PlainOptions, n: number): void {
+  const { epsilon, headDim: width } = c;
+  project(layer, c);
+  for (const [register, name] of rotated) {
+    const weight = `${name}_norm.weight`;
+    if (layer.has(weight)) layer.norm(register, register, { width, weight, epsilon });
+    if (c.rotates?.[n] === false) continue;
+    const grows = register === 'queries' && c.rope.growth !== undefined;
+    layer.rotate(register, width, grows ? GROWING_TABLE : USUAL_TABLE, c.rope.width);
+  }
+  const heads = { into: 'queries', queries: 'queries', keys: 'keys', values: 'values' };
+  const window = c.windowOf?.(n) ?? 0;
+  layer.attention({
+    ...heads,
+    width,
+    window,
+    scale: 1 / Math.sqrt(width),
+    sinks: 'attn_sinks.weight',
+  });
+  if (c.hasGatedHeads) layer.gate('queries', 'gates', 'queries', 'sigmoid');
+  layer.collect('queries', ['attn_output.weight']);
+  product(layer, BRANCH, 'queries', 'attn_output');
+}
+
+/** With its bias, where the model has one. */
+function product(layer: LayerWriter, into: Register, from: Register, name: string): void {
+  layer.product(into, from, `${name}.weight`);
+  if (layer.has(`${name}.bias`)) layer.bias(into, `${name}.bias`);
+}
+
+/** @param ending of the names of its tensors */
+function feedForward(layer: LayerWriter, into: Register, ending = ''): void {
+  layer.collect(NORMED, [`ffn_gate${ending}.weight`, `ffn_up${ending}.weight`]);
+  product(layer, 'gate', NORMED, `ffn_gate${ending}`);
+  product(layer, 'up', NORMED, `ffn_up${ending}`);
+  layer.gate('gate', 'gate', 'up', 'silu');
+  layer.collect('gate', [`ffn_down${ending}.weight`]);
+  product(layer, into, 'gate', `ffn_down${ending}`);
+}
+
+function mixture(layer: LayerWriter, used: number, activation: Activation = 'silu'): void {
+  layer.collect(NORMED, ['ffn_gate_inp.weight']);
+  product(layer, 'router', NORMED, 'ffn_gate_inp');
+  layer.route('routing', 'router', used, layer.has(DOWN_SCALE) ? DOWN_SCALE : undefined);
+  layer.experts({
+    into: BRANCH,
+    from: NORMED,
+    routing: 'routing',
+    used,
+    activation,
+    down: 'ffn_down_exps.weight',
+    gateBias: 'ffn_gate_exps.bias',
+    upBias: 'ffn_up_exps.bias',
+    downBias: 'ffn_down_exps.bias',
+  });
+  if (!layer.has('ffn_gate_inp_shexp.weight')) return;
+  layer.collect(NORMED, ['ffn_gate_inp_shexp.weight']);
+  product(layer, 'share', NORMED, 'ffn_gate_inp_shexp');
+  feedForward(layer, 'shared', '_shexp');
+  layer.gate('gated shared', 'share', 'shared', 'sigmoid');
+  layer.add(BRANCH, BRANCH, 'gated shared');
+}
+
+export function headOf(
+  c: Pick<DecoderConfig, 'tied' | 'hidden' | 'epsilon'>,
+  weights: Weights,
+  softcap = 0,
+): Layer {
+  const head = new LayerWriter(weights, '');
+  const weight = c.tied ? EMBEDDING : 'output.weight';
+  head.read(HIDDEN, c.hidden);
+  head.input('targets', 1);
+  head.norm(NORMED, HIDDEN, { weight: 'output_norm.weight', epsilon: c.epsilon });
+  head.collect(NORMED, [weight]);
+  head.loss({ into: 'loss', from: NORMED, weight, targets: 'targets', softcap });
+  head.leave('loss');
+  return head.finish();
+}
+
+/** One for keys, and for queries one of their own where they grow. */
+function tablesOf({ headDim, rope }: DecoderConfig): RotationTable[] {
+  const { width = headDim, base, factors, magnitude, growth } = rope;
+  const table = { width, base, factors, magnitude };
+  return growth === undefined ? [table] : [table, { ...table, growth }];
+}

@@ -1,0 +1,262 @@
+/**
+ * Rope: how far positions turn the heads of a model, as its config.json says it.
+ *
+ *   rope_parameters, or rope_theta with rope_scaling ──▶ readRope ──▶ Rope
+ *
+ * transformers 5 saves the first, transformers 4 the second. Who stretches a model by hand adds rope_scaling
+ * to either, so that counts first. Read next: rope-angles.ts, which makes cosines and sines of it.
+ */
+
+import { FaultError } from '../../../../proto/fault.ts';
+import type { ConfigReader } from '../../checkpoint/config.ts';
+import { modelFaults } from '../faults.ts';
+import { frequenciesOf, ln } from '../forward/rope-angles.ts';
+import type { Growth } from '../forward.ts';
+import { quoted } from '../quoted.ts';
+
+export interface Rope {
+  /** Set if only the first numbers of a head rotate. */
+  readonly width?: number;
+  readonly base: number;
+  /** What the angle of each pair is divided by; undefined is 1. */
+  readonly factors?: Float32Array;
+  /** What a reader computes them from; without it they stand in the GGUF themselves. */
+  readonly scaling?: Linear | Yarn;
+  /** What rotated heads are multiplied by; undefined is 1. */
+  readonly magnitude?: number;
+  /** Of the queries alone. */
+  readonly growth?: Growth;
+}
+
+interface Linear {
+  readonly type: 'linear';
+  readonly factor: number;
+}
+
+interface Yarn {
+  readonly type: 'yarn';
+  readonly factor: number;
+  /** Those that the model was trained on first. */
+  readonly positions: number;
+  readonly betaFast: number;
+  readonly betaSlow: number;
+  readonly logMultiplier?: number;
+  /** Whether the ends of the blended pairs are whole numbers. */
+  readonly rounds: boolean;
+}
+
+/** The kind of rotation of a GGUF that has the factors themselves. */
+export const STORED = 'stored';
+
+const BASE = { min: 2, max: 1e12 };
+const FACTOR = { min: 1, max: 1e6 };
+/** Of one angle; where a pair does not turn it is a very large one. */
+const DIVISOR = { min: 1, max: 1e38 };
+const POSITIONS = { min: 1, max: 2 ** 30 };
+
+/** The objects that say how a model rotates; the first with a value counts. */
+function partsOf(config: ConfigReader): readonly ConfigReader[] {
+  return ['rope_scaling', 'rope_parameters']
+    .filter((key) => config.has(key))
+    .map((key) => config.object(key))
+    .filter((part) => part.keys().length > 0);
+}
+
+/** Older files call it `type`. */
+function typeOf(part: ConfigReader | undefined): string {
+  const type = part?.string('type', { default: 'default' }) ?? 'default';
+  return part?.string('rope_type', { default: type }) ?? type;
+}
+
+/** The object that has a value of rotation, else config.json itself. */
+export function holderOf(config: ConfigReader, key: string): ConfigReader {
+  return partsOf(config).find((part) => part.has(key)) ?? config;
+}
+
+/**
+ * @param usualShare of a head that rotates, in a family whose readers can rotate a part
+ * @throws FaultError QD-2307 for a kind that no GGUF of such a model can say
+ */
+export function readRope(config: ConfigReader, headDim: number, usualShare?: number): Rope {
+  const key = 'partial_rotary_factor';
+  const share = holderOf(config, key).number(key, { default: usualShare ?? 1 });
+  if (share === 1) return readAngles(config, headDim);
+  if (usualShare === undefined) refuse(config, key, 'heads of which only a part rotates');
+  const width = Math.floor(Math.fround(share * headDim));
+  if (width < 2 || width > headDim || width % 2 !== 0) {
+    config.wrong(key, `${width} of ${headDim} numbers cannot rotate in pairs`);
+  }
+  return { ...readAngles(config, width), width };
+}
+
+function readAngles(config: ConfigReader, width: number): Rope {
+  const parts = partsOf(config);
+  // As a GGUF has it: what is measured from either must be the same.
+  const base = Math.fround(
+    holderOf(config, 'rope_theta').number('rope_theta', { ...BASE, default: 10_000 }),
+  );
+  const [scaling] = parts;
+  const type = typeOf(scaling);
+  if (scaling === undefined || type === 'default') return { base };
+  // Without a word about it, these are the positions that the model has now.
+  const positions = (): number =>
+    (scaling.has(ORIGINAL) ? scaling : config).integer(
+      scaling.has(ORIGINAL) ? ORIGINAL : 'max_position_embeddings',
+      POSITIONS,
+    );
+  switch (type) {
+    case 'linear':
+      return { base, ...linear(scaling, width) };
+    case 'yarn':
+      return { base, ...yarn(scaling, { base, width, positions: positions() }) };
+    case STORED:
+      return {
+        base,
+        factors: Float32Array.from(scaling.numbers('factors', { length: width / 2, ...DIVISOR })),
+      };
+    case 'llama3':
+      return { base, factors: llama3Factors(scaling, { base, width, positions: positions() }) };
+    default:
+      return refuse(
+        config,
+        'rope_type',
+        `rotation of the kind ${JSON.stringify(type)}; known are default, linear, llama3 and yarn`,
+      );
+  }
+}
+
+const ORIGINAL = 'original_max_position_embeddings';
+
+function refuse({ file }: ConfigReader, key: string, why: string): never {
+  throw new FaultError(modelFaults.unsupportedConfig, { file, key, why });
+}
+
+const everywhere = ['rope_type', 'type', 'rope_theta', 'partial_rotary_factor'];
+/** What `readRope` takes from the object, by type. */
+const used: ReadonlyMap<string, readonly string[]> = new Map([
+  ['linear', ['factor']],
+  ['llama3', ['factor', ORIGINAL, 'low_freq_factor', 'high_freq_factor']],
+  [
+    'yarn',
+    [
+      ...['factor', ORIGINAL, 'beta_fast', 'beta_slow', 'mscale', 'mscale_all_dim'],
+      ...['attention_factor', 'llama_4_scaling_beta', 'truncate'],
+    ],
+  ],
+]);
+
+// Words of other model classes, outside of the object.
+const beside = /^(?:rope_(?!theta$|scaling$|parameters$)|rotary|original_max_position)/;
+
+/** What to tell the user about values of rotation that do not count, or that readers of a GGUF ignore. */
+export function ropeNotices(config: ConfigReader): readonly string[] {
+  const parts = partsOf(config);
+  const [scaling, other] = parts;
+  const type = typeOf(scaling);
+  const known = [...everywhere, ...(used.get(type) ?? [])];
+  // Gemma has an object for each kind of layer.
+  const isFlat = scaling?.has('full_attention') !== true;
+  // Of text alone all three parts of such positions are the same.
+  const strange = (isFlat ? (scaling?.keys() ?? []) : [])
+    .filter((key) => !known.includes(key) && !key.startsWith('mrope'))
+    .filter((key) => scaling?.has(key));
+  const { rope_theta: base } = config.values;
+  const isSame = parts.every(({ values }) => (values['rope_theta'] ?? base) === base);
+  const around = config
+    .keys()
+    .filter((key) => beside.test(key) || (key === 'rope_theta' && !(isFlat && isSame)))
+    .filter((key) => config.has(key) && config.values[key] !== false);
+  const ignored = [...strange, ...around].map(quoted).join(', ');
+  return [
+    ...(other !== undefined && typeOf(other) !== type
+      ? [
+          `config.json has rope_scaling (${type}) and rope_parameters (${typeOf(other)}): the first counts`,
+        ]
+      : []),
+    ...(ignored === '' ? [] : [`values of config.json that do not count for rotation: ${ignored}`]),
+    ...(type === 'yarn' && scaling?.boolean('truncate', { default: true }) === false
+      ? ['llama.cpp rounds the ranges of YaRN, though config.json says "truncate": false']
+      : []),
+  ];
+}
+
+function linear(scaling: ConfigReader, width: number): Omit<Rope, 'base'> {
+  const factor = scaling.number('factor', FACTOR);
+  const factors = new Float32Array(width / 2).fill(Math.fround(factor));
+  return { factors, scaling: { type: 'linear', factor } };
+}
+
+interface Trained {
+  readonly base: number;
+  readonly width: number;
+  /** Those that the model was trained on first. */
+  readonly positions: number;
+}
+
+/** Pairs that turn fast stay, slow ones are stretched by the factor, those between are blended. */
+function yarn(scaling: ConfigReader, { base, width, positions }: Trained): Omit<Rope, 'base'> {
+  const factor = Math.fround(scaling.number('factor', FACTOR));
+  const betaFast = scaling.number('beta_fast', { min: 1e-3, max: 1e6, default: 32 });
+  const betaSlow = scaling.number('beta_slow', { min: 1e-3, max: 1e6, default: 1 });
+  const logMultiplier = scaling.number('mscale_all_dim', { min: 0, max: 100, default: 0 });
+  const rate = Math.fround(
+    scaling.number('llama_4_scaling_beta', { min: 0, max: 100, default: 0 }),
+  );
+  // The pair that turns so often over all these positions.
+  const pairAt = (turns: number): number =>
+    (width * ln(positions / (2 * Math.PI * turns))) / (2 * ln(base));
+  const first = Math.max(0, Math.floor(pairAt(betaFast)));
+  const last = Math.min(width - 1, Math.ceil(pairAt(betaSlow)));
+  const factors = Float32Array.from({ length: width / 2 }, (_, pair) => {
+    const share = Math.min(1, Math.max(0, (pair - first) / Math.max(0.001, last - first)));
+    return 1 / (1 - share + share / factor);
+  });
+  const growth = 0.1 * ln(factor);
+  const magnitude = (1 + growth) / (1 + logMultiplier * growth);
+  checkMagnitude(scaling, magnitude);
+  return {
+    factors,
+    scaling: {
+      type: 'yarn',
+      factor,
+      positions,
+      betaFast,
+      betaSlow,
+      rounds: scaling.boolean('truncate', { default: true }),
+      ...(logMultiplier > 0 && { logMultiplier }),
+    },
+    magnitude,
+    ...(rate > 0 && { growth: { rate, positions } }),
+  };
+}
+
+/** transformers takes these two into account, readers of a GGUF do not. */
+function checkMagnitude(scaling: ConfigReader, magnitude: number): void {
+  const isSaid =
+    scaling.number('mscale', { default: 1 }) === 1 &&
+    Math.abs(scaling.number('attention_factor', { default: magnitude }) - magnitude) < 1e-3;
+  if (isSaid) return;
+  refuse(scaling, 'mscale', 'readers know no mscale and attention_factor but the usual ones');
+}
+
+/**
+ * Long waves are stretched by the factor, short ones stay, those between are blended. Each step is
+ * rounded to binary32, as where the published GGUFs were made.
+ */
+function llama3Factors(scaling: ConfigReader, { base, width, positions }: Trained): Float32Array {
+  const { fround } = Math;
+  const factor = scaling.number('factor', FACTOR);
+  const low = scaling.number('low_freq_factor', { min: 1e-6, max: 1e6, default: 1 });
+  const high = scaling.number('high_freq_factor', { min: 1e-6, max: 1e6, default: 4 });
+  if (high <= low)
+    scaling.wrong('high_freq_factor', `${high} is not above low_freq_factor, ${low}`);
+  return Float32Array.from(frequenciesOf({ width, base }), (exact) => {
+    const frequency = fround(1 / fround(1 / exact));
+    const wave = fround(fround(2 * Math.PI) / frequency);
+    if (wave < positions / high) return 1;
+    if (wave > positions / low) return factor;
+    const waves = fround(positions / wave);
+    const smooth = fround(fround(waves - fround(low)) / fround(high - low));
+    return 1 / fround(fround(fround(1 - smooth) / fround(factor)) + smooth);
+  });
+}

@@ -1,0 +1,16 @@
+/** SmolLM3: a Llama in which every fourth layer does not rotate. */
+
+import { u32 } from '../key-values.ts';
+import { decoderFamily } from './decoder-family.ts';
+
+export const smollm3 = decoderFamily({
+  architecture: 'smollm3',
+  classes: ['SmolLM3ForCausalLM'],
+  lacksHeadDim: true,
+  turnsNeighbours: true,
+  skipsRotation: true,
+  parameters: ({ vocabulary, headDim }) => [
+    u32('smollm3.vocab_size', vocabulary),
+    u32('smollm3.rope.dimension_count', headDim),
+  ],
+});

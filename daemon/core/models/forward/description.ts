@@ -1,0 +1,166 @@
+/**
+ * Description: everything about a checkpoint that a machine needs to run its layers, as bytes.
+ *
+ *   config.json + headers of the tensor files ──▶ encodeDescription ──▶ bytes ──▶ decodeDescription
+ *
+ * It consists of the files' own texts, which the reader checks as strictly as if they
+ * were its own files. Its digest stands for the model in the ids of a measurement.
+ */
+
+import { FaultError } from '../../../../proto/fault.ts';
+import type { Checkpoint, SourceFile, UnusableTensor } from '../../checkpoint/checkpoint.ts';
+import { isJsonObject, parseJsonFile, parseTextFile } from '../../checkpoint/config.ts';
+import type { JsonObject } from '../../checkpoint/json.ts';
+import { parseSafetensorsHeader } from '../../checkpoint/safetensors.ts';
+import { mergeShards } from '../../checkpoint/shard-index.ts';
+import { blockTypes, isBlockType, rowBytes } from '../../gguf/block-types.ts';
+import { modelFaults } from '../faults.ts';
+import type { HeadWishes } from './measured-model.ts';
+
+interface DescribedFile extends SourceFile {
+  /** SHA-256 of the whole file, lower-case hex. */
+  readonly digest: string;
+  /** The text between its first 8 bytes and its tensors; for a GGUF the tensors themselves. */
+  readonly header: Uint8Array | readonly UnusableTensor[];
+}
+
+/** What is measured. */
+export interface PassWishes {
+  /** Tokens of a chunk. */
+  readonly positions: number;
+  readonly head: HeadWishes | 'score';
+  /** Of a file that is scored: the description of its source. */
+  readonly against?: Uint8Array;
+  /** Set in the passes of a search. With any, a source is compared with itself: see MeasuredModel. */
+  readonly probes?: readonly (readonly string[])[];
+}
+
+interface Description extends PassWishes {
+  /** The bytes of config.json. */
+  readonly config: Uint8Array;
+  /** Sorted by name. */
+  readonly files: readonly DescribedFile[];
+}
+
+/** The checkpoint without its vocabulary, which the description does not have. */
+interface DescribedCheckpoint extends PassWishes {
+  readonly checkpoint: Checkpoint;
+  readonly fileDigests: ReadonlyMap<string, string>;
+}
+
+const NAME = 'description';
+const encoder = new TextEncoder();
+
+export function encodeDescription(description: Description): Uint8Array {
+  const { config, files, positions, head, probes } = description;
+  const text = (bytes: Uint8Array): string => parseTextFile(NAME, bytes);
+  const listed = files.map(({ file, bytes, digest, header }) => {
+    const lists = header instanceof Uint8Array ? { header: text(header) } : { tensors: header };
+    return { file, bytes, digest, ...lists };
+  });
+  const against = description.against && text(description.against);
+  return encoder.encode(
+    JSON.stringify({ positions, head, config: text(config), files: listed, against, probes }),
+  );
+}
+
+// Longer than the context of any model.
+const POSITIONS_MAX: number = 2 ** 20;
+const DIGEST = /^[0-9a-f]{64}$/;
+
+/**
+ * @param bytes from another machine
+ * @throws FaultError if they are not a description, or do not describe a checkpoint
+ */
+export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
+  const { positions, head, config, files, against, probes } = parseJsonFile(NAME, bytes);
+  const isCount = typeof positions === 'number' && Number.isInteger(positions);
+  if (!isCount || positions < 1 || positions > POSITIONS_MAX) throw broken('positions');
+  if (typeof config !== 'string') throw broken('config');
+  if (!Array.isArray(files)) throw broken('files');
+  const listed = files.map(readFile);
+  const isGguf = listed.some(({ header }) => !(header instanceof Uint8Array));
+  const shards = listed.map(({ file, bytes: size, header }) =>
+    header instanceof Uint8Array ? parseSafetensorsHeader(file, size, header) : header,
+  );
+  const { tensors, unusable } = mergeShards(shards, undefined);
+  return {
+    checkpoint: {
+      ...(isGguf && { isGguf }),
+      config: parseJsonFile('config.json', encoder.encode(config)),
+      generationConfig: undefined,
+      tokenizer: empty,
+      tokenizerConfig: empty,
+      chatTemplates: [],
+      files: listed.map(({ file, bytes: size }) => ({ file, bytes: size })),
+      tensors,
+      unusable,
+    },
+    fileDigests: new Map(listed.map(({ file, digest }) => [file, digest])),
+    positions,
+    head: head === 'score' ? head : readHead(head),
+    against: typeof against === 'string' ? encoder.encode(against) : undefined,
+    probes: probes === undefined ? undefined : readProbes(probes),
+  };
+}
+
+// Of a search for a mix; far more than it has.
+const PROBES_MAX = 256;
+
+function readProbes(value: unknown): string[][] {
+  const isNames = (probe: unknown): probe is string[] =>
+    Array.isArray(probe) && probe.every((name) => typeof name === 'string');
+  if (Array.isArray(value) && value.length <= PROBES_MAX && value.every(isNames)) return value;
+  throw broken('probes');
+}
+
+function readHead(value: unknown): HeadWishes {
+  if (!isRecord(value)) throw broken('head');
+  const tied = value['tied'] === true || undefined;
+  const moments = value['moments'] === true || undefined;
+  const [perplexity, output] = [value['perplexity'] === true, value['output'] === true];
+  return { perplexity, output, tied, moments, signed: value['signed'] === true || undefined };
+}
+
+const empty: JsonObject = {};
+
+function readFile(entry: unknown): DescribedFile {
+  if (!isRecord(entry)) throw broken('files');
+  const { file, bytes, digest, header, tensors } = entry;
+  if (typeof file !== 'string' || file === '') throw broken('files.file');
+  if (typeof bytes !== 'number' || !Number.isSafeInteger(bytes)) throw broken('files.bytes');
+  if (typeof digest !== 'string' || !DIGEST.test(digest)) throw broken('files.digest');
+  if (Array.isArray(tensors)) {
+    return { file, bytes, digest, header: tensors.map((each) => readTensor(each, file, bytes)) };
+  }
+  if (typeof header !== 'string') throw broken('files.header');
+  return { file, bytes, digest, header: encoder.encode(header) };
+}
+
+/** A tensor of a GGUF, which must be inside its file. */
+function readTensor(entry: unknown, file: string, fileBytes: number): UnusableTensor {
+  const isCount = (value: unknown): value is number =>
+    Number.isSafeInteger(value) && Number(value) >= 0;
+  if (!isRecord(entry)) throw broken('files.tensors');
+  const { name, dtype, shape, offset, bytes } = entry;
+  if (typeof name !== 'string') throw broken('files.tensors.name');
+  if (!isBlockType(dtype)) throw broken('files.tensors.dtype');
+  if (!Array.isArray(shape) || !shape.every(isCount)) throw broken('files.tensors.shape');
+  if (!isCount(offset) || !isCount(bytes) || offset + bytes > fileBytes) {
+    throw broken('files.tensors.offset');
+  }
+  const [columns = 1, ...outer] = shape.toReversed();
+  if (columns % blockTypes[dtype].blockElements !== 0) throw broken('files.tensors.shape');
+  if (outer.reduce((product, size) => product * size, rowBytes(dtype, columns)) !== bytes) {
+    throw broken('files.tensors.bytes');
+  }
+  return { file, name, dtype, shape, offset, bytes };
+}
+
+function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && isJsonObject(value as JsonObject);
+}
+
+function broken(key: string): FaultError {
+  return new FaultError(modelFaults.badDescription, { key });
+}

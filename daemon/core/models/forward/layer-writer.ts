@@ -1,0 +1,416 @@
+/**
+ * Layer writer: writes one layer's list of operations and keeps its registers, weights and sums.
+ *
+ *   a family's calls, in order ──▶ LayerWriter ──▶ Layer  (read next: forward.ts, gemma4-forward.ts)
+ *
+ * Widths follow from the weights' shapes and are compared on the way, so that a list that is
+ * written at all fits together.
+ */
+
+import { assert } from '../../../util/assert.ts';
+import { isSourceDtype } from '../../checkpoint/checkpoint.ts';
+import type { ModelTensor } from '../family.ts';
+import type {
+  Activation,
+  Layer,
+  Operation,
+  Register,
+  StateRegister,
+  Statistic,
+  TensorName,
+  Weight,
+} from '../forward.ts';
+import { fusionsOf } from '../fused-tensors.ts';
+import { scaleName } from '../gguf-forms.ts';
+
+export type Weights = ReadonlyMap<TensorName, Weight>;
+
+/** The weights of a checkpoint, by the names that layers call them. */
+export function weightsOf(tensors: readonly ModelTensor[]): Weights {
+  const weights = new Map<TensorName, Weight>();
+  for (const { name, shape, keepF32, parts, source } of tensors) {
+    if (source.kind !== 'checkpoint') continue;
+    const { dtype, form, scaling: found } = source;
+    const scaling = found && { type: found.type, rows: found.rows, columns: found.columns };
+    const blocks = isSourceDtype(dtype) ? undefined : dtype;
+    // Each holds the numbers of the blocks exactly.
+    const widened = dtype === 'MXFP4' ? 'BF16' : 'F32';
+    const type = isSourceDtype(dtype) ? dtype : widened;
+    weights.set(name, {
+      tensor: name,
+      type,
+      isKeptF32: keepF32,
+      shape,
+      scaling,
+      blocks,
+      form,
+      parts,
+    });
+  }
+  return weights;
+}
+
+/** A norm without a weight only divides by the size. */
+interface NormOptions {
+  readonly epsilon: number;
+  /** All of the register unless told. */
+  readonly width?: number;
+  readonly weight?: TensorName;
+}
+
+interface AttentionOptions {
+  readonly into: Register;
+  readonly queries: Register;
+  readonly keys: Register;
+  readonly values: Register;
+  /** Numbers a head. */
+  readonly width: number;
+  /** 0 is none. */
+  readonly window: number;
+  readonly scale: number;
+  /** Counts where the model has such a tensor. */
+  readonly sinks?: TensorName;
+}
+
+interface ExpertsOptions {
+  readonly into: Register;
+  readonly from: Register;
+  readonly routing: Register;
+  readonly used: number;
+  readonly down: TensorName;
+  /** These count where the model has such tensors. */
+  readonly gateBias?: TensorName;
+  readonly upBias?: TensorName;
+  readonly downBias?: TensorName;
+  readonly activation: Activation;
+}
+
+interface LossOptions {
+  readonly into: Register;
+  readonly from: Register;
+  readonly weight: TensorName;
+  readonly targets: Register;
+  readonly softcap: number;
+}
+
+/** The largest logit, the sum of exp over all of them, the target's logit. */
+const LOSS_NUMBERS = 3;
+
+export class LayerWriter {
+  readonly #weights: ReadonlyMap<TensorName, Weight>;
+  readonly #prefix: string;
+  readonly #operations: Operation[] = [];
+  readonly #used = new Map<TensorName, Weight>();
+  readonly #statistics: Statistic[] = [];
+  readonly #widths = new Map<Register, number>();
+  readonly #reads: StateRegister[] = [];
+  readonly #leaves: StateRegister[] = [];
+  readonly #inputs: StateRegister[] = [];
+  #multiplications = 0;
+
+  /** @param prefix stands before every tensor name that a method is given, such as `blk.3.` */
+  constructor(weights: ReadonlyMap<TensorName, Weight>, prefix: string) {
+    this.#weights = weights;
+    this.#prefix = prefix;
+  }
+
+  /** Whether the model has such a tensor. */
+  has(name: TensorName): boolean {
+    return this.#weights.has(`${this.#prefix}${name}`);
+  }
+
+  /** A register that the layers before this one have left. */
+  read(register: Register, width: number): void {
+    this.#reads.push({ register, width });
+    this.#widths.set(register, width);
+  }
+
+  /** A register that comes from the tokens alone. */
+  input(register: Register, width: number): void {
+    this.#inputs.push({ register, width });
+    this.#widths.set(register, width);
+  }
+
+  /** Says that layers after this one read the register, as it is at the end. */
+  leave(register: Register): void {
+    this.#leaves.push({ register, width: this.#width(register) });
+  }
+
+  norm(into: Register, from: Register, { epsilon, weight, width: some }: NormOptions): void {
+    const all = this.#width(from);
+    const width = some ?? all;
+    assert(all % width === 0, `${from} is no whole number of runs of ${width}`);
+    this.#holds(into, all);
+    this.#operations.push({
+      kind: 'norm',
+      into,
+      from,
+      width,
+      ...(weight !== undefined && { weight: this.#weight(weight, [width]).tensor }),
+      epsilon: Math.fround(epsilon),
+    });
+  }
+
+  scale(into: Register, factor: number): void {
+    this.#width(into);
+    this.#operations.push({ kind: 'scale', into, factor: Math.fround(factor) });
+  }
+
+  multiply(into: Register, name: TensorName): void {
+    const weight = this.#weight(name);
+    const [numbers] = weight.shape;
+    assert(numbers === 1 || numbers === this.#width(into), `${weight.tensor} does not fit ${into}`);
+    this.#operations.push({ kind: 'multiply', into, weight: weight.tensor });
+  }
+
+  bias(into: Register, name: TensorName): void {
+    const weight = this.#weight(name, [this.#width(into)]);
+    this.#operations.push({ kind: 'bias', into, weight: weight.tensor });
+  }
+
+  /** Also with a part of a fused tensor, whose product is computed once for all parts. */
+  product(into: Register, from: Register, name: TensorName): void {
+    const fused = this.#holder(name);
+    if (fused === name) {
+      this.#product(into, from, name);
+      return;
+    }
+    // Its register is called as the tensor.
+    if (!this.#widths.has(fused)) {
+      this.#product(fused, from, fused);
+      const bias = fused.replace(/weight$/, 'bias');
+      if (this.has(bias)) this.bias(fused, bias);
+    }
+    let first = 0;
+    for (const { name: part, rows: width } of this.#find(fused).parts ?? []) {
+      if (part === `${this.#prefix}${name}`) {
+        this.#holds(into, width);
+        this.#operations.push({
+          kind: 'take',
+          into,
+          from: fused,
+          run: this.#width(fused),
+          first,
+          width,
+        });
+      }
+      first += width;
+    }
+  }
+
+  #product(into: Register, from: Register, name: TensorName): void {
+    const weight = this.#weight(name);
+    const [columns = 0, rows = 1] = weight.shape;
+    assert(columns === this.#width(from), `${weight.tensor} does not fit ${from}`);
+    assert(into !== from, `${weight.tensor} would overwrite what it reads`);
+    this.#holds(into, rows);
+    this.#multiplications += columns * rows;
+    this.#operations.push({ kind: 'product', into, from, weight: weight.tensor });
+    // The scale of a router, which is kept in F32, is one of its input.
+    const scale = scaleName(name);
+    if (!weight.isKeptF32 && scale !== name && this.has(scale)) this.multiply(into, scale);
+  }
+
+  /** Says that `from` is about to be multiplied by these tensors. */
+  collect(from: Register, matrices: readonly TensorName[]): void {
+    const names = this.#holders(matrices);
+    // The order of the weights is a part of what names earlier sums.
+    for (const name of names) this.#weight(name);
+    const statistic = this.#statistic(names);
+    assert(this.#width(from) === this.#statistics.at(-1)?.columns, `${names} do not fit ${from}`);
+    this.#operations.push({ kind: 'collect', from, statistic });
+  }
+
+  rotate(into: Register, width: number, table: number, rotated?: number): void {
+    assert(this.#width(into) % width === 0, `${into} is no whole number of heads of ${width}`);
+    this.#operations.push({ kind: 'rotate', into, width, table, rotated });
+  }
+
+  /** @param parts the widths of the registers that each run of `from` is cut into, in their order */
+  split(from: Register, parts: Readonly<Record<Register, number>>): void {
+    const run = Object.values(parts).reduce((sum, width) => sum + width, 0);
+    const runs = this.#width(from) / run;
+    assert(Number.isInteger(runs), `${from} is no whole number of runs of ${run}`);
+    let first = 0;
+    for (const [into, width] of Object.entries(parts)) {
+      this.#holds(into, runs * width);
+      this.#operations.push({ kind: 'take', into, from, run, first, width });
+      first += width;
+    }
+  }
+
+  convolve(into: Register, name: TensorName): void {
+    const weight = this.#weight(name);
+    assert(weight.shape[1] === this.#width(into), `${weight.tensor} does not fit ${into}`);
+    this.#operations.push({ kind: 'convolve', into, weight: weight.tensor });
+  }
+
+  delta(options: Omit<Extract<Operation, { kind: 'delta' }>, 'kind'>): void {
+    const { into, width } = options;
+    const weight = this.#weight(options.weight, [this.#width(into) / width]);
+    // Each number of the state is read, decays, is written and is read again.
+    this.#multiplications += 4 * width * this.#width(into);
+    this.#operations.push({ kind: 'delta', ...options, weight: weight.tensor });
+  }
+
+  unpair(into: Register, from: Register, width: number): void {
+    assert(into !== from, `${into} would overwrite what it reads`);
+    this.#holds(into, this.#width(from));
+    this.#operations.push({ kind: 'unpair', into, from, width });
+  }
+
+  attention(options: AttentionOptions): void {
+    const { into, queries, keys, values, width } = options;
+    const heads = this.#width(queries) / width;
+    const keyHeads = this.#width(keys) / width;
+    assert(Number.isInteger(heads / keyHeads), `${queries} does not divide among ${keys}`);
+    assert(this.#width(values) === this.#width(keys), `${values} does not fit ${keys}`);
+    this.#holds(into, heads * width);
+    const sinks = this.#optional(options.sinks);
+    this.#operations.push({ kind: 'attention', ...options, heads, keyHeads, sinks });
+  }
+
+  gate(into: Register, gate: Register, up: Register, activation: Activation): void {
+    assert([1, this.#width(up)].includes(this.#width(gate)), `${gate} does not fit ${up}`);
+    this.#holds(into, this.#width(up));
+    this.#operations.push({ kind: 'gate', into, gate, up, activation });
+  }
+
+  /** @param scales of the experts, where the model has some */
+  route(into: Register, logits: Register, used: number, scales?: TensorName): void {
+    const weight =
+      scales === undefined ? undefined : this.#weight(scales, [this.#width(logits)]).tensor;
+    this.#holds(into, 2 * used);
+    this.#operations.push({ kind: 'route', into, logits, used, scales: weight });
+  }
+
+  /** Products of the chosen experts, with what they collect. */
+  experts(options: ExpertsOptions): void {
+    const { into, from, used } = options;
+    const names = this.#holders(['ffn_gate_exps.weight', 'ffn_up_exps.weight']);
+    const [name = '', other] = names;
+    const gateUp = other === undefined ? this.#weight(name) : this.#joined(name, other);
+    const down = this.#weight(options.down);
+    const [columns = 0, bothRows = 0, experts = 1] = gateUp.shape;
+    const [middle = 0, rows = 0] = down.shape;
+    assert(columns === this.#width(from) && bothRows === 2 * middle, `${gateUp.tensor} is no pair`);
+    assert((down.shape[2] ?? 1) === experts, `${down.tensor} has other experts`);
+    this.#holds(into, rows);
+    this.#multiplications += used * (columns * bothRows + middle * rows);
+    this.#operations.push({
+      kind: 'experts',
+      ...options,
+      gateUp: gateUp.tensor,
+      down: down.tensor,
+      gateBias: this.#optional(options.gateBias),
+      upBias: this.#optional(options.upBias),
+      downBias: this.#optional(options.downBias),
+      statistics: [this.#statistic(names), this.#statistic([options.down])],
+    });
+  }
+
+  add(into: Register, left: Register, right: Register): void {
+    assert(this.#width(left) === this.#width(right), `${left} does not fit ${right}`);
+    this.#holds(into, this.#width(left));
+    this.#operations.push({ kind: 'add', into, left, right });
+  }
+
+  loss(options: LossOptions): void {
+    const weight = this.#weight(options.weight);
+    const [columns = 0, rows = 1] = weight.shape;
+    assert(columns === this.#width(options.from), `${weight.tensor} does not fit ${options.from}`);
+    assert(this.#width(options.targets) === 1, 'a token has one target');
+    this.#holds(options.into, LOSS_NUMBERS);
+    this.#multiplications += columns * rows;
+    const softcap = Math.fround(options.softcap);
+    this.#operations.push({ kind: 'loss', ...options, weight: weight.tensor, softcap });
+  }
+
+  finish(): Layer {
+    const registers = new Map(this.#widths);
+    for (const { register } of [...this.#reads, ...this.#leaves, ...this.#inputs]) {
+      registers.delete(register);
+    }
+    return {
+      operations: this.#operations,
+      weights: [...this.#used.values()],
+      statistics: this.#statistics,
+      registers,
+      reads: this.#reads,
+      leaves: this.#leaves,
+      inputs: this.#inputs,
+      multiplications: this.#multiplications,
+    };
+  }
+
+  /** The tensor that has the rows of a matrix: itself, or the one that it is fused into. */
+  #holder(name: TensorName): TensorName {
+    if (this.has(name)) return name;
+    const fusion = fusionsOf(`${this.#prefix}${name}`).find(({ fused }) =>
+      this.#weights.has(fused),
+    );
+    return fusion?.fused.slice(this.#prefix.length) ?? name;
+  }
+
+  #holders(names: readonly TensorName[]): TensorName[] {
+    return [...new Set(names.map((name) => this.#holder(name)))];
+  }
+
+  #weight(name: TensorName, shape?: readonly number[]): Weight {
+    const weight = this.#find(name, shape);
+    this.#used.set(weight.tensor, weight);
+    return weight;
+  }
+
+  #optional(name: TensorName | undefined): TensorName | undefined {
+    return name !== undefined && this.has(name) ? this.#weight(name).tensor : undefined;
+  }
+
+  /** Two tensors as one weight, which has the name of the first. */
+  #joined(name: TensorName, other: TensorName): Weight {
+    const first = this.#find(name);
+    const second = this.#find(other, first.shape);
+    const isAlike = second.scaling?.type === first.scaling?.type;
+    assert(isAlike, `${second.tensor} is stored in another type than ${first.tensor}`);
+    const [columns = 0, rows = 0, ...more] = first.shape;
+    const [blocks, joinedBlocks] = [first, second].map((each) => each.blocks ?? each.type);
+    const mixed = blocks !== joinedBlocks && ({ type: 'F32', blocks, joinedBlocks } as const);
+    const both = { ...first, ...mixed, joined: second.tensor, shape: [columns, 2 * rows, ...more] };
+    this.#used.set(first.tensor, both);
+    return both;
+  }
+
+  #find(name: TensorName, shape?: readonly number[]): Weight {
+    const tensor = `${this.#prefix}${name}`;
+    const weight = this.#weights.get(tensor);
+    assert(weight !== undefined, `the model has no ${tensor}`);
+    if (shape !== undefined) {
+      const fits = weight.shape.join() === shape.join();
+      assert(fits, `${tensor} is ${weight.shape}, not ${shape}`);
+    }
+    return weight;
+  }
+
+  #statistic(names: readonly TensorName[]): number {
+    const tensors = names.map((name) => this.#find(name));
+    const [first] = tensors;
+    assert(first !== undefined, 'a statistic belongs to no tensor');
+    const [columns = 0, , matrices = 1] = first.shape;
+    return (
+      this.#statistics.push({ names: tensors.map(({ tensor }) => tensor), matrices, columns }) - 1
+    );
+  }
+
+  #width(register: Register): number {
+    const width = this.#widths.get(register);
+    assert(width !== undefined, `nothing has been put into ${register}`);
+    return width;
+  }
+
+  /** A register has one width throughout. */
+  #holds(register: Register, width: number): void {
+    const held = this.#widths.get(register);
+    assert(held === undefined || held === width, `${register} holds ${held}, not ${width}`);
+    this.#widths.set(register, width);
+  }
+}

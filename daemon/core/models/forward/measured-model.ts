@@ -1,0 +1,128 @@
+/**
+ * Measured model: the layers that a measurement runs, with what is summed in each.
+ *
+ *   Forward + what is asked of the head ──▶ measuredModel ──▶ MeasuredModel
+ *
+ * The head is one more layer where perplexity or the statistic of the output matrix is wanted, and
+ * is left out where neither is: its product is the largest of all.
+ */
+
+import type { CalibrationRequest } from '../../../../proto/requests/requests.ts';
+import { assert } from '../../../util/assert.ts';
+import { outputTensor, tokenEmbedding } from '../categories.ts';
+import type { Forward, Layer, Register, StateRegister, Statistic, TensorName } from '../forward.ts';
+import { withMoments } from './with-gram.ts';
+
+export interface MeasuredModel {
+  /** Those of the model, then the head where it is measured. */
+  readonly layers: readonly Layer[];
+  /** What the sums of each layer hold; of the head with its losses last. */
+  readonly statistics: readonly (readonly Statistic[])[];
+  /** As Forward.cuts, for `layers`; nothing crosses the last. */
+  readonly cuts: readonly (readonly StateRegister[] | undefined)[];
+  /** Tokens a chunk. */
+  readonly positions: number;
+  /** The layer that leaves losses, and in which register. */
+  readonly loss?: { readonly layer: number; readonly register: Register };
+  /** Set in a pass of a score: nothing is summed, and the head lists this register for each token that counts. */
+  readonly listed?: StateRegister;
+  /** Set in a pass of probes: the tensors that are rounded for the chunks of each group. */
+  readonly probes?: readonly (readonly TensorName[])[];
+}
+
+/** A token counts if half a chunk stands before it and one token behind it, as in llama-perplexity. */
+export function countedOf(positions: number): { readonly first: number; readonly tokens: number } {
+  const first = Math.floor(positions / 2);
+  return { first, tokens: positions - 1 - first };
+}
+
+export interface HeadWishes {
+  readonly perplexity: boolean;
+  /** The statistic of the output matrix too. */
+  readonly output: boolean;
+  /** That statistic of tied embeddings, under the name of the output matrix, which no ordinary type looks for. */
+  readonly tied?: true;
+  /** Moments of the inputs of the head, and of every layer. */
+  readonly moments?: true;
+  /** Sums with signs beside those of squares, in every layer. */
+  readonly signed?: true;
+}
+
+export function headWishesOf(
+  {
+    ppl,
+    processOutput,
+    tiedOutput,
+    moments,
+    signed = true,
+  }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'signed'>,
+  { head }: Forward,
+): HeadWishes {
+  const isTied = head.statistics.some(({ names }) => names.includes(tokenEmbedding));
+  const tied = isTied && !processOutput ? tiedOutput : undefined;
+  return { perplexity: ppl, output: processOutput, tied, moments, signed: signed || undefined };
+}
+
+/** Σ loss and Σ loss² over the tokens that count: no entry of an importance matrix. */
+export const lossStatistic: Statistic = { names: [], matrices: 1, columns: 2 };
+
+export function measuredModel(
+  forward: Forward,
+  positions: number,
+  wishes: HeadWishes,
+): MeasuredModel {
+  const measured = (layer: Layer): Layer => {
+    const statistics = layer.statistics.map((each) => ({ ...each, isSigned: true }) as const);
+    const summed = wishes.signed ? { ...layer, statistics } : layer;
+    return wishes.moments ? withMoments(summed) : summed;
+  };
+  const head = headOf(measured(forward.head), wishes);
+  const layers = [...forward.layers.map(measured), ...(head === undefined ? [] : [head])];
+  const own = layers.map(({ statistics }) => statistics);
+  const hasLoss = head !== undefined && wishes.perplexity;
+  const [register] = forward.head.leaves;
+  assert(!hasLoss || register !== undefined, 'the head leaves its losses');
+  return {
+    layers,
+    statistics: hasLoss ? [...own.slice(0, -1), [...(own.at(-1) ?? []), lossStatistic]] : own,
+    cuts: [...forward.cuts.slice(0, layers.length).map((cut) => withoutInputs(forward, cut)), []],
+    positions,
+    ...(hasLoss && register !== undefined
+      ? { loss: { layer: layers.length - 1, register: register.register } }
+      : {}),
+  };
+}
+
+/** What comes from the tokens alone, each stage gets from where the tokens are. */
+function withoutInputs(
+  { front }: Forward,
+  cut: readonly StateRegister[] | undefined,
+): readonly StateRegister[] | undefined {
+  return cut?.filter(({ register }) => register !== front.slices?.from);
+}
+
+/** The head without what nobody asks for; undefined where that is everything. */
+function headOf(head: Layer, { perplexity, output, tied }: HeadWishes): Layer | undefined {
+  if (tied || (!output && head.statistics.some(({ moments }) => moments))) {
+    // Moments alone add no entry to the matrix, which is then the same with and without them.
+    const names = tied ? [outputTensor] : [];
+    const statistics = head.statistics.map((each) => ({ ...each, names }));
+    return headOf({ ...head, statistics }, { perplexity, output: true });
+  }
+  if (perplexity && output) return head;
+  if (perplexity) {
+    const operations = head.operations.filter(({ kind }) => kind !== 'collect');
+    return { ...head, operations, statistics: [] };
+  }
+  if (!output) return undefined;
+  const losses = head.operations.filter((operation) => operation.kind === 'loss');
+  const unused = new Set(losses.map(({ weight }) => weight));
+  return {
+    ...head,
+    operations: head.operations.filter(({ kind }) => kind !== 'loss'),
+    weights: head.weights.filter(({ tensor }) => !unused.has(tensor)),
+    inputs: [],
+    leaves: [],
+    multiplications: 0,
+  };
+}

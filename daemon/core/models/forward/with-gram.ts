@@ -1,0 +1,103 @@
+/**
+ * With moments: a layer that also adds up x xᵀ of the inputs of its products, for refining.
+ *
+ *   Layer of any family ──▶ withMoments ──▶ the same Layer, with more operations and sums
+ *
+ * Products that read the same numbers share their moments, and so do gate and up of all experts.
+ */
+
+import { exitCodes, FaultError, type FaultKind } from '../../../../proto/fault.ts';
+import { assert } from '../../../util/assert.ts';
+import type { Layer, Operation, Register, Statistic } from '../forward.ts';
+
+// Of the smallest blocks that can be refined.
+const BLOCK_COLUMNS = 32;
+// As in kernels/refine/refine.h: wider inputs are cut, so that time and memory grow only with their width.
+const SPAN_MAX = 8192;
+const SPAN_STEP = 256;
+// Of a layer, 1.75 GiB: its sums are one file, and Node reads none of 2 GiB. Qwen3-235B has a third of it.
+const NUMBERS_MAX = 7 * 2 ** 26;
+
+const tooLarge = {
+  code: 'QD-5423',
+  exit: exitCodes.input,
+  what: 'the moments of one layer of this model are too large to refine it',
+  hint: 'leave out --refine',
+} as const satisfies FaultKind;
+
+/** The widths of the runs of columns that have moments with each other. */
+export function spansOf(columns: number): number[] {
+  const span = SPAN_STEP * Math.ceil(columns / Math.ceil(columns / SPAN_MAX) / SPAN_STEP);
+  const length = Math.ceil(columns / span);
+  return Array.from({ length }, (_, at) => Math.min(span, columns - at * span));
+}
+
+export const triangle = (rows: number): number => (rows * (rows + 1)) / 2;
+
+/** The numbers in the triangles of one input, and so the multiplications of a token. */
+export function triangleNumbers(columns: number): number {
+  return spansOf(columns).reduce((sum, span) => sum + triangle(span), 0);
+}
+
+/** @throws FaultError tooLarge */
+export function withMoments(layer: Layer): Layer {
+  const hidden = layer.reads[0]?.register;
+  const statistics = [...layer.statistics];
+  const operations: Operation[] = [];
+  let { multiplications } = layer;
+  /** The kind of the operation that has written each register last, and who has its moments. */
+  const registers = new Map<Register, { kind?: Operation['kind']; statistic?: number }>();
+  /** Moments that wait for the hidden state that their product goes into. */
+  const waiting: Extract<Operation, { kind: 'moments' }>[] = [];
+
+  /** Gives the tensors of a statistic moments, unless they stay as they are. */
+  const add = (own: number, { shared = own, matrices = 1, tokens = 1 }): boolean => {
+    const [from, into] = [statistics[own], statistics[shared]];
+    if (from === undefined || into === undefined || !isQuantized(layer, from)) return false;
+    const tensors = [...(into.moments?.tensors ?? []), ...from.names];
+    statistics[shared] = { ...into, moments: { tensors, matrices } };
+    if (shared === own) multiplications += tokens * triangleNumbers(from.columns);
+    return shared === own;
+  };
+  const collect = (from: Register, statistic: number): void => {
+    const { kind, statistic: shared } = registers.get(from) ?? {};
+    if (!add(statistic, { shared })) return;
+    registers.set(from, { kind, statistic });
+    // No norm has made these, so that a few tokens can be thousands of times as large as all others.
+    if (kind === 'attention' || kind === 'gate') {
+      waiting.push({ kind: 'moments', from, statistic, hidden });
+    } else operations.push({ kind: 'moments', from, statistic });
+  };
+
+  for (const operation of layer.operations) {
+    if (operation.kind === 'collect') collect(operation.from, operation.statistic);
+    if (operation.kind === 'experts') {
+      const [gateUp, down] = operation.statistics;
+      collect(operation.from, gateUp);
+      const each = { matrices: statistics[down]?.matrices, tokens: operation.used };
+      operations.push(add(down, each) ? { ...operation, hidden } : operation);
+    } else operations.push(operation);
+    if (!('into' in operation)) continue;
+    const { kind, into } = operation;
+    assert(!waiting.some(({ from }) => from === into), `${into} stays until its moments are added`);
+    registers.set(into, { kind });
+    if (kind === 'add' && into === hidden) operations.push(...waiting.splice(0));
+  }
+  assert(waiting.length === 0, 'every branch is added to the hidden state');
+  const numbers = statistics.reduce((sum, { moments, columns }) => {
+    return moments === undefined ? sum : sum + moments.matrices * triangleNumbers(columns);
+  }, 0);
+  if (numbers > NUMBERS_MAX) {
+    throw new FaultError(tooLarge, { why: `${numbers} numbers, where ${NUMBERS_MAX} are allowed` });
+  }
+  return { ...layer, operations, statistics, multiplications };
+}
+
+/** Routers stay in F32, and experts in MXFP4 were trained so. */
+function isQuantized({ weights }: Layer, { names, columns }: Statistic): boolean {
+  const own = weights.filter(({ tensor }) => names.includes(tensor));
+  return (
+    columns % BLOCK_COLUMNS === 0 &&
+    own.some(({ isKeptF32, blocks }) => !isKeptF32 && blocks !== 'MXFP4')
+  );
+}

@@ -1,0 +1,94 @@
+/**
+ * GGUF checkpoint: a GGUF of a known family as the checkpoint that it was made of, to be measured.
+ *
+ *   Model (gguf-model.ts) + rope_freqs.weight ──▶ ggufCheckpoint ──▶ Checkpoint ──▶ forwardOf
+ *
+ * The sums of either are the same, to the bit.
+ */
+
+import { FaultError } from '../../../../proto/fault.ts';
+import {
+  type Checkpoint,
+  isSourceDtype,
+  type SourceFile,
+  type UnusableTensor,
+} from '../../checkpoint/checkpoint.ts';
+import { mergeShards } from '../../checkpoint/shard-index.ts';
+import { withoutLastOnes } from '../../gguf/tensor-size.ts';
+import { isOfExperts } from '../categories.ts';
+import { familyNamed } from '../families.ts';
+import type { Model, ModelTensor } from '../family.ts';
+import { modelFaults } from '../faults.ts';
+import { GgufFacts } from '../gguf-facts.ts';
+import { ggufModelFaults } from '../gguf-faults.ts';
+
+/** What follows from the config where there is a checkpoint. */
+export const ROPE_FACTORS = 'rope_freqs.weight';
+
+/** Why a GGUF cannot be measured; undefined where it can. */
+export function whyNotMeasured({ shape: { architecture }, tensors }: Model): string | undefined {
+  if (familyNamed(architecture) === undefined) return `no family is called ${architecture}`;
+  const packed = tensors.flatMap(storedTensor).find(
+    // gpt-oss has no better numbers than these.
+    ({ name, dtype }) => !isSourceDtype(dtype) && !(dtype === 'MXFP4' && isOfExperts(name)),
+  );
+  return packed && `${packed.name} is ${packed.dtype}`;
+}
+
+/**
+ * @param model of a known family, quantized or not
+ * @throws FaultError QD-3302 when its metadata lacks what a forward pass needs
+ */
+export function ggufCheckpoint(
+  model: Model,
+  files: readonly SourceFile[],
+  factors: Float32Array | undefined,
+): Checkpoint {
+  checkForm(model);
+  const config = familyNamed(model.shape.architecture)?.configOf(new GgufFacts(model, factors));
+  const stored = model.tensors.filter(({ name }) => name !== ROPE_FACTORS).flatMap(storedTensor);
+  const { tensors, unusable } = mergeShards([stored], undefined);
+  return {
+    isGguf: true,
+    config: config ?? {},
+    generationConfig: undefined,
+    tokenizer: {},
+    tokenizerConfig: {},
+    chatTemplates: [],
+    files,
+    tensors,
+    unusable,
+  };
+}
+
+/** Refuses intact files that the forward pass cannot run, so that they are not called damaged. */
+function checkForm({ tensors }: Model): void {
+  const names = tensors.map(({ name }) => name);
+  const ofOllama = names.find((name) => /^(?:v|a|mm)\.|\.ssm_dt$/.test(name));
+  if (ofOllama !== undefined) {
+    const what = "the file is in Ollama's own form, which llama.cpp does not load either";
+    const hint = "use a GGUF that was made for llama.cpp, or the model's checkpoint";
+    throw new FaultError({ ...ggufModelFaults.badFact, what, hint }, { tensor: ofOllama });
+  }
+  // The factor of an expert's result can go into its routing weight, unless a bias is added first.
+  const hasBiases = names.some((name) => name.endsWith('.ffn_down_exps.bias'));
+  const factors = hasBiases ? /_exps\.scale$/ : /(?:gate|up)_exps\.scale$/;
+  const scale = names.find((name) => factors.test(name));
+  if (scale !== undefined) {
+    const what = 'quantd cannot run experts that have this scale tensor';
+    const hint = 'measure the file with llama-perplexity or llama-imatrix';
+    throw new FaultError({ ...modelFaults.unknownTensor, what, hint }, { tensor: scale });
+  }
+}
+
+/** As a checkpoint would list it. */
+function storedTensor({ name, shape, source }: ModelTensor): UnusableTensor[] {
+  if (source.kind !== 'gguf') return [];
+  const { dtype, parts } = source;
+  return parts.map((range) => ({
+    ...range,
+    name,
+    dtype,
+    shape: withoutLastOnes(shape).toReversed(),
+  }));
+}

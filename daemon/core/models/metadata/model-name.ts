@@ -1,0 +1,95 @@
+/**
+ * Model name: what a model is called, and who says so.
+ *
+ *   --name, repository, card, folders, config.json ──▶ findName ──▶ ModelName
+ *
+ * The name stands in `general.name` and begins the names of the outputs. config.json comes last: a
+ * fine-tune has the name of its base model there.
+ */
+
+import type { CalledModel } from '../../../../proto/requests/requests.ts';
+import type { JsonObject } from '../../checkpoint/json.ts';
+
+export interface ModelName extends CalledModel {
+  /** The same as the beginning of a file name. */
+  readonly stem: string;
+  /** Set if nothing names the model itself, only what it was made from or where it lies. */
+  readonly isGuess?: true;
+}
+
+export interface NameSources {
+  /** `--name`. */
+  readonly typed: string | undefined;
+  /** `org/name`, of a hub or of the hub's cache on this machine. */
+  readonly repository: string | undefined;
+  readonly card: unknown;
+  readonly folder: string | undefined;
+  /** The folder around that one. */
+  readonly parent?: string;
+  readonly config: JsonObject;
+}
+
+// Names that say where a checkpoint is, and not what it is; a commit of a hub among them.
+const PLACES =
+  /^(?:[0-9a-f]{7,40}|main|snapshots?|outputs?|merged|final|best|last|latest|(?:checkpoint|ckpt|epoch|(?:global_?)?step)s?(?:[-_]?\d+|[-_](?:best|last|final))?)$/i;
+// Folders that have many models, runs or other things.
+const SHELVES =
+  /^(?:models?|train(?:ed|er|ing)?(?:_output)?|runs?|results?|saves?|experiments?|work(?:space)?|data|disk|mnt|media|home|root|users?|opt|srv|var|te?mp|content|hf|hub|llms?|downloads?|desktop|documents)$/i;
+
+/** Whether a folder's name says nothing of the model in it. */
+export function isPlace(name: string): boolean {
+  return PLACES.test(name) || SHELVES.test(name);
+}
+
+/** Undefined only where the user's own name is a path, or has no character that a file name may have. */
+export function findName(sources: NameSources): ModelName | undefined {
+  const { typed, repository, card, folder = '', parent, config } = sources;
+  if (typed !== undefined) {
+    // Who types a path means something else than a name.
+    const stem = /[/\\]/.test(typed) ? undefined : fileStemOf(typed);
+    return stem === undefined ? undefined : { id: typed, from: 'option', stem };
+  }
+  const candidates: readonly (readonly [CalledModel['from'], string, 'guess'?])[] = [
+    ['repository', lastPart(repository)],
+    ['card', unlessPlace(cardName(card))],
+    ['folder', PLACES.test(folder) ? '' : folder],
+    ['config', unlessPlace(config['_name_or_path']), 'guess'],
+    ['folder', unlessPlace(parent), 'guess'],
+    ['config', lastPart(config['model_type']), 'guess'],
+    ['config', 'model', 'guess'],
+  ];
+  for (const [from, id, guess] of candidates) {
+    const stem = fileStemOf(id);
+    if (stem !== undefined) return { id, from, stem, ...(guess && { isGuess: true }) };
+  }
+  return undefined;
+}
+
+/** Of a path or `org/name`; empty if it is no text. */
+function lastPart(name: unknown): string {
+  return typeof name === 'string' ? name.replace(/^.*[/\\]/, '') : '';
+}
+
+function unlessPlace(name: unknown): string {
+  const part = lastPart(name);
+  return isPlace(part) ? '' : part;
+}
+
+function cardName(card: unknown): unknown {
+  const isMap = typeof card === 'object' && card !== null;
+  const values = new Map<string, unknown>(isMap ? Object.entries(card) : []);
+  return values.get('name') ?? values.get('model_name');
+}
+
+// Long enough for every name in use, short enough that an ftype and a part's number still fit.
+const STEM_LENGTH_MAX = 128;
+
+/** The text with a dash for each run of characters that a file name should not have. */
+export function fileStemOf(text: string): string | undefined {
+  const stem = text
+    .replace(/[^A-Za-z0-9._-]+/g, '-')
+    .replace(/^[^A-Za-z0-9]+/, '')
+    .slice(0, STEM_LENGTH_MAX)
+    .replace(/[-.]+$/, '');
+  return stem === '' ? undefined : stem;
+}

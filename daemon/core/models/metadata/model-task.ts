@@ -1,0 +1,191 @@
+/**
+ * Purpose: recognizes models that answer in numbers, though their class is that of a model that chats.
+ *
+ *   modules.json, model card, name ──▶ purposeOf ──▶ Purpose ──▶ withPurpose ──▶ what a GGUF says of it
+ *
+ * An embedding model gives one vector for a text. A reranker is asked whether a document answers a query, and
+ * gives how much more likely its answer is yes than no: only these two rows of its head are needed.
+ */
+
+import { FaultError } from '../../../../proto/fault.ts';
+import { assert } from '../../../util/assert.ts';
+import type { Checkpoint, SentenceModule } from '../../checkpoint/checkpoint.ts';
+import { ConfigReader } from '../../checkpoint/config.ts';
+import type { Described, ModelTensor } from '../family.ts';
+import { modelFaults } from '../faults.ts';
+import { strings, u32 } from '../key-values.ts';
+import { quoted } from '../quoted.ts';
+import { firstToken } from '../vocabulary/token-table.ts';
+
+export type Purpose =
+  | { readonly kind: 'embedding'; readonly pooling: number }
+  /** The tokens of the two answers: their texts, and their rows in the head. */
+  | { readonly kind: 'reranker'; readonly answers: readonly Answer[] };
+
+interface Answer {
+  readonly text: string;
+  readonly id: number;
+}
+
+interface Known {
+  readonly name: string;
+  /** The head of the model card, as parsed YAML. */
+  readonly card: unknown;
+}
+
+const MODULES = 'modules.json';
+/** `pooling_type` by the name in newer files; older ones have a key for each. */
+const poolings: ReadonlyMap<string, number> = new Map([
+  ['mean', 1],
+  ['cls', 2],
+  ['lasttoken', 3],
+]);
+const olderPoolings: Readonly<Record<string, string>> = {
+  pooling_mode_cls_token: 'cls',
+  pooling_mode_max_tokens: 'max',
+  pooling_mode_mean_tokens: 'mean',
+  pooling_mode_mean_sqrt_len_tokens: 'mean_sqrt_len_tokens',
+  pooling_mode_weightedmean_tokens: 'weightedmean',
+  pooling_mode_lasttoken: 'lasttoken',
+};
+const RANK = 4;
+
+/**
+ * Undefined for a model that answers in words.
+ * @throws FaultError QD-2307 for a module of sentence-transformers that llama.cpp has not
+ */
+export function purposeOf(checkpoint: Checkpoint, known: Known): Purpose | undefined {
+  const { modules = [], config } = checkpoint;
+  const pooling = modules.find(({ type }) => type === 'Pooling');
+  if (pooling !== undefined) {
+    const strange = modules.find(
+      ({ type }) => !/^(?:Transformer|Pooling|Normalize|Dropout)$/.test(type),
+    );
+    if (strange !== undefined) refuse(`a module ${quoted(strange.type)}`);
+    return { kind: 'embedding', pooling: poolingOf(pooling) };
+  }
+  const score = modules.find(({ type }) => type === 'LogitScore');
+  const { architectures } = config;
+  const isQwen = Array.isArray(architectures) && architectures[0] === 'Qwen3ForCausalLM';
+  if (!isQwen || (score === undefined && !isCalledReranker(known))) return undefined;
+  return { kind: 'reranker', answers: answersOf(checkpoint, score) };
+}
+
+function refuse(why: string): never {
+  throw new FaultError(modelFaults.unsupportedConfig, { file: MODULES, why });
+}
+
+function poolingOf({ config }: SentenceModule): number {
+  const { pooling_mode: named } = config;
+  const older = Object.keys(olderPoolings).filter((key) => config[key] === true);
+  const modes = named === undefined ? older.map((key) => olderPoolings[key]) : [named].flat();
+  const mode = modes.length === 0 ? 'mean' : modes.join(' and ');
+  return poolings.get(mode) ?? refuse(`pooling by ${quoted(mode)}`);
+}
+
+/** Qwen's own have nothing but their name and card that tells. */
+function isCalledReranker({ name, card }: Known): boolean {
+  const isMap = typeof card === 'object' && card !== null;
+  const values = new Map<string, unknown>(isMap ? Object.entries(card) : []);
+  const said = [name, values.get('base_model'), values.get('tags')].flat();
+  const isTagged = values.get('pipeline_tag') === 'text-ranking';
+  return isTagged || said.some((text) => /rerank/i.test(String(text)));
+}
+
+function answersOf({ tokenizer }: Checkpoint, score: SentenceModule | undefined): Answer[] {
+  const reader = new ConfigReader('tokenizer.json', tokenizer);
+  if (score === undefined) {
+    return ['yes', 'no'].map((text) => ({ text, id: firstToken(reader, text) }));
+  }
+  const config = new ConfigReader('config.json of LogitScore', score.config);
+  const ids = ['true_token_id', 'false_token_id'].map((key) =>
+    config.integer(key, { min: 0, max: 2 ** 31 - 1 }),
+  );
+  const { values } = reader.object('model').object('vocab');
+  const texts = new Map(Object.entries(values).map(([text, id]) => [id, text]));
+  return ids.map((id) => ({ id, text: texts.get(id) ?? String(id) }));
+}
+
+/** What llama.cpp asks a reranker, with the words of Qwen's model card. */
+const question = `<|im_start|>system
+Judge whether the Document meets the requirements based on the Query and the Instruct provided. Note that the answer can only be "yes" or "no".<|im_end|>
+<|im_start|>user
+<Instruct>: Given a web search query, retrieve relevant passages that answer the query
+<Query>: {query}
+<Document>: {document}<|im_end|>
+<|im_start|>assistant
+<think>
+
+</think>
+
+`;
+
+/** The checkpoint with the templates of its purpose. */
+export function withQuestion(checkpoint: Checkpoint, purpose: Purpose | undefined): Checkpoint {
+  if (purpose?.kind !== 'reranker') return checkpoint;
+  const own = checkpoint.chatTemplates.filter(({ name }) => name !== 'rerank');
+  return { ...checkpoint, chatTemplates: [...own, { name: 'rerank', text: question }] };
+}
+
+export function withPurpose(described: Described, purpose: Purpose | undefined): Described {
+  if (purpose === undefined) return described;
+  const { shape, parameters, tensors } = described;
+  const pooling = `${shape.architecture}.pooling_type`;
+  if (purpose.kind === 'embedding') {
+    return { ...described, parameters: [...parameters, u32(pooling, purpose.pooling)] };
+  }
+  const { answers } = purpose;
+  const labels = strings(
+    `${shape.architecture}.classifier.output_labels`,
+    answers.map(({ text }) => text),
+  );
+  return {
+    ...described,
+    parameters: [...parameters, u32(pooling, RANK), labels],
+    tensors: withAnswers(tensors, answers),
+  };
+}
+
+/** What the user should know of a GGUF that does not chat, or of one that should not. */
+export function purposeNotices(
+  { parameters }: Pick<Described, 'parameters'>,
+  { modules = [] }: Pick<Checkpoint, 'modules'>,
+): readonly string[] {
+  const pooling = parameters.find(({ key }) => key.endsWith('.pooling_type'))?.value.value;
+  if (pooling === undefined) {
+    return modules.some(({ type }) => type === 'LogitScore')
+      ? ['the model is a reranker, but of another family than Qwen3: its GGUF answers in words']
+      : [];
+  }
+  return pooling === RANK
+    ? ['the model is a reranker: run it with llama-server --reranking']
+    : ['the model is an embedding model: run it with llama-server --embeddings'];
+}
+
+const HEAD = 'output.weight';
+
+/** The rows of the answers in place of the whole head. */
+function withAnswers(
+  tensors: readonly ModelTensor[],
+  answers: readonly Answer[],
+): readonly ModelTensor[] {
+  const head =
+    tensors.find(({ name }) => name === HEAD) ??
+    tensors.find(({ name }) => name === 'token_embd.weight');
+  const { source, shape: [width = 0, rows = 0] = [] } = head ?? {};
+  assert(source?.kind === 'checkpoint', 'a checkpoint has an embedding');
+  const [stored] = source.parts;
+  assert(stored !== undefined, 'a head is one tensor');
+  const bytes = stored.bytes / rows;
+  const parts = answers.map(({ id, text }) => {
+    if (id >= rows) refuse(`the answer ${quoted(text)} has no row in the head`);
+    return { ...stored, shape: [1, width], offset: stored.offset + id * bytes, bytes };
+  });
+  const classifier: ModelTensor = {
+    name: 'cls.output.weight',
+    shape: [width, answers.length],
+    keepF32: false,
+    source: { ...source, parts },
+  };
+  return [...tensors.filter(({ name }) => name !== HEAD), classifier];
+}

@@ -1,0 +1,105 @@
+/**
+ * Older tokenizer: makes tokenizer.json of the files that trainers saved before there was one.
+ *
+ *   tokenizer.model, or vocab.json and merges.txt ──▶ olderTokenizer ──▶ tokenizer.json
+ *
+ * transformers does the same when it opens such a checkpoint. Read next: sentence-piece.ts, byte-level.ts.
+ */
+
+import { FaultError } from '../../../../proto/fault.ts';
+import { ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
+import { checkpointFaults } from '../../checkpoint/faults.ts';
+import type { Json, JsonObject } from '../../checkpoint/json.ts';
+import { parsePieceModel } from '../../checkpoint/sentencepiece-model.ts';
+import { stepsOfRule } from './pre-tokenizer.ts';
+import { specialTexts } from './special-tokens.ts';
+import { tokenTypes } from './token-table.ts';
+
+export interface OlderFiles {
+  readonly config: JsonObject;
+  readonly tokenizerConfig: JsonObject;
+  /** The bytes of tokenizer.model. */
+  readonly pieceModel: Uint8Array | undefined;
+  /** The content of vocab.json, from text to id. */
+  readonly vocabulary: JsonObject | undefined;
+  /** The text of merges.txt. */
+  readonly merges: string | undefined;
+  /** The content of added_tokens.json, from text to id. */
+  readonly added: JsonObject | undefined;
+}
+
+/**
+ * Undefined where a file is missing.
+ * @throws FaultError QD-2225 if only tokenizer.json could say how text is cut into words
+ */
+export function olderTokenizer(files: OlderFiles): JsonObject | undefined {
+  const { pieceModel, vocabulary, merges } = files;
+  if (pieceModel !== undefined) return ofPieces(pieceModel, files);
+  if (vocabulary === undefined || merges === undefined) return undefined;
+  const lines = merges.split(/\r?\n/).filter((line) => line !== '');
+  const isTitled = lines[0]?.startsWith('#version') === true;
+  const { wholeWords, ...steps } = stepsOfRule(ruleOf(files));
+  return {
+    model: {
+      type: 'BPE',
+      vocab: vocabulary,
+      merges: isTitled ? lines.slice(1) : lines,
+      ignore_merges: wholeWords,
+    },
+    added_tokens: addedTokens(files),
+    ...steps,
+    // With a token in front tokenizer_config.json has the word.
+    ...(files.tokenizerConfig['add_bos_token'] !== true && {
+      post_processor: { type: 'ByteLevel' },
+    }),
+  };
+}
+
+/** Scores and types of the pieces are read from tokenizer.model itself. */
+function ofPieces(bytes: Uint8Array, files: OlderFiles): JsonObject {
+  const { pieces } = parsePieceModel('tokenizer.model', bytes);
+  const marks = pieces.flatMap(({ text: content, type }, id) =>
+    type === tokenTypes.control || type === tokenTypes.unknown
+      ? [{ id, content, special: true }]
+      : [],
+  );
+  const vocab = Object.fromEntries(pieces.map(({ text }, id) => [text, id]));
+  return {
+    model: { type: 'BPE', byte_fallback: true, vocab, merges: [] },
+    added_tokens: [...marks, ...addedTokens(files)],
+    normalizer: { type: 'Prepend', prepend: '▁' },
+  };
+}
+
+function addedTokens({ added = {}, tokenizerConfig }: OlderFiles): Json[] {
+  const special = specialTexts(new ConfigReader('tokenizer_config.json', tokenizerConfig));
+  const { added_tokens_decoder: listed } = tokenizerConfig;
+  // Whatever stands there says more of the same tokens.
+  if (isJsonObject(listed)) {
+    return Object.entries(listed).map(([id, token]) => {
+      return { ...(isJsonObject(token) ? token : {}), id: Number(id) };
+    });
+  }
+  return Object.entries(added).map(([content, id]) => {
+    return { id, content, special: special.has(content) };
+  });
+}
+
+/** Of these classes the rule is fixed; others have it in tokenizer.json. */
+const rulesOfClasses: readonly (readonly [name: RegExp, rule: string])[] = [
+  [/^Qwen2Tokenizer/, 'qwen2'],
+  [/^GPT2Tokenizer/, 'gpt-2'],
+];
+
+function ruleOf({ config, tokenizerConfig }: OlderFiles): string {
+  const { tokenizer_class: named } = tokenizerConfig;
+  const { model_type: model } = config;
+  const usual = /^qwen[23]/.test(String(model)) ? 'Qwen2Tokenizer' : 'of an unknown class';
+  const name = typeof named === 'string' ? named : usual;
+  const rule = rulesOfClasses.find(([pattern]) => pattern.test(name))?.[1];
+  if (rule !== undefined) return rule;
+  throw new FaultError(checkpointFaults.tokenizerMissing, {
+    file: 'tokenizer.json',
+    why: `vocab.json and merges.txt do not say how a tokenizer ${JSON.stringify(name)} cuts text into words`,
+  });
+}

@@ -1,0 +1,214 @@
+/**
+ * Pre-tokenizer: which of llama.cpp's ways to cut text into words a byte-level vocabulary needs.
+ *
+ *   tokenizer.json ──▶ preTokenizerOf ──▶ `tokenizer.ggml.pre`
+ *
+ * It is recognized by the rule itself, which fine-tunes keep whatever tokens they add. A wrong type
+ * loads and answers badly, so an unknown rule is refused unless the user names the type. Some programs have
+ * exchanged the rules of Mistral and of others when they saved a tokenizer; then the tokens tell whose it is.
+ * Read next: restore-tokenizer.ts, for the rules that transformers 5 writes.
+ */
+
+import { FaultError } from '../../../../proto/fault.ts';
+import { type ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
+import type { Json, JsonObject } from '../../checkpoint/json.ts';
+import { tokenizerFaults } from '../faults.ts';
+
+interface Rule {
+  /** What `tokenizer.ggml.pre` says of it. */
+  readonly type: string;
+  /** The expression that words are split by; undefined is the built-in one of ByteLevel. */
+  readonly expression?: string;
+  /** Digits are taken out first, each for itself. */
+  readonly digits?: boolean;
+  readonly nfc?: boolean;
+  /** Whether a word that is a token is that token, whatever the merges say. */
+  readonly wholeWords?: boolean;
+}
+
+interface KnownRule extends Rule {
+  /** An added token that tells whose vocabulary it is. */
+  readonly mark?: RegExp;
+}
+
+const contraction = "(?i:'s|'t|'re|'ve|'m|'ll|'d)";
+const before = '[^\\r\\n\\p{L}\\p{N}]?';
+const capital = '[\\p{Lu}\\p{Lt}\\p{Lm}\\p{Lo}\\p{M}]';
+const small = '[\\p{Ll}\\p{Lm}\\p{Lo}\\p{M}]';
+const others = ' ?[^\\s\\p{L}\\p{N}]+[\\r\\n]*';
+const blanks = '\\s*[\\r\\n]+|\\s+(?!\\S)|\\s+';
+
+/** As published tokenizer.json files have them. */
+const rules: readonly KnownRule[] = [
+  {
+    type: 'llama-bpe',
+    expression: `${contraction}|${before}\\p{L}+|\\p{N}{1,3}|${others}|${blanks}`,
+    wholeWords: true,
+    mark: /^<\|(?:begin_of_text|reserved_special_token_\d+)\|>$/,
+  },
+  {
+    type: 'qwen2',
+    expression: `${contraction}|${before}\\p{L}+|\\p{N}|${others}|${blanks}`,
+    nfc: true,
+    mark: /^<\|im_start\|>$/,
+  },
+  {
+    type: 'qwen35',
+    expression: `${contraction}|${before}[\\p{L}\\p{M}]+|\\p{N}| ?[^\\s\\p{L}\\p{M}\\p{N}]+[\\r\\n]*|${blanks}`,
+    nfc: true,
+  },
+  {
+    type: 'gpt-4o',
+    expression: [
+      `${before}${capital}*${small}+${contraction}?`,
+      `${before}${capital}+${small}*${contraction}?`,
+      `\\p{N}{1,3}| ?[^\\s\\p{L}\\p{N}]+[\\r\\n/]*|${blanks}`,
+    ].join('|'),
+    wholeWords: true,
+    mark: /^<\|(?:startoftext|reserved_\d{6})\|>$/,
+  },
+  {
+    type: 'tekken',
+    expression: [
+      `${before}${capital}*${small}+|${before}${capital}+${small}*`,
+      `\\p{N}| ?[^\\s\\p{L}\\p{N}]+[\\r\\n/]*|${blanks}`,
+    ].join('|'),
+    wholeWords: true,
+  },
+  { type: 'smollm', digits: true },
+  { type: 'gpt-2' },
+];
+
+/** The types whose rules are known, for messages. */
+const preTokenizers: readonly string[] = rules.map(({ type }) => type);
+const MISTRAL = 'tekken';
+
+/**
+ * @param stated the type that the user has named, which is taken as it is
+ * @throws FaultError QD-2408 where no known rule is that of the file
+ */
+export function preTokenizerOf(tokenizer: ConfigReader, stated: string | undefined): string {
+  if (stated !== undefined) return stated;
+  const { own, written } = typesOf(tokenizer);
+  const type = own ?? written;
+  if (type !== undefined) return type;
+  const [first] = stepsOf(tokenizer.values['pre_tokenizer'], 'pretokenizers');
+  if (first?.['type'] === 'Metaspace') {
+    throw new FaultError(tokenizerFaults.preTokenizer, {
+      file: tokenizer.file,
+      key: 'pre_tokenizer',
+      why: 'Metaspace does not fit its byte-level vocabulary; transformers 5 overwrites the original when it saves a tokenizer',
+      hint: "copy the base model's tokenizer.json into the folder, or name llama.cpp's pre-tokenizer: --override-kv tokenizer.ggml.pre=str:NAME",
+    });
+  }
+  throw new FaultError(tokenizerFaults.preTokenizer, {
+    file: tokenizer.file,
+    key: 'pre_tokenizer',
+    why: `known are those of ${preTokenizers.join(', ')}`,
+  });
+}
+
+/** What to tell the user about a rule that is not the vocabulary's own. */
+export function ruleNotices(tokenizer: ConfigReader): readonly string[] {
+  const { own, written } = typesOf(tokenizer);
+  if (own === undefined || own === written) return [];
+  return [
+    `${tokenizer.file} cuts words by the rule ${written}, which another program has written into it; the vocabulary's own is used, ${own}`,
+  ];
+}
+
+/** The known rule that tokenizer.json has, or had before Mistral's expression was written into it. */
+export function ruleInFile(tokenizer: ConfigReader): string | undefined {
+  const { own, written } = typesOf(tokenizer);
+  return written === MISTRAL ? (own ?? written) : written;
+}
+
+/** What tokenizer.json says of a rule; `wholeWords` is its `model.ignore_merges`. */
+export function stepsOfRule(
+  wanted: string,
+): Record<'normalizer' | 'pre_tokenizer' | 'wholeWords', Json> {
+  const {
+    expression,
+    nfc,
+    digits,
+    wholeWords = false,
+  } = rules.find(({ type }) => type === wanted) ?? {};
+  const split = { type: 'Split', pattern: { Regex: expression ?? '' }, behavior: 'Isolated' };
+  const bytes = { type: 'ByteLevel', use_regex: expression === undefined };
+  const first = digits ? [{ type: 'Digits', individual_digits: true }] : [];
+  const pretokenizers = expression === undefined ? [...first, bytes] : [split, bytes];
+  return {
+    wholeWords,
+    normalizer: nfc ? { type: 'NFC' } : null,
+    pre_tokenizer: { type: 'Sequence', pretokenizers },
+  };
+}
+
+interface Types {
+  /** Of the rule in the file. */
+  readonly written?: string;
+  /** Of the rule that the vocabulary was made with, where its tokens contradict the file. */
+  readonly own?: string;
+}
+
+function typesOf(tokenizer: ConfigReader): Types {
+  const found = readRule(tokenizer);
+  if (found === undefined) return {};
+  const written = rules.find((rule) => isSame(rule, found))?.type;
+  const { added_tokens: list } = tokenizer.values;
+  const added = Array.isArray(list) ? list.filter(isJsonObject) : [];
+  // The first tokens of its vocabularies are always the same.
+  const isMistral = added.some(({ content, id }) => content === '[INST]' && id === 3);
+  if (isMistral) return { written, own: written && MISTRAL };
+  const { expression } = rules.find(({ type }) => type === MISTRAL) ?? {};
+  const own = rules.find(
+    ({ mark, ...rule }) =>
+      found.expression === expression &&
+      isSame({ ...rule, expression }, found) &&
+      added.some(({ content }) => typeof content === 'string' && mark?.test(content)),
+  );
+  return own === undefined ? { written } : { written: MISTRAL, own: own.type };
+}
+
+function isSame(one: Omit<Rule, 'type'>, other: Omit<Rule, 'type'>): boolean {
+  const switches = ['digits', 'nfc', 'wholeWords'] as const;
+  return (
+    one.expression === other.expression &&
+    switches.every((name) => (one[name] ?? false) === (other[name] ?? false))
+  );
+}
+
+/** The file's rule in the words of the table; undefined where the table could not say it. */
+function readRule(tokenizer: ConfigReader): Omit<Rule, 'type'> | undefined {
+  const { normalizer, pre_tokenizer: outer } = tokenizer.values;
+  const steps = stepsOf(outer, 'pretokenizers');
+  const normalizers = stepsOf(normalizer, 'normalizers');
+  const last = steps.at(-1);
+  const [first, ...more] = steps.slice(0, -1);
+  if (last?.['type'] !== 'ByteLevel' || more.length > 0) return undefined;
+  const isNfc = normalizers.length === 1 && normalizers[0]?.['type'] === 'NFC';
+  if (normalizers.length > 0 && !isNfc) return undefined;
+  const wholeWords = tokenizer.object('model').boolean('ignore_merges', { default: false });
+  const common = { nfc: isNfc, wholeWords };
+  const hasOwnRule = last['use_regex'] !== false;
+  if (first === undefined) return hasOwnRule ? common : undefined;
+  if (first['type'] === 'Digits' && first['individual_digits'] === true && hasOwnRule) {
+    return { ...common, digits: true };
+  }
+  const expression = first['type'] === 'Split' && !hasOwnRule ? splitBy(first) : undefined;
+  return expression === undefined ? undefined : { ...common, expression };
+}
+
+function splitBy({ pattern, behavior, invert }: JsonObject): string | undefined {
+  const { Regex: expression } = isJsonObject(pattern) ? pattern : {};
+  const isPlain = behavior === 'Isolated' && invert !== true;
+  return isPlain && typeof expression === 'string' ? expression : undefined;
+}
+
+/** A step alone, or those of a sequence. */
+function stepsOf(value: Json | undefined, list: string): readonly JsonObject[] {
+  if (!isJsonObject(value)) return [];
+  if (value['type'] !== 'Sequence') return [value];
+  const steps = value[list];
+  return Array.isArray(steps) ? steps.filter((step: Json) => isJsonObject(step)) : [];
+}

@@ -1,0 +1,145 @@
+/**
+ * Restores a tokenizer that transformers 5 has rewritten.
+ *
+ *   tokenizer.json, tokenizer_config.json, config.json ──▶ restoreTokenizer ──▶ the original steps, and a notice
+ *
+ * When transformers 5 saves a tokenizer, it writes the normalizer and pre-tokenizer of the tokenizer's class
+ * over those of the file. Tokens and merges survive, so they and the model's family decide.
+ */
+
+import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
+import { ConfigReader, isJsonObject, isList } from '../../checkpoint/config.ts';
+import type { Json, JsonObject } from '../../checkpoint/json.ts';
+import { ruleInFile, stepsOfRule } from './pre-tokenizer.ts';
+
+type Files = Pick<Checkpoint, 'tokenizer' | 'tokenizerConfig'>;
+
+interface Restored extends Files {
+  readonly notices: readonly string[];
+}
+
+const METASPACE = 'Metaspace';
+/** What LlamaTokenizer, GPT2Tokenizer and Qwen2Tokenizer write. Any other rule is the publisher's choice. */
+const CLASS_RULES: readonly string[] = [METASPACE, 'gpt-2', 'qwen2'];
+/** A semicolon and a line break. GPT-2's rule splits between them, so it never produces this token. */
+const LINE_END = ';Ċ';
+
+export function restoreTokenizer(files: Files, config: JsonObject): Restored {
+  const { tokenizer } = files;
+  const unchanged = { ...files, notices: [] };
+  const model = objectOf(tokenizer['model']);
+  if (model['type'] !== 'BPE') return unchanged;
+  const isMetaspace = objectOf(tokenizer['pre_tokenizer'])['type'] === METASPACE;
+  const written = isMetaspace
+    ? METASPACE
+    : ruleInFile(new ConfigReader('tokenizer.json', tokenizer));
+  if (written === undefined || !CLASS_RULES.includes(written)) return unchanged;
+
+  const { architectures = [] } = config;
+  const architecture = String(isList(architectures) ? architectures[0] : '');
+  const vocab = objectOf(model['vocab']);
+  const found = { ...files, model, vocab, written, architecture };
+  if ('<0x0A>' in vocab) return '▁' in vocab ? (restorePieces(found) ?? unchanged) : unchanged;
+  return 'Ġ' in vocab ? (restoreByteLevel(found) ?? unchanged) : unchanged;
+}
+
+interface Found extends Files {
+  /** `model` and `model.vocab` of tokenizer.json. */
+  readonly model: JsonObject;
+  readonly vocab: JsonObject;
+  /** The rule in the file. */
+  readonly written: string;
+  readonly architecture: string;
+}
+
+function restorePieces(found: Found): Restored | undefined {
+  const model = { ...found.model, byte_fallback: true, ignore_merges: false };
+  if (found.architecture.startsWith('Gemma4'))
+    return restored(found, 'gemma4', { ...GEMMA_STEPS, model });
+  if (found.written === METASPACE) return undefined;
+  return restored(found, METASPACE, { ...METASPACE_STEPS, model }, { add_prefix_space: null });
+}
+
+function restoreByteLevel(found: Found): Restored | undefined {
+  const { tokenizer, tokenizerConfig, vocab, written } = found;
+  const own = ruleOfVocabulary(found);
+  if (own === written) return undefined;
+  const model = { ...found.model, byte_fallback: false };
+  if (own === undefined) {
+    // Metaspace is refused later as an unknown rule, unless the user names the right one.
+    const notices = written === 'gpt-2' && LINE_END in vocab ? [SUSPECT] : [];
+    return { tokenizer: { ...tokenizer, model }, tokenizerConfig, notices };
+  }
+  const { wholeWords, ...rule } = stepsOfRule(own);
+  const steps = { ...rule, model: { ...model, ignore_merges: wholeWords } };
+  // The class also brings its default unknown token, which these vocabularies do not have.
+  const { unk_token: unknown, pad_token: padding } = tokenizerConfig;
+  const isDefault = unknown === (written === METASPACE ? '<unk>' : '<|endoftext|>');
+  if (!isDefault || unknown in vocab) return restored(found, own, steps);
+  const added = addedTokens(tokenizer);
+  const isAppended = added.at(-1)?.['content'] === unknown && padding !== unknown;
+  const kept = isAppended ? added.slice(0, -1) : added;
+  return restored(found, own, { ...steps, added_tokens: kept }, { unk_token: null });
+}
+
+function restored(
+  found: Found,
+  own: string,
+  steps: JsonObject,
+  settings: JsonObject = {},
+): Restored {
+  return {
+    tokenizer: { ...found.tokenizer, ...steps },
+    tokenizerConfig: { ...found.tokenizerConfig, ...settings },
+    notices: [
+      `the tokenizer has the pre-tokenizer ${found.written}, probably because transformers 5 saved it; the vocabulary's own is used, ${own}`,
+    ],
+  };
+}
+
+const SUSPECT =
+  "the tokenizer has the pre-tokenizer gpt-2, but its vocabulary was made with another one: if transformers 5 saved it, copy the base model's tokenizer.json into the folder";
+
+const METASPACE_STEPS = {
+  normalizer: null,
+  pre_tokenizer: { type: METASPACE, prepend_scheme: 'first' },
+};
+
+const GEMMA_STEPS = {
+  normalizer: { type: 'Replace', pattern: { String: ' ' }, content: '▁' },
+  pre_tokenizer: null,
+  decoder: { type: 'Sequence' },
+};
+
+// By the size of the published vocabularies, without their added tokens.
+const QWEN_RULES = new Map([
+  [151_643, 'qwen2'],
+  [248_044, 'qwen35'],
+]);
+
+/**
+ * The rule that a known byte-level vocabulary was trained with. Unrelated vocabularies copy the chat tokens of
+ * Llama and Qwen, so ordinary tokens must agree too.
+ */
+function ruleOfVocabulary({ tokenizer, vocab, architecture, written }: Found): string | undefined {
+  const ids = new Map(addedTokens(tokenizer).map(({ content, id }) => [content, id]));
+  if (ids.get('[INST]') === 3) return 'tekken';
+  if (ids.get('<empty_output>') === 16) return 'smollm';
+  const ofFamily = architecture.startsWith('Qwen3_5') ? 'qwen35' : 'qwen2';
+  const qwenRule = () => QWEN_RULES.get(Object.keys(vocab).length) ?? ofFamily;
+  if (ofFamily === 'qwen35' && written === 'qwen2') return qwenRule();
+  if (vocab['!'] !== 0 || !(LINE_END in vocab)) return undefined;
+  if (ids.has('<|reserved_200000|>')) return 'gpt-4o';
+  if (ids.has('<|reserved_special_token_100|>') && vocab[LINE_END] === 280) return 'llama-bpe';
+  // Qwen has no token of several digits.
+  const isQwen = !('00' in vocab) && (ids.has('<|im_start|>') || ids.has('<|vision_start|>'));
+  return isQwen ? qwenRule() : undefined;
+}
+
+function addedTokens({ added_tokens: list = [] }: JsonObject): readonly JsonObject[] {
+  return isList(list) ? list.map(objectOf) : [];
+}
+
+function objectOf(value: Json | undefined): JsonObject {
+  return isJsonObject(value) ? value : {};
+}

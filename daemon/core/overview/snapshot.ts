@@ -1,0 +1,26 @@
+/** Sight: what the coordinator of a stage knows at one moment. */
+
+import type { RunProgress } from '../../../proto/formats/run-record.ts';
+import type { MapRow } from '../../../proto/reports/overview.ts';
+import type { Task } from '../plan/plan.ts';
+
+export interface Doing {
+  /** What it was told to do; undefined if it has no work. */
+  readonly work?: string;
+  /** What it waits for whenever it computes nothing. */
+  readonly waitsFor: string;
+}
+
+export interface Sight {
+  /** By peer; the coordinator's own machine is `local`. */
+  machines(): ReadonlyMap<string, Doing>;
+  /** Why the stage cannot end with the machines that are here. */
+  stuck(): string | undefined;
+  /** The share of the stage's time that has passed, where tasks take these seconds and its progress says this. */
+  share(secondsOf: (task: Task) => number, progress: RunProgress): number | undefined;
+  /** The share of the stored bytes that is read back already. */
+  shareRead?(): number;
+  tensors?(): MapRow[];
+  /** Durable bytes of each output, by its file. */
+  outputBytes?(): ReadonlyMap<string, number>;
+}

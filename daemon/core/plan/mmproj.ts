@@ -1,0 +1,71 @@
+/**
+ * Towers: the mmproj files of a run, and the names of all files that accompany a model.
+ *
+ *   the towers as a Model + a type ──▶ planTowers ──▶ OutputPlan ──▶ plan.ts
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import { TOWER_TYPES } from '../../../proto/requests/mmproj-types.ts';
+import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
+import { layoutGguf } from '../gguf/layout.ts';
+import type { Model, ModelTensor } from '../models/family.ts';
+import { modelFaults } from '../models/faults.ts';
+import { u32 } from '../models/key-values.ts';
+import { estimateData } from '../recipe/estimate.ts';
+import { parseFtype } from '../recipe/ftypes.ts';
+import { type OutputPlan, quantizationVersion } from './outputs.ts';
+
+// llama.cpp, Ollama and LM Studio find companions by these beginnings.
+
+export function towersFile(model: string, type: string): string {
+  return `mmproj-${model}-${type}.gguf`;
+}
+
+export function headFile(model: string): string {
+  return `mtp-${model}.gguf`;
+}
+
+/** Whether the file is of no use without another output. */
+export function isCompanion(file: string, model: string): boolean {
+  return file === headFile(model) || TOWER_TYPES.some((type) => file === towersFile(model, type));
+}
+
+/**
+ * The file as llama.cpp's own converter writes it.
+ * @throws FaultError QD-2310 for another type than it has
+ */
+export function planTowers(towers: Model, file: string, typeName: string): OutputPlan {
+  const ftype = parseFtype(typeName);
+  if (!TOWER_TYPES.some((type) => type === ftype.name)) {
+    const why = `${ftype.name} is none of ${TOWER_TYPES.join(', ')}`;
+    throw new FaultError(modelFaults.noTowers, { why, hint: 'take F16' });
+  }
+  const tensors = towers.tensors.map((tensor) => ({
+    name: tensor.name,
+    shape: tensor.writtenShape ?? tensor.shape,
+    type: typeOf(tensor, ftype.type),
+  }));
+  const metadata = [
+    ...towers.general,
+    u32('general.file_type', ftype.id),
+    ...towers.parameters,
+    quantizationVersion,
+  ];
+  const assignments = tensors.map(({ type }) => ({ type, reason: 'default' }) as const);
+  return {
+    file,
+    name: `mmproj-${ftype.name}`,
+    ftype,
+    types: new Map(tensors.map(({ name, type }) => [name, type])),
+    layout: layoutGguf({ metadata, tensors }),
+    bitsPerWeight: estimateData(tensors, assignments).bitsPerWeight,
+    fallbacks: 0,
+    notices: [],
+  };
+}
+
+function typeOf({ name, shape, keepF32 }: ModelTensor, wanted: BlockTypeName): BlockTypeName {
+  // llama.cpp convolves with halves and singles only.
+  if (keepF32 || (name === 'v.patch_embd.weight' && wanted !== 'F16')) return 'F32';
+  return (shape[0] ?? 0) % blockTypes[wanted].blockElements === 0 ? wanted : 'F16';
+}

@@ -1,0 +1,35 @@
+/**
+ * Former names: what earlier versions called the outputs of a model that its user had given no name.
+ *
+ *   Checkpoint ──▶ formerNames ──▶ formerFiles ──▶ files whose blocks a run may take over
+ *
+ * A name alone decides nothing: roles/outputs/reuse-blocks.ts believes a file by the ids of its units.
+ */
+
+import type { Checkpoint } from '../checkpoint/checkpoint.ts';
+
+/**
+ * Earlier names of the model: 0.1.0 took its repository, or only the config.
+ * @param repository without its owner, if the source is from a hub
+ */
+export function formerNames(
+  checkpoint: Pick<Checkpoint, 'config'> | undefined,
+  repository: string | undefined,
+): string[] {
+  if (repository !== undefined) return [repository];
+  if (checkpoint === undefined) return [];
+  const { config } = checkpoint;
+  const stated = [config['_name_or_path'], config['model_type']].find(
+    (value) => typeof value === 'string' && value !== '',
+  );
+  return [String(stated ?? 'model').replace(/^.*[/\\]/, '')];
+}
+
+/**
+ * Earlier names of an output.
+ * @param name the model's, with which the output's begins
+ */
+export function formerFiles(file: string, name: string, former: readonly string[]): string[] {
+  if (!file.startsWith(`${name}-`)) return [];
+  return former.filter((each) => each !== name).map((each) => each + file.slice(name.length));
+}

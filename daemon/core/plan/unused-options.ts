@@ -1,0 +1,74 @@
+/**
+ * Idle options: which options of a run change nothing, as after a slip of the pen.
+ *
+ *   model + QuantizeRequest + its outputs ──▶ idleOptions ──▶ sentences for the user
+ *
+ * They are told before the first task. Read next: ../recipe/pattern-uses.ts.
+ */
+
+import type { ModelRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
+import { blockTypes } from '../gguf/block-types.ts';
+import { usesImportance } from '../importance/importance.ts';
+import { outputTensor } from '../models/categories.ts';
+import type { Model } from '../models/family.ts';
+import { typeOption } from '../recipe/complete-request.ts';
+import { idlePatterns } from '../recipe/pattern-uses.ts';
+import type { Recipe, RecipeOutput } from '../recipe/recipe.ts';
+
+/** @throws FaultError badPattern */
+export function idleOptions(
+  model: Model,
+  request: ModelRequest,
+  recipe: Pick<Recipe, 'outputs'> | undefined,
+): string[] {
+  if (request.kind !== 'quantize' || recipe === undefined) return [];
+  const { outputs } = recipe;
+  const told = new Map<string, string[]>();
+  for (const output of outputs) {
+    for (const text of [...idlePatterns(model, output), ...idleFlags(model, output)]) {
+      told.set(text, [...(told.get(text) ?? []), output.name]);
+    }
+  }
+  const texts = [...told].map(([text, names]) =>
+    names.length === outputs.length ? text : `${names.join(', ')}: ${text}`,
+  );
+  const option = request.sizes && typeOption(request);
+  if (option)
+    texts.push(`${option} applies only to the outputs of --type: the search for a mix ignores it`);
+  return [...texts, ...idleMatrix(model, request, outputs)];
+}
+
+function idleFlags({ tensors }: Model, { ftype, options }: RecipeOutput): string[] {
+  const isPacked = blockTypes[ftype.type].quantized;
+  const hasOutput = tensors.some(({ name }) => name === outputTensor);
+  return [
+    ...(options.pure && !isPacked ? [`--pure does nothing in a file of ${ftype.name}`] : []),
+    ...(options.leaveOutputTensor && !hasOutput
+      ? [`--leave-output-tensor does nothing: the model has no ${outputTensor}`]
+      : []),
+  ];
+}
+
+function idleMatrix(
+  { tensors }: Model,
+  { imatrix, calibration, includeWeights, excludeWeights, sizes }: QuantizeRequest,
+  outputs: readonly RecipeOutput[],
+): string[] {
+  const parts = [...includeWeights, ...excludeWeights];
+  if (imatrix === undefined && calibration === undefined) {
+    const option = includeWeights.length > 0 ? '--include-weights' : '--exclude-weights';
+    return parts.length > 0 ? [`${option} does nothing without an importance matrix`] : [];
+  }
+  const types = outputs.flatMap(({ ftype, options }) => [
+    ftype.type,
+    ...options.tensorTypes.map(({ type }) => type),
+  ]);
+  const names = tensors.map(({ name, originalName }) => originalName ?? name);
+  const unknown = parts.filter((part) => !names.some((name) => name.includes(part)));
+  return [
+    ...(sizes !== undefined || types.some(usesImportance)
+      ? []
+      : ['an importance matrix changes nothing in outputs of these types']),
+    ...unknown.map((part) => `no tensor has ${JSON.stringify(part)} in its name`),
+  ];
+}

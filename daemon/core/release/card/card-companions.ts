@@ -1,0 +1,87 @@
+/**
+ * Card companions: the files that go with a model, and the lines that use them.
+ *
+ *   lock ──▶ companionSections ──▶ Markdown about the towers and the MTP head
+ */
+
+import { codeBlock, markdownText, shellWord } from '../../../../proto/encoding/escape.ts';
+import type { LockedOutput, PureLock } from '../../../../proto/formats/lockfile.ts';
+import type { MemoryOptions } from '../../advice/memory.ts';
+import { sizeText } from '../../estimate/size-text.ts';
+import { headFile, isCompanion } from '../../plan/mmproj.ts';
+import type { CardRow } from './card-rows.ts';
+import { preferred, remoteWords } from './card-run.ts';
+import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
+
+export function companionSections(
+  { model, outputs }: Pick<PureLock, 'model' | 'outputs'>,
+  rows: readonly CardRow[],
+  { server, other }: MemoryOptions,
+): string[] {
+  const row = preferred(rows);
+  if (row === undefined) return [];
+  const words = {
+    remote: `${remoteWords(row, rows)} ${server}`,
+    local: `-m ${shellWord(row.files[0])} ${server}`,
+    mtmd: `-m ${shellWord(row.files[0])} ${other}`,
+  };
+  const head = outputs.find(({ file }) => file === headFile(model.name));
+  const towers = outputs.filter((each) => each !== head && isCompanion(each.file, model.name));
+  return [towersSection(towers, words), head === undefined ? '' : headSection(head, words)];
+}
+
+/** The options that name the model and limit its memory: for llama-server, and for llama-mtmd-cli. */
+interface Words {
+  readonly remote: string;
+  readonly local: string;
+  readonly mtmd: string;
+}
+
+function towersSection(towers: readonly LockedOutput[], { remote, mtmd }: Words): string {
+  const [first] = towers;
+  if (first === undefined) return '';
+  const has = (tensor: string): boolean => first.tensors.some(([name]) => name === tensor);
+  const inputs = [
+    has('mm.input_projection.weight') && { name: 'pictures', option: '--image picture.png' },
+    has('mm.a.input_projection.weight') && { name: 'sound', option: '--audio sound.wav' },
+  ].filter((input) => input !== false);
+  const names = inputs.map(({ name }) => name).join(' and ');
+  const file = shellWord(first.file);
+  return [
+    `## With ${names}`,
+    `For ${names} the model needs a second file, which fits every type above and takes its own size in memory: ` +
+      `${towers.map(link).join(' or ')}. LM Studio takes it if it lies beside the model. llama.cpp downloads it by itself:`,
+    codeBlock('sh', [`llama-server ${remote}`]),
+    'Or with files that you have downloaded:',
+    codeBlock('sh', [
+      downloadLine(first),
+      ...inputs.map(
+        ({ option }) =>
+          `llama-mtmd-cli ${mtmd} --mmproj ${file} --jinja ${option} -p "Describe this."`,
+      ),
+    ]),
+  ].join('\n\n');
+}
+
+function headSection(head: LockedOutput, { remote, local }: Words): string {
+  const draft = '--spec-type draft-mtp';
+  return [
+    '## With a draft head',
+    `${link(head)} proposes the next tokens and the model checks them, which can make answers faster. ` +
+      'It fits every type above, and is of no use alone. llama.cpp of June 2026 or later downloads it by itself:',
+    codeBlock('sh', [`llama-server ${remote} ${draft}`]),
+    'Or with files that you have downloaded:',
+    codeBlock('sh', [
+      downloadLine(head),
+      `llama-server ${local} -md ${shellWord(head.file)} ${draft}`,
+    ]),
+  ].join('\n\n');
+}
+
+function link({ file, bytes }: LockedOutput): string {
+  return `[${markdownText(file)}](${file}) (${sizeText(bytes)})`;
+}
+
+function downloadLine({ file }: LockedOutput): string {
+  return `hf download ${REPOSITORY} ${shellWord(file)} --local-dir .`;
+}

@@ -1,0 +1,54 @@
+/**
+ * Card rows: the outputs of a release as a reader sees them, each with all its parts.
+ *
+ *   lock ──▶ rowsOf ──▶ CardRow[]
+ */
+
+import type { FileScore } from '../../../../proto/events/score.ts';
+import type { PureLock } from '../../../../proto/formats/lockfile.ts';
+import { isCompanion } from '../../plan/mmproj.ts';
+
+export interface CardRow {
+  /** The end of its file's name: the type, or what a recipe calls it. */
+  readonly name: string;
+  readonly ftype: string;
+  /** Paths in the release. */
+  readonly files: readonly [string, ...string[]];
+  readonly bytes: number;
+  readonly bitsPerWeight: number;
+  readonly score: FileScore | undefined;
+  /** What a recipe says of it. */
+  readonly note: string | undefined;
+}
+
+/** How the names of parts end. */
+export const PART_ENDING: RegExp = /-\d{5}-of-\d{5}\.gguf$/;
+
+/** The largest first. */
+export function rowsOf(lock: Pick<PureLock, 'model' | 'outputs' | 'wishes'>): CardRow[] {
+  const nameOf = (file: string): string =>
+    file
+      .replace(/^.*\//, '')
+      .replace(PART_ENDING, '.gguf')
+      .slice(lock.model.name.length + 1, -'.gguf'.length);
+  const stated = lock.wishes.recipe?.plain.output ?? [];
+  const models = lock.outputs.filter(({ file }) => !isCompanion(file, lock.model.name));
+  const rows = models.flatMap((first): CardRow[] => {
+    const name = nameOf(first.file);
+    const parts = models.filter(({ file }) => nameOf(file) === name);
+    if (parts[0] !== first) return [];
+    const bytes = parts.reduce((sum, part) => sum + part.bytes, 0);
+    // The number of elements in a part is not known, but follows nearly from its size.
+    const elements = parts.reduce((sum, part) => sum + part.bytes / part.bitsPerWeight, 0);
+    const files = [first.file, ...parts.slice(1).map(({ file }) => file)] as const;
+    const note = stated.find((output) => (output.name ?? output.ftype) === name)?.note;
+    const { ftype, score } = first;
+    return [{ name, ftype, score, files, bytes, bitsPerWeight: bytes / elements, note }];
+  });
+  return rows.sort((a, b) => b.bytes - a.bytes);
+}
+
+/** Whether this is a part that lies beside the other outputs, not in a folder of its own. */
+export function isFlatPart({ file }: { readonly file: string }): boolean {
+  return !file.includes('/') && PART_ENDING.test(file.replace(/\.part$/, ''));
+}

@@ -1,0 +1,111 @@
+/**
+ * Card run: lines that a reader copies to run a release, each of which leads to the file that it means.
+ *
+ *   rows ──▶ runSection ──▶ Markdown   (card-text.ts fills in the repository)
+ */
+
+import {
+  codeBlock,
+  codeText,
+  printableLines,
+  shellWord,
+} from '../../../../proto/encoding/escape.ts';
+import type { MemoryOptions } from '../../advice/memory.ts';
+import { llamaLine, type ModelUse } from '../../advice/model-use.ts';
+import { type CardRow, PART_ENDING } from './card-rows.ts';
+import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
+
+// llama.cpp takes files with such names for companions of a model.
+const COMPANION = /mmproj|imatrix|mtp-|eagle3-|dflash-|dspark-/;
+
+export function runSection(
+  rows: readonly CardRow[],
+  use: ModelUse,
+  options: MemoryOptions,
+): string {
+  const row = preferred(rows);
+  if (row === undefined) return '';
+  const [file] = row.files;
+  const split = rows.find(({ files }) => files.length > 1);
+  return [
+    '## Run',
+    `These lines take ${row.name}.${othersText(rows, row)}`,
+    '[llama.cpp](https://github.com/ggml-org/llama.cpp) downloads the file and runs it:',
+    codeBlock('sh', [llamaLine(use, remoteWords(row, rows), options)]),
+    ...(use === 'chat' || use === 'completion' ? ollamaLines(rows) : []),
+    'In [LM Studio](https://lmstudio.ai), search for the name of this repository, or open this address:',
+    codeBlock('text', [`lmstudio://open_from_hf?model=${REPOSITORY}&file=${file}`]),
+    'Or download the file first:',
+    codeBlock('sh', [downloadLine(row), llamaLine(use, `-m ${shellWord(file)}`, options)]),
+    ...(split === undefined || row.files.length > 1
+      ? []
+      : [
+          'Of a file in parts, download all and give llama.cpp the first:',
+          codeBlock('sh', [downloadLine(split)]),
+        ]),
+  ].join('\n\n');
+}
+
+/** The options with which llama.cpp downloads this one. */
+export function remoteWords(row: CardRow, rows: readonly CardRow[]): string {
+  const which = isTag(row, rows) ? `:${row.name}` : ` --hf-file ${shellWord(row.files[0])}`;
+  return `-hf ${REPOSITORY}${which}`;
+}
+
+/** The one that most people want, else the nearest to its five bits. */
+export function preferred(rows: readonly CardRow[]): CardRow | undefined {
+  const distance = (row: CardRow): number =>
+    row.name === 'Q4_K_M' ? -1 : Math.abs(row.bitsPerWeight - 5);
+  return rows.toSorted((a, b) => distance(a) - distance(b))[0];
+}
+
+/** Programs take the first path that contains a tag, so F16 may find BF16. */
+function isTag(row: CardRow, rows: readonly CardRow[]): boolean {
+  const tag = row.name.toUpperCase();
+  const found = rows.filter(({ files: [file] }) =>
+    ['.', '-'].some((end) => file.toUpperCase().includes(tag + end)),
+  );
+  return found.length === 1 && !COMPANION.test(row.files[0]);
+}
+
+function othersText(rows: readonly CardRow[], shown: CardRow): string {
+  if (rows.length === 1) return '';
+  const exceptions = rows
+    .filter((row) => row !== shown && isTag(shown, rows) && !isTag(row, rows))
+    .map(({ name, files }) => ` For ${name}, give llama.cpp ${codeText(`--hf-file ${files[0]}`)}.`);
+  return ` For another file, write its name in that place.${exceptions.join('')}`;
+}
+
+function ollamaLines(rows: readonly CardRow[]): string[] {
+  const whole = rows.filter(({ files }) => files.length === 1);
+  const row = preferred(whole);
+  const limit =
+    whole.length < rows.length
+      ? ['Ollama cannot pull a file in parts: download them, and join them with `quantd merge`.']
+      : [];
+  if (row === undefined) return limit;
+  // The hub knows types, not the names of a recipe. A type in the model's name also labels its matrix.
+  const isOnce = row.files[0].toUpperCase().split(row.name).length === 2;
+  const isLabel = row.name === row.ftype && isOnce && isTag(row, rows);
+  const line = `ollama run hf.co/${REPOSITORY}:${isLabel ? row.name : row.files[0]}`;
+  return ['With [Ollama](https://ollama.com):', codeBlock('sh', [line]), ...limit];
+}
+
+function downloadLine({ files }: CardRow): string {
+  const [file] = files;
+  const parts = file.includes('/')
+    ? file.replace(/\/.*/, '/*')
+    : file.replace(PART_ENDING, '-?????-of-*.gguf');
+  const which = files.length === 1 ? shellWord(file) : `--include "${parts}"`;
+  return `hf download ${REPOSITORY} ${which} --local-dir .`;
+}
+
+/** @param format a conversation, as the model's template writes it */
+export function chatSection(format: string | undefined): string {
+  if (format === undefined) return '';
+  return [
+    '## Chat format',
+    'The files contain the chat template, so programs apply it by themselves. It writes a conversation like this:',
+    codeBlock('text', [printableLines(format.trimEnd())]),
+  ].join('\n\n');
+}

@@ -1,0 +1,336 @@
+import { parseGGUFQuantLabel } from '@huggingface/gguf';
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { parseDocument } from 'yaml';
+import { NASTY, shapeOf } from '../../../../cluster-tests/support/hostile-text.ts';
+import { u32 } from '../../models/key-values.ts';
+import { headFile } from '../../plan/mmproj.ts';
+import { hubLabel, sharedLabelWarnings } from '../hub-labels.ts';
+import { type CardFacts, sectionOf } from './card.ts';
+import { pictureOf } from './card-chart.ts';
+import { rowsOf } from './card-rows.ts';
+import { joinCard } from './card-text.ts';
+import { headOf, mergeHeads } from './front-matter.ts';
+import { lintCard } from './lint-card.ts';
+import {
+  baseOf,
+  cardHead,
+  noSourceCard,
+  type SourceCard,
+  sourceCardOf,
+  statedHead,
+  withoutPlaces,
+} from './source-card.ts';
+
+const digest = 'ab'.repeat(32);
+const output = (
+  file: string,
+  ftype: string,
+  bytes: number,
+): CardFacts['lock']['outputs'][number] => {
+  return { file, ftype, bytes, bitsPerWeight: 4.5, sha256: digest, header: digest, tensors: [] };
+};
+const facts: CardFacts = {
+  lock: {
+    schema: 2,
+    quantd: '1.2.3',
+    contracts: {
+      rules: 'llama.cpp v0.5.0',
+      quantizers: digest,
+      measuring: { name: 'det-1', selfTest: digest },
+    },
+    model: { name: 'M', architecture: 'gemma4', tensors: 2, elements: 10 },
+    source: { repository: 'org/m', commit: '0123456789abcdef', files: [] },
+    wishes: {
+      name: 'M',
+      types: ['Q4_K_M'],
+      tensorTypes: [],
+      leaveOutputTensor: false,
+      pure: false,
+      includeWeights: [],
+      excludeWeights: [],
+      overrideKv: [],
+      allowRequantize: false,
+      keepSplit: false,
+      pruneLayers: [],
+    },
+    outputs: [
+      output('M-Q4_K_M-00001-of-00002.gguf', 'Q4_K_M', 1024 ** 3),
+      output('M-Q4_K_M-00002-of-00002.gguf', 'Q4_K_M', 1024 ** 3),
+      output('M-Q8_0.gguf', 'Q8_0', 4 * 1024 ** 3),
+    ],
+  },
+  source: noSourceCard,
+  licenseFile: undefined,
+  model: {
+    shape: { architecture: 'llama' },
+    // Half a MiB for each token of context.
+    parameters: [
+      u32('llama.block_count', 32),
+      u32('llama.embedding_length', 4096),
+      u32('llama.attention.head_count', 32),
+    ],
+    general: [],
+    tensors: [],
+    leftOut: [],
+  },
+  use: 'chat',
+  chatFormat: undefined,
+  coverage: undefined,
+  perplexity: undefined,
+};
+
+function cardOf(given: CardFacts): string {
+  const head = headOf({ ...given, hasMatrix: false });
+  return joinCard({ head, above: '', section: sectionOf(given), below: '' });
+}
+
+test('a reader finds the file for 8 GB, and its parts in one row', () => {
+  const card = cardOf(facts);
+  expect(card).toMatch(
+    /\| 6 GB or less \| none.*\n\| 8 GB \| \*\*Q4_K_M.*\n\| 12 GB or more \| \*\*Q8_0/,
+  );
+  expect(card).toContain('2 parts | 2.00 GiB | 4.50 | 4.19 GiB | 18.4 GiB | the usual choice');
+});
+
+test('scores decide, and are drawn', () => {
+  const scored = (ftype: string, bytes: number, value: number) => {
+    const kld = { value, error: value / 10 };
+    const sameTop = { value: 0.9, error: 0 };
+    const all = { tokens: 9, kld, kldMedian: kld, kld99: kld, sameTop, lnPplRatio: kld };
+    return {
+      ...output(`M-${ftype}.gguf`, ftype, bytes),
+      score: { all, kinds: [{ ...all, kind: 'chat' }] },
+    };
+  };
+  const outputs = [scored('Q4_0', 3e9, 0.1), scored('IQ4_XS', 2e9, 0.03), scored('BF16', 9e9, 0)];
+  const lock = { ...facts.lock, outputs };
+  const card = cardOf({ ...facts, lock });
+  expect(card).toContain('| 8 to 12 GB | **IQ4_XS** | good: a small loss |');
+  expect(card).toContain('| 0.100 ± 0.010 | 90.0 % | usable');
+  // From 0.01 at 405 to 0.1 at 45.
+  expect(pictureOf(rowsOf(lock))?.match(/(?<=cy=")\d+/g)).toEqual(['45', '233']);
+});
+
+test('by the rules of llama.cpp and of the hub, each line leads to the file that it means', () => {
+  const names = [
+    'BF16',
+    'F16',
+    'Q2_0',
+    'TQ2_0',
+    'Q2_K',
+    'Q2_K_S',
+    'Q4_K_M',
+    'Q4_K_M-wide',
+    'small',
+  ];
+  const models = fc.constantFrom('M', 'M-BF16', 'M-q4_k_m-merged', 'M-mtp');
+  const types = fc.shuffledSubarray(names, { minLength: 1 });
+  const check = (model: string, made: string[], split: string[]): void => {
+    const filesOf = (name = '', stem = `${model}-${name}`): string[] =>
+      split.includes(name)
+        ? [1, 2].map((part) => `${stem}/${stem}-0000${part}-of-00002.gguf`)
+        : [`${stem}.gguf`];
+    const outputs = made.flatMap((name) =>
+      filesOf(name).map((file) => output(file, /[a-z]/.test(name) ? 'Q4_K_M' : name, 9)),
+    );
+    const card = cardOf({
+      ...facts,
+      lock: { ...facts.lock, model: { ...facts.lock.model, name: model }, outputs },
+    });
+    const listing = [...outputs.map(({ file }) => file), `${model}-imatrix.gguf`].sort();
+    const word = (pattern: RegExp): string | undefined => pattern.exec(card)?.[1];
+    const meant = filesOf(word(/These lines take (\S+)\./));
+    const tag = new RegExp(`${word(/-hf ORG\/REPO:(\S+)/)}[.-]`, 'i');
+    const tagged = listing.find((file) => tag.test(file) && !/imatrix|mtp-/.test(file));
+    expect(word(/REPO --hf-file (\S+)/) ?? tagged).toBe(meant[0]);
+    const wanted = word(/hf download ORG\/REPO (?:--include ")?([^ *]+)/) ?? '';
+    expect(listing.filter((file) => file.startsWith(wanted))).toEqual(meant);
+    const pulled = word(/ollama run hf.co\/ORG\/REPO:(\S+)/);
+    expect(pulled === undefined).toBe(made.every((name) => split.includes(name)));
+    if (pulled === undefined) return;
+    const found = listing.filter((file) => file === pulled || parseGGUFQuantLabel(file) === pulled);
+    expect(found).toEqual(meant.length === 1 ? meant : [expect.not.stringContaining('/')]);
+  };
+  fc.assert(fc.property(models, types, fc.subarray(names), check), { numRuns: 300, seed: 45 });
+});
+
+test.each([
+  ['chat', /llama-cli -hf .* -p "Why/],
+  ['completion', /llama-completion -hf .* -p "Once/],
+  ['embedding', /feature-extraction.*llama-server -hf .* --embeddings/s],
+] as const)('a model for %s is tried as such', (use, line) => {
+  expect(cardOf({ ...facts, use })).toMatch(line);
+});
+
+test('labels are those of the hub, and two files with one label get a warning', () => {
+  const types =
+    'Q4_0 Q5_1 Q2_K Q2_K_S Q3_K_L Q4_K_M Q6_K IQ2_XXS IQ3_XS IQ3_M IQ4_NL TQ1_0 BF16 F16 MXFP4_MOE';
+  for (const type of types.split(' ')) {
+    for (const name of ['', '_R', '_MOE', '_MOE_R', '_MIXR', '-attn', '_attn'].map(
+      (end) => type + end,
+    )) {
+      expect(hubLabel(name), name).toBe(parseGGUFQuantLabel(`M-${name}.gguf`));
+    }
+  }
+  expect(sharedLabelWarnings(['Q4_K_M', 'Q4_K_M_R', 'Q4_K_M_ATTN', 'small', 'large'])).toEqual([]);
+  const names = ['Q4_K_M', 'Q4_K_M-attn', 'Q2_K_S', 'Q2_K_S_R', 'Q6_K_MOE', 'Q6_K_MOE_R'];
+  expect(sharedLabelWarnings(names)).toHaveLength(3);
+});
+
+test('the lines for a model with sliding layers limit its checkpoints and the slots of the server', () => {
+  const parameters = [...facts.model.parameters, u32('llama.attention.sliding_window', 1024)];
+  const outputs = [...facts.lock.outputs, output(headFile('M'), 'Q8_0', 1000)];
+  const card = cardOf({
+    ...facts,
+    lock: { ...facts.lock, outputs },
+    model: { ...facts.model, parameters },
+  });
+  const limits = '-c 8192 --ctx-checkpoints 2 --cache-ram 0';
+  expect(card.match(/^llama-cli .*/gm)).toEqual(Array(2).fill(expect.stringContaining(limits)));
+  expect(card.match(/^llama-server .*/gm)).toEqual(
+    Array(2).fill(expect.stringContaining(`${limits} -np 1`)),
+  );
+  expect(cardOf(facts)).not.toContain('--ctx-checkpoints');
+});
+
+test('the note of a recipe stands instead of the usual one', () => {
+  const output = [{ name: 'Q4_K_M', ftype: 'Q4_K_M', note: 'for 8 | 16 GB *at* best' }];
+  const wishes = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
+  const card = cardOf({ ...facts, lock: { ...facts.lock, wishes } });
+  expect(card).toContain('GiB | for 8 \\| 16 GB \\*at\\* best |');
+});
+
+test.each([
+  [{ repository: 'a/b', head: { base_model: 'c/d' } }, 'a/b quantized'],
+  [{ head: { base_model: 'c/d' } }, 'c/d finetune'],
+  [{ head: { base_model: ['c/d', 'e/f'] } }, 'c/d,e/f merge'],
+  [{ adapter: { base_model_name_or_path: 'c/d' } }, 'c/d finetune'],
+  [{ adapter: { base_model_name_or_path: 'models/d' } }, undefined],
+  [{ keys: { 'general.base_models': 'org/m' }, head: { base_model: 'c/d' } }, 'org/m quantized'],
+])('the base model of %j', (known, wanted) => {
+  const base = baseOf({
+    name: 'M',
+    keys: {},
+    head: {},
+    repository: undefined,
+    adapter: undefined,
+    ...known,
+  });
+  expect(base && `${base.models} ${base.relation}`).toBe(wanted);
+});
+
+test("a licence of --metadata does not keep the link to the source's", () => {
+  const head = { license: 'other', license_link: 'https://a.b/c', tags: ['safetensors'] };
+  expect(statedHead(head, { 'general.license': 'mit' })).toEqual({ license: 'mit' });
+});
+
+test("a maker's edit of the head stays until quantd has a new value for that key", () => {
+  const edited = '# mine\na: edited\nb: edited\nc: 1\nown:\n- x';
+  expect(mergeHeads(edited, 'a: 1\nb: 1\nc: 1', 'a: 1\nb: 2\nd: 1')).toBe(
+    '# mine\na: edited\nb: 2\nown:\n- x\nd: 1',
+  );
+});
+
+test('whatever a source says of itself stays a text in the head', () => {
+  const nasty = 'a: b # [c] "d" \\ {e} \u0000';
+  const source = sourceCardOf({
+    license: nasty,
+    extra_gated_prompt: 'line\nline',
+    language: 'no',
+  });
+  const head = parseDocument(cardHead(cardOf({ ...facts, source })) ?? '', { version: '1.1' });
+  expect(head.errors).toEqual([]);
+  expect(head.toJS()).toMatchObject({
+    license: 'other',
+    license_name: nasty,
+    extra_gated_prompt: 'line\nline',
+    language: ['no'],
+  });
+});
+
+test.each(NASTY)(
+  'what a source, a recipe or a lockfile says is text in the body, too (%#)',
+  (text) => {
+    const cardWith = (said: string): string => {
+      const source: SourceCard = {
+        ...{ license: 'other', licenseName: said, licenseLink: said, languages: ['en'] },
+        author: said,
+        base: { models: [said], relation: 'quantized' },
+        gating: [['extra_gated_prompt', said]],
+      };
+      const output = [{ name: 'Q8_0', ftype: 'Q8_0', note: said }];
+      const wishes = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
+      const lock = { ...facts.lock, wishes, source: { repository: said, files: [] } };
+      return cardOf({ ...facts, source, lock, chatFormat: said });
+    };
+    const card = cardWith(text);
+    expect(card.replaceAll('\n', '')).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
+    expect(parseDocument(cardHead(card) ?? '', { version: '1.1' }).toJS()).toMatchObject({
+      ...{ base_model: text, license_name: text, license_link: text, extra_gated_prompt: text },
+    });
+    expect(shapeOf(card)).toEqual(shapeOf(cardWith('word')));
+  },
+);
+
+test('a release can be published, whatever the card of its source says', () => {
+  const texts = ['mit', 'Apache 2.0', 'other', 'English', 'pt-BR', 'Text Generation', '', 'no'];
+  const value = fc.oneof(fc.constantFrom(...texts), fc.string(), fc.array(fc.string()), fc.nat());
+  const keys = ['license', 'license_name', 'license_link', 'language', 'pipeline_tag', 'tags'];
+  fc.assert(
+    fc.property(fc.dictionary(fc.constantFrom(...keys), value), (said) => {
+      const card = cardOf({ ...facts, source: sourceCardOf(said) });
+      const found = lintCard(parseDocument(cardHead(card) ?? '').toJS());
+      expect(found.filter(({ severity }) => severity === 'fault')).toEqual([]);
+    }),
+    { numRuns: 200 },
+  );
+});
+
+test('a card without a head, and one with Windows line ends', () => {
+  expect(cardHead('# Title\n---\nno head\n---\n')).toBeUndefined();
+  expect(cardHead('---\nnever closed')).toBeUndefined();
+  expect(cardHead('---\r\nlicense: mit\r\n---\r\n')).toBe('license: mit');
+  expect(() => withoutPlaces(['a list'])).toThrow('QD-6604');
+});
+
+test.each([
+  ...['/data/models/Marlowe-9B', './Marlowe-9B', '~/Marlowe-9B', 'C:\\models\\Marlowe-9B'],
+  ...['Marlowe-9B', 'models/Marlowe-9B', 'runs/sft/checkpoint-500', 'org/checkpoint-500'],
+])('a base model %s is left out, and said', (base_model) => {
+  const { head, keys } = withoutPlaces({ license: 'mit', base_model });
+  expect({ head, keys }).toEqual({ head: { license: 'mit' }, keys: ['base_model'] });
+  const both = withoutPlaces({ base_model: ['org/Marlowe-9B', base_model] });
+  expect(both.head).toEqual({ base_model: ['org/Marlowe-9B'] });
+});
+
+test('what names a page or nothing on a disk stays', () => {
+  const head = {
+    base_model: ['google/gemma-4-31B', 'https://example.org/a/b'],
+    datasets: [
+      'squad',
+      'HuggingFaceH4/ultrachat_200k',
+      { name: 'mine', repo_url: 'https://a.b/c' },
+    ],
+    description: 'Answers and/or asks, 24/7, in 2 / 3 languages: see https://example.org/a/b.',
+    license_link: 'LICENSE',
+    tags: ['base_model:adapter:google/gemma-4-31B', 'region:us'],
+    extra: 5,
+  };
+  expect(withoutPlaces(head)).toEqual({ head, keys: [] });
+});
+
+test('paths are found wherever trainers write them', () => {
+  const { head, keys } = withoutPlaces({
+    model_name: '/data/sft/sft',
+    datasets: [
+      '/data/sft/chats.jsonl',
+      'data/chats.jsonl',
+      { name: 'x', url: 'file:///data/sft/x' },
+    ],
+    description: 'A fine-tune of /data/sft/models/Marlowe-9B.',
+    tags: ['base_model:adapter:/data/sft/models/Marlowe-9B', 'lora'],
+  });
+  expect(JSON.stringify(head)).toBe('{"datasets":[{"name":"x"}],"tags":["lora"]}');
+  expect(keys).toEqual(['model_name', 'datasets', 'description', 'tags']);
+});

@@ -1,0 +1,188 @@
+/**
+ * Card: the signed section of a release's README.md. card-text.ts puts it between the maker's words.
+ *
+ *   lock, model, what the source's card says, coverage ──▶ sectionOf ──▶ Markdown
+ *
+ * It says nothing of machines, times and places: it is the same in every cluster.
+ * Read next: reproduce-page.ts, the page that does.
+ */
+
+import { codeBlock, codeText, markdownText } from '../../../../proto/encoding/escape.ts';
+import type { LayerCoverage } from '../../../../proto/events/events.ts';
+import type { PureLock } from '../../../../proto/formats/lockfile.ts';
+import { contextOf, FITS_CONTEXT, memoryOptions, type Sized } from '../../advice/memory.ts';
+import type { ModelUse } from '../../advice/model-use.ts';
+import type { Model } from '../../models/family.ts';
+import { isOfTowers } from '../../models/tensor-table.ts';
+import { reproduceLine, variablesOf } from '../shell.ts';
+import { choiceSection, qualitySection } from './card-choice.ts';
+import { companionSections } from './card-companions.ts';
+import { rowsOf } from './card-rows.ts';
+import { chatSection, runSection } from './card-run.ts';
+import { wrongValue } from './lint-card.ts';
+import type { SourceCard } from './source-card.ts';
+
+export interface CardFacts {
+  /** Without the list of other files, which contains the card's picture. */
+  readonly lock: Omit<PureLock, 'files'>;
+  readonly source: SourceCard;
+  /** The name of the licence's file in the release, where there is one. */
+  readonly licenseFile: string | undefined;
+  readonly model: Sized & Pick<Model, 'leftOut'>;
+  readonly use: ModelUse;
+  /** A conversation as the model's template writes it. */
+  readonly chatFormat: string | undefined;
+  /** Undefined if nothing was measured, or the model has no experts. */
+  readonly coverage:
+    | { readonly floor: number; readonly layers: readonly LayerCoverage[] }
+    | undefined;
+  /** Of the calibration text, if the user wanted it. */
+  readonly perplexity: { readonly value: number; readonly error: number } | undefined;
+}
+
+export function sectionOf(facts: CardFacts): string {
+  const { lock, model, source } = facts;
+  const rows = rowsOf(lock);
+  const author = source.author === undefined ? '' : `, by ${markdownText(source.author)},`;
+  const options = memoryOptions(model, contextOf(model, FITS_CONTEXT));
+  const sections = [
+    `${origin(lock)}${author} as GGUF files that anyone can rebuild to the byte.`,
+    choiceSection(rows, model),
+    runSection(rows, facts.use, options),
+    ...companionSections(lock, rows, options),
+    chatSection(facts.chatFormat),
+    qualitySection(rows),
+    madeSection(facts),
+    coverageSection(facts),
+    verifySection(lock),
+    reproduceSection(lock),
+    limitsSection(facts),
+    licenseSection(facts),
+  ];
+  return sections.filter((section) => section !== '').join('\n\n');
+}
+
+function origin({ model, source: { repository, commit } }: CardFacts['lock']): string {
+  if (repository === undefined) return markdownText(model.name);
+  const name = markdownText(repository);
+  // The lockfile of a stranger may have any text there.
+  const isName = wrongValue('base_model', repository) === undefined;
+  const link = isName ? `[${name}](https://huggingface.co/${repository})` : name;
+  return commit === undefined ? link : `${link} at commit ${codeText(commit.slice(0, 12))}`;
+}
+
+function madeSection({ lock, perplexity }: CardFacts): string {
+  const { contracts, calibration, imatrix, model } = lock;
+  const lines = [
+    `- quantd ${lock.quantd}: ${model.tensors} tensors, ${model.elements} weights; every type from one reading.`,
+    `- The bytes of blocks and the choice of types are those of ${contracts.rules}.`,
+  ];
+  if (contracts.refining !== undefined) {
+    const { method, version } = contracts.refining;
+    lines.push(
+      `- In refined files quantd has then chosen codes and scales again (${markdownText(method)}, version ${version}), so that the ` +
+        'output of each matrix changes least. They have the same types, and run wherever plain ones do.',
+    );
+  }
+  if (calibration !== undefined) {
+    const hidden = calibration.privateTexts?.length ?? 0;
+    const texts =
+      hidden === 0
+        ? calibration.texts.map(({ file }) => codeText(file)).join(', ')
+        : hidden === 1
+          ? 'a private text'
+          : `${hidden} private texts`;
+    lines.push(
+      `- Importance matrix ${codeText(imatrix?.file ?? '')}: calibrated on ${texts}, ${calibration.chunks} chunks of ` +
+        `${calibration.chunkTokens} tokens${calibration.options.chat ? ', framed with the chat template of the model' : ''}, ` +
+        `by the contract ${calibration.contract}.`,
+    );
+  } else if (imatrix !== undefined) {
+    lines.push(`- Importance matrix: ${codeText(imatrix.file)}, given.`);
+  }
+  if (perplexity !== undefined) {
+    lines.push(
+      `- Perplexity of the source on the calibration: ${perplexity.value.toFixed(4)} ± ${perplexity.error.toFixed(4)}.`,
+    );
+  }
+  return ['## How it was made', '', ...lines].join('\n');
+}
+
+function coverageSection({ coverage }: CardFacts): string {
+  if (coverage === undefined || coverage.layers.length === 0) return '';
+  const { floor, layers } = coverage;
+  const rows = layers.map(
+    ({ layer, experts, least, median, belowFloor }) =>
+      `| ${layer} | ${experts} | ${least} | ${median} | ${belowFloor} |`,
+  );
+  return [
+    '## Coverage of the experts',
+    '',
+    'Tokens of the calibration that reached each expert. What few tokens reach is quantized with little knowledge.',
+    '',
+    `| layer | experts | least | median | below ${floor} |`,
+    '|---|---|---|---|---|',
+    ...rows,
+  ].join('\n');
+}
+
+function verifySection(lock: CardFacts['lock']): string {
+  return [
+    '## Verify',
+    '',
+    'The first line checks the files that you have downloaded, with [SHA256SUMS](SHA256SUMS) beside them. ' +
+      'The second needs the whole release, and also checks each tensor, the tables of this card and the signature.',
+    '',
+    codeBlock('sh', ['sha256sum -c --ignore-missing SHA256SUMS', 'quantd verify .']),
+    ...(lock.rebuilt === undefined ? [] : ['', rebuiltText(lock.rebuilt)]),
+  ].join('\n');
+}
+
+/** Not "people": nobody knows who holds a key. */
+function rebuiltText(keys: number): string {
+  const who = keys === 1 ? 'One other key has' : `${keys} other keys have`;
+  return `${who} signed that the same files came out when they were made again ([rebuilt.ndjson](rebuilt.ndjson)). One person can have many keys.`;
+}
+
+function reproduceSection(lock: CardFacts['lock']): string {
+  const facts = [
+    'Every byte of these files follows from what `quantd.lock.json` names',
+    ...variablesOf(lock),
+  ];
+  return [
+    '## Reproduce',
+    '',
+    `${facts.join('; ')}:`,
+    '',
+    codeBlock('sh', [reproduceLine(lock)]),
+    '',
+    'It ends with 0 only when every byte is the same. [REPRODUCE.md](REPRODUCE.md) has the single steps. ' +
+      `quantd is built from its source: \`npm run setup\`, in a checkout of version ${lock.quantd} or a later one.`,
+  ].join('\n');
+}
+
+function limitsSection({ lock, model, coverage }: CardFacts): string {
+  const few = coverage?.layers.reduce((sum, { belowFloor }) => sum + belowFloor, 0) ?? 0;
+  const hasTowers = model.leftOut.some(isOfTowers);
+  const isTextOnly = hasTowers && !lock.wishes.mmproj?.length;
+  const isScored = lock.outputs.some(({ score }) => score !== undefined);
+  const lines = [
+    ...(isTextOnly ? ['- Text only: towers for images and sound are not in these files.'] : []),
+    ...(isScored ? [] : ['- These files were not scored: the verdicts are those of their types.']),
+    ...(lock.imatrix === undefined ? ['- Made without an importance matrix.'] : []),
+    ...(few > 0
+      ? [`- ${few} experts had fewer than ${coverage?.floor} tokens in the calibration.`]
+      : []),
+  ];
+  return lines.length === 0 ? '' : ['## Limits', '', ...lines].join('\n');
+}
+
+function licenseSection({ source, licenseFile }: CardFacts): string {
+  const name = source.licenseName ?? source.license;
+  const text = name === undefined ? 'That of the original model' : markdownText(name);
+  const file =
+    licenseFile === undefined
+      ? '.'
+      : `; the original model's licence file is [${licenseFile}](${licenseFile}).`;
+  return ['## Licence', '', `${text}${file}`].join('\n');
+}

@@ -1,0 +1,480 @@
+/**
+ * Ports: the interfaces through which roles reach the world. Adapters implement them; tests may
+ * pass a simulated world instead.
+ */
+
+import type { Status } from '../../proto/events/events.ts';
+import type { LogLevel, LogSubject } from '../../proto/formats/log-entry.ts';
+import type {
+  BlobName,
+  Hello,
+  MemberRole,
+  PeerId,
+  PeerMessage,
+  SumsHeld,
+} from '../../proto/peer/peer-messages.ts';
+import type { CleanReport, CleanRequest, HeldItem } from '../../proto/reports/held-data.ts';
+import type { InspectReport } from '../../proto/reports/inspect.ts';
+import type { HubAccess } from '../../proto/requests/requests.ts';
+import type { TextRule } from '../core/calibration/text-rules.ts';
+import type { RegisterPlan } from '../core/models/forward/registers.ts';
+import type { Layer, Scaling, StoredForm, Weight } from '../core/models/forward.ts';
+import type { LinkSpeed } from '../core/schedule/transfer-time.ts';
+import type { Calling } from './calls.ts';
+import type { OutputDirectory } from './outputs.ts';
+
+// Exported here for adapters, which never import the core.
+export type { TextRule } from '../core/calibration/text-rules.ts';
+export type { RegisterPlan } from '../core/models/forward/registers.ts';
+export type { Layer, Operation, Register, TensorName, Weight } from '../core/models/forward.ts';
+export type { LinkSpeed } from '../core/schedule/transfer-time.ts';
+export type { Calling, CallOptions, Method, Methods, Work } from './calls.ts';
+export type { OpenOptions, OutputDirectory, OutputFile, PieceDigests } from './outputs.ts';
+export type { PublishedFile, PublishedState, PublishTarget, SentFile } from './publish.ts';
+export type { RemoteFiles, Source, SourceEntry } from './source.ts';
+export type { Table, TableRow } from './tables.ts';
+
+/**
+ * How a source stores its elements: the name of a GGUF block type. The kernels know
+ * F32, F16, BF16, F8_E4M3 and every quantized type that a GGUF may have.
+ */
+export type ElementType = string;
+
+export interface QuantizeJob {
+  /** `rows` rows of `columns` elements, each row in whole blocks of `element`, back to back. */
+  readonly source: Uint8Array;
+  readonly element: ElementType;
+  readonly rows: number;
+  readonly columns: number;
+  /**
+   * Of F8_E4M3, whose numbers count as BF16: the factors of all blocks of the matrix lie behind the rows,
+   * of which the first is its row `firstRow`. Without it they have none.
+   */
+  readonly scaling?: Scaling & { readonly firstRow: number };
+  /** Scales that it has apart lie behind the rows. Not together with `headRows`. */
+  readonly form?: StoredForm;
+  /** As that of a ModelTensor: an even number that divides `rows`. */
+  readonly headRows?: number;
+  /**
+   * The weight of each column, the same for every row: `columns` finite numbers ≥ 0. Types that
+   * ignore importance are made as without it. At most 2^20 columns.
+   */
+  readonly importance?: Float32Array;
+  /** For refined targets: the finished moments of the rows' input (core/importance/gram.ts). */
+  readonly moments?: Uint8Array;
+  /** One entry for each type to make; `into` has exactly the bytes that the type needs. */
+  readonly targets: readonly {
+    readonly type: number;
+    readonly isRefined?: boolean;
+    readonly into: Uint8Array;
+  }[];
+}
+
+export type QuantizeResult =
+  | {
+      readonly ok: true;
+      /** SHA-256 of each target's bytes, in order. */
+      readonly digests: readonly Uint8Array[];
+      /** Checksums of the same bytes, as `OutputFile.hash` has them; none if nobody has made them. */
+      readonly sums?: readonly Uint8Array[];
+    }
+  /** The first row and column (in the job) that could not be stored, and the target. */
+  | {
+      readonly ok: false;
+      /** `no-grid-point`: a codebook type has no entry for numbers so large (above about 1e12). */
+      readonly reason: 'source-not-finite' | 'scale-overflow' | 'no-grid-point';
+      readonly row: number;
+      readonly column: number;
+      /** Index into `targets`; undefined if the source itself is wrong. */
+      readonly target?: number;
+    };
+
+export interface KernelInfo {
+  /** The instruction set in use: scalar, avx2, avx512 or neon. */
+  readonly isa: string;
+  /** All instruction sets that were built and that this CPU supports. */
+  readonly isas: readonly string[];
+  readonly threads: number;
+  /** The types that have kernels: without importance (plain), and with it (weighted). */
+  readonly quantizers: readonly {
+    readonly type: number;
+    readonly plain: boolean;
+    readonly weighted: boolean;
+  }[];
+}
+
+export interface Kernels {
+  readonly info: KernelInfo;
+  /**
+   * Runs on the addon's own threads; rejects only on a bug: wrong lengths, a type without a
+   * kernel, importance missing where the type requires it.
+   */
+  quantize(job: QuantizeJob): Promise<QuantizeResult>;
+  /** SHA-256 on the addon's own threads. */
+  sha256(bytes: Uint8Array): Promise<Uint8Array>;
+  /** SHA-256 of a whole file, read on the addon's own threads; `onDone` hears now and then how far they are. */
+  sha256File(
+    path: string,
+    signal?: AbortSignal,
+    onDone?: (bytes: number) => void,
+  ): Promise<Uint8Array>;
+  /** Zeroed memory that begins with a page, for direct writes; without it any memory will do. */
+  memory?(bytes: number): ArrayBuffer;
+  close(): void;
+}
+
+/** Rows of a weight that are neighbours in a file. */
+export interface WeightPiece {
+  readonly path: string;
+  /** Bytes. */
+  readonly offset: number;
+  /** 0 where it has the factors of the rows before it, back to the last such piece. */
+  readonly rows: number;
+}
+
+/** The place of a weight: its rows in order, those of the first matrix first. */
+export interface PlacedWeight {
+  readonly weight: Weight;
+  readonly pieces: readonly WeightPiece[];
+}
+
+/** Cosine and sine of a layer's rotation, (positions, width / 2) each. */
+export interface RotationAngles {
+  readonly cosine: Float32Array;
+  readonly sine: Float32Array;
+}
+
+/** A wave: chunks that pass a layer together. */
+export interface LayerJob {
+  readonly chunks: number;
+  /** Tokens of a chunk. */
+  readonly positions: number;
+  /**
+   * (chunks × positions × width) of each register of the layer's `reads`, `leaves` and `inputs`,
+   * read and written in place.
+   */
+  readonly state: ReadonlyMap<string, Float32Array>;
+  /** At least `scratchBytes(chunks, positions)`; its content does not matter. */
+  readonly scratch: Uint8Array;
+  /** The layer's sums over the group, to which the wave's are added; without it nothing is collected. */
+  readonly sums?: Uint8Array;
+  /** Weights with `blocks` that this wave multiplies by as Q4_0 would hold them, by name. */
+  readonly rounded?: readonly string[];
+}
+
+export interface LayerResult {
+  /**
+   * Chunks of the wave, by index in ascending order, with a number that is not finite, or a sum
+   * of 2^62 or more. If there are any, `sums` is worthless.
+   */
+  readonly bad: readonly number[];
+}
+
+export interface PreparedLayer {
+  scratchBytes(chunks: number, positions: number): number;
+  /**
+   * Computes one wave at a time; others wait. The buffers belong to the wave until the promise
+   * settles. Rejects with a TypeError on a bug: wrong lengths, a register without numbers.
+   * @throws FaultError if a file of the weights has become shorter
+   */
+  run(job: LayerJob, signal?: AbortSignal): Promise<LayerResult>;
+  /** Frees the weights, after the current wave. */
+  close(): void;
+}
+
+/** The forward pass of a model, layer by layer: kernels/DET-1.md. */
+export interface ForwardKernels {
+  readonly isa: string;
+  readonly threads: number;
+  /**
+   * Maps the weights into memory, and reads them once.
+   * @param tables that the layer's operations name by number
+   * @throws FaultError if a weight is infinite or NaN, or a file ends before its weights
+   */
+  prepareLayer(
+    layer: Layer,
+    weights: readonly PlacedWeight[],
+    tables: readonly RotationAngles[],
+    signal?: AbortSignal,
+  ): Promise<PreparedLayer>;
+  /**
+   * (tokens × width): the row of `table` of each token, times `factor`.
+   * @throws FaultError as `prepareLayer`, for these rows
+   */
+  embed(
+    table: PlacedWeight,
+    tokens: Int32Array,
+    factor: number,
+    into: Float32Array,
+    isRounded?: boolean,
+  ): Promise<void>;
+  close(): void;
+}
+
+/** Gives the registers of a layer their places in its scratch memory. */
+export type PlanRegisters = (layer: Layer) => RegisterPlan;
+
+/** The part of a model's vocabulary that decides how text is cut into tokens. */
+export interface TextVocabulary {
+  readonly rule: TextRule;
+  /**
+   * Id to text. `gemma4` and `llama` write a space as ▁, and a byte without a token as <0xHH>; the others
+   * write each byte as a printable character.
+   */
+  readonly tokens: readonly string[];
+  /** `left right`, the first one applied first. */
+  readonly merges: readonly string[];
+  /** For `llama`, which has no merges: neighbours whose token has the highest score are joined first. */
+  readonly scores?: readonly number[];
+  /** Whether a space goes in front of a text and behind each special token. */
+  readonly addsSpace?: boolean;
+  /** Tokens that are cut out before anything is merged. */
+  readonly specials: readonly {
+    readonly id: number;
+    readonly text: string;
+    /** Whether it is cut out of any text, or only if special tokens are parsed. */
+    readonly always: boolean;
+  }[];
+}
+
+/** Cuts text into tokens; its maker has decided whether names of special tokens count as such. */
+export interface TextTokenizer {
+  /**
+   * The ids, without BOS. Lets other work run between sections.
+   * @param idsMax may stop behind so many
+   * @throws FaultError if a run of characters is too long
+   */
+  encode(text: string, signal?: AbortSignal, idsMax?: number): Promise<Int32Array>;
+}
+
+/** Formats conversations as the model was trained on them. */
+export interface ChatTemplate {
+  /** @throws FaultError if the template refuses the messages, or takes too much time or memory */
+  render(
+    messages: readonly { readonly role: string; readonly content: string }[],
+    tools?: unknown,
+  ): string;
+}
+
+/** The daemon's log. Writing to it neither throws nor waits. */
+export interface Log {
+  /** Whether the user wants to see every message between machines. */
+  readonly hasMessages: boolean;
+  write(level: LogLevel, text: string, about?: LogSubject): void;
+}
+
+export interface Clock {
+  /** Milliseconds that never jump; the zero is arbitrary. */
+  now(): number;
+  /** Calls `work` once after `milliseconds`, unless the returned function is called before. */
+  after(milliseconds: number, work: () => void): () => void;
+}
+
+/** A member that is connected and has said hello. */
+export interface ConnectedPeer {
+  readonly peer: PeerId;
+  /** As its signed record says, whatever it claims. */
+  readonly role: MemberRole;
+  readonly hello: Hello;
+  /** The speed of a connection over the internet; undefined in a local network, which is faster. */
+  readonly link?: () => LinkSpeed;
+}
+
+export interface NetworkListener {
+  /** Called for every connected peer, then for each new one. */
+  connected?(peer: ConnectedPeer): void;
+  disconnected?(peer: PeerId): void;
+  message?(from: ConnectedPeer, message: PeerMessage): void;
+  /** Gossip of a member; it may be lost, late or doubled. */
+  hint?(from: PeerId, message: SumsHeld): void;
+}
+
+/**
+ * The connected members of the cluster, and the messages between them. Strangers never
+ * appear here. Messages arrive in order, or their link ends; pulls check every block.
+ */
+export interface Links {
+  readonly self: PeerId;
+  peers(): readonly ConnectedPeer[];
+  /** Calls the listener until the returned function is called. */
+  listen(listener: NetworkListener): () => void;
+  /** Sends if the peer is connected, else does nothing. */
+  send(to: PeerId, message: PeerMessage): void;
+  /** The addresses of a connected peer that others can use. */
+  addressesOf(peer: PeerId): Promise<readonly string[]>;
+  /** Dials a member at these addresses, unless it is connected. */
+  meet(peer: PeerId, addresses: readonly string[]): void;
+  /** Sends gossip to every member, which may be lost. */
+  hint(message: SumsHeld): void;
+  /**
+   * Fills `into` with the blob, in blocks of FRAGMENT_BYTES (the last one shorter), from any of
+   * `sources`: if one does not have a block, or sends a wrong one, the next is asked.
+   * @throws FaultError if no source has all of it
+   */
+  pull(
+    sources: readonly PeerId[],
+    blob: BlobName,
+    into: Uint8Array,
+    options: {
+      /** SHA-256 of each block, if known; otherwise the sender's digest counts. */
+      readonly digests?: readonly Uint8Array[];
+      readonly signal: AbortSignal;
+    },
+  ): Promise<void>;
+  /** Offers blobs to members, until the returned function is called. */
+  serve(provider: BlobProvider): () => void;
+}
+
+export interface Network extends Links, Calling {}
+
+export interface BlobProvider {
+  /**
+   * Bytes [offset, offset + bytes) of a blob, within its length; undefined if it is not here or
+   * `to` may not have it. They do not change as long as the blob is offered.
+   */
+  read(
+    to: ConnectedPeer,
+    blob: BlobName,
+    offset: number,
+    bytes: number,
+  ): Promise<Uint8Array | undefined>;
+  /** Called with the number of bytes of the blob that have left for `to`. */
+  sent?(to: ConnectedPeer, blob: BlobName, bytes: number): void;
+}
+
+/** This machine's disk store for the runs of others: source bytes, states, sums. */
+export interface FragmentStore {
+  /** Bytes that it stores now, for all runs. */
+  readonly bytes: number;
+  /** Fills `into` with the bytes of this key; false if there are none of that length. */
+  read(run: string, key: string, into: Uint8Array): Promise<boolean>;
+  /** The same for a part, from `offset`; false also if the stored bytes end before. */
+  readPart(run: string, key: string, offset: number, into: Uint8Array): Promise<boolean>;
+  /** The path of the stored bytes, so that they can be mapped. */
+  path(run: string, key: string): string;
+  /**
+   * Stores the parts as one file, without a sync: readers compare digests, so a file that a crash has torn counts as
+   * missing.
+   * @throws FaultError if the disk or the offered space is full
+   */
+  put(run: string, key: string, ...parts: readonly Uint8Array[]): Promise<void>;
+  /** Deletes the bytes of this key, if there are any. */
+  remove(run: string, key: string): Promise<void>;
+  /** Deletes everything that was stored for the run. */
+  drop(run: string): Promise<void>;
+}
+
+/** The disk that this machine offers to the runs of others; the fragment store is a part of it. */
+export interface OfferedDisk {
+  /**
+   * Whether the offer has room for so many more bytes. Deletes what other runs than
+   * `run` have left, if that helps.
+   */
+  makeRoom(run: string, bytes: number): Promise<boolean>;
+  /** Something else takes so many bytes of the offer; a negative number gives them back. */
+  reserve(bytes: number): void;
+}
+
+/** Outputs that this machine writes for the runs of others, in folders of their own. */
+export interface HeldOutputs {
+  /** All outputs there, finished or not, with the bytes that each takes or will take. */
+  list(): Promise<readonly { release: string; file: string; bytes: number }[]>;
+  /** The folder of the outputs of a plan; made if it does not exist. */
+  open(release: string): Promise<OutputDirectory>;
+  path(release: string, file: string): string;
+  /** Deletes an output with its journal, and the folder once it is empty. */
+  remove(release: string, file: string): Promise<void>;
+}
+
+/**
+ * Small files in the data directory that survive crashes, each complete or absent: sums of a
+ * measurement, records of pieces, places of outputs.
+ */
+export interface DurableFiles {
+  list(): Promise<readonly string[]>;
+  read(name: string): Promise<Uint8Array | undefined>;
+  /** Resolves when the file is durable. */
+  write(name: string, bytes: Uint8Array): Promise<void>;
+  remove(name: string): Promise<void>;
+  /** Removes all files. */
+  drop(): Promise<void>;
+}
+
+/** Folders of such files, for all measurements or all plans, by id. */
+export interface DurableFolders {
+  open(id: string): Promise<DurableFiles>;
+  /** The path of a file, so that it can be mapped. */
+  path(id: string, name: string): string;
+  list(): Promise<readonly string[]>;
+  /** Renames a folder; `to` must be free. */
+  rename(id: string, to: string): Promise<void>;
+}
+
+/** Results that later runs can reuse. Any of them may have been deleted the next time. */
+export interface FinishedFiles {
+  find(id: string): Promise<{ readonly bytes: Uint8Array; readonly writtenAt: Date } | undefined>;
+  /** Rejects if the disk refuses. */
+  keep(id: string, bytes: Uint8Array): Promise<void>;
+}
+
+/** Everything that runs have left in the data directory. */
+export interface HeldData {
+  /** @param idleSecondsMin items that were used more recently may be missing */
+  list(idleSecondsMin?: number): Promise<readonly HeldItem[]>;
+  free(item: HeldItem): Promise<void>;
+}
+
+/** The same kind of files in a folder of the user. If the disk refuses, they throw a FaultError. */
+export interface FolderFiles extends Pick<DurableFiles, 'read' | 'write' | 'remove'> {
+  /** Appends to a file, which is made if it does not exist; a crash may lose or tear the end. */
+  append(name: string, bytes: Uint8Array): Promise<void>;
+  /** Bytes that the folder takes of the disk. */
+  allocatedBytes(): Promise<number>;
+}
+
+/** This machine's Ed25519 key, which identifies it among peers. */
+export interface Identity {
+  /** In libp2p's protobuf encoding. */
+  readonly privateKey: Uint8Array;
+  /** 32 bytes. */
+  readonly publicKey: Uint8Array;
+  sign(message: Uint8Array): Uint8Array;
+}
+
+/** SHA-256 of bytes that arrive one after the other. */
+export interface RunningDigest {
+  update(bytes: Uint8Array): void;
+  /** The digest of all bytes, 32 of them; the last call. */
+  digest(): Uint8Array;
+}
+
+/** Random numbers, digests and signatures for membership. */
+export interface Cryptography {
+  random(bytes: number): Uint8Array;
+  sha256(bytes: Uint8Array): Uint8Array;
+  /** Ed25519; false if the key is invalid. */
+  verify(publicKey: Uint8Array, message: Uint8Array, signature: Uint8Array): boolean;
+  /** Derives 32 bytes that do not reveal the secret (HKDF with SHA-256). */
+  deriveKey(secret: Uint8Array, salt: Uint8Array, purpose: string): Uint8Array;
+  /** HMAC with SHA-256. */
+  mac(key: Uint8Array, message: Uint8Array): Uint8Array;
+  /** Takes the same time wherever the two differ. */
+  isSame(a: Uint8Array, b: Uint8Array): boolean;
+}
+
+/** This machine's state of its cluster. Durable when a promise has resolved. */
+export interface ClusterStore {
+  /** The last state; undefined if there is none. */
+  read(): Promise<unknown>;
+  write(value: object): Promise<void>;
+  remove(): Promise<void>;
+}
+
+/** What the local API offers to commands; main.ts makes it. */
+export interface LocalService {
+  status(): Status;
+  /** @param file a path, or a file of a repository behind `hf:` */
+  inspect(file: string, hub?: HubAccess): Promise<InspectReport>;
+  /** Deletes what runs have left in the data directory, or only lists it. */
+  clean(request: CleanRequest): Promise<CleanReport>;
+}

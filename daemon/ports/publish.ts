@@ -1,0 +1,53 @@
+/** Publish port: the repository to which a folder is sent. Part of index.ts, which exports it again. */
+
+/** A repository of a hub, which may not exist yet. */
+export interface PublishTarget {
+  readonly hubUrl: string;
+  /** `org/name`, however the user wrote it. */
+  readonly repository: string;
+  /** The repository's files; undefined if it does not exist, or this user may not see it. */
+  list(signal: AbortSignal): Promise<PublishedState | undefined>;
+  create(isPrivate: boolean): Promise<void>;
+  /** Whether the repository lists a file with these bytes. */
+  isSame(listed: PublishedFile, sent: SentFile, signal: AbortSignal): Promise<boolean>;
+  /**
+   * Sends the files and makes one commit of them; nothing is visible before. Files that the
+   * hub's storage has already are not sent again.
+   * @param onBytes called with the bytes that were sent since the last call; negative if sending restarts
+   */
+  send(
+    files: readonly SentFile[],
+    options: {
+      readonly title: string;
+      /** Files that the same commit deletes. */
+      readonly deleted: readonly string[];
+      readonly onBytes: (bytes: number) => void;
+      readonly signal: AbortSignal;
+    },
+  ): Promise<{ readonly commit: string; readonly url: string }>;
+}
+
+export interface PublishedState {
+  /** The commit of the main branch. */
+  readonly commit: string;
+  readonly files: ReadonlyMap<string, PublishedFile>;
+}
+
+export interface PublishedFile {
+  readonly bytes: number;
+  /** Lower-case hex; for files in LFS. */
+  readonly sha256?: string;
+  /** Git's object id, for all other files. */
+  readonly blob?: string;
+}
+
+export interface SentFile {
+  /** The path inside the folder. */
+  readonly file: string;
+  readonly bytes: number;
+  readonly sha256: string;
+  /** The machine that has the file, if it is another: then it is read once, and hashed on the way. */
+  readonly machine?: string;
+  /** Fills `into` from `offset`; a fault if the file ends early. */
+  read(offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
+}

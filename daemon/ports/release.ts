@@ -1,0 +1,48 @@
+/**
+ * Release ports: folders of releases, as interfaces. Adapters implement them,
+ * and tests pass folders in memory.
+ */
+
+import type { OutputFile } from './index.ts';
+
+/** A folder of finished files, for reading only. Links cannot lead out of it. */
+export interface ReleaseFolder {
+  /** An absolute path. */
+  readonly path: string;
+  /** The file that the user has named instead of the folder; only this one may be a link that leads out. */
+  readonly named?: string;
+  /** All files up to two folders deep, in ascending order, without folders that begin with a dot. */
+  list(): Promise<readonly FolderEntry[]>;
+  /** @throws FaultError if it is not a regular file inside the folder, or unreadable */
+  open(file: string): Promise<ReleaseFile>;
+}
+
+/** The directory in which a release is made again. It stays until it is removed, so that a run can resume. */
+export interface RebuildFolder {
+  /** Absolute path of the directory. */
+  readonly path: string;
+  /** Bytes that an earlier attempt has left. */
+  readonly allocatedBytes: number;
+  freeBytes(): Promise<number>;
+  /** Removes the result, and the directory if nothing else is in it. */
+  remove(): Promise<void>;
+  /** Leaves everything to the user. */
+  keep(): Promise<void>;
+}
+
+export interface FolderEntry {
+  /** The path inside the folder. */
+  readonly file: string;
+  readonly bytes: number;
+  /** What the entry is, if it is not a regular file inside the folder. */
+  readonly refused?: string;
+}
+
+export interface ReleaseFile {
+  readonly bytes: number;
+  /** Fills `into` from `offset`; a fault if the file ends early. */
+  read(offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
+  /** As `OutputFile.hash`. */
+  readonly hash: OutputFile['hash'];
+  close(): Promise<void>;
+}

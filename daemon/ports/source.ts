@@ -1,0 +1,66 @@
+/** Source port: the files of a model. Part of index.ts, which exports it again. */
+
+/** A directory, a repository, or the files of one GGUF, for reading only. */
+export interface Source {
+  /** The named file, relative to its directory; undefined if the source is a directory. */
+  readonly named?: string;
+  /** Sentences for the user about the files. */
+  readonly notices?: readonly string[];
+  /** Every regular file below the directory, by relative path; of a GGUF its parts. */
+  list(): Promise<readonly SourceEntry[]>;
+  /** Fills `into` from `offset`; a fault if the file ends early. */
+  read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
+  /** SHA-256 of the whole file, lower-case hex; remembered until its size or time changes. */
+  digest(file: string, signal?: AbortSignal, onDone?: (bytes: number) => void): Promise<string>;
+  /** The path of a file, so that it can be mapped; undefined if the files are not on this machine. */
+  path?(file: string): string;
+  /** Whether the file at an absolute path is one of these, under whatever name; for files on a disk. */
+  isAt?(path: string): Promise<boolean>;
+  /** Throws the fault `source-changed` if a file has changed since `list`. */
+  checkUnchanged(): Promise<void>;
+  /** Set for a repository: its files are on this machine only after `fetch`. */
+  readonly remote?: RemoteFiles;
+  /** Set for a directory: its name, and its repository if it is a snapshot in a hub's cache. */
+  readonly place?: {
+    readonly folder: string;
+    /** The name of the directory around it, unless that is the home of a user. */
+    readonly parent?: string;
+    readonly repository?: string;
+  };
+  close(): Promise<void>;
+}
+
+/** The files of a repository of a hub, at one commit. */
+export interface RemoteFiles {
+  /** `org/name`. */
+  readonly repository: string;
+  /** 40 hex digits. */
+  readonly commit: string;
+  readonly hubUrl: string;
+  /** Sentences for the user about how the files were found. */
+  readonly notices?: readonly string[];
+  /** Bytes that `fetch` would download for these files. */
+  missingBytes(files: readonly string[]): Promise<number>;
+  /**
+   * Downloads the files completely, and compares each with the repository's digest.
+   * If it fails or is aborted, what has arrived stays and is not downloaded again.
+   * @param onBytes called with the number of bytes that have arrived since the last call
+   */
+  fetch(
+    files: readonly string[],
+    onBytes: (bytes: number) => void,
+    signal: AbortSignal,
+  ): Promise<void>;
+  /** Fills `into` with bytes of a file; missing ones are downloaded and not stored. */
+  read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
+  /**
+   * Removes the downloaded files, unless the user keeps them; nothing can be read afterwards.
+   * @param isDry whether nothing was made: then files of an earlier run stay
+   */
+  forget(isDry: boolean): Promise<void>;
+}
+
+export interface SourceEntry {
+  readonly file: string;
+  readonly bytes: number;
+}

@@ -1,0 +1,68 @@
+/** Goal: a guest that refuses rests longer each time, but only until one of its results is confirmed. */
+
+import { expect, test } from 'vitest';
+import { keptFiles } from '../../../cluster-tests/simulator/fakes/durable-files.ts';
+import { peerOf } from '../../../cluster-tests/simulator/fakes/network.ts';
+import { diceOf } from '../../../cluster-tests/simulator/rng.ts';
+import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
+import { Process, World } from '../../../cluster-tests/simulator/world.ts';
+import { RefusedError } from '../../../proto/peer/peer-faults.ts';
+import type { Ask, Lease } from '../../../proto/peer/peer-messages.ts';
+import type { CallOptions, Network } from '../../ports/index.ts';
+import { type Job, Twice } from './cross-check.ts';
+import type { Door } from './guest-network.ts';
+import { GuestBook } from './ledger.ts';
+import { Lending } from './offloading.ts';
+
+const OFFER = { threads: 1, ramBytes: 1, diskBytes: 1, bytesPerSecond: 1 };
+const made = [{ unit: 'ab'.repeat(32), digest: new Uint8Array(32) }];
+const DELIVERED_LEASE = 3;
+
+test('the rest of a guest is short again after a confirmed result', async () => {
+  const world = new World(diceOf(1));
+  const { clock } = new Process(world, 'home');
+  const askedMs: number[] = [];
+  let leases = 0;
+  const call = async (_: string, { kind }: Ask | Lease, { use }: CallOptions<Lease>) => {
+    if (kind === 'ask') askedMs.push(world.nowMs);
+    if (kind !== 'lease') return {};
+    await new Promise<void>((resolve) => clock.after(1000, resolve));
+    if (++leases !== DELIVERED_LEASE) throw new RefusedError('it pauses');
+    return await use?.({ kind, made, signature: new Uint8Array() });
+  };
+  const nothing = (): void => undefined;
+  const listen: Network['listen'] = ({ connected }) => {
+    connected?.(peerOf('guest', 'guest', OFFER));
+    return nothing;
+  };
+  const door = {
+    network: { self: 'home', call, listen, serve: () => nothing },
+    ...{ ownerOf: () => 'a', isSigned: () => true, draw: () => 0, sign: sha256 },
+  } as unknown as Door;
+  const files = keptFiles(new Map());
+  const lending = new Lending({
+    ...{ hall: { book: new GuestBook(files), door }, clock, sha256, onNotice: nothing },
+    measurements: { open: async () => files },
+  });
+  const job: Job<Lease> = {
+    ...{ index: 0, what: '', request: { kind: 'lease' } as Lease, seconds: () => 1 },
+    ...{ claimOf: (answer) => answer, read: async () => undefined, take: async () => undefined },
+    units: made.map(({ unit }) => unit),
+    toHome: async () => void clock.after(1, () => twice.homeMade(0, made)),
+  };
+  const twice: Twice<Lease> = new Twice<Lease>(
+    {
+      ...{ run: '', atOnce: 1, roomOf: () => 4, stop: new AbortController() },
+      ask: async () => ({ kind: 'ask' }) as Ask,
+      fitting: (seats) => seats,
+      next: (isOpen) => (isOpen(0) ? undefined : job),
+    },
+    lending,
+    door,
+  );
+  twice.start();
+  await world.pass(50_000);
+  await twice.stop(undefined);
+  // Rests of 10, 20 and 10 seconds, and one for each lease.
+  expect(askedMs.map((each) => Math.round(each / 1000))).toEqual([0, 11, 32, 44]);
+});

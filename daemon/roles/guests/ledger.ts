@@ -1,0 +1,142 @@
+/**
+ * Guest book: what each owner has done for this coordinator, over all its runs, and who is out.
+ *
+ * Everything is counted by owner, since keys cost nothing. Read next: cross-check.ts, which writes into it.
+ */
+
+import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import {
+  type Comparison,
+  type GuestBookFile,
+  guestBookFile,
+} from '../../../proto/reports/guests.ts';
+import type { DurableFiles } from '../../ports/index.ts';
+import { Mutex } from '../../util/mutex.ts';
+
+const FILE = 'guests';
+// Until so many results of an owner are confirmed it has few leases, so that a liar wastes little.
+const PROVEN_RESULTS = 10;
+const NEW_LEASES_MAX = 2;
+const LEASES_MAX = 16;
+const MISSES_MAX = 3;
+
+const bookFaults = {
+  damaged: {
+    code: 'QD-8501',
+    exit: exitCodes.environment,
+    what: 'the file about guests cannot be read',
+    hint: 'restore it from a copy, or move it away and make unfinished outputs again with --overwrite',
+  },
+} as const satisfies Record<string, FaultKind>;
+
+export interface Guest {
+  readonly peer: PeerId;
+  readonly owner: string;
+  readonly name: string;
+}
+
+/** What counts only while the daemon runs. */
+interface Conduct {
+  leases: number;
+  /** Times in a row that it took work and did not deliver, and when that was last. */
+  misses: number;
+  missedMs: number;
+}
+
+export class GuestBook {
+  readonly entries: GuestBookFile;
+  /** By peer: signed results that wait for a second maker. */
+  readonly waiting = new Map<PeerId, number>();
+  readonly #files: Pick<DurableFiles, 'write'>;
+  readonly #conduct = new Map<string, Conduct>();
+  readonly #writing = new Mutex();
+
+  constructor(files: Pick<DurableFiles, 'write'>, entries: GuestBookFile = {}) {
+    this.#files = files;
+    this.entries = entries;
+  }
+
+  /** @throws FaultError if the file is damaged: it alone says whose word no longer counts */
+  static async open(files: Pick<DurableFiles, 'read' | 'write'>): Promise<GuestBook> {
+    const bytes = await files.read(FILE);
+    try {
+      const entries = bytes && guestBookFile.parse(JSON.parse(new TextDecoder().decode(bytes)));
+      return new GuestBook(files, entries);
+    } catch (error) {
+      throw new FaultError(bookFaults.damaged, { file: FILE, why: reasonOf(error).slice(0, 200) });
+    }
+  }
+
+  isOut(owner: string | undefined): boolean {
+    return owner !== undefined && this.entries[owner]?.out !== undefined;
+  }
+
+  /** Whether the owner may have one more lease. */
+  hasRoom(owner: string): boolean {
+    const machines = Object.values(this.entries[owner]?.machines ?? {});
+    const confirmed = machines.reduce((sum, machine) => sum + machine.confirmed, 0);
+    return this.#of(owner).leases < (confirmed < PROVEN_RESULTS ? NEW_LEASES_MAX : LEASES_MAX);
+  }
+
+  leased({ owner }: Guest, leases: 1 | -1): void {
+    this.#of(owner).leases += leases;
+  }
+
+  signed(guest: Guest): void {
+    this.#machine(guest).done++;
+    this.waiting.set(guest.peer, (this.waiting.get(guest.peer) ?? 0) + 1);
+  }
+
+  /** A signed result waits no longer. */
+  settled(guest: Guest, isConfirmed: boolean): void {
+    if (isConfirmed) this.#machine(guest).confirmed++;
+    this.waiting.set(guest.peer, (this.waiting.get(guest.peer) ?? 1) - 1);
+  }
+
+  delivered({ owner }: Guest): void {
+    this.#of(owner).misses = 0;
+  }
+
+  /**
+   * Work that the guest got at `givenMs` has not come. All that one broken link costs counts once.
+   * @returns whether that was once too often
+   */
+  missed(guest: Guest, givenMs: number, nowMs: number): boolean {
+    const conduct = this.#of(guest.owner);
+    if (givenMs < conduct.missedMs) return false;
+    conduct.missedMs = nowMs;
+    return ++conduct.misses >= MISSES_MAX;
+  }
+
+  /** Counts at once; resolves when it is on disk. */
+  putOut(guest: Guest, why: string, evidence?: Comparison): Promise<void> {
+    this.#machine(guest);
+    const entry = this.#entry(guest.owner);
+    entry.out = { why, evidence };
+    return this.write();
+  }
+
+  write(): Promise<void> {
+    const bytes = (): Uint8Array => new TextEncoder().encode(`${JSON.stringify(this.entries)}\n`);
+    return this.#writing.run(() => this.#files.write(FILE, bytes()));
+  }
+
+  #of(owner: string): Conduct {
+    const fresh = { leases: 0, misses: 0, missedMs: Number.NEGATIVE_INFINITY };
+    const conduct = this.#conduct.get(owner) ?? fresh;
+    this.#conduct.set(owner, conduct);
+    return conduct;
+  }
+
+  #entry(owner: string): GuestBookFile[string] {
+    this.entries[owner] ??= { machines: {} };
+    return this.entries[owner];
+  }
+
+  #machine({ owner, peer, name }: Guest): GuestBookFile[string]['machines'][string] {
+    const { machines } = this.#entry(owner);
+    machines[peer] ??= { name, done: 0, confirmed: 0 };
+    return machines[peer];
+  }
+}

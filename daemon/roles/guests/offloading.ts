@@ -1,0 +1,186 @@
+/**
+ * Lending: one run's dealings with guests, and the signed words that its results rest on.
+ *
+ *   comparison ──▶ a file ──▶ only then the result is stored        owner out ──▶ withdrawn ──▶ made again
+ *
+ * Their folder is named by the size of the model, so that they count for every run that continues these
+ * results, also from a local copy. Read next: cross-check.ts.
+ */
+
+import { hex } from '../../../proto/encoding/bytes.ts';
+import type { Ask, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
+import { type Comparison, comparison } from '../../../proto/reports/guests.ts';
+import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
+import type { Clock, DurableFiles, DurableFolders } from '../../ports/index.ts';
+import { once } from '../../util/once.ts';
+import type { Hall } from './guest-network.ts';
+
+export interface GuestPorts {
+  readonly hall?: Hall;
+  /** Only in runs of a kind that takes guests (start-run.ts). */
+  readonly lending?: Lending;
+}
+
+/** What a stage of a run needs to have guests. */
+export interface Guests {
+  readonly lending: Lending;
+  /** Called when the first guest is here; undefined if guests cannot help. */
+  readonly ask: () => Promise<Ask | undefined>;
+}
+
+interface LendingPorts {
+  readonly hall: Hall;
+  readonly clock: Clock;
+  readonly sha256: Sha256;
+  readonly measurements: Pick<DurableFolders, 'open'>;
+  readonly onNotice: (text: string) => void;
+}
+
+/** Sums of this run rest on the word of a guest that is out now: it has to begin again from what is right. */
+export class Withdrawn extends Error {}
+
+export class Lending {
+  readonly ports: LendingPorts;
+  /** The digests of the matrix's file, which each beginning of this run writes. */
+  readonly matrices: Set<string> = new Set();
+  /** The ids of this run's measurements and units. */
+  readonly #own = new Set<string>();
+  readonly #kept = new Map<string, Comparison>();
+  readonly #told = new Set<string>();
+  #files: DurableFiles | undefined;
+
+  constructor(ports: LendingPorts) {
+    this.ports = ports;
+  }
+
+  /** Runs `work` until none of its sums rests on a withdrawn word; afterwards nothing needs the words. */
+  async carry(work: () => Promise<void>): Promise<void> {
+    const { book } = this.ports.hall;
+    for (let isDone = false; !isDone; ) {
+      try {
+        await work();
+        isDone = true;
+      } catch (error) {
+        if (!(error instanceof Withdrawn)) throw error;
+        this.ports.onNotice('what rests on the word of a guest that is out is measured again');
+      } finally {
+        // Only counts are new, which no result depends on.
+        if (this.#kept.size > 0) await book.write().catch(() => undefined);
+      }
+    }
+    await this.forget(this.comparisons);
+    if (this.#files && (await this.#files.list()).length === 0) await this.#files.drop();
+  }
+
+  /**
+   * Reads the words about a model.
+   * @param ids of the measurement or the units that this run makes of it
+   */
+  async open(
+    source: { readonly remote?: SourceOrigin },
+    files: readonly SourceFile[],
+    ids: readonly string[],
+  ): Promise<Guests> {
+    const { hall, measurements } = this.ports;
+    for (const id of ids) this.#own.add(id);
+    const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
+    if (this.#files === undefined) {
+      this.#files = await measurements.open(this.#digest(`guests ${bytes}`));
+      for (const name of await this.#files.list()) {
+        const text = new TextDecoder().decode(await this.#files.read(name));
+        // Another run of the same model may have ended meanwhile.
+        if (text !== '') this.#kept.set(name, comparison.parse(JSON.parse(text)));
+      }
+    }
+    if (source.remote === undefined) {
+      return this.refuse(
+        'guests download the model themselves, so they help only with hf:ORG/NAME',
+      );
+    }
+    const { hubUrl, repository, commit } = source.remote;
+    const origin = { hubUrl, repository, commit };
+    const [largest] = files.toSorted((a, b) => b.bytes - a.bytes);
+    const closed = this.refuse(
+      `guests cannot help: ${repository} is not open to all without a token`,
+    );
+    const ask = once(async (): Promise<Ask | undefined> => {
+      const isPublic = await hall.door?.isPublic(origin, largest?.file ?? '').catch(() => false);
+      return isPublic === true ? { kind: 'ask', origin, bytes } : await closed.ask();
+    });
+    return { lending: this, ask };
+  }
+
+  /** Tells the user once why the guests that are here get nothing. */
+  refuse(why: string): Guests {
+    const ask = async (): Promise<undefined> => {
+      if (!this.#told.has(why)) this.ports.onNotice(why);
+      this.#told.add(why);
+      return undefined;
+    };
+    return { lending: this, ask };
+  }
+
+  /** Those about this run's results, also of an earlier process. */
+  get comparisons(): Comparison[] {
+    return [...this.#kept.values()].filter(({ sums, second }) =>
+      sums ? this.#own.has(sums.id) : second.units.some(([unit]) => this.#own.has(unit)),
+    );
+  }
+
+  /** Those that only guests have signed, of whom one is out now. */
+  get withdrawn(): Comparison[] {
+    return this.comparisons.filter(this.#isWithdrawn, this);
+  }
+
+  /** All others. */
+  get standing(): Comparison[] {
+    const withdrawn = new Set(this.withdrawn);
+    return this.comparisons.filter((compared) => !withdrawn.has(compared));
+  }
+
+  /**
+   * Takes up the words behind a stored matrix, which has them itself.
+   * @returns false if one is withdrawn: then the matrix does not count
+   */
+  restsOn(comparisons: readonly Comparison[]): boolean {
+    if (comparisons.some(this.#isWithdrawn, this)) return false;
+    for (const compared of comparisons) this.#kept.set(this.#nameOf(compared), compared);
+    return true;
+  }
+
+  /** Deletes the groups of a measurement whose words are withdrawn. @returns whether there were any */
+  async dropSums(id: string, drop: (group: number) => Promise<void>): Promise<boolean> {
+    const withdrawn = this.withdrawn.filter(({ sums }) => sums?.id === id);
+    for (const { sums } of withdrawn) if (sums) await drop(sums.group);
+    await this.forget(withdrawn);
+    return withdrawn.length > 0;
+  }
+
+  /** Resolves when it is on disk. */
+  async keep(compared: Comparison): Promise<void> {
+    const name = this.#nameOf(compared);
+    await this.#files?.write(name, new TextEncoder().encode(JSON.stringify(compared)));
+    this.#kept.set(name, compared);
+  }
+
+  async forget(comparisons: readonly Comparison[]): Promise<void> {
+    for (const name of comparisons.map(this.#nameOf, this)) {
+      await this.#files?.remove(name);
+      this.#kept.delete(name);
+    }
+  }
+
+  #isWithdrawn({ first, second }: Comparison): boolean {
+    const { book } = this.ports.hall;
+    return second.invite !== undefined && (book.isOut(first.invite) || book.isOut(second.invite));
+  }
+
+  #nameOf({ first, second }: Comparison): string {
+    return this.#digest(`${first.signature} ${second.signature}`);
+  }
+
+  #digest(text: string): string {
+    return hex(this.ports.sha256(new TextEncoder().encode(text)));
+  }
+}

@@ -1,0 +1,140 @@
+/**
+ * Seats: the guests whose users have agreed to help with a run, and who take work now.
+ *
+ *   connected ──▶ asked ──▶ agrees, and does not pause ──▶ a seat ──▶ refuses or fails ──▶ rests ──▶ asked
+ */
+
+import { reasonOf } from '../../../proto/fault.ts';
+import { AwayError, RefusedError } from '../../../proto/peer/peer-faults.ts';
+import type { Ask, Hello, PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
+import { cleanName } from '../../core/membership/names.ts';
+import type { Clock, ConnectedPeer, LinkSpeed } from '../../ports/index.ts';
+import { Answer } from '../../util/deferred.ts';
+import { Mutex } from '../../util/mutex.ts';
+import type { Door } from './guest-network.ts';
+import type { Guest } from './ledger.ts';
+
+export interface Seat extends Guest {
+  readonly hello: Hello;
+  readonly credit: string | undefined;
+  /** Its line to the internet. */
+  readonly line: () => LinkSpeed;
+  /** Aborted with the reason when it loses the seat. */
+  readonly leave: AbortController;
+  readonly pulls: Mutex;
+  /** Leases that it computes, and those whose results it keeps. */
+  computing: number;
+  keeping: number;
+  /** Whether it has answered once, and so has the weights. */
+  hasAnswered: boolean;
+}
+
+interface SeatsParts {
+  readonly door: Door;
+  readonly clock: Clock;
+  readonly run: RunId;
+  /** Called when the first guest is here; undefined if guests cannot help. */
+  readonly ask: () => Promise<Ask | undefined>;
+  readonly onChange: () => void;
+  readonly onNotice: (text: string) => void;
+}
+
+// Doubles each time until a result is confirmed, so that a guest that refuses everything costs little.
+const REST_MS = 10_000;
+const REST_MS_MAX = 600_000;
+// 100 Mbit/s down and 40 up, unless the link is measured or the guest's user has set less.
+const HOME_LINE: LinkSpeed = { toBytesPerSecond: 12e6, fromBytesPerSecond: 5e6 };
+const WHY_CHARACTERS_MAX = 200;
+
+export class Seats {
+  readonly all = new Map<PeerId, Seat>();
+  readonly #parts: SeatsParts;
+  readonly #visits = new Map<PeerId, AbortController>();
+  readonly #restsMs = new Map<PeerId, number>();
+  readonly #told = new Set<string>();
+  #stopListening = (): void => undefined;
+
+  constructor(parts: SeatsParts) {
+    this.#parts = parts;
+  }
+
+  start(): void {
+    this.#stopListening = this.#parts.door.network.listen({
+      connected: (guest) => {
+        const visit = new AbortController();
+        this.#visits.set(guest.peer, visit);
+        // Ends with the link.
+        if (guest.hello.threads > 0) this.#visit(guest, visit.signal).catch(() => undefined);
+      },
+      disconnected: (peer) => this.#visits.get(peer)?.abort(new AwayError('it is offline')),
+    });
+  }
+
+  /** @param isSealed as Machines.stop */
+  stop(isSealed: boolean | undefined): void {
+    const { door, run } = this.#parts;
+    this.#stopListening();
+    for (const peer of isSealed === undefined ? [] : this.all.keys()) {
+      door.network.amend(peer, { kind: 'run', run, isSealed });
+    }
+    for (const visit of this.#visits.values()) visit.abort();
+  }
+
+  /** Its next rest is the shortest again. */
+  confirmed({ peer }: Seat): void {
+    this.#restsMs.delete(peer);
+  }
+
+  async #visit(guest: ConnectedPeer, signal: AbortSignal): Promise<void> {
+    const { door, clock, onNotice } = this.#parts;
+    const { peer } = guest;
+    const ask = await this.#parts.ask();
+    const owner = door.ownerOf(peer);
+    const name = cleanName(guest.hello.name);
+    while (ask !== undefined && owner !== undefined) {
+      const rested = new Answer<void>(signal);
+      await rested.promise.finally(clock.after(this.#restsMs.get(peer) ?? 0, rested.resolve));
+      const why = await this.#sit(guest, { peer, owner, name }, ask, signal).catch(
+        (error) => error,
+      );
+      signal.throwIfAborted();
+      const restMs = 2 * (this.#restsMs.get(peer) ?? REST_MS / 2);
+      this.#restsMs.set(peer, Math.min(REST_MS_MAX, restMs));
+      if (!(why instanceof RefusedError) || this.#told.has(peer)) continue;
+      this.#told.add(peer);
+      onNotice(`the guest ${name} takes no work: ${cleanName(reasonOf(why), WHY_CHARACTERS_MAX)}`);
+    }
+  }
+
+  /** Rejects with the reason for which the guest has no seat, or no longer. */
+  async #sit(connected: ConnectedPeer, guest: Guest, ask: Ask, visit: AbortSignal): Promise<void> {
+    const { door, run, onChange } = this.#parts;
+    const { peer, hello, link = () => HOME_LINE } = connected;
+    const { credit, upload, download } = await door.network.call(peer, ask, { signal: visit });
+    visit.throwIfAborted();
+    const leave = new AbortController();
+    const onAway = (): void => leave.abort(visit.reason);
+    visit.addEventListener('abort', onAway);
+    const line = (): LinkSpeed => ({
+      toBytesPerSecond: Math.min(HOME_LINE.toBytesPerSecond, download ?? Number.POSITIVE_INFINITY),
+      fromBytesPerSecond: Math.min(link().fromBytesPerSecond, upload ?? Number.POSITIVE_INFINITY),
+    });
+    const idle = { computing: 0, keeping: 0, hasAnswered: false, pulls: new Mutex() };
+    this.all.set(peer, {
+      ...guest,
+      ...idle,
+      hello,
+      leave,
+      line,
+      credit: credit && cleanName(credit),
+    });
+    leave.signal.addEventListener('abort', () => this.all.delete(peer));
+    // With it the guest keeps the model open between leases.
+    door.network.call(peer, { kind: 'run', run }, { signal: leave.signal }).catch(() => undefined);
+    onChange();
+    await new Answer<void>(leave.signal).promise.finally(() => {
+      visit.removeEventListener('abort', onAway);
+      onChange();
+    });
+  }
+}

@@ -1,0 +1,93 @@
+/**
+ * Mixed text: cuts each kind of samples into chunks of its own, and takes them in turns.
+ *
+ *   samples with kinds ──▶ ids of each kind, as far as needed ──▶ chunks in the order of MIX
+ */
+
+import { joinNumbers } from '../../../proto/encoding/bytes.ts';
+import { type TextKind, textKinds } from '../../../proto/events/score.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
+import { CHUNKS_MIN } from '../../core/calibration/chunks.ts';
+import type { ChatMessage } from '../../core/calibration/conversation.ts';
+import type { Sample } from '../../core/calibration/samples.ts';
+import { type Label, MIX, plainTurns } from '../../core/calibration/text-blend.ts';
+import type { ChatTemplate } from '../../ports/index.ts';
+
+interface Mixing {
+  readonly encode: (sample: Sample) => Promise<Int32Array>;
+  readonly chunkTokens: number;
+  readonly chunksMax: number;
+  /** Whether the other kinds go on when one is used up. */
+  readonly goesOn: boolean;
+}
+
+export interface Mixed {
+  /** Whole chunks. */
+  readonly ids: Int32Array;
+  /** Of each chunk. */
+  readonly kinds: readonly TextKind[];
+  /** The number of chunks in front of the first that a kind could not give. */
+  readonly inProportion: number;
+}
+
+export async function mixChunks(samples: AsyncIterable<Sample>, mixing: Mixing): Promise<Mixed> {
+  const all: Sample[] = [];
+  for await (const sample of samples) all.push(sample);
+  const streams = new Map(textKinds.map((kind) => [kind, chunksOf(kind, all, mixing)]));
+  const chunks: Int32Array[] = [];
+  const kinds: TextKind[] = [];
+  let inProportion: number | undefined;
+  for (let turn = 0; chunks.length < mixing.chunksMax && streams.size > 0; turn++) {
+    const kind = MIX[turn % MIX.length] ?? 'chat';
+    const chunk = (await streams.get(kind)?.next())?.value;
+    if (chunk !== undefined) {
+      chunks.push(chunk);
+      kinds.push(kind);
+      continue;
+    }
+    streams.delete(kind);
+    inProportion ??= chunks.length;
+    if (!mixing.goesOn && chunks.length >= CHUNKS_MIN) break;
+  }
+  return { ids: joinNumbers(chunks), kinds, inProportion: inProportion ?? chunks.length };
+}
+
+async function* chunksOf(
+  kind: TextKind,
+  samples: readonly Sample[],
+  { encode, chunkTokens }: Mixing,
+): AsyncGenerator<Int32Array, undefined> {
+  let ids: Int32Array = new Int32Array(0);
+  for (const sample of samples.filter(({ label }) => label?.kind === kind)) {
+    ids = joinNumbers([ids, await encode(sample)]);
+    for (; ids.length >= chunkTokens; ids = ids.subarray(chunkTokens)) {
+      yield ids.subarray(0, chunkTokens);
+    }
+  }
+}
+
+/**
+ * The conversation in the model's template: in plain turns if that refuses it or prints no calls of tools,
+ * undefined if it refuses those too.
+ */
+export function framed(
+  template: ChatTemplate,
+  messages: readonly ChatMessage[],
+  { tools }: Label,
+): string | undefined {
+  const render = (...given: Parameters<ChatTemplate['render']>): string | undefined => {
+    try {
+      return template.render(...given);
+    } catch (error) {
+      // A template that is too slow stays a fault: the chunks must not depend on the machine.
+      if (error instanceof FaultError && error.kind === handledFaults.refusedMessages)
+        return undefined;
+      throw error;
+    }
+  };
+  const text = render(messages, tools);
+  const withoutCalls = messages.map(({ tool_calls, ...message }) => message);
+  const isWhole = text !== undefined && (tools === undefined || text !== render(withoutCalls));
+  return isWhole ? text : render(plainTurns(messages, tools));
+}

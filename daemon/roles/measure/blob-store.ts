@@ -1,0 +1,67 @@
+/**
+ * Kept blobs: stores the states and sums that this machine's leases leave, until nobody needs them.
+ *
+ *   keep ──▶ the store ──▶ read, by block, even by a reader who came first ──▶ release
+ */
+
+import type { StateBlob, SumsBlob } from '../../../proto/peer/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { Clock, FragmentStore } from '../../ports/index.ts';
+import { Turns } from '../../util/keyed-mutex.ts';
+import { Waiters } from '../../util/waiters.ts';
+
+export type KeptBlob = StateBlob | SumsBlob;
+
+// The next stage may ask while the chunk is still in this one.
+const WAIT_MS = 4000;
+
+export class KeptBlobs {
+  readonly #ports: { store: FragmentStore; clock: Clock; sha256: Sha256 };
+  /** How many leases have made each: it stays until all have released it. */
+  readonly #makers = new Map<string, number>();
+  readonly #waiting = new Waiters();
+  readonly #turns = new Turns();
+
+  constructor(ports: { store: FragmentStore; clock: Clock; sha256: Sha256 }) {
+    this.#ports = ports;
+  }
+
+  keep(blob: KeptBlob, bytes: Uint8Array): Promise<void> {
+    const key = this.#key(blob);
+    return this.#turns.take(key, async () => {
+      const makers = this.#makers.get(key) ?? 0;
+      if (makers === 0) await this.#ports.store.put(blob.run, key, bytes);
+      this.#makers.set(key, makers + 1);
+      this.#waiting.wake(key);
+    });
+  }
+
+  /** A part of a blob that is stored, or of a state that will be in a moment; otherwise undefined. */
+  async read(blob: KeptBlob, offset: number, bytes: number): Promise<Uint8Array | undefined> {
+    const key = this.#key(blob);
+    if (!this.#makers.has(key) && blob.kind === 'state') await this.#wait(key);
+    if (!this.#makers.has(key)) return undefined;
+    const into = new Uint8Array(bytes);
+    return (await this.#ports.store.readPart(blob.run, key, offset, into)) ? into : undefined;
+  }
+
+  /** Once for each `keep`. Never rejects: a file that stays costs only room. */
+  release(blob: KeptBlob): Promise<void> {
+    const key = this.#key(blob);
+    return this.#turns.take(key, async () => {
+      const makers = (this.#makers.get(key) ?? 0) - 1;
+      if (makers > 0) this.#makers.set(key, makers);
+      else if (this.#makers.delete(key))
+        await this.#ports.store.remove(blob.run, key).catch(() => undefined);
+    });
+  }
+
+  #wait(key: string): Promise<void> {
+    return this.#waiting.wait(key, undefined, (end) => this.#ports.clock.after(WAIT_MS, end));
+  }
+
+  #key(blob: KeptBlob): string {
+    const name = blob.kind === 'state' ? `${blob.boundary}/${blob.chunk}` : hex(blob.digest);
+    return hex(this.#ports.sha256(new TextEncoder().encode(`${blob.run}/${name}/${blob.bytes}`)));
+  }
+}

@@ -1,0 +1,129 @@
+/**
+ * Kept moments: the finished moments of a measurement in the data directory, until its outputs are sealed.
+ *
+ *   sums of each layer ──▶ MomentsWriter ──▶ a file for each input, then the index ──▶ KeptMoments ──▶ tasks
+ *
+ * A file is named by its SHA-256, which is compared whenever a task of this machine reads it.
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import type { LockedMoments } from '../../../proto/formats/lockfile.ts';
+import { MOMENTS_INDEX, MOMENTS_KEPT } from '../../../proto/reports/held-data.ts';
+import { systemFaults } from '../../../proto/system-faults.ts';
+import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
+import { finishMoments, REFINING } from '../../core/importance/gram.ts';
+import type { MeasuredLayer } from '../../core/importance/measured.ts';
+import type { DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
+import { readBytes } from '../inputs/read-file.ts';
+import type { OpenFile } from '../inputs/read-given-file.ts';
+import { MomentsCache } from '../shared/gram-cache.ts';
+
+export interface MomentsPorts {
+  readonly measurements: DurableFolders;
+  readonly openFile: OpenFile;
+  readonly kernels: Pick<Kernels, 'sha256'>;
+}
+
+export interface KeptMoments {
+  readonly entries: readonly LockedMoments[];
+  readonly cache: MomentsCache;
+  /** A part of a file, for another machine; undefined if there is none of this digest. */
+  readonly read: (digest: string, offset: number, bytes: number) => Promise<Uint8Array | undefined>;
+  /** Deletes them, unless this run or an earlier one was asked to keep them. */
+  readonly forget: (isKept: boolean) => Promise<void>;
+}
+
+/** The folder of the moments that go with a finished matrix. */
+export function momentsId(sha256: Sha256, matrix: string): string {
+  return runId(sha256, ['moments', REFINING.version, matrix]);
+}
+
+export class MomentsWriter {
+  readonly #id: string;
+  readonly #ports: MomentsPorts;
+  readonly #drain: AbortSignal;
+  readonly #entries: LockedMoments[] = [];
+
+  constructor(id: string, ports: MomentsPorts, drain: AbortSignal) {
+    this.#id = id;
+    this.#drain = drain;
+    this.#ports = ports;
+  }
+
+  async add({ statistics, bytes }: MeasuredLayer): Promise<void> {
+    const files = await this.#ports.measurements.open(this.#id);
+    for (const { matrices, ...entry } of finishMoments(statistics, bytes)) {
+      const digests: LockedMoments['digests'] = [];
+      for (const finish of matrices) {
+        this.#drain.throwIfAborted();
+        const squares = finish();
+        const digest = squares && hex(await this.#ports.kernels.sha256(squares));
+        if (squares && digest) await files.write(digest, squares);
+        digests.push(digest ?? null);
+      }
+      this.#entries.push({ ...entry, digests });
+    }
+  }
+
+  async end(): Promise<KeptMoments> {
+    const files = await this.#ports.measurements.open(this.#id);
+    await files.write(MOMENTS_INDEX, new TextEncoder().encode(JSON.stringify(this.#entries)));
+    return keptIn(this.#id, files, this.#entries, this.#ports);
+  }
+}
+
+export async function findMoments(
+  id: string,
+  ports: MomentsPorts,
+): Promise<KeptMoments | undefined> {
+  const files = await ports.measurements.open(id);
+  try {
+    const index = new TextDecoder().decode(await files.read(MOMENTS_INDEX));
+    return keptIn(id, files, JSON.parse(index), ports);
+  } catch {
+    // There is no index, or the disk has damaged it.
+    return undefined;
+  }
+}
+
+/** The moments that a lockfile names, if some run has kept them here. */
+export async function findLocked(
+  entries: readonly LockedMoments[],
+  ports: MomentsPorts,
+): Promise<KeptMoments | undefined> {
+  const digestsOf = (all: typeof entries): string => all.map(({ digests }) => digests).join();
+  for (const id of await ports.measurements.list()) {
+    const found = await findMoments(id, ports);
+    if (found !== undefined && digestsOf(found.entries) === digestsOf(entries)) return found;
+  }
+  return undefined;
+}
+
+function keptIn(
+  id: string,
+  files: DurableFiles,
+  entries: readonly LockedMoments[],
+  { measurements, openFile, kernels }: MomentsPorts,
+): KeptMoments {
+  const names = new Set(entries.flatMap(({ digests }) => digests));
+  const cache = new MomentsCache(async (digest) => {
+    const bytes = await files.read(hex(digest));
+    if (bytes !== undefined && hex(await kernels.sha256(bytes)) === hex(digest)) return bytes;
+    // So the same command measures them again.
+    await files.remove(MOMENTS_INDEX);
+    throw new FaultError(systemFaults.gone, { why: 'stored moments are missing or damaged' });
+  });
+  return {
+    entries,
+    cache,
+    read: async (digest, offset, bytes) => {
+      if (!names.has(digest)) return undefined;
+      const file = await openFile(measurements.path(id, digest));
+      return await readBytes(file, offset, bytes).finally(() => file.close());
+    },
+    forget: async (isKept) => {
+      if (isKept) await files.write(MOMENTS_KEPT, new Uint8Array(0));
+      else if ((await files.read(MOMENTS_KEPT)) === undefined) await files.drop();
+    },
+  };
+}

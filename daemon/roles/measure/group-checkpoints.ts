@@ -1,0 +1,139 @@
+/**
+ * Begun groups: stores how far a group has come in this machine's layers, for the time after an interruption.
+ *
+ *   between two layers, every half minute ──▶ the store ──▶ the next lease for the same chunks begins there
+ *
+ * The sums of the layers before are stored already (stage-runner.ts).
+ */
+
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
+import { DIGEST_BYTES, type RunId } from '../../../proto/peer/peer-messages.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
+import type { FragmentStore, Kernels } from '../../ports/index.ts';
+import { gather, scatter, stateBytes } from './stage-io.ts';
+import type { StageIo, StageResult, StageRunner, StageTask } from './stage-runner.ts';
+
+export interface BegunPorts {
+  readonly store: FragmentStore;
+  readonly kernels: Pick<Kernels, 'sha256'>;
+  readonly sha256: Sha256;
+}
+
+export interface GroupTask extends Omit<StageTask, 'isWhole'> {
+  readonly group: number;
+}
+
+interface Reached {
+  readonly boundary: number;
+  /** The state of each chunk there. */
+  readonly states: Map<number, Uint8Array<ArrayBuffer>>;
+}
+
+// With so many stages or more, smaller waves let the next machine begin sooner. The leases are short then.
+const STAGES_MANY = 4;
+// A machine has two leases at a time, and the states of two more may wait for the next machine.
+const GROUPS_MAX = 4;
+const BOUNDARY_BYTES = 4;
+const HEAD_BYTES = BOUNDARY_BYTES + DIGEST_BYTES;
+
+export class BegunGroups {
+  readonly #run: RunId;
+  readonly #model: MeasuredModel;
+  readonly #ports: BegunPorts;
+
+  constructor(run: RunId, model: MeasuredModel, ports: BegunPorts) {
+    this.#run = run;
+    this.#model = model;
+    this.#ports = ports;
+  }
+
+  /** Runs a lease from where an interrupted one for the same chunks was, if that is known. */
+  async run(
+    runner: StageRunner,
+    given: GroupTask,
+    io: Omit<StageIo, 'reached'>,
+    signal: AbortSignal,
+  ): Promise<StageResult> {
+    const isWhole = given.to - given.from > this.#model.layers.length / STAGES_MANY;
+    const task = { ...given, isWhole };
+    const reached: StageIo['reached'] = (boundary, states) => this.#keep(task, boundary, states);
+    const begun = await this.#find(task);
+    if (begun === undefined) return await runner.run(task, { ...io, reached }, signal);
+    const { boundary, states } = begun;
+    if (boundary === task.to) {
+      for (const [chunk, { buffer }] of states) {
+        await io.keepState(boundary, chunk, [new Float32Array(buffer)]);
+      }
+      return { bad: [], computeMs: 0 };
+    }
+    const readState: StageIo['readState'] = async (_, chunk, into) => {
+      scatter(states.get(chunk) ?? new Uint8Array(0), into);
+      states.delete(chunk);
+    };
+    const rest = { ...task, from: boundary };
+    const { bad } = await runner.run(rest, { ...io, readState, reached }, signal);
+    // How long the whole lease takes is unknown.
+    return { bad, computeMs: 0 };
+  }
+
+  /** Deletes all: the sums of every group are stored. */
+  async drop(): Promise<void> {
+    const { store } = this.#ports;
+    for (let slot = 0; slot < GROUPS_MAX; slot++) await store.remove(this.#run, this.#key(slot));
+  }
+
+  async #keep(
+    { group, chunks }: GroupTask,
+    boundary: number,
+    states: Parameters<StageIo['reached']>[1],
+  ): Promise<void> {
+    const { store, kernels } = this.#ports;
+    const parts = states.map(gather);
+    const digests = await Promise.all(parts.map((part) => kernels.sha256(part)));
+    const head = new Uint8Array(HEAD_BYTES);
+    new DataView(head.buffer).setUint32(0, boundary, true);
+    head.set(this.#digest(chunks, boundary, digests), BOUNDARY_BYTES);
+    // Without room on the disk an interruption costs more.
+    await store.put(this.#run, this.#key(group), head, ...parts).catch(() => undefined);
+  }
+
+  async #find({ group, from, to, chunks, collect }: GroupTask): Promise<Reached | undefined> {
+    const { store, kernels } = this.#ports;
+    const read = async (
+      offset: number,
+      bytes: number,
+    ): Promise<Uint8Array<ArrayBuffer> | undefined> => {
+      const into = new Uint8Array(bytes);
+      const isThere = await store.readPart(this.#run, this.#key(group), offset, into);
+      return isThere ? into : undefined;
+    };
+    const head = await read(0, HEAD_BYTES);
+    if (head === undefined) return undefined;
+    const boundary = new DataView(head.buffer).getUint32(0, true);
+    const isInside = boundary > from && boundary <= to;
+    if (!isInside || [...collect].some((layer) => layer < boundary)) return undefined;
+    const { cuts, positions } = this.#model;
+    const bytes = stateBytes(cuts[boundary] ?? [], positions);
+    const states: Reached['states'] = new Map();
+    const digests: Uint8Array[] = [];
+    for (const chunk of chunks) {
+      const state = await read(HEAD_BYTES + states.size * bytes, bytes);
+      if (state === undefined) return undefined;
+      states.set(chunk, state);
+      digests.push(await kernels.sha256(state));
+    }
+    const digest = this.#digest(chunks, boundary, digests);
+    // Another one if it is of other chunks, or if a power cut has torn the file.
+    return hex(digest) === hex(head.subarray(BOUNDARY_BYTES)) ? { boundary, states } : undefined;
+  }
+
+  #digest(chunks: readonly number[], boundary: number, digests: readonly Uint8Array[]): Uint8Array {
+    const name = new TextEncoder().encode(`${boundary}: ${chunks.join()}`);
+    return this.#ports.sha256(joinBytes([...digests, name]));
+  }
+
+  #key(group: number): string {
+    return hex(this.#ports.sha256(new TextEncoder().encode(`begun/${group % GROUPS_MAX}`)));
+  }
+}

@@ -1,0 +1,168 @@
+/**
+ * Model front: computes the first layer's state, and the inputs that later layers take from tokens.
+ *
+ *   token ids ──▶ embedding rows ──▶ state in front of layer 0, per-layer inputs, targets
+ *
+ * Only the coordinator has the tokens and the embeddings, whose rows it reads from the source.
+ */
+
+import { countedOf, type MeasuredModel } from '../../core/models/forward/measured-model.ts';
+import type { Forward, Register } from '../../core/models/forward.ts';
+import { roundedOf } from '../../core/score/passes.ts';
+import type { ForwardKernels, PlacedWeight, PreparedLayer } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
+
+export interface ModelFrontParts {
+  readonly forward: Forward;
+  readonly model: MeasuredModel;
+  /** The token ids of a chunk. */
+  readonly tokens: (chunk: number) => Int32Array;
+  /** Resolves when a weight is on this machine, with its place. */
+  readonly place: (tensor: string) => Promise<PlacedWeight>;
+  readonly kernels: ForwardKernels;
+  /** If a file is scored: what the source's pass has listed for a chunk. */
+  readonly reference?: ((chunk: number) => Promise<Float32Array>) | undefined;
+}
+
+type Registers = ReadonlyMap<Register, Float32Array>;
+
+interface Begun {
+  readonly registers: Promise<Registers>;
+  /** 0 until the registers exist. */
+  bytes: number;
+}
+
+// Several stages ask for the same chunk at different times; an evicted one is computed again.
+const CACHE_BYTES = 64 * 1024 * 1024;
+
+export class ModelFront {
+  readonly #parts: ModelFrontParts;
+  readonly #begun = new Map<number, Begun>();
+  #layer: Promise<PreparedLayer> | undefined;
+  #bytes = 0;
+
+  constructor(parts: ModelFrontParts) {
+    this.#parts = parts;
+  }
+
+  /** The registers of the cut in front of layer 0, in its order. */
+  async state(chunk: number): Promise<readonly Float32Array[]> {
+    const registers = await this.#begin(chunk);
+    const cut = this.#parts.model.cuts[0] ?? [];
+    return cut.map(({ register }) => {
+      const numbers = registers.get(register);
+      assert(numbers !== undefined, `the front leaves ${register}`);
+      return numbers;
+    });
+  }
+
+  /** The inputs of a layer, in their order. */
+  async inputs(layer: number, chunk: number): Promise<readonly Float32Array[]> {
+    const { model, forward } = this.#parts;
+    const inputs = model.layers[layer]?.inputs ?? [];
+    // The head comes behind the model's own layers, and compares with the following tokens.
+    if (layer >= forward.layers.length) {
+      return await Promise.all(
+        inputs.map(({ width }, at) =>
+          at === 0 ? this.#targets(chunk) : this.#reference(chunk, width),
+        ),
+      );
+    }
+    const { slices } = forward.front;
+    if (inputs.length === 0 || slices === undefined) return [];
+    const registers = await this.#begin(chunk);
+    const whole = registers.get(slices.from);
+    assert(whole !== undefined, `the front leaves ${slices.from}`);
+    return [cutSlice(whole, slices.width, layer, model.positions)];
+  }
+
+  close(): void {
+    this.#layer?.then((layer) => layer.close()).catch(() => undefined);
+    this.#begun.clear();
+  }
+
+  async #reference(chunk: number, width: number): Promise<Float32Array> {
+    const { reference, model } = this.#parts;
+    assert(reference !== undefined, 'a head that compares has a reference');
+    const all = new Float32Array(model.positions * width);
+    all.set(await reference(chunk), countedOf(model.positions).first * width);
+    return all;
+  }
+
+  #targets(chunk: number): Float32Array {
+    const tokens = this.#parts.tokens(chunk);
+    return Float32Array.from(tokens, (_, at) => tokens[at + 1] ?? 0);
+  }
+
+  #begin(chunk: number): Promise<Registers> {
+    const known = this.#begun.get(chunk);
+    if (known !== undefined) return known.registers;
+    const begun: Begun = { registers: this.#make(chunk), bytes: 0 };
+    this.#begun.set(chunk, begun);
+    begun.registers.then(
+      (registers) => this.#keep(begun, registers),
+      () => this.#begun.delete(chunk),
+    );
+    return begun.registers;
+  }
+
+  /** Drops the oldest chunks if there are too many, but none that is still being computed. */
+  #keep(begun: Begun, registers: Registers): void {
+    for (const { byteLength } of registers.values()) begun.bytes += byteLength;
+    this.#bytes += begun.bytes;
+    for (const [chunk, oldest] of this.#begun) {
+      if (this.#bytes <= CACHE_BYTES) break;
+      if (oldest === begun || oldest.bytes === 0) continue;
+      this.#begun.delete(chunk);
+      this.#bytes -= oldest.bytes;
+    }
+  }
+
+  async #make(chunk: number): Promise<Registers> {
+    const { forward, model, kernels, tokens, place } = this.#parts;
+    const { lookups, layer } = forward.front;
+    const ids = tokens(chunk);
+    const positions = ids.length;
+    const registers = new Map<Register, Float32Array>();
+    for (const { register, width } of [...layer.reads, ...layer.leaves]) {
+      registers.set(register, new Float32Array(positions * width));
+    }
+    for (const { into, table, factor } of lookups) {
+      const rows = registers.get(into);
+      assert(rows !== undefined, `the front reads ${into}`);
+      const isRounded = roundedOf(model, chunk, [table]).length > 0;
+      await kernels.embed(await place(table.tensor), ids, factor, rows, isRounded);
+    }
+    if (layer.operations.length > 0) {
+      const prepared = await this.#prepare();
+      const scratch = new Uint8Array(prepared.scratchBytes(1, positions));
+      await prepared.run({ chunks: 1, positions, state: registers, scratch });
+    }
+    return registers;
+  }
+
+  #prepare(): Promise<PreparedLayer> {
+    const { forward, kernels, place } = this.#parts;
+    const { layer } = forward.front;
+    this.#layer ??= Promise.all(layer.weights.map((weight) => place(weight.tensor))).then(
+      (placed) => kernels.prepareLayer(layer, placed, []),
+    );
+    return this.#layer;
+  }
+}
+
+/** The numbers [layer · width, (layer + 1) · width) of every token. */
+function cutSlice(
+  whole: Float32Array,
+  width: number,
+  layer: number,
+  positions: number,
+): Float32Array {
+  const stride = whole.length / positions;
+  const slice = new Float32Array(positions * width);
+  for (let position = 0; position < positions; position++) {
+    const start = position * stride + layer * width;
+    slice.set(whole.subarray(start, start + width), position * width);
+  }
+  return slice;
+}

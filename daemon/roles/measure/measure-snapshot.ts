@@ -1,0 +1,91 @@
+/** Measure sight: tells what the machines of a measurement do, or wait for. */
+
+import type { PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
+import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
+import { type Pipeline, pipelineShare } from '../../core/estimate/pipeline-share.ts';
+import type { Doing, Sight } from '../../core/overview/snapshot.ts';
+import type { Measurement } from '../../core/schedule/measurement.ts';
+import type { Machines } from '../shared/machines.ts';
+import { LOCAL_PEER } from '../shared/offers.ts';
+import type { Measuring } from './prepare-measure.ts';
+
+type Seen = Pick<Machines<StageLease, unknown>, 'doings' | 'here' | 'share'>;
+
+/** @param groups the chunks of each */
+export function measureSight(
+  of: Measuring,
+  groups: readonly number[],
+  measurement: Measurement,
+  machines: Seen,
+): Sight {
+  const nameOf = (peer: PeerId): string =>
+    peer === LOCAL_PEER ? 'the coordinator' : machines.share(peer).name;
+  const stageOf = (peer: PeerId) => measurement.stages.find(({ peers }) => peers.includes(peer));
+  const whyIdle = (peer: PeerId): string => {
+    if (measurement.missing === 0) return 'all chunks have passed; their sums are being added';
+    if (stageOf(peer) === undefined) return 'has no layers: others are faster, or have more room';
+    return 'has run its layers; the others are still running theirs';
+  };
+  const running = ({ from, to }: { from: number; to: number }): Doing => {
+    const before = measurement.stages.find((stage) => stage.to === from)?.peers ?? [];
+    const names = before.map(nameOf).join(', ');
+    const input = names === '' ? 'chunks' : `the results of layer ${from - 1} from ${names}`;
+    return {
+      work: to - from === 1 ? `running layer ${from}` : `running layers ${from} to ${to - 1}`,
+      waitsFor: `needs its weights or ${input}`,
+    };
+  };
+  return {
+    machines: () =>
+      machines.doings((peer, calls) => {
+        const open = calls.find(({ isAnswered }) => !isAnswered);
+        return open ? running(stageOf(peer) ?? open.request) : { waitsFor: whyIdle(peer) };
+      }),
+    share: (_, { stage, bytesDone, bytesTotal }) => {
+      if (stage !== 'measure' && stage !== 'score') return undefined;
+      const layers = passedLayers(of, groups, machines);
+      const chunks = groups.reduce((sum, size) => sum + size, 0);
+      const starts = [...new Set([0, ...measurement.stages.map(({ from }) => from)])].sort(
+        (a, b) => a - b,
+      );
+      const waveChunks = of.options.waveChunks ?? GROUP_CHUNKS;
+      const own = pipelineShare({ chunks, waveChunks, layers, starts });
+      if (stage === 'measure') return own;
+      // A score counts the steps of all its passes.
+      const passes = Math.max(1, Math.round(bytesTotal / (chunks * layers.length)));
+      const before = bytesDone - layers.reduce((sum, { passed }) => sum + passed, 0);
+      return Math.min(1, (Math.round((passes * before) / bytesTotal) + own) / passes);
+    },
+    stuck: () => {
+      const here = [...machines.here.values()];
+      const hasWork = here.some(({ peer, calls }) => calls.size > 0 || stageOf(peer) !== undefined);
+      if (hasWork || measurement.missing === 0) return undefined;
+      return 'the layers wait for a worker with threads, memory and disk for them';
+    },
+  };
+}
+
+/** By the stored sums, and the steps of open calls as if each had one wave. */
+function passedLayers(
+  { model, store }: Measuring,
+  groups: readonly number[],
+  machines: Seen,
+): Pipeline['layers'] {
+  const passed = model.layers.map(() => groups.map(() => 0));
+  for (const { layer, group } of store.list())
+    passed[layer]?.fill(groups[group] ?? 0, group, group + 1);
+  for (const call of [...machines.here.values()].flatMap(({ calls }) => [...calls])) {
+    const { collect, chunks, group } = call.request;
+    const steps = call.isAnswered ? Number.POSITIVE_INFINITY : (call.part?.passed ?? 0);
+    for (const [at, layer] of collect.entries()) {
+      const known = passed[layer] ?? [];
+      known[group] = Math.max(
+        known[group] ?? 0,
+        Math.min(chunks.length, steps - at * chunks.length),
+      );
+    }
+  }
+  return model.layers.map(({ multiplications }, layer) => {
+    return { multiplications, passed: passed[layer]?.reduce((sum, each) => sum + each, 0) ?? 0 };
+  });
+}

@@ -1,0 +1,224 @@
+/**
+ * Lent groups: gives guests whole groups of chunks through all layers.
+ *
+ *   a group that nobody has begun ──▶ guests/cross-check.ts ──▶ confirmed sums ──▶ sums-intake.ts
+ *
+ * So no state of a stranger ever enters a layer of somebody else, which no digest could repair. What
+ * guests say about the bytes of the source counts for nothing: wrong weights give other sums.
+ */
+
+import { hex } from '../../../proto/encoding/bytes.ts';
+import {
+  type Ask,
+  type BlobName,
+  DIGEST_BYTES,
+  type MadeUnit,
+  type PeerId,
+  type StageLease,
+} from '../../../proto/peer/peer-messages.ts';
+import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
+import { groupSet } from '../../core/importance/group-set.ts';
+import { sumsDigest } from '../../core/importance/partial-sums.ts';
+import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
+import { signedSums } from '../../core/plan/attestation.ts';
+import { fragmentsOf, sourceBytesOf } from '../../core/plan/layer-source.ts';
+import type { Measurement } from '../../core/schedule/measurement.ts';
+import type { BlobProvider } from '../../ports/index.ts';
+import { type Job, type Pull, type Seat, Twice } from '../guests/cross-check.ts';
+import { type Guests, Withdrawn } from '../guests/offloading.ts';
+import { partOf } from '../shared/machines.ts';
+import { tryAgain } from '../shared/retry.ts';
+import type { MeasurePorts, MeasureTelling, Measuring } from './prepare-measure.ts';
+import { stateBytes } from './stage-io.ts';
+import type { SumsOf } from './sums-intake.ts';
+
+interface LentGroupsParts extends Guests {
+  readonly of: Measuring;
+  readonly ports: MeasurePorts;
+  readonly progress: MeasureTelling['progress'];
+  readonly measurement: Pick<Measurement, 'untouched'>;
+  /** The chunks of each group. */
+  readonly groups: readonly number[];
+  readonly blobs: BlobProvider | undefined;
+  readonly store: (of: SumsOf, bytes: Uint8Array) => Promise<void>;
+  readonly onLent: (groups: readonly number[]) => void;
+  readonly stop: AbortController;
+}
+
+// Sums wait on the guest's disk: those of one group while it computes the next, and one second making.
+const GROUPS_KEPT = 3;
+
+export class LentGroups {
+  readonly #parts: LentGroupsParts;
+  readonly #twice: Twice<StageLease> | undefined;
+  readonly #layers: number[];
+  readonly #weightsBytes: number;
+  readonly #sumsBytes: number;
+  /** By lent group and layer: the digests of what the home has measured. */
+  readonly #home = new Map<number, Map<number, Uint8Array>>();
+  #ask: Ask | undefined;
+
+  constructor(parts: LentGroupsParts) {
+    const { of, lending, measurement, onLent, stop } = parts;
+    const { door } = lending.ports.hall;
+    this.#parts = parts;
+    this.#layers = [...of.model.layers.keys()];
+    this.#weightsBytes = sourceBytesOf(of.weights.flat());
+    this.#sumsBytes = of.model.statistics.reduce((sum, layer) => sum + sumsBytes(layer), 0);
+    const diskBytes = this.#weightsBytes + GROUPS_KEPT * this.#sumsBytes;
+    const ask = async (): Promise<Ask | undefined> => {
+      this.#ask = await parts.ask();
+      return this.#ask;
+    };
+    this.#twice =
+      door &&
+      new Twice<StageLease>(
+        {
+          ...{ run: of.run, ask, onLent, stop, atOnce: 1, roomOf: () => GROUPS_KEPT },
+          fitting: (seats) => seats.filter(({ hello }) => hello.diskBytes >= diskBytes),
+          next: (isOpen) => {
+            const group = measurement.untouched.find((each) => !isOpen(each));
+            return group === undefined ? undefined : this.#job(group);
+          },
+        },
+        lending,
+        door,
+      );
+  }
+
+  start(): void {
+    this.#twice?.start();
+  }
+
+  async stop(isSealed: boolean | undefined): Promise<void> {
+    await this.#twice?.stop(isSealed);
+  }
+
+  /** Called with all sums of the home, before they are stored. */
+  homeMade(of: SumsOf, bytes: Uint8Array): Promise<void> | undefined {
+    // With a bad chunk there is nothing to compare.
+    if (of.leftOut.length > 0) this.#twice?.drop(of.group);
+    return this.#twice?.isOpen(of.group) ? this.#compare(of, bytes) : undefined;
+  }
+
+  async #compare({ layer, group }: SumsOf, bytes: Uint8Array): Promise<void> {
+    const digest = await this.#digest(layer, group, bytes);
+    const digests = this.#home.get(group) ?? new Map<number, Uint8Array>();
+    this.#home.set(group, digests.set(layer, digest));
+    if (digests.size < this.#layers.length) return;
+    const all = this.#layers.flatMap((each) => digests.get(each) ?? []);
+    this.#twice?.homeMade(group, signedSums(this.#parts.ports.sha256, this.#request(group), all));
+  }
+
+  /** Called when all sums are stored. @throws Withdrawn after it has deleted those of guests that are out */
+  async check(): Promise<void> {
+    const { of, lending, groups } = this.#parts;
+    for (const group of groups.keys()) this.#twice?.drop(group);
+    await this.#twice?.settled();
+    if (await lending.dropSums(of.id, (group) => of.store.drop(group))) throw new Withdrawn();
+  }
+
+  #request(group: number): StageLease {
+    const { of, ports, groups } = this.#parts;
+    return {
+      ...{ kind: 'stage', run: of.run, group, from: 0, to: this.#layers.length },
+      ...{ collect: this.#layers, leftOut: [], inputs: [], leavesState: false },
+      ...{ waveChunks: 0, sumsStored: 0, origin: this.#ask?.origin },
+      chunks: Array.from({ length: groups[group] ?? 0 }, (_, at) => group * GROUP_CHUNKS + at),
+      description: ports.sha256(of.description),
+      descriptionBytes: of.description.length,
+    };
+  }
+
+  #job(group: number): Job<StageLease> {
+    const { of, ports } = this.#parts;
+    const request = this.#request(group);
+    const madeOf = (digests: readonly Uint8Array[]): MadeUnit[] =>
+      signedSums(ports.sha256, request, digests);
+    return {
+      index: group,
+      request,
+      what: `the sums of group ${group}`,
+      sums: { id: of.id, group },
+      units: madeOf(this.#layers.map(() => new Uint8Array())).map(({ unit }) => unit),
+      claimOf: ({ sums, signature = new Uint8Array() }) => ({ made: madeOf(sums), signature }),
+      seconds: (seat) => this.#seconds(seat, request.chunks.length),
+      read: async (to, blob, ...part) => {
+        if (blob.kind === 'layer-fragments') {
+          return partOf(await this.#echo(to.peer, blob), blob.bytes, ...part);
+        }
+        return isNeeded(request, blob) ? this.#parts.blobs?.read(to, blob, ...part) : undefined;
+      },
+      take: (pull, { made }) => this.#take(request, pull, made),
+      // The schedule takes it up once it is no longer lent.
+      toHome: async () => undefined,
+    };
+  }
+
+  #seconds({ hello, line, hasAnswered }: Seat, chunks: number): number {
+    const { layers, cuts, positions } = this.#parts.of.model;
+    const { toBytesPerSecond, fromBytesPerSecond } = line();
+    const work = layers.reduce((sum, { multiplications }) => sum + multiplications, 0);
+    const states = stateBytes(
+      [...(cuts[0] ?? []), ...layers.flatMap(({ inputs }) => inputs)],
+      positions,
+    );
+    return (
+      (chunks * states + (hasAnswered ? 0 : this.#weightsBytes)) / toBytesPerSecond +
+      (chunks * positions * work) / Math.max(1, hello.multiplicationsPerSecond) +
+      this.#sumsBytes / fromBytesPerSecond
+    );
+  }
+
+  /** A machine runs a layer once it hears its own fragments back (worker/fetched-weights.ts). */
+  async #echo(
+    peer: PeerId,
+    blob: Extract<BlobName, { kind: 'layer-fragments' }>,
+  ): Promise<Uint8Array | undefined> {
+    const { of, lending, stop } = this.#parts;
+    const pieces = of.weights[blob.layer]?.flatMap((weight) => weight.pieces) ?? [];
+    const count = pieces.reduce((sum, piece) => sum + fragmentsOf(piece), 0);
+    if (blob.bytes !== count * DIGEST_BYTES) return undefined;
+    const told = new Uint8Array(blob.bytes);
+    const pulled = lending.ports.hall.door?.network.pull([peer], blob, told, stop);
+    return await pulled?.then(
+      () => told,
+      () => undefined,
+    );
+  }
+
+  async #take({ run, group, chunks }: StageLease, pull: Pull, made: readonly MadeUnit[]) {
+    const { of, ports, store, progress } = this.#parts;
+    for (const [layer, { digest }] of made.entries()) {
+      const statistics = of.model.statistics[layer] ?? [];
+      if (of.store.has(layer, group)) continue;
+      const sums = await pull(async (network, from, signal) => {
+        const into = new Uint8Array(sumsBytes(statistics));
+        const attempt = async (): Promise<void> => {
+          await network.pull([from], { kind: 'sums', run, digest, bytes: into.length }, into, {
+            signal,
+          });
+          const found = await this.#digest(layer, group, into);
+          if (hex(found) !== hex(digest)) throw new Error('they are not the signed sums');
+        };
+        await tryAgain(attempt, ports.clock, signal);
+        checkSums(statistics, into);
+        return into;
+      });
+      await store({ layer, group, leftOut: [] }, sums);
+      progress.add(chunks.length);
+    }
+  }
+
+  async #digest(layer: number, group: number, bytes: Uint8Array): Promise<Uint8Array> {
+    const { sha256, kernels } = this.#parts.ports;
+    return sumsDigest(sha256, { layer, groups: groupSet([group]) }, await kernels.sha256(bytes));
+  }
+}
+
+function isNeeded({ chunks }: StageLease, blob: BlobName): boolean {
+  if (blob.kind === 'state') return blob.boundary === 0 && chunks.includes(blob.chunk);
+  return (
+    blob.kind === 'description' || (blob.kind === 'layer-inputs' && chunks.includes(blob.chunk))
+  );
+}

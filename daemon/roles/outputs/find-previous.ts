@@ -1,0 +1,85 @@
+/**
+ * Find former: checks whether an existing file has the blocks of an output, under whatever header.
+ *
+ *   OutputDirectory, name ──▶ header and journal ──▶ core/plan/previous-output.ts ──▶ FoundFormer
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import { type GgufFile, parseGrowingGguf } from '../../core/gguf/reader.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
+import type { MappedOutput } from '../../core/plan/assembly-map.ts';
+import { type FormerOutput, formerOutput, hasTensorsOf } from '../../core/plan/previous-output.ts';
+import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
+
+/** A file that may have blocks of an output. */
+export interface FormerFile {
+  readonly directory: OutputDirectory;
+  readonly file: string;
+  /** Its name for the user: with its folder, if that is not the output's own. */
+  readonly name?: string;
+}
+
+export interface FoundFormer extends FormerOutput, FormerFile {
+  /** The file is finished, so programs may be reading it. */
+  readonly isSealed: boolean;
+}
+
+// Holds every header without a tokenizer, and costs one read.
+const FIRST_READ_BYTES = 65_536;
+
+/**
+ * Undefined if there is no file of that name, or it has other blocks.
+ * @param successor looks at the file that will replace `file`
+ */
+export async function findFormer(
+  wanted: MappedOutput,
+  former: FormerFile,
+  sha256: Sha256,
+  successor = false,
+): Promise<FoundFormer | undefined> {
+  const { directory, file } = former;
+  const opened = await directory.open(file, 0, { overwrite: false, successor });
+  try {
+    if (opened.state !== 'partial' && opened.state !== 'sealed') return undefined;
+    const found = await readHeader(opened, file);
+    if (found === undefined) return undefined;
+    const journal = await opened.readJournal();
+    const output = formerOutput(sha256, wanted, { ...found, journal });
+    return output && { ...former, ...output, isSealed: opened.state === 'sealed' };
+  } finally {
+    await opened.close();
+  }
+}
+
+/** Whether an existing file surely has other tensors than an output, whatever their numbers. */
+export async function hasOtherTensors(
+  there: OutputFile,
+  output: Pick<MappedOutput, 'file' | 'layout'>,
+): Promise<boolean> {
+  const found = await readHeader(there, output.file);
+  return found !== undefined && !hasTensorsOf(found.gguf, output);
+}
+
+/** Undefined if the header is incomplete, or not that of a GGUF. */
+async function readHeader(
+  file: OutputFile,
+  name: string,
+): Promise<{ readonly header: Uint8Array; readonly gguf: GgufFile } | undefined> {
+  for (let bytes = FIRST_READ_BYTES; ; ) {
+    const prefix = new Uint8Array(Math.min(bytes, file.bytes));
+    await file.read(0, prefix);
+    try {
+      const parsed = parseGrowingGguf(name, prefix);
+      // The padding behind the header belongs to it, and may need another read.
+      const wanted = parsed.kind === 'need' ? parsed.bytes : parsed.gguf.dataStart;
+      if (parsed.kind === 'gguf' && wanted <= prefix.length) {
+        return { header: prefix.slice(0, wanted), gguf: parsed.gguf };
+      }
+      if (prefix.length === file.bytes) return undefined;
+      bytes = wanted;
+    } catch (error) {
+      if (!(error instanceof FaultError)) throw error;
+      return undefined;
+    }
+  }
+}

@@ -1,0 +1,247 @@
+/**
+ * Take over: an output reuses the blocks of an earlier one with another header or name.
+ *
+ *   <file>, or its part ──▶ blocks, read and written ──▶ its successor ──succeed──▶ <file>, or its part
+ *
+ * No block is computed again. A finished file stays as it is until its successor is verified. An unfinished
+ * one gives up its blocks from the end and gets shorter, so that they need no room twice. After a crash
+ * each block is in one of the two files, and the next run continues. Read next: find-previous.ts.
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { MappedOutput } from '../../core/plan/assembly-map.ts';
+import type { FormerExtent } from '../../core/plan/previous-output.ts';
+import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
+import { outputFaults, runFaults } from '../shared/faults.ts';
+import type { Progress } from '../shared/progress.ts';
+import { Assembler, beginsAgain, COMMIT_BYTES } from './assembler.ts';
+import { type FormerFile, type FoundFormer, findFormer } from './find-previous.ts';
+
+export interface TakeOverPorts {
+  readonly directory: OutputDirectory;
+  readonly sha256: Sha256;
+  readonly progress: Pick<Progress, 'begin' | 'add'>;
+  /** Ends it early; blocks that have moved stay. */
+  readonly drain: AbortSignal;
+  readonly onNotice?: ((text: string) => void) | undefined;
+  /** Bytes that move together; as many as a crash may cost, unless given. */
+  readonly batchBytes?: number;
+}
+
+/** What an output reuses of an earlier one. */
+export interface TakenOver {
+  readonly file: string;
+  /** The name of the earlier output. */
+  readonly from: string;
+  readonly extents: number;
+  /** The bytes of these extents. */
+  readonly bytes: number;
+  /** Nothing is left to make. */
+  readonly isWhole: boolean;
+  /** The earlier output is a finished file with another name, and stays. */
+  readonly fromStays: boolean;
+}
+
+/** With the SHA-256 of the file, if it is finished. */
+type Taken = TakenOver & { readonly sha256?: string };
+
+/**
+ * Undefined if there is nothing to reuse, or only the output itself.
+ * @param formers places of the same output under other names
+ * @throws FaultError notEnoughDisk, interrupted; the next run continues
+ */
+export async function takeOver(
+  output: MappedOutput,
+  formers: readonly FormerFile[],
+  ports: TakeOverPorts,
+): Promise<Taken | undefined> {
+  const own = { directory: ports.directory, file: output.file };
+  const begun = await findFormer(output, own, ports.sha256, true);
+  if (begun !== undefined && !isSame(begun.output, output)) {
+    // A third header: this file may have the only copy of some blocks.
+    await takeOver(begun.output, formers, ports);
+    return await takeOver(output, formers, ports);
+  }
+  const former = await findFirst(output, [own, ...formers], ports.sha256);
+  const isOwn = former !== undefined && isSameFile(former, own);
+  if (isOwn && isSame(former.output, output)) return undefined;
+  if (former === undefined && begun === undefined) return undefined;
+  if (former === undefined || former.output.arithmetic === output.arithmetic) {
+    return await new Succession(output, former, ports).run();
+  }
+  // Other kernels have made the blocks: a finished file stays, an unfinished one begins again.
+  if (former.isSealed || !isOwn) return undefined;
+  ports.onNotice?.(beginsAgain(own.file));
+  return await new Succession(output, { ...former, extents: [] }, ports).run();
+}
+
+/** @param files the output's own first: a file with its name is its beginning, or in the way */
+async function findFirst(
+  output: MappedOutput,
+  files: readonly FormerFile[],
+  sha256: Sha256,
+): Promise<FoundFormer | undefined> {
+  for (const [index, file] of files.entries()) {
+    const found = await findFormer(output, file, sha256);
+    if (found !== undefined || (index === 0 && !(await isFree(file)))) return found;
+  }
+  return undefined;
+}
+
+async function isFree({ directory, file }: FormerFile): Promise<boolean> {
+  const opened = await directory.open(file, 0, { overwrite: false });
+  await opened.close();
+  return opened.state === 'new';
+}
+
+function isSameFile(one: FormerFile, other: FormerFile): boolean {
+  return one.directory === other.directory && one.file === other.file;
+}
+
+function isSame(one: MappedOutput, other: MappedOutput): boolean {
+  return hex(one.id) === hex(other.id);
+}
+
+class Succession {
+  readonly #output: MappedOutput;
+  readonly #former: FoundFormer | undefined;
+  readonly #ports: TakeOverPorts;
+
+  constructor(output: MappedOutput, former: FoundFormer | undefined, ports: TakeOverPorts) {
+    this.#output = output;
+    this.#former = former;
+    this.#ports = ports;
+  }
+
+  async run(): Promise<Taken> {
+    const { directory, sha256 } = this.#ports;
+    const { file, extents } = this.#output;
+    const successors = successorsOf(directory);
+    const successor = await Assembler.open(this.#output, false, { directory: successors, sha256 });
+    let digest: string | undefined;
+    try {
+      if (this.#former !== undefined && !successor.isSealed) {
+        await this.#fill(successor, this.#former);
+      }
+      if (successor.isSealed || (await this.#isRight(successor))) digest = await successor.seal();
+    } finally {
+      await successor.close();
+    }
+    await directory.succeed(file);
+    await this.#removeFormer();
+    const taken = successor.storedExtents();
+    const bytes = taken.reduce((sum, extent) => sum + (extents[extent]?.bytes ?? 0), 0);
+    const from = this.#former?.name ?? this.#former?.file ?? file;
+    const isWhole = taken.length === extents.length;
+    const fromStays = this.#former?.isSealed === true && from !== file;
+    const told = { file, from, extents: taken.length, bytes, isWhole, fromStays };
+    return digest === undefined ? told : { ...told, sha256: digest };
+  }
+
+  async #fill(successor: Assembler, former: FoundFormer): Promise<void> {
+    const { progress, batchBytes = COMMIT_BYTES } = this.#ports;
+    if (former.isSealed) await this.#checkRoom(successor);
+    const missing = former.extents.filter(({ extent }) => !successor.hasExtent(extent));
+    progress.begin(
+      'copy',
+      missing.reduce((sum, { bytes }) => sum + bytes, 0),
+    );
+    const file = await former.directory.open(former.file, 0, { overwrite: false });
+    try {
+      for (const batch of batchesFromEnd(missing, batchBytes)) {
+        this.#checkDrain();
+        await Promise.all(batch.map((extent) => this.#copy(extent, file, successor)));
+        await successor.commit();
+        // Of this last batch, the successor may have everything already.
+        const first = batch.at(-1);
+        if (!former.isSealed && first !== undefined) await file.shorten(first.offset);
+      }
+    } finally {
+      await file.close();
+    }
+  }
+
+  async #copy(
+    { extent, offset, bytes, digest }: FormerExtent,
+    from: OutputFile,
+    successor: Assembler,
+  ): Promise<void> {
+    const content = new Uint8Array(bytes);
+    try {
+      await from.read(offset, content);
+    } catch (error) {
+      // What cannot be read is made again.
+      if (error instanceof FaultError) return;
+      throw error;
+    }
+    // The verification of the output shows whether the bytes are right.
+    await successor.write(extent, content, digest);
+    this.#ports.progress.add(bytes);
+  }
+
+  /** Verifies the successor of a finished file; false if blocks have to be made again. */
+  async #isRight(successor: Assembler): Promise<boolean> {
+    const { output } = successor;
+    if (this.#former?.isSealed !== true) return false;
+    if (successor.storedExtents().length < output.extents.length) return false;
+    const { progress, drain } = this.#ports;
+    progress.begin('verify', output.layout.fileBytes);
+    try {
+      const lost = await successor.verify((bytes) => progress.add(bytes), drain);
+      return lost.length === 0;
+    } catch (error) {
+      this.#checkDrain();
+      throw error;
+    }
+  }
+
+  /** An unfinished file with another name is empty now; a finished one stays its owner's. */
+  async #removeFormer(): Promise<void> {
+    const former = this.#former;
+    const own = { directory: this.#ports.directory, file: this.#output.file };
+    if (former === undefined || former.isSealed || isSameFile(former, own)) return;
+    const opened = await former.directory.open(former.file, 0, { overwrite: true });
+    await opened.close();
+  }
+
+  async #checkRoom({ allocatedBytes, output }: Assembler): Promise<void> {
+    const needed = output.layout.fileBytes - allocatedBytes;
+    const free = await this.#ports.directory.freeBytes();
+    if (needed + RESERVE_BYTES <= free) return;
+    const why = `${needed} bytes are needed to copy it under its new header, ${free} are free`;
+    throw new FaultError(outputFaults.notEnoughDisk, { file: output.file, why });
+  }
+
+  #checkDrain(): void {
+    if (!this.#ports.drain.aborted) return;
+    throw new FaultError(runFaults.interrupted, { why: 'copying blocks of an earlier output' });
+  }
+}
+
+function successorsOf(directory: OutputDirectory): OutputDirectory {
+  return {
+    ...directory,
+    open: (file, bytes, options) => directory.open(file, bytes, { ...options, successor: true }),
+  };
+}
+
+/** Batches of extents, the last ones first. */
+function* batchesFromEnd(
+  extents: readonly FormerExtent[],
+  bytesMax: number,
+): Generator<readonly FormerExtent[]> {
+  let batch: FormerExtent[] = [];
+  let bytes = 0;
+  for (const extent of extents.toReversed()) {
+    if (batch.length > 0 && bytes + extent.bytes > bytesMax) {
+      yield batch;
+      batch = [];
+      bytes = 0;
+    }
+    batch.push(extent);
+    bytes += extent.bytes;
+  }
+  if (batch.length > 0) yield batch;
+}

@@ -1,0 +1,228 @@
+/**
+ * Lent tasks: gives guests the tasks that the home would make last, if that saves time.
+ *
+ *   task ──▶ guests/cross-check.ts ──▶ confirmed blocks ──▶ the outputs, as if this machine had made them
+ *
+ * The schedule knows no guests: it only hears that a task is made.
+ */
+
+import { hex } from '../../../proto/encoding/bytes.ts';
+import type { Ask, Lease, MadeUnit, PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { Comparison } from '../../../proto/reports/guests.ts';
+import { numberBytes } from '../../core/importance/weights.ts';
+import type { Attestation } from '../../core/plan/attestation.ts';
+import type { OutputExtentIndex, TaskExtentIndex } from '../../core/plan/extent-list.ts';
+import { taskPieces } from '../../core/plan/file-segments.ts';
+import { leaseOf } from '../../core/plan/leased-task.ts';
+import type { Task } from '../../core/plan/plan.ts';
+import { guestSeconds, savingTime, workOf } from '../../core/schedule/guest-work.ts';
+import type { Schedule } from '../../core/schedule/schedule.ts';
+import { Mutex } from '../../util/mutex.ts';
+import { type Job, Twice } from '../guests/cross-check.ts';
+import { type Guests, Withdrawn } from '../guests/offloading.ts';
+import { partOf } from '../shared/machines.ts';
+import { isWorking, LOCAL_PEER } from '../shared/offers.ts';
+import { pullChecked } from '../shared/retry.ts';
+import type { CoordinatorParts } from './coordinator-parts.ts';
+import type { Made, Results } from './results.ts';
+
+interface LentTasksParts extends CoordinatorParts, Guests {
+  readonly schedule: Pick<Schedule, 'shares' | 'wanted'>;
+  /** Makes extents on this machine, and writes them. */
+  readonly makeHere: (task: number, extents: readonly TaskExtentIndex[]) => Promise<void>;
+  readonly results: Results;
+  readonly onMade: (peer: PeerId, task: number, extents: readonly TaskExtentIndex[]) => void;
+  readonly onLost: (output: number, extents: readonly OutputExtentIndex[]) => void;
+  readonly stop: AbortController;
+}
+
+// A lease with any other field is another kind of work, which stays at home until it is added here.
+const PLAIN_FIELDS: ReadonlySet<string> = new Set([
+  ...['kind', 'run', 'task', 'tensor', 'element', 'shape', 'rowStart', 'rows', 'headRows'],
+  ...['scaling', 'form', 'pieces', 'sources', 'extents', 'assemblers', 'origin', 'importance'],
+  ...['unit', 'type', 'bytes'],
+]);
+
+export class LentTasks {
+  readonly #parts: LentTasksParts;
+  readonly #twice: Twice<Lease> | undefined;
+  /** By output: the withdrawn results that it has forgotten. */
+  readonly #forgotten: readonly Set<Comparison>[];
+  /** The next one last. A task that guests have failed at stays with the home. */
+  #waiting: number[] | undefined;
+  /** Beside the leases of the schedule, this machine has memory for one task. */
+  readonly #here = new Mutex();
+  #ask: Ask | undefined;
+
+  constructor(parts: LentTasksParts) {
+    const { plan, lending, cluster, offer, stop } = parts;
+    const { door } = lending.ports.hall;
+    this.#parts = parts;
+    this.#forgotten = plan.outputs.map(() => new Set());
+    if (door === undefined || cluster === undefined) return;
+    const work = workOf(plan.tasks);
+    const largest = plan.tasks.reduce((most, task) => Math.max(most, task.memoryBytes), 1);
+    const homeSpeed = (): number =>
+      cluster.network
+        .peers()
+        .filter(isWorking)
+        .reduce((sum, { hello }) => sum + hello.bytesPerSecond, offer.bytesPerSecond);
+    this.#twice = new Twice<Lease>(
+      {
+        ...{ run: cluster.run, stop, atOnce: 2 },
+        ask: async () => {
+          this.#ask = await parts.ask();
+          return this.#ask;
+        },
+        fitting: (seats) => savingTime(seats, work, homeSpeed()),
+        roomOf: ({ hello }) => Math.floor(hello.ramBytes / largest),
+        next: () => this.#next(),
+        onWithdrawn: () => this.#disown(),
+      },
+      lending,
+      door,
+    );
+  }
+
+  start(): void {
+    this.#twice?.start();
+  }
+
+  async stop(isSealed: boolean): Promise<void> {
+    await this.#twice?.stop(isSealed);
+  }
+
+  homeMade(task: number, made: readonly MadeUnit[]): void {
+    this.#twice?.homeMade(task, made);
+  }
+
+  /**
+   * Called before an output is sealed. @returns whether parts of it rest on a guest that is out, and are
+   * made again. @throws Withdrawn if the importance matrix does
+   */
+  async spoils(output: number): Promise<boolean> {
+    const { lending, assemblers, onLost } = this.#parts;
+    await this.#twice?.settled();
+    const { withdrawn } = lending;
+    if (withdrawn.some(({ sums }) => sums !== undefined)) throw new Withdrawn();
+    const lost = this.#spoilt(output);
+    for (const each of withdrawn) this.#forgotten[output]?.add(each);
+    if (lost.length === 0) return false;
+    assemblers[output]?.forget(lost);
+    onLost(output, lost);
+    return true;
+  }
+
+  /** The words may be deleted before an interrupted run goes on, so the journals must know by themselves. */
+  async #disown(): Promise<void> {
+    for (const [output, assembler] of this.#parts.assemblers.entries()) {
+      const lost = this.#spoilt(output);
+      if (lost.length > 0) await assembler.disown?.(lost);
+    }
+  }
+
+  /** The extents that rest on newly withdrawn words. A sealed output cannot change: its user is told. */
+  #spoilt(output: number): OutputExtentIndex[] {
+    const { plan, lending, assemblers, onNotice } = this.#parts;
+    const news = lending.withdrawn.filter((each) => this.#forgotten[output]?.has(each) === false);
+    if (news.length === 0) return [];
+    const units = new Set(news.flatMap(({ first }) => first.units.map(([unit]) => unit)));
+    const lost = plan.tasks
+      .flatMap(({ extents }) => extents.filter(({ unit }) => units.has(unit)))
+      .flatMap(({ placements }) => placements.filter((place) => place.output === output))
+      .map(({ extent }) => extent);
+    const assembler = assemblers[output];
+    if (lost.length === 0 || assembler?.isSealed !== true) return lost;
+    for (const each of news) this.#forgotten[output]?.add(each);
+    onNotice(
+      `${assembler.output.file} was finished earlier and may have blocks of a guest that is out: make it again with --overwrite`,
+    );
+    return [];
+  }
+
+  #next(): Job<Lease> | undefined {
+    const { plan, schedule } = this.#parts;
+    if (this.#waiting === undefined) {
+      // How near to the end of its machine's share each task is; those of no machine come first.
+      const places = new Map<number, number>();
+      for (const tasks of schedule.shares().values()) {
+        for (const [at, task] of tasks.entries()) places.set(task, at / tasks.length);
+      }
+      this.#waiting = [...plan.tasks.keys()].sort(
+        (a, b) => (places.get(a) ?? 1) - (places.get(b) ?? 1),
+      );
+    }
+    for (let index = this.#waiting.pop(); index !== undefined; index = this.#waiting.pop()) {
+      const task = plan.tasks[index];
+      const job = task?.group.ranges.length ? this.#job(index, task) : undefined;
+      if (job !== undefined) return job;
+    }
+    return undefined;
+  }
+
+  #job(index: number, task: Task): Job<Lease> | undefined {
+    const { plan, cluster, schedule, clock, kernels, makeHere, onMade } = this.#parts;
+    const extents = schedule.wanted(index);
+    if (cluster === undefined || extents.length === 0) return undefined;
+    const { run, network } = cluster;
+    const terms = { run, sources: [network.self], assemblers: [], fragments: [] };
+    const request = leaseOf(plan, index, extents, { ...terms, origin: this.#ask?.origin });
+    if (![request, ...request.extents].every(isPlain)) return undefined;
+    const units = request.extents.map(({ unit }) => unit);
+    return {
+      ...{ index, request, units },
+      what: `rows ${request.rowStart} to ${request.rowStart + request.rows - 1} of ${request.tensor}`,
+      claimOf: ({ made, signature }) => ({ made, signature }),
+      seconds: (seat) => guestSeconds(seat, workOf([task])),
+      read: async (_, blob, ...part) => {
+        const { importance } = task;
+        const isIt =
+          blob.kind === 'importance' && importance && hex(blob.digest) === hex(importance.digest);
+        return isIt ? partOf(numberBytes(importance.values), blob.bytes, ...part) : undefined;
+      },
+      take: async (pull, word) => {
+        const made: Made[] = [];
+        for (const { unit, digest } of word.made) {
+          const { bytes = 0 } = request.extents.find((extent) => extent.unit === unit) ?? {};
+          const blob = {
+            kind: 'extent',
+            run,
+            unit,
+            bytes,
+          } as const;
+          const content = await pull((guests, from, signal) =>
+            pullChecked({ network: guests, clock, kernels }, [from], blob, digest, signal),
+          );
+          made.push({ unit, digest, content });
+        }
+        await this.#write(index, made, word);
+        onMade(word.peer, index, extents);
+      },
+      toHome: () =>
+        this.#here.run(async () => {
+          if (this.#twice?.isOpen(index) !== true) return;
+          await makeHere(index, extents);
+          onMade(LOCAL_PEER, index, extents);
+        }),
+    };
+  }
+
+  async #write(task: number, blocks: readonly Made[], { peer, made, signature }: Attestation) {
+    const { plan, proof, results, stop, onAttested } = this.#parts;
+    // Only the home proves the source, so it reads these pieces too.
+    for (const { file, offset, bytes } of proof ? taskPieces(plan, task) : []) {
+      await this.#here.run(async () =>
+        proof?.read(file, offset, new Uint8Array(bytes), stop.signal),
+      );
+    }
+    proof?.used(LOCAL_PEER, task);
+    await results.write(LOCAL_PEER, task, blocks, stop.signal);
+    onAttested?.({ peer, made, signature });
+  }
+}
+
+function isPlain(fields: object): boolean {
+  return Object.entries(fields).every(
+    ([key, value]) => value === undefined || PLAIN_FIELDS.has(key),
+  );
+}

@@ -1,0 +1,206 @@
+/**
+ * Repeats: a second machine makes some tasks again, which finds broken memory.
+ *
+ *   made and written ──▶ drawn? ──▶ a second maker ──▶ the same digests, or the blocks are made here
+ *
+ * The second machine is chosen after the first has signed. It gets an ordinary lease; its blocks are not read.
+ * If the two disagree, this machine decides. The wrong one leaves the run, and all that it made for
+ * unfinished outputs is made again.
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import type { Lease, LeaseAnswer, MadeUnit, PeerId } from '../../../proto/peer/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
+import type { Attestation } from '../../core/plan/attestation.ts';
+import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
+import type { Plan, Task } from '../../core/plan/plan.ts';
+import type { Clock } from '../../ports/index.ts';
+import { TaskGroup } from '../../util/task-group.ts';
+import type { OutputAssembler } from '../outputs/output-assembler.ts';
+import { runFaults } from '../shared/faults.ts';
+import type { Machines } from '../shared/machines.ts';
+import { LOCAL_PEER } from '../shared/offers.ts';
+
+/** How much is repeated, and who is told about mismatches. */
+export interface RepeatWishes {
+  /** The part of all tasks, 0 to 1. */
+  readonly share: number;
+  /** Random, from 0 to below 1, so that no machine can predict which tasks are repeated. */
+  readonly draw: () => number;
+  readonly onMismatch: (mismatch: Mismatch) => void;
+}
+
+/** A machine has signed other blocks than this machine computes. */
+export interface Mismatch {
+  readonly peer: PeerId;
+  readonly name: string;
+  readonly tensor: string;
+  readonly unit: string;
+  /** SHA-256 of the blocks that it signed, and of those computed here. */
+  readonly digest: string;
+  readonly expected: string;
+  /** The signed line for attestations.ndjson, which anyone can check. */
+  readonly made: readonly MadeUnit[];
+  readonly signature: Uint8Array;
+}
+
+interface RepeatPorts extends RepeatWishes {
+  readonly plan: Plan;
+  readonly clock: Clock;
+  readonly assemblers: readonly OutputAssembler[];
+  readonly machines: Machines<Lease, unknown>;
+  readonly make: (
+    peer: PeerId,
+    task: number,
+    signal: AbortSignal,
+    use: (answer: LeaseAnswer) => Promise<void>,
+  ) => Promise<void>;
+  /** Ends the run with a failure. */
+  readonly stop: AbortController;
+  readonly onLost: (output: number, extents: readonly OutputExtentIndex[]) => void;
+  readonly onNotice: (text: string) => void;
+}
+
+type Signed = Pick<Attestation, 'peer' | 'made' | 'signature'>;
+
+// A machine may have to finish other tasks first.
+const ANSWER_MS_MAX = 30_000;
+
+export class Repeats {
+  readonly #ports: RepeatPorts;
+  /** By output and maker: extents that may be in the output. Other machines make lost ones again. */
+  readonly #made: readonly Map<PeerId, Set<OutputExtentIndex>>[];
+  /** By output: extents in #made that the journal no longer counts as stored. */
+  readonly #disowned: readonly Set<OutputExtentIndex>[];
+  readonly #checks = new TaskGroup((error) => this.#ports.stop.abort(error));
+  readonly #out: Set<PeerId>;
+
+  constructor(ports: RepeatPorts) {
+    this.#ports = ports;
+    this.#out = ports.machines.expelled;
+    this.#made = ports.plan.outputs.map(() => new Map());
+    this.#disowned = ports.plan.outputs.map(() => new Set());
+  }
+
+  written(task: number, signed: Signed): void {
+    const units = new Set(signed.made.map(({ unit }) => unit));
+    const extents = this.#task(task).extents.filter(({ unit }) => units.has(unit));
+    for (const { output, extent } of extents.flatMap(({ placements }) => placements)) {
+      // A finished output was not written again.
+      if (this.#ports.assemblers[output]?.isSealed === true) continue;
+      const own = this.#made[output]?.get(signed.peer) ?? new Set();
+      this.#made[output]?.set(signed.peer, own.add(extent));
+    }
+    // Only this machine can make tasks that read no source.
+    if (this.#task(task).group.ranges.length === 0) return;
+    if (this.#ports.draw() < this.#ports.share) this.#checks.add(this.#check(task, signed));
+  }
+
+  /**
+   * Waits until all repeated tasks are compared. @returns whether parts of this output must be made
+   * again. @throws FaultError if this machine computes different bytes each time
+   */
+  async spoils(output: number): Promise<boolean> {
+    await this.#checks.ended();
+    this.#ports.stop.signal.throwIfAborted();
+    const lost = this.#wrongOf(output);
+    if (lost.length === 0) return false;
+    for (const peer of this.#out) this.#made[output]?.delete(peer);
+    for (const extent of lost) this.#disowned[output]?.delete(extent);
+    this.#ports.assemblers[output]?.forget(lost);
+    this.#ports.onLost(output, lost);
+    return true;
+  }
+
+  /** After a crash, the run then makes again what the expelled machines have made. */
+  async disown(output: number): Promise<void> {
+    const assembler = this.#ports.assemblers[output];
+    if (assembler?.disown === undefined || assembler.isSealed) return;
+    const disowned = this.#disowned[output];
+    const extents = this.#wrongOf(output).filter((extent) => disowned?.has(extent) === false);
+    for (const extent of extents) disowned?.add(extent);
+    if (extents.length > 0) await assembler.disown(extents);
+  }
+
+  #wrongOf(output: number): OutputExtentIndex[] {
+    const wrong = [...this.#out].flatMap((peer) => [...(this.#made[output]?.get(peer) ?? [])]);
+    return [...new Set(wrong)];
+  }
+
+  async #check(task: number, first: Signed): Promise<void> {
+    const makers = [...this.#ports.machines.here.keys()].filter((peer) => peer !== first.peer);
+    const second = makers[Math.floor(this.#ports.draw() * makers.length)];
+    let other = second === undefined ? undefined : await this.#ask(second, task);
+    if (first.peer !== LOCAL_PEER) other ??= await this.#ask(LOCAL_PEER, task);
+    if (other && differing(first.made, other.made)) await this.#settle(task, [first, other]);
+  }
+
+  /** Undefined if another machine refuses, leaves or takes too long. */
+  async #ask(peer: PeerId, task: number): Promise<Signed | undefined> {
+    const { machines, clock, make } = this.#ports;
+    const late = new AbortController();
+    const cancel = clock.after(ANSWER_MS_MAX, () => peer === LOCAL_PEER || late.abort());
+    const signal = AbortSignal.any([late.signal, machines.here.get(peer)?.gone ?? late.signal]);
+    let signed: Signed | undefined;
+    await make(peer, task, signal, async ({ made, signature }) => {
+      signed = { peer, made, signature };
+    })
+      .catch((error: unknown) => peer !== LOCAL_PEER || Promise.reject(error))
+      .finally(cancel);
+    return signed;
+  }
+
+  /** Two machines disagree: this one makes the task twice, and must get the same bytes both times. */
+  async #settle(task: number, answers: readonly Signed[]): Promise<void> {
+    const make = async () => (await this.#ask(LOCAL_PEER, task))?.made ?? [];
+    const right = await make();
+    const own = answers.filter(({ peer }) => peer === LOCAL_PEER).map(({ made }) => made);
+    for (const again of [await make(), ...own]) {
+      const unit = differing(again, right)?.unit;
+      if (unit === undefined) continue;
+      const { name: tensor } = this.#task(task).tensor;
+      throw new FaultError(runFaults.ownMismatch, { tensor });
+    }
+    for (const answer of answers) {
+      const wrong = differing(answer.made, right);
+      if (wrong !== undefined) await this.#accuse(task, answer, wrong);
+    }
+  }
+
+  async #accuse(task: number, { peer, made, signature }: Signed, wrong: Difference): Promise<void> {
+    const { onMismatch, machines, assemblers, onNotice } = this.#ports;
+    if (this.#out.has(peer)) return;
+    this.#out.add(peer);
+    const { name } = machines.share(peer);
+    const { name: tensor } = this.#task(task).tensor;
+    machines.drop(peer);
+    // The journal is written first, so that a crash after the message loses nothing.
+    for (const output of this.#made.keys()) await this.disown(output);
+    onMismatch({ ...wrong, peer, name, tensor, made, signature });
+    for (const [output, made] of this.#made.entries()) {
+      const assembler = assemblers[output];
+      if (assembler?.isSealed !== true || !made.has(peer)) continue;
+      onNotice(
+        `${assembler.output.file} was finished earlier with blocks of ${name}: make it again with --overwrite`,
+      );
+    }
+  }
+
+  #task(index: number): Task {
+    const task = this.#ports.plan.tasks[index];
+    if (task === undefined) throw new Error(`the plan has no task ${index}`);
+    return task;
+  }
+}
+
+type Difference = Pick<Mismatch, 'unit' | 'digest' | 'expected'>;
+
+/** The first unit that both have with different digests. */
+function differing(made: readonly MadeUnit[], right: readonly MadeUnit[]): Difference | undefined {
+  const digests = new Map(right.map(({ unit, digest }) => [unit, hex(digest)]));
+  for (const { unit, digest } of made) {
+    const expected = digests.get(unit) ?? hex(digest);
+    if (hex(digest) !== expected) return { unit, digest: hex(digest), expected };
+  }
+  return undefined;
+}

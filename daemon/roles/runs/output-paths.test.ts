@@ -1,0 +1,42 @@
+/** Goal: a run looks where an earlier version would have put its outputs, and only where they are. */
+
+import { expect, test } from 'vitest';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import type { DescribedSource } from '../inputs/describe-source.ts';
+import { type ChoosePlaces, placesInUse, placesOf } from './output-paths.ts';
+
+const described = {
+  name: 'Marlowe-9B-it',
+  checkpoint: { config: { model_type: 'gemma4' } },
+} as unknown as DescribedSource;
+const local = {} as Parameters<typeof placesOf>[2];
+const ports = { splitPath: () => ({ directory: '/out', file: '' }) };
+const request = { kind: 'quantize', out: '/out' } as QuantizeRequest;
+
+test('the names of before are those that nobody chose', () => {
+  expect(placesOf(request, described, local, ports)).toEqual({
+    ...{ place: '/out', former: [], formerNames: ['gemma4'] },
+  });
+  const named = { ...request, name: 'Marlowe-9B-it' };
+  expect(placesOf(named, described, local, ports).formerNames).toEqual(['Marlowe-9B-it']);
+});
+
+test('a release has a folder of its own name, and had one of its former', async () => {
+  const choose: ChoosePlaces = (name, former) => {
+    return { place: `/out/${name}-GGUF`, former: former.map((each) => `/out/${each}-GGUF`) };
+  };
+  const places = placesOf(request, described, local, ports, choose);
+  expect(places).toMatchObject({
+    ...{ place: '/out/Marlowe-9B-it-GGUF', former: ['/out/gemma4-GGUF'] },
+  });
+  const asked: [string, readonly string[]][] = [];
+  const roomOf =
+    (allocatedBytes: number) => async (directory: string, files: readonly string[]) => {
+      asked.push([directory, files]);
+      return { disk: '', freeBytes: 0, allocatedBytes };
+    };
+  const outputs = [{ formerFiles: ['gemma4-Q8_0.gguf'] }, {}];
+  expect(await placesInUse(places, outputs, { roomOf: roomOf(0) })).toEqual([]);
+  expect(await placesInUse(places, outputs, { roomOf: roomOf(4096) })).toEqual(places.former);
+  expect(asked[0]).toEqual(['/out/gemma4-GGUF', ['gemma4-Q8_0.gguf']]);
+});

@@ -1,0 +1,164 @@
+/**
+ * Check first: refuses a run that could not end, before anything takes long.
+ *
+ *   outputs as they will be ──▶ checkFirst ──▶ may they be written there, is another run's file in the way,
+ *                                              is there room for them and all else that the run writes
+ *
+ * A run that passes may still be refused later: existing outputs are compared completely once the
+ * importance is known. Read next: run-importance.ts.
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import type { ModelRequest } from '../../../proto/requests/requests.ts';
+import { missingRoom, type WrittenPart } from '../../core/estimate/disk-space.ts';
+import type { Importance } from '../../core/importance/importance.ts';
+import { mixFaults } from '../../core/mix/faults.ts';
+import { unmeasuredMix } from '../../core/mix/finalists.ts';
+import { FINALIST_NAMES, FINALISTS_MAX } from '../../core/mix/probes.ts';
+import { bytesOf, type Mixing, type Target, targetsOf } from '../../core/mix/targets.ts';
+import { forwardOf } from '../../core/models/families.ts';
+import type { OutputPlan } from '../../core/plan/outputs.ts';
+import { checkRefinable } from '../../core/recipe/refined.ts';
+import { whyNotScored } from '../../core/score/comparable.ts';
+import { assert } from '../../util/assert.ts';
+import { modelRead } from '../inputs/describe-source.ts';
+import { wantedFiles } from '../inputs/fingerprint.ts';
+import { measuredOf } from '../measure/measure-source.ts';
+import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
+import { hasOtherTensors } from '../outputs/find-previous.ts';
+import { outputFaults } from '../shared/faults.ts';
+import type { Run, RunPorts } from './run-ports.ts';
+
+/**
+ * @returns the sizes of all that the run writes, so that the caller can add more
+ * @throws FaultError notEnoughDisk, foreignFile, otherPlan, or a fault of the disk
+ */
+export async function checkFirst(
+  run: Run,
+  outputs: readonly OutputPlan[],
+): Promise<readonly WrittenPart[]> {
+  const { request, place, ports } = run;
+  const parts = [await outputsPart(run, outputs), ...(await sourceParts(run, ports))];
+  demandRoom(parts);
+  const directory = await ports.openOutputs(place);
+  try {
+    for (const { file, layout } of request.overwrite ? [] : outputs) {
+      const there = await directory.open(file, 0, { overwrite: false });
+      try {
+        if (there.state === 'foreign') throw new FaultError(outputFaults.foreignFile, { file });
+        if (there.state !== 'new' && (await hasOtherTensors(there, { file, layout }))) {
+          throw new FaultError(outputFaults.otherPlan, { file, why: 'it has other tensors' });
+        }
+      } finally {
+        await there.close();
+      }
+    }
+  } finally {
+    await directory.close();
+  }
+  return parts;
+}
+
+export function isSearched(request: ModelRequest): boolean {
+  return request.kind === 'quantize' && request.sizes !== undefined;
+}
+
+/** @throws FaultError if no mix can be searched for, none has a size of the request, or nothing can be refined */
+export function mixingOf(run: Run, importance: Importance): { mixing: Mixing; targets: Target[] } {
+  const { request, described, outputsWith } = run;
+  assert(request.kind === 'quantize', 'only a quantization has sizes');
+  const isPruned = request.pruneLayers.length > 0;
+  const why = isPruned ? 'with --prune-layers it is another model' : whyNotScored(described.whole);
+  if (why !== undefined) throw new FaultError(mixFaults.unmixable, { why });
+  const forward = forwardOf(measuredOf(described));
+  const plan: Mixing['plan'] = (output) => outputsWith(importance, output);
+  const mixing = { model: described.model, forward, importance, plan };
+  const targets = targetsOf(request.sizes ?? [], mixing);
+  if (request.refine && !outputsWith(importance).some(({ isRefined }) => isRefined))
+    checkRefinable(targets.map((target) => unmeasuredMix(target, mixing)));
+  return { mixing, targets };
+}
+
+/** The mixes of a run, or the finalists of one of them if those are larger. @throws as mixingOf */
+export async function searchParts(
+  run: Run,
+  importance: Importance,
+): Promise<readonly WrittenPart[]> {
+  if (!isSearched(run.request)) return [];
+  const { mixing, targets } = mixingOf(run, importance);
+  const files = targets.flatMap((target) => mixing.plan(unmeasuredMix(target, mixing)));
+  const room = await run.ports.roomOf(run.place, filesOf(files));
+  // With a file of a mix there, its search has ended.
+  if (room?.allocatedBytes) return [];
+  const sizes = targets.map(({ bytes }) => bytes);
+  const begun = await run.ports.roomOf(run.place, filesOf(finalistFiles(run)));
+  const most = Math.max(FINALISTS_MAX * Math.max(...sizes), bytesOf(files));
+  const bytes = Math.max(0, most - (begun?.allocatedBytes ?? 0));
+  return [{ name: 'finalists', bytes, disk: await diskOf(run.place, run.ports) }];
+}
+
+export function finalistFiles({ described }: Run): { readonly file: string }[] {
+  return FINALIST_NAMES.map((name) => ({ file: `${described.name}-${name}.gguf` }));
+}
+
+/** @throws FaultError notEnoughDisk */
+export function demandRoom(parts: readonly WrittenPart[]): void {
+  const why = missingRoom(parts);
+  if (why !== undefined) throw new FaultError(outputFaults.notEnoughDisk, { why });
+}
+
+/** The files that a measurement stores, and the matrix that it writes into `place`. */
+export async function measuringParts(
+  place: string,
+  { sumsBytes, matrixBytes }: BeginningMeasurement,
+  ports: RunPorts,
+): Promise<readonly WrittenPart[]> {
+  return [
+    { name: 'sums', bytes: sumsBytes, disk: await diskOf(ports.dataDirectory, ports) },
+    { name: 'matrix', bytes: matrixBytes, disk: await diskOf(place, ports) },
+  ];
+}
+
+/** The part of a source that is still to be downloaded. */
+export async function sourceParts(
+  { request, described, source }: Pick<Run, 'described' | 'source'> & { request: ModelRequest },
+  ports: RunPorts,
+): Promise<readonly WrittenPart[]> {
+  // As open-proof.ts decides: each machine downloads its own part, and none all of it.
+  const isApart =
+    request.keepSource !== true &&
+    !isSearched(request) &&
+    (ports.network()?.peers().length ?? 0) > 0;
+  if (source.remote === undefined || isApart) return [];
+  const files = wantedFiles(modelRead(described), described.files).map(({ file }) => file);
+  const bytes = await source.remote.missingBytes(files);
+  return [{ name: 'SOURCE', bytes, disk: await diskOf(ports.dataDirectory, ports) }];
+}
+
+async function diskOf(directory: string, { roomOf }: RunPorts): Promise<WrittenPart['disk']> {
+  const room = await roomOf(directory, []);
+  return room && { id: room.disk, freeBytes: room.freeBytes };
+}
+
+async function outputsPart(
+  { request, place, ports }: Run,
+  outputs: readonly OutputPlan[],
+): Promise<WrittenPart> {
+  const room = await ports.roomOf(place, filesOf(outputs));
+  const all = outputs.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
+  const bytes = isLeft({ request }) ? 0 : Math.max(0, all - (room?.allocatedBytes ?? 0));
+  return { name: 'outputs', bytes, disk: room && { id: room.disk, freeBytes: room.freeBytes } };
+}
+
+/** The names of all files that may have blocks of these outputs, earlier names included. */
+export function filesOf(outputs: readonly Pick<OutputPlan, 'file' | 'formerFiles'>[]): string[] {
+  return outputs.flatMap(({ file, formerFiles = [] }) => [
+    ...[file, `${file}.next`],
+    ...formerFiles.map((former) => `${former}.part`),
+  ]);
+}
+
+/** Whether the outputs go to the disks of all machines and stay there. */
+export function isLeft({ request }: Pick<Run, 'request'>): boolean {
+  return request.kind === 'quantize' && request.assembly === 'left';
+}

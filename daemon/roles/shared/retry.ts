@@ -1,0 +1,47 @@
+/** Try again: repeats a pull that may fail because of a broken connection or a busy machine. */
+
+import { hex } from '../../../proto/encoding/bytes.ts';
+import type { BlobName, PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { Clock, Kernels, Network } from '../../ports/index.ts';
+
+/** @throws the error of the last attempt, or of the first after the signal */
+export async function tryAgain(
+  work: () => Promise<void>,
+  clock: Pick<Clock, 'after'>,
+  signal: AbortSignal,
+  { attempts, pauseMs } = { attempts: 5, pauseMs: 1000 },
+): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await work();
+      return;
+    } catch (error) {
+      if (signal.aborted || attempt === attempts) throw error;
+      await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
+    }
+  }
+}
+
+interface CheckPorts {
+  readonly network: Pick<Network, 'pull'>;
+  readonly clock: Pick<Clock, 'after'>;
+  readonly kernels: Pick<Kernels, 'sha256'>;
+}
+
+/** Pulls a blob whose SHA-256 is known. */
+export async function pullChecked(
+  { network, clock, kernels }: CheckPorts,
+  sources: readonly PeerId[],
+  blob: BlobName,
+  digest: Uint8Array,
+  signal: AbortSignal,
+): Promise<Uint8Array> {
+  const into = new Uint8Array(blob.bytes);
+  const pull = async (): Promise<void> => {
+    await network.pull(sources, blob, into, { signal });
+    if (hex(await kernels.sha256(into)) === hex(digest)) return;
+    throw new Error(`the ${blob.kind} does not match its digest`);
+  };
+  await tryAgain(pull, clock, signal);
+  return into;
+}

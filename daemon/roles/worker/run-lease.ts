@@ -1,0 +1,123 @@
+/**
+ * Make lease: makes one task for another machine.
+ *
+ *   lease ──▶ memory ──▶ source (own store, else pulled or downloaded) ──▶ TaskMaker ──▶ answer ──▶ released
+ */
+
+import { hex } from '../../../proto/encoding/bytes.ts';
+import type { Lease, SourcePiece } from '../../../proto/peer/peer-messages.ts';
+import { attestedBytes } from '../../core/plan/attestation.ts';
+import { readLease } from '../../core/plan/leased-task.ts';
+import type { Work } from '../../ports/index.ts';
+import type { Credit } from '../../util/semaphore.ts';
+import { fragmentKey } from '../proof/fragment-digests.ts';
+import type { Fetched, OriginPieces } from '../proof/origin-pieces.ts';
+import type { TaskMaker } from '../quantize/task-runner.ts';
+import { MomentsCache } from '../shared/gram-cache.ts';
+import { pullChecked } from '../shared/retry.ts';
+import { type PiecePorts, pullPiece, takePiece } from './source-pieces.ts';
+
+export interface LeasePorts extends PiecePorts {
+  readonly maker: TaskMaker;
+  readonly memory: Credit;
+  readonly origins: OriginPieces;
+  /** Signs as this machine. */
+  readonly sign: (message: Uint8Array) => Uint8Array;
+}
+
+/** What the leases of one run share. */
+export interface LeasesOfRun {
+  readonly over: AbortController;
+  /** Weights of the columns, by their digest. */
+  readonly weights: Map<string, Promise<Float32Array>>;
+  moments?: MomentsCache;
+  /** The extents that wait to be pulled, by their unit. */
+  readonly made: Map<Work<Lease>, ReadonlyMap<string, Uint8Array>>;
+  sourceBytes: number;
+}
+
+export async function makeLease(
+  work: Work<Lease>,
+  run: LeasesOfRun,
+  ports: LeasePorts,
+): Promise<void> {
+  const { request: lease, signal } = work;
+  const task = readLease(lease, ports.sha256);
+  // The task reads the pieces of its lease, in their order.
+  const used: Fetched[] = [];
+  const read = async (_file: string, _offset: number, into: Uint8Array): Promise<void> => {
+    const piece = lease.pieces[used.length];
+    if (piece?.bytes !== into.length)
+      throw new Error('the lease names no such piece of its source');
+    used.push(await readPiece(lease, piece, into, ports, signal));
+  };
+  const giveBack = await ports.memory.take(task.memoryBytes);
+  try {
+    signal.throwIfAborted();
+    const digest = lease.importance;
+    const importance = digest && { digest, values: await weightsOf(lease, digest, run, ports) };
+    const all = [...task.extents.keys()];
+    run.moments ??= new MomentsCache((digest, bytes) => {
+      const blob = { kind: 'importance', run: lease.run, digest, bytes } as const;
+      return pullChecked(ports, lease.sources, blob, digest, run.over.signal);
+    });
+    const filled = await run.moments.fill({ ...task, importance });
+    await ports.maker.run(filled, all, { read }, signal, (extents) => {
+      const made = extents.map((each) => ({
+        ...each,
+        unit: task.extents[each.extent]?.unit ?? '',
+      }));
+      run.made.set(work, new Map(made.map(({ unit, bytes }) => [unit, bytes])));
+      run.sourceBytes += task.group.sourceBytes;
+      return work.answer({
+        kind: 'lease',
+        made,
+        signature: ports.sign(attestedBytes(made)),
+        fragments: lease.origin && used.flatMap(({ fragments }) => fragments),
+        detour: used.find(({ detour }) => detour !== undefined)?.detour,
+      });
+    });
+  } finally {
+    run.made.delete(work);
+    giveBack();
+  }
+}
+
+function weightsOf(
+  { run, sources, shape: [columns = 0] }: Lease,
+  digest: Uint8Array,
+  { weights, over }: LeasesOfRun,
+  ports: LeasePorts,
+): Promise<Float32Array> {
+  const blob = {
+    kind: 'importance',
+    run,
+    digest,
+    bytes: columns * Float32Array.BYTES_PER_ELEMENT,
+  } as const;
+  const pull = async () =>
+    new Float32Array((await pullChecked(ports, sources, blob, digest, over.signal)).buffer);
+  const values = weights.get(hex(digest)) ?? pull();
+  weights.set(hex(digest), values);
+  values.catch(() => weights.delete(hex(digest)));
+  return values;
+}
+
+async function readPiece(
+  lease: Lease,
+  piece: SourcePiece,
+  into: Uint8Array,
+  ports: LeasePorts,
+  signal: AbortSignal,
+): Promise<Fetched> {
+  const { run, origin } = lease;
+  if (origin !== undefined && piece.fragments.length === 0) {
+    const detour = (stop: AbortSignal) => pullPiece(ports, lease, piece, into, stop);
+    return await ports.origins.provide(run, origin, piece, into, detour, signal);
+  }
+  const isNew = await takePiece(ports, lease, piece, into, signal);
+  // With an origin the coordinator stores this piece, so this machine does not store it a second time.
+  if (isNew && origin === undefined)
+    await ports.store.put(run, fragmentKey(ports.sha256, piece), into);
+  return { fragments: piece.fragments };
+}

@@ -1,0 +1,34 @@
+/** Bytes: functions for byte strings that every layer needs. */
+
+/** Joins them into new bytes. */
+export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
+  const whole = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
+  let at = 0;
+  for (const part of parts) {
+    whole.set(part, at);
+    at += part.length;
+  }
+  return whole;
+}
+
+/** The same for whole numbers, such as token ids. */
+export function joinNumbers(parts: readonly Int32Array[]): Int32Array {
+  const bytes = parts.map((part) => new Uint8Array(part.buffer, part.byteOffset, part.byteLength));
+  return new Int32Array(joinBytes(bytes).buffer);
+}
+
+/** Lower-case hexadecimal, two digits a byte. */
+export function hex(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('hex');
+}
+
+/** Base64 in its usual alphabet, with padding. */
+export function base64(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('base64');
+}
+
+/** The bytes of hexadecimal digits, which the caller has checked. */
+export function fromHex(digits: string): Uint8Array {
+  if (!/^([0-9a-f]{2})*$/.test(digits)) throw new Error('hexadecimal digits must come in pairs');
+  return new Uint8Array(Buffer.from(digits, 'hex'));
+}

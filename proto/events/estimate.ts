@@ -1,0 +1,86 @@
+/**
+ * Estimate: what a run needs and how long it takes, before its first byte.
+ *
+ *   the plan, the offers of machines ──▶ RunEstimate (an event of events.ts) ──▶ a table, or JSON
+ *
+ * docs/plan.md tells how each figure is estimated.
+ */
+
+/** A change that would make the run fit. */
+export type Remedy =
+  /** The machine offers so much memory in total. */
+  | { readonly kind: 'ram'; readonly name: string; readonly bytes: number }
+  /** The machine offers so much more disk. */
+  | { readonly kind: 'disk'; readonly name: string; readonly bytes: number }
+  /** The disk of the outputs has so much more room. */
+  | { readonly kind: 'room'; readonly bytes: number }
+  /** These outputs are left out. */
+  | { readonly kind: 'fewer-types'; readonly names: readonly string[] }
+  /** One more machine that offers this much. */
+  | { readonly kind: 'machine'; readonly diskBytes: number; readonly ramBytes: number }
+  /** The machine that has SOURCE computes too. */
+  | { readonly kind: 'compute-here' };
+
+/** A reason why the run does not fit. */
+export interface EstimateFault {
+  readonly code: string;
+  readonly what: string;
+  readonly why: string;
+  readonly hint: string;
+  /** Each of these is enough. */
+  readonly remedies: readonly Remedy[];
+}
+
+/** One machine's part in the run. */
+export interface EstimatedPeer {
+  readonly name: string;
+  /** Whether this is the machine that has SOURCE and makes the outputs. */
+  readonly isLocal: boolean;
+  /** Its share of the quantized source bytes, 0 to 1. */
+  readonly share: number;
+  /** The layers [from, to) that it measures. */
+  readonly layers?: { readonly from: number; readonly to: number };
+  /** Source bytes that it receives, or downloads itself. */
+  readonly fetchBytes: number;
+  /** Bytes on its disk: of the source, and for the local machine of the outputs. */
+  readonly diskBytes: number;
+  /** null if it is unknown. */
+  readonly diskOffered: number | null;
+  /** The least memory for its part. */
+  readonly ramBytes: number;
+  readonly ramOffered: number;
+  /** Seconds of computing; null if that is unknown. */
+  readonly seconds: number | null;
+}
+
+export interface RunEstimate {
+  readonly sourceBytes: number;
+  readonly outputBytes: number;
+  /** Bytes that a hub still has to send. */
+  readonly downloadBytes: number;
+  /** Source bytes that pass between machines. */
+  readonly fetchBytes: number;
+  readonly peers: readonly EstimatedPeer[];
+  /** Machines that take no part in the run or its measurement, with the reason. */
+  readonly weak: readonly { readonly name: string; readonly why: string }[];
+  /** `seconds` is null if it is unknown. */
+  readonly stages: readonly {
+    readonly stage:
+      | 'download'
+      | 'fingerprint'
+      | 'fetch'
+      | 'measure'
+      | 'search'
+      | 'quantize'
+      | 'verify'
+      | 'score';
+    readonly seconds: number | null;
+  }[];
+  /** For the whole run; null if a stage's time is unknown, or a part of the source has no machine. */
+  readonly seconds: number | null;
+  /** What a release would take more, to score the outputs; in the estimate of a release it is a stage. */
+  readonly scoreSeconds?: number | null;
+  readonly faults: readonly EstimateFault[];
+  /** The measured figures behind the times, a sentence each. */
+  readonly basis: readonly string[];
+}

@@ -1,0 +1,432 @@
+/**
+ * The local API: requests of the command line to the daemon of the same machine, and its answers.
+ *
+ *   POST /v1/runs          RunSubmission ──▶ RunEvent per line until `done` or `fault`
+ *   GET /v1/runs/N         the same for a run that has begun, from its first event
+ *   DELETE /v1/runs/N      stop, within seconds; the run's events end with a fault
+ *   POST /v1/runs/N/pause  the same, but the next daemon continues the run
+ *   POST /v1/inspect       InspectRequest ──▶ InspectReport (reports/inspect.ts)
+ *   GET /v1/status         Status
+ *   POST /v1/end           end this daemon; another one continues its runs
+ *
+ * It is served on a socket in the daemon's data directory, which only its owner can open. Every
+ * failure is a FaultMessage (fault.ts).
+ */
+
+import type { Build } from '../build.ts';
+import type { FaultMessage } from '../fault.ts';
+import type { CalledModel } from '../requests/requests.ts';
+import type { RunEstimate } from './estimate.ts';
+import type { ImportanceStatistics } from './importance-statistics.ts';
+import type { PublishPlan } from './publish-plan.ts';
+import type { Figure, FileScore } from './score.ts';
+import type { ReproduceReport, VerifyReport } from './verify.ts';
+
+/** Version of every line that `--json` prints. */
+export const EVENT_VERSION = 1;
+
+export interface OutputSummary {
+  readonly file: string;
+  /** As llama-quantize spells it. */
+  readonly ftype: string;
+  readonly bytes: number;
+  readonly bitsPerWeight: number;
+}
+
+/** What one machine has done for a run. */
+export interface PeerWork {
+  readonly name: string;
+  /** Leases that it got, and tasks whose results were used at least in part. */
+  readonly leases: number;
+  readonly tasks: number;
+  readonly units: number;
+  /** Source bytes that it has read or received. */
+  readonly sourceBytes: number;
+  /** Bytes of the extents that it made. */
+  readonly resultBytes: number;
+}
+
+/**
+ * The stages of a run, one after the other: `fetch` only if SOURCE is a repository, `measure` only
+ * with a calibration, `search` only for mixes, `digest` (of every tensor) only for a release, `collect` if other machines
+ * have written outputs. `stopping` is the last one of a run that was told to end.
+ */
+export type StageName =
+  | 'fetch'
+  | 'fingerprint'
+  | 'measure'
+  | 'search'
+  | 'quantize'
+  | 'copy'
+  | 'publish'
+  | 'verify'
+  | 'collect'
+  | 'digest'
+  | 'score'
+  | 'spot'
+  | 'stopping';
+
+/** One text of a calibration. */
+export interface CalibrationFile {
+  /** Its base name, since its folder is private. */
+  readonly name: string;
+  readonly sha256: string;
+  readonly bytes: number;
+  /** Its tokens as far as it was read, with those before the first and after the last chunk. */
+  readonly tokens: number;
+  /** Chunks of it that are measured. */
+  readonly chunks: number;
+  /** Whether it was read as conversations. */
+  readonly chat: boolean;
+}
+
+/** How many tokens have reached the experts of one layer. */
+export interface LayerCoverage {
+  readonly layer: number;
+  readonly experts: number;
+  /** Tokens of the expert with the fewest, and of the median one. */
+  readonly least: number;
+  readonly median: number;
+  /** The number of experts below the floor, and the first of them by number. */
+  readonly belowFloor: number;
+  readonly below: readonly number[];
+}
+
+/**
+ * Where the time of a stage went. Its parts overlap, so the one with the most seconds
+ * is the limit.
+ */
+export interface StageCosts {
+  readonly stage: StageName;
+  readonly seconds: number;
+  /** CPU seconds of the kernels' threads, at most one for each thread in a second. */
+  readonly computeThreadSeconds: number;
+  readonly hashThreadSeconds: number;
+  /** The part of these for digests and checksums of new blocks. */
+  readonly digestThreadSeconds: number;
+  /** Seconds with at least one read; when files are hashed, seconds of waiting for bytes. */
+  readonly readSeconds: number;
+  /** Seconds with at least one write. */
+  readonly writeSeconds: number;
+  /** Seconds with at least one sync. */
+  readonly syncSeconds: number;
+}
+
+/** A metadata key before and after; undefined if it does not exist. Long values are shortened. */
+export interface KeyChange {
+  readonly key: string;
+  readonly from?: string;
+  readonly to?: string;
+}
+
+interface MismatchReport {
+  readonly peer: string;
+  readonly name: string;
+  readonly tensor: string;
+  readonly unit: string;
+  /** SHA-256 of what it has signed, and of the right blocks. */
+  readonly digest: string;
+  readonly expected: string;
+  /** A line in the form of attestations.ndjson. */
+  readonly evidence: string;
+}
+
+/** Gets every event of a run. */
+export type Report = (event: RunEvent) => void;
+
+export type EventOf<T extends RunEvent['type']> = Extract<RunEvent, { type: T }>;
+
+/** `waiting`: tasks have no worker, which may be over by the time the notice is read. */
+export type NoticeKind = 'waiting';
+
+export type RunEvent =
+  | {
+      readonly type: 'accepted';
+      readonly run: number;
+      /** ISO 8601: set if this continues a run that the same command began earlier. */
+      readonly since?: string;
+    }
+  /** The run begins when these have ended. */
+  | { readonly type: 'waits'; readonly behind: readonly number[] }
+  /** Another daemon takes over the data directory, and continues the run. */
+  | { readonly type: 'moves' }
+  /** A sentence for the user, who need not act on it. */
+  | { readonly type: 'notice'; readonly text: string; readonly kind?: NoticeKind }
+  /** A machine has made wrong blocks. It gets no more work of the run, and its blocks are made again. */
+  | ({ readonly type: 'mismatch' } & MismatchReport)
+  /** The commit of the repository, if the source is one. */
+  | {
+      readonly type: 'repository';
+      readonly repository: string;
+      readonly commit: string;
+      readonly hubUrl: string;
+    }
+  /** The files to publish, and those that the repository has already. */
+  | ({ readonly type: 'publish' } & PublishPlan)
+  /** The files that were sent, as the repository lists them now. */
+  | {
+      readonly type: 'published';
+      readonly repository: string;
+      readonly commit: string;
+      readonly url: string;
+      /** The number of files that `--prune` has deleted. */
+      readonly deleted?: number;
+      readonly files: number;
+      readonly bytes: number;
+    }
+  | {
+      readonly type: 'plan';
+      readonly model: string;
+      /** Where the model's name comes from; absent for a GGUF. */
+      readonly modelFrom?: CalledModel['from'];
+      readonly architecture: string;
+      readonly tensors: number;
+      readonly elements: number;
+      readonly sourceBytes: number;
+      readonly tasks: number;
+      readonly units: number;
+      readonly outputs: readonly (OutputSummary & {
+        /** Bytes that an earlier run has made. */
+        readonly bytesDone: number;
+        /** Tensors in another type, because their rows do not fit the blocks of the wanted one. */
+        readonly fallbacks: number;
+        /** The smallest usual memory in which llama.cpp runs it (docs/choose.md). */
+        readonly fitsGb?: number;
+      })[];
+      readonly isa: string;
+      readonly threads: number;
+    }
+  /** The planned share of each machine, if there are several. */
+  | {
+      readonly type: 'placement';
+      readonly peers: readonly {
+        readonly name: string;
+        readonly tasks: number;
+        readonly sourceBytes: number;
+      }[];
+    }
+  /** The estimated needs and time; only for a dry run. */
+  | ({ readonly type: 'estimate' } & RunEstimate)
+  | {
+      readonly type: 'progress';
+      readonly stage: StageName;
+      /** In `measure` and `score` these are not bytes but steps: one chunk that has passed one layer. */
+      readonly bytesDone: number;
+      readonly bytesTotal: number;
+      readonly bytesPerSecond: number;
+      /** For the whole run; undefined while that is unknown, where `--json` prints that of the stage. */
+      readonly secondsLeft?: number;
+      /** For this stage alone, only while the other is unknown. */
+      readonly stageSecondsLeft?: number;
+    }
+  /** The texts of a measurement. */
+  | {
+      readonly type: 'calibration';
+      readonly files: readonly CalibrationFile[];
+      readonly chunks: number;
+      /** Tokens of all chunks. */
+      readonly tokens: number;
+      readonly chunkTokens: number;
+      /** SHA-256 of the ids of all chunks, lower-case hex. */
+      readonly sha256: string;
+    }
+  /** The machines of each group of layers, from `from` to before `to`; sent again after a change. */
+  | {
+      readonly type: 'layers';
+      readonly stages: readonly {
+        readonly from: number;
+        readonly to: number;
+        readonly names: readonly string[];
+      }[];
+    }
+  /** What other machines have done for a measurement, at its end. */
+  | {
+      readonly type: 'measured';
+      readonly peers: readonly {
+        readonly name: string;
+        readonly leases: number;
+        /** Chunks × layers that it has run. */
+        readonly steps: number;
+        /** Source bytes that it has received. */
+        readonly sourceBytes: number;
+        /** Bytes of the sums that it has sent. */
+        readonly sumsBytes: number;
+      }[];
+      /** Bytes of states that leases have pulled from other machines. */
+      readonly stateBytes: number;
+      readonly sumsBytes: number;
+    }
+  /**
+   * Blocks of an earlier run that an output reuses, because only its header or its name has
+   * changed.
+   */
+  | {
+      readonly type: 'taken-over';
+      readonly file: string;
+      /** The earlier name; with its folder, if that was another. */
+      readonly from: string;
+      /** The number of extents, and their bytes. */
+      readonly runs: number;
+      readonly bytes: number;
+      /** Nothing is left to make. */
+      readonly isWhole: boolean;
+      /** The earlier output is a finished file with another name, and stays. */
+      readonly fromStays: boolean;
+    }
+  /** Printed by 0.1 alone: what machines quantized while others still measured. */
+  | {
+      readonly type: 'ahead';
+      /** Units that were made before the last layer was measured. */
+      readonly units: number;
+      /** Extents that the outputs have of that. */
+      readonly runs: number;
+    }
+  /** How many tokens have reached the experts; only for models with experts. */
+  | {
+      readonly type: 'coverage';
+      /** Experts with fewer tokens are named. */
+      readonly floor: number;
+      readonly layers: readonly LayerCoverage[];
+    }
+  /** Over the second half of every chunk, with its standard error. */
+  | {
+      readonly type: 'perplexity';
+      readonly value: number;
+      readonly error: number;
+      readonly tokens: number;
+    }
+  /** How far a file is from its source; `bytes` counts all its parts. */
+  | ({ readonly type: 'score'; readonly file: string; readonly bytes: number } & FileScore)
+  /** The search for a mix has ended. */
+  | {
+      readonly type: 'mix';
+      readonly name: string;
+      readonly bytes: number;
+      readonly bytesAsked: number;
+      /** The KL divergence of the source with one group of tensors in Q4_0. */
+      readonly probes: readonly { readonly label: string; readonly kld: number }[];
+      /** A single one is not scored. */
+      readonly finalists: readonly { readonly way: string; readonly kld?: Figure }[];
+      /** That of the best. */
+      readonly way: string;
+      /** The path of its recipe; a release has one for all outputs. */
+      readonly recipe?: string;
+    }
+  /** These outputs would be better with an importance matrix, which takes about so long. */
+  | { readonly type: 'matrix-advice'; readonly types: readonly string[]; readonly seconds: number }
+  /** An importance matrix was written. */
+  | {
+      readonly type: 'imatrix';
+      readonly path: string;
+      readonly sha256: string;
+      readonly entries: number;
+      readonly chunks: number;
+      readonly bytes: number;
+      /** Set if it has `.in_sum` and `.stats`. */
+      readonly form?: 2;
+      /** Set if an earlier run has measured it; an ISO date. */
+      readonly measuredAt?: string;
+    }
+  /** The folder of a release is complete. */
+  | {
+      readonly type: 'release';
+      readonly path: string;
+      readonly files: number;
+      readonly peer: string;
+    }
+  /** The statistics of each tensor's importance, if the user wants them. */
+  | ({ readonly type: 'statistics' } & ImportanceStatistics)
+  /** A problem of a release; a warning does not fail its verification. */
+  | ({ readonly type: 'finding'; readonly severity: 'fault' | 'warning' } & FaultMessage)
+  | ({ readonly type: 'verified' } & VerifyReport)
+  | ({ readonly type: 'reproduced' } & ReproduceReport)
+  /** The files that a command will copy tensors into. */
+  | {
+      readonly type: 'copy';
+      /** Base name of the GGUF, and the bytes of its tensors. */
+      readonly source: string;
+      readonly tensors: number;
+      readonly bytes: number;
+      readonly files: readonly {
+        readonly file: string;
+        readonly tensors: number;
+        /** The size of the whole file. */
+        readonly bytes: number;
+      }[];
+      /** Keys that differ from the source, for the user. */
+      readonly changes: readonly KeyChange[];
+    }
+  /** A copied file has been verified, and has its name. */
+  | {
+      readonly type: 'copied';
+      readonly path: string;
+      readonly sha256: string;
+      readonly tensors: number;
+      readonly bytes: number;
+    }
+  /** The machine that writes each output, unless this one writes them all. */
+  | {
+      readonly type: 'assembly';
+      readonly outputs: readonly { readonly file: string; readonly machine: string }[];
+    }
+  | ({
+      readonly type: 'output';
+      readonly sha256: string;
+      readonly path: string;
+      /** Set if the file is on another machine; then the path is valid there. */
+      readonly machine?: string;
+    } & OutputSummary)
+  | {
+      readonly type: 'done';
+      readonly seconds: number;
+      readonly sourceBytes: number;
+      /** Bytes that were read to make the outputs: at most `sourceBytes`, since each is read once. */
+      readonly sourceBytesRead: number;
+      readonly unitsMade: number;
+      readonly outputs: number;
+      /** Every machine that has worked for the run. */
+      readonly peers: readonly PeerWork[];
+      /** In the order in which they began. */
+      readonly stages?: readonly StageCosts[];
+    }
+  | ({ readonly type: 'fault' } & FaultMessage);
+
+/** What a machine has done for the present runs of another machine. */
+export interface HelpView {
+  /** The name of the other machine. */
+  readonly machine: string;
+  /** Chunks × layers that it has measured. */
+  readonly steps: number;
+  /** Source bytes that it has quantized. */
+  readonly sourceBytes: number;
+  /** Outputs that it writes. */
+  readonly outputs: number;
+}
+
+export interface Status extends Build {
+  readonly pid: number;
+  readonly dataDirectory: string;
+  readonly name: string;
+  readonly uptimeSeconds: number;
+  readonly isa: string;
+  readonly isas: readonly string[];
+  readonly threads: number;
+  readonly ramBytes: number;
+  readonly diskBytes: number | null;
+  readonly residentBytes: number;
+  /** The options of a daemon that a command has started and that ends by itself. */
+  readonly manner?: string;
+  /** One for each machine that this one works for. */
+  readonly helps: readonly HelpView[];
+  /** 99th percentile of the event loop's delay since the last request. */
+  readonly eventLoopDelayMs: number;
+  readonly runs: readonly {
+    readonly run: number;
+    readonly kind: string;
+    readonly source: string;
+    readonly stage: string;
+    readonly bytesDone: number;
+    readonly bytesTotal: number;
+    readonly secondsLeft?: number;
+  }[];
+}

@@ -1,0 +1,29 @@
+/** Stage words: what a run does in each stage, as terminal and page say it. */
+
+import type { StageName } from './events.ts';
+
+const words: Readonly<Record<StageName, string>> = {
+  fetch: 'fetching the source',
+  fingerprint: 'hashing the source',
+  measure: 'measuring',
+  search: 'searching for a mix',
+  quantize: 'quantizing',
+  copy: 'copying',
+  verify: 'reading back',
+  collect: 'collecting outputs',
+  publish: 'sending',
+  digest: 'digesting tensors',
+  score: 'scoring',
+  spot: 'making again',
+  stopping: 'stopping',
+};
+
+/** @param stage undefined or null before the first one */
+export function stageWords(stage: string | null | undefined): string {
+  if (stage === undefined || stage === null) return 'preparing';
+  return Object.hasOwn(words, stage) ? words[stage as StageName] : stage;
+}
+
+/** Whether the progress of a stage counts steps, not bytes. */
+export const countsSteps = (stage: string | null): boolean =>
+  stage === 'measure' || stage === 'search' || stage === 'score';

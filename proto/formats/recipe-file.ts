@@ -1,0 +1,102 @@
+/**
+ * Recipe file: the content of a recipe, as a schema. The file is TOML; docs/recipe.md explains the fields.
+ *
+ *   TOML ──▶ plain values ──▶ recipeFile ──▶ daemon/core/recipe/read-recipe.ts
+ */
+
+import * as z from 'zod';
+import { calibrationRequest, PATTERNS_MAX } from '../requests/requests.ts';
+
+/** The numbers that are read. Add one with a new field, or when a field or the rules behind the ftypes change. */
+export const RECIPE_SCHEMAS = [1, 2] as const;
+/** Enough for several mixes of the largest models, with a line for each tensor. */
+export const RECIPE_BYTES_MAX: number = 1024 * 1024;
+
+// There are some forty ftypes, so more outputs are a mistake.
+const OUTPUTS_MAX = 64;
+const MIXES_MAX = 64;
+/** A pattern over names of at most 63 characters; longer ones are accidents or attacks. */
+export const PATTERN_CHARACTERS_MAX = 512;
+// Names of types have at most 9 characters.
+const TYPE_CHARACTERS_MAX = 32;
+const NAME_CHARACTERS_MAX = 64;
+// A cell of a table in the model card.
+const NOTE_CHARACTERS_MAX = 300;
+
+// One line of text without control or bidi characters. Persian, Indic scripts and emoji need the two joiners.
+const line = z
+  .string()
+  .min(1)
+  .regex(
+    /^(?:[^\p{Cc}\p{Cf}\p{Cs}\u2028\u2029]|\u200c|\u200d)*$/u,
+    'holds a character that cannot be printed',
+  );
+const type = z.string().min(1).max(TYPE_CHARACTERS_MAX);
+const note = line.max(NOTE_CHARACTERS_MAX).optional();
+// An output may have as many together with those of the mixes that it uses.
+const tensors = z
+  .array(
+    z.strictObject({ pattern: z.string().min(1).max(PATTERN_CHARACTERS_MAX), type, why: note }),
+  )
+  .max(PATTERNS_MAX);
+const mixName = z
+  .string()
+  .max(NAME_CHARACTERS_MAX)
+  .regex(/^[A-Za-z0-9_-]+$/, 'is made of letters, digits, - and _');
+
+/** A list of types that several outputs can use. */
+export const recipeMix = z.strictObject({ tensors });
+
+export const recipeFileOutput = z.strictObject({
+  /** The part of the file's name behind the model; by default the ftype. */
+  name: z
+    .string()
+    .max(NAME_CHARACTERS_MAX)
+    .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*$/, 'is made of letters, digits, - and _ and .')
+    .optional(),
+  ftype: type,
+  /** The rules for tensors that no pattern matches. */
+  rules: z.literal('llama.cpp').optional(),
+  /** The first pattern that matches a tensor's name wins. */
+  tensors: tensors.optional(),
+  /** Mixes, whose tensors come after its own, in this order. */
+  use: z.array(mixName).max(MIXES_MAX).optional(),
+  'output-tensor': type.optional(),
+  'token-embedding': type.optional(),
+  'leave-output-tensor': z.boolean().optional(),
+  pure: z.boolean().optional(),
+  /** Whether its blocks are chosen again with the moments of their inputs. */
+  refine: z.boolean().optional(),
+  /** Whether tied embeddings take the importance of the output matrix. */
+  'weigh-embeddings': z.boolean().optional(),
+  note,
+});
+
+const ways = calibrationRequest.shape;
+/** How importance is measured; texts are named on the command line. */
+export const recipeFileCalibration = z.strictObject({
+  default: z.boolean().optional(),
+  mixed: ways.mixed,
+  chat: z.boolean().optional(),
+  'parse-special': z.boolean().optional(),
+  ctx: ways.ctx.unwrap().optional(),
+  chunks: ways.chunks,
+  'from-chunk': ways.fromChunk.unwrap().optional(),
+  'process-output': z.boolean().optional(),
+  'tied-output': ways.tiedOutput,
+  'min-expert-tokens': ways.minExpertTokens,
+});
+
+export const recipeFile = z.strictObject({
+  recipe: z.literal(RECIPE_SCHEMAS),
+  name: line.max(NAME_CHARACTERS_MAX).optional(),
+  mix: z.record(mixName, recipeMix).optional(),
+  calibration: recipeFileCalibration.optional(),
+  output: z.array(recipeFileOutput).min(1).max(OUTPUTS_MAX),
+});
+
+export type RecipeFile = z.infer<typeof recipeFile>;
+export type RecipeFileOutput = z.infer<typeof recipeFileOutput>;
+export type RecipeFileCalibration = z.infer<typeof recipeFileCalibration>;
+/** One problem that the schema has found. */
+export type RecipeIssue = z.core.$ZodIssue;

@@ -1,0 +1,50 @@
+/**
+ * Left record, quantd.left.json: the machines that have outputs of a release which are not in its
+ * folder. It is about this cluster alone, and is never published.
+ *
+ * daemon/core/release/remote-outputs.ts writes and reads it.
+ */
+
+import * as z from 'zod';
+
+export const LEFT_FILE = 'quantd.left.json';
+/** More than sixty-four types in a hundred parts each take. */
+export const LEFT_BYTES_MAX: number = 16 * 1024 * 1024;
+
+export const LEFT_SCHEMA = 1;
+// Longer than any path, name or id of a machine; no control characters.
+const text = z
+  .string()
+  .max(1024)
+  .regex(/^\P{Cc}+$/u, 'is no line of text');
+
+const leftOutput = z.strictObject({
+  /** Its path in the release. */
+  file: z
+    .string()
+    .max(255)
+    .regex(
+      /^[A-Za-z0-9][A-Za-z0-9._-]*(\/[A-Za-z0-9][A-Za-z0-9._-]*)?$/,
+      'is no name of an output',
+    ),
+  bytes: z.number().int().min(1),
+  sha256: z.string().regex(/^[0-9a-f]{64}$/, 'is no SHA-256 in lower-case hex'),
+  /** The id in the plan, by which the machine knows the file. */
+  id: z.string().regex(/^[0-9a-f]{64}$/, 'is no id of an output'),
+  /** The machine's name, for the user. */
+  machine: text,
+  /** Its peer id. */
+  peer: text,
+  /** The path on that machine. */
+  path: text,
+});
+
+export const leftRecord = z.strictObject({
+  schema: z.literal(LEFT_SCHEMA),
+  /** The folder of the outputs on their machines. */
+  release: z.string().regex(/^[0-9a-f]{32}$/, 'is no name of a release'),
+  outputs: z.array(leftOutput).min(1),
+});
+
+export type LeftRecord = z.infer<typeof leftRecord>;
+export type LeftOutput = LeftRecord['outputs'][number];

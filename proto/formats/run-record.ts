@@ -1,0 +1,120 @@
+/**
+ * Run record: the record of a run on disk, which survives command, daemon and machine.
+ *
+ *   <data>/runs/12.json      one RunRecord, replaced as a whole with each change
+ *   <data>/runs/12.ndjson    its events, once it has ended
+ *   <data>/runs/last         the highest number of any run
+ *
+ * The daemon writes them. Commands read them too, so that `quantd runs` needs no daemon.
+ */
+
+import type { StageName } from '../events/events.ts';
+import type { FaultMessage } from '../fault.ts';
+import type { RunRequest } from '../requests/requests.ts';
+
+/** In the data directory. */
+export const RUNS_FOLDER = 'runs';
+export const LAST_RUN_FILE = 'last';
+
+const VERSION = 1;
+
+/**
+ * The next daemon continues a run that waits, runs or is paused. A run that its user has stopped continues
+ * when the user types the same command again.
+ */
+export type RunState = 'waits' | 'runs' | 'paused' | 'stopped' | 'done' | 'failed';
+
+export interface RunRecord {
+  readonly v: typeof VERSION;
+  /** Never used again in the same data directory. */
+  readonly run: number;
+  readonly state: RunState;
+  readonly request: RunRequest;
+  /** Whether it runs beside others, without waiting. */
+  readonly isBeside: boolean;
+  /** The command to call when the run ends. */
+  readonly notify?: NotifyCommand;
+  /** Whether the run has replaced outputs of others: then the files there are its own. */
+  readonly hasReplaced?: boolean;
+  /** ISO 8601: the time of the request, of the last beginning, and of the end. */
+  readonly asked: string;
+  readonly began?: string;
+  readonly ended?: string;
+  /** Seconds of running before the last beginning. */
+  readonly secondsBefore: number;
+  /** The progress when the record was written. */
+  readonly progress?: RunProgress;
+  /** Why the run has failed, stopped or paused. */
+  readonly fault?: FaultMessage;
+  /** How often in a row the daemon was killed during this run. */
+  readonly crashes: number;
+}
+
+/** A command for the shell, and the folder in which the user typed it. */
+export interface NotifyCommand {
+  readonly command: string;
+  readonly directory: string;
+}
+
+export interface RunProgress {
+  readonly stage: StageName;
+  readonly bytesDone: number;
+  readonly bytesTotal: number;
+  readonly secondsLeft?: number;
+}
+
+export const hasEnded = ({ state }: Pick<RunRecord, 'state'>): boolean =>
+  state === 'done' || state === 'failed';
+
+export const recordFileName = (run: number): string => `${run}.json`;
+export const storyFileName = (run: number): string => `${run}.ndjson`;
+
+/** The numbers of the records in a folder, ascending. */
+export function recordNumbers(names: readonly string[]): number[] {
+  return names
+    .flatMap((name) => /^([1-9]\d{0,14})\.json$/.exec(name)?.[1] ?? [])
+    .map(Number)
+    .sort((one, other) => one - other);
+}
+
+/** Undefined if the text is not a record, or one of a later version. */
+export function parseRecord(text: string): RunRecord | undefined {
+  try {
+    const record = JSON.parse(text) as Partial<RunRecord> | null;
+    const isWhole =
+      record?.v === VERSION &&
+      typeof record.run === 'number' &&
+      typeof record.state === 'string' &&
+      typeof record.request?.kind === 'string';
+    return isWhole ? (record as RunRecord) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Runs that keep a machine busy for hours: they follow each other, so that each has all of it. */
+const IN_TURN: ReadonlySet<RunRequest['kind']> = new Set([
+  ...(['quantize', 'release', 'convert', 'imatrix', 'score', 'reproduce'] as const),
+]);
+
+/** Whether a run waits for others of this kind. */
+export function takesTurns({ request, isBeside }: RunRecord): boolean {
+  return IN_TURN.has(request.kind) && !isTrial(request) && !isBeside;
+}
+
+/** Whether `other` comes before the run. */
+export function isAhead(other: RunRecord, { run }: RunRecord): boolean {
+  if (!takesTurns(other)) return false;
+  return other.state === 'runs' || (other.state === 'waits' && other.run < run);
+}
+
+/** Whether the run makes nothing, so that nobody needs to continue it. */
+export function isTrial(request: RunRequest): boolean {
+  return 'dryRun' in request && request.dryRun === true;
+}
+
+/** The source of a run, as the user named it. */
+export function placeOf(request: RunRequest): string {
+  if (request.kind === 'verify' || request.kind === 'reproduce') return request.release;
+  return request.kind === 'publish' ? request.folder : request.source;
+}

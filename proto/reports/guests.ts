@@ -1,0 +1,80 @@
+/** Guests: what the local API and a release say about the machines of strangers. Read next: docs/guests.md. */
+
+import * as z from 'zod';
+import { attestationLine } from '../formats/lockfile.ts';
+
+/** The file of a release with a `comparison` on each line. */
+export const GUESTS_FILE = 'guests.ndjson';
+
+const count = z.number().int().min(0);
+
+const signed = attestationLine.extend({
+  /** A wrong answer may have none. */
+  units: z.array(attestationLine.shape.units.element),
+  /** The invite that the guest came with; absent for the home, whose coordinator signs. */
+  invite: z.string().optional(),
+  /** The name by which the guest wants to be thanked. */
+  credit: z.string().optional(),
+});
+
+/** Two signed results of the same work. If they differ, the second is the home's. */
+export const comparison = z.strictObject({
+  what: z.string(),
+  /** Of a group of chunks: the id of its measurement, and its number. */
+  sums: z.strictObject({ id: z.string(), group: count }).optional(),
+  isSame: z.boolean(),
+  first: signed,
+  second: signed,
+});
+
+/** The coordinator's file about its guests, by invite. */
+export const guestBookFile = z.record(
+  z.string(),
+  z.strictObject({
+    /** By peer id: the results that it has signed, and how many of those another has confirmed. */
+    machines: z.record(
+      z.string(),
+      z.strictObject({ name: z.string(), done: count, confirmed: count }),
+    ),
+    out: z.strictObject({ why: z.string(), evidence: comparison.optional() }).optional(),
+  }),
+);
+
+export type Signed = z.infer<typeof signed>;
+export type Comparison = z.infer<typeof comparison>;
+export type GuestBookFile = z.infer<typeof guestBookFile>;
+
+export interface GuestView {
+  readonly name: string;
+  readonly fingerprint: string;
+  readonly state: 'connected' | 'away' | 'left' | 'out';
+  /** Results that it has signed; of those the confirmed ones, and those that wait for a second maker. */
+  readonly done: number;
+  readonly confirmed: number;
+  readonly waiting: number;
+}
+
+/** The guests that came with one invite. */
+export interface GuestsView {
+  readonly invite: string;
+  readonly machines: readonly GuestView[];
+  /** Why they were put out. */
+  readonly out?: GuestBookFile[string]['out'];
+}
+
+/** A model that the coordinator asks a guest to help with. */
+export interface AskedView {
+  readonly hubUrl: string;
+  readonly repository: string;
+  readonly commit: string;
+  /** The most that it downloads from the hub before it asks again. */
+  readonly bytes: number;
+}
+
+/** A guest's own state. */
+export interface VisitView {
+  /** What waits for its user's agreement. */
+  readonly asked: readonly AskedView[];
+  /** Why it takes no work now. */
+  readonly pause?: string;
+}

@@ -1,0 +1,40 @@
+/**
+ * Recipe requests: requests about recipes. Read next: recipe-report.ts, the answers.
+ *
+ *   POST /v1/recipes/check ──▶ RecipeReport
+ *   POST /v1/recipes/show  ──▶ ShippedRecipe
+ *   POST /v1/recipes/from  ──▶ ShippedRecipe
+ *   POST /v1/recipes/choose ──▶ ChoiceReport (reports/choice.ts)
+ *   GET /v1/recipes        ──▶ RecipeListing[]
+ */
+
+import * as z from 'zod';
+import { hubAccess } from './hub-access.ts';
+import { namedFile } from './requests.ts';
+
+// Longer than any path or name of a type that a person types.
+const text = z.string().min(1).max(4096);
+
+export const recipeCheckRequest = z.strictObject({
+  recipe: namedFile,
+  /** With a source, as a run names it, the report has the type of every tensor. */
+  source: text.optional(),
+  hub: hubAccess.optional(),
+});
+export const recipeShowRequest = z.strictObject({
+  /** Name, alias or number of an ftype. */
+  ftype: text,
+});
+/** `source` is a GGUF. */
+export const recipeFromRequest = z.strictObject({ source: text, hub: hubAccess.optional() });
+export const chooseRequest = z.strictObject({
+  source: text,
+  hub: hubAccess.optional(),
+  /** Free memory of the machine that will run the model, and the tokens of context that must fit too. */
+  fitsBytes: z.number().int().min(1),
+  context: z.number().int().min(1).optional(),
+});
+
+export type ChooseRequest = z.infer<typeof chooseRequest>;
+export type RecipeFromRequest = z.infer<typeof recipeFromRequest>;
+export type RecipeCheckRequest = z.infer<typeof recipeCheckRequest>;

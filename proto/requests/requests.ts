@@ -1,0 +1,313 @@
+/**
+ * Requests: those of the local API, as schemas that check them. Read next: events.ts, the answers.
+ *
+ * Commands import only the types, since the daemon checks each request.
+ */
+
+import * as z from 'zod';
+import { mergeRequest, retouchRequest, splitRequest } from './gguf-requests.ts';
+import { hubAccess } from './hub-access.ts';
+import { TOWER_TYPES } from './mmproj-types.ts';
+import { publishRequest } from './publish-request.ts';
+import { reproduceRequest, verifyRequest } from './release-requests.ts';
+
+// Longer than any path or pattern a person types; the request as a whole stays far below 1 MiB.
+const text = z.string().min(1).max(4096);
+// There are some forty ftypes; a list of more entries names some twice.
+const TYPES_MAX = 64;
+const WISHES_MAX = 256;
+/** Patterns for the types of tensors: a line for each tensor of the largest models is a third of it. */
+export const PATTERNS_MAX = 4096;
+// Far more layers than any model has.
+const PRUNED_LAYERS_MAX = 1024;
+// Texts and matrices in one command; more of them can be joined before.
+const FILES_MAX = 256;
+// The longest context of any model.
+const CHUNK_TOKENS_MAX = 2 ** 20;
+// llama-imatrix skips inputs with fewer rows.
+const CHUNK_TOKENS_MIN = 16;
+// More chunks or tokens than a calibration text can have (its file is limited to 64 MiB).
+const COUNT_MAX = 2 ** 31 - 1;
+// More machines than any cluster has.
+const REPLICAS_MAX = 256;
+
+// Nothing that checks, compares or writes a request has to go deeper.
+const flat = z
+  .unknown()
+  .refine((value) => [value].flat().every((one) => typeof one !== 'object' || one === null), {
+    error: 'holds lists or objects inside each other',
+  });
+
+/** The model's name, and where it comes from. */
+const calledModel = z.strictObject({
+  /** The name as it was found, without the organization. */
+  id: text,
+  from: z.enum(['option', 'repository', 'card', 'folder', 'config']),
+});
+
+const common = {
+  /**
+   * Absolute path of the checkpoint directory, or of a GGUF to quantize; or a repository of a hub,
+   * as hub-name.ts writes it, behind `hf:`.
+   */
+  source: text,
+  hub: hubAccess.optional(),
+  /** Whether downloaded files of a repository stay in the data directory after the run. */
+  keepSource: z.boolean().optional(),
+  /**
+   * `general.name`, and the beginning of each output's name; by default that of the repository, else
+   * of the model card, the folder or config.json. For a GGUF it changes only the file names, since the
+   * metadata stays as it is.
+   */
+  name: text.optional(),
+  /** Where a release that is made again has its name from. */
+  called: calledModel.optional(),
+  /** Values of `general.*` by key; they win over the model card. */
+  metadata: z.record(text, flat).optional(),
+  overwrite: z.boolean().default(false),
+};
+
+/** A file: its absolute path, and the path as the user typed it. */
+export const namedFile = z.strictObject({ path: text, given: text });
+
+const count = z.number().int().min(1).max(COUNT_MAX);
+
+const calibrationFile = namedFile.extend({
+  /** In place of the calibration's `chat`. */
+  chat: z.boolean().optional(),
+  /** Tokens to read, for a release that is made again: of later ones it counted all, or fewer. */
+  tokens: count.optional(),
+});
+
+/** How an importance matrix is measured. Read next: docs/calibration.md. */
+export const calibrationRequest = z.strictObject({
+  /** Texts, or lines of messages, in this order. Cannot be combined with `default`. */
+  files: z.array(calibrationFile).max(FILES_MAX).default([]),
+  /** Whether to use the text that comes with quantd. */
+  default: z.boolean().default(false),
+  /** Whether samples name their kinds, which take turns. With `default` it chooses the text that does. */
+  mixed: z.literal(true).optional(),
+  /** Whether to format samples with the model's own chat template. */
+  chat: z.boolean().default(false),
+  /** Whether to do so where a file turns out to have conversations: nobody has said what it is. */
+  recognize: z.boolean().optional(),
+  /** Whether names of special tokens in a text stand for those tokens. */
+  parseSpecial: z.boolean().default(false),
+  /** Tokens of a chunk. */
+  ctx: z.number().int().min(CHUNK_TOKENS_MIN).max(CHUNK_TOKENS_MAX).default(512),
+  /** The most chunks to measure; all if absent. */
+  chunks: count.optional(),
+  /** The number of chunks to skip at the beginning. */
+  fromChunk: z.number().int().min(0).max(COUNT_MAX).default(0),
+  /** Whether to measure the input of the output matrix too. */
+  processOutput: z.boolean().default(false),
+  /** Whether to measure the input of tied embeddings, as an entry that only mixes use. */
+  tiedOutput: z.literal(true).optional(),
+  /** Whether to measure the moments that refined outputs need; the daemon sets it for those. */
+  moments: z.literal(true).optional(),
+  /** Whether the matrix has `.in_sum` and `.stats`; if absent it has, unless it was begun without them. */
+  signed: z.boolean().optional(),
+  /** Whether to report the perplexity of the text. */
+  ppl: z.boolean().default(false),
+  /** Adds groups of chunks until every expert has seen so many tokens; needs `chunks`. */
+  minExpertTokens: count.optional(),
+  /** Machines that run the same layers, each for a part of the chunks. */
+  replicas: z.number().int().min(1).max(REPLICAS_MAX).default(1),
+  /** The most chunks of a wave. */
+  waveChunks: count.optional(),
+});
+
+/**
+ * Whether files name the user's texts and the given matrix, and a release contains the texts. If absent,
+ * only outputs with the header of another tool (`compat`) name a given matrix.
+ */
+const shareCalibration = z.boolean().optional();
+
+// A base name; the part of a split output adds 15 characters.
+const outputFile = z.string().regex(/^[^/\\\p{Cc}]{1,230}\.gguf$/u);
+
+const byteCount = z.number().int().min(1).max(Number.MAX_SAFE_INTEGER);
+/** That of a file; that of the file of an ftype; or the memory that runs it with so many tokens of context. */
+const mixSize = z.union([
+  z.strictObject({ bytes: byteCount }),
+  z.strictObject({ type: text }),
+  z.strictObject({ fitsBytes: byteCount, context: count.optional() }),
+]);
+export type MixSize = z.infer<typeof mixSize>;
+
+export const towerTypes = z.array(z.enum(TOWER_TYPES)).max(TYPES_MAX);
+
+export const quantizeRequest = z.strictObject({
+  ...common,
+  kind: z.literal('quantize'),
+  /** Names of ftypes, as llama-quantize spells them; one output for each, after those of the recipe. */
+  types: z.array(text).max(TYPES_MAX).default([]),
+  /** The best mix of each size is searched for, and becomes an output of the recipe. */
+  sizes: z.array(mixSize).min(1).max(TYPES_MAX).optional(),
+  /** The file of a recipe, or its content (proto/formats/recipe-file.ts); one output for each that it lists. */
+  recipe: z
+    .union([namedFile, z.strictObject({ plain: z.record(z.string(), z.unknown()) })])
+    .optional(),
+  /** Absolute path of the directory for the outputs. */
+  out: text,
+  /** The name of the only output, instead of one made from the model's name and the type. */
+  file: outputFile.optional(),
+  /** `PATTERN=TYPE`, in the order of the command line. */
+  tensorTypes: z.array(text).max(PATTERNS_MAX).default([]),
+  outputTensorType: text.optional(),
+  tokenEmbeddingType: text.optional(),
+  leaveOutputTensor: z.boolean().default(false),
+  pure: z.boolean().default(false),
+  /** Whether each output gets a refined twin. */
+  refine: z.literal(true).optional(),
+  /** Whether the moments stay in the data directory after the run, for later ones. */
+  keepMoments: z.literal(true).optional(),
+  /** An importance matrix. */
+  imatrix: namedFile.optional(),
+  /** Measures an importance matrix first. Cannot be combined with `imatrix`. */
+  calibration: calibrationRequest.optional(),
+  shareCalibration,
+  /** Set to rebuild a release from before 0.4.0, where a fused tensor and its parts were unrelated. */
+  exactNames: z.literal(true).optional(),
+  /** Uses only the matrix's entries whose names contain one of these, or all others. */
+  includeWeights: z.array(text).max(WISHES_MAX).default([]),
+  excludeWeights: z.array(text).max(WISHES_MAX).default([]),
+  /** `KEY=TYPE:VALUE`, in the order of the command line. */
+  overrideKv: z.array(text).max(WISHES_MAX).default([]),
+  /**
+   * An mmproj file of each type, beside the outputs. `auto`, the default of a new release: F16 if the
+   * checkpoint has towers that this version knows.
+   */
+  mmproj: z.union([z.literal('auto'), towerTypes]).optional(),
+  /** The chunks on which a release scores each output; none if absent. A plan tells how long that takes. */
+  scoreChunks: count.optional(),
+  /** Whether to plan only, and make nothing. */
+  dryRun: z.boolean().default(false),
+  /** A tool whose header the outputs should have, too. */
+  compat: text.optional(),
+  /** Whether quantized tensors of a GGUF may change their type. */
+  allowRequantize: z.boolean().default(false),
+  /** Whether to split the outputs like the source. */
+  keepSplit: z.boolean().default(false),
+  /** Splits the outputs into parts of so many tensors or bytes; one of the two. */
+  splitMaxTensors: count.optional(),
+  splitMaxBytes: z.number().int().min(1).max(Number.MAX_SAFE_INTEGER).optional(),
+  /** Splits only outputs above this size. */
+  splitAboveBytes: z.number().int().min(0).max(Number.MAX_SAFE_INTEGER).optional(),
+  /** Whether the parts of an output lie in a folder of their own; in a new release they do by default. */
+  partFolders: z.boolean().optional(),
+  /** Numbers of the layers to remove, from 0. */
+  pruneLayers: z.array(z.number().int().min(0)).max(PRUNED_LAYERS_MAX).default([]),
+  /**
+   * `pooled`: all machines write outputs, which are collected in the end; `left`: the outputs
+   * stay there. Without it this machine writes all of them to `out`.
+   */
+  assembly: z.enum(['pooled', 'left']).optional(),
+});
+
+/** Makes a folder that is ready to upload: outputs, card, lockfile and everything that a rebuild needs. */
+export const releaseRequest = quantizeRequest.omit({ kind: true, dryRun: true }).extend({
+  kind: z.literal('release'),
+  /** Whether to plan only. Absent in what earlier versions have recorded. */
+  dryRun: z.boolean().optional(),
+  /** The checkpoint of the model's MTP head, written as `source` is. */
+  mtp: text.optional(),
+  /** Markdown with the maker's own words for the model card. */
+  card: namedFile.optional(),
+  /** Files in which others have signed that they made the release again. */
+  addRebuilt: z.array(namedFile).max(FILES_MAX).optional(),
+  /** Whether the types that the folder has already leave the release; their files stay. */
+  replaceTypes: z.literal(true).optional(),
+});
+
+const convertRequest = z.strictObject({
+  ...common,
+  kind: z.literal('convert'),
+  /** Whether to convert the towers instead of the model. */
+  mmproj: z.literal(true).optional(),
+  type: text,
+  /** Absolute path of the file to make. */
+  out: text,
+});
+
+/** Measures an importance matrix, merges those of `inFiles`, or does both and adds them. */
+const makeImatrixRequest = z
+  .strictObject({
+    ...common,
+    kind: z.literal('imatrix'),
+    /** Without it, `inFiles` are merged and nothing is measured. */
+    calibration: calibrationRequest.optional(),
+    /** Absolute path of the file to make; without it, only the statistics of `inFiles` are shown. */
+    out: text.optional(),
+    format: z.enum(['gguf', 'dat']).default('gguf'),
+    /** Whether to write it without `.in_sum` and `.stats`. */
+    isOld: z.boolean().optional(),
+    inFiles: z.array(namedFile).max(FILES_MAX).default([]),
+    shareCalibration,
+    showStatistics: z.boolean().default(false),
+  })
+  .refine(
+    ({ out, calibration }) => out !== undefined || calibration === undefined,
+    'what is measured needs a file: out',
+  );
+
+// The reference of a group is in memory at once: 2 GiB for the widest models.
+const SCORED_CHUNK_TOKENS_MAX = 8192;
+// A hundred times what a small standard error takes.
+const SCORED_CHUNKS_MAX = 65_536;
+
+/** Measures how far GGUFs are from their source. */
+const scoreRequest = z.strictObject({
+  kind: z.literal('score'),
+  source: common.source,
+  hub: common.hub,
+  keepSource: common.keepSource,
+  /** `path` is written as `source` is. */
+  files: z.array(namedFile).min(1).max(FILES_MAX),
+  /** Without any, the text that comes with quantd. */
+  texts: z.array(namedFile).max(FILES_MAX).default([]),
+  /** The most chunks of each text. */
+  chunks: count.max(SCORED_CHUNKS_MAX),
+  ctx: count.min(CHUNK_TOKENS_MIN).max(SCORED_CHUNK_TOKENS_MAX).default(512),
+});
+
+export const runRequest = z.discriminatedUnion('kind', [
+  scoreRequest,
+  quantizeRequest,
+  releaseRequest,
+  convertRequest,
+  makeImatrixRequest,
+  verifyRequest,
+  reproduceRequest,
+  publishRequest,
+  splitRequest,
+  mergeRequest,
+  retouchRequest,
+]);
+
+/** A run, with the options of the queue. */
+export const runSubmission = z.strictObject({
+  request: runRequest,
+  /** Whether the run is not recorded, and ends with its command. */
+  isSolo: z.boolean().optional(),
+  /** Whether it runs beside others, without waiting. */
+  isBeside: z.boolean().optional(),
+  notify: z.strictObject({ command: text, directory: text }).optional(),
+});
+
+export const inspectRequest = z.strictObject({ file: text, hub: hubAccess.optional() });
+
+export type HubAccess = z.infer<typeof hubAccess>;
+export type CalledModel = z.infer<typeof calledModel>;
+export type GivenMetadata = NonNullable<QuantizeRequest['metadata']>;
+export type QuantizeRequest = z.infer<typeof quantizeRequest>;
+export type ReleaseRequest = z.infer<typeof releaseRequest>;
+type ConvertRequest = z.infer<typeof convertRequest>;
+export type ScoreRequest = z.infer<typeof scoreRequest>;
+export type CalibrationRequest = z.infer<typeof calibrationRequest>;
+export type MakeImatrixRequest = z.infer<typeof makeImatrixRequest>;
+/** Requests that are about one model. */
+export type ModelRequest = QuantizeRequest | ConvertRequest | MakeImatrixRequest;
+export type RunRequest = z.infer<typeof runRequest>;
+export type RunSubmission = z.infer<typeof runSubmission>;
+export type InspectRequest = z.infer<typeof inspectRequest>;

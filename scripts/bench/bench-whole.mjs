@@ -1,0 +1,120 @@
+// Bench, end to end: `quantd quantize --solo` beside llama.cpp's own quantizer, and six types at
+// once beside one after the other. docs/bench.md has the method and the results.
+//   node scripts/bench/bench-whole.mjs              4.2 GB of BF16, outputs in memory and on disk
+//     --smoke                                 half a GB, one row: whether the bench still runs
+//     --turns=2 --only=tmpfs-warm,six         other or fewer measurements
+//     --bytes=1e9                             another size of the source
+//     --threads=1                             fewer than the two of both programs
+import { execFileSync } from 'node:child_process';
+import { rmSync } from 'node:fs';
+import { cpus, loadavg } from 'node:os';
+import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { setup } from '../setup.mjs';
+import { eventsOf, hasLlama, runQuantd, scratchIn, timed, withLlama } from './bench-programs.mjs';
+import { makeGguf } from './bench-source.mjs';
+
+const Q4_K_M = 15;
+const SIX = ['Q2_K', 'Q3_K_M', 'Q4_K_M', 'Q5_K_M', 'Q6_K', 'Q8_0'];
+const { values } = parseArgs({
+  options: {
+    smoke: { type: 'boolean' },
+    turns: { type: 'string', default: '3' },
+    only: { type: 'string', default: 'tmpfs-warm,tmpfs-cold,disk-warm,disk-cold,six' },
+    bytes: { type: 'string', default: '4.2e9' },
+    threads: { type: 'string', default: '2' },
+  },
+});
+const small = values.smoke && { turns: 1, only: 'disk-warm', bytes: 5e8 };
+const { turns, only, bytes, threads } = { ...values, ...small };
+await setup({ dev: true });
+const source = await makeGguf(scratchIn(), Number(bytes));
+
+const sumOf = (list, of) => list.reduce((sum, one) => sum + of(one), 0);
+const rounded = (_, value) => (typeof value === 'number' ? Number(value.toFixed(2)) : value);
+const table = (rows) => console.table(JSON.parse(JSON.stringify(rows, rounded)));
+
+/** Reads the source into the page cache, or takes it out. */
+function setCache(cache) {
+  const how = cache === 'cold' ? ['iflag=nocache', 'count=0'] : ['of=/dev/null', 'bs=4M'];
+  execFileSync('dd', [`if=${source.path}`, 'status=none', ...how]);
+}
+
+/** One run of quantd; the outputs are removed. A new data directory knows no digest. */
+async function timeQuantd(types, cache, out, data) {
+  const words = ['quantize', source.path, '--type', types.join(), '--out', out, '--name', 'bench'];
+  const alike = ['--imatrix', source.imatrix.path, '--compat', 'llama-quantize'];
+  setCache(cache);
+  const ran = await runQuantd([...words, ...alike, '--solo', '--threads', threads], data);
+  rmSync(out, { recursive: true });
+  const events = eventsOf(ran);
+  const digests = events.filter(({ type }) => type === 'output').map(({ sha256 }) => sha256);
+  return { ...ran, done: events.at(-1), digests };
+}
+
+/** The call that llama-quantize makes of the same words, with the keys that it adds itself. */
+async function timeLlama(cache, output) {
+  const { path, weights, datasets, chunks } = source.imatrix;
+  const overrides = [
+    { key: 'quantize.imatrix.file', type: 'str', value: path },
+    { key: 'quantize.imatrix.dataset', type: 'str', value: datasets[0] },
+    { key: 'quantize.imatrix.entries_count', type: 'int', value: weights.length },
+    { key: 'quantize.imatrix.chunks_count', type: 'int', value: chunks },
+  ];
+  const options = { importance: weights, overrides };
+  setCache(cache);
+  const ran = await withLlama('oracle/llama-child.mjs', threads, async (child, answer) => {
+    await answer();
+    child.send({ id: 0, task: 'quantize', input: source.path, output, ftype: Q4_K_M, options });
+    return timed(answer, child.pid);
+  });
+  const [digest] = String(execFileSync('sha256sum', [output])).split(' ');
+  rmSync(output);
+  return { ...ran, digests: [digest] };
+}
+
+function checkBytes(runs, types) {
+  const all = new Set(runs.flatMap(({ digests }) => digests));
+  if (all.size !== types) throw new Error(`the runs made different bytes: ${[...all].join()}`);
+}
+
+/** Both programs in turns, the best of each; then what each stage of a first run costs. */
+async function compare(place, cache) {
+  const out = join(scratchIn(place === 'tmpfs' ? '/dev/shm' : undefined), 'out');
+  const [first, again, llama] = [[], [], []];
+  for (let turn = 0; turn < Number(turns); turn++) {
+    const data = scratchIn();
+    for (const runs of [first, again]) runs.push(await timeQuantd(['Q4_K_M'], cache, out, data));
+    if (hasLlama()) llama.push(await timeLlama(cache, out));
+  }
+  checkBytes([...first, ...again, ...llama], 1);
+  for (const runs of [first, again, llama]) runs.sort((a, b) => a.seconds - b.seconds);
+  const row = ([{ seconds, cpu } = {}]) => ({ seconds, cpu, ratio: llama[0]?.seconds / seconds });
+  table({ first: row(first), again: row(again), 'llama.cpp': row(llama) });
+  table(first[0].done.stages);
+}
+
+/** Six types from one run, and from a run each. */
+async function compareSix() {
+  const [out, data] = [scratchIn(), scratchIn()];
+  const cold = await timeQuantd(SIX, 'cold', out, data);
+  const warm = await timeQuantd(SIX, 'warm', out, data);
+  const apart = [];
+  for (const type of SIX) apart.push(await timeQuantd([type], 'cold', out, scratchIn()));
+  checkBytes([cold, warm, ...apart], SIX.length);
+  const stages = apart.flatMap(({ done }) => done.stages);
+  const compute = sumOf(stages, (one) => one.computeThreadSeconds + one.digestThreadSeconds);
+  table({
+    'share of the source that was read': cold.done.sourceBytesRead / cold.done.sourceBytes,
+    'six cold runs, one after the other': sumOf(apart, ({ seconds }) => seconds),
+    'the sum of the six compute times': compute / Number(threads),
+    'one cold run': cold.seconds,
+    'one warm run with known digests': warm.seconds,
+  });
+}
+
+console.log(`\n${cpus()[0].model}, ${threads} threads, ${(source.bytes / 1e9).toFixed(2)} GB`);
+for (const name of only.split(',')) {
+  console.log(`\n${name}, load ${loadavg()[0].toFixed(1)}`);
+  await (name === 'six' ? compareSix() : compare(...name.split('-')));
+}
