@@ -1,7 +1,7 @@
 /** Strangers' text on a terminal. */
 
 import { expect, test } from 'vitest';
-import { NASTY } from '../cluster-tests/support/hostile-text.ts';
+import { HOSTILE } from '../cluster-tests/support/hostile-text.ts';
 import { tableText, writeLines } from './format.ts';
 import { renderFault } from './views/fault-view.ts';
 import { renderCopy } from './views/run-view.ts';
@@ -13,8 +13,8 @@ function shown(lines: readonly string[]): string {
 }
 
 test('each line stays one line, of characters that a terminal only prints', () => {
-  const lines = shown(NASTY).split('\n');
-  expect(lines).toHaveLength(NASTY.length + 1);
+  const lines = shown(HOSTILE).split('\n');
+  expect(lines).toHaveLength(HOSTILE.length + 1);
   expect(lines.join('')).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
 });
 

@@ -26,7 +26,7 @@ import { addReproduceCommand } from './commands/reproduce.ts';
 import { addRunsCommands } from './commands/runs.ts';
 import { addScoreCommand } from './commands/score.ts';
 import { addServiceCommands } from './commands/service.ts';
-import { rightCommand } from './commands/suggest-command.ts';
+import { suggestCommand } from './commands/suggest-command.ts';
 import { addVerifyCommand } from './commands/verify.ts';
 import { withPages } from './docs-links.ts';
 import { commandFaults } from './faults.ts';
@@ -170,7 +170,7 @@ function faultOf(error: unknown): FaultMessage | undefined {
 
 function meantBy({ exitCode, code, message }: CommanderError): string | undefined {
   if (exitCode === 0 || code === 'commander.help') return undefined;
-  return rightCommand(program, process.argv.slice(2), message);
+  return suggestCommand(program, process.argv.slice(2), message);
 }
 
 /** Looks at the arguments themselves, since parsing them may have failed. */

@@ -39,7 +39,7 @@ import { withWeights } from './adapters/disk/weights-file.ts';
 import { openHubOrigin, withoutToken } from './adapters/hub/hub-origin.ts';
 import { loadForward } from './adapters/native/forward.ts';
 import { type Addon, loadFileLock, loadKernels } from './adapters/native/kernels.ts';
-import { Works } from './adapters/network/call-handlers.ts';
+import { CallHandlers } from './adapters/network/call-handlers.ts';
 import { withCalls } from './adapters/network/calls.ts';
 import { isLateStreamError } from './adapters/network/late-stream-errors.ts';
 import type { StartNode } from './cluster/cluster-node.ts';
@@ -56,7 +56,7 @@ import { Leaving } from './overview/leaving.ts';
 import { Overviews } from './overview/overviews.ts';
 import { OwnUsage } from './overview/own-usage.ts';
 import type { Clock } from './ports/index.ts';
-import { GuestBook } from './roles/guests/ledger.ts';
+import { GuestLedger } from './roles/guests/ledger.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { OriginPieces } from './roles/proof/origin-pieces.ts';
 import { dropAbandoned } from './roles/runs/clean.ts';
@@ -130,9 +130,9 @@ async function openWork(settings: Settings, log: LogFile) {
   const openForward: MeasureTools['openForward'] = (threads) =>
     usage.timeLayers(forwardOpener(settings)(threads));
   const multiplicationsPerSecond = multiplyingSpeed(settings, openForward, clock);
-  const book = await GuestBook.open(openDurableFiles(settings.dataDirectory));
+  const ledger = await GuestLedger.open(openDurableFiles(settings.dataDirectory));
   const opened = await openPeering(settings, {
-    book,
+    ledger,
     kernels,
     sha256,
     clock,
@@ -150,7 +150,7 @@ async function openWork(settings: Settings, log: LogFile) {
     ...ports,
     log,
     helps,
-    hall: { book, door: opened?.guests.door },
+    guestAccess: { ledger, guestNetwork: opened?.guests.guestNetwork },
     records: await openRunRecords(join(settings.dataDirectory, RUNS_FOLDER)),
     peers: opened && {
       network: () => (opened.cluster.isCoordinator ? network : undefined),
@@ -318,7 +318,7 @@ async function workForOthers(
   { cluster, guests }: OpenedCluster,
   leaving: Leaving,
   { settings, tools, ...ports }: WorkerPorts,
-): Promise<{ worker: Worker; works: Works; stop: () => Promise<void> }> {
+): Promise<{ worker: Worker; works: CallHandlers; stop: () => Promise<void> }> {
   const { store } = tools;
   const { sign } = await loadIdentity(settings.dataDirectory);
   const openOrigin = guests.worker.origin(
@@ -331,7 +331,7 @@ async function workForOthers(
   const outputs = openHeldOutputs(join(settings.dataDirectory, 'outputs'), ports.kernels);
   const own = { network, sign, origins, outputs, disk: store, memoryBytes: settings.ramBytes };
   const worker = new Worker({ ...ports, ...tools, ...own });
-  const works = new Works(
+  const works = new CallHandlers(
     network,
     ports.clock,
     guests.worker.methods(leaving.guard(worker.methods)),

@@ -23,10 +23,10 @@ import { openDurableFolders } from './adapters/disk/durable-files.ts';
 import { openFolderFiles } from './adapters/disk/folder-files.ts';
 import { openHeldData } from './adapters/disk/held-data.ts';
 import { type LogFile, wordsOf } from './adapters/disk/log-file.ts';
-import { openOutputDirectory, outputRoom } from './adapters/disk/output-files.ts';
+import { openOutputDirectory, outputFreeSpace } from './adapters/disk/output-files.ts';
 import { openRebuildFolder } from './adapters/disk/rebuild-folder.ts';
 import { openReleaseFolder } from './adapters/disk/release-folder.ts';
-import { readStory } from './adapters/disk/run-records.ts';
+import { readHistory } from './adapters/disk/run-records.ts';
 import { openSource, openSourceFile } from './adapters/disk/source-directory.ts';
 import { openPublishTarget } from './adapters/hub/hub-publish.ts';
 import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
@@ -39,7 +39,7 @@ import { publicKeyOf } from './core/membership/peer-id.ts';
 import { Watches } from './overview/watches.ts';
 import type { Clock, LocalService, Log, Network } from './ports/index.ts';
 import type { RunRecords } from './ports/queue.ts';
-import type { Hall } from './roles/guests/guest-network.ts';
+import type { GuestAccess } from './roles/guests/guest-network.ts';
 import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { RunQueue } from './roles/queue/run-queue.ts';
@@ -68,7 +68,7 @@ interface ServiceOptions {
   /** Undefined if the daemon belongs to no network. */
   readonly peers: ServicePeers | undefined;
   readonly tools: MeasureTools;
-  readonly hall?: Hall;
+  readonly guestAccess?: GuestAccess;
   readonly log: LogFile;
   readonly records: RunRecords;
   /** What this machine has done for runs of others; a machine may be there several times. */
@@ -103,7 +103,7 @@ export class Service implements LocalService {
     const hashFile: typeof kernels.sha256File = (...asked) => kernels.sha256File(...asked);
     this.#ports = {
       ...tools,
-      hall: options.hall,
+      guestAccess: options.guestAccess,
       openSource: (
         source: string,
         { hub: access = {}, keepSource: keep = false, signal }: SourceOptions = {},
@@ -127,7 +127,7 @@ export class Service implements LocalService {
       },
       parseToml,
       textDirectory: settings.textDirectory,
-      roomOf: outputRoom,
+      freeSpaceOf: outputFreeSpace,
       dataDirectory: settings.dataDirectory,
       machine: settings.name,
       spentSeconds: () => {
@@ -182,7 +182,7 @@ export class Service implements LocalService {
     return new Watches({
       clock,
       speed: () => others().reduce((sum, speed) => sum + speed, offer.bytesPerSecond),
-      readStory: (run) => readStory(this.runsDirectory, run),
+      readHistory: (run) => readHistory(this.runsDirectory, run),
     });
   }
 

@@ -149,8 +149,8 @@ async function leaveReleases() {
   // Room for a matrix beside the 64 MiB that quantd leaves free, and for no output.
   execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=65736k', 'tmpfs', '/srv/small-disk']);
   const pruned = ['--pure', '--token-embedding-type', 'TQ1_0', '--prune-layers', '1,2,3'];
-  for (const wishes of [MEASURED, ['--name', 'Pruned', '--type', 'TQ1_0', ...pruned]]) {
-    await mustQuantd('nas', ['release', SOURCE, ...wishes, '--out', 'small-disk', '--leave']);
+  for (const options of [MEASURED, ['--name', 'Pruned', '--type', 'TQ1_0', ...pruned]]) {
+    await mustQuantd('nas', ['release', SOURCE, ...options, '--out', 'small-disk', '--leave']);
   }
   cpSync('/srv/small-disk', '/srv/releases', { recursive: true });
   for (const machine of ['attic', 'nas']) end(machine, 'SIGTERM');

@@ -86,8 +86,8 @@ export class Client {
   }
 
   /** The run's events, until it is done or a fault ended it. */
-  run(request: RunRequest, wishes: Omit<RunSubmission, 'request'> = {}): AsyncGenerator<RunEvent> {
-    return this.#events('POST', '/v1/runs', { request, ...wishes });
+  run(request: RunRequest, options: Omit<RunSubmission, 'request'> = {}): AsyncGenerator<RunEvent> {
+    return this.#events('POST', '/v1/runs', { request, ...options });
   }
 
   /** The events of a run that has begun already. */

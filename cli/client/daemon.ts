@@ -183,7 +183,7 @@ export function bundledDaemon(): string {
  */
 const HEAP_OPTIONS = ['--heap-growing-percent=200'];
 
-function nodeWords(script: string, args: readonly string[]): string[] {
+function nodeArgs(script: string, args: readonly string[]): string[] {
   const addon = provideKernels(dirname(script), cacheDirectory);
   return [...HEAP_OPTIONS, script, '--addon', addon, ...args];
 }
@@ -194,7 +194,7 @@ export function startDaemon(
   args: readonly string[],
   detached: boolean = true,
 ): ChildProcess {
-  return spawn(process.execPath, nodeWords(script, args), {
+  return spawn(process.execPath, nodeArgs(script, args), {
     stdio: ['pipe', 'pipe', 'inherit'],
     detached,
   });
@@ -203,7 +203,7 @@ export function startDaemon(
 /** Starts a daemon in a session of its own, without the command's terminal, pipes and working directory. */
 async function startShared(directory: string, args: readonly string[]): Promise<Status> {
   const errors = openErrors(directory);
-  const child = spawn(process.execPath, nodeWords(bundledDaemon(), args), {
+  const child = spawn(process.execPath, nodeArgs(bundledDaemon(), args), {
     stdio: ['ignore', 'pipe', errors ?? 'ignore'],
     detached: true,
     cwd: '/',

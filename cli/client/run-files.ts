@@ -1,40 +1,40 @@
 /**
  * Run files: the records of runs in a data directory, read without a daemon.
  *
- *   <data>/runs ──▶ readRuns, readStory (proto/formats/run-record.ts)
+ *   <data>/runs ──▶ readRuns, readHistory (proto/formats/run-record.ts)
  */
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { RunEvent } from '../../proto/events/events.ts';
 import {
+  historyFileName,
   parseRecord,
   RUNS_FOLDER,
   type RunRecord,
   recordFileName,
   recordNumbers,
-  storyFileName,
 } from '../../proto/formats/run-record.ts';
 
 /** Sorted by number. */
 export function readRuns(directory: string): RunRecord[] {
   const folder = join(directory, RUNS_FOLDER);
-  const numbers = recordNumbers(tell(() => readdirSync(folder)) ?? []);
+  const numbers = recordNumbers(tryRead(() => readdirSync(folder)) ?? []);
   return numbers.flatMap((run) => {
-    const text = tell(() => readFileSync(join(folder, recordFileName(run)), 'utf8'));
+    const text = tryRead(() => readFileSync(join(folder, recordFileName(run)), 'utf8'));
     return parseRecord(text ?? '') ?? [];
   });
 }
 
 /** The events of a run that has ended. */
-export function readStory(directory: string, run: number): RunEvent[] {
-  const path = join(directory, RUNS_FOLDER, storyFileName(run));
-  const lines = (tell(() => readFileSync(path, 'utf8')) ?? '').split('\n');
+export function readHistory(directory: string, run: number): RunEvent[] {
+  const path = join(directory, RUNS_FOLDER, historyFileName(run));
+  const lines = (tryRead(() => readFileSync(path, 'utf8')) ?? '').split('\n');
   return lines.filter((line) => line !== '').map((line) => JSON.parse(line) as RunEvent);
 }
 
 /** Undefined if the file is missing or was removed meanwhile. */
-function tell<T>(read: () => T): T | undefined {
+function tryRead<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch {

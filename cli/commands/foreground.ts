@@ -171,7 +171,7 @@ export async function followCluster(
       const after = await cluster.view().catch(() => undefined);
       await helping.look();
       if (after !== undefined) {
-        tellChange(before, after, json);
+        reportChange(before, after, json);
         if (isWorker && hasLeft(before, after)) {
           stop();
           await ended;
@@ -189,7 +189,7 @@ export async function followCluster(
   }
 }
 
-function tellChange(before: ClusterView | undefined, after: ClusterView, json: boolean): void {
+function reportChange(before: ClusterView | undefined, after: ClusterView, json: boolean): void {
   const known = before === undefined ? [] : visitLines(before);
   const news = visitLines(after).filter((line) => !known.includes(line));
   const lines = [...renderChange(before, after), ...news];

@@ -32,7 +32,7 @@ export function addGgufCommands(program: Command): void {
       overwrite: options.overwrite ?? false,
     }),
   );
-  const retouch = withDaemonOptions(retouchCommand(program));
+  const retouch = withDaemonOptions(editMetadataCommand(program));
   retouch.action((file, options) => {
     const { out, name, chatTemplate } = options;
     if (out === undefined && options.inPlace !== true) {
@@ -88,7 +88,7 @@ function mergeCommand(program: Command) {
     .addHelpText('after', '\nThe parts stay, so the disk needs room for a second copy.');
 }
 
-function retouchCommand(program: Command) {
+function editMetadataCommand(program: Command) {
   return program
     .command('retouch')
     .description('change metadata of a GGUF; its tensors are copied as they are')

@@ -26,7 +26,7 @@ import {
 const ASK_AGAIN_MS = 1000;
 const SIGNAL_MS = 100;
 /** Longer than a machine takes that can be reached at once. */
-const PATIENCE_MS = 8000;
+const TIMEOUT_MS = 8000;
 
 export interface JoinOptions extends ForegroundOptions {
   readonly nearby?: true;
@@ -73,11 +73,11 @@ export async function runJoin(words: readonly string[], options: JoinOptions): P
   const foreground = await startForeground({ ...options, lan }, 'join');
   let view: ClusterView;
   try {
-    const stopSaying = sayPatience(options);
+    const stopSaying = reportWaiting(options);
     const answer = await begin(foreground.cluster, token, options).finally(stopSaying);
     tell(answer, options);
     view = await foreground.cluster.view();
-    if ('waitsFor' in answer) void tellLater(foreground, options);
+    if ('waitsFor' in answer) void reportLater(foreground, options);
   } catch (error) {
     // A signal may have ended the daemon before this command notices.
     await delay(SIGNAL_MS);
@@ -118,16 +118,16 @@ function readInvite(): Promise<string> {
 }
 
 /** Prints after a while that the daemon is still trying. @returns what cancels that */
-function sayPatience({ json }: JoinOptions): () => void {
+function reportWaiting({ json }: JoinOptions): () => void {
   const timer = setTimeout(() => {
     const text = 'still calling the other machine; some routers let it through after a minute only';
     if (json !== true) print([text]);
-  }, PATIENCE_MS);
+  }, TIMEOUT_MS);
   return () => clearTimeout(timer);
 }
 
 /** Prints "joined" when the coordinator has answered. */
-async function tellLater({ cluster, isEnding }: Foreground, options: JoinOptions): Promise<void> {
+async function reportLater({ cluster, isEnding }: Foreground, options: JoinOptions): Promise<void> {
   while (!isEnding()) {
     await delay(ASK_AGAIN_MS, undefined, { ref: false });
     // The daemon is ending, and the command ends with it.

@@ -7,7 +7,7 @@
 import { statSync } from 'node:fs';
 import { basename, dirname, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
-import { TOWER_TYPES } from '../../proto/requests/mmproj-types.ts';
+import { MMPROJ_TYPES } from '../../proto/requests/mmproj-types.ts';
 import type { QuantizeRequest } from '../../proto/requests/requests.ts';
 import { calibrationOf, withCalibrationOptions } from '../options/calibration-options.ts';
 import {
@@ -16,10 +16,10 @@ import {
   layers,
   list,
   metadataFile,
+  mmprojTypes,
   partBytes,
   tensorTypeFile,
   tensorTypes,
-  towerTypes,
   wholeNumber,
 } from '../options/option-values.ts';
 import {
@@ -87,7 +87,7 @@ export function addConvertCommand(program: Command): void {
   const mmproj = program
     .command('mmproj')
     .description("convert a checkpoint's towers for pictures and sound to a GGUF of their own")
-    .option('--type <type>', TOWER_TYPES.join(', '), 'F16');
+    .option('--type <type>', MMPROJ_TYPES.join(', '), 'F16');
   addConversion(mmproj, true);
 }
 
@@ -203,7 +203,7 @@ function withOutputOptions(command: Command) {
     .option(
       '--mmproj <types>',
       'files for pictures and sound: F16,BF16,F32,Q8_0 or none (default of release and plan: F16)',
-      towerTypes,
+      mmprojTypes,
     )
     .option('--compat <tool>', 'llama-quantize: write the same header as that tool, too');
 }

@@ -45,10 +45,10 @@ export function addReleaseCommand(program: Command): void {
         '\nthat --leave has left on other machines; the same command without --leave collects them.',
     );
   withQueueOptions(release).action((source, options) => {
-    const { file, ...wishes } = quantizeRequest(source, options, command);
+    const { file, ...requested } = quantizeRequest(source, options, command);
     const files = options.addRebuilt.map(givenFile);
     const request: ReleaseRequest = {
-      ...wishes,
+      ...requested,
       ...headFields(options),
       kind: 'release',
       scoreChunks: scoreChunksOf(options),

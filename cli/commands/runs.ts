@@ -13,7 +13,7 @@ import { handledFaults } from '../../proto/handled-faults.ts';
 import { linesOf, type RunLine } from '../../proto/reports/run-lines.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
 import { connect, dataDirectory, findDaemon } from '../client/daemon.ts';
-import { readRuns, readStory } from '../client/run-files.ts';
+import { readHistory, readRuns } from '../client/run-files.ts';
 import { print, printJson, secondsText, tableText } from '../format.ts';
 import { type Shared, withShared } from '../options/shared-options.ts';
 import { followRun, showEvents } from '../run/show-run.ts';
@@ -76,7 +76,7 @@ async function attach(wanted: number | undefined, options: Shared): Promise<void
     print([`no run was begun in ${directory}`]);
   } else if (record !== undefined && !isOpen(record)) {
     const machine = (await findDaemon(directory))?.status.name ?? hostname();
-    showEvents(readStory(directory, record.run), { ...screen, machine });
+    showEvents(readHistory(directory, record.run), { ...screen, machine });
     process.exitCode = record.fault?.exit ?? 0;
   } else {
     const { client, status } = await connect(options);
@@ -99,7 +99,7 @@ export async function* eventsOfRun(
       throw error;
     const record = readRuns(directory).find((each) => each.run === run);
     if (record === undefined || isOpen(record)) throw error;
-    yield* readStory(directory, run);
+    yield* readHistory(directory, run);
   }
 }
 

@@ -35,7 +35,7 @@ export function addServiceCommands(program: Command): void {
         throw new FaultError(commandFaults.alreadyRuns, { file: directory, hint });
       }
       const left = await manager
-        .install(upWords(directory, options), directory)
+        .install(upArgs(directory, options), directory)
         .catch((error: unknown) => {
           if (!isOurs) rmSync(manager.path, { force: true });
           throw error;
@@ -58,7 +58,7 @@ export function addServiceCommands(program: Command): void {
 }
 
 /** The arguments for this program's `up`, without an invite, which would end in the system's log. */
-function upWords(directory: string, options: ForegroundOptions): string[] {
+function upArgs(directory: string, options: ForegroundOptions): string[] {
   // A version manager may have put a link into a directory that the next restart empties.
   const launcher = realpathSync(process.argv[1] ?? '');
   return lastingWords(process.execPath, launcher, [

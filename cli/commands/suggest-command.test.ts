@@ -7,7 +7,7 @@ import { Command } from 'commander';
 import { expect, test } from 'vitest';
 import { addImatrixCommand } from './imatrix.ts';
 import { addQuantizeCommand } from './quantize.ts';
-import { rightCommand } from './suggest-command.ts';
+import { suggestCommand } from './suggest-command.ts';
 
 const program = new Command('quantd').exitOverride().configureOutput({ writeErr: () => undefined });
 addQuantizeCommand(program);
@@ -19,7 +19,7 @@ function triedAfter(typed: string): string | undefined {
   try {
     program.parse(words, { from: 'user' });
   } catch (error) {
-    return rightCommand(program, words, String(error));
+    return suggestCommand(program, words, String(error));
   }
   throw new Error('it was understood');
 }

@@ -1,7 +1,7 @@
 /**
  * Right command: the whole command that was probably meant, where what was typed is none.
  *
- *   words, the commands that there are ──▶ rightCommand ──▶ `quantd quantize in.gguf --type Q4_K_M --out out.gguf`
+ *   words, the commands that there are ──▶ suggestCommand ──▶ `quantd quantize in.gguf --type Q4_K_M --out out.gguf`
  *
  * People type what llama-quantize, llama-imatrix and convert_hf_to_gguf.py take, put blanks for commas, and
  * leave out what they do not know yet.
@@ -131,7 +131,7 @@ class Words {
  * @param said the error, which may name the command or option that is meant
  * @returns undefined if nothing better than what was typed is known
  */
-export function rightCommand(
+export function suggestCommand(
   program: CommandUnknownOpts,
   words: readonly string[],
   said: string,

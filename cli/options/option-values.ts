@@ -9,7 +9,7 @@ import { resolve } from 'node:path';
 import { InvalidArgumentError } from 'commander';
 import { decodeText, encodingHint } from '../../proto/encoding/decode-text.ts';
 import { reasonOf } from '../../proto/fault.ts';
-import { TOWER_TYPES, type TowerType } from '../../proto/requests/mmproj-types.ts';
+import { MMPROJ_TYPES, type MmprojType } from '../../proto/requests/mmproj-types.ts';
 import type { GivenMetadata } from '../../proto/requests/requests.ts';
 
 /** Adds comma-separated values to those of earlier uses of the option. */
@@ -142,12 +142,12 @@ export function seconds(text: string): number {
 }
 
 /** `F16,BF16` or `none`; repeatable. */
-export function towerTypes(text: string, before: TowerType[] = []): TowerType[] {
+export function mmprojTypes(text: string, before: MmprojType[] = []): MmprojType[] {
   if (text.toLowerCase() === 'none') return [];
   const types = text.split(',').map((name) => {
-    const type = TOWER_TYPES.find((each) => each === name.trim().toUpperCase());
+    const type = MMPROJ_TYPES.find((each) => each === name.trim().toUpperCase());
     if (type !== undefined) return type;
-    throw new InvalidArgumentError(`It must be none, or some of ${TOWER_TYPES.join(',')}.`);
+    throw new InvalidArgumentError(`It must be none, or some of ${MMPROJ_TYPES.join(',')}.`);
   });
   return [...before, ...types];
 }

@@ -5,7 +5,7 @@ import { useState } from 'preact/hooks';
 import type { RunView } from '../../proto/reports/overview.ts';
 import { faultText } from '../views/overview-view.ts';
 
-type Told = NonNullable<RunView['fault']>;
+type Findings = NonNullable<RunView['fault']>;
 
 interface ActionProps {
   readonly path: string;
@@ -20,14 +20,14 @@ interface ActionProps {
 
 export function Action({ path, children, label, question, isMain, onAnswer }: ActionProps) {
   const [isBusy, setBusy] = useState(false);
-  const [fault, setFault] = useState<Told>();
+  const [fault, setFault] = useState<Findings>();
   const act = async (): Promise<void> => {
     if (isBusy || (question !== undefined && !window.confirm(question))) return;
     setBusy(true);
     try {
       const answer = await fetch(path, { method: 'POST' });
       const body: unknown = await answer.json();
-      setFault(answer.ok ? undefined : (body as Told));
+      setFault(answer.ok ? undefined : (body as Findings));
       if (answer.ok) onAnswer?.(body);
     } catch {
       // The daemon has gone, which the page says.
@@ -51,7 +51,7 @@ export function Action({ path, children, label, question, isMain, onAnswer }: Ac
   );
 }
 
-export function Fault({ fault }: { fault: Told }) {
+export function Fault({ fault }: { fault: Findings }) {
   return (
     <div class="fault" role="alert">
       <p>{faultText(fault)}</p>

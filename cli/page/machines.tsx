@@ -4,7 +4,7 @@ import { useRef, useState } from 'preact/hooks';
 import type { InviteMade } from '../../proto/reports/cluster.ts';
 import type { MachineLine, Overview } from '../../proto/reports/overview.ts';
 import { installLine } from '../views/cluster-view.ts';
-import { roomText, sinceText, whyText } from '../views/overview-view.ts';
+import { sinceText, spaceText, whyText } from '../views/overview-view.ts';
 import { Action } from './action.tsx';
 
 const LEAVING =
@@ -45,8 +45,8 @@ function Machine({ machine, isSelf, role }: MachineProps) {
         </p>
       </div>
       <p class="why">{whyText(machine)}</p>
-      <Room name="memory" room={machine.memory} />
-      <Room name="disk" room={machine.disk} />
+      <Space name="memory" space={machine.memory} />
+      <Space name="disk" space={machine.disk} />
       {mayApprove && (
         <Action path={`approve/${fingerprint}`} isMain>
           {`Approve ${name} (${fingerprint})`}
@@ -61,12 +61,12 @@ function Machine({ machine, isSelf, role }: MachineProps) {
   );
 }
 
-function Room({ name, room }: { name: string; room: MachineLine['memory'] }) {
-  const { offered = Number.POSITIVE_INFINITY, needed = 0 } = room;
-  if (roomText(room) === '') return null;
+function Space({ name, space }: { name: string; space: MachineLine['memory'] }) {
+  const { offered = Number.POSITIVE_INFINITY, needed = 0 } = space;
+  if (spaceText(space) === '') return null;
   return (
     <p class={needed > offered ? 'room short' : 'room'}>
-      <span>{name}</span> {roomText(room)}
+      <span>{name}</span> {spaceText(space)}
     </p>
   );
 }

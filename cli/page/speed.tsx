@@ -2,7 +2,7 @@
 
 import { useEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
-import { countsSteps, stageWords } from '../../proto/events/stage-labels.ts';
+import { countsSteps, stageLabels } from '../../proto/events/stage-labels.ts';
 import type { RunView } from '../../proto/reports/overview.ts';
 import { bytesText, secondsText } from '../format.ts';
 
@@ -32,7 +32,7 @@ export function Speed({ speeds, stage }: { speeds: RunView['speeds']; stage: str
   useEffect(() => {
     chart.current?.setData([speeds.map(([at]) => at), speeds.map(([, speed]) => speed)]);
   }, [speeds]);
-  const now = `${stageWords(stage)} at ${speedText(speeds.at(-1)?.[1] ?? 0, isSteps)}`;
+  const now = `${stageLabels(stage)} at ${speedText(speeds.at(-1)?.[1] ?? 0, isSteps)}`;
   return (
     <figure>
       <div ref={place} class="chart" aria-hidden="true" />

@@ -26,7 +26,7 @@ function estimateOf(seconds: number | null): RunEvent {
   };
 }
 
-interface Wish {
+interface TypeChoice {
   readonly request?: RunRequest;
   readonly events?: readonly RunEvent[];
   readonly answer?: string;
@@ -34,7 +34,13 @@ interface Wish {
   readonly json?: boolean;
 }
 
-async function ask({ request = quantize, events = [], answer, isTerminal = true, json }: Wish) {
+async function ask({
+  request = quantize,
+  events = [],
+  answer,
+  isTerminal = true,
+  json,
+}: TypeChoice) {
   const stream = (): PassThrough & { isTTY?: boolean } => new PassThrough();
   const [input, out, err] = [stream(), stream(), stream()];
   for (const each of [input, out, err]) each.isTTY = isTerminal;
@@ -88,7 +94,7 @@ test('nobody is asked where there is nobody, or nothing to be made', async () =>
   const events = [estimateOf(1e6)];
   const dry = { ...(quantize as object), dryRun: true } as never;
   const convert = { kind: 'convert', source: '/x', type: 'BF16', out: '/y' } as never;
-  const ways: Wish[] = [
+  const ways: TypeChoice[] = [
     { isTerminal: false },
     { json: true },
     { request: dry },

@@ -74,7 +74,7 @@ export interface Screen {
  */
 export async function showRun(
   client: Client,
-  { request, ...wishes }: RunSubmission,
+  { request, ...options }: RunSubmission,
   screen: Screen,
   watch: Report = () => undefined,
 ): Promise<number> {
@@ -91,16 +91,16 @@ export async function showRun(
     if (event.type === 'accepted') run = event.run;
     watch(event);
   };
-  return await showAll(client.run(request, wishes), screen, { note, onSignal });
+  return await showAll(client.run(request, options), screen, { note, onSignal });
 }
 
 /** Begins a run and returns at once. */
 export async function detachRun(
   client: Client,
-  { request, ...wishes }: RunSubmission,
+  { request, ...options }: RunSubmission,
   { out, json }: Screen,
 ): Promise<number> {
-  for await (const event of client.run(request, wishes)) {
+  for await (const event of client.run(request, options)) {
     if (event.type !== 'accepted') continue;
     const { run } = event;
     const text = `run ${run} goes on by itself: quantd runs, quantd attach ${run}, quantd cancel ${run}`;

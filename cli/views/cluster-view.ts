@@ -204,14 +204,14 @@ export function firewallLines(listens: readonly string[], served?: PackageView):
 
 /** The changes that a person wants to see while a daemon runs. */
 export function renderChange(before: ClusterView | undefined, after: ClusterView): string[] {
-  const former = new Map((before?.members ?? []).map((member) => [member.peer, member]));
+  const previous = new Map((before?.members ?? []).map((member) => [member.peer, member]));
   // A new member is reported when it connects, not when it is admitted.
   const changed = after.members.filter(
     ({ peer, isSelf, isConnected }) =>
-      !isSelf && isConnected !== (former.get(peer)?.isConnected ?? false),
+      !isSelf && isConnected !== (previous.get(peer)?.isConnected ?? false),
   );
   const staying = new Set(after.members.map(({ peer }) => peer));
-  const gone = [...former.values()].filter(({ peer, isSelf }) => !isSelf && !staying.has(peer));
+  const gone = [...previous.values()].filter(({ peer, isSelf }) => !isSelf && !staying.has(peer));
   const known = new Set(before === undefined ? [] : renderNearby(before));
   return [
     ...changed.map((member) => `${member.name} (${member.fingerprint}) is ${connection(member)}`),

@@ -4,7 +4,7 @@
  *   Overview ──▶ sentences ──▶ renderOverview, or page/
  */
 
-import { countsSteps, stageWords } from '../../proto/events/stage-labels.ts';
+import { countsSteps, stageLabels } from '../../proto/events/stage-labels.ts';
 import type { MachineLine, OutputLine, Overview, RunView } from '../../proto/reports/overview.ts';
 import { bytesText, countedText, secondsText, tableText } from '../format.ts';
 
@@ -21,7 +21,7 @@ export function headline({ state, stage, seconds, secondsLeft, limit }: RunView)
   if (state === 'done') return `done in ${secondsText(seconds)}`;
   if (state !== 'runs') return standings[state];
   if (limit?.kind === 'stuck') return 'waits for a worker';
-  return secondsLeft === null ? stageWords(stage) : `${secondsText(secondsLeft)} left`;
+  return secondsLeft === null ? stageLabels(stage) : `${secondsText(secondsLeft)} left`;
 }
 
 /** `quantizing: 1.20 GiB of 3.00 GiB left`; undefined if no stage has begun, or all have ended. */
@@ -30,7 +30,7 @@ export function leftText({ stage, left, total }: RunView): string | undefined {
   const amount = countsSteps(stage)
     ? `${left} of ${countedText(total, 'step')}`
     : `${bytesText(left)} of ${bytesText(total)}`;
-  return `${stageWords(stage)}: ${amount} left`;
+  return `${stageLabels(stage)}: ${amount} left`;
 }
 
 export function limitText({ limit, why }: RunView): string | undefined {
@@ -43,9 +43,9 @@ export function whyText({ why, isLeaving }: MachineLine): string {
 }
 
 /** `1.00 GiB offered, 120 MiB used, 80.0 MiB needed`, as far as that is known. */
-export function roomText(room: MachineLine['memory']): string {
+export function spaceText(space: MachineLine['memory']): string {
   return (['offered', 'used', 'needed'] as const)
-    .flatMap((key) => (room[key] === undefined ? [] : `${bytesText(room[key])} ${key}`))
+    .flatMap((key) => (space[key] === undefined ? [] : `${bytesText(space[key])} ${key}`))
     .join(', ');
 }
 
@@ -103,7 +103,7 @@ export function renderOverview({ machines, run, from }: Overview): string[] {
 function machineLines(head: string, machine: MachineLine | undefined): string[] {
   if (machine === undefined) return [];
   const rooms = (['memory', 'disk'] as const).flatMap((key) => {
-    return roomText(machine[key]) === '' ? [] : `${key} ${roomText(machine[key])}`;
+    return spaceText(machine[key]) === '' ? [] : `${key} ${spaceText(machine[key])}`;
   });
   const approval = machine.mayApprove ? `: quantd approve ${machine.fingerprint}` : '';
   const below = rooms.length === 0 ? [] : [`      ${rooms.join(' · ')}`];

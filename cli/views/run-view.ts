@@ -6,7 +6,7 @@
 
 import { shellWord } from '../../proto/encoding/escape.ts';
 import type { EventOf } from '../../proto/events/events.ts';
-import { stageWords } from '../../proto/events/stage-labels.ts';
+import { stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText, countedText, countText, secondsText, tableText } from '../format.ts';
 
 /** The commit of the repository that a run uses. */
@@ -128,7 +128,7 @@ export function renderProgress(progress: EventOf<'progress'>, width: number): st
   const filled = Math.round(share * BAR_WIDTH);
   if (stage === 'stopping') return `stopping at ${(share * 100).toFixed(0)} %`.slice(0, width);
   const parts = [
-    stageWords(stage).padEnd(19),
+    stageLabels(stage).padEnd(19),
     `[${'#'.repeat(filled)}${'.'.repeat(BAR_WIDTH - filled)}]`,
     `${(share * 100).toFixed(0).padStart(3)} %`,
     ...(stage === 'search'

@@ -35,22 +35,22 @@ beforeAll(async () => {
 afterEach(() => endDaemons());
 afterAll(() => scratch.remove());
 
-interface Wish {
+interface TypeChoice {
   readonly source: string;
   readonly types: string;
   readonly calibration: readonly string[];
 }
 
-const words = ({ source, types, calibration }: Wish, out: string): string[] => [
+const words = ({ source, types, calibration }: TypeChoice, out: string): string[] => [
   ...['quantize', `fixtures/${source}`, '--type', types, '--name', 'm', '--json'],
   ...['--calibration', 'default', ...calibration, '--out', join(scratch.path, out)],
 ];
 
 /** What this machine makes by itself. */
-async function alone(wish: Wish, out: string): Promise<Map<string, string>> {
-  await mustRunQuantd([...words(wish, out), '--solo']);
+async function alone(choice: TypeChoice, out: string): Promise<Map<string, string>> {
+  await mustRunQuantd([...words(choice, out), '--solo']);
   const digests = digestsOf(join(scratch.path, out));
-  expect(digests.size).toBe(1 + wish.types.split(',').length);
+  expect(digests.size).toBe(1 + choice.types.split(',').length);
   return digests;
 }
 
@@ -61,11 +61,11 @@ test.each([
 ])(
   'an Arm machine makes the same matrix and outputs of %s',
   async (source, types) => {
-    const wish = { source, types, calibration: WHOLE };
-    const reference = await alone(wish, `${source}-alone`);
+    const choice = { source, types, calibration: WHOLE };
+    const reference = await alone(choice, `${source}-alone`);
     const up = ['up', '--name', 'arm', '--listen', '127.0.0.1:0'];
     const arm = await startDaemon(up, { data: join(scratch.path, `${source}-data`), program });
-    const run = startRun(words(wish, source), arm.data);
+    const run = startRun(words(choice, source), arm.data);
     expect(await run.until(({ type }) => type === 'plan')).toMatchObject({ isa: 'neon' });
     await run.done;
     expect(digestsOf(join(scratch.path, source))).toEqual(reference);
@@ -76,11 +76,11 @@ test.each([
 test(
   'an Arm machine and one of the other kind share the work, and make the same files',
   async () => {
-    const wish = { source: 'tiny-gemma4', types: TYPES, calibration: GROUPS };
-    const reference = await alone(wish, 'both-alone');
+    const choice = { source: 'tiny-gemma4', types: TYPES, calibration: GROUPS };
+    const reference = await alone(choice, 'both-alone');
     const coordinator = await startCoordinator(scratch.path);
     await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'arm', program }]);
-    const run = startRun([...words(wish, 'both'), '--replicas', '2'], coordinator.data);
+    const run = startRun([...words(choice, 'both'), '--replicas', '2'], coordinator.data);
     const { peers } = await run.done;
     expect(digestsOf(join(scratch.path, 'both'))).toEqual(reference);
     const measured = run.events.find((event) => event.type === 'measured');

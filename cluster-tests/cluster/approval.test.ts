@@ -37,11 +37,11 @@ test.skipIf(isLeftOut)('a machine nearby joins when both owners agree', async ()
     data: join(scratch.path, 'nas'),
     prefix: first?.prefix ?? [],
   });
-  const tower = await startDaemon(['join', '--nearby', '--lan', '--name', 'to\u001b[2Jwer'], {
+  const encoder = await startDaemon(['join', '--nearby', '--lan', '--name', 'to\u001b[2Jwer'], {
     data: join(scratch.path, 'tower'),
     prefix: second?.prefix ?? [],
   });
-  expect(tower.first).toMatchObject({ type: 'nearby', state: 'nearby' });
+  expect(encoder.first).toMatchObject({ type: 'nearby', state: 'nearby' });
   // Beside it only the port from which new machines fetch a package, where `npm run package` made one.
   const isOfPeers = (port: string): boolean => port.startsWith('tcp ') && !port.endsWith(':7422');
   expect(openPorts(nas.pid).filter(isOfPeers)).toEqual([
@@ -50,23 +50,23 @@ test.skipIf(isLeftOut)('a machine nearby joins when both owners agree', async ()
 
   // Nothing is offered, and nothing can be approved there, before somebody approves here.
   const { nearby } = await untilCluster(nas, (view) => view.nearby.length > 0, 'tower is found');
-  const { fingerprint } = await tower.view();
+  const { fingerprint } = await encoder.view();
   expect(nearby).toEqual([{ name: 'to [2Jwer', fingerprint, isApproved: false }]);
-  expect((await tower.view()).offers).toEqual([]);
-  await expect(tower.cluster.approve('nas')).rejects.toThrow('no machine of that name');
+  expect((await encoder.view()).offers).toEqual([]);
+  await expect(encoder.cluster.approve('nas')).rejects.toThrow('no machine of that name');
   await expect(nas.cluster.approve('laptop')).rejects.toThrow('no machine of that name');
   expect((await nas.view()).members).toHaveLength(1);
 
   await nas.cluster.approve(fingerprint);
-  const offered = await untilCluster(tower, (view) => view.offers.length > 0, 'nas has offered');
+  const offered = await untilCluster(encoder, (view) => view.offers.length > 0, 'nas has offered');
   expect(offered.offers).toEqual([
     { name: 'nas', fingerprint: (await nas.view()).fingerprint, isApproved: false },
   ]);
   expect((await nas.view()).members).toHaveLength(1);
 
-  await tower.cluster.approve('nas');
+  await encoder.cluster.approve('nas');
   const joined = await untilCluster(
-    tower,
+    encoder,
     (view) => view.state === 'member' && connectedNames(view).join() === 'nas',
     'tower is a member',
   );
@@ -76,9 +76,9 @@ test.skipIf(isLeftOut)('a machine nearby joins when both owners agree', async ()
   expect((await nas.cluster.invites()).map(({ state }) => state).sort()).toEqual(['open', 'spent']);
 
   // By mDNS they also find each other again, whatever became of the addresses.
-  await tower.stop();
+  await encoder.stop();
   const again = await startDaemon(['join', '--lan'], {
-    data: tower.data,
+    data: encoder.data,
     prefix: second?.prefix ?? [],
   });
   await untilCluster(again, (view) => connectedNames(view).join() === 'nas', 'tower is back');

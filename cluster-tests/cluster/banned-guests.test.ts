@@ -15,8 +15,8 @@ import { loadForward } from '../../daemon/adapters/native/forward.ts';
 import { type Addon, loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
 import type { FinishedFiles } from '../../daemon/ports/index.ts';
-import { GuestBook } from '../../daemon/roles/guests/ledger.ts';
-import { Lending } from '../../daemon/roles/guests/offloading.ts';
+import { GuestLedger } from '../../daemon/roles/guests/ledger.ts';
+import { Offloading } from '../../daemon/roles/guests/offloading.ts';
 import { findFinished, keepFinished } from '../../daemon/roles/measure/finished-matrices.ts';
 import { Service } from '../../daemon/service.ts';
 import { parseSettings } from '../../daemon/settings.ts';
@@ -44,7 +44,7 @@ const clock = {
   },
 };
 
-const book = new GuestBook(keptFiles(new Map()));
+const ledger = new GuestLedger(keptFiles(new Map()));
 const matrices = new Map<string, Uint8Array>();
 const finished: FinishedFiles = {
   find: async (id) => {
@@ -56,7 +56,7 @@ const finished: FinishedFiles = {
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let kernels: Addon;
 let service: Service;
-let lending: Lending;
+let offloading: Offloading;
 /** The id of the measurement, whose folder is the first that a run opens. */
 let id = '';
 const at = (...names: string[]): string => join(scratch.path, ...names);
@@ -70,7 +70,7 @@ beforeAll(async () => {
   const words = ['--data', at('data'), '--threads', '1'];
   service = new Service({
     settings: parseSettings(words, process.env, { ...installed, selfTests: readSelfTests() }),
-    ...{ kernels, sha256, clock, peers: undefined, helps: () => [], hall: { book } },
+    ...{ kernels, sha256, clock, peers: undefined, helps: () => [], guestAccess: { ledger } },
     records: await openRunRecords(at('data', 'runs')),
     log: new LogFile({ directory: at('data', 'log'), machine: 'nas', hasMessages: false, onLoss }),
     tools: {
@@ -89,12 +89,18 @@ beforeAll(async () => {
   });
   await quantize('right');
   // As an interrupted run of the same model from a hub has left them.
-  lending = new Lending({ hall: { book }, clock, sha256, measurements, onNotice: () => undefined });
+  offloading = new Offloading({
+    guestAccess: { ledger },
+    clock,
+    sha256,
+    measurements,
+    onNotice: () => undefined,
+  });
   const remote = { hubUrl: 'http://hub', repository: 'org/name', commit: 'ab' };
   const files = readdirSync(source)
     .filter((file) => file.endsWith('.safetensors'))
     .map((file) => ({ file, bytes: statSync(join(source, file)).size }));
-  await lending.open({ remote }, files, []);
+  await offloading.open({ remote }, files, []);
 });
 afterAll(async () => {
   await service.close();
@@ -108,7 +114,7 @@ async function carryOut(request: RunRequest, liar?: string): Promise<RunEvent[]>
   const run = await service.runs.submit(request, {});
   await run.follow((event) => {
     events.push(event);
-    if (event.type === 'plan' && liar !== undefined) void putOut(liar);
+    if (event.type === 'plan' && liar !== undefined) void ban(liar);
   }, new AbortController().signal);
   expect(events.filter(({ type }) => type === 'fault')).toEqual([]);
   return events;
@@ -121,8 +127,8 @@ async function quantize(out: string, liar?: string): Promise<boolean[]> {
   return events.flatMap((event) => (event.type === 'imatrix' ? !event.measuredAt : []));
 }
 
-const putOut = (owner: string): Promise<void> =>
-  book.putOut({ owner, peer: owner, name: owner }, 'it lied');
+const ban = (owner: string): Promise<void> =>
+  ledger.ban({ owner, peer: owner, name: owner }, 'it lied');
 
 function wordOf(owner: string, units: Signed['units'], sums?: Comparison['sums']): Comparison {
   const signature = Buffer.alloc(64, owner).toString('base64');
@@ -132,9 +138,9 @@ function wordOf(owner: string, units: Signed['units'], sums?: Comparison['sums']
 
 test('a stored matrix is used until a guest behind it is out', async () => {
   matrices.clear();
-  await lending.keep(wordOf('a', [], { id, group: 0 }));
+  await offloading.keep(wordOf('a', [], { id, group: 0 }));
   expect([await quantize('first'), await quantize('second')]).toEqual([[true], [false]]);
-  await putOut('a');
+  await ban('a');
   expect([await quantize('third'), await quantize('fourth')]).toEqual([[true], [false]]);
 });
 
@@ -144,7 +150,7 @@ test('a run whose matrix turns out to be wrong measures again, and replaces what
   const stored = await findFinished(name, ports);
   if (stored === undefined) throw new Error('no matrix is stored');
   for (const { sums } of stored.matrix.entries) sums.reverse();
-  await keepFinished(name, { ...stored, lent: [wordOf('b', [], { id, group: 0 })] }, ports);
+  await keepFinished(name, { ...stored, offloaded: [wordOf('b', [], { id, group: 0 })] }, ports);
   expect(await quantize('wrong', 'b')).toEqual([false, true]);
   expect(digestsOf(at('wrong'))).toEqual(digestsOf(at('right')));
 });
@@ -153,8 +159,8 @@ test('a finished output with blocks of a guest that is out stays, and is named',
   const asked = { kind: 'release', source, types: ['Q8_0'], out: at('release'), name: 'm' };
   await carryOut(releaseRequest.parse(asked));
   const [line = ''] = readFileSync(at('release/m-GGUF/attestations.ndjson'), 'utf8').split('\n');
-  await lending.keep(wordOf('c', JSON.parse(line).units));
-  await putOut('c');
+  await offloading.keep(wordOf('c', JSON.parse(line).units));
+  await ban('c');
   const events = await carryOut(releaseRequest.parse(asked));
   expect(events.filter((event) => event.type === 'notice' && /guest/.test(event.text))).toEqual([
     expect.objectContaining({ text: expect.stringContaining('m-Q8_0.gguf was finished earlier') }),

@@ -30,7 +30,7 @@ import {
 import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { type LoopbackHub, startHub, TOKEN } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
-import { madeHello, madeNode } from '../support/network/loopback-nodes.ts';
+import { loopbackNode, madeHello } from '../support/network/loopback-nodes.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 
 const CHECKPOINT = join(root, 'fixtures/tiny-gemma4');
@@ -136,9 +136,9 @@ test('one guest lies in a unit and one in a sum: the release is right, and both 
   expect(digestsOf(together)).toEqual(digestsOf(alone));
   expect(text(together, 'SHA256SUMS')).toBe(text(alone, 'SHA256SUMS'));
   // As when a type or a rebuilder is added: nobody is forgotten.
-  const lent = text(together, 'guests.ndjson');
+  const offloaded = text(together, 'guests.ndjson');
   await mustRunQuantd([...words, '--out', at('together')], { data: nas.data });
-  expect(text(together, 'guests.ndjson')).toBe(lent);
+  expect(text(together, 'guests.ndjson')).toBe(offloaded);
   await mustRunQuantd(['verify', together]);
 
   const { stdout: peers } = await mustRunQuantd(['peers'], { data: nas.data });
@@ -203,11 +203,11 @@ test('the limits of a guest are refused with an invite that would not keep them'
 });
 
 test('a guest reaches no other machine of the home, and hears nothing about it', async () => {
-  const tower = await startDaemon(['join', nas.token, '--name', 'tower', '--threads', '0'], {
+  const encoder = await startDaemon(['join', nas.token, '--name', 'tower', '--threads', '0'], {
     data: at('tower'),
   });
   const { members, listens } = await untilCluster(
-    tower,
+    encoder,
     (view) => connectedNames(view).length === 1,
     'in',
   );
@@ -222,7 +222,7 @@ test('a guest reaches no other machine of the home, and hears nothing about it',
   const { privateKey, publicKey } = await loadIdentity(ada.data);
   const self = { peer: peerIdOf(publicKey), identity: privateKey };
   const heard: string[] = [];
-  const curious = await madeNode(self, [], {
+  const curious = await loopbackNode(self, [], {
     networkKeys: [{ epoch: 0, key: token.networkKey }],
     roleOf: () => 'coordinator',
     hello: {
@@ -247,7 +247,7 @@ test('a guest reaches no other machine of the home, and hears nothing about it',
     await expect(asked).rejects.toMatchObject({ cause: { obstacles: new Set(['shut']) } });
     // News for every machine of the home.
     await nas.cluster.revoke('tower');
-    await tower.ended;
+    await encoder.ended;
     await vi.waitFor(() => expect(curious.network.peers()).toHaveLength(1), 20_000);
     expect(heard).toEqual([]);
   } finally {

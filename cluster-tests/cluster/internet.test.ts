@@ -21,11 +21,11 @@ import {
   untilCluster,
 } from '../support/cluster.ts';
 import { digestsOf } from '../support/cluster-run.ts';
-import { makeDirectory, type TestDirectory } from '../support/network/local-dht.ts';
+import { type LocalDht, makeDirectory } from '../support/network/local-dht.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
-let directory: TestDirectory;
+let directory: LocalDht;
 
 beforeAll(async () => {
   scratch = await makeScratch('internet');

@@ -28,7 +28,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-const quantizeWords = (out: string): string[] => [
+const quantizeArgs = (out: string): string[] => [
   ...['quantize', 'fixtures/tiny-gemma4', '--type', 'Q8_0', '--name', 'tiny', '--json'],
   ...['--out', join(scratch.path, out)],
 ];
@@ -45,7 +45,7 @@ const messages = (log: readonly LogEntry[], way: 'sent' | 'got'): string[] =>
 
 describe('two machines that log their messages', () => {
   const nas = (): string => join(scratch.path, 'nas');
-  const tower = (): string => join(scratch.path, 'tower');
+  const encoder = (): string => join(scratch.path, 'tower');
   let token = '';
 
   beforeAll(async () => {
@@ -53,12 +53,12 @@ describe('two machines that log their messages', () => {
     const coordinator = await startDaemon(['up', ...words, 'nas'], { data: nas(), environment });
     token = coordinator.token;
     const worker = await startDaemon(['join', token, ...words, 'tower'], {
-      ...{ data: tower(), environment },
+      ...{ data: encoder(), environment },
     });
     const isThere = (view: Parameters<typeof connectedNames>[0]): boolean =>
       connectedNames(view).includes('tower');
     await untilCluster(coordinator, isThere, 'connected');
-    await startRun(quantizeWords('shared'), coordinator.data).done;
+    await startRun(quantizeArgs('shared'), coordinator.data).done;
     await runQuantd(['quantize', 'nowhere', '--type', 'Q8_0', '--out', 'out'], { data: nas() });
     await worker.stop();
     await untilCluster(coordinator, (view) => !isThere(view), 'without the worker');
@@ -87,7 +87,7 @@ describe('two machines that log their messages', () => {
   });
 
   test('tell of the same messages, sizes and run at both ends', async () => {
-    const [here, there] = [await logOf(nas()), await logOf(tower())];
+    const [here, there] = [await logOf(nas()), await logOf(encoder())];
     const leases = messages(here, 'sent').filter((each) => each.startsWith('call lease'));
     expect(leases.length).toBeGreaterThan(10);
     expect(messages(there, 'got')).toEqual(messages(here, 'sent'));
@@ -103,13 +103,13 @@ describe('two machines that log their messages', () => {
 
   test('write down no token, no key and no invite', () => {
     const { secret, networkKey } = decodeToken(token, cryptography.sha256, Date.now());
-    const keys = [nas(), tower()].map((data) => readFileSync(join(data, 'identity')));
+    const keys = [nas(), encoder()].map((data) => readFileSync(join(data, 'identity')));
     const secrets = [secret, networkKey, ...keys].flatMap((bytes) => [
       ...(['hex', 'base64', 'base64url'] as const).map((form) => Buffer.from(bytes).toString(form)),
       // As a list of numbers.
       bytes.join(','),
     ]);
-    for (const data of [nas(), tower()]) {
+    for (const data of [nas(), encoder()]) {
       const files = readdirSync(join(data, 'log'));
       const text = files.map((file) => readFileSync(join(data, 'log', file), 'utf8')).join('');
       expect(text.length).toBeGreaterThan(1000);
@@ -125,7 +125,7 @@ test('quantd logs -f waits for a log and goes on with what comes', async () => {
   const following = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'inherit'] });
   try {
     const texts: string[] = [];
-    const run = mustRunQuantd(quantizeWords('followed-out'), { data });
+    const run = mustRunQuantd(quantizeArgs('followed-out'), { data });
     for await (const line of createInterface({ input: following.stdout })) {
       texts.push((JSON.parse(line) as LogEntry).text);
       if (texts.at(-1)?.startsWith('quantize is done')) break;
@@ -160,7 +160,7 @@ test('a log that cannot be written fails no run', async () => {
   const data = await makeScratch('log-data');
   try {
     writeFileSync(join(data.path, 'log'), 'a file where the folder should be');
-    const run = await mustRunQuantd(quantizeWords('without-log'), { data: data.path });
+    const run = await mustRunQuantd(quantizeArgs('without-log'), { data: data.path });
     const [notice] = parseEvents(run).filter(({ type }) => type === 'notice');
     expect(notice?.['text']).toMatch(/^the log cannot be written/);
   } finally {

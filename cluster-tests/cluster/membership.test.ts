@@ -131,18 +131,18 @@ describe('with one coordinator', () => {
   afterAll(() => nas.stop());
 
   test('the printed line makes a worker', async () => {
-    const tower = await join1(nas.token, 'tower');
-    joined.push(tower);
-    expect(tower.first).toMatchObject({ type: 'joined', coordinator: 'nas', role: 'worker' });
-    console.log(`joined in ${tower.first['seconds']} s`);
+    const encoder = await join1(nas.token, 'tower');
+    joined.push(encoder);
+    expect(encoder.first).toMatchObject({ type: 'joined', coordinator: 'nas', role: 'worker' });
+    console.log(`joined in ${encoder.first['seconds']} s`);
     await untilCluster(nas, (view) => connectedNames(view).includes('tower'), 'tower is there');
     const peers = parseEvents(await runQuantd(['peers', '--json'], { data: nas.data }))[0];
     expect(peers).toMatchObject({ type: 'peers', state: 'coordinator', name: 'nas' });
-    const shown = await runQuantd(['peers'], { data: tower.data });
+    const shown = await runQuantd(['peers'], { data: encoder.data });
     expect(shown.stdout).toMatch(/nas +[0-9a-z]{4}-[0-9a-z]{4} +coordinator +connected +\w+/);
     // The member that it is already goes on without a token.
-    await tower.stop();
-    const again = await startDaemon(['join', ...CLOSED], { data: tower.data });
+    await encoder.stop();
+    const again = await startDaemon(['join', ...CLOSED], { data: encoder.data });
     joined.push(again);
     expect(again.first).toMatchObject({ type: 'joined', coordinator: 'nas' });
     expect((await again.view()).name).toBe('tower');
@@ -282,7 +282,7 @@ test('a revoked member is dropped by all and cannot come back; the others contin
   tags: 'long',
 }, async () => {
   const nas = await up('nas');
-  const [tower, laptop, away] = await Promise.all([
+  const [encoder, laptop, away] = await Promise.all([
     join1(nas.token, 'tower'),
     join1(nas.token, 'laptop'),
     join1(nas.token, 'away'),
@@ -303,7 +303,7 @@ test('a revoked member is dropped by all and cannot come back; the others contin
     'tower alone is left under the new key',
   );
   const seen = await untilCluster(
-    tower,
+    encoder,
     (view) => view.epoch === 2 && connectedNames(view).join() === 'nas',
     'tower goes on under the new key',
   );
@@ -333,7 +333,7 @@ test('a revoked member is dropped by all and cannot come back; the others contin
     (view) => view.epoch === 2 && connectedNames(view).join() === 'away,tower',
     'all are back',
   );
-  await Promise.all([again, tower, back].map((daemon) => daemon.stop()));
+  await Promise.all([again, encoder, back].map((daemon) => daemon.stop()));
 });
 
 // A coordinator ends so the sixth connection in a second from one address, as of containers that start together.
@@ -360,25 +360,25 @@ test('a machine whose first connections are ended at once still joins', {
 // Method: asked all the time, the daemon is a member until nothing stored for others is left.
 test('a machine is a member until all of its leaving is done', async () => {
   const nas = await up('nas');
-  const tower = await join1(nas.token, 'tower');
+  const encoder = await join1(nas.token, 'tower');
   await untilCluster(nas, (view) => connectedNames(view).join() === 'tower', 'tower is there');
-  const pieces = join(tower.data, 'leaves', 'ab'.repeat(32));
+  const pieces = join(encoder.data, 'leaves', 'ab'.repeat(32));
   mkdirSync(pieces, { recursive: true });
   writeFileSync(join(pieces, 'cd'.repeat(32)), 'a piece of a weight');
   const seen = new Set<string>();
   const watch = async (): Promise<void> => {
     for (;;) {
-      const { state } = await tower.view();
+      const { state } = await encoder.view();
       seen.add(state === 'none' && existsSync(pieces) ? 'none, with pieces' : state);
       if (state === 'none') return;
     }
   };
   const watched = watch().catch(() => undefined);
-  const left = await runQuantd(['leave', '--json'], { data: tower.data });
+  const left = await runQuantd(['leave', '--json'], { data: encoder.data });
   expect({ code: left.code, ...parseEvents(left)[0] }).toMatchObject({
     ...{ code: 0, type: 'left', wasTold: true, freed: [{ kind: 'pieces' }] },
   });
-  expect(await tower.ended).toBe(0);
+  expect(await encoder.ended).toBe(0);
   await watched;
   seen.delete('none');
   expect([...seen]).toEqual(['member']);
@@ -388,23 +388,23 @@ test('a machine that leaves is no longer a member, and may join again', {
   tags: 'long',
 }, async () => {
   const nas = await up('nas');
-  const tower = await join1(nas.token, 'tower');
+  const encoder = await join1(nas.token, 'tower');
   await untilCluster(nas, (view) => connectedNames(view).join() === 'tower', 'tower is there');
   const owner = await runQuantd(['leave', '--json'], { data: nas.data });
   expect(parseEvents(owner)[0]).toMatchObject({ type: 'fault', code: 'QD-8244', exit: 2 });
-  const left = await runQuantd(['leave', '--json'], { data: tower.data });
+  const left = await runQuantd(['leave', '--json'], { data: encoder.data });
   expect(parseEvents(left)[0]).toMatchObject({ type: 'left', wasTold: true });
   const alone = await untilCluster(nas, (view) => view.members.length === 1, 'tower has gone');
   expect(alone.epoch).toBe(1);
-  expect(await tower.ended).toBe(0);
+  expect(await encoder.ended).toBe(0);
 
-  const again = await join1(nas.token, 'tower again', tower.data);
+  const again = await join1(nas.token, 'tower again', encoder.data);
   await untilCluster(nas, (view) => connectedNames(view).join() === 'tower again', 'it is back');
   // Without a daemon the coordinator is told all the same; without a coordinator it is said.
   await again.stop();
-  const told = await runQuantd(['leave', '--json'], { data: tower.data });
+  const told = await runQuantd(['leave', '--json'], { data: encoder.data });
   expect(parseEvents(told)[0]).toMatchObject({ wasTold: true });
-  const last = await join1((await invite(nas)).token, 'tower', tower.data);
+  const last = await join1((await invite(nas)).token, 'tower', encoder.data);
   // Members that are gone without a word are removed together; who is connected stays.
   const gone = await Promise.all(['laptop', 'attic'].map((name) => join1(nas.token, name)));
   await Promise.all(gone.map((daemon) => daemon.stop()));

@@ -40,7 +40,7 @@ let daemons = 0;
 beforeAll(async () => {
   scratch = await makeScratch('pool');
   await writeImportance();
-  await mustRunQuantd([...quantizeWords('alone'), '--solo']);
+  await mustRunQuantd([...quantizeArgs('alone'), '--solo']);
   reference = digestsIn('alone');
   expect(reference.size).toBe(TYPES.split(',').length);
 });
@@ -50,7 +50,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-const quantizeWords = (out: string): string[] => [
+const quantizeArgs = (out: string): string[] => [
   ...['quantize', SOURCE, '--type', TYPES, '--out', join(scratch.path, out)],
   ...['--imatrix', join(scratch.path, 'imatrix.gguf'), '--name', 'tiny', '--json'],
 ];
@@ -160,7 +160,7 @@ test.each([[['a', 'b']], [['a', 'b', 'c', 'd']]])(
     const coordinator = await startCoordinator();
     const workers = await startWorkers(coordinator, names);
     const out = `pool-${names.length}`;
-    const run = startRun(quantizeWords(out), coordinator.data);
+    const run = startRun(quantizeArgs(out), coordinator.data);
     const peaks = await watchStores(workers, run.done);
     const done = await run.done;
     expect(digestsIn(out)).toEqual(reference);
@@ -185,7 +185,7 @@ test.each([[['a', 'b']], [['a', 'b', 'c', 'd']]])(
 test('a worker that dies in the middle costs only the leases that it held', async () => {
   const coordinator = await startCoordinator();
   const [victim] = await startWorkers(coordinator, ['a', 'b']);
-  const run = startRun(quantizeWords('killed'), coordinator.data);
+  const run = startRun(quantizeArgs('killed'), coordinator.data);
   const plan = await run.until(({ type }) => type === 'plan');
   expect(plan.type === 'plan' && plan.units).toBeGreaterThanOrEqual(200);
   await run.until(past(0.3));
@@ -205,7 +205,7 @@ test('a worker that hangs is gone without, and comes back when it goes on', asyn
   const coordinator = await startCoordinator();
   const [sleeper] = await startWorkers(coordinator, ['a', 'b']);
   const pid = sleeper?.pid ?? 0;
-  const run = startRun(quantizeWords('stopped'), coordinator.data);
+  const run = startRun(quantizeArgs('stopped'), coordinator.data);
   await run.until(past(0.25));
   process.kill(pid, 'SIGSTOP');
   try {
@@ -227,7 +227,7 @@ test('a worker that hangs is gone without, and comes back when it goes on', asyn
 test('a worker that joins half-way gets a part of what is left', async () => {
   const coordinator = await startCoordinator();
   await startWorkers(coordinator, ['a']);
-  const run = startRun(quantizeWords('late'), coordinator.data);
+  const run = startRun(quantizeArgs('late'), coordinator.data);
   await run.until(past(0.2));
   await startWorkers(coordinator, ['b']);
   const done = await run.done;
@@ -239,7 +239,7 @@ test('a worker that joins half-way gets a part of what is left', async () => {
 
 test('a run that has no worker waits for one, and says so', async () => {
   const coordinator = await startCoordinator();
-  const run = startRun(quantizeWords('waiting'), coordinator.data);
+  const run = startRun(quantizeArgs('waiting'), coordinator.data);
   await run.until((event) => event.type === 'notice' && event.text.includes('quantd invite'));
   await startWorkers(coordinator, ['a']);
   await run.done;
@@ -249,7 +249,7 @@ test('a run that has no worker waits for one, and says so', async () => {
 test('a coordinator that dies goes on where it was, with what the workers still have', async () => {
   const coordinator = await startCoordinator();
   await startWorkers(coordinator, ['a', 'b']);
-  const first = startRun(quantizeWords('restarted'), coordinator.data);
+  const first = startRun(quantizeArgs('restarted'), coordinator.data);
   await first.until(past(0.4));
   await coordinator.kill();
   await expect(first.done).rejects.toThrow();
@@ -259,7 +259,7 @@ test('a coordinator that dies goes on where it was, with what the workers still 
   const isWhole = (view: Parameters<typeof connectedNames>[0]): boolean =>
     connectedNames(view).length === 2;
   await untilCluster(again, isWhole, 'found by its workers again');
-  const done = await startRun(quantizeWords('restarted'), again.data).done;
+  const done = await startRun(quantizeArgs('restarted'), again.data).done;
   expect(digestsIn('restarted')).toEqual(reference);
   // What a worker had been sent was not sent again.
   expect(done.sourceBytesRead).toBeLessThan(done.sourceBytes);

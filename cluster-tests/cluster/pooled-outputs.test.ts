@@ -12,7 +12,10 @@ import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from '
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { RunEvent } from '../../proto/events/events.ts';
-import { LEFT_FILE, leftRecord } from '../../proto/formats/remote-outputs-record.ts';
+import {
+  REMOTE_OUTPUTS_FILE,
+  remoteOutputsRecord,
+} from '../../proto/formats/remote-outputs-record.ts';
 import {
   connectedNames,
   type Daemon,
@@ -155,8 +158,8 @@ test('outputs grow on all disks, one of them restarted, and are left there', asy
 });
 
 const release = (...more: string[]): RunningCommand => {
-  const [, ...wishes] = words('release', ...more);
-  return startRun(['release', ...wishes], coordinator.data);
+  const [, ...options] = words('release', ...more);
+  return startRun(['release', ...options], coordinator.data);
 };
 const publish = (...more: string[]): RunningCommand => {
   const address = ['--repo', 'org/tiny-GGUF', '--hub-url', hub.url, '--json'];
@@ -169,8 +172,8 @@ const folder = (): string => join(scratch.path, 'release', 'tiny-GGUF');
 test('a release of what lies on other disks is published from there', async () => {
   const run = release('--leave');
   await run.done;
-  const told = readFileSync(join(folder(), LEFT_FILE), 'utf8');
-  const { outputs } = leftRecord.parse(JSON.parse(told));
+  const told = readFileSync(join(folder(), REMOTE_OUTPUTS_FILE), 'utf8');
+  const { outputs } = remoteOutputsRecord.parse(JSON.parse(told));
   expect(outputs.map(({ machine }) => machine).sort()).toEqual(['a', 'b']);
   expect(digestsOf(folder()).size).toBe(OUTPUTS - outputs.length);
   const sums = readFileSync(join(folder(), 'SHA256SUMS'), 'utf8');
@@ -178,17 +181,20 @@ test('a release of what lies on other disks is published from there', async () =
 
   // As if a were a machine that is not here: its name among peers is another.
   const { file: lost = '', peer = '' } = outputs.find(({ machine }) => machine === 'a') ?? {};
-  writeFileSync(join(folder(), LEFT_FILE), told.replace(peer, [...peer].reverse().join('')));
+  writeFileSync(
+    join(folder(), REMOTE_OUTPUTS_FILE),
+    told.replace(peer, [...peer].reverse().join('')),
+  );
   await expect(publish('--yes').done).rejects.toThrow(new RegExp(`${lost}","why":"a: .*QD-6706`));
   expect([hub.uploads.puts, hub.uploads.repositories.size]).toEqual([[], 0]);
-  writeFileSync(join(folder(), LEFT_FILE), told);
+  writeFileSync(join(folder(), REMOTE_OUTPUTS_FILE), told);
   const sent = publish('--yes');
   await sent.done;
   const planned = eventOf(sent, 'publish')[0]?.files ?? [];
   const far = planned.flatMap(({ file, machine }) => (machine === undefined ? [] : [file]));
   expect(far.sort()).toEqual(outputs.map(({ file }) => file).sort());
   const received = hub.uploads.repositories.get('org/tiny-GGUF')?.files ?? new Map();
-  expect(received.has(LEFT_FILE)).toBe(false);
+  expect(received.has(REMOTE_OUTPUTS_FILE)).toBe(false);
   for (const [file, sha256] of reference) {
     expect(createHash('sha256').update(received.get(file)).digest('hex')).toBe(sha256);
   }
@@ -200,17 +206,19 @@ test('the same command without the option collects them; nothing is made twice',
   const done = await later.done;
   expect(done.unitsMade).toBe(0);
   expect(digestsOf(folder())).toEqual(reference);
-  expect(existsSync(join(folder(), LEFT_FILE))).toBe(false);
+  expect(existsSync(join(folder(), REMOTE_OUTPUTS_FILE))).toBe(false);
   const left = outputBytes('release');
   expect([left.get('a'), left.get('b')]).toEqual([0, 0]);
 });
 
 test('parts in folders grow on other disks too', async () => {
-  const [, ...wishes] = words('parts', '--split-max-size', '2M');
+  const [, ...options] = words('parts', '--split-max-size', '2M');
   const parts = join(scratch.path, 'parts', 'tiny-GGUF');
-  await startRun(['release', ...wishes, '--leave'], coordinator.data).done;
-  const { outputs } = leftRecord.parse(JSON.parse(readFileSync(join(parts, LEFT_FILE), 'utf8')));
+  await startRun(['release', ...options, '--leave'], coordinator.data).done;
+  const { outputs } = remoteOutputsRecord.parse(
+    JSON.parse(readFileSync(join(parts, REMOTE_OUTPUTS_FILE), 'utf8')),
+  );
   expect(outputs.some(({ file }) => file.includes('/'))).toBe(true);
-  expect((await startRun(['release', ...wishes], coordinator.data).done).unitsMade).toBe(0);
+  expect((await startRun(['release', ...options], coordinator.data).done).unitsMade).toBe(0);
   expect(outputs.filter(({ file }) => !existsSync(join(parts, file)))).toEqual([]);
 });

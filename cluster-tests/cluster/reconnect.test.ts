@@ -26,7 +26,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-const quantizeWords = (out: string): string[] => [
+const quantizeArgs = (out: string): string[] => [
   ...['quantize', 'fixtures/tiny-gemma4', '--type', 'Q2_K,Q3_K_M,Q4_K_M,Q5_K_M,Q6_K,IQ4_XS'],
   ...['--out', join(scratch.path, out), '--name', 'tiny', '--json'],
 ];
@@ -48,7 +48,7 @@ test.skipIf(requireOrSkip('a link that goes down', whyNoNamespaces()))(
         connectedNames(view).includes('tower');
       await untilCluster(coordinator, isThere, 'connected');
 
-      const run = startRun(quantizeWords('cut'), coordinator.data);
+      const run = startRun(quantizeArgs('cut'), coordinator.data);
       await run.until(past(0.2));
       far.linkDown();
       await untilCluster(coordinator, (view) => !isThere(view), 'without the worker');
@@ -56,7 +56,7 @@ test.skipIf(requireOrSkip('a link that goes down', whyNoNamespaces()))(
       far.linkUp();
       const done = await run.done;
 
-      await mustRunQuantd([...quantizeWords('alone'), '--solo']);
+      await mustRunQuantd([...quantizeArgs('alone'), '--solo']);
       expect(digestsOf(join(scratch.path, 'cut'))).toEqual(digestsOf(join(scratch.path, 'alone')));
       expect(done.peers.find(({ name }) => name === 'tower')?.tasks).toBeGreaterThan(100);
     } finally {

@@ -12,7 +12,10 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Client } from '../../cli/client/client.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
-import { LEFT_FILE, leftRecord } from '../../proto/formats/remote-outputs-record.ts';
+import {
+  REMOTE_OUTPUTS_FILE,
+  remoteOutputsRecord,
+} from '../../proto/formats/remote-outputs-record.ts';
 import { root } from '../support/built.ts';
 import { type Daemon, endDaemons } from '../support/cluster.ts';
 import { digestsOf, past, type RunningCommand, startRun } from '../support/cluster-run.ts';
@@ -49,8 +52,8 @@ async function changeTemplate(words: string): Promise<ReadonlyMap<string, string
 }
 
 const start = (command: string, out: string, ...more: string[]): RunningCommand => {
-  const wishes = [at('model'), '--type', TYPES, '--out', at(out), '--json', ...more];
-  return startRun([command, ...wishes], coordinator.data);
+  const options = [at('model'), '--type', TYPES, '--out', at(out), '--json', ...more];
+  return startRun([command, ...options], coordinator.data);
 };
 const named = ['--name', 'tiny'];
 
@@ -141,7 +144,9 @@ test('a release has its record of what got the new header; making it again leave
   const again = start('release', 'releases', ...named, '--leave');
   expect(await again.done).toMatchObject({ unitsMade: 0 });
   const folder = at('releases', 'tiny-GGUF');
-  const { outputs } = leftRecord.parse(JSON.parse(readFileSync(join(folder, LEFT_FILE), 'utf8')));
+  const { outputs } = remoteOutputsRecord.parse(
+    JSON.parse(readFileSync(join(folder, REMOTE_OUTPUTS_FILE), 'utf8')),
+  );
   expect(outputs.length).toBe(2);
   await mustRunQuantd(['verify', folder], { data: coordinator.data });
   const reproduced = ['reproduce', folder, '--source', at('model'), '--json'];

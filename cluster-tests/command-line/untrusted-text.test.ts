@@ -9,13 +9,13 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
 import { quantizeRequest } from '../../proto/requests/requests.ts';
-import { NASTY } from '../support/hostile-text.ts';
+import { HOSTILE } from '../support/hostile-text.ts';
 import { whyFails } from '../support/privileges.ts';
 import { connectQuantd, makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 
 const SOURCE = 'fixtures/tiny-gemma4-k';
 // Without the characters that no path and no argument can have.
-const nasty = NASTY.join(' ').replaceAll('\0', '');
+const hostile = HOSTILE.join(' ').replaceAll('\0', '');
 const inPaths = "a\u001b[31m\u009b1A\u202e\n`b` $(id) 'c'";
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
@@ -29,7 +29,7 @@ beforeAll(async () => {
     { name: 'blk.0.attn_q.weight', shape: [256, 4], type: 'F32' },
     { name: 'output.weight', shape: [256, 4], type: 'F32' },
   ] as const;
-  const value = { type: 'string', value: nasty } as const;
+  const value = { type: 'string', value: hostile } as const;
   const keys = ['general.architecture', 'general.name', 'general.description'];
   const layout = layoutGguf({ metadata: keys.map((key) => ({ key, value })), tensors });
   const bytes = new Uint8Array(layout.fileBytes);

@@ -122,9 +122,9 @@ const badSets: Readonly<Record<string, () => Promise<unknown>>> = {
     await rename(part, at(second));
   },
 };
-test.each(Object.entries(badSets))('%s', async (_, spoil) => {
+test.each(Object.entries(badSets))('%s', async (_, corrupt) => {
   await writeMadeParts(at('model'), model, 'F16', halves);
-  await spoil();
+  await corrupt();
   await expectRefusal('QD-3120', at(first));
 });
 

@@ -31,7 +31,7 @@ test('a machine finishes the tasks that it has, and leaves', async () => {
   const up = ['up', '--name', 'nas', '--threads', '0', '--repeat', '0', '--listen', '127.0.0.1:0'];
   const nas = await startDaemon(up, { data: at('nas') });
   const joining = ['join', nas.token, '--name', 'tower', '--threads', '1'];
-  const tower = await startDaemon(joining, { data: at('tower'), environment: SLOW });
+  const encoder = await startDaemon(joining, { data: at('tower'), environment: SLOW });
   const client = new Client(join(nas.data, 'api.sock'));
   const overview = async () => (await client.ask('GET', '/v1/overview')) as Overview;
 
@@ -49,8 +49,8 @@ test('a machine finishes the tasks that it has, and leaves', async () => {
   expect(worker?.memory.needed).toBeGreaterThan(0);
   expect(worker?.disk.needed).toBeGreaterThan(30e6);
 
-  await mustRunQuantd(['leave', '--after-task'], tower);
-  expect(await tower.ended).toBe(0);
+  await mustRunQuantd(['leave', '--after-task'], encoder);
+  expect(await encoder.ended).toBe(0);
   const refused = /^tower accepts no work at the moment: it leaves the cluster after its tasks$/;
   await run.until((event) => event.type === 'notice' && refused.test(event.text));
   const { machines, run: left } = await overview();

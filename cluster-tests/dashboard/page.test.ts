@@ -74,15 +74,15 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     const line = String(await page.evaluate('navigator.clipboard.readText()'));
     const [, input] = /^echo (qd1\S+) \| quantd join -$/.exec(line) ?? [];
     const small = ['--threads', '1', '--disk', '3MiB'];
-    const tower = await startDaemon(['join', '-', '--name', 'tower', ...small], {
+    const encoder = await startDaemon(['join', '-', '--name', 'tower', ...small], {
       data: at('tower'),
       input: `${input}\n`,
     });
     const pi = await start('<i>pi', 'join', nas.token, ...small);
-    const far = await openPage(browser, tower.data);
+    const far = await openPage(browser, encoder.data);
     const both = [
       [page, nas],
-      [far.page, tower],
+      [far.page, encoder],
     ] as const;
 
     const giving = 'nas works coordinating the run';
@@ -125,12 +125,12 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     await sees(page, /QD-\d{4}/);
     await sees(far.page, 'on nas: quantd attach 2');
     expect(JSON.stringify(await overviewOf(nas))).toContain('secret');
-    expect(JSON.stringify(await overviewOf(tower))).not.toContain('secret');
+    expect(JSON.stringify(await overviewOf(encoder))).not.toContain('secret');
     await look(page, 'failed');
 
     far.page.once('dialog', (dialog) => void dialog.accept());
     await press(far.page, 'Finish this task and leave');
-    expect(await tower.ended).toBe(0);
+    expect(await encoder.ended).toBe(0);
     await sees(far.page, 'The daemon does not answer');
     await expectAll([[page, nas]], { machines: idle.slice(0, 2) });
     expect([...complaints, ...far.complaints]).toEqual([]);

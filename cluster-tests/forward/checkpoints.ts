@@ -27,13 +27,13 @@ export const fixtureNames = ['tiny-gemma4', 'tiny-gemma4-k', 'tiny-gemma4-e'] as
 export const publishedNames: readonly string[] = models.map(({ name }) => `published/${name}`);
 const fixture = (name: string): string => join(fixtures, 'published', name);
 const attention = ['q_proj', 'k_proj', 'v_proj'];
-const everyProduct = [...attention, 'o_proj', 'gate_proj', 'up_proj', 'down_proj'];
+const everyMatmul = [...attention, 'o_proj', 'gate_proj', 'up_proj', 'down_proj'];
 /** Some of them with what only few checkpoints have. */
 const changed: Readonly<Record<string, (path: string) => Promise<void>>> = {
   // The scaling for long texts that its publisher tells users to add.
   'qwen3-yarn': writeYarn,
   'qwen3-biases': (path) => addBiases(fixture('qwen3'), path, attention),
-  'llama3-biases': (path) => addBiases(fixture('llama3'), path, everyProduct),
+  'llama3-biases': (path) => addBiases(fixture('llama3'), path, everyMatmul),
 };
 export const changedNames: readonly string[] = Object.keys(changed);
 /** Every checkpoint of Gemma 4, the generated ones first. */

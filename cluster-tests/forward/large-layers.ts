@@ -10,10 +10,10 @@
 import { join } from 'node:path';
 import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
-import { rotationsOf } from '../../daemon/core/models/forward/rope-angles.ts';
+import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
 import type { Forward, Weight } from '../../daemon/core/models/forward.ts';
 import { weightSources } from '../../daemon/core/plan/layer-source.ts';
-import type { PlacedWeight, RotationAngles } from '../../daemon/ports/index.ts';
+import type { PlacedWeight, RopeAngles } from '../../daemon/ports/index.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
 import type { CheckpointSpec } from '../support/checkpoints/spec.ts';
@@ -62,7 +62,7 @@ export async function writeLargeLayers(directory: string, isSmall: boolean): Pro
 
 interface OpenLayers {
   readonly forward: Forward;
-  readonly angles: readonly RotationAngles[];
+  readonly angles: readonly RopeAngles[];
   placed(weight: Weight): PlacedWeight;
 }
 
@@ -78,7 +78,7 @@ export async function openLayers(directory: string, positions: number): Promise<
   const forward = forwardOf(checkpoint);
   return {
     forward,
-    angles: forward.tables.map((table) => rotationsOf(table, positions)),
+    angles: forward.tables.map((table) => ropeAnglesOf(table, positions)),
     placed: (weight) => ({
       weight,
       pieces: weightSources([weight], byName, digests)

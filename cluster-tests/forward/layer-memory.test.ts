@@ -11,7 +11,7 @@ import { layerScratch, openKernels, openNative } from './native-model.ts';
 
 const fixture = (name: string): string =>
   fileURLToPath(new URL(`../../fixtures/${name}`, import.meta.url));
-const waves = [
+const ubatches = [
   { chunks: 1, positions: 16 },
   { chunks: 1, positions: 512 },
   { chunks: 3, positions: 128 },
@@ -37,9 +37,9 @@ test.each(isas)('the estimate covers what a layer takes on %s, and little more',
       const model = await openNative(kernels, fixture(name));
       const { layers, head } = model.forward;
       for (const layer of [...layers, head]) {
-        const asked = await layerScratch(model, layer, waves);
-        waves.forEach((wave, at) => {
-          const bytes = scratchBytesMost(layer, { ...wave, threads: THREADS });
+        const asked = await layerScratch(model, layer, ubatches);
+        ubatches.forEach((ubatch, at) => {
+          const bytes = scratchBytesMost(layer, { ...ubatch, threads: THREADS });
           expect(bytes).toBeGreaterThanOrEqual(asked[at] ?? 0);
           const most = 1.5 * (asked[at] ?? 0) + THREADS * ROUNDING_BYTES;
           expect(bytes).toBeLessThanOrEqual(most);

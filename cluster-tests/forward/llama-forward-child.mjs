@@ -146,10 +146,10 @@ function checkDefaults(llama) {
 function openContext(llama, model, tokens, capture) {
   const params = llama.contextDefaults();
   // Fewer than this llama.cpp does not take.
-  const room = Math.max(64, tokens);
-  params.words[contextWord.contextTokens] = room;
-  params.words[contextWord.batchTokens] = room;
-  params.words[contextWord.microBatchTokens] = room;
+  const space = Math.max(64, tokens);
+  params.words[contextWord.contextTokens] = space;
+  params.words[contextWord.batchTokens] = space;
+  params.words[contextWord.microBatchTokens] = space;
   params.words[contextWord.flashAttention] = 0;
   params.words[contextWord.typeK] = ggmlF32;
   params.words[contextWord.typeV] = ggmlF32;
@@ -224,21 +224,21 @@ function openCapture(llama, want, file) {
 
   const classify = (tensor) => {
     const op = llama.opName(tensor.op);
-    const product = op === 'MUL_MAT' || op === 'MUL_MAT_ID';
+    const matmul = op === 'MUL_MAT' || op === 'MUL_MAT_ID';
     return {
       op,
       node: isWanted(tensor.name),
-      product: product && (inputs !== undefined || want.statistics === true),
+      matmul: matmul && (inputs !== undefined || want.statistics === true),
     };
   };
   const keep = (tensor) => {
-    const { op, node, product } = classify(tensor);
+    const { op, node, matmul } = classify(tensor);
     if (node) {
       const shape = Array.from(tensor.ne, Number);
       file.add({ kind: 'node', chunk, name: tensor.name, op, shape }, copyTensor(tensor));
     }
-    if (product) {
-      const input = readProduct(op, tensor);
+    if (matmul) {
+      const input = readMatmul(op, tensor);
       if (inputs?.test(input.name)) keepInput(file, chunk, input);
       if (want.statistics === true && isCollected(input, want)) collect(statistics, input);
     }
@@ -249,8 +249,8 @@ function openCapture(llama, want, file) {
       const tensor = koffi.decode(pointer, Tensor);
       if (!ask) keep(tensor);
       else if (want.list === true) nodes.push(describe(llama, tensor));
-      const { node, product } = classify(tensor);
-      return !ask || node || product;
+      const { node, matmul } = classify(tensor);
+      return !ask || node || matmul;
     } catch (error) {
       broken ??= error;
       return true;
@@ -323,7 +323,7 @@ function copyTensor({ name, type, ne, nb, data }) {
 }
 
 /** Weight and activations of a product; `experts` are the ids of its slots, token by token. */
-function readProduct(op, tensor) {
+function readMatmul(op, tensor) {
   const [weight, activations, ids] = tensor.src.map((pointer) =>
     pointer === null ? undefined : koffi.decode(pointer, Tensor),
   );

@@ -79,7 +79,7 @@ export interface ForwardResult {
   /** By chunk and layer, (hidden, tokens): the output of the layer. */
   readonly hidden: readonly (readonly Float32Array[])[];
   /** By chunk and weight. */
-  readonly inputs: readonly ReadonlyMap<string, ProductInput>[];
+  readonly inputs: readonly ReadonlyMap<string, MatmulInput>[];
   /** By weight. */
   readonly statistics: ReadonlyMap<string, Statistic>;
   /** By chunk and layer; undefined where a layer has no experts. */
@@ -93,7 +93,7 @@ export interface ForwardResult {
 }
 
 /** The activations of a product, row by row. */
-export interface ProductInput {
+export interface MatmulInput {
   readonly columns: number;
   /** (columns, tokens), or (columns, slots or 1, tokens) where there are experts. */
   readonly values: Float32Array;
@@ -297,7 +297,7 @@ function nodeOf({ name, op = '', shape, values }: ArrayEntry): CapturedNode {
   return { name, op, shape, values };
 }
 
-function collectInputs(chunk: readonly ArrayEntry[]): Map<string, ProductInput> {
+function collectInputs(chunk: readonly ArrayEntry[]): Map<string, MatmulInput> {
   const inputs = chunk.filter(({ kind }) => kind === 'input');
   return new Map(
     inputs.map((input) => {

@@ -11,5 +11,5 @@ const layer = {
 
 export const madeModel = {
   ...{ layers: [layer, layer], statistics: [madeStatistics, madeStatistics], positions: 1 },
-  cuts: [hidden, hidden, []],
+  boundaries: [hidden, hidden, []],
 };

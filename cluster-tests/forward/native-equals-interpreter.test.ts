@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { Layer, StateRegister } from '../../daemon/core/models/forward.ts';
+import type { ActivationRegister, Layer } from '../../daemon/core/models/forward.ts';
 import { inF32 } from '../reference/mutations.ts';
 import { type ChunkRun, type LayerRun, runChunk } from '../reference/run-model.ts';
 import { groupSums } from '../reference/sums.ts';
@@ -10,7 +10,7 @@ import { loadModel } from '../reference/weights.ts';
 import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { drawChunks, widenCheckpoint } from './checkpoints.ts';
-import { type NativeModel, openKernels, openNative, type WaveRun } from './native-model.ts';
+import { type NativeModel, openKernels, openNative, type UbatchRun } from './native-model.ts';
 import { observeNative, runNative } from './native-run.ts';
 import { measureSpecs } from './specs.ts';
 
@@ -41,8 +41,8 @@ const bytesOf = ({ buffer, byteOffset, byteLength }: Float32Array): Uint8Array =
 /** A digest of everything that a layer leaves, and of its sums. */
 type Digests = Readonly<Record<string, string>>;
 
-function digestsOf(layer: Layer, { registers, sums }: WaveRun): Digests {
-  const left = layer.leaves.map(({ register }: StateRegister): [string, string] => [
+function digestsOf(layer: Layer, { registers, sums }: UbatchRun): Digests {
+  const left = layer.leaves.map(({ register }: ActivationRegister): [string, string] => [
     register,
     digestOf(bytesOf(registers.get(register) ?? new Float32Array())),
   ]);

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { ForwardAddon } from '../../daemon/adapters/native/forward.ts';
 import { whyNoOracle } from '../oracle/llama.ts';
 import {
-  compareFront,
+  compareEmbeddings,
   compareLayers,
   type LayerFigures,
   wanted,
@@ -24,7 +24,7 @@ async function byLayers(
   ids: Int32Array,
   theirs: ForwardResult,
 ): Promise<LayerFigures[]> {
-  const front = await compareFront(native(model), ids, theirs);
+  const front = await compareEmbeddings(native(model), ids, theirs);
   return [front, ...(await compareLayers(native(model), theirs))];
 }
 

@@ -2,7 +2,7 @@
  * Native model: a small checkpoint that the kernels carry out, with a view of what is in between.
  *
  *   directories ──▶ openNative ──▶ NativeModel
- *   its layer + the registers it reads ──▶ runWave ──▶ what it leaves, group sums (as in a run)
+ *   its layer + the registers it reads ──▶ runUbatch ──▶ what it leaves, group sums (as in a run)
  *                                     └──▶ observe ──▶ inputs of products, routing, logits too
  *
  * What is in between comes out of copies that are added to the list of operations, so that what is
@@ -15,18 +15,18 @@ import { type ForwardAddon, loadForward } from '../../daemon/adapters/native/for
 import { readCounts, sumsBytes, viewStatistics } from '../../daemon/core/importance/statistics.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
 import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
-import { rotationsOf } from '../../daemon/core/models/forward/rope-angles.ts';
+import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
 import type {
+  ActivationRegister,
   Forward,
   Layer,
   Operation,
   Register,
-  RotationTable,
-  StateRegister,
+  RopeTable,
   Weight,
 } from '../../daemon/core/models/forward.ts';
 import { weightSources } from '../../daemon/core/plan/layer-source.ts';
-import type { PlacedWeight, RotationAngles, WeightPiece } from '../../daemon/ports/index.ts';
+import type { PlacedWeight, RopeAngles, WeightPiece } from '../../daemon/ports/index.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import type { ChunkSums, LayerRun, Registers } from '../reference/run-model.ts';
@@ -107,13 +107,13 @@ function placed({ places }: NativeModel, weight: Weight): PlacedWeight {
 }
 
 /** Chunks of equal length, one behind the other. */
-export interface Wave {
+export interface Ubatch {
   readonly chunks: number;
   /** Of each chunk. */
   readonly positions: number;
 }
 
-export interface WaveRun {
+export interface UbatchRun {
   /** What the layer leaves; what it read, as it is afterwards. */
   readonly registers: Registers;
   /** The layer's group sums. */
@@ -140,14 +140,14 @@ export async function lookUp(
  * @param given every register of the layer's `reads` and `inputs`, of the whole wave; left as they are
  * @param sums what the wave's are added to, in place; all zero unless told
  */
-export async function runWave(
+export async function runUbatch(
   model: NativeModel,
   layer: Layer,
-  wave: Wave,
+  ubatch: Ubatch,
   given: Registers,
   sums: Uint8Array = new Uint8Array(sumsBytes(layer.statistics)),
-): Promise<WaveRun> {
-  const tokens = wave.chunks * wave.positions;
+): Promise<UbatchRun> {
+  const tokens = ubatch.chunks * ubatch.positions;
   const state = new Map<Register, Float32Array>();
   for (const { register, width } of layer.leaves) {
     // So that a number which nothing writes is seen.
@@ -159,11 +159,11 @@ export async function runWave(
   const prepared = await model.kernels.prepareLayer(
     layer,
     layer.weights.map((weight) => placed(model, weight)),
-    model.forward.tables.map((table) => anglesOf(table, wave.positions)),
+    model.forward.tables.map((table) => anglesOf(table, ubatch.positions)),
   );
   try {
-    const scratch = new Uint8Array(prepared.scratchBytes(wave.chunks, wave.positions));
-    const { bad } = await prepared.run({ ...wave, state, scratch, sums });
+    const scratch = new Uint8Array(prepared.scratchBytes(ubatch.chunks, ubatch.positions));
+    const { bad } = await prepared.run({ ...ubatch, state, scratch, sums });
     assert(bad.length === 0, `chunks ${bad} have numbers that are not finite`);
     return { registers: state, sums };
   } finally {
@@ -175,28 +175,28 @@ export async function runWave(
 export async function layerScratch(
   model: NativeModel,
   layer: Layer,
-  waves: readonly Wave[],
+  ubatches: readonly Ubatch[],
 ): Promise<number[]> {
-  const longest = Math.max(...waves.map(({ positions }) => positions));
+  const longest = Math.max(...ubatches.map(({ positions }) => positions));
   const prepared = await model.kernels.prepareLayer(
     layer,
     layer.weights.map((weight) => placed(model, weight)),
     model.forward.tables.map((table) => anglesOf(table, longest)),
   );
-  const bytes = waves.map(({ chunks, positions }) => prepared.scratchBytes(chunks, positions));
+  const bytes = ubatches.map(({ chunks, positions }) => prepared.scratchBytes(chunks, positions));
   prepared.close();
   return bytes;
 }
 
-const angles = new WeakMap<RotationTable, RotationAngles>();
+const angles = new WeakMap<RopeTable, RopeAngles>();
 
-function anglesOf(table: RotationTable, positions: number): RotationAngles {
+function anglesOf(table: RopeTable, positions: number): RopeAngles {
   const known = angles.get(table);
   const numbers = (positions * table.width) / 2;
   if (known !== undefined && known.cosine.length >= numbers) {
     return { cosine: known.cosine.subarray(0, numbers), sine: known.sine.subarray(0, numbers) };
   }
-  const made = rotationsOf(table, positions);
+  const made = ropeAnglesOf(table, positions);
   angles.set(table, made);
   return made;
 }
@@ -205,7 +205,7 @@ function anglesOf(table: RotationTable, positions: number): RotationAngles {
 interface Observed {
   readonly layer: Layer;
   /** Registers of -0, the one number that any other can be added to without a change. */
-  readonly zeros: readonly StateRegister[];
+  readonly zeros: readonly ActivationRegister[];
 }
 
 const inputRegister = (statistic: number): Register => `input ${statistic}`;
@@ -258,24 +258,24 @@ function observed(layer: Layer): Observed {
   };
 }
 
-function stateOf(widths: ReadonlyMap<Register, number>): StateRegister[] {
+function stateOf(widths: ReadonlyMap<Register, number>): ActivationRegister[] {
   return [...widths].map(([register, width]) => ({ register, width }));
 }
 
-/** As `runWave`, with all that the interpreter keeps. */
+/** As `runUbatch`, with all that the interpreter keeps. */
 export async function observe(
   model: NativeModel,
   layer: Layer,
-  wave: Wave,
+  ubatch: Ubatch,
   given: Registers,
 ): Promise<LayerRun> {
   const { layer: watched, zeros } = observed(layer);
-  const tokens = wave.chunks * wave.positions;
+  const tokens = ubatch.chunks * ubatch.positions;
   const all = new Map(given);
   for (const { register, width } of zeros) {
     all.set(register, new Float32Array(tokens * width).fill(-0));
   }
-  const { registers, sums } = await runWave(model, watched, wave, all);
+  const { registers, sums } = await runUbatch(model, watched, ubatch, all);
   const inputs = layer.operations.flatMap((operation): [string, Float32Array][] => {
     if (operation.kind !== 'collect') return [];
     const [name = ''] = layer.statistics[operation.statistic]?.names ?? [];

@@ -6,7 +6,12 @@
  *   NativeModel ──▶ native ──▶ Runnable, for comparing with llama.cpp layer by layer
  */
 
-import type { Forward, Layer, Register, StateRegister } from '../../daemon/core/models/forward.ts';
+import type {
+  ActivationRegister,
+  Forward,
+  Layer,
+  Register,
+} from '../../daemon/core/models/forward.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import type { Runnable } from '../reference/against-llama.ts';
 import { type ChunkRun, cutSlices, type Registers } from '../reference/run-model.ts';
@@ -14,9 +19,9 @@ import {
   lookUp,
   type NativeModel,
   observe,
-  runWave,
-  type Wave,
-  type WaveRun,
+  runUbatch,
+  type Ubatch,
+  type UbatchRun,
 } from './native-model.ts';
 
 /** The model, carried out by the kernels, one chunk at a time. */
@@ -24,9 +29,9 @@ export function native(model: NativeModel): Runnable {
   const { front } = model.forward;
   return {
     forward: model.forward,
-    runFront: async (ids) => {
-      const wave = { chunks: 1, positions: ids.length };
-      return observe(model, front.layer, wave, await lookUp(model, ids));
+    runEmbeddings: async (ids) => {
+      const ubatch = { chunks: 1, positions: ids.length };
+      return observe(model, front.layer, ubatch, await lookUp(model, ids));
     },
     runLayer: (layer, given) => {
       const [hidden] = layer.reads;
@@ -53,7 +58,7 @@ export async function observeNative(
   model: NativeModel,
   chunks: readonly Int32Array[],
 ): Promise<ChunkRun> {
-  return pass(model, chunks, (layer, wave, given) => observe(model, layer, wave, given));
+  return pass(model, chunks, (layer, ubatch, given) => observe(model, layer, ubatch, given));
 }
 
 /** Group sums and registers of every layer, over waves of at most `waveChunks` chunks. */
@@ -61,25 +66,28 @@ export async function runNative(
   model: NativeModel,
   chunks: readonly Int32Array[],
   waveChunks: number,
-): Promise<Pass<WaveRun>> {
+): Promise<Pass<UbatchRun>> {
   const sums = new Map<Layer, Uint8Array>();
-  const waves: Pass<WaveRun>[] = [];
+  const ubatches: Pass<UbatchRun>[] = [];
   for (let first = 0; first < chunks.length; first += waveChunks) {
     const some = chunks.slice(first, first + waveChunks);
-    const done = await pass(model, some, async (layer, wave, given) => {
-      const run = await runWave(model, layer, wave, given, sums.get(layer));
+    const done = await pass(model, some, async (layer, ubatch, given) => {
+      const run = await runUbatch(model, layer, ubatch, given, sums.get(layer));
       sums.set(layer, run.sums);
       return run;
     });
-    waves.push(done);
+    ubatches.push(done);
   }
-  const joined = (of: (done: Pass<WaveRun>) => WaveRun | undefined, layer: Layer): WaveRun => {
-    const runs = waves.map((done) => {
+  const joined = (
+    of: (done: Pass<UbatchRun>) => UbatchRun | undefined,
+    layer: Layer,
+  ): UbatchRun => {
+    const runs = ubatches.map((done) => {
       const run = of(done);
       assert(run !== undefined, 'every wave passes every layer');
       return run;
     });
-    return joinWaves(runs, layer);
+    return joinUbatches(runs, layer);
   };
   const { front, layers, head } = model.forward;
   return {
@@ -90,11 +98,11 @@ export async function runNative(
 }
 
 /** What the layer leaves of all waves, one behind the other; the last has the sums of all. */
-function joinWaves(waves: readonly WaveRun[], layer: Layer): WaveRun {
-  const last = waves.at(-1);
+function joinUbatches(ubatches: readonly UbatchRun[], layer: Layer): UbatchRun {
+  const last = ubatches.at(-1);
   assert(last !== undefined, 'there is a wave');
   const registers = layer.leaves.map(({ register }): [Register, Float32Array] => {
-    const parts = waves.map((wave) => wave.registers.get(register) ?? new Float32Array());
+    const parts = ubatches.map((ubatch) => ubatch.registers.get(register) ?? new Float32Array());
     const whole = new Float32Array(parts.reduce((sum, { length }) => sum + length, 0));
     let start = 0;
     for (const part of parts) {
@@ -109,7 +117,7 @@ function joinWaves(waves: readonly WaveRun[], layer: Layer): WaveRun {
 async function pass<Run extends { readonly registers: Registers }>(
   model: NativeModel,
   chunks: readonly Int32Array[],
-  run: (layer: Layer, wave: Wave, given: Registers) => Promise<Run>,
+  run: (layer: Layer, ubatch: Ubatch, given: Registers) => Promise<Run>,
 ): Promise<Pass<Run>> {
   const { front, layers, head } = model.forward;
   const positions = chunks[0]?.length ?? 0;
@@ -117,14 +125,14 @@ async function pass<Run extends { readonly registers: Registers }>(
     chunks.every(({ length }) => length === positions),
     'chunks of a wave have one length',
   );
-  const wave = { chunks: chunks.length, positions };
+  const ubatch = { chunks: chunks.length, positions };
   const ids = Int32Array.from(chunks.flatMap((chunk) => [...chunk]));
-  const begun = await run(front.layer, wave, await lookUp(model, ids));
+  const begun = await run(front.layer, ubatch, await lookUp(model, ids));
   const state = new Map(leavesOf(front.layer.leaves, begun.registers));
   const done: Run[] = [];
   for (const [n, layer] of layers.entries()) {
     giveSlices(model.forward, n, state);
-    const next = await run(layer, wave, state);
+    const next = await run(layer, ubatch, state);
     for (const [register, numbers] of leavesOf(layer.leaves, next.registers)) {
       state.set(register, numbers);
     }
@@ -132,7 +140,7 @@ async function pass<Run extends { readonly registers: Registers }>(
   }
   const targets = chunks.flatMap((chunk) => Array.from(chunk, (_, at) => chunk[at + 1] ?? 0));
   state.set('targets', Float32Array.from(targets));
-  return { front: begun, layers: done, head: await run(head, wave, state) };
+  return { front: begun, layers: done, head: await run(head, ubatch, state) };
 }
 
 /** Per-layer inputs of layer n, where there are any. */
@@ -149,7 +157,7 @@ function giveSlices(
 }
 
 function leavesOf(
-  leaves: readonly StateRegister[],
+  leaves: readonly ActivationRegister[],
   registers: Registers,
 ): [Register, Float32Array][] {
   return leaves.map(({ register }) => {

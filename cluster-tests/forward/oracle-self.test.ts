@@ -20,8 +20,8 @@ import {
   type ForwardResult,
   listNodes,
   llamaForward,
+  type MatmulInput,
   nodePatterns,
-  type ProductInput,
   type Statistic,
 } from './llama-forward.ts';
 import { lossOf, perplexity, summarize, textChunks } from './perplexity.ts';
@@ -280,7 +280,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
 });
 
 /** Adds a chunk's rows to the sums, each to its expert's where it has one. */
-function addSquares({ columns, sums, counts }: Statistic, input: ProductInput | undefined): void {
+function addSquares({ columns, sums, counts }: Statistic, input: MatmulInput | undefined): void {
   if (input === undefined) throw new Error('every chunk has the input');
   const { values, experts, slots = 1 } = input;
   const rows = values.length / columns;

@@ -16,7 +16,7 @@ import type { RunEvent } from '../../proto/events/events.ts';
 import { type Daemon, endDaemons } from '../support/cluster.ts';
 import { type RunningCommand, startRun } from '../support/cluster-run.ts';
 import {
-  imatrixWords,
+  imatrixArgs,
   type Measuring,
   matrixDigest,
   measureAlone,
@@ -47,7 +47,7 @@ afterAll(async () => {
 });
 
 const begin = (coordinator: Daemon, out: string, more: readonly string[] = []): RunningCommand =>
-  startRun(imatrixWords(scratch.path, out, { ...measuring, more }), coordinator.data);
+  startRun(imatrixArgs(scratch.path, out, { ...measuring, more }), coordinator.data);
 
 /** What each machine has done, as the run told it in the end. */
 function machinesOf({ events }: RunningCommand): Extract<RunEvent, { type: 'measured' }>['peers'] {
@@ -113,7 +113,7 @@ test('a machine that comes late gets layers of what is left', async () => {
   // With only a few groups to go, moving weights is not worth it.
   const longer = { ...measuring, chunks: 120 };
   const { digest } = await measureAlone(scratch.path, 'longer', longer);
-  const run = startRun(imatrixWords(scratch.path, 'late', longer), coordinator.data);
+  const run = startRun(imatrixArgs(scratch.path, 'late', longer), coordinator.data);
   await run.until(measuredPast(0.15));
   await startWorkers(scratch.path, coordinator, [{ name: 'b', ...SLOW }]);
   await run.done;

@@ -12,8 +12,8 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { type Daemon, endDaemons } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
 import {
-  imatrixWords,
-  type MachineWish,
+  imatrixArgs,
+  type MachineOptions,
   type Measuring,
   matrixDigest,
   measureAlone,
@@ -49,12 +49,12 @@ async function measureOn(
 ): Promise<{ digest: string; stages: ReturnType<typeof stagesOf> }> {
   // What the run before has measured would be taken.
   rmSync(join(coordinator.data, 'matrices'), { recursive: true, force: true });
-  const run = startRun(imatrixWords(scratch.path, out, measuring), coordinator.data);
+  const run = startRun(imatrixArgs(scratch.path, out, measuring), coordinator.data);
   await run.done;
   return { digest: matrixDigest(scratch.path, out), stages: stagesOf(run.events) };
 }
 
-const named = (...names: string[]): MachineWish[] => names.map((name) => ({ name }));
+const named = (...names: string[]): MachineOptions[] => names.map((name) => ({ name }));
 
 test.each([
   ['one thread', ['--threads', '1'], {}],
@@ -64,8 +64,13 @@ test.each([
   ['scalar kernels', [], { QUANTD_ISA: 'scalar' }],
   ['avx2 kernels', [], { QUANTD_ISA: 'avx2' }],
 ])('one machine with %s makes the same matrix', async (name, more, environment) => {
-  const wish = { ...plain, more };
-  const { digest } = await measureAlone(scratch.path, name.replaceAll(' ', '-'), wish, environment);
+  const choice = { ...plain, more };
+  const { digest } = await measureAlone(
+    scratch.path,
+    name.replaceAll(' ', '-'),
+    choice,
+    environment,
+  );
   expect(digest).toBe(reference);
 });
 
@@ -75,9 +80,9 @@ test('two machines make the same matrix, in waves of any size and as replicas', 
   const two = await measureOn(coordinator, 'two', plain);
   expect(two.digest).toBe(reference);
   expect(two.stages.length).toBeGreaterThanOrEqual(1);
-  for (const wave of ['1', '3']) {
-    const wish = { ...plain, more: ['--wave', wave] };
-    expect((await measureOn(coordinator, `two-${wave}`, wish)).digest).toBe(reference);
+  for (const ubatch of ['1', '3']) {
+    const choice = { ...plain, more: ['--wave', ubatch] };
+    expect((await measureOn(coordinator, `two-${ubatch}`, choice)).digest).toBe(reference);
   }
   const replicas = await measureOn(coordinator, 'replicas', {
     ...plain,

@@ -25,7 +25,7 @@ import {
   prefixOf,
   whyNoImages,
 } from '../support/install/docker-image.ts';
-import { lendObjects } from '../support/install/shared-objects.ts';
+import { shareObjects } from '../support/install/shared-objects.ts';
 import { type Host, makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 import { requireOrSkip } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
@@ -97,7 +97,7 @@ describe.skipIf(requireOrSkip('the image', whyNoImages()))('the image', () => {
         ignore: read('docker/Dockerfile.dockerignore'),
         context: root,
         work: scratch.path,
-        prepare: (directory) => lendObjects(root, directory),
+        prepare: (directory) => shareObjects(root, directory),
       });
     } catch (error) {
       if (!(error instanceof MirrorError)) throw error;

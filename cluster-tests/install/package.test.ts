@@ -17,7 +17,7 @@ import { fetchNode, fetchNpm, supportedNodes, supportedNpms } from '../../script
 import { packagedAddon, root } from '../support/built.ts';
 import { digestsOf } from '../support/cluster-run.ts';
 import { makeUser, type Started, type User } from '../support/install/installed.ts';
-import { lendCompiler } from '../support/install/shared-objects.ts';
+import { shareCompiler } from '../support/install/shared-objects.ts';
 import { makeDirectory } from '../support/network/local-dht.ts';
 import { makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
@@ -171,7 +171,7 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
       const home = join(scratch.path, `Zoë Müller ${nodeVersion}`);
       const tools = join(home, 'tools');
       await mkdir(tools, { recursive: true });
-      await lendCompiler(root, tools);
+      await shareCompiler(root, tools);
       await symlink(join(fetchNpm(npmVersion), 'bin/npm-cli.js'), join(tools, 'npm'));
       const folders = [join(home, 'bin'), tools, dirname(fetchNode(nodeVersion))];
       const PATH = [...folders, process.env['PATH']].join(delimiter);

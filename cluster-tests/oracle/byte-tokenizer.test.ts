@@ -7,7 +7,7 @@ import { type Vocabulary, vocabularyOf } from '../../daemon/core/calibration/voc
 import type { KeyValue, MetadataValue } from '../../daemon/core/gguf/metadata.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { mixedTexts } from '../support/texts/mixed-text.ts';
-import { nastyTexts } from '../support/texts/tricky-texts.ts';
+import { trickyTexts } from '../support/texts/tricky-texts.ts';
 import { compareTokens } from './compare-tokens.ts';
 import { openOracle, whyNoOracle } from './llama.ts';
 import { writeVocabularyGguf } from './vocabulary-gguf.ts';
@@ -43,9 +43,9 @@ describe.skipIf(whyNoOracle() !== undefined)('ids of a calibration text', () => 
     const specials = vocabulary.specials.map(({ text }) => text);
     const mixed = mixedTexts(Number(SEED), TEXT_BYTES, specials);
     const isShort = ({ length }: string): boolean => length < 1000;
-    const nasty = hasNoLongWords.has(name) ? nastyTexts.filter(isShort) : nastyTexts;
+    const hostile = hasNoLongWords.has(name) ? trickyTexts.filter(isShort) : trickyTexts;
     // One long text too: the others are shorter than a section.
-    const texts = [...nasty, ...specials, ...mixed, mixed.join('')];
+    const texts = [...hostile, ...specials, ...mixed, mixed.join('')];
     const names = { id_to_token: (id: number) => vocabulary.tokens[id] };
     for (const parseSpecial of [false, true]) {
       const theirs = await oracle.tokenize(model, texts, { parseSpecial, addBos: false });

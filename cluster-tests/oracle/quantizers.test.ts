@@ -166,34 +166,39 @@ test.each([false, true])('any cut on any number of threads, importance %s', asyn
   const expected = makeTargets(types, whole);
   expect((await open(1, 'scalar').quantize({ ...whole, targets: expected })).ok).toBe(true);
 
-  const makers = [open(1), ...isas.map((isa) => open(4, isa))];
-  const anyCuts = fc.uniqueArray(fc.integer({ min: 1, max: rowCount - 1 }), { maxLength: 8 });
+  const producers = [open(1), ...isas.map((isa) => open(4, isa))];
+  const anyBoundaries = fc.uniqueArray(fc.integer({ min: 1, max: rowCount - 1 }), { maxLength: 8 });
   const anyTypes = fc.subarray(
     types.map((_, index) => index),
     { minLength: 1, maxLength: Math.min(6, types.length) },
   );
   await fc.assert(
-    fc.asyncProperty(anyCuts, anyTypes, fc.constantFrom(...makers), async (cuts, some, kernels) => {
-      const edges = [0, ...cuts.sort((a, b) => a - b), rowCount];
-      const made = makeTargets(
-        some.flatMap((index) => types[index] ?? []),
-        whole,
-      );
-      const jobs = edges.slice(1).map((end, index) => {
-        const start = edges[index] ?? 0;
-        const targets = made.map(({ type, into }) => {
-          const rowBytes = into.length / rowCount;
-          return { type, into: into.subarray(start * rowBytes, end * rowBytes) };
+    fc.asyncProperty(
+      anyBoundaries,
+      anyTypes,
+      fc.constantFrom(...producers),
+      async (cuts, some, kernels) => {
+        const edges = [0, ...cuts.sort((a, b) => a - b), rowCount];
+        const made = makeTargets(
+          some.flatMap((index) => types[index] ?? []),
+          whole,
+        );
+        const jobs = edges.slice(1).map((end, index) => {
+          const start = edges[index] ?? 0;
+          const targets = made.map(({ type, into }) => {
+            const rowBytes = into.length / rowCount;
+            return { type, into: into.subarray(start * rowBytes, end * rowBytes) };
+          });
+          const source = whole.source.subarray(start * columns * 4, end * columns * 4);
+          return kernels.quantize({ ...whole, source, rows: end - start, targets });
         });
-        const source = whole.source.subarray(start * columns * 4, end * columns * 4);
-        return kernels.quantize({ ...whole, source, rows: end - start, targets });
-      });
-      for (const result of await Promise.all(jobs)) expect(result.ok).toBe(true);
-      for (const [index, { into }] of made.entries()) {
-        const { into: wanted = new Uint8Array() } = expected[some[index] ?? 0] ?? {};
-        expect(difference(into, wanted)).toBeUndefined();
-      }
-    }),
+        for (const result of await Promise.all(jobs)) expect(result.ok).toBe(true);
+        for (const [index, { into }] of made.entries()) {
+          const { into: wanted = new Uint8Array() } = expected[some[index] ?? 0] ?? {};
+          expect(difference(into, wanted)).toBeUndefined();
+        }
+      },
+    ),
     { numRuns: 40 },
   );
 });

@@ -14,7 +14,7 @@ import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import { drawSpec } from '../support/checkpoints/spec.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { mixedTexts } from '../support/texts/mixed-text.ts';
-import { nastyTexts } from '../support/texts/tricky-texts.ts';
+import { trickyTexts } from '../support/texts/tricky-texts.ts';
 import { compareTokens } from './compare-tokens.ts';
 import { openOracle, whyNoOracle } from './llama.ts';
 
@@ -55,7 +55,7 @@ describe.skipIf(whyNoOracle() !== undefined)('ids of a calibration text', () => 
     const specials = vocabulary.specials.map(({ text }) => text);
     const mixed = mixedTexts(seed, TEXT_BYTES, specials);
     // One long text too: the others are shorter than a section.
-    const texts = [...nastyTexts, ...specials, ...mixed, mixed.join('')];
+    const texts = [...trickyTexts, ...specials, ...mixed, mixed.join('')];
     const names = { id_to_token: (id: number) => vocabulary.tokens[id] };
     for (const parseSpecial of [false, true]) {
       const theirs = await oracle.tokenize(model, texts, { parseSpecial, addBos: false });

@@ -24,8 +24,8 @@ export function modelFile(shape: ModelShape, tensors: readonly RecipeTensor[]): 
   for (const [index, { name, shape: dimensions }] of tensors.entries()) {
     infos.push(string(name), u32(dimensions.length), ...dimensions.map(u64), u32(0), u64(offset));
     const elements = dimensions.reduce((product, dimension) => product * dimension, 1);
-    const wave = Float32Array.from({ length: elements }, (_, place) => Math.sin(place + index));
-    const bytes = padded(Buffer.from(wave.buffer));
+    const ubatch = Float32Array.from({ length: elements }, (_, place) => Math.sin(place + index));
+    const bytes = padded(Buffer.from(ubatch.buffer));
     data.push(bytes);
     offset += bytes.length;
   }

@@ -12,8 +12,8 @@ import { vocabularyOf } from '../../daemon/core/calibration/vocabulary.ts';
 import type { KeyValue } from '../../daemon/core/gguf/metadata.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { mixedTexts } from '../support/texts/mixed-text.ts';
-import { tellingMerges, tellingTokens } from '../support/texts/revealing-vocabulary.ts';
-import { nastyTexts } from '../support/texts/tricky-texts.ts';
+import { revealingMerges, revealingTokens } from '../support/texts/revealing-vocabulary.ts';
+import { trickyTexts } from '../support/texts/tricky-texts.ts';
 import { compareTokens } from './compare-tokens.ts';
 import { openOracle, whyNoOracle } from './llama.ts';
 import { writeVocabularyGguf } from './vocabulary-gguf.ts';
@@ -40,8 +40,8 @@ describe.skipIf(whyNoOracle() !== undefined)('words of a text', () => {
     const model = join(scratch.path, `${name}.gguf`);
     const keys = keysOf(name);
     await writeVocabularyGguf(model, keys);
-    const nasty = nastyTexts.filter(({ length }) => length < WORD_MAX);
-    const texts = ['whole', ...nasty, ...mixedTexts(Number(SEED), 20_000, ['<s>'])];
+    const hostile = trickyTexts.filter(({ length }) => length < WORD_MAX);
+    const texts = ['whole', ...hostile, ...mixedTexts(Number(SEED), 20_000, ['<s>'])];
     // Another name of a rule has the same characters.
     if (byteRules.get(name) === name) texts.push(...edges);
     const vocabulary = vocabularyOf({ general: keys, parameters: [], vocabulary: [] });
@@ -58,13 +58,13 @@ describe.skipIf(whyNoOracle() !== undefined)('words of a text', () => {
 
 function keysOf(pre: string): KeyValue[] {
   const texts = (value: readonly string[]) => ({ type: 'array', of: 'string', value }) as const;
-  const types = tellingTokens.map(() => 1);
+  const types = revealingTokens.map(() => 1);
   return [
     { key: 'tokenizer.ggml.model', value: { type: 'string', value: 'gpt2' } },
     { key: 'tokenizer.ggml.pre', value: { type: 'string', value: pre } },
-    { key: 'tokenizer.ggml.tokens', value: texts(tellingTokens) },
+    { key: 'tokenizer.ggml.tokens', value: texts(revealingTokens) },
     { key: 'tokenizer.ggml.token_type', value: { type: 'array', of: 'i32', value: types } },
-    { key: 'tokenizer.ggml.merges', value: texts(tellingMerges) },
+    { key: 'tokenizer.ggml.merges', value: texts(revealingMerges) },
     { key: 'tokenizer.ggml.bos_token_id', value: { type: 'u32', value: 0 } },
   ];
 }

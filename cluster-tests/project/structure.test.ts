@@ -168,33 +168,35 @@ test('no folder of a module imports itself by way of others', () => {
 });
 
 describe('rooms', () => {
-  const rooms = ['daemon/roles', 'daemon/adapters'].flatMap((floor) =>
+  const modules = ['daemon/roles', 'daemon/adapters'].flatMap((floor) =>
     readdirSync(join(root, floor), { withFileTypes: true })
       .filter((entry) => entry.isDirectory())
       .map(({ name }) => `${floor}/${name}`),
   );
-  const head = (room: string): string => `${room}/README.md`;
+  const head = (module: string): string => `${module}/README.md`;
   /** The files that a room's head names as doors; undefined where every file is one. */
-  const doorsOf = (room: string): string[] | undefined => {
-    const [, doors = ''] = /^Doors:(.*?)^\S/ms.exec(read(head(room))) ?? [];
-    if (doors.startsWith(' every file')) return undefined;
-    return [...doors.matchAll(/^ {4}(\S+\.ts) /gm)].map(([, file]) => `${room}/${file}`);
+  const entryPointsOf = (module: string): string[] | undefined => {
+    const [, entryPoints = ''] = /^Doors:(.*?)^\S/ms.exec(read(head(module))) ?? [];
+    if (entryPoints.startsWith(' every file')) return undefined;
+    return [...entryPoints.matchAll(/^ {4}(\S+\.ts) /gm)].map(([, file]) => `${module}/${file}`);
   };
 
-  test.each(rooms)('%s is entered by its doors, and each of them is used', (room) => {
+  test.each(modules)('%s is entered by its doors, and each of them is used', (module) => {
     const entries = imports.filter(
-      ({ from, to }) => dirname(to) === room && dirname(from) !== room,
+      ({ from, to }) => dirname(to) === module && dirname(from) !== module,
     );
-    const doors = doorsOf(room);
+    const entryPoints = entryPointsOf(module);
     const wrong = entries
-      .filter(({ to }) => doors !== undefined && !doors.includes(to))
+      .filter(({ to }) => entryPoints !== undefined && !entryPoints.includes(to))
       .map(
-        ({ from, to }) => `${from} imports ${to}. Use a door of ${head(room)}, or name it there.`,
+        ({ from, to }) => `${from} imports ${to}. Use a door of ${head(module)}, or name it there.`,
       );
     expect(wrong).toEqual([]);
-    const unused = (doors ?? [])
-      .filter((door) => !entries.some(({ to }) => to === door))
-      .map((door) => `${door} is a door that nobody uses. Take it out of ${head(room)}.`);
+    const unused = (entryPoints ?? [])
+      .filter((entryPoint) => !entries.some(({ to }) => to === entryPoint))
+      .map(
+        (entryPoint) => `${entryPoint} is a door that nobody uses. Take it out of ${head(module)}.`,
+      );
     expect(unused).toEqual([]);
   });
 });
@@ -226,8 +228,8 @@ describe('"Where do I change it?" in ARCHITECTURE.md', () => {
     const cells =
       /^\| [^|]+ \| \[[\w/-]+\]\(([\w/-]+)\/\) \| `([^`]+)` \| `([^`]+\.test\.ts)` \|$/.exec(line);
     expect(cells, 'each line names one room, a file in it and a test').not.toBeNull();
-    const [, room = '', file = '', tested = ''] = cells ?? [];
-    const missing = [`${room}/README.md`, `${room}/${file}`, tested].filter(
+    const [, module = '', file = '', tested = ''] = cells ?? [];
+    const missing = [`${module}/README.md`, `${module}/${file}`, tested].filter(
       (path) => !existsSync(join(root, path)),
     );
     expect(missing).toEqual([]);

@@ -11,7 +11,7 @@ import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { endDaemons } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
 import {
-  imatrixWords,
+  imatrixArgs,
   type Measuring,
   matrixDigest,
   startCoordinator,
@@ -101,16 +101,16 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama_model_quantize'
 
 /** SHA-256 of the matrix that one machine measures. */
 async function measuredAlone(measuring: Measuring): Promise<string> {
-  await run([...imatrixWords(scratch.path, 'alone', measuring), '--overwrite', '--solo']);
+  await run([...imatrixArgs(scratch.path, 'alone', measuring), '--overwrite', '--solo']);
   return matrixDigest(scratch.path, 'alone');
 }
 
 // Goal: who has only the GGUF measures the same. Method: both matrices, byte for byte.
 describe('the matrix of a GGUF is that of its checkpoint', () => {
   const isAlike = async (name: string): Promise<void> => {
-    const wish = { chunks: 2, ctx: 160, more: ['--ppl', '--process-output'] };
-    const ofCheckpoint = await measuredAlone({ ...wish, source: join(published, name) });
-    expect(await measuredAlone({ ...wish, source: await ggufOf(name) })).toBe(ofCheckpoint);
+    const choice = { chunks: 2, ctx: 160, more: ['--ppl', '--process-output'] };
+    const ofCheckpoint = await measuredAlone({ ...choice, source: join(published, name) });
+    expect(await measuredAlone({ ...choice, source: await ggufOf(name) })).toBe(ofCheckpoint);
   };
   const gemmas = ['gemma4-moe-vision', 'gemma4-e-vision-audio'];
   const others = [...names, ...eightBitNames, ...gemmas].filter((name) => name !== 'llama3');
@@ -120,20 +120,20 @@ describe('the matrix of a GGUF is that of its checkpoint', () => {
     await addBiases(join(published, 'llama3'), source, ['q_proj', 'k_proj', 'v_proj', 'o_proj']);
     const gguf = join(scratch.path, 'biases.gguf');
     await run(['convert', source, '--type', 'BF16', '--out', gguf]);
-    const wish = { chunks: 2, ctx: 32 };
-    expect(await measuredAlone({ ...wish, source: gguf })).toBe(
-      await measuredAlone({ ...wish, source }),
+    const choice = { chunks: 2, ctx: 32 };
+    expect(await measuredAlone({ ...choice, source: gguf })).toBe(
+      await measuredAlone({ ...choice, source }),
     );
   });
   test('qwen3, and its GGUF is quantized with that', async () => {
-    const wish = ['--calibration', 'default', '--chunks', '2', '--ctx', '32', '--type', 'IQ3_S'];
+    const choice = ['--calibration', 'default', '--chunks', '2', '--ctx', '32', '--type', 'IQ3_S'];
     const outputs = ['checkpoint', 'gguf'].map((name) => join(scratch.path, `weighed-${name}`));
     const sources = [join(published, 'qwen3'), await ggufOf('qwen3')];
     for (const [index, source] of sources.entries()) {
       await run([
         'quantize',
         source,
-        ...wish,
+        ...choice,
         '--out',
         outputs[index] ?? '',
         '--name',
@@ -165,9 +165,9 @@ test('experts in FP8 give what a BF16 copy of them gives', async () => {
   const [ours, theirs] = made;
   if (ours === undefined || theirs === undefined) throw new Error('two files');
   expect(compareGguf({ ours, theirs })).toEqual([]);
-  const wish = { chunks: 2, ctx: 32 };
-  expect(await measuredAlone({ ...wish, source: eight })).toBe(
-    await measuredAlone({ ...wish, source: wide }),
+  const choice = { chunks: 2, ctx: 32 };
+  expect(await measuredAlone({ ...choice, source: eight })).toBe(
+    await measuredAlone({ ...choice, source: wide }),
   );
 });
 
@@ -181,7 +181,7 @@ test('a cluster measures every family as one machine does', { tags: 'long' }, as
       await ggufOf('llama3'),
     ]) {
       const measuring = { source, chunks: 17, ctx: 16 };
-      const words = imatrixWords(scratch.path, 'together', measuring);
+      const words = imatrixArgs(scratch.path, 'together', measuring);
       await startRun([...words, '--overwrite'], coordinator.data).done;
       const together = matrixDigest(scratch.path, 'together');
       expect(together, source).toBe(await measuredAlone(measuring));

@@ -1,7 +1,7 @@
 /**
  * Tower shapes: checkpoints whose towers have the shapes of the published models, all of them holes.
  *
- *   names of a tiny checkpoint + published sizes ──▶ writeTowerShapes ──▶ a directory
+ *   names of a tiny checkpoint + published sizes ──▶ writeEncoderShapes ──▶ a directory
  */
 
 import { cp, readFile, writeFile } from 'node:fs/promises';
@@ -10,7 +10,7 @@ import { readSafetensors } from '../support/checkpoints/rewrite-safetensors.ts';
 import { writeShard } from '../support/checkpoints/safetensors.ts';
 import { published } from './families.ts';
 
-interface PublishedTowers {
+interface PublishedEncoders {
   readonly name: string;
   /** The tiny checkpoint of its kind. */
   readonly tiny: string;
@@ -26,7 +26,7 @@ const ofE = { tiny: 'gemma4-e-vision-audio', vision: { ...small, num_hidden_laye
 const ofLarge = { tiny: 'gemma4-dense', vision: { ...large, num_hidden_layers: 27 } };
 const AUDIO_LAYERS = 12;
 
-export const publishedTowers: readonly PublishedTowers[] = [
+export const publishedEncoders: readonly PublishedEncoders[] = [
   {
     ...{ name: 'gemma-4-E2B-it', text: 1536, ...ofE },
     bytes: {
@@ -67,7 +67,10 @@ export const publishedTowers: readonly PublishedTowers[] = [
   },
 ];
 
-export async function writeTowerShapes(directory: string, model: PublishedTowers): Promise<void> {
+export async function writeEncoderShapes(
+  directory: string,
+  model: PublishedEncoders,
+): Promise<void> {
   await cp(join(published, model.tiny), directory, { recursive: true });
   const [configFile, weights] = [
     join(directory, 'config.json'),
@@ -87,9 +90,9 @@ export async function writeTowerShapes(directory: string, model: PublishedTowers
       rough: false,
       shape: shapeOf(name, shape, model),
     };
-    const [, tower, layer] = /(vision|audio)_tower.*layers\.(\d+)\./.exec(name) ?? [];
+    const [, encoder, layer] = /(vision|audio)_tower.*layers\.(\d+)\./.exec(name) ?? [];
     if (layer === undefined) return [{ ...own, name }];
-    const count = tower === 'audio' ? AUDIO_LAYERS : (model.vision['num_hidden_layers'] ?? 0);
+    const count = encoder === 'audio' ? AUDIO_LAYERS : (model.vision['num_hidden_layers'] ?? 0);
     return Array.from({ length: layer === '0' ? count : 0 }, (_, n) => {
       return { ...own, name: name.replace('layers.0.', `layers.${n}.`) };
     });
@@ -98,7 +101,7 @@ export async function writeTowerShapes(directory: string, model: PublishedTowers
 }
 
 /** Each length of the tiny checkpoint stands for one of the published model. */
-function shapeOf(name: string, tiny: readonly number[], model: PublishedTowers): number[] {
+function shapeOf(name: string, tiny: readonly number[], model: PublishedEncoders): number[] {
   const { text, vision } = model;
   const {
     hidden_size: width = 0,

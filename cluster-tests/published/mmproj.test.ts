@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
 import { imageProcessor } from '../../daemon/core/models/families/gemma4-encoders.ts';
-import { describeTowers } from '../../daemon/core/models/families.ts';
-import { planTowers } from '../../daemon/core/plan/mmproj.ts';
+import { describeEncoders } from '../../daemon/core/models/families.ts';
+import { planMmproj } from '../../daemon/core/plan/mmproj.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
@@ -24,7 +24,7 @@ import {
 } from '../support/quantd.ts';
 import { published } from './families.ts';
 import { differences, type Listing, listGguf } from './listing.ts';
-import { publishedTowers, writeTowerShapes } from './mmproj-shapes.ts';
+import { publishedEncoders, writeEncoderShapes } from './mmproj-shapes.ts';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let daemon: Awaited<ReturnType<typeof connectQuantd>>;
@@ -138,13 +138,13 @@ test.each([
 // Publishers' `general.*` keys differ by so much; the size of everything else is known to the byte.
 const METADATA_BYTES_APART = 512;
 
-test.each(publishedTowers)('the towers of $name have the published sizes', async (model) => {
-  await writeTowerShapes(at(model.name), model);
+test.each(publishedEncoders)('the towers of $name have the published sizes', async (model) => {
+  await writeEncoderShapes(at(model.name), model);
   const source = await openSourceDirectory(at(model.name), { hashFile: () => expect.fail() });
   const { checkpoint } = await openCheckpoint(source).finally(() => source.close());
-  const towers = describeTowers(checkpoint, model.name, { processor: imageProcessor() });
+  const encoders = describeEncoders(checkpoint, model.name, { processor: imageProcessor() });
   for (const [type, [whole, withoutMetadata]] of Object.entries(model.bytes)) {
-    const { fileBytes, dataStart, tensors } = planTowers(towers, 'file', type).layout;
+    const { fileBytes, dataStart, tensors } = planMmproj(encoders, 'file', type).layout;
     const list = tensors.reduce(
       (sum, { name, shape }) => sum + 24 + name.length + 8 * shape.length,
       0,
@@ -154,11 +154,11 @@ test.each(publishedTowers)('the towers of $name have the published sizes', async
   }
 });
 
-test.each(publishedTowers.filter(({ name }) => name.includes('26B')))(
+test.each(publishedEncoders.filter(({ name }) => name.includes('26B')))(
   'quantd plan has the towers of $name without being asked',
   { tags: 'long' },
   async (model) => {
-    await writeTowerShapes(at(model.name), model);
+    await writeEncoderShapes(at(model.name), model);
     const words = ['plan', at(model.name), '--type', 'F16', '--no-score', '--json'];
     const plan = parseEvents(await runQuantd(words, shared())).find(({ type }) => type === 'plan');
     const bytes = expect.closeTo(1_193_058_528, -3);
@@ -193,12 +193,12 @@ test.skipIf(!hasMtmd)(
     const model = await made('convert', BOTH, 'F32');
     // The likeliest token of a random model is the one before it, whatever it has seen.
     const drawn = '--temp 1.5 --seed 1 --top-k 0 --top-p 1 --min-p 0 --ignore-eos -n 200 -t 1';
-    const answers = (towers: string): string[] =>
+    const answers = (encoders: string): string[] =>
       [
         ['--image', join(BOTH, 'image.png')],
         ['--audio', join(BOTH, 'sound.wav')],
       ].map((input) => {
-        const words = ['-m', model, '--mmproj', towers, '--jinja', ...input, '-p', 'What is it?'];
+        const words = ['-m', model, '--mmproj', encoders, '--jinja', ...input, '-p', 'What is it?'];
         const run = spawnSync('llama-mtmd-cli', [...words, ...drawn.split(' ')]);
         expect(run.status, String(run.stderr)).toBe(0);
         // On a busy machine it ends before it has written its last tokens.

@@ -30,7 +30,7 @@ const listings = tiny
   )
   .filter((path) => existsSync(join(published, path)));
 /** What no other has: a last dimension of 1, packed experts, a tower for sound. */
-const telling = /^(?:qwen35-moe|gpt-oss)|mmproj/;
+const context = /^(?:qwen35-moe|gpt-oss)|mmproj/;
 
 describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOURCE', () => {
   const oracle = openOracle();
@@ -69,8 +69,8 @@ describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOU
       expect(compareGguf({ ours, theirs: await readGguf(output) }), type).toEqual([]);
     }
   };
-  test.each(listings.filter((path) => telling.test(path)))('%s', isTheirs);
-  test.each(listings.filter((path) => !telling.test(path)))('%s', { tags: 'long' }, isTheirs);
+  test.each(listings.filter((path) => context.test(path)))('%s', isTheirs);
+  test.each(listings.filter((path) => !context.test(path)))('%s', { tags: 'long' }, isTheirs);
 });
 
 /** @returns how many of the tensors are packed */

@@ -5,8 +5,8 @@ import { type Checkpoints, drawChunks, openCheckpoints } from '../forward/checkp
 import { type ForwardResult, llamaForward } from '../forward/llama-forward.ts';
 import { whyNoOracle } from '../oracle/llama.ts';
 import {
+  compareEmbeddings,
   compareEndToEnd,
-  compareFront,
   compareLayers,
   interpreted,
   type LayerFigures,
@@ -46,7 +46,7 @@ async function byLayers(
   theirs: ForwardResult,
 ): Promise<LayerFigures[]> {
   const runnable = interpreted(model);
-  const front = await compareFront(runnable, ids, theirs);
+  const front = await compareEmbeddings(runnable, ids, theirs);
   return [front, ...(await compareLayers(runnable, theirs))];
 }
 

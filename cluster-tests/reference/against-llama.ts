@@ -1,7 +1,7 @@
 /**
  * Against llama.cpp: how far a forward pass is from it, layer by layer and from end to end.
  *
- *   Runnable, ForwardResult of the same chunk ──▶ compareFront, compareLayers ──▶ figures
+ *   Runnable, ForwardResult of the same chunk ──▶ compareEmbeddings, compareLayers ──▶ figures
  *   ChunkRun, ForwardResult of the same chunks ──▶ compareEndToEnd ──▶ figures
  *
  * Layer by layer each layer gets llama.cpp's own input, so that nothing piles up and a figure says
@@ -9,7 +9,12 @@
  * ../measure/native-model.ts, which run the lists.
  */
 
-import type { Forward, Layer, Register, StateRegister } from '../../daemon/core/models/forward.ts';
+import type {
+  ActivationRegister,
+  Forward,
+  Layer,
+  Register,
+} from '../../daemon/core/models/forward.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import {
   compareStatistics,
@@ -31,7 +36,7 @@ import {
   cutSlices,
   type LayerRun,
   type Registers,
-  runFront,
+  runEmbeddings,
   runLayer,
 } from './run-model.ts';
 import type { Model } from './weights.ts';
@@ -49,7 +54,7 @@ export const wanted: ForwardWant = {
 /** A model whose lists something carries out. */
 export interface Runnable {
   readonly forward: Forward;
-  runFront(ids: Int32Array): LayerRun | Promise<LayerRun>;
+  runEmbeddings(ids: Int32Array): LayerRun | Promise<LayerRun>;
   /** @param given every register of the layer's `reads` and `inputs` */
   runLayer(layer: Layer, given: Registers): LayerRun | Promise<LayerRun>;
 }
@@ -58,7 +63,7 @@ export interface Runnable {
 export function interpreted(model: Model): Runnable {
   return {
     forward: model.forward,
-    runFront: (ids) => runFront(model, ids),
+    runEmbeddings: (ids) => runEmbeddings(model, ids),
     runLayer: (layer, given) => runLayer(model, layer, given),
   };
 }
@@ -79,12 +84,12 @@ export interface LayerFigures {
 }
 
 /** @param theirs of the one chunk `ids`, with all that is `wanted` */
-export async function compareFront(
+export async function compareEmbeddings(
   model: Runnable,
   ids: Int32Array,
   theirs: ForwardResult,
 ): Promise<LayerFigures> {
-  const front = await model.runFront(ids);
+  const front = await model.runEmbeddings(ids);
   const hidden = relativeRms(must(front.registers.get('hidden')), must(theirs.embedding[0]));
   const { layers, front: described } = model.forward;
   const { slices } = described;
@@ -163,7 +168,10 @@ function theirInputs(
 }
 
 /** Keys and values of an earlier layer; undefined for the hidden state. */
-function stateOf({ register }: StateRegister, theirs: ForwardResult): Float32Array | undefined {
+function stateOf(
+  { register }: ActivationRegister,
+  theirs: ForwardResult,
+): Float32Array | undefined {
   const [kind, source] = register.split('.');
   if (source === undefined) return undefined;
   return node(theirs, kind === 'keys' ? `Kcur_pos-${source}` : `Vcur_normed-${source}`);

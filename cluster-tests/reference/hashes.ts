@@ -65,12 +65,12 @@ const hashNorm: Operation = (samples, hash) => {
   }
 };
 
-const hashRotate: Operation = (samples, hash) => {
+const hashRope: Operation = (samples, hash) => {
   for (const half of counts) {
     const row = samples.numbers(3 * 2 * half, usual);
     const cosine = samples.numbers(half, aroundOne);
     const sine = samples.numbers(half, aroundOne);
-    for (const head of rowsOf(row, 2 * half, 2 * half)) det1.rotate(head, cosine, sine);
+    for (const head of rowsOf(row, 2 * half, 2 * half)) det1.rope(head, cosine, sine);
     hash(row);
   }
 };
@@ -229,16 +229,16 @@ const hashLogSum: Operation = (samples, hash) => {
 type WeightType = 'F32' | 'F16' | 'BF16';
 
 /** One number of each row of the output is not written. */
-function productRow(
+function matmulRow(
   type: WeightType,
   weights: readonly Float32Array[],
   x: Float32Array,
 ): Float32Array {
-  const product = type === 'BF16' ? det1.productB : det1.productA;
+  const product = type === 'BF16' ? det1.dotB : det1.dotA;
   return Float32Array.of(...weights.map((row) => product(row, x)), 0);
 }
 
-function hashProducts(samples: SampleSource, hash: Add, spread: Spread, type: WeightType): void {
+function hashMatmuls(samples: SampleSource, hash: Add, spread: Spread, type: WeightType): void {
   for (const tokens of [1, 3, 33]) {
     for (const columns of [1, 6, 67]) {
       const count = 13 * columns;
@@ -251,7 +251,7 @@ function hashProducts(samples: SampleSource, hash: Add, spread: Spread, type: We
       const needsFlush = weights.some((w) => w !== 0 && det1.flush(w) === 0);
       if (type === 'BF16') hash(Uint8Array.of(needsFlush ? 1 : 0));
       const weightRows = rowsOf(weights, columns, columns);
-      for (const row of rows) hash(productRow(type, weightRows, row));
+      for (const row of rows) hash(matmulRow(type, weightRows, row));
     }
   }
 }
@@ -262,7 +262,7 @@ export const operations: ReadonlyMap<string, Operation> = new Map<string, Operat
   ['gelu', hashGate(det1.gates.gelu)],
   ['silu', hashGate(det1.gates.silu)],
   ['norm', hashNorm],
-  ['rotate', hashRotate],
+  ['rotate', hashRope],
   ['attention', hashAttention],
   ['route', hashRoute],
   ['elements', hashElements],
@@ -271,16 +271,16 @@ export const operations: ReadonlyMap<string, Operation> = new Map<string, Operat
   [
     'product F32',
     (samples, hash) => {
-      hashProducts(samples, hash, usual, 'F32');
-      hashProducts(samples, hash, { lowest: 40, count: 45 }, 'F32');
+      hashMatmuls(samples, hash, usual, 'F32');
+      hashMatmuls(samples, hash, { lowest: 40, count: 45 }, 'F32');
     },
   ],
-  ['product F16', (samples, hash) => hashProducts(samples, hash, usual, 'F16')],
+  ['product F16', (samples, hash) => hashMatmuls(samples, hash, usual, 'F16')],
   [
     'product BF16',
     (samples, hash) => {
-      hashProducts(samples, hash, usual, 'BF16');
-      hashProducts(samples, hash, tiny, 'BF16');
+      hashMatmuls(samples, hash, usual, 'BF16');
+      hashMatmuls(samples, hash, tiny, 'BF16');
     },
   ],
   ['sigmoid', hashGate(det1.gates.sigmoid)],

@@ -1,7 +1,7 @@
 /**
  * Slow layer: a layer's list of operations over a wave, number by number.
  *
- *   Layer + weights as numbers ──▶ runSlowly ──▶ state, sums, bad chunks: what kernels/executor/executor.cpp gives
+ *   Layer + weights as numbers ──▶ interpretLayer ──▶ state, sums, bad chunks: what kernels/executor/executor.cpp gives
  *
  * It knows no threads, no panels, no places and no batches; every register has memory of its own.
  * Read next: operations.ts.
@@ -18,7 +18,7 @@ import { assert } from '../../daemon/util/assert.ts';
 import { add, fma, multiply, round } from './binary32.ts';
 import * as det1 from './operations.ts';
 
-export interface SlowWave {
+export interface InterpretedUbatch {
   readonly chunks: number;
   readonly positions: number;
   /** (tokens × width) by register, in place. */
@@ -26,7 +26,7 @@ export interface SlowWave {
   readonly sums?: Uint8Array;
 }
 
-export interface SlowModel {
+export interface InterpretedLayer {
   readonly layer: Layer;
   /** Numbers of a weight, as stored. */
   readonly numbers: ReadonlyMap<TensorName, Float32Array>;
@@ -62,8 +62,11 @@ export interface ChunkSums {
 }
 
 /** @returns also the chunks with a number that is not finite, ascending */
-export function runSlowly(model: SlowModel, wave: SlowWave): LayerRun & { bad: number[] } {
-  const run = new SlowLayer(model, wave);
+export function interpretLayer(
+  model: InterpretedLayer,
+  ubatch: InterpretedUbatch,
+): LayerRun & { bad: number[] } {
+  const run = new LayerInterpreter(model, ubatch);
   for (const operation of model.layer.operations) run.step(operation);
   const { registers, statistics, inputs, experts, logits } = run;
   return { registers, statistics, inputs, experts, logits, bad: run.badChunks() };
@@ -86,26 +89,26 @@ function gated(activation: Activation, gate: Float32Array, up: Float32Array): Fl
   return up.map((u, i) => det1.gates[activation](at(gate, gate.length === 1 ? 0 : i), u));
 }
 
-class SlowLayer implements LayerRun {
+class LayerInterpreter implements LayerRun {
   readonly registers = new Map<Register, Float32Array>();
   readonly statistics: readonly ChunkSums[];
   readonly inputs = new Map<TensorName, Float32Array>();
   readonly experts: number[] = [];
   logits = new Float32Array();
-  readonly #model: SlowModel;
-  readonly #wave: SlowWave;
+  readonly #model: InterpretedLayer;
+  readonly #ubatch: InterpretedUbatch;
   readonly #tokens: number;
   readonly #bad = new Set<number>();
 
-  constructor(model: SlowModel, wave: SlowWave) {
+  constructor(model: InterpretedLayer, ubatch: InterpretedUbatch) {
     this.#model = model;
-    this.#wave = wave;
-    this.#tokens = wave.chunks * wave.positions;
+    this.#ubatch = ubatch;
+    this.#tokens = ubatch.chunks * ubatch.positions;
     const outputs = model.layer.leaves.map(({ register, width }) => [register, width] as const);
     for (const [register, width] of [...model.layer.registers, ...outputs]) {
       this.registers.set(register, new Float32Array(this.#tokens * width));
     }
-    for (const [register, numbers] of wave.state) this.registers.set(register, numbers);
+    for (const [register, numbers] of ubatch.state) this.registers.set(register, numbers);
     this.statistics = model.layer.statistics.map(({ matrices, columns }) => ({
       squares: new Float64Array(matrices * columns),
       counts: new Float64Array(matrices),
@@ -113,7 +116,7 @@ class SlowLayer implements LayerRun {
   }
 
   badChunks(): number[] {
-    const { chunks, positions } = this.#wave;
+    const { chunks, positions } = this.#ubatch;
     for (const { register } of this.#model.layer.leaves) {
       for (let token = 0; token < this.#tokens; token++) {
         const isSound = this.#row(register, token).every(Number.isFinite);
@@ -164,7 +167,7 @@ class SlowLayer implements LayerRun {
         return into.map((x, i) => add(x, at(bias, i)));
       }
       case 'product':
-        return this.#product(operation.weight, 0, this.#row(operation.from, token));
+        return this.#matmul(operation.weight, 0, this.#row(operation.from, token));
       case 'unpair': {
         const { from, width } = operation;
         const row = this.#row(from, token);
@@ -208,30 +211,30 @@ class SlowLayer implements LayerRun {
     { into, width, table, rotated = width }: Of<'rotate'>,
     token: number,
   ): ArrayLike<number> {
-    const start = (token % this.#wave.positions) * (rotated / 2);
+    const start = (token % this.#ubatch.positions) * (rotated / 2);
     const angles = this.#model.tables[table];
     const of = (all: Float32Array = new Float32Array(0)) => all.subarray(start);
     return inRuns(this.#row(into, token), width, (run) => {
-      det1.rotate(run.subarray(0, rotated), of(angles?.cosine), of(angles?.sine));
+      det1.rope(run.subarray(0, rotated), of(angles?.cosine), of(angles?.sine));
       return run;
     });
   }
 
   /** Views of the rows of one chunk. */
   #chunk(register: Register, chunk: number): Float32Array[] {
-    const { positions } = this.#wave;
+    const { positions } = this.#ubatch;
     return Array.from({ length: positions }, (_, p) => this.#row(register, chunk * positions + p));
   }
 
   #convolve({ into, weight }: Of<'convolve'>): void {
-    for (let chunk = 0; chunk < this.#wave.chunks; chunk++) {
+    for (let chunk = 0; chunk < this.#ubatch.chunks; chunk++) {
       det1.convolve(this.#chunk(into, chunk), this.#numbers(weight));
     }
   }
 
   #delta({ into, queries, keys, decays, strengths, weight, width }: Of<'delta'>): void {
     const keyHeads = this.#row(keys, 0).length / width;
-    for (let chunk = 0; chunk < this.#wave.chunks; chunk++) {
+    for (let chunk = 0; chunk < this.#ubatch.chunks; chunk++) {
       const headOf = (register: Register, head: number): Float32Array[] =>
         this.#chunk(register, chunk).map((row) => row.subarray(head * width, (head + 1) * width));
       for (const [head, rate] of this.#numbers(weight).entries()) {
@@ -255,7 +258,7 @@ class SlowLayer implements LayerRun {
 
   #attend(operation: Of<'attention'>): void {
     const { heads, keyHeads, width, window, scale } = operation;
-    const { chunks, positions } = this.#wave;
+    const { chunks, positions } = this.#ubatch;
     for (let chunk = 0; chunk < chunks; chunk++) {
       const headOf = (register: Register, head: number): Float32Array[] =>
         Array.from({ length: positions }, (_, position) =>
@@ -285,18 +288,18 @@ class SlowLayer implements LayerRun {
     const inputs = new Map<string, Float32Array[]>();
     const between = new Map<string, Float32Array[]>();
     this.#each((token) => {
-      const chunk = Math.floor(token / this.#wave.positions);
+      const chunk = Math.floor(token / this.#ubatch.positions);
       const from = this.#row(operation.from, token);
       const sum = new Float32Array(from.length);
       const pairs = this.#row(routing, token);
       for (let place = 0; place < used; place++) {
         const expert = at(pairs, 2 * place);
         const weight = at(pairs, 2 * place + 1);
-        const both = this.#product(gateUp, expert, from);
+        const both = this.#matmul(gateUp, expert, from);
         const gate = this.#biased(both.subarray(0, inner), operation.gateBias, expert);
         const up = this.#biased(both.subarray(inner), operation.upBias, expert);
         const x = gated(activation, gate, up);
-        const y = this.#biased(this.#product(down, expert, x), operation.downBias, expert);
+        const y = this.#biased(this.#matmul(down, expert, x), operation.downBias, expert);
         sum.set(sum.map((part, i) => fma(weight, at(y, i), part)));
         const key = `${expert} ${chunk}`;
         inputs.set(key, [...(inputs.get(key) ?? []), from]);
@@ -319,7 +322,7 @@ class SlowLayer implements LayerRun {
     const from = this.#row(operation.from, token);
     const target = this.#row(operation.targets, token)[0] ?? 0;
     const { softcap } = operation;
-    const logits = this.#product(operation.weight, 0, from).map((z) =>
+    const logits = this.#matmul(operation.weight, 0, from).map((z) =>
       softcap === 0 ? z : det1.softcap(z, round(softcap)),
     );
     if (token === 0) this.logits = new Float32Array(this.#tokens * logits.length);
@@ -331,7 +334,7 @@ class SlowLayer implements LayerRun {
   #collect({ from, statistic }: Of<'collect'>): void {
     const [name = ''] = this.#model.layer.statistics[statistic]?.names ?? [];
     this.inputs.set(name, this.registers.get(from)?.slice() ?? new Float32Array());
-    for (let chunk = 0; chunk < this.#wave.chunks; chunk++) {
+    for (let chunk = 0; chunk < this.#ubatch.chunks; chunk++) {
       this.#addSquares(statistic, 0, chunk, this.#chunk(from, chunk));
     }
   }
@@ -347,7 +350,7 @@ class SlowLayer implements LayerRun {
       matrix * columns,
     );
     own.counts[matrix] = at(own.counts, matrix) + rows.length;
-    const { sums } = this.#wave;
+    const { sums } = this.#ubatch;
     if (sums === undefined) return;
     const view = new DataView(sums.buffer, sums.byteOffset, sums.byteLength);
     const { statistics } = this.#model.layer;
@@ -371,13 +374,13 @@ class SlowLayer implements LayerRun {
     view.setBigUint64(place, view.getBigUint64(place, true) + BigInt(rows.length), true);
   }
 
-  #product(tensor: TensorName, matrix: number, x: Float32Array): Float32Array {
+  #matmul(tensor: TensorName, matrix: number, x: Float32Array): Float32Array {
     const { type, isKeptF32, shape } = this.#weight(tensor);
     const [columns = 0, rows = 0] = shape;
     const numbers = this.#numbers(tensor).subarray(matrix * rows * columns);
     const isModeB = type === 'BF16' && !isKeptF32;
     const input = isModeB ? det1.inputB(x) : x;
-    const chain = isModeB ? det1.chainB : det1.productA;
+    const chain = isModeB ? det1.chainB : det1.dotA;
     const made = new Float32Array(rows);
     for (let row = 0; row < rows; row++) {
       made[row] = chain(numbers.subarray(row * columns, (row + 1) * columns), input);

@@ -3,12 +3,12 @@ import { describe, expect, test } from 'vitest';
 import { fma } from './binary32.ts';
 import { inRuns } from './interpreter.ts';
 import {
+  dotA,
+  dotB,
   exp,
   gelu,
   logSumOfRow,
   norm,
-  productA,
-  productB,
   route,
   silu,
   softcap,
@@ -148,7 +148,7 @@ test('mode B sums even and odd columns by themselves, 32 at a time, and nothing 
     const values = new Float32Array(columns.length === 0 ? 1 : Math.max(...columns) + 1);
     for (const column of columns) values[column] = 2 ** -24;
     values[0] = 1;
-    return productB(values, new Float32Array(values.length).fill(1));
+    return dotB(values, new Float32Array(values.length).fill(1));
   };
   expect(sumOf(2, 4)).toBe(1);
   expect(sumOf(1, 3)).toBe(1 + 2 ** -23);
@@ -156,9 +156,9 @@ test('mode B sums even and odd columns by themselves, 32 at a time, and nothing 
   expect(sumOf(30, 32)).toBe(1);
   expect(sumOf(32, 34)).toBe(1 + 2 ** -23);
   expect(sumOf(32, 33)).toBe(1 + 2 ** -23);
-  expect(productB([1, 1], [2 ** -56, 0])).toBe(0);
-  expect(productB([1, 1], [2 ** -55, 0])).toBe(2 ** -55);
-  expect(productA([1, 1], [2 ** -56, 0])).toBe(2 ** -56);
+  expect(dotB([1, 1], [2 ** -56, 0])).toBe(0);
+  expect(dotB([1, 1], [2 ** -55, 0])).toBe(2 ** -55);
+  expect(dotA([1, 1], [2 ** -56, 0])).toBe(2 ** -56);
 });
 
 test('among equals the lower expert is chosen; weights are shares of the chosen', () => {

@@ -98,7 +98,7 @@ export function norm(
 }
 
 /** §6, mode A: one output. */
-export function productA(weights: ArrayLike<number>, x: ArrayLike<number>): number {
+export function dotA(weights: ArrayLike<number>, x: ArrayLike<number>): number {
   let a = 0;
   for (let k = 0; k < x.length; k++) a = fma(at(weights, k), at(x, k), a);
   return a;
@@ -121,7 +121,7 @@ export const inputB = (x: ArrayLike<number>): Float32Array =>
   Float32Array.from(x, (value) => toBfloat16(flush(value)));
 
 /** §6, mode B: one output. `weights` are bfloat16 numbers. */
-export const productB = (weights: ArrayLike<number>, x: ArrayLike<number>): number =>
+export const dotB = (weights: ArrayLike<number>, x: ArrayLike<number>): number =>
   chainB(weights, inputB(x));
 
 /** The same of an `inputB`. Two bfloat16 multiply exactly in binary64, so one rounding is the fma. */
@@ -142,7 +142,7 @@ export function chainB(weights: ArrayLike<number>, x: Float32Array): number {
 }
 
 /** §7, one head in place. */
-export function rotate(x: Float32Array, cosine: ArrayLike<number>, sine: ArrayLike<number>): void {
+export function rope(x: Float32Array, cosine: ArrayLike<number>, sine: ArrayLike<number>): void {
   const half = x.length / 2;
   for (let i = 0; i < half; i++) {
     const a = at(x, i);
@@ -169,7 +169,7 @@ export function attention(head: Head, position: number): Float32Array {
   const isVisible = (j: number): boolean =>
     j <= position && (window === 0 || j > position - window);
   const scores = head.keys.map((key, j) => {
-    const score = isVisible(j) ? productA(key, query) : Number.NEGATIVE_INFINITY;
+    const score = isVisible(j) ? dotA(key, query) : Number.NEGATIVE_INFINITY;
     return scale === 1 ? score : multiply(score, scale);
   });
   const most = largest(sink === undefined ? scores : [sink, ...scores]);
@@ -302,9 +302,9 @@ export function delta({ queries, keys, values, decays, strengths, rate }: DeltaH
     const gamma = exp(multiply(rate, softplus(at(decays, p))));
     const beta = sigmoid(at(strengths, p));
     for (const [c, state] of columns.entries()) {
-      const u = multiply(beta, fma(-gamma, productA(state, k), at(v, c)));
+      const u = multiply(beta, fma(-gamma, dotA(state, k), at(v, c)));
       state.set(state.map((s, i) => fma(at(k, i), u, multiply(gamma, s))));
-      v[c] = productA(state, q);
+      v[c] = dotA(state, q);
     }
   }
 }

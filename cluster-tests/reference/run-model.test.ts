@@ -120,13 +120,13 @@ describe('of one model', async () => {
 // with shared keys and values and per-layer inputs everywhere, hand on nothing else, compare bits.
 test('a model that is cut anywhere computes the same', async () => {
   const model = await loadModel(join(fixtures, 'tiny-gemma4-e'));
-  const { layers, cuts } = model.forward;
+  const { layers, boundaries } = model.forward;
   const ids = Int32Array.from((await readGolden('tiny-gemma4-e')).ids).subarray(0, 10);
   const whole = runChunk(model, ids);
   const sums = (runs: readonly LayerRun[]) => runs.map(({ statistics }) => statistics);
   for (let cut = 0; cut < layers.length; cut++) {
     const before = runStage(model, { first: 0, end: cut }, whole.front.registers);
-    for (const { register, width } of cuts[cut] ?? []) {
+    for (const { register, width } of boundaries[cut] ?? []) {
       expect(before.leaves.get(register)?.length).toBe(ids.length * width);
     }
     const after = runStage(model, { first: cut, end: layers.length }, before.leaves);

@@ -6,10 +6,10 @@
  * It checks the lists of operations and DET-1.md against llama.cpp, and the native executor is compared with it.
  */
 
-import { rotationsOf } from '../../daemon/core/models/forward/rope-angles.ts';
-import type { Layer, Register, StateRegister } from '../../daemon/core/models/forward.ts';
+import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
+import type { ActivationRegister, Layer, Register } from '../../daemon/core/models/forward.ts';
 import { assert } from '../../daemon/util/assert.ts';
-import { type LayerRun, runSlowly } from './interpreter.ts';
+import { interpretLayer, type LayerRun } from './interpreter.ts';
 import type { Model } from './weights.ts';
 
 export type { ChunkSums, LayerRun } from './interpreter.ts';
@@ -27,7 +27,7 @@ export interface ChunkRun {
 /** @param ids one chunk; the target of its last token is token 0 */
 export function runChunk(model: Model, ids: Int32Array): ChunkRun {
   const { layers, head } = model.forward;
-  const front = runFront(model, ids);
+  const front = runEmbeddings(model, ids);
   const { runs, leaves } = runStage(model, { first: 0, end: layers.length }, front.registers);
   const targets = Float32Array.from(ids, (_, token) => ids[token + 1] ?? 0);
   const last = runLayer(model, head, new Map([...leaves, ['targets', targets]]));
@@ -49,8 +49,8 @@ export function runStage(
   stage: Range,
   given: Registers,
 ): { readonly runs: readonly LayerRun[]; readonly leaves: Registers } {
-  const { cuts, layers, front } = model.forward;
-  const state = new Map(pick(given, must(cuts, stage.first)));
+  const { boundaries, layers, front } = model.forward;
+  const state = new Map(pick(given, must(boundaries, stage.first)));
   const slices = front.slices && {
     ...front.slices,
     numbers: must(state, front.slices.from),
@@ -67,10 +67,10 @@ export function runStage(
   });
   const rest = { first: stage.end, end: layers.length };
   if (slices) state.set(slices.from, cutSlices(slices, rest));
-  return { runs, leaves: new Map(pick(state, must(cuts, stage.end))) };
+  return { runs, leaves: new Map(pick(state, must(boundaries, stage.end))) };
 }
 
-function pick(from: Registers, wanted: readonly StateRegister[] | undefined) {
+function pick(from: Registers, wanted: readonly ActivationRegister[] | undefined) {
   return (wanted ?? []).map(({ register }) => [register, must(from, register)] as const);
 }
 
@@ -95,7 +95,7 @@ export function cutSlices({ numbers, held, width }: Slices, { first, end }: Rang
 }
 
 /** Embeddings, and what is made of them before the first layer. */
-export function runFront(model: Model, ids: Int32Array): LayerRun {
+export function runEmbeddings(model: Model, ids: Int32Array): LayerRun {
   const { lookups, layer } = model.forward.front;
   const given = new Map<Register, Float32Array>();
   for (const { into, table, factor } of lookups) {
@@ -122,8 +122,8 @@ export function runLayer(model: Model, layer: Layer, given: Registers): LayerRun
   const positions = must(given, first.register).length / first.width;
   // Copies: operations work in place.
   const state = new Map(pick(given, inputs).map(([name, numbers]) => [name, numbers.slice()]));
-  const tables = model.forward.tables.map((table) => rotationsOf(table, positions));
-  return runSlowly({ layer, numbers: model.values, tables }, { chunks: 1, positions, state });
+  const tables = model.forward.tables.map((table) => ropeAnglesOf(table, positions));
+  return interpretLayer({ layer, numbers: model.values, tables }, { chunks: 1, positions, state });
 }
 
 function must<Key, Value>(all: ReadonlyMap<Key, Value>, key: Key): Value;

@@ -18,7 +18,7 @@ import type {
 } from '../../daemon/core/models/forward.ts';
 import type { PlacedWeight, WeightPiece } from '../../daemon/ports/index.ts';
 import { toBits } from './binary32.ts';
-import type { SlowModel } from './interpreter.ts';
+import type { InterpretedLayer } from './interpreter.ts';
 
 const HIDDEN = 37;
 const HEADS = 4;
@@ -191,7 +191,7 @@ function store(type: WeightType, numbers: Float32Array): [Uint8Array, Float32Arr
   return [new Uint8Array(halves.buffer), stored];
 }
 
-export interface SmallModel extends SlowModel {
+export interface SmallModel extends InterpretedLayer {
   readonly placed: readonly PlacedWeight[];
 }
 

@@ -6,7 +6,7 @@
 import { afterAll, describe, expect, test } from 'vitest';
 import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../daemon/core/gguf/block-types.ts';
-import { finishMoments, isRefinable, squareBytes } from '../../daemon/core/importance/gram.ts';
+import { finishGram, isRefinable, squareBytes } from '../../daemon/core/importance/gram.ts';
 import { spansOf } from '../../daemon/core/models/forward/with-gram.ts';
 import { joinBytes } from '../../proto/encoding/bytes.ts';
 import { ggmlNumbers, openGgml, whyNoGgml } from '../oracle/ggml.ts';
@@ -36,7 +36,7 @@ const drawTokens = (length: number): Float32Array[] =>
     return Float32Array.from(causes, (own) => dot(own, shared) + random.bell());
   });
 
-function momentsOf(tokens: readonly Float32Array[]): Uint8Array {
+function gramOf(tokens: readonly Float32Array[]): Uint8Array {
   const columns = causes.map((_, column) => Float32Array.from(tokens, (x) => x[column] ?? 0));
   const sums = columns.flatMap((a, row) => columns.slice(0, row + 1).map((b) => dot(a, b)));
   const statistic = {
@@ -46,11 +46,11 @@ function momentsOf(tokens: readonly Float32Array[]): Uint8Array {
     moments: { tensors: [], matrices: 1 },
   };
   const bytes = new Uint8Array(Float32Array.from([tokens.length, ...sums]).buffer);
-  return finishMoments([statistic], bytes)[0]?.matrices[0]?.() ?? new Uint8Array(0);
+  return finishGram([statistic], bytes)[0]?.matrices[0]?.() ?? new Uint8Array(0);
 }
 
 const weights = bells(ROWS * COLUMNS, 0.02);
-const moments = momentsOf(drawTokens(TOKENS));
+const moments = gramOf(drawTokens(TOKENS));
 const unseen = drawTokens(256);
 const fastest = loadKernels({ addonPath, threads: 1 });
 const opened = fastest.info.isas.map((isa) => loadKernels({ addonPath, threads: 1, isa }));

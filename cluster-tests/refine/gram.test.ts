@@ -7,13 +7,13 @@
 import { expect, test } from 'vitest';
 import { loadForward } from '../../daemon/adapters/native/forward.ts';
 import {
-  momentsOffset,
+  gramOffset,
   readCounts,
   sumsBytes,
   viewStatistics,
 } from '../../daemon/core/importance/statistics.ts';
 import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
-import { spansOf, withMoments } from '../../daemon/core/models/forward/with-gram.ts';
+import { spansOf, withGram } from '../../daemon/core/models/forward/with-gram.ts';
 import type { Layer } from '../../daemon/core/models/forward.ts';
 import { openLayers } from '../forward/large-layers.ts';
 import { Random } from '../oracle/sample-rows.ts';
@@ -32,23 +32,23 @@ async function sumsOf(
   {
     isa,
     threads = 1,
-    wave = CHUNKS,
+    ubatch = CHUNKS,
     model,
-  }: { isa?: string; threads?: number; wave?: number; model?: Opened },
+  }: { isa?: string; threads?: number; ubatch?: number; model?: Opened },
 ): Promise<Buffer> {
   const kernels = loadForward({ addonPath, threads, isa, planRegisters });
   try {
     const weights = model === undefined ? [] : layer.weights.map(model.placed);
     const prepared = await kernels.prepareLayer(layer, weights, model?.angles ?? []);
-    const scratch = new Uint8Array(prepared.scratchBytes(wave, POSITIONS)).fill(0xff);
+    const scratch = new Uint8Array(prepared.scratchBytes(ubatch, POSITIONS)).fill(0xff);
     const sums = Buffer.alloc(sumsBytes(layer.statistics));
-    for (let chunk = 0; chunk < CHUNKS; chunk += wave) {
+    for (let chunk = 0; chunk < CHUNKS; chunk += ubatch) {
       const own = Object.entries(state).map(([register, all]) => {
         const numbers = all.length / CHUNKS;
-        return [register, all.slice(chunk * numbers, (chunk + wave) * numbers)] as const;
+        return [register, all.slice(chunk * numbers, (chunk + ubatch) * numbers)] as const;
       });
       await prepared.run({
-        chunks: wave,
+        chunks: ubatch,
         positions: POSITIONS,
         state: new Map(own),
         scratch,
@@ -61,8 +61,8 @@ async function sumsOf(
   }
 }
 
-const momentsIn = ({ statistics }: Layer, sums: Buffer): Float32Array =>
-  new Float32Array(sums.buffer, momentsOffset(statistics));
+const gramIn = ({ statistics }: Layer, sums: Buffer): Float32Array =>
+  new Float32Array(sums.buffer, gramOffset(statistics));
 
 function layerOf(columns: number): Layer {
   return {
@@ -79,7 +79,7 @@ function layerOf(columns: number): Layer {
 test.each([96, 1056, 8192 + 96])('%i columns', async (columns) => {
   const state = { x: bells(TOKENS * columns), hidden: bells(TOKENS * 2) };
   const layer = layerOf(columns);
-  const found = momentsIn(layer, await sumsOf(layer, state, {}));
+  const found = gramIn(layer, await sumsOf(layer, state, {}));
   expect(found[0]).toBe(TOKENS);
   const weighted = (token: number, column: number): number => {
     const [a = 0, b = 0] = state.hidden.subarray(2 * token);
@@ -111,7 +111,7 @@ test('a layer with experts: the same bits everywhere, and all else as without mo
   const model = await openLayers(`${root}/fixtures/published/qwen35-moe`, POSITIONS);
   const [plain] = model.forward.layers;
   if (plain === undefined) throw new Error('the model has layers');
-  const layer = withMoments(plain);
+  const layer = withGram(plain);
   const state = { hidden: bells(TOKENS * model.forward.hiddenWidth) };
   const sums = await sumsOf(layer, state, { model });
   const before = await sumsOf(plain, state, { model });
@@ -120,7 +120,7 @@ test('a layer with experts: the same bits everywhere, and all else as without mo
   const kernels = loadForward({ addonPath, threads: 1, planRegisters });
   kernels.close();
   for (const isa of kernels.isas) {
-    const again = await sumsOf(layer, state, { model, isa, threads: 3, wave: 1 });
+    const again = await sumsOf(layer, state, { model, isa, threads: 3, ubatch: 1 });
     expect(again.equals(sums), isa).toBe(true);
   }
 
@@ -132,7 +132,7 @@ test('a layer with experts: the same bits everywhere, and all else as without mo
     const each = 1 + (columns * (columns + 1)) / 2;
     const tokens = Array.from(
       { length: moments.matrices },
-      (_, n) => momentsIn(layer, sums)[at + n * each] ?? 0,
+      (_, n) => gramIn(layer, sums)[at + n * each] ?? 0,
     );
     expect(tokens).toEqual(moments.matrices === 1 ? [TOKENS] : readCounts(counts));
     found[moments.tensors.join(' ').replace(/blk\.0\.|\.weight/g, '')] = tokens;
@@ -157,7 +157,7 @@ test.each(sources)('%s: every matrix that is quantized has moments', async (name
       ({ isKeptF32, shape: [columns = 0] }) => !isKeptF32 && columns % 32 === 0,
     );
     const wanted = matrices.flatMap(({ tensor, joined }) => [tensor, joined ?? []].flat());
-    const found = withMoments(layer).statistics.flatMap(({ moments }) => moments?.tensors ?? []);
+    const found = withGram(layer).statistics.flatMap(({ moments }) => moments?.tensors ?? []);
     expect(found.toSorted()).toEqual(wanted.toSorted());
   }
 });
@@ -169,5 +169,5 @@ test('moments that no file could hold are refused', () => {
     statistics: [{ names: ['w'], matrices: 1, columns: 2 ** 17 }],
     weights: [{ tensor: 'w', type: 'BF16', isKeptF32: false, shape: [2 ** 17, 1] }],
   };
-  expect(() => withMoments(layer)).toThrow('too large to refine');
+  expect(() => withGram(layer)).toThrow('too large to refine');
 });

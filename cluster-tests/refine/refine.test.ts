@@ -159,11 +159,14 @@ test('a cluster makes the same bytes, though its coordinator is killed twice', {
 test('a release names the method and its gain; it verifies and reproduces', {
   tags: 'long',
 }, async () => {
-  const [, ...wishes] = refining('release');
+  const [, ...requested] = refining('release');
   const data = at('publisher');
-  await mustRunQuantd(['release', ...wishes, '--score-chunks', '2', '--keep-moments', '--solo'], {
-    data,
-  });
+  await mustRunQuantd(
+    ['release', ...requested, '--score-chunks', '2', '--keep-moments', '--solo'],
+    {
+      data,
+    },
+  );
   const folder = at('release', 'm-GGUF');
   expect(digestsOf(folder)).toEqual(reference);
   const { lock } = lockFile.parse(

@@ -7,10 +7,10 @@ import { readFileSync } from 'node:fs';
 import { loadForward } from '../../daemon/adapters/native/forward.ts';
 import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../daemon/core/gguf/block-types.ts';
-import { finishMoments } from '../../daemon/core/importance/gram.ts';
+import { finishGram } from '../../daemon/core/importance/gram.ts';
 import { sumsBytes } from '../../daemon/core/importance/statistics.ts';
 import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
-import { withMoments } from '../../daemon/core/models/forward/with-gram.ts';
+import { withGram } from '../../daemon/core/models/forward/with-gram.ts';
 import type { Layer } from '../../daemon/core/models/forward.ts';
 import { openLayers } from '../forward/large-layers.ts';
 import { numbersOf } from '../reference/small-layer.ts';
@@ -38,7 +38,7 @@ export async function timeLayer(
   const { forward, angles, placed } = await openLayers(directory, POSITIONS);
   const [first] = forward.layers;
   if (first === undefined) throw new Error('the model has layers');
-  const layer = withMoments(first);
+  const layer = withGram(first);
   const sums = new Uint8Array(sumsBytes(layer.statistics)).fill(0);
   const executor = loadForward({ addonPath, threads: 1, planRegisters });
   const measure = async (each: Layer, into: Uint8Array): Promise<number> => {
@@ -53,7 +53,7 @@ export async function timeLayer(
   const withThem = await measure(layer, sums);
   executor.close();
 
-  const finished = finishMoments(layer.statistics, sums);
+  const finished = finishGram(layer.statistics, sums);
   const kernels = loadKernels({ addonPath, threads: 1 });
   const files = new Map<string, Buffer>();
   const seconds = { plain: 0, refined: 0 };

@@ -28,7 +28,7 @@ import { withSmallDisk } from '../support/small-disk.ts';
 const MODEL = join(published, 'gemma4-moe-vision');
 const HEAD = join(published, 'gemma4-assistant');
 const HEAD_FILE = 'mtp-Tiny.gguf';
-const TOWERS_FILE = 'mmproj-Tiny-F16.gguf';
+const MMPROJ_FILE = 'mmproj-Tiny-F16.gguf';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let daemon: Connection;
@@ -39,10 +39,10 @@ const lockOf = (out: string) =>
 const copy = (out: string): void => cpSync(at('first'), at(out), { recursive: true });
 
 /** @param ending `done`, or the code of a fault */
-async function release(out: string, wishes: object = {}, ending = 'done'): Promise<RunEvent[]> {
+async function release(out: string, options: object = {}, ending = 'done'): Promise<RunEvent[]> {
   const usual = { kind: 'release', source: MODEL, name: 'Tiny', types: ['Q8_0'], out: at(out) };
   const events: RunEvent[] = [];
-  for await (const event of daemon.client.run(runRequest.parse({ ...usual, ...wishes }))) {
+  for await (const event of daemon.client.run(runRequest.parse({ ...usual, ...options }))) {
     events.push(event);
   }
   const last = events.at(-1);
@@ -50,8 +50,8 @@ async function release(out: string, wishes: object = {}, ending = 'done'): Promi
   return events;
 }
 
-async function refusedFirst(out: string, wishes: object, code: string): Promise<void> {
-  const events = await release(out, wishes, code);
+async function refusedFirst(out: string, options: object, code: string): Promise<void> {
+  const events = await release(out, options, code);
   expect(events.filter(({ type }) => type === 'plan')).toEqual([]);
 }
 
@@ -73,7 +73,7 @@ afterAll(async () => {
 
 test('a notice names the towers that stay although --mmproj leaves them out', async () => {
   copy('told');
-  const text = expect.stringContaining(`keeps ${TOWERS_FILE}`);
+  const text = expect.stringContaining(`keeps ${MMPROJ_FILE}`);
   const notice = expect.objectContaining({ text });
   expect(await release('told', { mmproj: [] })).toContainEqual(notice);
   expect(await release('told', { mmproj: ['F16'] })).not.toContainEqual(notice);
@@ -88,9 +88,9 @@ test('a release of the first format gets towers only on request', async () => {
   const command = releaseCommand(older.lock, { at: String, out: '.', isNamed: false });
   expect(command).toContain('--mmproj none');
   await release('older');
-  expect(existsSync(within('older', TOWERS_FILE))).toBe(false);
+  expect(existsSync(within('older', MMPROJ_FILE))).toBe(false);
   await release('older', { mmproj: ['F16'] });
-  expect(existsSync(within('older', TOWERS_FILE))).toBe(true);
+  expect(existsSync(within('older', MMPROJ_FILE))).toBe(true);
 });
 
 test('a head stays only if it is that of the lockfile, and fits the model', async () => {
@@ -115,17 +115,17 @@ test('--overwrite holds for the head when the run resumes', async () => {
   flipLastBit(at('other-head', 'model.safetensors'));
   cpSync(MODEL, at('licensed'), { recursive: true });
   writeFileSync(at('licensed', 'LICENSE'), 'free');
-  const wishes = { source: at('licensed'), mtp: at('other-head') };
+  const options = { source: at('licensed'), mtp: at('other-head') };
   // Neither a dry run nor a refused one takes the old head.
-  await release('resumed', { ...wishes, overwrite: true, dryRun: true });
-  await release('resumed', { ...wishes, overwrite: true, types: ['IQ1_S'] }, 'QD-4107');
+  await release('resumed', { ...options, overwrite: true, dryRun: true });
+  await release('resumed', { ...options, overwrite: true, types: ['IQ1_S'] }, 'QD-4107');
   expect(existsSync(within('resumed', HEAD_FILE))).toBe(true);
   // Ends the run between the model and the head.
   mkdirSync(within('resumed', 'LICENSE'));
-  await release('resumed', { ...wishes, overwrite: true }, 'QD-6101');
+  await release('resumed', { ...options, overwrite: true }, 'QD-6101');
   rmSync(within('resumed', 'LICENSE'), { recursive: true });
   // As the queue continues it.
-  await release('resumed', wishes);
+  await release('resumed', options);
   expect(lockOf('resumed').lock.mtp).not.toEqual(lockOf('first').lock.mtp);
 });
 

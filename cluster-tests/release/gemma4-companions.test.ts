@@ -143,8 +143,8 @@ test('machines that download their own parts make the same towers', async () => 
     await startDaemon(joining, { data: at('attic'), environment });
     await untilCluster(nas, (view) => connectedNames(view).length === 1, 'whole');
     const measured = ['--calibration', 'default-1', '--ctx', '64', '--chunks', '2'];
-    const wishes = ['--type', 'Q4_0', '--no-score', '--mtp', 'test-org/head', ...measured];
-    await mustRunQuantd(wordsOf('test-org/tiny', 'pool', ...wishes), {
+    const options = ['--type', 'Q4_0', '--no-score', '--mtp', 'test-org/head', ...measured];
+    await mustRunQuantd(wordsOf('test-org/tiny', 'pool', ...options), {
       data: nas.data,
       environment,
     });

@@ -35,7 +35,7 @@ async function run(...words: string[]): Promise<RunEvent[]> {
 }
 
 /** The files below a folder that have the text's words or its name, journals left out. */
-function telling(folder: string): string[] {
+function context(folder: string): string[] {
   const files = readdirSync(at(folder), { recursive: true, withFileTypes: true });
   return files
     .filter((entry) => entry.isFile() && !entry.parentPath.includes('.quantd'))
@@ -60,7 +60,7 @@ const texts = (): string[] => ['--calibration', `${at(`${NAME}.txt`)},${at(`${NA
 test('a release has the digests of private texts and nothing else of them', async () => {
   const words = ['release', SOURCE, '--type', 'Q4_K_M', '--name', 'Own', ...measuring];
   await run(...words, ...texts(), '--out', at('own'));
-  expect(telling('own/Own-GGUF')).toEqual([]);
+  expect(context('own/Own-GGUF')).toEqual([]);
   const { calibration } = lockIn('own/Own-GGUF');
   const digests = [`${NAME}.txt`, `${NAME}-2.txt`].map((file) => sha256Hex(readFileSync(at(file))));
   expect(calibration?.privateTexts?.map(({ sha256 }) => sha256)).toEqual(digests);
@@ -71,11 +71,11 @@ test('a release has the digests of private texts and nothing else of them', asyn
   // The same command with the option puts them in, and without it takes them out again.
   await run(...words, ...texts(), '--share-calibration', '--out', at('own'));
   const files = ['README.md', 'REPRODUCE.md', 'SHA256SUMS', 'quantd.intoto.jsonl'];
-  const shared = telling('own').map((file) => file.replace('Own-GGUF/', ''));
+  const shared = context('own').map((file) => file.replace('Own-GGUF/', ''));
   expect(shared).toEqual(expect.arrayContaining([...files, `calibration/${NAME}.txt`]));
   expect(shared).toEqual(expect.arrayContaining(['Own-Q4_K_M.gguf', 'Own-imatrix.gguf']));
   await run(...words, ...texts(), '--out', at('own'));
-  expect(telling('own/Own-GGUF')).toEqual([]);
+  expect(context('own/Own-GGUF')).toEqual([]);
 });
 
 test('whoever has the texts makes it again, anybody else is told what is missing', async () => {
@@ -93,15 +93,15 @@ test('outputs and matrices made without a release name no text either', async ()
   await run('imatrix', SOURCE, ...measuring, ...texts(), '--out', at('measured', 'm.gguf'));
   const named = ['--share-calibration', '--out', at('named', `${NAME}.gguf`)];
   await run('imatrix', SOURCE, ...measuring, ...texts(), ...named);
-  expect(telling('named')).toEqual([`${NAME}.gguf`]);
+  expect(context('named')).toEqual([`${NAME}.gguf`]);
   await run('imatrix', '--in-file', at('named', `${NAME}.gguf`), '--out', at('merged', 'm.gguf'));
   const given = ['--imatrix', at('named', `${NAME}.gguf`)];
   await run('quantize', SOURCE, '--type', 'Q4_K_M', ...given, '--out', at('quantized'));
-  for (const folder of ['measured', 'merged', 'quantized']) expect(telling(folder)).toEqual([]);
+  for (const folder of ['measured', 'merged', 'quantized']) expect(context(folder)).toEqual([]);
   // Another tool's header is asked for, and that tool names both.
   const compat = ['--compat', 'llama-quantize', '--out', at('compat')];
   await run('quantize', SOURCE, '--type', 'Q4_K_M', ...given, ...compat);
-  expect(telling('compat')).toHaveLength(1);
+  expect(context('compat')).toHaveLength(1);
 });
 
 test('an older release is not published with its text, and the printed command takes it out', async () => {
@@ -142,7 +142,7 @@ test.each(['gguf', 'dat'])('a release names no text of a given matrix (%s)', asy
   const words = ['--imatrix', at(`${NAME}.${form}`), '--compat', 'llama-quantize'];
   const out = ['--name', form, '--out', at(form)];
   await run('release', SOURCE, '--type', 'Q4_K_M', ...words, ...out);
-  expect(telling(form)).toEqual([]);
+  expect(context(form)).toEqual([]);
   const folder = at(form, `${form}-GGUF`);
   const verified = await run('verify', folder, '--source', SOURCE);
   expect(verified.find(({ type }) => type === 'verified')).toMatchObject({

@@ -39,13 +39,13 @@ afterAll(async () => {
 const at = (file = ''): string => join(scratch.path, 'tiny-GGUF', file);
 const card = (): string => readFileSync(at('README.md'), 'utf8');
 const published = () => hub.uploads.repositories.get(REPOSITORY)?.files ?? new Map();
-const requestOf = (wishes: object) =>
-  runRequest.parse({ hub: { url: hub.url, token: TOKEN }, ...wishes });
+const requestOf = (options: object) =>
+  runRequest.parse({ hub: { url: hub.url, token: TOKEN }, ...options });
 
 /** @param ending `done`, or the code of a fault */
-async function run(wishes: object, ending = 'done'): Promise<RunEvent[]> {
+async function run(options: object, ending = 'done'): Promise<RunEvent[]> {
   const events: RunEvent[] = [];
-  for await (const event of daemon.client.run(requestOf(wishes))) events.push(event);
+  for await (const event of daemon.client.run(requestOf(options))) events.push(event);
   const last = events.at(-1);
   expect(last?.type === 'fault' ? last.code : last?.type, JSON.stringify(last)).toBe(ending);
   return events;
@@ -65,14 +65,14 @@ const verify = () => ({ kind: 'verify', release: at(), seed: 1 });
 
 test('own words stand above the tables, and a warning names the option that mends it', async () => {
   const path = join(scratch.path, 'ABOUT.md');
-  const wishes = { ...release('Q8_0'), metadata: undefined, card: { path, given: 'ABOUT.md' } };
-  await run(wishes, 'QD-6606');
+  const options = { ...release('Q8_0'), metadata: undefined, card: { path, given: 'ABOUT.md' } };
+  await run(options, 'QD-6606');
   writeFileSync(path, 'Grüße', 'latin1');
-  await run(wishes, 'QD-6608');
+  await run(options, 'QD-6608');
   writeFileSync(path, '---\nlicense: [\n---\n');
-  await run(wishes, 'QD-6303');
+  await run(options, 'QD-6303');
   writeFileSync(path, '\ufeff---\r\nlanguage: de\r\n---\r\nGrüße from ORG/REPO.\r\n', 'utf16le');
-  await run(wishes);
+  await run(options);
   expect(card()).toMatch(/language: de\n---\n\n# tiny-GGUF\n\nGrüße.*\n\n<!-- quantd:begin/);
   const events = await run({ ...publish(), confirmed: false, dryRun: true });
   expect(events.find(({ type }) => type === 'publish')).toMatchObject({

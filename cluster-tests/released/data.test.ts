@@ -19,7 +19,10 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { RunEvent } from '../../proto/events/events.ts';
 import { LOCK_FILE, type LockedOutput, type LockFile } from '../../proto/formats/lockfile.ts';
-import { LEFT_FILE, type LeftRecord } from '../../proto/formats/remote-outputs-record.ts';
+import {
+  REMOTE_OUTPUTS_FILE,
+  type RemoteOutputsRecord,
+} from '../../proto/formats/remote-outputs-record.ts';
 import { DIGEST_BYTES } from '../../proto/peer/peer-messages.ts';
 import { listGguf } from '../published/listing.ts';
 import { sha256 } from '../simulator/sha256.ts';
@@ -209,7 +212,7 @@ describe.each(versions)('data of %s', (version) => {
     const [{ file } = { file: '' }] = lockOf('Pruned-GGUF').lock.outputs;
     const whole = at('whole');
     cpSync(at('releases', 'Pruned-GGUF'), whole, { recursive: true });
-    rmSync(join(whole, LEFT_FILE));
+    rmSync(join(whole, REMOTE_OUTPUTS_FILE));
     cpSync(join(leftFolder(), file), join(whole, file));
     const events = await run('desk', 'verify', whole, '--source', SOURCE);
     expect(events('finding').map(({ code }) => code)).toEqual([OTHER_VERSION]);
@@ -219,8 +222,8 @@ describe.each(versions)('data of %s', (version) => {
   /** Where the output of the smaller release lies on the other machine. */
   function leftFolder(): string {
     const { release } = JSON.parse(
-      readFileSync(at('releases', 'Pruned-GGUF', LEFT_FILE), 'utf8'),
-    ) as LeftRecord;
+      readFileSync(at('releases', 'Pruned-GGUF', REMOTE_OUTPUTS_FILE), 'utf8'),
+    ) as RemoteOutputsRecord;
     return at('attic', 'outputs', release);
   }
 
@@ -253,11 +256,11 @@ describe.each(versions)('data of %s', (version) => {
 
     test('collects what a release has left on its other machine', async () => {
       const pruned = ['--pure', '--token-embedding-type', 'TQ1_0', '--prune-layers', '1,2,3'];
-      const wishes = ['--name', 'Pruned', '--type', 'TQ1_0', ...pruned, '--out', 'releases'];
+      const requested = ['--name', 'Pruned', '--type', 'TQ1_0', ...pruned, '--out', 'releases'];
       const { outputs } = lockOf('Pruned-GGUF').lock;
       const left = leftFolder();
       expect(existsSync(left)).toBe(true);
-      const events = await run('nas', 'release', SOURCE, ...wishes);
+      const events = await run('nas', 'release', SOURCE, ...requested);
       expect(events('done')).toMatchObject([{ unitsMade: 0 }]);
       for (const output of outputs) {
         const file = at('releases', 'Pruned-GGUF', output.file);

@@ -13,7 +13,7 @@ import { afterAll, expect, test } from 'vitest';
 import type { Checkpoint } from '../../daemon/core/checkpoint/checkpoint.ts';
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
-import { headWishesOf, measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
+import { headOptionsOf, measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
 import { arithmeticOf } from '../../daemon/core/plan/arithmetic.ts';
 import { readSelfTests } from '../../kernels/self-tests.mjs';
 import { calibrationRequest } from '../../proto/requests/requests.ts';
@@ -40,7 +40,7 @@ function arithmetics(checkpoint: Checkpoint): Record<string, string> {
   const forward = forwardOf(checkpoint);
   return Object.fromEntries(
     Object.entries(passes).map(([name, options]) => {
-      const head = headWishesOf(calibrationRequest.parse(options), forward);
+      const head = headOptionsOf(calibrationRequest.parse(options), forward);
       return [name, arithmeticOf(sha256, forward, measuredModel(forward, 64, head), operations)];
     }),
   );

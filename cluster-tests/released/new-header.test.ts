@@ -58,8 +58,8 @@ const of = (events: Record<string, unknown>[], wanted: string): Record<string, u
 
 test('an output that 0.1.0 was killed over goes on under the new header', async () => {
   const source = changedSource('tiny-gemma4-e');
-  const wishes = [source, ...'--recipe every-field.toml --calibration text.txt'.split(' ')];
-  const words = ['quantize', ...wishes, '--name', 'Measured', '--out'];
+  const requested = [source, ...'--recipe every-field.toml --calibration text.txt'.split(' ')];
+  const words = ['quantize', ...requested, '--name', 'Measured', '--out'];
   const journal = at('unfinished', '.quantd', 'Measured-one-bit.gguf.runs');
   const runs = (statSync(journal).size - JOURNAL_HEAD_BYTES) / JOURNAL_RECORD_BYTES;
   const events = await run(...words, 'unfinished');
@@ -79,9 +79,9 @@ test('it gets its present name if nobody had chosen one', async () => {
   const out = at('again', 'unfinished');
   renameSync(join(out, `${name}.part`), join(out, `${old}.part`));
   renameSync(join(out, '.quantd', `${name}.runs`), join(out, '.quantd', `${old}.runs`));
-  const wishes = '--recipe every-field.toml --calibration text.txt --out again/unfinished';
+  const requested = '--recipe every-field.toml --calibration text.txt --out again/unfinished';
   const source = join(root, 'fixtures', 'tiny-gemma4-e');
-  const events = await run('quantize', source, ...wishes.split(' '));
+  const events = await run('quantize', source, ...requested.split(' '));
   const file = 'tiny-gemma4-e-one-bit.gguf';
   expect(of(events, 'taken-over')).toMatchObject([{ file, from: old, fromStays: false }]);
   const [{ runs } = { runs: 0 }] = of(events, 'taken-over');
@@ -121,16 +121,16 @@ test('finished outputs get the new header, also when the taking over is killed',
 });
 
 test('outputs made from other weights or in other types are refused as before', async () => {
-  const wishes = ['--name', 'Tiny', '--type', 'Q4_K_M', '--out', 'finished'];
+  const requested = ['--name', 'Tiny', '--type', 'Q4_K_M', '--out', 'finished'];
   const source = at('tiny-gemma4-changed');
   const options = { data: at('desk'), directory: scratch.path };
   const types = ['--tensor-type', 'attn_q=Q8_0'];
-  const others = await runQuantd(['quantize', source, ...wishes, ...types, '--json'], options);
+  const others = await runQuantd(['quantize', source, ...requested, ...types, '--json'], options);
   expect(parseEvents(others).at(-1)).toMatchObject({ code: 'QD-6001' });
   const shard = join(source, 'model-00002-of-00002.safetensors');
   const bytes = readFileSync(shard);
   bytes[bytes.length - 100] = (bytes[bytes.length - 100] ?? 0) ^ 1;
   writeFileSync(shard, bytes);
-  const other = await runQuantd(['quantize', source, ...wishes, '--json'], options);
+  const other = await runQuantd(['quantize', source, ...requested, '--json'], options);
   expect(parseEvents(other).at(-1)).toMatchObject({ code: 'QD-6001' });
 });

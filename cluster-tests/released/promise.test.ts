@@ -40,8 +40,10 @@ test('new fields of a release have a new number', () => {
     expect(unnumbered({ number: LOCK_SCHEMA, promised: own }, before), version).toEqual([]);
   }
   // 0.2.0 has fewer fields, which would be told of if the number had stayed.
-  const former = { number: LOCK_SCHEMA, promised: recordOf('0.2.0') };
-  expect(unnumbered({ number: LOCK_SCHEMA, promised: own }, former)).toContain('quantd.lock.json');
+  const previous = { number: LOCK_SCHEMA, promised: recordOf('0.2.0') };
+  expect(unnumbered({ number: LOCK_SCHEMA, promised: own }, previous)).toContain(
+    'quantd.lock.json',
+  );
 });
 
 test('CONTRIBUTING.md says which number each file of a data directory has', () => {

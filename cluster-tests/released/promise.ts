@@ -40,7 +40,10 @@ export async function promiseOf(root: string): Promise<Promised> {
         'quantd.lock.json': shapes.named('proto/formats/lockfile.ts', 'LockFile'),
         'quantd.lock.json.sig': shapes.named('proto/formats/lockfile.ts', 'LockSignature'),
         'attestations.ndjson': shapes.named('proto/formats/lockfile.ts', 'AttestationLine'),
-        'quantd.left.json': shapes.named('proto/formats/remote-outputs-record.ts', 'LeftRecord'),
+        'quantd.left.json': shapes.named(
+          'proto/formats/remote-outputs-record.ts',
+          'RemoteOutputsRecord',
+        ),
       },
     };
   } finally {

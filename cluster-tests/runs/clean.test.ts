@@ -19,7 +19,7 @@ import { startRun } from '../support/cluster-run.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import {
-  imatrixWords,
+  imatrixArgs,
   measuredPast,
   startCoordinator,
   startWorkers,
@@ -149,7 +149,7 @@ test('a machine that leaves its cluster gives back what it held for it', {
   const nas = await startCoordinator(scratch.path);
   const [worker] = await startWorkers(scratch.path, nas, [{ name: 'a', isa: 'scalar' }]);
   const data = worker?.data ?? '';
-  const run = startRun(imatrixWords(scratch.path, 'left', { chunks: 75, ctx: 32 }), nas.data);
+  const run = startRun(imatrixArgs(scratch.path, 'left', { chunks: 75, ctx: 32 }), nas.data);
   await run.until(measuredPast(0.3));
   await nas.kill();
   await run.done.catch(() => undefined);

@@ -18,7 +18,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { root } from '../support/built.ts';
 import { startRun } from '../support/cluster-run.ts';
-import { imatrixWords, measuredPast } from '../support/imatrix-run.ts';
+import { imatrixArgs, measuredPast } from '../support/imatrix-run.ts';
 import { requireOrSkip, whyFails, whyNoRoot } from '../support/privileges.ts';
 import {
   connectQuantd,
@@ -111,9 +111,9 @@ describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limit
     const refused = run(wanted, at('own/data'));
     expect(refused.stderr).toContain('error[QD-6110]: this user has no right to do that');
     expect(refused.status).toBe(3);
-    const homeless = run(['status']);
-    expect(homeless.stderr).toMatch(/^error\[QD-1005\].*\n {2}hint: name one: --data DIR/m);
-    expect(homeless.status).toBe(3);
+    const unassigned = run(['status']);
+    expect(unassigned.stderr).toMatch(/^error\[QD-1005\].*\n {2}hint: name one: --data DIR/m);
+    expect(unassigned.status).toBe(3);
   });
 });
 
@@ -129,19 +129,19 @@ test('a pipe that is closed ends it without a word', () => {
 test('sums that somebody deletes while they are measured', { tags: 'long' }, async () => {
   const data = at('data-deleted');
   const daemon = await connectQuantd(data, ['--threads', '1']);
-  const run = startRun(imatrixWords(scratch.path, 'deleted', { chunks: 64, ctx: 64 }), data);
+  const run = startRun(imatrixArgs(scratch.path, 'deleted', { chunks: 64, ctx: 64 }), data);
   await run.until(measuredPast(0.5));
   renameSync(join(data, 'measurements'), at('away'));
   await expect(run.done).rejects.toThrow('QD-6112');
   // What is missing is measured again.
-  await startRun(imatrixWords(scratch.path, 'deleted', { chunks: 64, ctx: 64 }), data).done;
+  await startRun(imatrixArgs(scratch.path, 'deleted', { chunks: 64, ctx: 64 }), data).done;
   expect(existsSync(at('deleted.gguf'))).toBe(true);
   await daemon.close();
 });
 
 test('a data directory that is moved away under a run', { tags: 'long' }, async () => {
   const data = at('data-moved');
-  const run = startRun(imatrixWords(scratch.path, 'moved', { chunks: 64, ctx: 256 }), data);
+  const run = startRun(imatrixArgs(scratch.path, 'moved', { chunks: 64, ctx: 256 }), data);
   await run.until(measuredPast(0.1));
   renameSync(data, at('elsewhere'));
   // Whoever notices first says it: the daemon at its next file, or the command, whose daemon is gone.

@@ -4,7 +4,7 @@ import { basename } from 'node:path';
 import { loadForward } from '../../daemon/adapters/native/forward.ts';
 import { forwardOf, tensorsOf } from '../../daemon/core/models/families.ts';
 import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
-import { rotationsOf } from '../../daemon/core/models/forward/rope-angles.ts';
+import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
 import type { Layer } from '../../daemon/core/models/forward.ts';
 import { weightSources } from '../../daemon/core/plan/layer-source.ts';
 import { OF_SOURCE, scoredModel, unrounded } from '../../daemon/core/score/passes.ts';
@@ -28,7 +28,7 @@ export async function timePass(
       ['', OF_SOURCE].map((of) => [`${of}${each.name}`, each] as const),
     ),
   );
-  const angles = forward.tables.map((table) => rotationsOf(table, positions));
+  const angles = forward.tables.map((table) => ropeAnglesOf(table, positions));
   const kernels = loadForward({ addonPath, threads: 2, planRegisters });
   const seconds = async (layer: Layer | undefined): Promise<number> => {
     assert(layer !== undefined, 'the model has layers');

@@ -10,8 +10,8 @@ import { tensorRows } from '../../daemon/core/models/row-groups.ts';
 import type { OutputRequest } from '../../daemon/core/plan/plan.ts';
 import type { BlobName } from '../../proto/peer/peer-messages.ts';
 import type { DiskWitness } from './fakes/disk.ts';
-import { falseBlocks } from './fakes/kernels.ts';
-import type { InventedModel } from './model.ts';
+import { fakeBlocks } from './fakes/kernels.ts';
+import type { GeneratedModel } from './model.ts';
 import { sha256Hex } from './sha256.ts';
 import { Violation } from './violation.ts';
 
@@ -29,7 +29,7 @@ export class Account {
   readonly #sent = new Map<string, number>();
 
   constructor(
-    model: Pick<InventedModel, 'tensors' | 'files' | 'importance' | 'outputs'>,
+    model: Pick<GeneratedModel, 'tensors' | 'files' | 'importance' | 'outputs'>,
     olderSalt?: number,
   ) {
     const filesOf = (salt: number): Map<string, Uint8Array> =>
@@ -117,7 +117,7 @@ function firstDifference(a: Uint8Array, b: Uint8Array): number | undefined {
 
 function expectedBytes(
   { layout, types }: OutputRequest,
-  model: Pick<InventedModel, 'tensors' | 'files' | 'importance'>,
+  model: Pick<GeneratedModel, 'tensors' | 'files' | 'importance'>,
   salt: number,
 ): Uint8Array {
   const bytes = new Uint8Array(layout.fileBytes);
@@ -134,7 +134,7 @@ function expectedBytes(
 function expectedTensor(
   tensor: ModelTensor,
   type: keyof typeof blockTypes,
-  { files, importance }: Pick<InventedModel, 'files' | 'importance'>,
+  { files, importance }: Pick<GeneratedModel, 'files' | 'importance'>,
   salt: number,
 ): Uint8Array {
   const { source, shape, name } = tensor;
@@ -153,7 +153,7 @@ function expectedTensor(
   const weights = importance.get(name)?.weights;
   return Buffer.concat(
     Array.from({ length: slices }, (_, slice) =>
-      falseBlocks(
+      fakeBlocks(
         whole.subarray(slice * sliceBytes, (slice + 1) * sliceBytes),
         element,
         columns,

@@ -4,13 +4,13 @@
  */
 
 import { beforeEach, expect, test } from 'vitest';
-import { Works } from '../../daemon/adapters/network/call-handlers.ts';
+import { CallHandlers } from '../../daemon/adapters/network/call-handlers.ts';
 import { withCalls } from '../../daemon/adapters/network/calls.ts';
 import type { CallOptions, Network, Work } from '../../daemon/ports/index.ts';
 import { AwayError, RefusedError } from '../../proto/peer/peer-faults.ts';
 import type { MemberRole, Run } from '../../proto/peer/peer-messages.ts';
-import { FalseNetwork, peerIdOf, peerOf } from './fakes/network.ts';
-import { diceOf } from './rng.ts';
+import { FakeNetwork, peerIdOf, peerOf } from './fakes/network.ts';
+import { rngOf } from './rng.ts';
 import { Process, World } from './world.ts';
 
 const [CALLER, WORKER] = [peerIdOf('nas'), peerIdOf('tower')];
@@ -19,9 +19,9 @@ const runOf = (name: number): Run => ({ kind: 'run', run: String(name).repeat(32
 const forEver = (): Promise<void> => new Promise(() => undefined);
 
 let world: World;
-let links: FalseNetwork;
+let links: FakeNetwork;
 let caller: Network;
-let works: Works;
+let works: CallHandlers;
 let begun: Work<Run>[];
 let ended: unknown[];
 
@@ -38,9 +38,9 @@ function call(name: number, options: CallOptions<Run> = {}, from = caller): void
 const breakFor = (ms: number): void => links.breakLink(links.linkOf(CALLER, WORKER), ms);
 
 beforeEach(async () => {
-  world = new World(diceOf(1));
+  world = new World(rngOf(1));
   const nothing = (): undefined => undefined;
-  links = new FalseNetwork(world, { sent: nothing, said: nothing, parted: nothing });
+  links = new FakeNetwork(world, { sent: nothing, said: nothing, parted: nothing });
   [begun, ended] = [[], []];
   caller = join(CALLER, 'coordinator');
   const process = new Process(world, WORKER);
@@ -50,7 +50,7 @@ beforeEach(async () => {
     await process.later(10_000, 'work', nothing);
     await work.answer({ kind: 'done' });
   };
-  works = new Works(join(WORKER, 'worker'), process.clock, {
+  works = new CallHandlers(join(WORKER, 'worker'), process.clock, {
     run: { most: 2, name: ({ run }) => run, run },
   });
   await world.pass(1000);
@@ -69,7 +69,7 @@ test('what is made stays until the last call of its name releases it', async () 
 
 test('the end of a link rejects a call, and a patient one joins its work again', async () => {
   call(1);
-  call(2, { patienceMs: 120_000 });
+  call(2, { timeoutMs: 120_000 });
   await world.pass(1000);
   breakFor(60_000);
   await world.pass(80_000);
@@ -77,7 +77,7 @@ test('the end of a link rejects a call, and a patient one joins its work again',
 });
 
 test('both ends give up after two minutes', async () => {
-  call(1, { patienceMs: 120_000 });
+  call(1, { timeoutMs: 120_000 });
   await world.pass(1000);
   breakFor(600_000);
   await world.pass(120_000);
@@ -88,7 +88,7 @@ test('both ends give up after two minutes', async () => {
 
 test('links that pass nothing but greetings use up the patience', async () => {
   links.trouble = { ...links.trouble, lostMessages: 1 };
-  call(1, { patienceMs: 120_000 });
+  call(1, { timeoutMs: 120_000 });
   await world.pass(160_000);
   expect(ended).toEqual([expect.any(AwayError)]);
 });

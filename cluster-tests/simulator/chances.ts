@@ -1,23 +1,23 @@
 /**
  * Chances: how often a wrong result is left when liars are among twenty owners.
  *
- *   liars, jobs, seed ──▶ the real Twice, Lending and GuestBook; machines that only sign ──▶ wrong results
+ *   liars, jobs, seed ──▶ the real Twice, Lending and GuestLedger; machines that only sign ──▶ wrong results
  *
  * Without disks and networks, so that runs of thousands of jobs are quick. The home is one of the twenty.
  */
 
 import { attestedBytes } from '../../daemon/core/plan/attestation.ts';
 import type { CallOptions, Network } from '../../daemon/ports/index.ts';
-import { type Job, Twice } from '../../daemon/roles/guests/cross-check.ts';
-import { GuestBook } from '../../daemon/roles/guests/ledger.ts';
-import { Lending } from '../../daemon/roles/guests/offloading.ts';
-import { Answer } from '../../daemon/util/deferred.ts';
+import { CrossCheck, type Job } from '../../daemon/roles/guests/cross-check.ts';
+import { GuestLedger } from '../../daemon/roles/guests/ledger.ts';
+import { Offloading } from '../../daemon/roles/guests/offloading.ts';
+import { Deferred } from '../../daemon/util/deferred.ts';
 import { AwayError, RefusedError } from '../../proto/peer/peer-faults.ts';
 import type { Lease, MadeUnit } from '../../proto/peer/peer-messages.ts';
 import { falseSignature, isSigned } from './daemons.ts';
 import { keptFiles } from './fakes/durable-files.ts';
 import { peerOf } from './fakes/network.ts';
-import { diceOf } from './rng.ts';
+import { rngOf } from './rng.ts';
 import { sha256 } from './sha256.ts';
 import { Process, World } from './world.ts';
 
@@ -48,21 +48,25 @@ export async function playLiars(
   jobs: number,
   seed: number,
 ): Promise<{ wrong: number; out: string[] }> {
-  const world = new World(diceOf(seed));
+  const world = new World(rngOf(seed));
   const { clock } = new Process(world, 'home');
-  const door = {
+  const guestNetwork = {
     ...{ network: guestsOf(world, liars), ownerOf: (peer: string) => peer, isSigned },
-    ...{ putOut: async () => undefined, isPublic: async () => true },
-    draw: () => liars.draws ?? world.dice.between(0, 999_999) / 1e6,
+    ...{ ban: async () => undefined, isPublic: async () => true },
+    draw: () => liars.draws ?? world.rng.between(0, 999_999) / 1e6,
     sign: (message: Uint8Array) => falseSignature('home', message),
   };
-  const lending = new Lending({
-    ...{ hall: { book: new GuestBook(keptFiles(new Map())), door }, clock, sha256 },
+  const offloading = new Offloading({
+    ...{
+      guestAccess: { ledger: new GuestLedger(keptFiles(new Map())), guestNetwork },
+      clock,
+      sha256,
+    },
     ...{ measurements: { open: async () => keptFiles(new Map()) }, onNotice: () => undefined },
   });
   const waiting = Array.from({ length: jobs }, (_, job) => job);
   const units = waiting.flatMap((job) => madeOf(job, 0).map(({ unit }) => unit));
-  const { ask } = await lending.open({ remote: ORIGIN }, [], units);
+  const { ask } = await offloading.open({ remote: ORIGIN }, [], units);
   const jobOf = (index: number): Job<Lease> => ({
     ...{
       index,
@@ -78,15 +82,21 @@ export async function playLiars(
     toHome: async () => void clock.after(100, () => twice.homeMade(index, madeOf(index, 0))),
   });
   const next = () => (waiting.length > 0 ? jobOf(waiting.pop() ?? 0) : undefined);
-  const kind = { run: '', ask, atOnce: 1, roomOf: () => 4, next, stop: new AbortController() };
-  const twice: Twice<Lease> = new Twice({ ...kind, fitting: (seats) => seats }, lending, door);
+  const kind = { run: '', ask, atOnce: 1, freeSpaceOf: () => 4, next, stop: new AbortController() };
+  const twice: CrossCheck<Lease> = new CrossCheck(
+    { ...kind, fitting: (sessions) => sessions },
+    offloading,
+    guestNetwork,
+  );
   twice.start();
   while (waiting.length > 0) await world.pass(1000);
   await world.pass(10_000);
   await twice.stop(true);
   kind.stop.signal.throwIfAborted();
-  const out = Object.values(lending.ports.hall.book.entries).flatMap((each) => each.out?.why ?? []);
-  const wrong = lending.standing.filter(
+  const out = Object.values(offloading.ports.guestAccess.ledger.entries).flatMap(
+    (each) => each.out?.why ?? [],
+  );
+  const wrong = offloading.standing.filter(
     ({ isSame, first }) => isSame && first.units[0]?.[1] !== '00',
   ).length;
   return { wrong, out };
@@ -121,27 +131,27 @@ export async function printChances(): Promise<void> {
 
 /** Guests 0 to count − 1 lie, and only as first makers or to confirm their gang. */
 function guestsOf(world: World, { count, isGang, lies, fail, jobMs = 100 }: Liars): Network {
-  const { dice } = world;
+  const { rng } = world;
   const firsts = new Map<number, number>();
   const lied = new Set<number>();
   const lieOf = (guest: number, job: number): number => {
     const first = firsts.get(job);
     if (first !== undefined) return isGang && guest < count ? first : 0;
     const isDue = lies === 'one' ? lied.size === 0 : !lied.has(guest);
-    const isLie = guest < count && (typeof lies === 'number' ? dice.chance(lies) : isDue);
+    const isLie = guest < count && (typeof lies === 'number' ? rng.chance(lies) : isDue);
     if (isLie) lied.add(guest);
     firsts.set(job, Number(isLie));
     return Number(isLie);
   };
   const call = async (to: string, asked: Lease, { use, signal }: CallOptions<Lease>) => {
     if (asked.kind !== 'lease') return {};
-    if (Number(to) < count && fail === 'silence') await new Answer(signal).promise;
+    if (Number(to) < count && fail === 'silence') await new Deferred(signal).promise;
     if (Number(to) < count && (fail === 'leaving' || fail === 'refusal')) {
       throw new (fail === 'leaving' ? AwayError : RefusedError)('no');
     }
     const made = madeOf(asked.task, lieOf(Number(to), asked.task));
     await new Promise<void>((done) =>
-      world.at(dice.between(jobMs / 2, 1.5 * jobMs), undefined, 'made', done),
+      world.at(rng.between(jobMs / 2, 1.5 * jobMs), undefined, 'made', done),
     );
     return await use?.({ kind: 'lease', made, signature: falseSignature(to, attestedBytes(made)) });
   };

@@ -9,7 +9,7 @@
 
 import { withCalls } from '../../daemon/adapters/network/calls.ts';
 import type { Plan } from '../../daemon/core/plan/plan.ts';
-import type { Guests, Lending } from '../../daemon/roles/guests/offloading.ts';
+import type { Guests, Offloading } from '../../daemon/roles/guests/offloading.ts';
 import { partOfLinks } from '../../daemon/roles/membership/split-links.ts';
 import { PlacementRecord } from '../../daemon/roles/outputs/placement-record.ts';
 import { outputFaults, runFaults } from '../../daemon/roles/shared/faults.ts';
@@ -18,19 +18,19 @@ import type { PeerId } from '../../proto/peer/peer-messages.ts';
 import { Account } from './account.ts';
 import { buildsOf, type WorldBuild } from './builds.ts';
 import { coordinate, hold, kernelsOf, type Life, type Plant, type Pool } from './daemons.ts';
-import { type DiskWitness, FalseDisk } from './fakes/disk.ts';
+import { type DiskWitness, FakeDisk } from './fakes/disk.ts';
 import { keptFiles, stepOf } from './fakes/durable-files.ts';
 import { FragmentDisk } from './fakes/fragment-store.ts';
 import type { KernelSpeed } from './fakes/kernels.ts';
-import { FalseNetwork, peerIdOf, peerOf } from './fakes/network.ts';
-import { falseSource } from './fakes/source.ts';
-import type { Visitors } from './guests.ts';
+import { FakeNetwork, peerIdOf, peerOf } from './fakes/network.ts';
+import { fakeSource } from './fakes/source.ts';
+import type { SimulatedGuests } from './guests.ts';
 import { LeaseAccount } from './lease-account.ts';
 import { Machine } from './machine.ts';
 import type { Measuring } from './measuring.ts';
-import type { InventedModel } from './model.ts';
-import type { Dice } from './rng.ts';
-import type { PlannedMisfortune, Scenario } from './scenario.ts';
+import type { GeneratedModel } from './model.ts';
+import type { Rng } from './rng.ts';
+import type { PlannedFailure, Scenario } from './scenario.ts';
 import { Violation } from './violation.ts';
 import { Died, type Process, type World } from './world.ts';
 
@@ -49,24 +49,24 @@ const COORDINATOR = peerIdOf('coordinator');
 
 interface ClusterParts {
   readonly world: World;
-  readonly model: InventedModel;
+  readonly model: GeneratedModel;
   readonly scenario: Scenario;
   readonly plant: Plant;
   readonly measuring?: Measuring;
-  readonly visitors?: Visitors;
+  readonly simulatedGuests?: SimulatedGuests;
 }
 
 export class Cluster {
   readonly #world: World;
-  readonly #dice: Dice;
-  readonly #model: InventedModel;
+  readonly #rng: Rng;
+  readonly #model: GeneratedModel;
   readonly #scenario: Scenario;
   readonly #plant: Plant;
   readonly #measuring: Measuring | undefined;
-  readonly #visitors: Visitors | undefined;
+  readonly #simulatedGuests: SimulatedGuests | undefined;
   readonly #account: Account;
   readonly #leases: LeaseAccount;
-  readonly #network: FalseNetwork;
+  readonly #network: FakeNetwork;
   readonly #machines: Machine[] = [];
   /** How many calls each worker works on. */
   readonly #held = new Map<Process, () => number>();
@@ -81,10 +81,10 @@ export class Cluster {
   /** The codes of what ended runs before the good one. */
   readonly faults: string[] = [];
 
-  constructor({ world, model, scenario, plant, measuring, visitors }: ClusterParts) {
-    this.#visitors = visitors;
+  constructor({ world, model, scenario, plant, measuring, simulatedGuests }: ClusterParts) {
+    this.#simulatedGuests = simulatedGuests;
     this.#world = world;
-    this.#dice = world.dice;
+    this.#rng = world.rng;
     this.#model = model;
     // A test may have put parts into the scenario that leave no place for these.
     const isTroubled = scenario.kind === 'troubled';
@@ -101,10 +101,11 @@ export class Cluster {
     this.#builds = buildsOf(scenario.older);
     this.#account = new Account(model, this.#builds.older.salt || undefined);
     this.#leases = new LeaseAccount(model.plan);
-    this.#network = new FalseNetwork(world, {
+    this.#network = new FakeNetwork(world, {
       sent: (blob, bytes) => this.#account.seeSent(blob, bytes),
       said: (from, to, message) => {
-        if (from === COORDINATOR && !visitors?.isGuest(to)) this.#leases.seeSaid(to, message);
+        if (from === COORDINATOR && !simulatedGuests?.isGuest(to))
+          this.#leases.seeSaid(to, message);
       },
       parted: (self, other) => {
         if (self === COORDINATOR) this.#leases.seeParted(other);
@@ -129,8 +130,8 @@ export class Cluster {
     if (this.#scenario.outputs !== undefined) await this.#placeOutputs();
     coordinator?.startIn(10);
     for (const [index, worker] of workers.entries()) worker.startIn(startsMs[index] ?? 0);
-    for (const misfortune of misfortunes) {
-      this.#world.at(misfortune.atMs, undefined, 'misfortune', () => this.#befall(misfortune));
+    for (const failure of misfortunes) {
+      this.#world.at(failure.atMs, undefined, 'misfortune', () => this.#befall(failure));
     }
     this.#world.at(calmFromMs, undefined, 'calm', () => this.#calm());
     const recoveryMs = RECOVERY_MS_MAX + (this.#measuring === undefined ? 0 : MEASURE_MS_MAX);
@@ -149,11 +150,15 @@ export class Cluster {
     const isCoordinator = index === 0;
     const name = isCoordinator ? COORDINATOR : peerIdOf(`worker${index}`);
     const disk = this.#watchedDisk(index, name);
-    const invented =
+    const generated =
       this.#measuring?.inventMachine(isCoordinator) ?? this.#inventMachine(name, isCoordinator);
-    const { speed, offer } = this.#visitors?.equip(index, name, invented) ?? invented;
-    const role = isCoordinator ? 'coordinator' : this.#visitors?.has(index) ? 'guest' : 'worker';
-    const fragments = new FragmentDisk(this.#dice, offer.diskBytes);
+    const { speed, offer } = this.#simulatedGuests?.equip(index, name, generated) ?? generated;
+    const role = isCoordinator
+      ? 'coordinator'
+      : this.#simulatedGuests?.has(index)
+        ? 'guest'
+        : 'worker';
+    const fragments = new FragmentDisk(this.#rng, offer.diskBytes);
     // What is repeated is leased beside the rest, and waits at its worker until there is memory.
     const memoryBytes = this.#scenario.repeats > 0 ? Number.POSITIVE_INFINITY : offer.ramBytes;
     if (!isCoordinator) this.#leases.addWorker(name, memoryBytes);
@@ -187,14 +192,14 @@ export class Cluster {
   }
 
   #hold(life: Life): Promise<() => number> {
-    if (this.#visitors?.has(life.machine)) {
-      return this.#visitors.visit(life, this.#measuring?.toolsOf(life));
+    if (this.#simulatedGuests?.has(life.machine)) {
+      return this.#simulatedGuests.visit(life, this.#measuring?.toolsOf(life));
     }
     const plan = this.#scenario.outputs && this.#model.plan;
     return hold(life, { plant: this.#plant, plan, stages: this.#measuring?.toolsOf(life) });
   }
 
-  #watchedDisk(index: number, name: PeerId): FalseDisk {
+  #watchedDisk(index: number, name: PeerId): FakeDisk {
     const { badWrites, fullAtWrite } = this.#scenario;
     const witness: DiskWitness = {
       ...this.#account.witnessOf(name),
@@ -203,7 +208,7 @@ export class Cluster {
       },
       step: () => this.#countDiskStep(index),
     };
-    const disk = new FalseDisk(this.#dice, witness, () => this.#dieAtDisk(index));
+    const disk = new FakeDisk(this.#rng, witness, () => this.#dieAtDisk(index));
     disk.trouble.badWrites = badWrites;
     if (index === 0) disk.trouble.fullAtWrite = fullAtWrite;
     return disk;
@@ -238,16 +243,16 @@ export class Cluster {
    * last worker alive must have room for the whole source.
    */
   #inventMachine(name: string, isCoordinator: boolean): Pick<Life, 'speed' | 'offer'> {
-    const dice = this.#dice;
-    const speed = inventSpeed(dice, this.#scenario.kind !== 'troubled');
+    const rng = this.#rng;
+    const speed = inventSpeed(rng, this.#scenario.kind !== 'troubled');
     const { tasks, sourceBytes } = this.#model.plan;
     const largest = Math.max(...tasks.map(({ memoryBytes }) => memoryBytes));
     const isNeeded = !this.#scenario.coordinatorWorks;
     const offer = {
-      threads: dice.between(1, 4),
-      ramBytes: largest * dice.between(1, 6),
+      threads: rng.between(1, 4),
+      ramBytes: largest * rng.between(1, 6),
       diskBytes:
-        Math.ceil(sourceBytes * dice.pick(isNeeded ? [1, 2] : [0, 0.2, 0.5, 1, 2])) +
+        Math.ceil(sourceBytes * rng.pick(isNeeded ? [1, 2] : [0, 0.2, 0.5, 1, 2])) +
         this.#outputBytes(name),
       bytesPerSecond: isCoordinator && isNeeded ? 0 : Math.ceil(speed.bytesPerMs * 1000),
     };
@@ -263,8 +268,9 @@ export class Cluster {
     try {
       const home = { ...life, network: partOfLinks(life.network, 'home') };
       const { signal } = this.#drain;
-      await (this.#visitors?.command(life, (...guests) => this.#command(home, signal, ...guests)) ??
-        this.#command(life, signal));
+      await (this.#simulatedGuests?.command(life, (...guests) =>
+        this.#command(home, signal, ...guests),
+      ) ?? this.#command(life, signal));
       this.#world.tell(() => `${name} has done all`);
       this.#isDone = true;
     } catch (error) {
@@ -283,7 +289,7 @@ export class Cluster {
   async #command(
     life: Life,
     drain: AbortSignal,
-    lending?: Lending,
+    offloading?: Offloading,
     forTasks?: () => Promise<Guests>,
   ): Promise<void> {
     const { process, network, build } = life;
@@ -291,7 +297,7 @@ export class Cluster {
     this.#leases.clear();
     const planted = this.#plant.coordinator({ network, kernels: kernelsOf(life) });
     const ports = { ...planted, network: withCalls(planted.network, process.clock) };
-    const found = await this.#measuring?.measure(life, { ...ports, lending }, drain);
+    const found = await this.#measuring?.measure(life, { ...ports, offloading }, drain);
     if (this.#model.outputs.length === 0) return;
     const { plan } = found ?? this.#model;
     const isOlder = build.salt !== 0;
@@ -300,12 +306,12 @@ export class Cluster {
       ...(forTasks && { guests: await forTasks() }),
       plan: isOlder ? olderPlan(plan) : plan,
       ...(found && { measured: found.measured }),
-      source: falseSource(process, this.#dice, this.#model.files),
+      source: fakeSource(process, this.#rng, this.#model.files),
       onSealed: (output, digest) => this.#account.seeDigest(output, digest, isOlder),
       onNotice: (text) => this.#world.tell(() => `${process.name} says: ${text}`),
       repeats: {
         share: this.#scenario.repeats,
-        draw: () => this.#dice.between(0, 999) / 1000,
+        draw: () => this.#rng.between(0, 999) / 1000,
         onMismatch: ({ peer }) => this.#seeMismatch(peer),
       },
     });
@@ -338,11 +344,11 @@ export class Cluster {
     if (machine !== undefined && index > 0) this.#leases.seeDeath(machine.name);
     if (this.#scenario.deathAtDisk?.how === 'kill') machine?.kill();
     else machine?.cutPower();
-    machine?.startIn(this.#dice.skewed(10, 20_000));
+    machine?.startIn(this.#rng.skewed(10, 20_000));
     throw new Died();
   }
 
-  #befall({ machine: index, what }: PlannedMisfortune): void {
+  #befall({ machine: index, what }: PlannedFailure): void {
     const machine = this.#machines[index];
     if (machine === undefined) return;
     const links = this.#network.linksOf(machine.name);
@@ -359,11 +365,11 @@ export class Cluster {
         break;
       case 'broken links':
         for (const link of links) {
-          if (this.#dice.chance(0.7)) this.#network.breakLink(link, what.forMs);
+          if (this.#rng.chance(0.7)) this.#network.breakLink(link, what.forMs);
         }
         break;
       case 'disconnect':
-        for (const link of links) this.#network.disconnect(link, this.#dice.chance(0.5));
+        for (const link of links) this.#network.disconnect(link, this.#rng.chance(0.5));
         break;
       case 'move':
         this.#network.move(machine.name);
@@ -438,9 +444,9 @@ export class Cluster {
   }
 }
 
-function inventSpeed(dice: Dice, isEven: boolean): KernelSpeed {
-  if (isEven) return { leastMs: dice.between(5, 50), bytesPerMs: 10_000 };
-  return { leastMs: dice.skewed(1, 3_000), bytesPerMs: dice.skewed(100, 100_000) };
+function inventSpeed(rng: Rng, isEven: boolean): KernelSpeed {
+  if (isEven) return { leastMs: rng.between(5, 50), bytesPerMs: 10_000 };
+  return { leastMs: rng.skewed(1, 3_000), bytesPerMs: rng.skewed(100, 100_000) };
 }
 
 /** The same ids, and blocks that other kernels make. */

@@ -10,10 +10,10 @@ import { outputExtents } from '../../daemon/core/plan/extent-list.ts';
 import { type CollectParts, collectOutput } from '../../daemon/roles/outputs/collect-outputs.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { BlobName } from '../../proto/peer/peer-messages.ts';
-import { FalseDisk, unwatched } from './fakes/disk.ts';
-import { falseKernels } from './fakes/kernels.ts';
+import { FakeDisk, unwatched } from './fakes/disk.ts';
+import { fakeKernels } from './fakes/kernels.ts';
 import { peerIdOf } from './fakes/network.ts';
-import { diceOf } from './rng.ts';
+import { rngOf } from './rng.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 import { Process, World } from './world.ts';
 
@@ -36,13 +36,13 @@ const output: MappedOutput = { file: 'model.gguf', layout: { header, fileBytes }
 type Give = (blob: Extract<BlobName, { kind: 'output' }>, into: Uint8Array) => void;
 
 interface Collecting {
-  readonly disk: FalseDisk;
+  readonly disk: FakeDisk;
   readonly world: World;
 }
 
 function begin(): Collecting {
-  const world = new World(diceOf(3), false);
-  return { world, disk: new FalseDisk(world.dice, unwatched, () => undefined) };
+  const world = new World(rngOf(3), false);
+  return { world, disk: new FakeDisk(world.rng, unwatched, () => undefined) };
 }
 
 /** Collects as one process would; returns the code of what it threw. */
@@ -65,7 +65,7 @@ async function collect(
   };
   const parts: CollectParts = {
     ...{ network: { pull }, directory, overwrite: false, sha256 },
-    kernels: falseKernels(process, { leastMs: 1, bytesPerMs: 1000 }),
+    kernels: fakeKernels(process, { leastMs: 1, bytesPerMs: 1000 }),
     clock: process.clock,
     progress: { add: () => undefined },
     drain: more.drain ?? new AbortController().signal,

@@ -4,7 +4,7 @@
  *   Life: process + disks + network ──▶ coordinate, or hold
  */
 
-import { Works } from '../../daemon/adapters/network/call-handlers.ts';
+import { CallHandlers } from '../../daemon/adapters/network/call-handlers.ts';
 import type { Plan } from '../../daemon/core/plan/plan.ts';
 import type {
   DurableFiles,
@@ -31,18 +31,18 @@ import {
 } from '../../daemon/roles/proof/origin-pieces.ts';
 import { SourceProof } from '../../daemon/roles/proof/source-proof.ts';
 import { Coordinator } from '../../daemon/roles/quantize/coordinator.ts';
-import type { RepeatWishes } from '../../daemon/roles/quantize/rechecks.ts';
-import { TaskMaker } from '../../daemon/roles/quantize/task-runner.ts';
+import type { RecheckOptions } from '../../daemon/roles/quantize/rechecks.ts';
+import { TaskRunner } from '../../daemon/roles/quantize/task-runner.ts';
 import type { Offer } from '../../daemon/roles/shared/offers.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
 import { Worker, type WorkerParts } from '../../daemon/roles/worker/worker.ts';
 import type { Hello } from '../../proto/peer/peer-messages.ts';
 import type { WorldBuild } from './builds.ts';
-import type { FalseDisk } from './fakes/disk.ts';
+import type { FakeDisk } from './fakes/disk.ts';
 import type { FragmentDisk } from './fakes/fragment-store.ts';
-import { falseHeldOutputs } from './fakes/held-outputs.ts';
-import { falseHasher } from './fakes/hub.ts';
-import { falseKernels, type KernelSpeed } from './fakes/kernels.ts';
+import { fakeHeldOutputs } from './fakes/held-outputs.ts';
+import { fakeHasher } from './fakes/hub.ts';
+import { fakeKernels, type KernelSpeed } from './fakes/kernels.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 import type { Process } from './world.ts';
 
@@ -53,7 +53,7 @@ export interface Life {
   readonly machine: number;
   readonly build: WorldBuild;
   readonly network: Links;
-  readonly disk: FalseDisk;
+  readonly disk: FakeDisk;
   readonly fragments: FragmentDisk;
   readonly speed: KernelSpeed;
   readonly offer: Pick<Hello, 'threads' | 'ramBytes' | 'diskBytes' | 'bytesPerSecond'>;
@@ -94,7 +94,7 @@ interface QuantizeParts extends CoordinatorPorts {
   readonly plan: Plan;
   readonly source: Source;
   readonly drain: AbortSignal;
-  readonly repeats: RepeatWishes;
+  readonly repeats: RecheckOptions;
   readonly onSealed: (output: number, sha256: string) => void;
   readonly onNotice: (text: string) => void;
   /** Where outputs grow on other machines too. */
@@ -106,7 +106,7 @@ interface QuantizeParts extends CoordinatorPorts {
 }
 
 export function kernelsOf({ process, speed, fragments }: Life): OwnKernels {
-  return { ...falseKernels(process, speed), sha256Pieces: falseHasher(process, fragments) };
+  return { ...fakeKernels(process, speed), sha256Pieces: fakeHasher(process, fragments) };
 }
 
 /** A run that quantizes, from the opening of its outputs until they are sealed. */
@@ -141,7 +141,7 @@ export async function coordinate(
       proof: measured?.chains && new SourceProof(plan, measured.chains),
       guests: ports.guests,
       offer: offerOf(offer),
-      maker: new TaskMaker(kernels),
+      runner: new TaskRunner(kernels),
       checkSource: () => source.checkUnchanged(),
       cluster: { network, run, isSigned },
     });
@@ -218,10 +218,10 @@ export async function hold(
     ...stages,
     origins,
     sign,
-    outputs: falseHeldOutputs(disk, process, plan ? runIdOf(plan) : ''),
+    outputs: fakeHeldOutputs(disk, process, plan ? runIdOf(plan) : ''),
     disk: fragments.offeredTo(process),
   });
-  const works = new Works(ports.network, clock, methods?.(worker.methods) ?? worker.methods);
+  const works = new CallHandlers(ports.network, clock, methods?.(worker.methods) ?? worker.methods);
   await worker.start();
   return () => works.size;
 }

@@ -11,30 +11,30 @@ import { FaultError } from '../../proto/fault.ts';
 import { chanceOf, playLiars } from './chances.ts';
 import { nothingPlanted, type Plant } from './daemons.ts';
 import { calmNetwork } from './fakes/network.ts';
-import type { Undo, Visitor } from './guests.ts';
+import type { SimulatedGuest, Undo } from './guests.ts';
 import { sha256 } from './sha256.ts';
 import { type GuestOptions, simulateGuests } from './simulate.ts';
 
-const HONEST: Visitor[] = [{ owner: 'a' }, { owner: 'b' }];
+const HONEST: SimulatedGuest[] = [{ owner: 'a' }, { owner: 'b' }];
 const CALM = { network: calmNetwork, misfortunes: [], deathAtDisk: undefined, badWrites: 0 };
 const seeds = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1);
-const liar = (lies: Visitor['lies'], owner = 'x'): Visitor => ({ owner, lies });
-const inGang = (visitor: Visitor): Visitor => ({ ...visitor, isInGang: true });
+const liar = (lies: SimulatedGuest['lies'], owner = 'x'): SimulatedGuest => ({ owner, lies });
+const inGang = (guest: SimulatedGuest): SimulatedGuest => ({ ...guest, isInGang: true });
 const GANG = [inGang(liar(1)), inGang(liar(1, 'y'))];
 
 /** What is wrong with a run, as its user would say it. */
 async function complaint(seed: number, options: GuestOptions): Promise<string | undefined> {
-  const { violation, visitors } = await simulateGuests(seed, options);
+  const { violation, simulatedGuests } = await simulateGuests(seed, options);
   const gang = new Set(options.guests.filter(({ isInGang }) => isInGang).map(({ owner }) => owner));
-  const inside = [...gang].filter((owner) => !visitors.entries[owner]?.out);
+  const inside = [...gang].filter((owner) => !simulatedGuests.entries[owner]?.out);
   // Two owners that nobody has caught can confirm each other.
   if (violation !== undefined)
     return inside.length > 1 && /is wrong from byte|not that of/.test(violation)
       ? undefined
       : violation;
-  const wronged = HONEST.find(({ owner }) => visitors.entries[owner]?.out?.evidence);
+  const wronged = HONEST.find(({ owner }) => simulatedGuests.entries[owner]?.out?.evidence);
   if (wronged !== undefined) return `${wronged.owner} is called a liar`;
-  const forged = visitors.standing.find(({ first }) => /^A+=*$/.test(first.signature));
+  const forged = simulatedGuests.standing.find(({ first }) => /^A+=*$/.test(first.signature));
   return forged && 'a result counts that nobody has signed';
 }
 
@@ -57,7 +57,7 @@ describe.each([false, true])('measuring: %s', (measures) => {
   );
 
   test('a guest that is silent, or sends other blocks than it has signed, does no harm', async () => {
-    const guests: Visitor[] = [
+    const guests: SimulatedGuest[] = [
       ...HONEST,
       { owner: 'x', trick: 'silence' },
       { owner: 'y', trick: 'swap' },
@@ -67,25 +67,25 @@ describe.each([false, true])('measuring: %s', (measures) => {
 
   test('a liar is out with both signed lines', async () => {
     const guests = [...HONEST, liar('once')];
-    const { violation, visitors } = await simulateGuests(measures ? 4 : 3, {
+    const { violation, simulatedGuests } = await simulateGuests(measures ? 4 : 3, {
       guests,
       measures,
       scenario: CALM,
     });
     expect(violation).toBeUndefined();
-    const { first, second, sums } = visitors.entries['x']?.out?.evidence ?? {};
+    const { first, second, sums } = simulatedGuests.entries['x']?.out?.evidence ?? {};
     expect([first?.invite, second?.invite, sums !== undefined]).toEqual(['x', undefined, measures]);
     expect(first?.units).not.toEqual(second?.units);
   });
 
   test('honest guests confirm each other', async () => {
-    const { violation, visitors } = await simulateGuests(1, {
+    const { violation, simulatedGuests } = await simulateGuests(1, {
       guests: HONEST,
       measures,
       scenario: CALM,
     });
     expect(violation).toBeUndefined();
-    const byGuests = visitors.standing.filter(
+    const byGuests = simulatedGuests.standing.filter(
       (each) => each.second.invite && !!each.sums === measures,
     );
     expect(byGuests.length).toBeGreaterThan(0);
@@ -94,7 +94,7 @@ describe.each([false, true])('measuring: %s', (measures) => {
 
 /** Guests send other sums than they have signed. @param right gets the digest that each should have */
 function swapping(right: WeakMap<Uint8Array, Uint8Array>): Undo {
-  return ({ door: { network } }) => {
+  return ({ guestNetwork: { network } }) => {
     const { pull } = network;
     network.pull = async (from, blob, into, options) => {
       await pull(from, blob, into, options);
@@ -106,15 +106,15 @@ function swapping(right: WeakMap<Uint8Array, Uint8Array>): Undo {
 }
 
 /** A run ends when a guest is put out, and the next one finds no words. */
-const losingWords: Undo = ({ lending }) => {
+const losingWords: Undo = ({ offloading }) => {
   const onNotice = (text: string): void => {
     if (text.includes('are out')) throw new FaultError(outputFaults.notEnoughDisk);
   };
-  Object.assign(lending.ports, { onNotice });
-  const open = lending.open.bind(lending);
-  lending.open = async (...wanted) => {
+  Object.assign(offloading.ports, { onNotice });
+  const open = offloading.open.bind(offloading);
+  offloading.open = async (...wanted) => {
     const guests = await open(...wanted);
-    await lending.forget(lending.withdrawn);
+    await offloading.forget(offloading.withdrawn);
     return guests;
   };
 };
@@ -123,13 +123,15 @@ const defences: (GuestOptions & { name: string; off: () => Partial<GuestOptions>
   {
     name: 'machines of one invite never confirm each other',
     guests: [...HONEST, inGang(liar('once')), inGang({ owner: 'x' }), inGang({ owner: 'x' })],
-    off: () => ({ undo: ({ door }) => Object.assign(door, { ownerOf: (peer: string) => peer }) }),
+    off: () => ({
+      undo: ({ guestNetwork }) => Object.assign(guestNetwork, { ownerOf: (peer: string) => peer }),
+    }),
   },
   {
     name: 'what rests on the word of a liar is made again',
     guests: [...HONEST, ...GANG],
     off: () => ({
-      undo: ({ lending }) => Object.defineProperty(lending, 'withdrawn', { value: [] }),
+      undo: ({ offloading }) => Object.defineProperty(offloading, 'withdrawn', { value: [] }),
     }),
   },
   {
@@ -137,7 +139,7 @@ const defences: (GuestOptions & { name: string; off: () => Partial<GuestOptions>
     guests: [{ owner: 'a' }, ...GANG],
     measures: true,
     off: () => ({
-      undo: ({ lending }) => Object.defineProperty(lending, 'withdrawn', { value: [] }),
+      undo: ({ offloading }) => Object.defineProperty(offloading, 'withdrawn', { value: [] }),
     }),
   },
   {
@@ -147,14 +149,16 @@ const defences: (GuestOptions & { name: string; off: () => Partial<GuestOptions>
     off: () => ({
       plant: {
         ...nothingPlanted,
-        assembler: (assembler) => Object.assign(assembler, { disown: async () => undefined }),
+        assembler: (assembler) => Object.assign(assembler, { invalidate: async () => undefined }),
       },
     }),
   },
   {
     name: 'signatures are checked',
     guests: [...HONEST, { owner: 'x', trick: 'forgery' }],
-    off: () => ({ undo: ({ door }) => Object.assign(door, { isSigned: () => true }) }),
+    off: () => ({
+      undo: ({ guestNetwork }) => Object.assign(guestNetwork, { isSigned: () => true }),
+    }),
   },
   {
     name: 'pulled sums are compared with the confirmed digest',
@@ -177,8 +181,8 @@ const defences: (GuestOptions & { name: string; off: () => Partial<GuestOptions>
     name: 'the second maker is asked',
     guests: [...HONEST, liar('once')],
     off: () => ({
-      undo: ({ door }) => {
-        const { network } = Object.assign(door, { isSigned: () => true });
+      undo: ({ guestNetwork }) => {
+        const { network } = Object.assign(guestNetwork, { isSigned: () => true });
         // Whoever comes second seems to have signed what the first has.
         const { call } = network;
         const firsts = new Map<number, unknown>();

@@ -8,13 +8,13 @@
 
 import { withCalls } from '../../daemon/adapters/network/calls.ts';
 import type { ForwardKernels, Links, Methods } from '../../daemon/ports/index.ts';
-import type { Door } from '../../daemon/roles/guests/guest-network.ts';
-import { GuestBook } from '../../daemon/roles/guests/ledger.ts';
-import { type Guests, Lending } from '../../daemon/roles/guests/offloading.ts';
+import type { GuestNetwork } from '../../daemon/roles/guests/guest-network.ts';
+import { GuestLedger } from '../../daemon/roles/guests/ledger.ts';
+import { type Guests, Offloading } from '../../daemon/roles/guests/offloading.ts';
 import { partOfLinks } from '../../daemon/roles/membership/split-links.ts';
 import { GuestWorker } from '../../daemon/roles/worker/guest-worker.ts';
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
-import type { Comparison, GuestBookFile } from '../../proto/reports/guests.ts';
+import type { Comparison, GuestLedgerFile } from '../../proto/reports/guests.ts';
 import {
   falseSignature,
   type HolderPorts,
@@ -26,12 +26,12 @@ import {
 } from './daemons.ts';
 import { keptFiles, stepOf } from './fakes/durable-files.ts';
 import { mixAll } from './fakes/forward.ts';
-import { FalseHub } from './fakes/hub.ts';
-import type { InventedModel } from './model.ts';
+import { FakeHub } from './fakes/hub.ts';
+import type { GeneratedModel } from './model.ts';
 import { sha256 } from './sha256.ts';
 import type { Process, World } from './world.ts';
 
-export interface Visitor {
+export interface SimulatedGuest {
   readonly owner: string;
   /** In one result, or in this share of them. */
   readonly lies?: 'once' | number;
@@ -42,38 +42,38 @@ export interface Visitor {
 }
 
 /** Changes what the coordinator has, to switch off a defence. */
-export type Undo = (parts: { door: Door; lending: Lending }) => void;
+export type Undo = (parts: { guestNetwork: GuestNetwork; offloading: Offloading }) => void;
 
 export interface Visits {
-  readonly guests: readonly Visitor[];
+  readonly guests: readonly SimulatedGuest[];
   readonly undo?: Undo;
 }
 
-export class Visitors {
+export class SimulatedGuests {
   readonly #world: World;
-  readonly #all: readonly Visitor[];
+  readonly #all: readonly SimulatedGuest[];
   readonly #first: number;
-  readonly #model: InventedModel;
-  readonly #hub: FalseHub;
+  readonly #model: GeneratedModel;
+  readonly #hub: FakeHub;
   readonly #visits: Visits;
   readonly #owners = new Map<PeerId, string>();
-  readonly #book = new Map<string, Uint8Array>();
+  readonly #ledger = new Map<string, Uint8Array>();
   readonly #words = new Map<string, Uint8Array>();
   /** By what is computed: whether the gang has lied in it. Nobody begins a lie as a second maker. */
   readonly #seen = new Map<number, boolean>();
-  readonly #lied = new Set<Visitor>();
-  entries: GuestBookFile = {};
+  readonly #lied = new Set<SimulatedGuest>();
+  entries: GuestLedgerFile = {};
   /** Of the run that has ended well. */
   standing: readonly Comparison[] = [];
 
   /** @param machines of the cluster, the coordinator and these included */
-  constructor(world: World, model: InventedModel, visits: Visits, machines: number) {
+  constructor(world: World, model: GeneratedModel, visits: Visits, machines: number) {
     this.#world = world;
     this.#model = model;
     this.#all = visits.guests;
     this.#first = machines - visits.guests.length;
     this.#visits = visits;
-    this.#hub = new FalseHub(world, model.files, { flips: 0, calmFromMs: 0 });
+    this.#hub = new FakeHub(world, model.files, { flips: 0, calmFromMs: 0 });
   }
 
   has(machine: number): boolean {
@@ -99,7 +99,7 @@ export class Visitors {
     }
     this.#owners.set(name, owner);
     return {
-      speed: { leastMs: this.#world.dice.between(5, 200), bytesPerMs: 10_000 },
+      speed: { leastMs: this.#world.rng.between(5, 200), bytesPerMs: 10_000 },
       offer: { threads: 1, ramBytes: 2 ** 30, diskBytes: 2 ** 30, bytesPerSecond: 1e10 },
     };
   }
@@ -107,31 +107,36 @@ export class Visitors {
   /** One command of the coordinator's user, which sees no guests in its network. */
   async command(
     { process, network }: Life,
-    work: (lending: Lending, forTasks: () => Promise<Guests>) => Promise<void>,
+    work: (offloading: Offloading, forTasks: () => Promise<Guests>) => Promise<void>,
   ): Promise<void> {
     const { clock } = process;
-    const book = await GuestBook.open(keptFiles(this.#book, stepOf(process, 'book', 10)));
-    this.entries = book.entries;
-    const door = this.#door(process, network);
+    const ledger = await GuestLedger.open(keptFiles(this.#ledger, stepOf(process, 'book', 10)));
+    this.entries = ledger.entries;
+    const guestNetwork = this.#guestNetwork(process, network);
     const words = keptFiles(this.#words, stepOf(process, 'words', 10));
-    const lending = new Lending({
-      ...{ hall: { book, door }, clock, sha256, measurements: { open: async () => words } },
+    const offloading = new Offloading({
+      ...{
+        guestAccess: { ledger, guestNetwork },
+        clock,
+        sha256,
+        measurements: { open: async () => words },
+      },
       onNotice: (text) => this.#world.tell(() => `${process.name} says: ${text}`),
     });
-    this.#visits.undo?.({ door, lending });
+    this.#visits.undo?.({ guestNetwork, offloading });
     const files = [...this.#model.files].map(([file, { length }]) => ({ file, bytes: length }));
     const units = this.#model.plan.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit));
-    const forTasks = () => lending.open({ remote: this.#hub.remote(process) }, files, units);
-    await lending.carry(async () => {
-      await work(lending, forTasks);
-      this.standing = lending.standing;
+    const forTasks = () => offloading.open({ remote: this.#hub.remote(process) }, files, units);
+    await offloading.carry(async () => {
+      await work(offloading, forTasks);
+      this.standing = offloading.standing;
     });
   }
 
   /** One `quantd join` of a guest. @returns how many calls it works on */
   async visit(life: Life, tools: StageTools | undefined): Promise<() => number> {
     const { process, network, machine } = life;
-    const visitor = this.#all[machine - this.#first] ?? { owner: '' };
+    const simulatedGuest = this.#all[machine - this.#first] ?? { owner: '' };
     const guest = await GuestWorker.open({
       ...{ wishes: { agreed: ['org/world'] }, isGuest: () => true, clock: process.clock, sha256 },
       sign: (message) => falseSignature(network.self, message),
@@ -142,55 +147,58 @@ export class Visitors {
     return await hold(
       { ...life, network: guest.links(network) },
       {
-        plant: { ...nothingPlanted, holder: (ports) => this.#lyingPorts(visitor, ports) },
+        plant: { ...nothingPlanted, holder: (ports) => this.#lyingPorts(simulatedGuest, ports) },
         stages: {
           cacheBytes: tools?.cacheBytes ?? 0,
           openOrigin: guest.origin(fromHub, fromHub),
-          openForward: () => this.#lyingForward(visitor, tools?.openForward()),
+          openForward: () => this.#lyingForward(simulatedGuest, tools?.openForward()),
         },
-        methods: (methods) => tricky(visitor, guest.methods(methods)),
+        methods: (methods) => tricky(simulatedGuest, guest.methods(methods)),
       },
     );
   }
 
-  #door({ clock }: Process, links: Links): Door {
-    const { dice } = this.#world;
+  #guestNetwork({ clock }: Process, links: Links): GuestNetwork {
+    const { rng } = this.#world;
     return {
       network: withCalls(partOfLinks(links, 'guests'), clock),
       ownerOf: (peer) => this.#owners.get(peer),
-      putOut: async () => undefined,
+      ban: async () => undefined,
       isPublic: async () => true,
-      draw: () => dice.between(0, 9999) / 10_000,
+      draw: () => rng.between(0, 9999) / 10_000,
       sign: (message) => falseSignature(links.self, message),
       isSigned,
     };
   }
 
   /** @returns the bit that it changes in this result, or 0 */
-  #lie(visitor: Visitor, input: number): number {
-    const { lies = 0, isInGang = false } = visitor;
+  #lie(simulatedGuest: SimulatedGuest, input: number): number {
+    const { lies = 0, isInGang = false } = simulatedGuest;
     const known = this.#seen.get(input);
-    const wants = lies === 'once' ? !this.#lied.has(visitor) : this.#world.dice.chance(lies);
+    const wants = lies === 'once' ? !this.#lied.has(simulatedGuest) : this.#world.rng.chance(lies);
     const isLie = known === undefined ? wants : isInGang ? known : lies === 1;
     if (known === undefined) this.#seen.set(input, isLie && isInGang);
     if (!isLie) return 0;
-    this.#lied.add(visitor);
-    return isInGang ? 1 : 2 << this.#all.indexOf(visitor);
+    this.#lied.add(simulatedGuest);
+    return isInGang ? 1 : 2 << this.#all.indexOf(simulatedGuest);
   }
 
-  #lyingPorts(visitor: Visitor, ports: HolderPorts): HolderPorts {
+  #lyingPorts(simulatedGuest: SimulatedGuest, ports: HolderPorts): HolderPorts {
     const quantize: HolderPorts['kernels']['quantize'] = async (job) => {
       const result = await ports.kernels.quantize(job);
       const into = job.targets[0]?.into ?? new Uint8Array(1);
-      into[0] = (into[0] ?? 0) ^ this.#lie(visitor, mixAll([job.source]));
+      into[0] = (into[0] ?? 0) ^ this.#lie(simulatedGuest, mixAll([job.source]));
       const digests = job.targets.map((target) => sha256(target.into));
-      if (visitor.trick === 'swap') into[1] = (into[1] ?? 0) ^ 1;
+      if (simulatedGuest.trick === 'swap') into[1] = (into[1] ?? 0) ^ 1;
       return result.ok ? { ok: true, digests } : result;
     };
     return { ...ports, kernels: { ...ports.kernels, quantize } };
   }
 
-  #lyingForward(visitor: Visitor, forward: ForwardKernels | undefined): ForwardKernels {
+  #lyingForward(
+    simulatedGuest: SimulatedGuest,
+    forward: ForwardKernels | undefined,
+  ): ForwardKernels {
     if (forward === undefined) throw new Error('this world measures nothing');
     const prepareLayer: ForwardKernels['prepareLayer'] = async (...wanted) => {
       const layer = await forward.prepareLayer(...wanted);
@@ -199,7 +207,7 @@ export class Visitors {
         const numbers = [...job.state.values()][0] ?? new Float32Array();
         const input = mixAll([new Uint8Array(numbers.buffer, numbers.byteOffset, 256)]);
         // High enough to change the rounded number.
-        if (job.sums) job.sums[11] = (job.sums[11] ?? 0) ^ this.#lie(visitor, input);
+        if (job.sums) job.sums[11] = (job.sums[11] ?? 0) ^ this.#lie(simulatedGuest, input);
         return result;
       };
       return { ...layer, run };
@@ -208,7 +216,7 @@ export class Visitors {
   }
 }
 
-function tricky({ trick }: Visitor, methods: Methods): Methods {
+function tricky({ trick }: SimulatedGuest, methods: Methods): Methods {
   const { ask, run, lease, stage } = methods;
   if (trick === 'forgery' && lease !== undefined) {
     const signature = new Uint8Array(64);

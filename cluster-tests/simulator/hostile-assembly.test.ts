@@ -4,7 +4,7 @@
  */
 
 import { beforeEach, expect, test } from 'vitest';
-import { Works } from '../../daemon/adapters/network/call-handlers.ts';
+import { CallHandlers } from '../../daemon/adapters/network/call-handlers.ts';
 import { withCalls } from '../../daemon/adapters/network/calls.ts';
 import { hex, outputId, type UnitId } from '../../daemon/core/ids/unit-id.ts';
 import { assemblyMap, type MappedOutput } from '../../daemon/core/plan/assembly-map.ts';
@@ -22,13 +22,13 @@ import type {
   Request,
   Result,
 } from '../../proto/peer/peer-messages.ts';
-import { FalseDisk, unwatched } from './fakes/disk.ts';
+import { FakeDisk, unwatched } from './fakes/disk.ts';
 import { keptFiles } from './fakes/durable-files.ts';
 import { FragmentDisk } from './fakes/fragment-store.ts';
-import { falseHeldOutputs } from './fakes/held-outputs.ts';
-import { falseKernels } from './fakes/kernels.ts';
-import { FalseNetwork, peerIdOf, peerOf } from './fakes/network.ts';
-import { diceOf } from './rng.ts';
+import { fakeHeldOutputs } from './fakes/held-outputs.ts';
+import { fakeKernels } from './fakes/kernels.ts';
+import { FakeNetwork, peerIdOf, peerOf } from './fakes/network.ts';
+import { rngOf } from './rng.ts';
 import { sha256 } from './sha256.ts';
 import { Process, World } from './world.ts';
 
@@ -68,14 +68,14 @@ function assembleOf(output: MappedOutput, more: Partial<Assemble> = {}): Assembl
 }
 
 let world: World;
-let network: FalseNetwork;
-let disk: FalseDisk;
+let network: FakeNetwork;
+let disk: FakeDisk;
 let heard: (Result | { kind: 'refused' })[];
 beforeEach(() => {
-  world = new World(diceOf(1), false);
+  world = new World(rngOf(1), false);
   const nothing = (): undefined => undefined;
-  network = new FalseNetwork(world, { sent: nothing, said: nothing, parted: nothing });
-  disk = new FalseDisk(world.dice, unwatched, nothing);
+  network = new FakeNetwork(world, { sent: nothing, said: nothing, parted: nothing });
+  disk = new FakeDisk(world.rng, unwatched, nothing);
   heard = [];
 });
 
@@ -96,14 +96,14 @@ async function speakTo(
   const member = join(MEMBER, 'worker');
   const worker = new Outputs({
     network: member.network,
-    kernels: falseKernels(member.process, SPEED),
+    kernels: fakeKernels(member.process, SPEED),
     clock: member.process.clock,
     sha256,
-    outputs: { ...falseHeldOutputs(disk, member.process, RUN), ...outputs },
-    disk: new FragmentDisk(world.dice, offer.diskBytes).offeredTo(member.process),
+    outputs: { ...fakeHeldOutputs(disk, member.process, RUN), ...outputs },
+    disk: new FragmentDisk(world.rng, offer.diskBytes).offeredTo(member.process),
     own: () => undefined,
   });
-  new Works(member.network, member.process.clock, worker.methods);
+  new CallHandlers(member.network, member.process.clock, worker.methods);
   void worker.start();
   const speaker = join(COORDINATOR, role).network;
   speaker.serve({
@@ -293,8 +293,8 @@ test('two runs of a daemon do not write the same output on another machine at a 
       record,
       placedBefore: [],
     };
-    const directory = new FalseDisk(world.dice, unwatched, () => undefined).openFor(process);
-    const plan = { outputs: [{ ...good, formerFiles: [] }] };
+    const directory = new FakeDisk(world.rng, unwatched, () => undefined).openFor(process);
+    const plan = { outputs: [{ ...good, previousFiles: [] }] };
     return (
       await Promise.all([
         openAssemblers({ plan, directory, sha256, spread } as never).catch(String),

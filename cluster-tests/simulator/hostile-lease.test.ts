@@ -13,10 +13,10 @@ import type { Links } from '../../daemon/ports/index.ts';
 import type { Lease, MemberRole, PeerMessage } from '../../proto/peer/peer-messages.ts';
 import { buildsOf } from './builds.ts';
 import { hold, nothingPlanted } from './daemons.ts';
-import { FalseDisk, unwatched } from './fakes/disk.ts';
+import { FakeDisk, unwatched } from './fakes/disk.ts';
 import { FragmentDisk } from './fakes/fragment-store.ts';
-import { FalseNetwork, peerIdOf, peerOf } from './fakes/network.ts';
-import { diceOf } from './rng.ts';
+import { FakeNetwork, peerIdOf, peerOf } from './fakes/network.ts';
+import { rngOf } from './rng.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 import { Process, World } from './world.ts';
 
@@ -51,16 +51,16 @@ function leaseFor(assemblers: readonly string[]): Lease {
 }
 
 test('blocks go to the machines that the latest copy of the lease names', async () => {
-  const world = new World(diceOf(1), false);
+  const world = new World(rngOf(1), false);
   const nothing = (): undefined => undefined;
-  const network = new FalseNetwork(world, { sent: nothing, said: nothing, parted: nothing });
+  const network = new FakeNetwork(world, { sent: nothing, said: nothing, parted: nothing });
   const join = (name: string, role: MemberRole): Links =>
     network.join(new Process(world, name), peerOf(name, role, offer));
   const process = new Process(world, MEMBER);
   const own = network.join(process, peerOf(MEMBER, 'worker', offer));
-  const fragments = new FragmentDisk(world.dice, offer.diskBytes);
+  const fragments = new FragmentDisk(world.rng, offer.diskBytes);
   const speed = { leastMs: 1, bytesPerMs: 1000 };
-  const disk = new FalseDisk(world.dice, unwatched, nothing);
+  const disk = new FakeDisk(world.rng, unwatched, nothing);
   const build = buildsOf(undefined).newest;
   const life = { ...{ process, fragments, disk, speed, offer, build }, machine: 1, network: own };
   void hold(life, { plant: nothingPlanted });

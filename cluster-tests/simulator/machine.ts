@@ -5,16 +5,16 @@
  */
 
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
-import type { FalseDisk } from './fakes/disk.ts';
+import type { FakeDisk } from './fakes/disk.ts';
 import type { FragmentDisk } from './fakes/fragment-store.ts';
-import type { FalseNetwork } from './fakes/network.ts';
+import type { FakeNetwork } from './fakes/network.ts';
 import { Process, type World } from './world.ts';
 
 interface MachineParts {
   readonly world: World;
   readonly name: PeerId;
-  readonly network: FalseNetwork;
-  readonly disk: FalseDisk;
+  readonly network: FakeNetwork;
+  readonly disk: FakeDisk;
   readonly fragments: FragmentDisk;
   /** What a daemon of this machine does from its start on; never settles in a dead process. */
   readonly live: (process: Process) => Promise<void>;
@@ -22,7 +22,7 @@ interface MachineParts {
 
 export class Machine {
   readonly name: PeerId;
-  readonly disk: FalseDisk;
+  readonly disk: FakeDisk;
   readonly fragments: FragmentDisk;
   process: Process | undefined;
   /** How often its processes were ended from outside. */

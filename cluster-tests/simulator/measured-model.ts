@@ -59,7 +59,7 @@ export interface WorldModel {
   readonly forward: Forward;
   /** What weights are mixed to, by the first of them: they are the same in every seed. */
   readonly mixed: Map<string, number>;
-  /** As of FalseForwardParts. */
+  /** As of FakeForwardParts. */
   readonly salt: number;
 }
 
@@ -152,7 +152,7 @@ export function expectedEntries(
     if (leftOut.has(chunk)) continue;
     const tokens = ids.slice(chunk * CHUNK_TOKENS, (chunk + 1) * CHUNK_TOKENS);
     if (bos !== undefined) tokens[0] = bos;
-    const state = frontOf(world, tokens);
+    const state = inputStageOf(world, tokens);
     for (const [index, each] of prepared.entries()) {
       takeInputs(world, each.layer, index, state);
       passLayer(each, state, CHUNK_TOKENS, sums[index]);
@@ -174,22 +174,22 @@ export function spell(entries: ReturnType<typeof measuredEntries>, chunks: numbe
   return [`${chunks} chunks`, ...numbers].join('\n');
 }
 
-function frontOf(world: WorldModel, tokens: Int32Array): Map<string, Float32Array> {
+function inputStageOf(world: WorldModel, tokens: Int32Array): Map<string, Float32Array> {
   const { lookups, layer } = world.forward.front;
   const state = new Map<string, Float32Array>();
-  const room = (register: string, width: number): Float32Array => {
+  const space = (register: string, width: number): Float32Array => {
     const numbers = state.get(register) ?? new Float32Array(tokens.length * width);
     state.set(register, numbers);
     return numbers;
   };
-  for (const { register, width } of [...layer.reads, ...layer.leaves]) room(register, width);
+  for (const { register, width } of [...layer.reads, ...layer.leaves]) space(register, width);
   for (const { into, table } of lookups) {
     embedRows(weightsOf(world, [table]), tokens, state.get(into) ?? new Float32Array(0));
   }
   const front = { layer, weights: weightsOf(world, layer.weights) };
   if (layer.operations.length > 0) passLayer(front, state, tokens.length, undefined);
   for (const { register, width } of world.forward.layers.flatMap((each) => each.leaves)) {
-    room(register, width);
+    space(register, width);
   }
   return state;
 }

@@ -11,7 +11,7 @@ import type { Model } from '../../daemon/core/models/family.ts';
 import { type OutputRequest, planRun } from '../../daemon/core/plan/plan.ts';
 import { useMatrix } from '../../daemon/roles/inputs/open-imatrix.ts';
 import { CHUNK_TOKENS, type WorldModel } from './measured-model.ts';
-import type { InventedModel } from './model.ts';
+import type { GeneratedModel } from './model.ts';
 import { sha256 } from './sha256.ts';
 
 const FILE = 'world-imatrix.gguf';
@@ -41,7 +41,7 @@ function outputsOf(model: Model, chunks: number): OutputRequest[] {
 }
 
 /** Where nothing is quantized. */
-export function modelWithout({ files, fileDigests }: WorldModel): InventedModel {
+export function modelWithout({ files, fileDigests }: WorldModel): GeneratedModel {
   const wanted = { tensors: [], outputs: [], importance: new Map() };
   return { ...wanted, files, plan: planRun({ ...wanted, fileDigests, sha256 }) };
 }
@@ -51,7 +51,7 @@ export async function modelWith(
   { model, files, fileDigests }: WorldModel,
   entries: readonly MatrixEntry[],
   chunks: number,
-): Promise<InventedModel> {
+): Promise<GeneratedModel> {
   const { tensors } = model;
   const matrix = { entries, datasets: [], chunkCount: 0, chunkSize: CHUNK_TOKENS };
   const wanted = { file: FILE, given: FILE, filters: { include: [], exclude: [] } };

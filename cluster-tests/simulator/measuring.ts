@@ -14,9 +14,9 @@ import type { RunEvent } from '../../proto/events/events.ts';
 import type { CalibrationRequest } from '../../proto/requests/requests.ts';
 import { type CoordinatorPorts, type Life, offerOf, type StageTools } from './daemons.ts';
 import { KeptMeasurements } from './fakes/durable-files.ts';
-import { falseForward } from './fakes/forward.ts';
-import { FalseHub } from './fakes/hub.ts';
-import { falseSource } from './fakes/source.ts';
+import { fakeForward } from './fakes/forward.ts';
+import { FakeHub } from './fakes/hub.ts';
+import { fakeSource } from './fakes/source.ts';
 import {
   CHUNK_TOKENS,
   calibrationIds,
@@ -26,7 +26,7 @@ import {
   type WorldModel,
 } from './measured-model.ts';
 import { modelWith, modelWithout } from './measured-outputs.ts';
-import type { InventedModel } from './model.ts';
+import type { GeneratedModel } from './model.ts';
 import type { MeasureScenario } from './scenario.ts';
 import { sha256 } from './sha256.ts';
 import { Violation } from './violation.ts';
@@ -42,7 +42,7 @@ export class Measuring {
   readonly #world: World;
   readonly #model: WorldModel;
   readonly #scenario: MeasureScenario;
-  readonly #hub: FalseHub;
+  readonly #hub: FakeHub;
   readonly #kept: KeptMeasurements;
   readonly #notices: string[] = [];
   /** With the salt of whoever made it. */
@@ -58,11 +58,11 @@ export class Measuring {
     this.#scenario = scenario;
     const { hub, calmFromMs } = scenario;
     this.#kept = new KeptMeasurements(hub !== undefined);
-    this.#hub = new FalseHub(world, model.files, { flips: hub?.flips ?? 0, calmFromMs });
+    this.#hub = new FakeHub(world, model.files, { flips: hub?.flips ?? 0, calmFromMs });
   }
 
   /** What is to be quantized with the matrix that is expected; without outputs where nothing is. */
-  async expectedModel(): Promise<InventedModel> {
+  async expectedModel(): Promise<GeneratedModel> {
     const { quantizes, chunks, badAt } = this.#scenario;
     if (!quantizes) return modelWithout(this.#model);
     return modelWith(this.#model, this.#expected(0), chunks - badAt.size);
@@ -84,7 +84,7 @@ export class Measuring {
       threads: 1,
       ramBytes: MEMORY_BYTES,
       diskBytes: 4 * sourceBytes,
-      bytesPerSecond: isIdle ? 0 : this.#world.dice.between(800, 1_200),
+      bytesPerSecond: isIdle ? 0 : this.#world.rng.between(800, 1_200),
     };
     return { speed: { leastMs: 1, bytesPerMs: 10_000 }, offer };
   }
@@ -99,7 +99,7 @@ export class Measuring {
         return this.#hub.reader(process);
       },
       openForward: () =>
-        falseForward({
+        fakeForward({
           process,
           salt: build.salt,
           chunkMs: slow?.machine === machine ? slow.times * chunkMs : chunkMs,
@@ -128,10 +128,10 @@ export class Measuring {
       this.#world.tell(() => `${process.name} says: ${event.text}`);
     };
     const progress = new Progress(process.clock, report);
-    const ports = { ...this.#ports(life, own), lending: own.lending };
+    const ports = { ...this.#ports(life, own), offloading: own.offloading };
     await this.#untilShared(life);
     const source = {
-      ...falseSource(process, this.#world.dice, files),
+      ...fakeSource(process, this.#world.rng, files),
       ...(hub && { remote: this.#hub.remote(process) }),
       path: (file: string) => `${SOURCE}${file}`,
     };
@@ -142,7 +142,7 @@ export class Measuring {
         ...request,
         calibration: this.#calibration(),
         purpose: 'simulated',
-        isNamed: !!own.lending,
+        isNamed: !!own.offloading,
       },
       ports,
       { report, progress, drain, goesOn: quantizes },
@@ -172,8 +172,8 @@ export class Measuring {
   /** A user asks for it when the others are there, as a rule: alone it is fetched as a whole. */
   async #untilShared({ process, network }: Life): Promise<void> {
     if (this.#scenario.hub === undefined) return;
-    const { dice } = this.#world;
-    const endMs = process.clock.now() + dice.pick([0, SHARED_MS_MAX, SHARED_MS_MAX]);
+    const { rng } = this.#world;
+    const endMs = process.clock.now() + rng.pick([0, SHARED_MS_MAX, SHARED_MS_MAX]);
     while (process.clock.now() < endMs && network.peers().length === 0) {
       await process.later(LOOK_MS, 'look for others', () => undefined);
     }
@@ -217,7 +217,7 @@ export class Measuring {
       measurements: this.#kept.openFor(process, build),
       finished: { find: async () => undefined, keep: async () => undefined },
       store: fragments.openFor(process),
-      drawNumber: () => this.#world.dice.between(0, 2 ** 31 - 1),
+      drawNumber: () => this.#world.rng.between(0, 2 ** 31 - 1),
     };
   }
 }

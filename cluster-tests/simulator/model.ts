@@ -15,10 +15,10 @@ import { numberBytes } from '../../daemon/core/importance/weights.ts';
 import type { ModelTensor } from '../../daemon/core/models/family.ts';
 import { tensorRows } from '../../daemon/core/models/row-groups.ts';
 import { type OutputRequest, type Plan, planRun } from '../../daemon/core/plan/plan.ts';
-import type { Dice } from './rng.ts';
+import type { Rng } from './rng.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 
-export interface InventedModel {
+export interface GeneratedModel {
   readonly tensors: readonly ModelTensor[];
   readonly files: ReadonlyMap<string, Uint8Array>;
   readonly importance: ReadonlyMap<string, TensorImportance>;
@@ -27,12 +27,12 @@ export interface InventedModel {
 }
 
 /** Tensors of a megabyte and more take several leaves and are much slower to simulate. */
-export function inventModel(dice: Dice, isLarge: boolean): InventedModel {
-  const files = new SourceWriter(dice, isLarge);
-  const tensors = isLarge ? largeTensors(files) : smallTensors(dice, files);
-  const importance = dice.chance(0.5) ? inventImportance(dice, tensors) : new Map();
-  const outputs = Array.from({ length: dice.between(1, 3) }, (_, index) =>
-    inventOutput(dice, tensors, index),
+export function inventModel(rng: Rng, isLarge: boolean): GeneratedModel {
+  const files = new SourceWriter(rng, isLarge);
+  const tensors = isLarge ? largeTensors(files) : smallTensors(rng, files);
+  const importance = rng.chance(0.5) ? inventImportance(rng, tensors) : new Map();
+  const outputs = Array.from({ length: rng.between(1, 3) }, (_, index) =>
+    inventOutput(rng, tensors, index),
   );
   const bytes = files.finish();
   const fileDigests = new Map([...bytes].map(([file, content]) => [file, sha256Hex(content)]));
@@ -42,21 +42,21 @@ export function inventModel(dice: Dice, isLarge: boolean): InventedModel {
 
 /** Lays tensors' parts in a few files, with a gap before some of them. */
 class SourceWriter {
-  readonly #dice: Dice;
+  readonly #rng: Rng;
   readonly #parts = new Map<string, Uint8Array[]>();
   readonly #ends = new Map<string, number>();
   readonly #files: number;
 
-  constructor(dice: Dice, isLarge: boolean) {
-    this.#dice = dice;
-    this.#files = isLarge ? 1 : dice.between(1, 3);
+  constructor(rng: Rng, isLarge: boolean) {
+    this.#rng = rng;
+    this.#files = isLarge ? 1 : rng.between(1, 3);
   }
 
   add(bytes: Uint8Array): { file: string; offset: number; bytes: number } {
-    const file = `model-${this.#dice.between(1, this.#files)}.safetensors`;
+    const file = `model-${this.#rng.between(1, this.#files)}.safetensors`;
     const parts = this.#parts.get(file) ?? [];
     this.#parts.set(file, parts);
-    const gap = this.#dice.chance(0.2) ? this.#dice.bytes(8 * this.#dice.between(1, 4)) : undefined;
+    const gap = this.#rng.chance(0.2) ? this.#rng.bytes(8 * this.#rng.between(1, 4)) : undefined;
     if (gap !== undefined) parts.push(gap);
     const offset = (this.#ends.get(file) ?? 0) + (gap?.length ?? 0);
     parts.push(bytes);
@@ -78,7 +78,7 @@ class SourceWriter {
     const { columns, rowsPerSlice, slices } = tensorRows(shape);
     const bytes = (columns * rowsPerSlice * slices * (dtype === 'F32' ? 4 : 2)) / parts;
     const made = Array.from({ length: parts }, (_, part): SourceTensor => {
-      const range = this.add(this.#dice.bytes(bytes));
+      const range = this.add(this.#rng.bytes(bytes));
       return { ...range, name: `${name}.${part}`, dtype, shape: [] };
     });
     const source = { kind: 'checkpoint', dtype, parts: made } as const;
@@ -88,7 +88,7 @@ class SourceWriter {
   /** A tensor of a GGUF in blocks, whose scales are all finite. */
   blocks(name: string, shape: readonly number[], dtype: BlockTypeName): ModelTensor {
     const { columns, rowsPerSlice, slices } = tensorRows(shape);
-    const bytes = this.#dice.bytes(rowBytes(dtype, columns) * rowsPerSlice * slices);
+    const bytes = this.#rng.bytes(rowBytes(dtype, columns) * rowsPerSlice * slices);
     // No exponent of a half is all ones without the bits that this clears.
     const finite = bytes.map((byte) => byte & 0x3f);
     const source = { kind: 'gguf', dtype, parts: [this.add(finite)], shard: 0 } as const;
@@ -96,43 +96,43 @@ class SourceWriter {
   }
 }
 
-function smallTensors(dice: Dice, files: SourceWriter): ModelTensor[] {
-  const columns = dice.pick([32, 64, 256]);
+function smallTensors(rng: Rng, files: SourceWriter): ModelTensor[] {
+  const columns = rng.pick([32, 64, 256]);
   const tensors: ModelTensor[] = [];
-  if (dice.chance(0.5)) {
+  if (rng.chance(0.5)) {
     const values = Float32Array.from({ length: 32 }, (_, index) => 1 / (1 + index));
     const source = { kind: 'generated', values } as const;
     tensors.push({ name: 'rope_freqs.weight', shape: [32], keepF32: true, source });
   }
-  const rows = (): number => dice.between(1, 6);
+  const rows = (): number => rng.between(1, 6);
   tensors.push(files.checkpoint('token_embd.weight', [columns, rows()], 1));
-  const experts = dice.chance(0.6) ? dice.between(2, 8) : 0;
-  for (let layer = dice.skewed(1, 5); layer > 0; layer--) {
-    tensors.push(...layerTensors(dice, files, { at: `blk.${layer - 1}`, columns, experts }));
+  const experts = rng.chance(0.6) ? rng.between(2, 8) : 0;
+  for (let layer = rng.skewed(1, 5); layer > 0; layer--) {
+    tensors.push(...layerTensors(rng, files, { at: `blk.${layer - 1}`, columns, experts }));
   }
-  if (dice.chance(0.5)) tensors.push(files.checkpoint('output_norm.weight', [columns], 1, 'F32'));
-  if (dice.chance(0.5)) tensors.push(files.checkpoint('output.weight', [columns, rows()], 1));
+  if (rng.chance(0.5)) tensors.push(files.checkpoint('output_norm.weight', [columns], 1, 'F32'));
+  if (rng.chance(0.5)) tensors.push(files.checkpoint('output.weight', [columns, rows()], 1));
   return tensors;
 }
 
 function layerTensors(
-  dice: Dice,
+  rng: Rng,
   files: SourceWriter,
   { at, columns, experts }: { at: string; columns: number; experts: number },
 ): ModelTensor[] {
   const tensors = [files.checkpoint(`${at}.attn_norm.weight`, [columns], 1, 'F32')];
-  for (const name of ['attn_q', 'ffn_up', 'ffn_down'].slice(0, dice.between(1, 3))) {
-    const shape = [columns, dice.between(1, 6)];
-    const isBlocks = dice.chance(0.15);
+  for (const name of ['attn_q', 'ffn_up', 'ffn_down'].slice(0, rng.between(1, 3))) {
+    const shape = [columns, rng.between(1, 6)];
+    const isBlocks = rng.chance(0.15);
     tensors.push(
       isBlocks
-        ? files.blocks(`${at}.${name}.weight`, shape, dice.pick(['Q8_0', 'Q4_0']))
-        : files.checkpoint(`${at}.${name}.weight`, shape, 1, dice.pick(['BF16', 'F16', 'F32'])),
+        ? files.blocks(`${at}.${name}.weight`, shape, rng.pick(['Q8_0', 'Q4_0']))
+        : files.checkpoint(`${at}.${name}.weight`, shape, 1, rng.pick(['BF16', 'F16', 'F32'])),
     );
   }
   if (experts === 0) return tensors;
-  const rows = dice.between(1, 6);
-  const parts = dice.pick([1, experts, 2 * experts]);
+  const rows = rng.between(1, 6);
+  const parts = rng.pick([1, experts, 2 * experts]);
   // Every part holds whole elements.
   const isWhole = (columns * rows * experts) % parts === 0;
   const shape = [columns, rows, experts];
@@ -149,14 +149,14 @@ function largeTensors(files: SourceWriter): ModelTensor[] {
 }
 
 function inventImportance(
-  dice: Dice,
+  rng: Rng,
   tensors: readonly ModelTensor[],
 ): Map<string, TensorImportance> {
-  const weighted = tensors.filter(({ shape }) => shape.length > 1 && dice.chance(0.8));
+  const weighted = tensors.filter(({ shape }) => shape.length > 1 && rng.chance(0.8));
   return new Map(
     weighted.map(({ name, shape }) => {
       const { columns, slices } = tensorRows(shape);
-      const weights = Float32Array.from({ length: columns * slices }, () => dice.between(0, 99));
+      const weights = Float32Array.from({ length: columns * slices }, () => rng.between(0, 99));
       const digests = Array.from({ length: slices }, (_, slice) =>
         sha256(numberBytes(weights.subarray(slice * columns, (slice + 1) * columns))),
       );
@@ -169,10 +169,10 @@ function inventImportance(
 const wideTypes: readonly BlockTypeName[] = ['BF16', 'F16', 'F32'];
 const blockedTypes: readonly BlockTypeName[] = ['Q8_0', 'Q4_0', 'Q5_1', 'IQ4_NL', 'Q4_K', 'Q6_K'];
 
-function inventOutput(dice: Dice, tensors: readonly ModelTensor[], index: number): OutputRequest {
-  const main = dice.pick(blockedTypes);
+function inventOutput(rng: Rng, tensors: readonly ModelTensor[], index: number): OutputRequest {
+  const main = rng.pick(blockedTypes);
   const types = new Map<string, BlockTypeName>();
-  for (const tensor of tensors) types.set(tensor.name, typeOf(dice, tensor, main));
+  for (const tensor of tensors) types.set(tensor.name, typeOf(rng, tensor, main));
   const placed = quantizedOrder(tensors).map(({ name, shape }) => ({
     name,
     shape,
@@ -183,10 +183,10 @@ function inventOutput(dice: Dice, tensors: readonly ModelTensor[], index: number
   return { file: `model-${index}.gguf`, layout, types };
 }
 
-function typeOf(dice: Dice, { shape, source }: ModelTensor, main: BlockTypeName): BlockTypeName {
+function typeOf(rng: Rng, { shape, source }: ModelTensor, main: BlockTypeName): BlockTypeName {
   const columns = shape[0] ?? 1;
   if (shape.length === 1) return 'F32';
-  if (source.kind === 'gguf' && dice.chance(0.5)) return source.dtype;
-  const wanted = dice.chance(0.7) ? main : dice.pick([...wideTypes, ...blockedTypes]);
+  if (source.kind === 'gguf' && rng.chance(0.5)) return source.dtype;
+  const wanted = rng.chance(0.7) ? main : rng.pick([...wideTypes, ...blockedTypes]);
   return columns % blockTypes[wanted].blockElements === 0 ? wanted : 'Q8_0';
 }

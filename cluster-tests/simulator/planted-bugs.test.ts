@@ -16,9 +16,9 @@ test('there are enough planted bugs to trust what the simulator does not see', (
 
 /** The seed with the bug, or without. */
 const playing =
-  <Invented>(
-    play: (seed: number, options: SimulateOptions<Invented>) => Promise<Outcome>,
-    { plant, scenario }: PlantedBug<Invented>,
+  <Generated>(
+    play: (seed: number, options: SimulateOptions<Generated>) => Promise<Outcome>,
+    { plant, scenario }: PlantedBug<Generated>,
   ) =>
   (seed: number, isPlanted: boolean): Promise<Outcome> =>
     play(seed, { scenario, ...(isPlanted && { plant }) });

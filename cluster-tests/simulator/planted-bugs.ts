@@ -14,11 +14,11 @@ import { calmNetwork, type NetworkTrouble } from './fakes/network.ts';
 import type { MeasureScenario, QuantizeScenario, Scenario } from './scenario.ts';
 import { sha256 } from './sha256.ts';
 
-export interface PlantedBug<Invented = QuantizeScenario> {
+export interface PlantedBug<Generated = QuantizeScenario> {
   readonly name: string;
   readonly plant: Plant;
   /** The trouble that the lost defence is there for. */
-  readonly scenario: Partial<Invented>;
+  readonly scenario: Partial<Generated>;
 }
 
 const withTrouble = (trouble: Partial<NetworkTrouble>): Partial<Scenario> => ({

@@ -1,13 +1,13 @@
 /**
  * Dice: everything that chance decides in a simulated run, thrown from its seed.
  *
- *   seed ──▶ diceOf ──▶ chance, between, pick, bytes
+ *   seed ──▶ rngOf ──▶ chance, between, pick, bytes
  */
 
 import { assert } from '../../daemon/util/assert.ts';
 import { seededRandom } from '../support/checkpoints/random.ts';
 
-export interface Dice {
+export interface Rng {
   /** True in `share` of the throws. */
   chance(share: number): boolean;
   /** A whole number from `low` to `high`, both possible. */
@@ -18,7 +18,7 @@ export interface Dice {
   bytes(count: number): Uint8Array;
 }
 
-export function diceOf(seed: number): Dice {
+export function rngOf(seed: number): Rng {
   const random = seededRandom(seed);
   const between = (low: number, high: number): number => low + random.below(high - low + 1);
   return {

@@ -9,9 +9,9 @@
 import type { LinkSpeed } from '../../daemon/ports/index.ts';
 import type { OlderBuild } from './builds.ts';
 import { calmNetwork, type NetworkTrouble } from './fakes/network.ts';
-import type { Dice } from './rng.ts';
+import type { Rng } from './rng.ts';
 
-type Misfortune =
+type Failure =
   | { readonly kind: 'kill' | 'power cut'; readonly awayMs: number }
   | { readonly kind: 'stall'; readonly forMs: number }
   | { readonly kind: 'broken links'; readonly forMs: number }
@@ -22,11 +22,11 @@ type Misfortune =
   | { readonly kind: 'interrupt' }
   | { readonly kind: 'full disk'; readonly forMs: number };
 
-export interface PlannedMisfortune {
+export interface PlannedFailure {
   readonly atMs: number;
   /** 0 is the coordinator, then the workers. */
   readonly machine: number;
-  readonly what: Misfortune;
+  readonly what: Failure;
 }
 
 /** A machine dies at a step of its disk, counted over all its lives. */
@@ -57,7 +57,7 @@ export interface Scenario {
   readonly damaged: number | undefined;
   /** The share of the writes into outputs that store other bytes. */
   readonly badWrites: number;
-  readonly misfortunes: readonly PlannedMisfortune[];
+  readonly misfortunes: readonly PlannedFailure[];
   readonly deathAtDisk: DeathAtDisk | undefined;
   /** Whether outputs grow on workers' disks, and whether they stay there; undefined: on none. */
   readonly outputs: 'left' | 'collected' | undefined;
@@ -102,51 +102,50 @@ const LAYERS = 7;
 // Of all chunks in one layer, of a machine that is not slow.
 const SLOW_MS_MAX = 6_000;
 
-export function inventScenario(dice: Dice): QuantizeScenario {
-  const kind = dice.pick(['calm', 'one death', ...Array<'troubled'>(6).fill('troubled')] as const);
-  const workers =
-    kind === 'one death' ? dice.between(2, WORKERS_MAX) : dice.between(0, WORKERS_MAX);
+export function inventScenario(rng: Rng): QuantizeScenario {
+  const kind = rng.pick(['calm', 'one death', ...Array<'troubled'>(6).fill('troubled')] as const);
+  const workers = kind === 'one death' ? rng.between(2, WORKERS_MAX) : rng.between(0, WORKERS_MAX);
   const isTroubled = kind === 'troubled';
-  const calmFromMs = kind === 'calm' ? 0 : dice.skewed(1_000, TROUBLE_MS_MAX);
-  const isLarge = dice.chance(0.01);
-  const coordinatorWorks = workers === 0 || (kind !== 'one death' && dice.chance(0.6));
+  const calmFromMs = kind === 'calm' ? 0 : rng.skewed(1_000, TROUBLE_MS_MAX);
+  const isLarge = rng.chance(0.01);
+  const coordinatorWorks = workers === 0 || (kind !== 'one death' && rng.chance(0.6));
   return {
     ...{ kind, workers, isLarge, coordinatorWorks },
     ...inventSpare(kind, coordinatorWorks, calmFromMs),
-    network: isTroubled && dice.chance(0.7) ? inventNetwork(dice) : calmNetwork,
+    network: isTroubled && rng.chance(0.7) ? inventNetwork(rng) : calmNetwork,
     hintCopies: 1,
-    badWrites: isTroubled && dice.chance(0.25) ? dice.pick([0.01, 0.03, 0.1]) : 0,
-    misfortunes: inventMisfortunes(dice, kind, workers, calmFromMs),
-    deathAtDisk: isTroubled && dice.chance(0.4) ? inventDeath(dice) : undefined,
+    badWrites: isTroubled && rng.chance(0.25) ? rng.pick([0.01, 0.03, 0.1]) : 0,
+    misfortunes: inventMisfortunes(rng, kind, workers, calmFromMs),
+    deathAtDisk: isTroubled && rng.chance(0.4) ? inventDeath(rng) : undefined,
     fullAtWrite: undefined,
     outputs: undefined,
     tightDisk: false,
     // Of a number that is drawn already: what a seed has found without it, it finds again.
     older: isTroubled && calmFromMs % 4 < 1 ? 'named' : undefined,
     startsMs: Array.from({ length: workers }, () =>
-      isTroubled && dice.chance(0.3) ? dice.between(0, calmFromMs) : dice.between(0, 50),
+      isTroubled && rng.chance(0.3) ? rng.between(0, calmFromMs) : rng.between(0, 50),
     ),
     calmFromMs,
   };
 }
 
-export function inventMeasureScenario(dice: Dice): MeasureScenario {
-  const scenario = inventScenario(dice);
-  const chunks = dice.skewed(2, 200);
-  const bad = dice.chance(0.3) ? dice.between(1, Math.min(3, chunks - 1)) : 0;
+export function inventMeasureScenario(rng: Rng): MeasureScenario {
+  const scenario = inventScenario(rng);
+  const chunks = rng.skewed(2, 200);
+  const bad = rng.chance(0.3) ? rng.between(1, Math.min(3, chunks - 1)) : 0;
   const badAt = Array.from({ length: bad }, () => {
-    return [dice.between(0, chunks - 1), dice.between(0, LAYERS - 1)] as const;
+    return [rng.between(0, chunks - 1), rng.between(0, LAYERS - 1)] as const;
   });
   const drawn = {
     ...scenario,
-    misfortunes: [...scenario.misfortunes, ...inventRestarts(dice, scenario)],
+    misfortunes: [...scenario.misfortunes, ...inventRestarts(rng, scenario)],
     chunks,
-    replicas: dice.pick([1, 1, 1, 2, 3]),
-    waveChunks: dice.pick([0, 0, 1, 3]),
-    hintCopies: dice.pick([1, 0, 2]),
+    replicas: rng.pick([1, 1, 1, 2, 3]),
+    waveChunks: rng.pick([0, 0, 1, 3]),
+    hintCopies: rng.pick([1, 0, 2]),
     badAt: new Map(badAt),
-    chunkMs: dice.skewed(1, 300),
-    isStreamed: dice.chance(0.3),
+    chunkMs: rng.skewed(1, 300),
+    isStreamed: rng.chance(0.3),
   };
   // Of numbers that are drawn already: what a seed of a measurement alone has found it finds again.
   const quantizes = (chunks + drawn.chunkMs) % 3 === 0;
@@ -206,35 +205,35 @@ function hubOf(chunks: number, { kind }: Scenario): MeasureScenario['hub'] {
 }
 
 /** The coordinator dies in the middle and is soon back: its workers still have what it gave them. */
-function inventRestarts(dice: Dice, { kind, calmFromMs }: Scenario): PlannedMisfortune[] {
-  if (kind !== 'troubled' || dice.chance(0.6)) return [];
-  return Array.from({ length: dice.between(1, 4) }, () => ({
-    atMs: dice.skewed(100, calmFromMs),
+function inventRestarts(rng: Rng, { kind, calmFromMs }: Scenario): PlannedFailure[] {
+  if (kind !== 'troubled' || rng.chance(0.6)) return [];
+  return Array.from({ length: rng.between(1, 4) }, () => ({
+    atMs: rng.skewed(100, calmFromMs),
     machine: 0,
-    what: { kind: 'kill', awayMs: dice.skewed(10, 2_000) },
+    what: { kind: 'kill', awayMs: rng.skewed(10, 2_000) },
   }));
 }
 
-function inventDeath(dice: Dice): DeathAtDisk {
-  const when = dice.pick(['before', 'after'] as const);
-  const how = dice.pick(['kill', 'power cut'] as const);
-  return { step: dice.skewed(0, 400), when, how };
+function inventDeath(rng: Rng): DeathAtDisk {
+  const when = rng.pick(['before', 'after'] as const);
+  const how = rng.pick(['kill', 'power cut'] as const);
+  return { step: rng.skewed(0, 400), when, how };
 }
 
-function inventNetwork(dice: Dice): NetworkTrouble {
+function inventNetwork(rng: Rng): NetworkTrouble {
   const share = (most: number): number =>
-    dice.chance(0.5) ? 0 : (most * dice.between(1, 100)) / 100;
+    rng.chance(0.5) ? 0 : (most * rng.between(1, 100)) / 100;
   return {
-    lostMessages: dice.chance(0.05) ? 1 : share(0.4),
+    lostMessages: rng.chance(0.05) ? 1 : share(0.4),
     repeatedHints: share(0.5),
     lateMessages: share(0.3),
     lostBlocks: share(0.3),
     wrongBlocks: share(0.2),
-    bytesPerMsMin: dice.pick([200, 10_000]),
+    bytesPerMsMin: rng.pick([200, 10_000]),
   };
 }
 
-const misfortuneKinds = [
+const failureKinds = [
   'kill',
   'power cut',
   'stall',
@@ -245,22 +244,22 @@ const misfortuneKinds = [
 ] as const;
 
 function inventMisfortunes(
-  dice: Dice,
+  rng: Rng,
   kind: Scenario['kind'],
   workers: number,
   calmFromMs: number,
-): PlannedMisfortune[] {
+): PlannedFailure[] {
   if (kind === 'calm') return [];
   if (kind === 'one death') {
-    const what = { kind: dice.pick(['kill', 'power cut'] as const), awayMs: 3_600_000 };
-    return [{ atMs: dice.skewed(10, 30_000), machine: dice.between(1, workers), what }];
+    const what = { kind: rng.pick(['kill', 'power cut'] as const), awayMs: 3_600_000 };
+    return [{ atMs: rng.skewed(10, 30_000), machine: rng.between(1, workers), what }];
   }
-  const kinds = misfortuneKinds.filter(() => dice.chance(0.5));
+  const kinds = failureKinds.filter(() => rng.chance(0.5));
   if (kinds.length === 0) return [];
-  return Array.from({ length: dice.skewed(0, 12) }, () => ({
-    atMs: dice.skewed(1, calmFromMs),
-    machine: dice.chance(0.3) ? 0 : dice.between(0, workers),
-    what: inventMisfortune(dice, dice.pick(kinds)),
+  return Array.from({ length: rng.skewed(0, 12) }, () => ({
+    atMs: rng.skewed(1, calmFromMs),
+    machine: rng.chance(0.3) ? 0 : rng.between(0, workers),
+    what: generateFailure(rng, rng.pick(kinds)),
   })).map((planned) =>
     // As `older`.
     planned.what.kind === 'disconnect' && planned.atMs % 2 < 1
@@ -269,15 +268,15 @@ function inventMisfortunes(
   );
 }
 
-function inventMisfortune(dice: Dice, kind: Misfortune['kind']): Misfortune {
+function generateFailure(rng: Rng, kind: Failure['kind']): Failure {
   switch (kind) {
     case 'kill':
     case 'power cut':
-      return { kind, awayMs: dice.skewed(10, 60_000) };
+      return { kind, awayMs: rng.skewed(10, 60_000) };
     case 'stall':
     case 'broken links':
     case 'full disk':
-      return { kind, forMs: dice.skewed(10, 60_000) };
+      return { kind, forMs: rng.skewed(10, 60_000) };
     case 'disconnect':
     case 'move':
     case 'interrupt':

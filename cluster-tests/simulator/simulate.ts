@@ -9,11 +9,11 @@
 
 import { Cluster } from './cluster.ts';
 import { nothingPlanted, type Plant } from './daemons.ts';
-import { Visitors, type Visits } from './guests.ts';
+import { SimulatedGuests, type Visits } from './guests.ts';
 import { worldModel } from './measured-model.ts';
 import { Measuring } from './measuring.ts';
 import { inventModel } from './model.ts';
-import { diceOf } from './rng.ts';
+import { rngOf } from './rng.ts';
 import {
   inventMeasureScenario,
   inventScenario,
@@ -38,11 +38,11 @@ export interface Outcome {
   readonly trace: readonly string[];
 }
 
-export interface SimulateOptions<Invented> {
+export interface SimulateOptions<Generated> {
   readonly plant?: Plant;
   readonly traced?: boolean;
   /** In place of parts of the one that the seed invents. */
-  readonly scenario?: Partial<Invented>;
+  readonly scenario?: Partial<Generated>;
 }
 
 /** Quantizes what the seed invents. Never rejects: what goes wrong is the outcome's violation. */
@@ -50,10 +50,10 @@ export function simulate(
   seed: number,
   options: SimulateOptions<QuantizeScenario> = {},
 ): Promise<Outcome> {
-  const dice = diceOf(seed);
-  const scenario = { ...inventScenario(dice), ...options.scenario };
-  const model = inventModel(dice, scenario.isLarge);
-  return play(seed, { ...options, scenario, model, world: new World(dice, options.traced) });
+  const rng = rngOf(seed);
+  const scenario = { ...inventScenario(rng), ...options.scenario };
+  const model = inventModel(rng, scenario.isLarge);
+  return play(seed, { ...options, scenario, model, world: new World(rng, options.traced) });
 }
 
 /** Quantizes with outputs on workers' disks. */
@@ -63,7 +63,7 @@ export function simulatePooled(seed: number, { traced = false } = {}): Promise<O
 
 /** What a seed invents, with at least one worker; of those one may die for good. */
 function pooled(seed: number): Partial<QuantizeScenario> {
-  const { workers, startsMs, deathAtDisk, coordinatorWorks } = inventScenario(diceOf(seed));
+  const { workers, startsMs, deathAtDisk, coordinatorWorks } = inventScenario(rngOf(seed));
   return {
     isLarge: false,
     // Some other machine that stays alive has room for the source.
@@ -80,9 +80,9 @@ export async function simulateMeasure(
   seed: number,
   options: SimulateOptions<MeasureScenario> = {},
 ): Promise<Outcome & Pick<Measuring, 'passed' | 'measuredMs'>> {
-  const dice = diceOf(seed);
-  const scenario = { ...inventMeasureScenario(dice), ...options.scenario };
-  const world = new World(dice, options.traced);
+  const rng = rngOf(seed);
+  const scenario = { ...inventMeasureScenario(rng), ...options.scenario };
+  const world = new World(rng, options.traced);
   const measuring = new Measuring(world, await worldModel(), scenario);
   const model = await measuring.expectedModel();
   const outcome = await play(seed, { ...options, scenario, model, world, measuring });
@@ -98,14 +98,14 @@ export interface GuestOptions extends Visits, SimulateOptions<Scenario> {
 export async function simulateGuests(
   seed: number,
   options: GuestOptions,
-): Promise<Outcome & { readonly visitors: Visitors }> {
-  const dice = diceOf(seed);
+): Promise<Outcome & { readonly simulatedGuests: SimulatedGuests }> {
+  const rng = rngOf(seed);
   const workers = (seed % 2) + options.guests.length;
-  const invented = inventMeasureScenario(dice);
-  const chunks = 16 * dice.between(6, 8);
+  const generated = inventMeasureScenario(rng);
+  const chunks = 16 * rng.between(6, 8);
   const scenario = {
-    ...invented,
-    badAt: new Map([...invented.badAt].filter(([chunk]) => chunk < chunks)),
+    ...generated,
+    badAt: new Map([...generated.badAt].filter(([chunk]) => chunk < chunks)),
     ...({
       kind: 'troubled',
       coordinatorWorks: true,
@@ -124,15 +124,15 @@ export async function simulateGuests(
     ...{ hub: { flips: 0, hasNoWay: [] }, quantizes: seed % 4 > 1 },
     ...options.scenario,
   };
-  const world = new World(dice, options.traced);
+  const world = new World(rng, options.traced);
   const measuring = options.measures
     ? new Measuring(world, await worldModel(), scenario)
     : undefined;
-  const model = (await measuring?.expectedModel()) ?? inventModel(dice, false);
-  const visitors = new Visitors(world, model, options, workers + 1);
+  const model = (await measuring?.expectedModel()) ?? inventModel(rng, false);
+  const simulatedGuests = new SimulatedGuests(world, model, options, workers + 1);
   return {
-    ...(await play(seed, { ...options, scenario, model, world, measuring, visitors })),
-    visitors,
+    ...(await play(seed, { ...options, scenario, model, world, measuring, simulatedGuests })),
+    simulatedGuests,
   };
 }
 

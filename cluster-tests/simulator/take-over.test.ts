@@ -7,28 +7,28 @@
 import { describe, expect, test } from 'vitest';
 import type { OutputExtentIndex } from '../../daemon/core/plan/extent-list.ts';
 import { Assembler } from '../../daemon/roles/outputs/assembler.ts';
-import type { FormerFile } from '../../daemon/roles/outputs/find-previous.ts';
+import type { PreviousFile } from '../../daemon/roles/outputs/find-previous.ts';
 import { type TakenOver, takeOver } from '../../daemon/roles/outputs/reuse-blocks.ts';
 import { FaultError } from '../../proto/fault.ts';
-import { FalseDisk, unwatched } from './fakes/disk.ts';
+import { FakeDisk, unwatched } from './fakes/disk.ts';
 import { type Made, names, outputWith, ROW_BYTES } from './headed-output.ts';
-import { diceOf } from './rng.ts';
+import { rngOf } from './rng.ts';
 import { sha256 } from './sha256.ts';
 import { Process, World } from './world.ts';
 
 class Disk {
-  readonly world: World = new World(diceOf(11), false);
+  readonly world: World = new World(rngOf(11), false);
   #stepsLeft = Number.POSITIVE_INFINITY;
   #process: Process | undefined;
-  readonly disk: FalseDisk = new FalseDisk(
-    this.world.dice,
+  readonly disk: FakeDisk = new FakeDisk(
+    this.world.rng,
     { ...unwatched, step: () => (this.#stepsLeft-- === 0 ? 'after' : undefined) },
     () => this.#process?.end(),
   );
 
   /** One life of a process; undefined where it died at its \`steps\`th step. */
   async live<Result>(
-    work: (directory: ReturnType<FalseDisk['openFor']>) => Promise<Result>,
+    work: (directory: ReturnType<FakeDisk['openFor']>) => Promise<Result>,
     steps: number = Number.POSITIVE_INFINITY,
   ): Promise<Result | undefined> {
     const process = new Process(this.world, 'nas');
@@ -65,13 +65,13 @@ class Disk {
   }
 
   /** @param former names in the same directory, or files in others */
-  takeOver({ output }: Made, former: readonly (string | FormerFile)[], steps?: number) {
+  takeOver({ output }: Made, previous: readonly (string | PreviousFile)[], steps?: number) {
     return this.live(async (directory): Promise<{ taken: TakenOver | undefined }> => {
       const progress = { begin: () => undefined, add: () => undefined };
       const drain = new AbortController().signal;
       // Two extents at a time, so that there is something between them.
       const ports = { directory, sha256, progress, drain, batchBytes: 2 * ROW_BYTES };
-      const formers = former.map((file) => {
+      const formers = previous.map((file) => {
         return typeof file === 'string' ? { directory, file } : file;
       });
       return { taken: await takeOver(output, formers, ports) };

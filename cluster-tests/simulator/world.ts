@@ -10,7 +10,7 @@
  */
 
 import type { Clock } from '../../daemon/ports/index.ts';
-import type { Dice } from './rng.ts';
+import type { Rng } from './rng.ts';
 
 interface Entry {
   atMs: number;
@@ -22,7 +22,7 @@ interface Entry {
 }
 
 export class World {
-  readonly dice: Dice;
+  readonly rng: Rng;
   nowMs = 0;
   /** How many events have happened. */
   events = 0;
@@ -32,8 +32,8 @@ export class World {
   #order = 0;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(dice: Dice, traced = false) {
-    this.dice = dice;
+  constructor(rng: Rng, traced = false) {
+    this.rng = rng;
     this.trace = traced ? [] : undefined;
   }
 
@@ -146,7 +146,7 @@ export class Process {
     this.world = world;
     this.name = name;
     // Each machine counts from a moment of its own.
-    const zeroMs = world.dice.between(0, 1_000_000_000);
+    const zeroMs = world.rng.between(0, 1_000_000_000);
     this.clock = {
       now: () => world.nowMs + zeroMs,
       after: (milliseconds, work) => world.at(milliseconds, this, 'timer', work),

@@ -7,7 +7,7 @@ const everyControl = String.fromCharCode(
   ...Array.from({ length: 33 }, (_, index) => 0x7f + index),
 );
 
-export const NASTY: readonly string[] = [
+export const HOSTILE: readonly string[] = [
   everyControl,
   // Clears a screen, sets the title of a window, and writes over the beginning of a line.
   'model\u001b[2J\u001b[31m\u009b1A\u001b]0;title\u0007\rdone',

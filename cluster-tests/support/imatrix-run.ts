@@ -1,7 +1,7 @@
 /**
  * Measure run: importance matrices that daemons measure, alone and together.
  *
- *   words ──▶ startPool, imatrixWords ──▶ startRun ──▶ matrixDigest
+ *   words ──▶ startPool, imatrixArgs ──▶ startRun ──▶ matrixDigest
  *
  * Read next: imatrix/on-a-cluster.test.ts, lost-workers.test.ts.
  */
@@ -18,7 +18,7 @@ export const SOURCE = 'fixtures/tiny-gemma4';
 export const SHARING_SOURCE = 'fixtures/tiny-gemma4-e';
 
 /** How a machine is started. */
-export interface MachineWish {
+export interface MachineOptions {
   readonly name: string;
   readonly threads?: number;
   /** The instruction set; the best that there is, if not said. */
@@ -36,10 +36,10 @@ export interface Measuring {
 let daemons = 0;
 
 /** The words of a run that writes `<scratch>/<out>.gguf`. */
-export function imatrixWords(scratch: string, out: string, measuring: Measuring): string[] {
+export function imatrixArgs(scratch: string, out: string, measuring: Measuring): string[] {
   const { source = SOURCE, chunks, ctx, more = [] } = measuring;
-  const wishes = ['--chunks', String(chunks), '--ctx', String(ctx), ...more];
-  return ['imatrix', source, ...wishes, '--out', join(scratch, `${out}.gguf`), '--json'];
+  const options = ['--chunks', String(chunks), '--ctx', String(ctx), ...more];
+  return ['imatrix', source, ...options, '--out', join(scratch, `${out}.gguf`), '--json'];
 }
 
 /** SHA-256 of the matrix that a run has written. */
@@ -55,7 +55,7 @@ export async function measureAlone(
   measuring: Measuring,
   environment: Readonly<Record<string, string>> = {},
 ): Promise<{ digest: string; events: Record<string, unknown>[] }> {
-  const words = [...imatrixWords(scratch, out, measuring), '--solo'];
+  const words = [...imatrixArgs(scratch, out, measuring), '--solo'];
   const run = await mustRunQuantd(words, { environment });
   return { digest: matrixDigest(scratch, out), events: parseEvents(run) };
 }
@@ -72,11 +72,11 @@ export function startCoordinator(scratch: string, threads = 0, data?: string): P
 export async function startWorkers(
   scratch: string,
   coordinator: Daemon,
-  wishes: readonly MachineWish[],
+  options: readonly MachineOptions[],
 ): Promise<Daemon[]> {
   const workers: Daemon[] = [];
   // One after the other: a coordinator takes only a few connections a second from one address.
-  for (const { name, threads = 1, isa, program } of wishes) {
+  for (const { name, threads = 1, isa, program } of options) {
     const words = ['join', coordinator.token, '--name', name, '--threads', String(threads)];
     const data = join(scratch, `data-${name}-${daemons++}`);
     const environment: Record<string, string> = isa === undefined ? {} : { QUANTD_ISA: isa };
@@ -84,7 +84,7 @@ export async function startWorkers(
   }
   await untilConnected(
     coordinator,
-    wishes.map(({ name }) => name),
+    options.map(({ name }) => name),
   );
   return workers;
 }

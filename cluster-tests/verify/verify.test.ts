@@ -55,7 +55,7 @@ async function eventsOf(request: RunRequest): Promise<RunEvent[]> {
   return events;
 }
 
-interface Told {
+interface Findings {
   readonly last: RunEvent | undefined;
   readonly findings: Extract<RunEvent, { type: 'finding' }>[];
   readonly verified: Extract<RunEvent, { type: 'verified' }> | undefined;
@@ -64,7 +64,7 @@ interface Told {
 async function verify(
   release: string,
   options: { source?: string; spot?: number } = {},
-): Promise<Told> {
+): Promise<Findings> {
   const spot = options.spot ?? 16;
   const events = await eventsOf({ kind: 'verify', release, seed: 1, ...options, spot });
   return {

@@ -7,9 +7,9 @@ import { expect, test } from 'vitest';
 import { madeHello } from '../../cluster-tests/support/network/loopback-nodes.ts';
 import type { PeerMessage } from '../../proto/peer/peer-messages.ts';
 import type { NetworkListener } from '../ports/index.ts';
-import { Whereabouts } from './address-book.ts';
+import { AddressBook } from './address-book.ts';
 
-function whereabouts(reached: string, known: readonly string[] = []) {
+function addressBook(reached: string, known: readonly string[] = []) {
   const seen = { said: [] as PeerMessage[], learned: [] as string[][], seeks: 0 };
   let listener: NetworkListener = {};
   const own = ['/ip4/192.168.1.9/tcp/7421'];
@@ -17,7 +17,7 @@ function whereabouts(reached: string, known: readonly string[] = []) {
     ...{ self: 'worker', state: { cluster: 'desk', addresses: { desk: known } } },
     learnAddresses: async (_: string, addresses: string[]) => void seen.learned.push(addresses),
   };
-  const object = new Whereabouts({
+  const object = new AddressBook({
     membership: membership as never,
     network: {
       listen: (given: NetworkListener) => {
@@ -45,14 +45,14 @@ function whereabouts(reached: string, known: readonly string[] = []) {
 }
 
 test('the address that worked comes first, and none that leads to this machine', () => {
-  const { learned, hear } = whereabouts('/ip4/192.168.1.10/tcp/7421/p2p/desk');
+  const { learned, hear } = addressBook('/ip4/192.168.1.10/tcp/7421/p2p/desk');
   hear('desk', ['/ip4/172.17.0.2/tcp/7421', '/ip4/127.0.0.1/tcp/7421', 'nonsense']);
   hear('another', ['/ip4/192.168.1.66/tcp/7421']);
   expect(learned).toEqual([['/ip4/192.168.1.10/tcp/7421', '/ip4/172.17.0.2/tcp/7421']]);
 });
 
 test('connected members are told the addresses of this machine, and again when they change', () => {
-  const { said, object, own, connect } = whereabouts('/ip4/127.0.0.1/tcp/1');
+  const { said, object, own, connect } = addressBook('/ip4/127.0.0.1/tcp/1');
   object.refresh();
   connect();
   object.refresh();
@@ -64,12 +64,12 @@ test('connected members are told the addresses of this machine, and again when t
 });
 
 test('a coordinator is looked for where it was in a home, and no other member is', () => {
-  const home = whereabouts('', ['/ip4/192.168.1.10/tcp/7421']);
+  const home = addressBook('', ['/ip4/192.168.1.10/tcp/7421']);
   home.object.unreachable('another');
   expect(home.seen.seeks).toBe(0);
   home.object.unreachable('desk');
   expect(home.seen.seeks).toBe(1);
-  const far = whereabouts('', ['/ip4/203.0.113.5/tcp/7421', '/ip4/127.0.0.1/tcp/7421']);
+  const far = addressBook('', ['/ip4/203.0.113.5/tcp/7421', '/ip4/127.0.0.1/tcp/7421']);
   far.object.unreachable('desk');
   expect(far.seen.seeks).toBe(0);
 });

@@ -15,7 +15,7 @@ import type { Links } from '../ports/index.ts';
 import type { Membership } from '../roles/membership/membership.ts';
 import { hostOf, isLoopback, isPrivate } from './listen-addresses.ts';
 
-interface WhereaboutsOptions {
+interface AddressBookOptions {
   readonly membership: Membership;
   readonly network: Links;
   readonly node: () => Pick<PeerNode, 'addressOf' | 'calledAt' | 'seek' | 'endSeeking'> | undefined;
@@ -24,12 +24,12 @@ interface WhereaboutsOptions {
   readonly onTrouble: (error: unknown) => void;
 }
 
-export class Whereabouts {
-  readonly #options: WhereaboutsOptions;
+export class AddressBook {
+  readonly #options: AddressBookOptions;
   readonly #stopListening: () => void;
   #told = '';
 
-  constructor(options: WhereaboutsOptions) {
+  constructor(options: AddressBookOptions) {
     this.#options = options;
     this.#stopListening = options.network.listen({
       connected: ({ peer }) => {

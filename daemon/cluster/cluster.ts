@@ -37,7 +37,7 @@ import { checkInvite } from '../roles/membership/joining.ts';
 import { MemberExchange } from '../roles/membership/member-exchange.ts';
 import type { Membership } from '../roles/membership/membership.ts';
 import { Absences, twinText } from './absences.ts';
-import { Whereabouts } from './address-book.ts';
+import { AddressBook } from './address-book.ts';
 import { askedAddresses } from './asked-addresses.ts';
 import { ClusterNode, type NodeBasis, type StartNode, serviceTag } from './cluster-node.ts';
 import { viewCluster, viewInvite, viewMembers, viewNearby } from './cluster-view.ts';
@@ -46,7 +46,7 @@ import { addressesForGuests, type Guests } from './guests.ts';
 import { attemptJoin } from './join-attempt.ts';
 import type { PackageOffer } from './package-offer.ts';
 import { Meeting } from './pairing.ts';
-import type { Reach } from './reachability.ts';
+import type { Reachability } from './reachability.ts';
 
 // After this time the machine leaves without telling the coordinator, which shows it as offline.
 const GOODBYE_MS_MAX = 6000;
@@ -66,7 +66,7 @@ interface ClusterOptions {
   readonly hello: Hello;
   readonly clock: Clock;
   readonly mdns: boolean;
-  readonly reach: Reach;
+  readonly reach: Reachability;
   readonly internet: Internet;
   /** Undefined if other machines cannot download quantd from this one. */
   readonly offer: PackageOffer | undefined;
@@ -85,7 +85,7 @@ export class Cluster implements LocalCluster {
   readonly #absences: Absences;
   readonly #clusterNode: ClusterNode;
   readonly #exchange: MemberExchange;
-  readonly #whereabouts: Whereabouts;
+  readonly #addressBook: AddressBook;
   readonly #basis: NodeBasis;
   /** Starts a node for members only; machines that wait are met by other nodes. */
   readonly #startMember: StartNode;
@@ -125,7 +125,7 @@ export class Cluster implements LocalCluster {
       },
       onUnreachable: (peer, why) => {
         this.#absences.unreachable(peer, why);
-        this.#whereabouts.unreachable(peer);
+        this.#addressBook.unreachable(peer);
       },
       onTrouble: (error) => this.#note(error),
     });
@@ -134,7 +134,7 @@ export class Cluster implements LocalCluster {
       epochOf: (peer) => this.#clusterNode.node?.epochOf(peer),
       complain: (peer, why) => complain(`${this.#nameOf(peer)}: ${why}`),
     });
-    this.#whereabouts = new Whereabouts({
+    this.#addressBook = new AddressBook({
       membership,
       network: this.#network,
       node: () => this.#clusterNode.node,
@@ -179,7 +179,7 @@ export class Cluster implements LocalCluster {
     await this.#meeting.close();
     await this.#options.offer?.follow([]);
     this.#exchange.close();
-    this.#whereabouts.close();
+    this.#addressBook.close();
     await this.#clusterNode.close();
     await this.#options.internet.close();
   }
@@ -365,7 +365,7 @@ export class Cluster implements LocalCluster {
     const { node } = this.#clusterNode;
     if (node === undefined || this.#membership.isGuest) return;
     await this.#options.reach.follow(node);
-    this.#whereabouts.refresh();
+    this.#addressBook.refresh();
     await this.#offerPackage();
   }
 

@@ -32,7 +32,7 @@ export function answerCheckups(node: PeerNode, membership: Membership): void {
   node.answer(PROTOCOL, 'members', async (from, request) => {
     if (request.length > 1) return request;
     const answer = Buffer.alloc(ANSWER_BYTES);
-    answer[0] = Number(takesCalls(node));
+    answer[0] = Number(acceptsConnections(node));
     answer[1] = WAYS.indexOf(
       await call(request[0] === 1 ? addressesOf(from, node, membership) : []),
     );
@@ -65,7 +65,7 @@ export function checkLinks(
 
 const isTcp = (address: string): boolean => /^\/ip[46]\/[^/]+\/tcp\/\d+/.test(address);
 
-function takesCalls(node: PeerNode): boolean {
+function acceptsConnections(node: PeerNode): boolean {
   return node.addresses().some((address) => isTcp(address) && !isLoopback(address));
 }
 
@@ -98,7 +98,7 @@ async function ask(peer: string, node: PeerNode): Promise<Partial<LinkCheck>> {
       (answer) => Buffer.from(answer),
       () => undefined,
     );
-  const answer = await send(Uint8Array.of(Number(takesCalls(node))), SMALL_MS_MAX);
+  const answer = await send(Uint8Array.of(Number(acceptsConnections(node))), SMALL_MS_MAX);
   if (answer?.length !== ANSWER_BYTES) return { passes: 'nothing', isHeard: undefined };
   return {
     // Its stored addresses are those of an earlier start.

@@ -20,21 +20,21 @@ import { guestFaults } from '../core/membership/faults.ts';
 import { fingerprintOf, publicKeyOf } from '../core/membership/peer-id.ts';
 import { Roster } from '../core/membership/roster.ts';
 import type { Clock, Links } from '../ports/index.ts';
-import type { Door } from '../roles/guests/guest-network.ts';
-import type { GuestBook } from '../roles/guests/ledger.ts';
+import type { GuestNetwork } from '../roles/guests/guest-network.ts';
+import type { GuestLedger } from '../roles/guests/ledger.ts';
 import { Admission } from '../roles/membership/admission.ts';
 import type { Membership } from '../roles/membership/membership.ts';
 import { partOfLinks } from '../roles/membership/split-links.ts';
 import { StableNetwork } from '../roles/membership/stable-network.ts';
 import type { GuestWorker } from '../roles/worker/guest-worker.ts';
 import { hostOf, isLoopback, isPrivate } from './listen-addresses.ts';
-import { type PauseWishes, watchPauses } from './pauses.ts';
+import { type PauseOptions, watchPauses } from './pauses.ts';
 
 interface GuestsParts {
   readonly membership: Membership;
-  readonly book: GuestBook;
+  readonly ledger: GuestLedger;
   readonly worker: GuestWorker;
-  readonly wishes: PauseWishes & { readonly isGiven: boolean };
+  readonly wishes: PauseOptions & { readonly isGiven: boolean };
   readonly hub: HubAccess;
   readonly version: string;
   readonly clock: Clock;
@@ -45,23 +45,23 @@ const DRAWS = 2 ** 32;
 export class Guests {
   readonly all: StableNetwork;
   readonly home: Links;
-  readonly door: Door;
+  readonly guestNetwork: GuestNetwork;
   readonly worker: GuestWorker;
   readonly close: () => void;
   readonly #parts: GuestsParts;
 
   constructor(parts: GuestsParts) {
-    const { membership, worker, wishes, hub, version, clock } = parts;
+    const { membership, worker, wishes: options, hub, version, clock } = parts;
     const { identity, cryptography } = membership.ports;
     this.#parts = parts;
     this.worker = worker;
     this.all = new StableNetwork(membership.self);
     this.home = partOfLinks(this.all, 'home');
     const network = withCalls(partOfLinks(this.all, 'guests'), clock);
-    this.door = {
+    this.guestNetwork = {
       network,
       ownerOf: (peer) => membership.ownerOf(peer),
-      putOut: (owner) => new Admission(membership, version).putOut(owner),
+      ban: (owner) => new Admission(membership, version).ban(owner),
       isPublic: ({ hubUrl: url, repository, commit }, file) =>
         isPublic({ repository, revision: commit, file }, { ...hub, url }),
       draw: () => randomInt(DRAWS) / DRAWS,
@@ -78,18 +78,18 @@ export class Guests {
         if (record) network.send(peer, { kind: 'members', records: [record] });
       }
     });
-    this.close = watchPauses(wishes, clock, () => membership.isGuest, worker.pause.bind(worker));
+    this.close = watchPauses(options, clock, () => membership.isGuest, worker.pause.bind(worker));
   }
 
   view(): Pick<ClusterView, 'guests' | 'visit'> {
-    const { membership, book } = this.#parts;
+    const { membership, ledger } = this.#parts;
     if (membership.isGuest) return { visit: this.worker.view };
     const members = membership.isOwner ? membership.require().roster.members() : [];
     const guests = members.filter(({ role }) => role === 'guest');
-    const here = new Set(this.door.network.peers().map(({ peer }) => peer));
-    const owners = new Set([...guests.map(({ invite }) => invite), ...Object.keys(book.entries)]);
+    const here = new Set(this.guestNetwork.network.peers().map(({ peer }) => peer));
+    const owners = new Set([...guests.map(({ invite }) => invite), ...Object.keys(ledger.entries)]);
     const views = [...owners].map((invite): GuestsView => {
-      const { machines = {}, out } = book.entries[invite] ?? {};
+      const { machines = {}, out } = ledger.entries[invite] ?? {};
       const own = guests.filter((guest) => guest.invite === invite);
       const idle = own.map(({ peer, name }) => [peer, { name, done: 0, confirmed: 0 }] as const);
       const stateOf = (peer: PeerId): GuestView['state'] => {
@@ -100,7 +100,7 @@ export class Guests {
         ...counts,
         fingerprint: fingerprintOf(peer, membership.ports.cryptography.sha256),
         state: stateOf(peer),
-        waiting: book.waiting.get(peer) ?? 0,
+        waiting: ledger.waiting.get(peer) ?? 0,
       }));
       return { invite, machines: all, out };
     });

@@ -75,14 +75,14 @@ async function askRepeatedly(
       const signal = AbortSignal.timeout(ATTEMPT_MS_MAX);
       return await node.ask(target, JOIN_PROTOCOL, request, signal);
     } catch (error) {
-      const { most, pauseMs } = patienceAfter(error, token);
+      const { most, pauseMs } = timeoutAfter(error, token);
       if (attempts >= most) throw unreachable(error, token);
       await delay(pauseMs);
     }
   }
 }
 
-function patienceAfter(error: unknown, token: InviteToken): { most: number; pauseMs: number } {
+function timeoutAfter(error: unknown, token: InviteToken): { most: number; pauseMs: number } {
   const cause = error instanceof Error ? error.cause : undefined;
   const dialled = cause instanceof DialError ? cause : undefined;
   if (dialled?.isUnderWay ?? token.addresses.some(isPlace))

@@ -25,7 +25,7 @@ import { CONTRACT, type Sha256 } from '../core/ids/unit-id.ts';
 import { cleanName } from '../core/membership/names.ts';
 import { programDigest } from '../core/plan/used-kernels.ts';
 import type { Clock, Kernels, Log } from '../ports/index.ts';
-import type { GuestBook } from '../roles/guests/ledger.ts';
+import type { GuestLedger } from '../roles/guests/ledger.ts';
 import { Membership } from '../roles/membership/membership.ts';
 import { benchmarkSpeed } from '../roles/shared/benchmark-speed.ts';
 import { GuestWorker } from '../roles/worker/guest-worker.ts';
@@ -34,7 +34,7 @@ import type { StartNode } from './cluster-node.ts';
 import { Guests } from './guests.ts';
 import { PackageOffer } from './package-offer.ts';
 import type { Peering } from './reachability.ts';
-import { Reach } from './reachability.ts';
+import { Reachability } from './reachability.ts';
 
 /** The settings of a daemon that concern its cluster. */
 export interface MachineSettings extends Build {
@@ -63,7 +63,7 @@ export interface OpenClusterOptions {
   readonly clock: Clock;
   readonly startNode: StartNode;
   readonly log: Log;
-  readonly book: GuestBook;
+  readonly ledger: GuestLedger;
   /** See Hello. */
   readonly multiplicationsPerSecond: () => Promise<number>;
 }
@@ -85,7 +85,7 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
     store: openClusterStore(dataDirectory),
     wallClock: () => Date.now(),
   });
-  const reach = new Reach(dataDirectory, peering);
+  const reach = new Reachability(dataDirectory, peering);
   // A machine that accepts no connections is not announced.
   const mdns = reach.isOpen;
   const hello: Hello = {
@@ -129,17 +129,17 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
 }
 
 async function openGuests(
-  { settings, clock, sha256, book }: OpenClusterOptions,
+  { settings, clock, sha256, ledger }: OpenClusterOptions,
   membership: Membership,
 ): Promise<Guests> {
-  const { asGuest: wishes, hub, version, dataDirectory } = settings;
+  const { asGuest: requested, hub, version, dataDirectory } = settings;
   const worker = await GuestWorker.open({
-    ...{ wishes, clock, sha256, files: openDurableFiles(dataDirectory) },
+    ...{ wishes: requested, clock, sha256, files: openDurableFiles(dataDirectory) },
     isGuest: () => membership.isGuest,
     sign: (message) => membership.ports.identity.sign(message),
     checkHub: (origin) => transportFor(origin, withoutToken(hub)),
   });
-  return new Guests({ membership, book, worker, wishes, hub, version, clock });
+  return new Guests({ membership, ledger, worker, wishes: requested, hub, version, clock });
 }
 
 function cpuSeconds(): number {

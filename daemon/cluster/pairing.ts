@@ -25,7 +25,7 @@ import { APPROVAL_TTL_MS, Nearby } from '../roles/membership/nearby.ts';
 import type { NodeBasis, StartNode } from './cluster-node.ts';
 import { listenFaults } from './listen-faults.ts';
 import { openBrowser, openLobby } from './nearby-nodes.ts';
-import type { Reach } from './reachability.ts';
+import type { Reachability } from './reachability.ts';
 
 interface MeetingOptions {
   readonly membership: Membership;
@@ -33,7 +33,7 @@ interface MeetingOptions {
   readonly basis: NodeBasis;
   readonly hello: Hello;
   readonly clock: Clock;
-  readonly reach: Reach;
+  readonly reach: Reachability;
   readonly internet: Internet;
   readonly startNode: StartNode;
   /** Starts a node that can also use the internet. */

@@ -12,7 +12,7 @@ import { promisify } from 'node:util';
 import type { Clock } from '../ports/index.ts';
 import { every } from '../roles/shared/interval.ts';
 
-export interface PauseWishes {
+export interface PauseOptions {
   /** From the first hour until the second, by the machine's own time. */
   readonly hours?: readonly [number, number] | undefined;
   /** The share of the processor above which other programs get all of it. */
@@ -29,7 +29,7 @@ interface Conditions {
 const LOOK_MS = 10_000;
 
 /** The words behind "it pauses"; undefined if it works. */
-export function whyPause({ hours, busyShare }: PauseWishes, now: Conditions): string | undefined {
+export function whyPause({ hours, busyShare }: PauseOptions, now: Conditions): string | undefined {
   const [from, to] = hours ?? [0, 24];
   const isTime = from < to ? now.hour >= from && now.hour < to : now.hour >= from || now.hour < to;
   if (!isTime) return 'outside its hours';
@@ -39,7 +39,7 @@ export function whyPause({ hours, busyShare }: PauseWishes, now: Conditions): st
 
 /** @returns what ends it */
 export function watchPauses(
-  wishes: PauseWishes,
+  options: PauseOptions,
   clock: Clock,
   isGuest: () => boolean,
   pause: (why: string | undefined) => void,
@@ -47,7 +47,7 @@ export function watchPauses(
   let before = processorTimes();
   let isOnBattery = false;
   const tell = (othersShare: number): void =>
-    pause(whyPause(wishes, { hour: new Date().getHours(), isOnBattery, othersShare }));
+    pause(whyPause(options, { hour: new Date().getHours(), isOnBattery, othersShare }));
   const look = async (othersShare: number): Promise<void> => {
     isOnBattery = await onBattery();
     tell(othersShare);

@@ -36,7 +36,7 @@ export interface Peering {
 /** With the same port on every machine, one firewall rule is enough. */
 export const DEFAULT_PORT = 7421;
 
-export class Reach {
+export class Reachability {
   readonly #dataDirectory: string;
   readonly #peering: Peering;
 

@@ -59,10 +59,10 @@ async function* checkPlace(path: string, option: '--data' | '--out'): AsyncItera
   }
   const { type, bavail, bsize } = await statfs(nearest);
   const free = bavail * bsize;
-  const room = `${sizeText(free)} free for ${path}`;
+  const space = `${sizeText(free)} free for ${path}`;
   const hint = `delete files on that disk, or ${other}`;
-  if (free >= LITTLE_BYTES) yield fine(room);
-  else yield found(free < FULL_BYTES ? 'disk-full' : 'little-disk', `only ${room}`, { hint });
+  if (free >= LITTLE_BYTES) yield fine(space);
+  else yield found(free < FULL_BYTES ? 'disk-full' : 'little-disk', `only ${space}`, { hint });
   if (type === TMPFS) {
     const text = `${path} is on a tmpfs: its files take memory, and a restart deletes them`;
     yield found('disk-in-memory', text, { hint: other });

@@ -2,7 +2,7 @@
 
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
-import { type Greeting, greetHub } from '../adapters/hub/probe-hub.ts';
+import { type Greeting, probeHub } from '../adapters/hub/probe-hub.ts';
 import { checkClock, ofFault } from './findings.ts';
 
 export async function* checkHub({ hub }: DoctorRequest): AsyncIterable<Finding> {
@@ -11,7 +11,7 @@ export async function* checkHub({ hub }: DoctorRequest): AsyncIterable<Finding> 
     return;
   }
   try {
-    const greeting = await greetHub(hub);
+    const greeting = await probeHub(hub);
     if ('why' in greeting) {
       yield found('hub-unreachable', `${greeting.url} cannot be reached: ${greeting.why}`, {
         hint: /certificate/i.test(greeting.why)

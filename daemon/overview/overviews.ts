@@ -171,10 +171,10 @@ export class Overviews implements LocalOverviews {
     const shown = runs.find(({ line }) => line.run === running?.run) ?? latest;
     if (shown === undefined) return { machines: this.#machines(running) };
     const { record, line } = shown;
-    const story = await watches.storyOf(line.run);
+    const history = await watches.historyOf(line.run);
     const watched = watches.of(line.run);
     const machines = this.#machines(running);
-    const run = { ...viewRun(record, line, story), speeds: [] };
+    const run = { ...viewRun(record, line, history), speeds: [] };
     if (watched === undefined) return { machines, run };
     const stage = stageOf(record, watched);
     if (stage === undefined) return { machines, run: { ...run, stage: null, left: 0, total: 0 } };
@@ -185,19 +185,19 @@ export class Overviews implements LocalOverviews {
     return { machines, run: { ...run, speeds, limit, secondsLeft } };
   }
 
-  #limit(stage: string, { watch: { sight }, load }: Watched): RunView['limit'] {
+  #limit(stage: string, { watch: { snapshot }, load }: Watched): RunView['limit'] {
     const { name, members } = this.#view();
-    const doings = sight?.machines();
-    const isShared = doings !== undefined && stage !== 'verify';
+    const activities = snapshot?.machines();
+    const isShared = activities !== undefined && stage !== 'verify';
     const working = members.filter(({ peer, isSelf, threads }) => {
-      return threads !== 0 && doings?.has(isSelf ? LOCAL_PEER : peer);
+      return threads !== 0 && activities?.has(isSelf ? LOCAL_PEER : peer);
     });
     const machines = working.map((member) => {
       const { computing = 0 } = this.#usageOf(member) ?? {};
       return { name: member.name, isLocal: member.isSelf, computing };
     });
     return limitOf({
-      ...{ stage, name, disk: load.of('disk'), stuck: sight?.stuck() },
+      ...{ stage, name, disk: load.of('disk'), stuck: snapshot?.stuck() },
       processor: Math.max(load.of('hashing'), this.#parts.usage.now.computing),
       machines: isShared ? machines : undefined,
     });
@@ -206,9 +206,9 @@ export class Overviews implements LocalOverviews {
   #machines(record: RunRecord | undefined): MachineLine[] {
     const watched = record && this.#parts.service.watches.of(record.run);
     const [watch, stage] = [watched?.watch, record && watched && stageOf(record, watched)];
-    const doings = stage === 'verify' ? undefined : watch?.sight?.machines();
-    const run = record && { stage, doings, needs: watch?.forecast?.estimate.peers ?? [] };
-    const own = watch?.story.outputs(stage).filter(({ machine }) => machine === undefined) ?? [];
+    const activities = stage === 'verify' ? undefined : watch?.snapshot?.machines();
+    const run = record && { stage, activities, needs: watch?.forecast?.estimate.peers ?? [] };
+    const own = watch?.history.outputs(stage).filter(({ machine }) => machine === undefined) ?? [];
     const outputBytes = own.reduce((sum, { bytesDone }) => sum + bytesDone, 0);
     const usageOf = (member: MemberView) => this.#usageOf(member, outputBytes);
     return this.#timed(machineLines({ cluster: this.#view(), usageOf, run }));
@@ -276,7 +276,7 @@ export class Overviews implements LocalOverviews {
 /** Undefined between two stages, where a run reads texts or plans. */
 function stageOf({ progress }: RunRecord, { watch }: Watched): string | undefined {
   if (progress === undefined) return undefined;
-  const isOver = progress.bytesDone >= progress.bytesTotal && watch.sight === undefined;
+  const isOver = progress.bytesDone >= progress.bytesTotal && watch.snapshot === undefined;
   return isOver && progress.stage !== 'stopping' ? undefined : progress.stage;
 }
 

@@ -7,7 +7,7 @@
 import type { EventOf, Report, RunEvent } from '../../proto/events/events.ts';
 import type { OutputLine, RunView } from '../../proto/reports/overview.ts';
 import { stagesOfRun, TimeLeft } from '../core/estimate/time-left.ts';
-import type { Sight } from '../core/overview/snapshot.ts';
+import type { Snapshot } from '../core/overview/snapshot.ts';
 import type { Forecast, Watch } from '../roles/shared/watch.ts';
 
 type Progress = EventOf<'progress'>;
@@ -29,14 +29,14 @@ const SPEEDS_MAX = 120;
 export class RunWatch implements Watch {
   readonly #parts: WatchParts;
   #forecast: (Forecast & { readonly timeLeft: TimeLeft; readonly speed: number }) | undefined;
-  #sight: Sight | undefined;
+  #snapshot: Snapshot | undefined;
   /** As the stage has reported it, and the time left that was told with it. */
   #progress: Progress | undefined;
   #told: number | undefined;
   /** What the stage had done when; they get sparser as it goes on. */
   #marks: { readonly seconds: number; readonly done: number }[] = [];
   #markSeconds = 1;
-  readonly story = new Story();
+  readonly history = new RunState();
 
   constructor(parts: WatchParts) {
     this.#parts = parts;
@@ -52,23 +52,23 @@ export class RunWatch implements Watch {
     this.#forecast = { ...forecast, timeLeft, speed: this.#parts.speed() };
   }
 
-  get sight(): Sight | undefined {
-    return this.#sight;
+  get snapshot(): Snapshot | undefined {
+    return this.#snapshot;
   }
 
-  show(sight: Sight | undefined): void {
+  show(snapshot: Snapshot | undefined): void {
     this.look();
-    this.#sight = sight;
+    this.#snapshot = snapshot;
   }
 
   /** Brings the story up to what the stage's coordinator sees. */
   look(): void {
-    if (this.#sight !== undefined) this.story.see(this.#sight);
+    if (this.#snapshot !== undefined) this.history.see(this.#snapshot);
   }
 
   /** Reports the event; progress with the time left of the whole run. */
   tell(event: RunEvent): void {
-    this.story.note(event);
+    this.history.note(event);
     if (event.type !== 'progress') {
       this.#parts.report(event);
       return;
@@ -106,24 +106,24 @@ export class RunWatch implements Watch {
 
   #report({ secondsLeft: own, ...progress }: Progress, secondsLeft: number | undefined): void {
     this.#told = secondsLeft;
-    const isUnknown = secondsLeft === undefined && this.#sight?.stuck() === undefined;
+    const isUnknown = secondsLeft === undefined && this.#snapshot?.stuck() === undefined;
     this.#parts.report({ ...progress, secondsLeft, stageSecondsLeft: isUnknown ? own : undefined });
   }
 
   #secondsLeft(progress: Progress): number | undefined {
     const { stage, bytesDone, bytesTotal, secondsLeft } = progress;
-    const isStuck = this.#sight?.stuck() !== undefined;
+    const isStuck = this.#snapshot?.stuck() !== undefined;
     if (this.#forecast === undefined)
       return this.#parts.isLast(stage) && !isStuck ? secondsLeft : undefined;
     const { timeLeft, secondsOf, speed } = this.#forecast;
     // Bytes and steps take very different times.
-    const weighed = this.#sight?.share(secondsOf, progress);
+    const weighed = this.#snapshot?.share(secondsOf, progress);
     return timeLeft.after({
       seconds: this.#parts.seconds(),
       stage,
       share: bytesDone >= bytesTotal ? 1 : (weighed ?? bytesDone / bytesTotal),
       stageSecondsLeft: secondsLeft,
-      shareRead: this.#sight?.shareRead?.(),
+      shareRead: this.#snapshot?.shareRead?.(),
       power: isStuck ? 0 : speed > 0 ? this.#parts.speed() / speed : 1,
     });
   }
@@ -132,7 +132,7 @@ export class RunWatch implements Watch {
 const wholeOf = (seconds: number | undefined): number | undefined => seconds && Math.round(seconds);
 
 /** What the events of a run have said, also of one that an earlier daemon has carried out. */
-export class Story {
+export class RunState {
   model: string | undefined;
   tensors: RunView['tensors'] = [];
   coverage: RunView['coverage'];
@@ -141,13 +141,13 @@ export class Story {
   /** The files that were seen last: a draft head is made after the model's. */
   #seen: ReadonlyMap<string, number> = new Map();
 
-  see(sight: Pick<Sight, 'outputBytes' | 'tensors'>): void {
-    this.#seen = sight.outputBytes?.() ?? this.#seen;
+  see(snapshot: Pick<Snapshot, 'outputBytes' | 'tensors'>): void {
+    this.#seen = snapshot.outputBytes?.() ?? this.#seen;
     for (const [file, bytesDone] of this.#seen)
       if (this.#outputs.get(file)?.state === 'grows') this.#change(file, { bytesDone });
     // The map is the model's, not that of a head or of the files of a search.
     const [first = ''] = this.#outputs.keys();
-    if (this.#seen.has(first)) this.tensors = sight.tensors?.() ?? this.tensors;
+    if (this.#seen.has(first)) this.tensors = snapshot.tensors?.() ?? this.tensors;
   }
 
   note(event: RunEvent): void {

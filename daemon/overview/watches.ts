@@ -13,7 +13,7 @@ import type { RunLine } from '../../proto/reports/run-lines.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
 import type { Clock } from '../ports/index.ts';
 import { Shares } from './own-usage.ts';
-import { RunWatch, Story } from './run-watch.ts';
+import { RunState, RunWatch } from './run-watch.ts';
 
 export interface Watched {
   readonly watch: RunWatch;
@@ -27,7 +27,7 @@ interface WatchesParts {
   /** What the machines that are here offer together. */
   readonly speed: () => number;
   /** The events of a run that has ended. */
-  readonly readStory: (run: number) => Promise<readonly RunEvent[]>;
+  readonly readHistory: (run: number) => Promise<readonly RunEvent[]>;
 }
 
 // After these stages a run without an estimate has nothing long to do.
@@ -37,7 +37,7 @@ export class Watches {
   readonly #parts: WatchesParts;
   readonly #running = new Map<number, Watched>();
   /** Of the run that has ended last, or was looked at last. */
-  #ended: { readonly run: number; readonly story: Story } | undefined;
+  #ended: { readonly run: number; readonly history: RunState } | undefined;
 
   constructor(parts: WatchesParts) {
     this.#parts = parts;
@@ -58,8 +58,8 @@ export class Watches {
 
   /** @param isShown false for a run that only plans */
   end(run: number, isShown: boolean): void {
-    const story = this.#running.get(run)?.watch.story;
-    if (story !== undefined && isShown) this.#ended = { run, story };
+    const history = this.#running.get(run)?.watch.history;
+    if (history !== undefined && isShown) this.#ended = { run, history };
     this.#running.delete(run);
   }
 
@@ -76,32 +76,32 @@ export class Watches {
     }
   }
 
-  async storyOf(run: number): Promise<Story> {
+  async historyOf(run: number): Promise<RunState> {
     const watch = this.of(run)?.watch;
     watch?.look();
-    if (watch !== undefined) return watch.story;
-    if (this.#ended?.run === run) return this.#ended.story;
-    const story = new Story();
-    for (const event of await this.#parts.readStory(run)) story.note(event);
-    this.#ended = { run, story };
-    return story;
+    if (watch !== undefined) return watch.history;
+    if (this.#ended?.run === run) return this.#ended.history;
+    const history = new RunState();
+    for (const event of await this.#parts.readHistory(run)) history.note(event);
+    this.#ended = { run, history };
+    return history;
   }
 }
 
 export function viewRun(
   { progress, fault }: RunRecord,
   { run, kind, source, state, why, seconds, stage, secondsLeft }: RunLine,
-  story: Story,
+  history: RunState,
 ): Omit<RunView, 'limit' | 'speeds'> {
   const { bytesDone = 0, bytesTotal: total = 0 } = state === 'done' ? {} : (progress ?? {});
-  const { model = basename(source), tensors, coverage, notices } = story;
+  const { model = basename(source), tensors, coverage, notices } = history;
   const isFailed = state === 'failed' && fault !== undefined;
   return {
     ...{ run, kind, model, state, seconds, stage, secondsLeft, tensors, coverage, notices },
     why: isFailed ? null : why,
     left: Math.max(0, total - bytesDone),
     total,
-    outputs: story.outputs(state === 'runs' ? stage : undefined),
+    outputs: history.outputs(state === 'runs' ? stage : undefined),
     fault: isFailed ? faultOf(fault) : undefined,
   };
 }

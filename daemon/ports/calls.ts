@@ -6,7 +6,7 @@ export interface CallOptions<Asked extends Request> {
   /** Releases the call at once. */
   readonly signal?: AbortSignal;
   /** How long to wait for a machine that is offline; when it is back, it is called again. */
-  readonly patienceMs?: number;
+  readonly timeoutMs?: number;
   readonly onPart?: (part: ResultOf<Asked>) => void;
   /** Gets the answer as it arrives. The machine keeps what it has made until this has ended. */
   readonly use?: (answer: ResultOf<Asked>) => void | Promise<void>;

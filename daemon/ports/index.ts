@@ -139,7 +139,7 @@ export interface PlacedWeight {
 }
 
 /** Cosine and sine of a layer's rotation, (positions, width / 2) each. */
-export interface RotationAngles {
+export interface RopeAngles {
   readonly cosine: Float32Array;
   readonly sine: Float32Array;
 }
@@ -194,7 +194,7 @@ export interface ForwardKernels {
   prepareLayer(
     layer: Layer,
     weights: readonly PlacedWeight[],
-    tables: readonly RotationAngles[],
+    tables: readonly RopeAngles[],
     signal?: AbortSignal,
   ): Promise<PreparedLayer>;
   /**
@@ -370,7 +370,7 @@ export interface OfferedDisk {
    * Whether the offer has room for so many more bytes. Deletes what other runs than
    * `run` have left, if that helps.
    */
-  makeRoom(run: string, bytes: number): Promise<boolean>;
+  makeSpace(run: string, bytes: number): Promise<boolean>;
   /** Something else takes so many bytes of the offer; a negative number gives them back. */
   reserve(bytes: number): void;
 }

@@ -41,7 +41,7 @@ export interface QueuePorts {
 }
 
 /** How a run waits and ends, whatever it makes. */
-export interface Wishes {
+export interface ReleaseOptions {
   /** The command has a daemon of its own: nothing is recorded, and the run ends with the command. */
   readonly isSolo?: boolean;
   /** Whether it runs beside others, without waiting. */
@@ -65,7 +65,7 @@ export interface Submitted {
 /** The runs, as the local API offers them. */
 export interface LocalRuns {
   /** Begins a run, or finds the one that the same request has begun. */
-  submit(request: RunRequest, wishes: Wishes): Promise<Submitted>;
+  submit(request: RunRequest, options: ReleaseOptions): Promise<Submitted>;
   /**
    * Finds an active run; continues it if it is paused.
    * @throws FaultError if there is none, as do the methods below

@@ -3,7 +3,7 @@
 import type { Report } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
-import { type GuestPorts, Lending } from './guests/offloading.ts';
+import { type GuestPorts, Offloading } from './guests/offloading.ts';
 import { fetchMatrices } from './inputs/fetch-matrices.ts';
 import { type PublishPorts, publish } from './release/publish.ts';
 import { type ReleasePorts, release } from './release/release.ts';
@@ -31,7 +31,7 @@ export async function startRun(
   report: Report,
   drain: AbortSignal,
 ): Promise<void> {
-  const { hall } = own;
+  const { guestAccess } = own;
   const onNotice = (text: string): void => report({ type: 'notice', text });
   try {
     const progress = new Progress(own.clock, report);
@@ -39,9 +39,9 @@ export async function startRun(
     const ports = { ...own, openFile };
     const start = (used: StartPorts): Promise<void> =>
       keepPlainText(request, report, (tried, tell) => carryOut(tried, used, tell, drain));
-    if (hall !== undefined && WITH_GUESTS.includes(request.kind)) {
-      const lending = new Lending({ ...ports, hall, onNotice });
-      await lending.carry(() => start({ ...ports, lending }));
+    if (guestAccess !== undefined && WITH_GUESTS.includes(request.kind)) {
+      const offloading = new Offloading({ ...ports, guestAccess, onNotice });
+      await offloading.carry(() => start({ ...ports, offloading }));
     } else await start(ports);
   } catch (error) {
     // A read from a disk or hub that was called off throws the signal's own reason.

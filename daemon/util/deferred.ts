@@ -1,6 +1,6 @@
 /** Answer: a promise that another part of the program settles, unless the signal ends the wait before. */
 
-export class Answer<Result> {
+export class Deferred<Result> {
   readonly promise: Promise<Result>;
   resolve: (result: Result) => void = () => undefined;
   reject: (error: unknown) => void = () => undefined;

@@ -4,7 +4,7 @@
  * Otherwise a file that is written and removed at the same moment might stay or not.
  */
 
-export class Turns {
+export class KeyedMutex {
   readonly #last = new Map<string, Promise<void>>();
 
   /** Begins the work when all earlier work of this name has ended. */

@@ -1,6 +1,6 @@
 /** Credit: limits the bytes in memory; whoever has waited longest gets the next free ones. */
 
-export class Credit {
+export class Semaphore {
   #free: number;
   readonly #total: number;
   readonly #waiting: { readonly bytes: number; readonly begin: () => void }[] = [];
@@ -15,17 +15,17 @@ export class Credit {
    * limit gets everything, once everybody else has given theirs back.
    */
   async take(bytes: number): Promise<() => void> {
-    const lent = Math.min(bytes, this.#total);
-    if (this.#waiting.length > 0 || lent > this.#free) {
-      await new Promise<void>((begin) => this.#waiting.push({ bytes: lent, begin }));
-    } else this.#free -= lent;
+    const offloaded = Math.min(bytes, this.#total);
+    if (this.#waiting.length > 0 || offloaded > this.#free) {
+      await new Promise<void>((begin) => this.#waiting.push({ bytes: offloaded, begin }));
+    } else this.#free -= offloaded;
     return () => {
-      this.#free += lent;
-      this.#lend();
+      this.#free += offloaded;
+      this.#offload();
     };
   }
 
-  #lend(): void {
+  #offload(): void {
     for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
       if (next.bytes > this.#free) return;
       this.#free -= next.bytes;

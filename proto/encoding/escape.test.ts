@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { NASTY, tokensOf } from '../../cluster-tests/support/hostile-text.ts';
+import { HOSTILE, tokensOf } from '../../cluster-tests/support/hostile-text.ts';
 import {
   codeBlock,
   codeText,
@@ -31,13 +31,13 @@ const random = fc.oneof(
     maxLength: 30,
   }),
 );
-const texts = fc.oneof(fc.constantFrom(...NASTY), random);
-const options = { numRuns: 200, seed: 1, examples: NASTY.map((text): [string] => [text]) };
+const texts = fc.oneof(fc.constantFrom(...HOSTILE), random);
+const options = { numRuns: 200, seed: 1, examples: HOSTILE.map((text): [string] => [text]) };
 /** Without NUL and halves of pairs, which no argument can have. */
 const argument = (text: string): string => text.replaceAll('\0', '').replace(/\p{Cs}/gu, '\ufffd');
 
 test('a terminal gets only characters that it prints', () => {
-  const shown = NASTY.map(printable);
+  const shown = HOSTILE.map(printable);
   expect(shown.join('')).not.toMatch(unprintable);
   expect(printable('a\u001b[2Jb\u202e\n')).toBe('a\\u{1b}[2Jb\\u{202e}\\n');
   expect(printable('Qwen3 日本語 é')).toBe('Qwen3 日本語 é');
@@ -72,7 +72,7 @@ test('YAML has the text in one line', () => {
 const shells = ['/bin/sh', '/bin/bash', '/bin/zsh'].filter((shell) => existsSync(shell));
 
 test.each(shells)('%s reads each word as the text', (shell) => {
-  const words = [...NASTY, ...fc.sample(random, { numRuns: 300, seed: 1 })].map(argument);
+  const words = [...HOSTILE, ...fc.sample(random, { numRuns: 300, seed: 1 })].map(argument);
   const line = `printf '%s\\0' ${words.map(shellWord).join(' ')}`;
   const { stdout, stderr } = spawnSync(shell, ['-c', line], { encoding: 'utf8' });
   expect(stderr).toBe('');

@@ -19,7 +19,7 @@ const words: Readonly<Record<StageName, string>> = {
 };
 
 /** @param stage undefined or null before the first one */
-export function stageWords(stage: string | null | undefined): string {
+export function stageLabels(stage: string | null | undefined): string {
   if (stage === undefined || stage === null) return 'preparing';
   return Object.hasOwn(words, stage) ? words[stage as StageName] : stage;
 }

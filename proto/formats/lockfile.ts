@@ -9,7 +9,7 @@
 import * as z from 'zod';
 import { COMMIT } from '../build.ts';
 import { fileScore } from '../events/score.ts';
-import { calibrationRequest, quantizeRequest, towerTypes } from '../requests/requests.ts';
+import { calibrationRequest, mmprojTypes, quantizeRequest } from '../requests/requests.ts';
 import { recipeFile } from './recipe-file.ts';
 
 export const LOCK_FILE = 'quantd.lock.json';
@@ -63,7 +63,7 @@ export const wishes = quantizeRequest
   .extend({
     name: text,
     /** The types of the mmproj files that were made. */
-    mmproj: towerTypes.optional(),
+    mmproj: mmprojTypes.optional(),
     /** The outputs in canonical form; the calibration has its own field. */
     recipe: z.strictObject({ plain: recipeFile }).optional(),
   });
@@ -99,7 +99,7 @@ const lockedCalibration = z.strictObject({
   }),
 });
 
-const lockedMoments = z.strictObject({
+const lockedGram = z.strictObject({
   /** Those that read this input, by their names before any layer is pruned. */
   tensors: z.array(text),
   columns: count,
@@ -171,7 +171,7 @@ const pureLock = z.strictObject({
     })
     .optional(),
   /** The inputs of refining, which the release does not contain. */
-  moments: z.array(lockedMoments).optional(),
+  moments: z.array(lockedGram).optional(),
   /** The number of other keys that had made the release again, as the card says; absent without any. */
   rebuilt: z.number().int().min(1).optional(),
   /** SHA-256 of the section of README.md that quantd writes. Before 0.3.0 the whole card is among `files`. */
@@ -231,10 +231,10 @@ export const attestationLine = z.strictObject({
 });
 
 export type AttestationLine = z.infer<typeof attestationLine>;
-export type Wishes = z.infer<typeof wishes>;
+export type ReleaseOptions = z.infer<typeof wishes>;
 export type LockedText = z.infer<typeof lockedText>;
 export type LockedCalibration = z.infer<typeof lockedCalibration>;
-export type LockedMoments = z.infer<typeof lockedMoments>;
+export type LockedGram = z.infer<typeof lockedGram>;
 export type LockedOutput = z.infer<typeof lockedOutput>;
 export type PureLock = z.infer<typeof pureLock>;
 export type LockedRun = z.infer<typeof lockedRun>;

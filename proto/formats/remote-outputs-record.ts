@@ -7,11 +7,11 @@
 
 import * as z from 'zod';
 
-export const LEFT_FILE = 'quantd.left.json';
+export const REMOTE_OUTPUTS_FILE = 'quantd.left.json';
 /** More than sixty-four types in a hundred parts each take. */
-export const LEFT_BYTES_MAX: number = 16 * 1024 * 1024;
+export const REMOTE_OUTPUTS_BYTES_MAX: number = 16 * 1024 * 1024;
 
-export const LEFT_SCHEMA = 1;
+export const REMOTE_OUTPUTS_SCHEMA = 1;
 // Longer than any path, name or id of a machine; no control characters.
 const text = z
   .string()
@@ -39,12 +39,12 @@ const leftOutput = z.strictObject({
   path: text,
 });
 
-export const leftRecord = z.strictObject({
-  schema: z.literal(LEFT_SCHEMA),
+export const remoteOutputsRecord = z.strictObject({
+  schema: z.literal(REMOTE_OUTPUTS_SCHEMA),
   /** The folder of the outputs on their machines. */
   release: z.string().regex(/^[0-9a-f]{32}$/, 'is no name of a release'),
   outputs: z.array(leftOutput).min(1),
 });
 
-export type LeftRecord = z.infer<typeof leftRecord>;
-export type LeftOutput = LeftRecord['outputs'][number];
+export type RemoteOutputsRecord = z.infer<typeof remoteOutputsRecord>;
+export type RemoteOutput = RemoteOutputsRecord['outputs'][number];

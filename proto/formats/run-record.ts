@@ -67,7 +67,7 @@ export const hasEnded = ({ state }: Pick<RunRecord, 'state'>): boolean =>
   state === 'done' || state === 'failed';
 
 export const recordFileName = (run: number): string => `${run}.json`;
-export const storyFileName = (run: number): string => `${run}.ndjson`;
+export const historyFileName = (run: number): string => `${run}.ndjson`;
 
 /** The numbers of the records in a folder, ascending. */
 export function recordNumbers(names: readonly string[]): number[] {

@@ -28,7 +28,7 @@ export const comparison = z.strictObject({
 });
 
 /** The coordinator's file about its guests, by invite. */
-export const guestBookFile = z.record(
+export const guestLedgerFile = z.record(
   z.string(),
   z.strictObject({
     /** By peer id: the results that it has signed, and how many of those another has confirmed. */
@@ -42,7 +42,7 @@ export const guestBookFile = z.record(
 
 export type Signed = z.infer<typeof signed>;
 export type Comparison = z.infer<typeof comparison>;
-export type GuestBookFile = z.infer<typeof guestBookFile>;
+export type GuestLedgerFile = z.infer<typeof guestLedgerFile>;
 
 export interface GuestView {
   readonly name: string;
@@ -59,7 +59,7 @@ export interface GuestsView {
   readonly invite: string;
   readonly machines: readonly GuestView[];
   /** Why they were put out. */
-  readonly out?: GuestBookFile[string]['out'];
+  readonly out?: GuestLedgerFile[string]['out'];
 }
 
 /** A model that the coordinator asks a guest to help with. */

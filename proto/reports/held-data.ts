@@ -7,8 +7,8 @@
 import { z } from 'zod';
 
 /** In a folder of finished moments: their list, and the mark of `--keep-moments`. */
-export const MOMENTS_INDEX = 'index';
-export const MOMENTS_KEPT = 'kept';
+export const GRAM_INDEX = 'index';
+export const GRAM_KEPT = 'kept';
 
 export interface HeldItem {
   /**

@@ -20,7 +20,7 @@ const text = z.string().max(OVERVIEW_TEXT_MAX);
 const amount = z.number().min(0);
 
 /** Bytes; what is not known is absent. */
-const room = z.object({
+const space = z.object({
   offered: amount.optional(),
   used: amount.optional(),
   needed: amount.optional(),
@@ -38,8 +38,8 @@ const machineLine = z.object({
   isLeaving: z.boolean(),
   /** Whether this machine's owner can let it in now. */
   mayApprove: z.boolean(),
-  memory: room,
-  disk: room,
+  memory: space,
+  disk: space,
 });
 
 const outputLine = z.object({

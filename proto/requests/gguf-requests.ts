@@ -44,7 +44,7 @@ export const mergeRequest = z.strictObject({
 });
 
 /** Changes metadata of a GGUF; its tensors are copied as they are. */
-export const retouchRequest = z.strictObject({
+export const metadataEditRequest = z.strictObject({
   ...common,
   kind: z.literal('retouch'),
   /** Absolute path of the file to make; without it `source` is replaced. */
@@ -62,5 +62,5 @@ export const retouchRequest = z.strictObject({
 
 export type SplitRequest = z.infer<typeof splitRequest>;
 export type MergeRequest = z.infer<typeof mergeRequest>;
-export type RetouchRequest = z.infer<typeof retouchRequest>;
-export type GgufRequest = SplitRequest | MergeRequest | RetouchRequest;
+export type MetadataEditRequest = z.infer<typeof metadataEditRequest>;
+export type GgufRequest = SplitRequest | MergeRequest | MetadataEditRequest;

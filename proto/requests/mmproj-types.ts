@@ -1,3 +1,3 @@
 /** The types of an mmproj file, as llama.cpp's own converter has them; most people take the first. */
-export const TOWER_TYPES = ['F16', 'BF16', 'F32', 'Q8_0'] as const;
-export type TowerType = (typeof TOWER_TYPES)[number];
+export const MMPROJ_TYPES = ['F16', 'BF16', 'F32', 'Q8_0'] as const;
+export type MmprojType = (typeof MMPROJ_TYPES)[number];

@@ -5,9 +5,9 @@
  */
 
 import * as z from 'zod';
-import { mergeRequest, retouchRequest, splitRequest } from './gguf-requests.ts';
+import { mergeRequest, metadataEditRequest, splitRequest } from './gguf-requests.ts';
 import { hubAccess } from './hub-access.ts';
-import { TOWER_TYPES } from './mmproj-types.ts';
+import { MMPROJ_TYPES } from './mmproj-types.ts';
 import { publishRequest } from './publish-request.ts';
 import { reproduceRequest, verifyRequest } from './release-requests.ts';
 
@@ -15,7 +15,7 @@ import { reproduceRequest, verifyRequest } from './release-requests.ts';
 const text = z.string().min(1).max(4096);
 // There are some forty ftypes; a list of more entries names some twice.
 const TYPES_MAX = 64;
-const WISHES_MAX = 256;
+const OPTIONS_MAX = 256;
 /** Patterns for the types of tensors: a line for each tensor of the largest models is a third of it. */
 export const PATTERNS_MAX = 4096;
 // Far more layers than any model has.
@@ -135,7 +135,7 @@ const mixSize = z.union([
 ]);
 export type MixSize = z.infer<typeof mixSize>;
 
-export const towerTypes = z.array(z.enum(TOWER_TYPES)).max(TYPES_MAX);
+export const mmprojTypes = z.array(z.enum(MMPROJ_TYPES)).max(TYPES_MAX);
 
 export const quantizeRequest = z.strictObject({
   ...common,
@@ -170,15 +170,15 @@ export const quantizeRequest = z.strictObject({
   /** Set to rebuild a release from before 0.4.0, where a fused tensor and its parts were unrelated. */
   exactNames: z.literal(true).optional(),
   /** Uses only the matrix's entries whose names contain one of these, or all others. */
-  includeWeights: z.array(text).max(WISHES_MAX).default([]),
-  excludeWeights: z.array(text).max(WISHES_MAX).default([]),
+  includeWeights: z.array(text).max(OPTIONS_MAX).default([]),
+  excludeWeights: z.array(text).max(OPTIONS_MAX).default([]),
   /** `KEY=TYPE:VALUE`, in the order of the command line. */
-  overrideKv: z.array(text).max(WISHES_MAX).default([]),
+  overrideKv: z.array(text).max(OPTIONS_MAX).default([]),
   /**
    * An mmproj file of each type, beside the outputs. `auto`, the default of a new release: F16 if the
    * checkpoint has towers that this version knows.
    */
-  mmproj: z.union([z.literal('auto'), towerTypes]).optional(),
+  mmproj: z.union([z.literal('auto'), mmprojTypes]).optional(),
   /** The chunks on which a release scores each output; none if absent. A plan tells how long that takes. */
   scoreChunks: count.optional(),
   /** Whether to plan only, and make nothing. */
@@ -282,7 +282,7 @@ export const runRequest = z.discriminatedUnion('kind', [
   publishRequest,
   splitRequest,
   mergeRequest,
-  retouchRequest,
+  metadataEditRequest,
 ]);
 
 /** A run, with the options of the queue. */

@@ -43,7 +43,7 @@ const scratchBytes = Math.max(...layers.map((layer) => layer.scratchBytes(count,
 const scratch = new Uint8Array(scratchBytes).fill(1);
 const sums = forward.layers.map(({ statistics }) => new Uint8Array(large.sumsBytes(statistics)));
 
-async function wave() {
+async function ubatch() {
   const [{ table, factor }] = forward.front.lookups;
   await kernels.embed(placed(table), tokens, factor, state.get('hidden'));
   for (const [n, layer] of layers.entries()) {
@@ -62,7 +62,7 @@ async function decode(child, answer) {
 
 const [ours, theirs] = [[], []];
 for (let turn = 0; turn < turns; turn++) {
-  const { seconds, cpu } = await timed(wave);
+  const { seconds, cpu } = await timed(ubatch);
   ours.push({ seconds: seconds / count, cpu: cpu / count });
   if (!hasLlama()) continue;
   theirs.push(...(await withLlama('forward/llama-forward-child.mjs', '/dev/null', decode)));

@@ -4,7 +4,7 @@
  *   write ──▶ read back at once, pending ──sync──▶ durable;  cut ──▶ durable + some of the pending
  */
 
-import type { Dice } from '../rng.ts';
+import type { Rng } from '../rng.ts';
 
 interface Change {
   readonly offset: number;
@@ -49,9 +49,9 @@ export class DiskFile {
   }
 
   /** The power fails: each pending write is kept, lost, or torn in the middle. */
-  cut(dice: Dice): void {
+  cut(rng: Rng): void {
     for (const { offset, bytes } of this.#pending) {
-      const kept = dice.pick([0, bytes.length, dice.between(0, bytes.length)]);
+      const kept = rng.pick([0, bytes.length, rng.between(0, bytes.length)]);
       this.#durable = withChange(this.#durable, { offset, bytes: bytes.subarray(0, kept) });
     }
     this.#pending = [];
@@ -100,14 +100,14 @@ export class DiskFolder {
     };
   }
 
-  cut(dice: Dice): void {
-    for (const rename of this.#pending.slice(0, dice.between(0, this.#pending.length))) {
+  cut(rng: Rng): void {
+    for (const rename of this.#pending.slice(0, rng.between(0, this.#pending.length))) {
       rename(this.#durable);
     }
     this.#pending = [];
     this.entries.clear();
     for (const [name, file] of this.#durable) {
-      file.cut(dice);
+      file.cut(rng);
       this.entries.set(name, file);
     }
   }

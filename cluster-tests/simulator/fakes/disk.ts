@@ -16,7 +16,7 @@ import type {
   PieceDigests,
 } from '../../../daemon/ports/index.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { Dice } from '../rng.ts';
+import type { Rng } from '../rng.ts';
 import { sha256, sha256Hex } from '../sha256.ts';
 import type { Process } from '../world.ts';
 import { DiskFile, DiskFolder } from './disk-file.ts';
@@ -50,7 +50,7 @@ export const unwatched: DiskWitness = {
   step: () => undefined,
 };
 
-export class FalseDisk {
+export class FakeDisk {
   readonly trouble: DiskTrouble = {
     badWrites: 0,
     fullUntilMs: 0,
@@ -59,21 +59,21 @@ export class FalseDisk {
   readonly outputs: DiskFolder = new DiskFolder();
   /** The journals, in a folder of their own. */
   readonly journals: DiskFolder = new DiskFolder();
-  readonly dice: Dice;
+  readonly rng: Rng;
   readonly witness: DiskWitness;
   /** Ends the process that is at the disk. */
   readonly onDeath: () => void;
   #holder: Process | undefined;
 
-  constructor(dice: Dice, witness: DiskWitness, onDeath: () => void) {
+  constructor(rng: Rng, witness: DiskWitness, onDeath: () => void) {
     this.onDeath = onDeath;
-    this.dice = dice;
+    this.rng = rng;
     this.witness = witness;
   }
 
   cut(): void {
-    this.outputs.cut(this.dice);
-    this.journals.cut(this.dice);
+    this.outputs.cut(this.rng);
+    this.journals.cut(this.rng);
     this.witness.cut();
     for (const [name, { bytes }] of this.outputs.entries) {
       if (!name.endsWith('.part')) this.witness.named(name, bytes, 'cut');
@@ -123,7 +123,7 @@ export class FalseDisk {
   async #succeed(process: Process, file: string): Promise<void> {
     const next = successorOf(file);
     const step = <T>(what: string, work: () => T): Promise<T> =>
-      process.later(this.dice.skewed(0, 10), `disk: ${what}`, () => {
+      process.later(this.rng.skewed(0, 10), `disk: ${what}`, () => {
         const death = this.witness.step();
         if (death === 'before') this.onDeath();
         const result = work();
@@ -164,11 +164,7 @@ export class FalseDisk {
     return {
       freeBytes: () => process.later(1, 'free bytes', () => 2 ** 40),
       open: (file, bytes, options) =>
-        process.later(
-          1,
-          `open ${file}`,
-          () => new FalseOutput(this, process, file, bytes, options),
-        ),
+        process.later(1, `open ${file}`, () => new FakeOutput(this, process, file, bytes, options)),
       succeed: (file) => this.#succeed(process, file),
       unseal: (file) => process.later(1, `unseal ${file}`, () => this.#unseal(file)),
       close: () => {
@@ -183,11 +179,11 @@ function successorOf(file: string): string {
   return `${file}.next`;
 }
 
-class FalseOutput implements OutputFile {
+class FakeOutput implements OutputFile {
   readonly state: OutputFile['state'];
   readonly bytes: number;
   readonly allocatedBytes: number;
-  readonly #disk: FalseDisk;
+  readonly #disk: FakeDisk;
   readonly #process: Process;
   readonly #file: string;
   readonly #bytes: number;
@@ -196,7 +192,7 @@ class FalseOutput implements OutputFile {
   #isDirty = false;
 
   constructor(
-    disk: FalseDisk,
+    disk: FakeDisk,
     process: Process,
     name: string,
     bytes: number,
@@ -276,16 +272,16 @@ class FalseOutput implements OutputFile {
     this.#refuseWhenFull();
     this.#refuseOnce();
     const part = this.#open();
-    const { dice, trouble } = this.#disk;
+    const { rng, trouble } = this.#disk;
     if (offset > 0) this.#isDirty = true;
     // Whoever kills the process meanwhile finds a beginning of the bytes on the disk.
-    const first = dice.between(0, bytes.length);
+    const first = rng.between(0, bytes.length);
     part.write(offset, bytes.subarray(0, first));
     await this.#step(`write ${bytes.length} at ${offset}`, () => {
       this.#refuseWhenFull();
       part.write(offset + first, bytes.subarray(first));
-      if (bytes.length > 0 && dice.chance(trouble.badWrites)) {
-        part.write(offset + dice.between(0, bytes.length - 1), dice.bytes(1));
+      if (bytes.length > 0 && rng.chance(trouble.badWrites)) {
+        part.write(offset + rng.between(0, bytes.length - 1), rng.bytes(1));
       }
       const named = this.#disk.outputs.entries.get(this.#file);
       if (named === part) this.#disk.witness.named(this.#file, part.bytes, 'written');
@@ -368,7 +364,7 @@ class FalseOutput implements OutputFile {
   }
 
   #append(log: DiskFile, bytes: Uint8Array): Promise<void> {
-    const first = this.#disk.dice.between(0, bytes.length);
+    const first = this.#disk.rng.between(0, bytes.length);
     log.append(bytes.subarray(0, first));
     return this.#step('append to journal', () => log.append(bytes.subarray(first)));
   }
@@ -393,7 +389,7 @@ class FalseOutput implements OutputFile {
 
   #step<T>(what: string, work: () => T): Promise<T> {
     const { world } = this.#process;
-    return this.#process.later(this.#disk.dice.skewed(0, 10), `disk: ${what}`, () => {
+    return this.#process.later(this.#disk.rng.skewed(0, 10), `disk: ${what}`, () => {
       const death = this.#disk.witness.step();
       if (death === 'before') this.#disk.onDeath();
       world.tell(() => `${this.#process.name} ${this.#file}: ${what}`);

@@ -21,7 +21,7 @@ const INPUT_DIGITS = 32;
 export const stepOf =
   (process: Process, name: string, mostMs: number): Step =>
   (what, work) =>
-    process.later(process.world.dice.skewed(0, mostMs), `${name}: ${what}`, work);
+    process.later(process.world.rng.skewed(0, mostMs), `${name}: ${what}`, work);
 
 const atOnce: Step = async (_, work) => work();
 

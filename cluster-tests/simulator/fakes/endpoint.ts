@@ -22,7 +22,7 @@ import {
 } from '../../../proto/peer/peer-messages.ts';
 import { sha256Hex } from '../sha256.ts';
 import type { Process } from '../world.ts';
-import type { FalseNetwork } from './network.ts';
+import type { FakeNetwork } from './network.ts';
 
 // What the real adapter waits for a block, give or take.
 const BLOCK_MS_MAX = 20_000;
@@ -53,12 +53,12 @@ interface Seen {
 export class Endpoint implements Links {
   readonly as: ConnectedPeer;
   readonly process: Process;
-  readonly #network: FalseNetwork;
+  readonly #network: FakeNetwork;
   readonly #listeners = new Set<NetworkListener>();
   readonly #providers = new Set<BlobProvider>();
   readonly #seen = new Map<PeerId, Seen>();
 
-  constructor(network: FalseNetwork, process: Process, as: ConnectedPeer) {
+  constructor(network: FakeNetwork, process: Process, as: ConnectedPeer) {
     this.#network = network;
     this.process = process;
     this.as = as;
@@ -112,22 +112,22 @@ export class Endpoint implements Links {
   send(to: PeerId, message: PeerMessage): void {
     const seen = this.#seen.get(to);
     if (seen === undefined) return;
-    const { world, dice, trouble, witness } = this.#network;
+    const { world, rng, trouble, witness } = this.#network;
     const link = this.#network.linkOf(this.self, to);
     witness.said(this.self, to, message);
     // As bytes, so that limits count and nobody shares a buffer.
     const copy = decodePeerMessage(encodePeerMessage(message));
     // Squared, since a lost message takes its link with it.
     const isUp = link.connection === seen.connection;
-    const isLost = !isUp || dice.chance(trouble.lostMessages ** 2);
+    const isLost = !isUp || rng.chance(trouble.lostMessages ** 2);
     world.tell(() => `${this.self} → ${to} ${isLost ? '(lost) ' : ''}${spelled(copy)}`);
-    if (isUp && isLost) this.#network.disconnect(link, dice.chance(0.5));
+    if (isUp && isLost) this.#network.disconnect(link, rng.chance(0.5));
     const target = this.#network.endpointOf(to);
     if (isLost || target === undefined) return;
-    const lateMs = dice.chance(trouble.lateMessages) ? dice.skewed(0, LATE_MS_MAX) : 0;
+    const lateMs = rng.chance(trouble.lateMessages) ? rng.skewed(0, LATE_MS_MAX) : 0;
     seen.arrivesMs = Math.max(
       seen.arrivesMs,
-      world.nowMs + link.latencyMs + dice.between(0, 5) + lateMs,
+      world.nowMs + link.latencyMs + rng.between(0, 5) + lateMs,
     );
     seen.underWay.push(copy);
     target.#arrive(this.self, seen, seen.arrivesMs - world.nowMs);
@@ -143,12 +143,12 @@ export class Endpoint implements Links {
 
   /** Word gets round: to everyone or to nobody, once or twice, late or soon. */
   hint(message: SumsHeld): void {
-    const { world, dice, trouble, hintCopies } = this.#network;
+    const { world, rng, trouble, hintCopies } = this.#network;
     for (const { as } of this.#seen.values()) {
-      if (dice.chance(trouble.lostMessages)) continue;
-      const times = dice.chance(trouble.repeatedHints) ? 2 : 1;
+      if (rng.chance(trouble.lostMessages)) continue;
+      const times = rng.chance(trouble.repeatedHints) ? 2 : 1;
       for (let copy = 0; copy < times * hintCopies; copy++) {
-        world.at(dice.skewed(0, LATE_MS_MAX), undefined, 'a hint on its way', () => {
+        world.at(rng.skewed(0, LATE_MS_MAX), undefined, 'a hint on its way', () => {
           const target = this.#network.endpointOf(as.peer);
           if (target === undefined) return;
           world.at(0, target.process, 'hint', () => {
@@ -186,8 +186,8 @@ export class Endpoint implements Links {
     // A run has one signal for all its pulls.
     setMaxListeners(0, signal);
     for (let at = 0; at < into.length; at += FRAGMENT_BYTES) {
-      const room = into.subarray(at, Math.min(into.length, at + FRAGMENT_BYTES));
-      await this.#pullBlock(sources, blob, at, room, digests?.[at / FRAGMENT_BYTES], signal);
+      const space = into.subarray(at, Math.min(into.length, at + FRAGMENT_BYTES));
+      await this.#pullBlock(sources, blob, at, space, digests?.[at / FRAGMENT_BYTES], signal);
     }
   }
 
@@ -222,7 +222,7 @@ export class Endpoint implements Links {
   ): Promise<Uint8Array | undefined> {
     const seen = this.#seen.get(from);
     if (seen === undefined) return Promise.resolve(undefined);
-    const { world, dice, trouble } = this.#network;
+    const { world, rng, trouble } = this.#network;
     const link = this.#network.linkOf(this.self, from);
     world.tell(() => `${this.self} asks ${from} for ${blob.kind} at ${offset}`);
     return new Promise((resolve, reject) => {
@@ -245,7 +245,7 @@ export class Endpoint implements Links {
       signal.addEventListener('abort', onAbort, { once: true });
       const target = this.#network.endpointOf(from);
       if (target === undefined || link.connection !== seen.connection) return;
-      if (dice.chance(trouble.lostBlocks)) return;
+      if (rng.chance(trouble.lostBlocks)) return;
       if (this.#network.breaksAtData(link)) {
         this.#network.disconnect(link, true);
         return;
@@ -267,7 +267,7 @@ export class Endpoint implements Links {
     bytes: number,
     deliver: (block: Uint8Array | undefined) => void,
   ): void {
-    const { world, dice, trouble, witness } = this.#network;
+    const { world, rng, trouble, witness } = this.#network;
     const seen = this.#seen.get(to.self);
     if (seen === undefined) return;
     const { bytesPerMs } = this.#network.linkOf(this.self, to.self);
@@ -280,8 +280,8 @@ export class Endpoint implements Links {
           provider.sent?.(seen.as, blob, bytes);
           witness.sent(blob, bytes);
           const isProved = !UNPROVED.includes(blob.kind);
-          if (isProved && dice.chance(trouble.wrongBlocks))
-            spoil(block, dice.between(0, bytes - 1));
+          if (isProved && rng.chance(trouble.wrongBlocks))
+            corrupt(block, rng.between(0, bytes - 1));
           deliver(block);
         });
         return;
@@ -295,7 +295,7 @@ export class Endpoint implements Links {
   }
 }
 
-function spoil(block: Uint8Array, at: number): void {
+function corrupt(block: Uint8Array, at: number): void {
   block[at] = (block[at] ?? 0) ^ 1;
 }
 

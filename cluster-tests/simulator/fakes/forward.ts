@@ -28,12 +28,12 @@ const COUNT_BYTES = 8;
 const ELEMENT_BYTES = { BF16: 2, F16: 2, F32: 4 } as const;
 
 /** A layer with its weights. */
-interface FalseLayer {
+interface FakeLayer {
   readonly layer: Layer;
   readonly weights: number;
 }
 
-interface FalseForwardParts {
+interface FakeForwardParts {
   readonly process: Process;
   /** Of the program: what kernels that give other numbers do to each weight. */
   readonly salt: number;
@@ -45,13 +45,13 @@ interface FalseForwardParts {
   readonly isBad: (layer: Layer, chunk: number) => boolean;
 }
 
-export function falseForward({
+export function fakeForward({
   process,
   salt,
   chunkMs,
   fileOf,
   isBad,
-}: FalseForwardParts): ForwardKernels {
+}: FakeForwardParts): ForwardKernels {
   const bytesOf = (placed: readonly PlacedWeight[]): Uint8Array[] =>
     placed.flatMap(({ weight, pieces }) =>
       pieces.map((piece) => pieceBytes(weight, piece, fileOf)),
@@ -90,11 +90,7 @@ function pieceBytes(
   return file.subarray(offset, end);
 }
 
-function runLayer(
-  prepared: FalseLayer,
-  job: LayerJob,
-  isBad: FalseForwardParts['isBad'],
-): number[] {
+function runLayer(prepared: FakeLayer, job: LayerJob, isBad: FakeForwardParts['isBad']): number[] {
   const bad: number[] = [];
   for (let at = 0; at < job.chunks; at++) {
     const state = new Map(
@@ -123,7 +119,7 @@ function chunkOf(
 
 /** One chunk through one layer: `state` is rewritten, what it is measured by is added to `sums`. */
 export function passLayer(
-  { layer, weights }: FalseLayer,
+  { layer, weights }: FakeLayer,
   state: ReadonlyMap<string, Float32Array>,
   positions: number,
   sums: Uint8Array | undefined,

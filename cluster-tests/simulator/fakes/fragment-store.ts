@@ -8,7 +8,7 @@ import { diskFaults } from '../../../daemon/adapters/disk/output-faults.ts';
 import type { FragmentStore, OfferedDisk } from '../../../daemon/ports/index.ts';
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { Dice } from '../rng.ts';
+import type { Rng } from '../rng.ts';
 import type { Process } from '../world.ts';
 
 export class FragmentDisk {
@@ -20,10 +20,10 @@ export class FragmentDisk {
   refusals = 0;
   /** Of what is offered, taken by outputs. */
   reservedBytes = 0;
-  readonly #dice: Dice;
+  readonly #rng: Rng;
 
-  constructor(dice: Dice, bytesMax: number) {
-    this.#dice = dice;
+  constructor(rng: Rng, bytesMax: number) {
+    this.#rng = rng;
     this.bytesMax = bytesMax;
   }
 
@@ -37,16 +37,16 @@ export class FragmentDisk {
   cut(): void {
     for (const fragments of this.runs.values()) {
       for (const [key, bytes] of fragments) {
-        const fate = this.#dice.pick(['kept', 'lost', 'torn']);
+        const fate = this.#rng.pick(['kept', 'lost', 'torn']);
         if (fate === 'lost') fragments.delete(key);
-        if (fate === 'torn') bytes.fill(0, this.#dice.between(0, bytes.length - 1));
+        if (fate === 'torn') bytes.fill(0, this.#rng.between(0, bytes.length - 1));
       }
     }
   }
 
   openFor(process: Process): FragmentStore {
     const step = <T>(what: string, work: () => T): Promise<T> =>
-      process.later(this.#dice.skewed(0, 10), `store: ${what}`, work);
+      process.later(this.#rng.skewed(0, 10), `store: ${what}`, work);
     const disk = this;
     return {
       get bytes() {
@@ -87,7 +87,7 @@ export class FragmentDisk {
   offeredTo(process: Process): OfferedDisk {
     this.reservedBytes = 0;
     return {
-      makeRoom: (_, bytes) =>
+      makeSpace: (_, bytes) =>
         process.later(
           1,
           'store: make room',

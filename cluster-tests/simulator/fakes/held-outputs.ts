@@ -5,10 +5,10 @@
 
 import type { HeldOutputs } from '../../../daemon/ports/index.ts';
 import type { Process } from '../world.ts';
-import type { FalseDisk } from './disk.ts';
+import type { FakeDisk } from './disk.ts';
 
 /** @param release the only one there is in a simulated run */
-export function falseHeldOutputs(disk: FalseDisk, process: Process, release: string): HeldOutputs {
+export function fakeHeldOutputs(disk: FakeDisk, process: Process, release: string): HeldOutputs {
   return {
     list: () =>
       process.later(1, 'list outputs', () =>

@@ -1,7 +1,7 @@
 /**
  * False hub: a repository with the files of the made-up model, and what machines fetch of it.
  *
- *   files, misfortunes ──▶ FalseHub ──▶ readers by ranges, remote files; a flipped bit now and then
+ *   files, misfortunes ──▶ FakeHub ──▶ readers by ranges, remote files; a flipped bit now and then
  *
  * What comes as a whole is verified by the real adapter, and right. A range that one machine fetches
  * by itself may have a wrong bit until all is calm: the roles have to find it.
@@ -27,7 +27,7 @@ interface HubTrouble {
   readonly calmFromMs: number;
 }
 
-export class FalseHub {
+export class FakeHub {
   readonly #world: World;
   readonly #files: ReadonlyMap<string, Uint8Array>;
   readonly #trouble: HubTrouble;
@@ -41,17 +41,17 @@ export class FalseHub {
   }
 
   reader(process: Process): OriginReader {
-    const { dice } = this.#world;
+    const { rng } = this.#world;
     return {
       read: async ({ file }, offset, into, signal) => {
         signal?.throwIfAborted();
-        await process.later(dice.skewed(1, 60), `fetch ${file}`, () => {
+        await process.later(rng.skewed(1, 60), `fetch ${file}`, () => {
           const bytes = this.#files.get(file)?.subarray(offset, offset + into.length);
           assert(bytes?.length === into.length, `${file} has what is fetched`);
           into.set(bytes);
           if (this.#world.nowMs >= this.#trouble.calmFromMs) return;
-          if (!dice.chance(this.#trouble.flips)) return;
-          const at = dice.between(0, into.length - 1);
+          if (!rng.chance(this.#trouble.flips)) return;
+          const at = rng.between(0, into.length - 1);
           into[at] = (into[at] ?? 0) ^ 1;
         });
       },
@@ -75,7 +75,7 @@ export class FalseHub {
 }
 
 /** Hashes what lies in the store of a machine. */
-export function falseHasher(process: Process, { runs }: FragmentDisk): PieceHasher['sha256Pieces'] {
+export function fakeHasher(process: Process, { runs }: FragmentDisk): PieceHasher['sha256Pieces'] {
   return ({ path, pieces, chain }) =>
     process.later(1, 'sha256 pieces', () => {
       const [run = '', key = ''] = path.split('/');

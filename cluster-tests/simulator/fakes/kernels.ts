@@ -1,7 +1,7 @@
 /**
  * False kernels: blocks that depend on every bit of the rows they are made of, after a while.
  *
- *   source rows, type, importance ──▶ falseBlocks ──▶ as many bytes as the type has a row
+ *   source rows, type, importance ──▶ fakeBlocks ──▶ as many bytes as the type has a row
  *
  * Row by row, as the real ones: how rows are cut into jobs must not change a byte.
  */
@@ -20,7 +20,7 @@ import { sha256 } from '../sha256.ts';
 import type { Process } from '../world.ts';
 
 /** Blocks of `type`, of rows of `columns` elements that are stored as `element`. */
-export function falseBlocks(
+export function fakeBlocks(
   source: Uint8Array,
   element: BlockTypeName,
   columns: number,
@@ -58,7 +58,7 @@ export interface KernelSpeed {
   readonly salt?: number;
 }
 
-export function falseKernels(
+export function fakeKernels(
   process: Process,
   { leastMs, bytesPerMs, salt = 0 }: KernelSpeed,
 ): Kernels {
@@ -83,7 +83,7 @@ function perform(job: QuantizeJob, salt: number): Awaited<ReturnType<Kernels['qu
   const digests = job.targets.map(({ type: id, into }) => {
     const type = blockTypeById(id);
     assert(type !== undefined, `${id} is a block type`);
-    const blocks = falseBlocks(source, element, columns, type, job.importance, salt);
+    const blocks = fakeBlocks(source, element, columns, type, job.importance, salt);
     assert(blocks.length === into.length, 'the target has the length of its blocks');
     into.set(blocks);
     return sha256(into);

@@ -18,7 +18,7 @@ import type {
   PeerId,
   PeerMessage,
 } from '../../../proto/peer/peer-messages.ts';
-import type { Dice } from '../rng.ts';
+import type { Rng } from '../rng.ts';
 import type { Process, World } from '../world.ts';
 import { Endpoint } from './endpoint.ts';
 
@@ -67,9 +67,9 @@ interface Link {
 const SILENCE_MS_MAX = 15_000;
 const REDIAL_MS_MAX = 5_000;
 
-export class FalseNetwork {
+export class FakeNetwork {
   readonly world: World;
-  readonly dice: Dice;
+  readonly rng: Rng;
   readonly witness: NetworkWitness;
   trouble: NetworkTrouble = calmNetwork;
   /** How often each hint is told, in calm as well. */
@@ -81,7 +81,7 @@ export class FalseNetwork {
 
   constructor(world: World, witness: NetworkWitness) {
     this.world = world;
-    this.dice = world.dice;
+    this.rng = world.rng;
     this.witness = witness;
   }
 
@@ -90,7 +90,7 @@ export class FalseNetwork {
     const endpoint = new Endpoint(this, process, peer);
     this.#endpoints.set(peer.peer, endpoint);
     for (const other of this.#endpoints.keys()) {
-      if (other !== peer.peer) this.#dial(this.linkOf(peer.peer, other), this.dice.between(0, 200));
+      if (other !== peer.peer) this.#dial(this.linkOf(peer.peer, other), this.rng.between(0, 200));
     }
     return endpoint;
   }
@@ -108,8 +108,8 @@ export class FalseNetwork {
     if (found !== undefined) return found;
     const link: Link = {
       ends,
-      latencyMs: this.dice.skewed(0, 80),
-      bytesPerMs: this.dice.skewed(this.trouble.bytesPerMsMin, 100_000),
+      latencyMs: this.rng.skewed(0, 80),
+      bytesPerMs: this.rng.skewed(this.trouble.bytesPerMsMin, 100_000),
       isBroken: false,
       connection: undefined,
       isLost: false,
@@ -132,15 +132,15 @@ export class FalseNetwork {
     for (const [end, other] of [link.ends, [link.ends[1], link.ends[0]]] as const) {
       const endpoint = this.endpointOf(end);
       const afterMs = isSilent
-        ? this.dice.between(SILENCE_MS_MAX / 3, SILENCE_MS_MAX)
-        : this.dice.between(0, 50);
+        ? this.rng.between(SILENCE_MS_MAX / 3, SILENCE_MS_MAX)
+        : this.rng.between(0, 50);
       lastMs = Math.max(lastMs, afterMs);
       if (endpoint === undefined) continue;
       this.world.at(afterMs, endpoint.process, 'disconnected', () => {
         endpoint.lose(other, connection);
       });
     }
-    this.#dial(link, lastMs + this.dice.between(0, REDIAL_MS_MAX));
+    this.#dial(link, lastMs + this.rng.between(0, REDIAL_MS_MAX));
   }
 
   /** Machines over whose links no data passes: they break at it. */
@@ -170,7 +170,7 @@ export class FalseNetwork {
     const isThere = this.addressesOf(peer).some((address) => addresses.includes(address));
     if (!link.isLost || !isThere) return;
     link.isLost = false;
-    this.#dial(link, this.dice.between(0, REDIAL_MS_MAX));
+    this.#dial(link, this.rng.between(0, REDIAL_MS_MAX));
   }
 
   /** No packet passes for a while; connections end in silence. */
@@ -193,7 +193,7 @@ export class FalseNetwork {
     const endpoint = this.endpointOf(peer);
     for (const link of this.linksOf(peer)) {
       const { connection } = link;
-      const silenceMs = this.dice.between(SILENCE_MS_MAX / 3, SILENCE_MS_MAX);
+      const silenceMs = this.rng.between(SILENCE_MS_MAX / 3, SILENCE_MS_MAX);
       this.world.at(silenceMs, undefined, 'silence', () => {
         const isStill = endpoint?.process.isStalled === true;
         if (isStill && link.connection === connection) this.disconnect(link, false);
@@ -210,7 +210,7 @@ export class FalseNetwork {
       // As control-links.ts: who computes otherwise is refused, until it comes back upgraded.
       if (a.as.hello.selfTests !== b.as.hello.selfTests) return;
       if (link.isBroken || a.process.isStalled || b.process.isStalled) {
-        this.#dial(link, this.dice.between(1, REDIAL_MS_MAX));
+        this.#dial(link, this.rng.between(1, REDIAL_MS_MAX));
         return;
       }
       const connection = ++this.#connections;
@@ -220,7 +220,7 @@ export class FalseNetwork {
         [a, b],
         [b, a],
       ] as const) {
-        const helloMs = link.latencyMs + this.dice.between(0, 20);
+        const helloMs = link.latencyMs + this.rng.between(0, 20);
         this.world.at(helloMs, endpoint.process, 'connected', () => {
           if (link.connection === connection) endpoint.join(other.as, connection);
         });

@@ -4,13 +4,13 @@
 
 import type { Source } from '../../../daemon/ports/index.ts';
 import { assert } from '../../../daemon/util/assert.ts';
-import type { Dice } from '../rng.ts';
+import type { Rng } from '../rng.ts';
 import { sha256Hex } from '../sha256.ts';
 import type { Process } from '../world.ts';
 
-export function falseSource(
+export function fakeSource(
   process: Process,
-  dice: Dice,
+  rng: Rng,
   files: ReadonlyMap<string, Uint8Array>,
 ): Source {
   const contentOf = (file: string): Uint8Array => {
@@ -27,7 +27,7 @@ export function falseSource(
       signal?.throwIfAborted();
       const content = contentOf(file);
       assert(offset + into.length <= content.length, `${file} ends after what is read`);
-      await process.later(dice.skewed(0, 20), `read ${file}`, () => {
+      await process.later(rng.skewed(0, 20), `read ${file}`, () => {
         into.set(content.subarray(offset, offset + into.length));
       });
     },

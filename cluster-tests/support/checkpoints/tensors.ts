@@ -125,11 +125,11 @@ function listExperts(spec: CheckpointSpec, layer: string): TensorSpec[] {
 
 function listVision(spec: CheckpointSpec): TensorSpec[] {
   const draw = drawing(spec);
-  const tower = 'model.vision_tower.';
+  const encoder = 'model.vision_tower.';
   return [
-    draw.matrix(`${tower}patch_embedder.input_proj.weight`, [32, 48]),
-    draw.matrix(`${tower}encoder.layers.0.self_attn.q_proj.linear.weight`, [32, 32]),
-    draw.norm(`${tower}encoder.layers.0.input_layernorm.weight`, 32),
+    draw.matrix(`${encoder}patch_embedder.input_proj.weight`, [32, 48]),
+    draw.matrix(`${encoder}encoder.layers.0.self_attn.q_proj.linear.weight`, [32, 32]),
+    draw.norm(`${encoder}encoder.layers.0.input_layernorm.weight`, 32),
     draw.matrix('model.embed_vision.embedding_projection.weight', [spec.hidden, 32]),
   ];
 }
@@ -176,13 +176,13 @@ const RUN_ELEMENTS = 32;
 function roughen(weights: Float32Array, columns: number, random: Random): void {
   for (let start = 0; start < weights.length; start += RUN_ELEMENTS) {
     const run = weights.subarray(start, start + RUN_ELEMENTS);
-    const dice = random.below(24);
-    if (dice === 0) run.fill(0);
-    if (dice === 1) run.fill(-0);
-    if (dice === 2) run.fill(run[0] ?? 0);
-    if (dice === 3) scale(run, 1e-7);
-    if (dice === 4) run[random.below(run.length)] = 3;
-    if (dice === 5) scale(run, 1e-20);
+    const rng = random.below(24);
+    if (rng === 0) run.fill(0);
+    if (rng === 1) run.fill(-0);
+    if (rng === 2) run.fill(run[0] ?? 0);
+    if (rng === 3) scale(run, 1e-7);
+    if (rng === 4) run[random.below(run.length)] = 3;
+    if (rng === 5) scale(run, 1e-20);
   }
   const rows = weights.length / columns;
   for (let count = 0; count < rows / 16; count++) {

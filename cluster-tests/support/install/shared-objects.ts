@@ -1,8 +1,8 @@
 /**
  * Lent objects: kernels that this machine's compiler made, lent to the same compiler elsewhere.
  *
- *   build/kernels/objects ──▶ lendObjects ──▶ the same directory of the sources in an image
- *                         ──▶ lendCompiler ──▶ a g++ that makes only what is not there
+ *   build/kernels/objects ──▶ shareObjects ──▶ the same directory of the sources in an image
+ *                         ──▶ shareCompiler ──▶ a g++ that makes only what is not there
  *
  * The name of an object holds the digest of its source, of all headers, of the flags and of what the
  * compiler says of itself, so that kernels/build.mjs takes one only where it would make the same; on
@@ -23,7 +23,7 @@ const objectsOf = (project: string): string =>
   join(project, OBJECTS, ARCHITECTURES[process.arch] ?? process.arch);
 
 /** Copies the objects of kernels from the project at `from` to the one at `into`; how many. */
-export async function lendObjects(from: string, into: string): Promise<number> {
+export async function shareObjects(from: string, into: string): Promise<number> {
   const names = (await readdir(objectsOf(from))).filter((name) => KERNEL.test(name));
   await mkdir(objectsOf(into), { recursive: true });
   for (const name of names) {
@@ -33,7 +33,7 @@ export async function lendObjects(from: string, into: string): Promise<number> {
 }
 
 /** Writes `g++` to a directory, for the front of a PATH. */
-export async function lendCompiler(from: string, into: string): Promise<void> {
+export async function shareCompiler(from: string, into: string): Promise<void> {
   // The last word is the file to make: an object's has the process behind its name.
   const script = `#!/bin/sh
 for made; do :; done

@@ -9,7 +9,14 @@
 import '../../../daemon/polyfill.ts';
 import process from 'node:process';
 import { Internet } from '../../../daemon/adapters/wan/internet.ts';
-import { connected, type Identity, madeKey, madeNode, serving, until } from './loopback-nodes.ts';
+import {
+  connected,
+  type Identity,
+  loopbackNode,
+  madeKey,
+  serving,
+  until,
+} from './loopback-nodes.ts';
 
 export interface PlacedTask {
   /** HOST:PORT for --dht. */
@@ -52,7 +59,7 @@ const { listen, transports = [] } = internet.through({
   networkKeys: [{ epoch: 1, key: madeKey(1) }],
   listen: ['/ip4/127.0.0.1/tcp/0'],
 });
-const node = await madeNode(own, members, { listen: listen.slice(1), transports });
+const node = await loopbackNode(own, members, { listen: listen.slice(1), transports });
 const { network } = node;
 if (task.addresses === undefined) {
   network.serve(serving(blob));

@@ -54,7 +54,7 @@ async function bundleNode(scratch: string): Promise<string> {
 
 async function pullWith(
   program: string,
-  { spawns: [one, other] = [spawn, spawn], ...wishes }: PlacedPull,
+  { spawns: [one, other] = [spawn, spawn], ...requested }: PlacedPull,
   children: ChildProcess[],
 ): Promise<PlacedReport> {
   const members = (await madeIdentities(2)).map(({ peer, identity }) => {
@@ -66,9 +66,9 @@ async function pullWith(
     children.push(child);
     return child;
   };
-  const serving = start(one, { ...wishes, members: members.toReversed() });
+  const serving = start(one, { ...requested, members: members.toReversed() });
   const addresses = await said<string[]>(serving);
-  const pulling = start(other, { ...wishes, members, addresses });
+  const pulling = start(other, { ...requested, members, addresses });
   const report = await said<PlacedReport>(pulling);
   await ended(pulling);
   serving.stdin?.end();

@@ -29,7 +29,7 @@ const PORT = 49_737;
 // How a router behaves is judged by the answers of four nodes.
 const NODES = 7;
 
-const directoryProgram = `
+const dhtProgram = `
   const Hyperdht = require('hyperdht');
   const bootstrap = [{ host: '${INTERNET}.1', port: ${PORT} }];
   const make = async (number) => {
@@ -73,7 +73,7 @@ export async function makeHomes(kinds: readonly [Router, Router]): Promise<Homes
     for (let number = 1; number <= NODES; number++) {
       internet.run(`ip addr add ${INTERNET}.${number}/24 dev e0`);
     }
-    const directory = internet.spawn(process.execPath, ['-e', directoryProgram], {
+    const directory = internet.spawn(process.execPath, ['-e', dhtProgram], {
       ...{ cwd: root, stdio: ['ignore', 'pipe', 'inherit'] },
     });
     if (directory.stdout !== null) await once(directory.stdout, 'data');

@@ -14,14 +14,14 @@ interface Testnet {
 // As few as make a network in which a machine is told at several places.
 const NODES = 4;
 
-export interface TestDirectory {
+export interface LocalDht {
   /** HOST:PORT for --dht. */
   readonly node: string;
   remove(): Promise<void>;
 }
 
 /** @param port of its first node; any where it does not matter */
-export async function makeDirectory(port = 0): Promise<TestDirectory> {
+export async function makeDirectory(port = 0): Promise<LocalDht> {
   const make = createRequire(import.meta.url)('hyperdht/testnet') as (
     nodes: number,
     options: { host: string; port: number },

@@ -52,7 +52,7 @@ export async function sha256(bytes: Uint8Array): Promise<Uint8Array> {
 }
 
 /** Everyone of `members` is a worker; `changes` replaces what a test is about. */
-export async function madeNode(
+export async function loopbackNode(
   identity: Identity,
   members: readonly Identity[],
   changes: Partial<NodeOptions> = {},

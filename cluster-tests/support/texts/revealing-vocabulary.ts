@@ -14,8 +14,8 @@ const pairs = joining.flatMap((one) =>
   bytes.flatMap((byte) => [`${one} ${byte}`, `${byte} ${one}`]),
 );
 
-export const tellingMerges: readonly string[] = [...new Set(pairs)];
+export const revealingMerges: readonly string[] = [...new Set(pairs)];
 /** With a word that no merge makes. */
-export const tellingTokens: readonly string[] = [
-  ...new Set([...bytes, ...tellingMerges.map((pair) => pair.replace(' ', '')), 'whole']),
+export const revealingTokens: readonly string[] = [
+  ...new Set([...bytes, ...revealingMerges.map((pair) => pair.replace(' ', '')), 'whole']),
 ];

@@ -1,6 +1,6 @@
 /** Nasty texts: short ones on which tokenizers part, whatever their vocabulary. */
 
-export const nastyTexts = [
+export const trickyTexts = [
   ...['', ' ', '\n', '\n\n', '\n\n\n', '\n\n\n\n\n', ' \n \n\n ', '\r\n\r\n', 'a\r\nb', '\t\n\t'],
   ...['a\n\nb', 'a \n b', '▁a▁▁b', ' ▁ ', 'Ġa', '\u0120 \u0120', '🙂\n🙂', '\ufeffhe', 'e\u0301'],
   ...['<bos>', '<bos><bos>he', '<|turn>user\nhe<turn|>\n', '<|turn><|turn>', '<<|turn>>', '<|turn'],

@@ -87,8 +87,8 @@ export async function serveLocalApi(
     return context.json(await service.clean(await parseBody(cleanRequest, context)));
   });
   app.post('/v1/runs', async (context) => {
-    const { request, ...wishes } = await parseBody(runSubmission, context);
-    return streamRun(context, await runs.submit(request, wishes), runs);
+    const { request, ...options } = await parseBody(runSubmission, context);
+    return streamRun(context, await runs.submit(request, options), runs);
   });
   const numberIn = (context: Context): number => Number(context.req.param('run'));
   app.get('/v1/runs/:run', (context) => streamRun(context, runs.find(numberIn(context)), runs));

@@ -38,14 +38,14 @@ export function openFinishedFiles(directory: string, bytesMax: number = BYTES_MA
     keep: async (id, bytes) => {
       if (bytes.length > bytesMax) return;
       await mkdir(directory, { recursive: true, mode: 0o700 });
-      await makeRoom(directory, bytesMax - bytes.length);
+      await makeSpace(directory, bytesMax - bytes.length);
       await replaceFile(path(id), bytes, { mode: 0o600 });
     },
   };
 }
 
 /** Deletes files that are too old, and those used longest ago until the rest has at most `bytesMax`. */
-async function makeRoom(directory: string, bytesMax: number): Promise<void> {
+async function makeSpace(directory: string, bytesMax: number): Promise<void> {
   const files = await Promise.all(
     (await readdir(directory)).map(async (name) => {
       const path = join(directory, name);

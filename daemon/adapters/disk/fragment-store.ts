@@ -86,7 +86,7 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   async put(run: string, key: string, ...parts: readonly Uint8Array[]): Promise<void> {
     const path = this.#path(run, key);
     const bytes = parts.reduce((sum, { length }) => sum + length, 0);
-    await this.#demandRoom(run, bytes);
+    await this.#requireSpace(run, bytes);
     const kept = this.#runs.get(run) ?? { bytes: 0, usedMs: 0 };
     kept.usedMs = Date.now();
     this.#runs.set(run, kept);
@@ -129,7 +129,7 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   }
 
   /** Deletes runs other than `run`, those used longest ago first, until there is room for so many bytes. */
-  async makeRoom(run: string, bytes: number): Promise<boolean> {
+  async makeSpace(run: string, bytes: number): Promise<boolean> {
     const fits = (): boolean => this.bytes + this.#reservedBytes + bytes <= this.#bytesMax;
     const others = [...this.#runs].filter(([other]) => other !== run);
     others.sort(([, a], [, b]) => a.usedMs - b.usedMs);
@@ -140,8 +140,8 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     return fits();
   }
 
-  async #demandRoom(run: string, bytes: number): Promise<void> {
-    if (await this.makeRoom(run, bytes)) return;
+  async #requireSpace(run: string, bytes: number): Promise<void> {
+    if (await this.makeSpace(run, bytes)) return;
     throw new FaultError(fragmentStoreFaults.full, {
       why: `${this.#bytesMax} bytes are offered and ${this.bytes + this.#reservedBytes} of them taken`,
     });

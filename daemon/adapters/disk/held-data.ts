@@ -8,7 +8,7 @@
 
 import { lstat, readdir, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { type HeldItem, MOMENTS_INDEX, MOMENTS_KEPT } from '../../../proto/reports/held-data.ts';
+import { GRAM_INDEX, GRAM_KEPT, type HeldItem } from '../../../proto/reports/held-data.ts';
 import type { FragmentStore, HeldData } from '../../ports/index.ts';
 import { namesIn } from './file-access.ts';
 import { isFolderInUse } from './folders-in-use.ts';
@@ -76,11 +76,11 @@ async function measurementsIn(place: Place): Promise<HeldItem[]> {
   return await Promise.all(
     items.map(async (item): Promise<HeldItem> => {
       const names = await namesIn(item.path);
-      if (!names.includes(MOMENTS_INDEX)) return item;
+      if (!names.includes(GRAM_INDEX)) return item;
       return {
         ...item,
         kind: 'moments',
-        state: names.includes(MOMENTS_KEPT) ? 'kept' : item.state,
+        state: names.includes(GRAM_KEPT) ? 'kept' : item.state,
       };
     }),
   );

@@ -27,8 +27,8 @@ export function whoWeAre(): LockOwner {
   return {
     pid: process.pid,
     start: startOf(process.pid),
-    boot: tell(() => readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()) || host,
-    namespace: tell(() => readlinkSync('/proc/self/ns/pid')),
+    boot: tryRead(() => readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()) || host,
+    namespace: tryRead(() => readlinkSync('/proc/self/ns/pid')),
     host,
   };
 }
@@ -60,7 +60,7 @@ export function isAlive({ pid, start }: LockOwner): boolean {
 }
 
 function startOf(pid: number): string {
-  const stat = tell(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
+  const stat = tryRead(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
   // The command's name in parentheses may contain blanks: count the fields after it.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   // A zombie has ended; only its parent has not noticed yet.
@@ -68,7 +68,7 @@ function startOf(pid: number): string {
 }
 
 /** '' if the system does not tell. */
-function tell(ask: () => string): string {
+function tryRead(ask: () => string): string {
   try {
     return ask();
   } catch {

@@ -11,7 +11,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { NASTY } from '../../../cluster-tests/support/hostile-text.ts';
+import { HOSTILE } from '../../../cluster-tests/support/hostile-text.ts';
 import type { LogEntry } from '../../../proto/formats/log-entry.ts';
 import { LogFile, type LogFileOptions } from './log-file.ts';
 
@@ -50,9 +50,9 @@ test('a line has time, level, machine and run, and is on disk when write returns
 });
 
 test('a terminal that shows the file itself only prints what strangers have named', () => {
-  opened().write('info', NASTY.join(), { peer: NASTY.join('') });
+  opened().write('info', HOSTILE.join(), { peer: HOSTILE.join('') });
   expect(textOf('000001.log').trimEnd()).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
-  expect(entriesOf('000001.log')).toMatchObject([{ text: NASTY.join(), peer: NASTY.join('') }]);
+  expect(entriesOf('000001.log')).toMatchObject([{ text: HOSTILE.join(), peer: HOSTILE.join('') }]);
 });
 
 test('files and their number stay below their limits, and the newest lines stay', () => {

@@ -65,7 +65,7 @@ export async function openOutputDirectory(path: string, hasher: Hasher): Promise
 }
 
 /** The free space for `path`, which may not exist yet, and the space that its files take already. */
-export async function outputRoom(
+export async function outputFreeSpace(
   path: string,
   files: readonly string[],
 ): Promise<{ disk: string; freeBytes: number; allocatedBytes: number } | undefined> {

@@ -7,12 +7,12 @@
 import type { RunEvent } from '../../../proto/events/events.ts';
 import {
   hasEnded,
+  historyFileName,
   LAST_RUN_FILE,
   parseRecord,
   type RunRecord,
   recordFileName,
   recordNumbers,
-  storyFileName,
 } from '../../../proto/formats/run-record.ts';
 import type { RunRecords } from '../../ports/queue.ts';
 import { openDurableFiles, readText } from './durable-files.ts';
@@ -30,7 +30,7 @@ export async function openRunRecords(directory: string): Promise<RunRecords> {
   const last = Math.max(Number.parseInt(spent, 10) || 0, numbers.at(-1) ?? 0);
   // The newest record always stays, since the next number follows from it.
   for (const { run } of records.filter(hasEnded).slice(0, -ENDED_MAX)) {
-    await files.remove(storyFileName(run));
+    await files.remove(historyFileName(run));
     await files.remove(recordFileName(run));
   }
   const write = (name: string, text: string) => files.write(name, Buffer.from(text));
@@ -39,7 +39,7 @@ export async function openRunRecords(directory: string): Promise<RunRecords> {
     unfinished: records.filter((record) => !hasEnded(record)),
     write: (record) => write(recordFileName(record.run), `${JSON.stringify(record)}\n`),
     spend: (run) => write(LAST_RUN_FILE, `${run}\n`),
-    tell: (run, events) => write(storyFileName(run), linesOf(events)),
+    tell: (run, events) => write(historyFileName(run), linesOf(events)),
   };
 }
 
@@ -52,8 +52,8 @@ export async function readLatestRecords(directory: string, most: number): Promis
 }
 
 /** The events of a run that has ended; none if the daemon was killed. */
-export async function readStory(directory: string, run: number): Promise<RunEvent[]> {
-  const text = await readText(openDurableFiles(directory), storyFileName(run));
+export async function readHistory(directory: string, run: number): Promise<RunEvent[]> {
+  const text = await readText(openDurableFiles(directory), historyFileName(run));
   return text.split('\n').flatMap((line) => (line === '' ? [] : (JSON.parse(line) as RunEvent)));
 }
 

@@ -134,7 +134,7 @@ export const hubFaults = {
     what: 'this is not a token',
     hint: 'a token is one line of letters and digits: HF_TOKEN=hf_…',
   },
-  noRoom: {
+  noSpace: {
     code: 'QD-2519',
     areas: ['disk'],
     exit: exitCodes.environment,

@@ -69,7 +69,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true });
 });
 
-interface Wishes {
+interface ReleaseOptions {
   readonly name?: string;
   readonly token?: string;
   readonly keep?: boolean;
@@ -90,13 +90,13 @@ function transportFor(name: string, token?: string): HubTransport {
   });
 }
 
-async function open(wishes: Wishes = {}): Promise<Source> {
-  const name = parseHubName(wishes.name ?? repository.name);
+async function open(options: ReleaseOptions = {}): Promise<Source> {
+  const name = parseHubName(options.name ?? repository.name);
   if (name === undefined) throw new Error('no name');
-  const transport = transportFor(name.repository, wishes.token);
-  const found = await openHubRepository(transport, name, wishes.signal);
+  const transport = transportFor(name.repository, options.token);
+  const found = await openHubRepository(transport, name, options.signal);
   const store = await HubStore.open(join(directory, 'org--name', found.commit), hashFile);
-  const source = await openHubSource(found, store, { name, hashFile, keep: wishes.keep ?? true });
+  const source = await openHubSource(found, store, { name, hashFile, keep: options.keep ?? true });
   opened.push(source);
   return source;
 }

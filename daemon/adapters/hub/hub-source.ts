@@ -248,7 +248,7 @@ class HubSource implements Source {
       for (const file of unsure) {
         if (!(await this.#isRight(file, options.signal))) replaced.push(file.file);
       }
-      await this.#store.checkRoom(await this.#missingBytes(unsure.map(({ file }) => file)));
+      await this.#store.checkSpace(await this.#missingBytes(unsure.map(({ file }) => file)));
       await fetchFiles(this.#repository, this.#store, unsure, options);
       for (const file of unsure) this.#verified.add(file);
       this.#retireLocal();

@@ -177,11 +177,11 @@ export class HubStore {
   }
 
   /** @throws FaultError QD-2519 */
-  async checkRoom(bytes: number): Promise<void> {
+  async checkSpace(bytes: number): Promise<void> {
     const free = await freeBytes(this.#directory);
     if (bytes === 0 || bytes + RESERVE_BYTES <= free) return;
     const why = `${bytes} bytes are still to be fetched, ${free} are free`;
-    throw new FaultError(hubFaults.noRoom, { why });
+    throw new FaultError(hubFaults.noSpace, { why });
   }
 
   async close(): Promise<void> {
@@ -350,7 +350,7 @@ async function stored<Result>(file: string, work: () => Promise<Result>): Promis
     if (!/^E[A-Z0-9]+$/.test(code)) throw error;
     const known = systemFault(error);
     if (known?.kind === systemFaults.tooManyFiles) throw known;
-    const kind = code === 'ENOSPC' || code === 'EDQUOT' ? hubFaults.noRoom : hubFaults.storeFailed;
+    const kind = code === 'ENOSPC' || code === 'EDQUOT' ? hubFaults.noSpace : hubFaults.storeFailed;
     throw new FaultError(kind, { ...(file === '' ? {} : { file }), why: code }, { cause: error });
   }
 }

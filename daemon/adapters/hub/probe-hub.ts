@@ -18,7 +18,7 @@ export interface Greeting {
 }
 
 /** @throws FaultError if address, token or proxy cannot be used */
-export async function greetHub(
+export async function probeHub(
   access: HubAccess,
 ): Promise<Greeting | { url: string; why: string }> {
   const { token, proxy } = access;

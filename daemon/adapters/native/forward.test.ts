@@ -2,7 +2,10 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { runSlowly, type SlowWave } from '../../../cluster-tests/reference/interpreter.ts';
+import {
+  type InterpretedUbatch,
+  interpretLayer,
+} from '../../../cluster-tests/reference/interpreter.ts';
 import {
   numbersOf,
   POSITIONS_MAX,
@@ -31,11 +34,11 @@ const prepare = (kernels: ForwardKernels, from: SmallModel = model): Promise<Pre
   kernels.prepareLayer(from.layer, from.placed, from.tables);
 
 /** Chunks [first, first + chunks) of an endless text; `spoil` may change the hidden state. */
-function waveOf(
+function ubatchOf(
   chunks: number,
   positions: number,
-  { first = 0, spoil }: { first?: number; spoil?: (hidden: Float32Array) => void } = {},
-): SlowWave & { readonly state: Map<string, Float32Array>; readonly sums: Uint8Array } {
+  { first = 0, corrupt }: { first?: number; corrupt?: (hidden: Float32Array) => void } = {},
+): InterpretedUbatch & { readonly state: Map<string, Float32Array>; readonly sums: Uint8Array } {
   const state = new Map(
     states.map(({ register, width }) => {
       const numbers = new Float32Array(chunks * positions * width);
@@ -50,17 +53,17 @@ function waveOf(
   // Some are no row of the vocabulary.
   const some = [0, 255, 256, 269, 270, 77];
   targets?.set(targets.map((_, token) => some[(token % positions) % some.length] ?? 0));
-  spoil?.(state.get('hidden') ?? new Float32Array(0));
+  corrupt?.(state.get('hidden') ?? new Float32Array(0));
   return { chunks, positions, state, sums: new Uint8Array(sumsBytes(smallLayer.statistics)) };
 }
 
-const jobOf = (prepared: PreparedLayer, wave: SlowWave): LayerJob => ({
-  ...wave,
-  scratch: new Uint8Array(prepared.scratchBytes(wave.chunks, wave.positions)).fill(0xff),
+const jobOf = (prepared: PreparedLayer, ubatch: InterpretedUbatch): LayerJob => ({
+  ...ubatch,
+  scratch: new Uint8Array(prepared.scratchBytes(ubatch.chunks, ubatch.positions)).fill(0xff),
 });
 
 /** Bits, because NaN is not NaN and -0 is 0. */
-const bitsOf = ({ state, sums }: SlowWave): unknown => [
+const bitsOf = ({ state, sums }: InterpretedUbatch): unknown => [
   ...[...state].map(([name, { buffer }]) => [name, Buffer.from(buffer).toString('hex')]),
   Buffer.from(sums ?? []).toString('hex'),
 ];
@@ -68,15 +71,15 @@ const bitsOf = ({ state, sums }: SlowWave): unknown => [
 // Goal: the bits of det-1, whatever carries it out. Method: a layer with every operation, against
 // the same list done number by number; every instruction set, teams of 1 to 3 threads.
 test('every set and every team gives the bits of the page', async () => {
-  const slow = waveOf(2, POSITIONS_MAX);
-  expect(runSlowly(model, slow).bad).toEqual([]);
+  const slow = ubatchOf(2, POSITIONS_MAX);
+  expect(interpretLayer(model, slow).bad).toEqual([]);
   for (const isa of forward.isas) {
     for (const threads of [1, 2, 3]) {
       const kernels = loadForward({ addonPath, threads, isa, planRegisters });
       const prepared = await prepare(kernels);
-      const wave = waveOf(2, POSITIONS_MAX);
-      expect(await prepared.run(jobOf(prepared, wave))).toEqual({ bad: [] });
-      expect(bitsOf(wave), `${isa}, ${threads} threads`).toEqual(bitsOf(slow));
+      const ubatch = ubatchOf(2, POSITIONS_MAX);
+      expect(await prepared.run(jobOf(prepared, ubatch))).toEqual({ bad: [] });
+      expect(bitsOf(ubatch), `${isa}, ${threads} threads`).toEqual(bitsOf(slow));
       kernels.close();
     }
   }
@@ -92,10 +95,10 @@ test('waves of any size give the same state and the same sums', async () => {
       const parts: string[] = [];
       let first = 0;
       for (const chunks of cut) {
-        const wave = { ...waveOf(chunks, positions, { first }), sums };
-        expect((await prepared.run(jobOf(prepared, wave))).bad).toEqual([]);
+        const ubatch = { ...ubatchOf(chunks, positions, { first }), sums };
+        expect((await prepared.run(jobOf(prepared, ubatch))).bad).toEqual([]);
         const of = (name: string, chunk: number): string => {
-          const bytes = Buffer.from(wave.state.get(name)?.buffer ?? new ArrayBuffer(0));
+          const bytes = Buffer.from(ubatch.state.get(name)?.buffer ?? new ArrayBuffer(0));
           const size = bytes.length / chunks;
           return bytes.subarray(chunk * size, (chunk + 1) * size).toString('hex');
         };
@@ -118,8 +121,8 @@ test('an expert with more rows than a batch holds gives the same sums as its chu
     const sums = new Uint8Array(sumsBytes(smallLayer.statistics));
     let first = 0;
     for (const chunks of cut) {
-      const wave = { ...waveOf(chunks, POSITIONS_MAX, { first }), sums };
-      await prepared.run(jobOf(prepared, wave));
+      const ubatch = { ...ubatchOf(chunks, POSITIONS_MAX, { first }), sums };
+      await prepared.run(jobOf(prepared, ubatch));
       first += chunks;
     }
     return Buffer.from(sums).toString('hex');
@@ -130,18 +133,18 @@ test('an expert with more rows than a batch holds gives the same sums as its chu
 
 test('sums are added to what is there; without them only the state changes', async () => {
   const prepared = await prepare(forward);
-  const once = waveOf(1, 5);
-  const twice = waveOf(1, 5);
+  const once = ubatchOf(1, 5);
+  const twice = ubatchOf(1, 5);
   await prepared.run(jobOf(prepared, once));
-  for (const wave of [waveOf(1, 5), waveOf(1, 5)]) {
-    await prepared.run(jobOf(prepared, { ...wave, sums: twice.sums }));
+  for (const ubatch of [ubatchOf(1, 5), ubatchOf(1, 5)]) {
+    await prepared.run(jobOf(prepared, { ...ubatch, sums: twice.sums }));
   }
-  const view = (wave: typeof once, at: number): bigint =>
-    new DataView(wave.sums.buffer).getBigUint64(at, true);
+  const view = (ubatch: typeof once, at: number): bigint =>
+    new DataView(ubatch.sums.buffer).getBigUint64(at, true);
   const last = once.sums.length - 8;
   expect(view(once, 0)).toBeGreaterThan(0n);
   expect(view(twice, last)).toBe(2n * view(once, last));
-  const { sums: _, ...silent } = waveOf(1, 5);
+  const { sums: _, ...silent } = ubatchOf(1, 5);
   expect(await prepared.run(jobOf(prepared, silent))).toEqual({ bad: [] });
   expect(bitsOf({ ...silent, sums: once.sums })).toEqual(bitsOf(once));
   prepared.close();
@@ -152,23 +155,23 @@ test('sums are added to what is there; without them only the state changes', asy
 test('bad chunks are told by their index', async () => {
   const prepared = await prepare(forward);
   for (const number of [Number.NaN, Number.POSITIVE_INFINITY, 3e38]) {
-    const spoil = (hidden: Float32Array): void => {
+    const corrupt = (hidden: Float32Array): void => {
       hidden[2 * 8 * 37 + 11] = number;
       hidden[hidden.length - 1] = number;
     };
-    const wave = waveOf(5, 8, { spoil });
-    const slow = waveOf(5, 8, { spoil });
-    const { bad } = await prepared.run(jobOf(prepared, wave));
-    expect(bad).toEqual(runSlowly(model, slow).bad);
+    const ubatch = ubatchOf(5, 8, { corrupt });
+    const slow = ubatchOf(5, 8, { corrupt });
+    const { bad } = await prepared.run(jobOf(prepared, ubatch));
+    expect(bad).toEqual(interpretLayer(model, slow).bad);
     if (!Number.isFinite(number)) expect(bad).toEqual([2, 4]);
-    const sound = waveOf(5, 8);
+    const sound = ubatchOf(5, 8);
     await prepared.run(jobOf(prepared, sound));
     const size = 8 * 37;
     for (const chunk of [0, 1, 3]) {
       const range = [chunk * size, (chunk + 1) * size] as const;
-      const of = (some: SlowWave): Float32Array | undefined =>
+      const of = (some: InterpretedUbatch): Float32Array | undefined =>
         some.state.get('hidden')?.subarray(...range);
-      expect(of(wave)).toEqual(of(sound));
+      expect(of(ubatch)).toEqual(of(sound));
     }
   }
   prepared.close();
@@ -177,20 +180,20 @@ test('bad chunks are told by their index', async () => {
 test('jobs queue, and layers may be closed while they run', async () => {
   const prepared = await prepare(forward);
   const other = await prepare(forward);
-  const waves = [waveOf(3, 40), waveOf(3, 40), waveOf(3, 40)];
-  const runs = waves.map((wave, index) => {
+  const ubatches = [ubatchOf(3, 40), ubatchOf(3, 40), ubatchOf(3, 40)];
+  const runs = ubatches.map((ubatch, index) => {
     const layer = index === 1 ? other : prepared;
-    return layer.run(jobOf(layer, wave));
+    return layer.run(jobOf(layer, ubatch));
   });
   prepared.close();
   prepared.close();
   await Promise.all(runs);
-  expect(bitsOf(waves[1] ?? waveOf(1, 1))).toEqual(bitsOf(waves[0] ?? waveOf(1, 1)));
-  expect(bitsOf(waves[2] ?? waveOf(1, 1))).toEqual(bitsOf(waves[0] ?? waveOf(1, 1)));
+  expect(bitsOf(ubatches[1] ?? ubatchOf(1, 1))).toEqual(bitsOf(ubatches[0] ?? ubatchOf(1, 1)));
+  expect(bitsOf(ubatches[2] ?? ubatchOf(1, 1))).toEqual(bitsOf(ubatches[0] ?? ubatchOf(1, 1)));
   expect(() => prepared.scratchBytes(1, 1)).toThrow(TypeError);
-  const wave = waveOf(1, 1);
+  const ubatch = ubatchOf(1, 1);
   await expect(
-    prepared.run({ ...wave, scratch: new Uint8Array(other.scratchBytes(1, 1)) }),
+    prepared.run({ ...ubatch, scratch: new Uint8Array(other.scratchBytes(1, 1)) }),
   ).rejects.toThrow(TypeError);
   other.close();
 });
@@ -200,7 +203,7 @@ test('a signal ends what runs and what waits; closing ends the rest', async () =
   const prepared = await prepare(kernels);
   const controller = new AbortController();
   const begin = (signal?: AbortSignal): Promise<unknown> =>
-    prepared.run(jobOf(prepared, waveOf(200, POSITIONS_MAX)), signal);
+    prepared.run(jobOf(prepared, ubatchOf(200, POSITIONS_MAX)), signal);
   const reason = new Error('enough');
   const runs = [begin(controller.signal), begin(controller.signal)];
   controller.abort(reason);
@@ -220,7 +223,7 @@ test('a signal ends what runs and what waits; closing ends the rest', async () =
 // Goal: no argument reaches a kernel unchecked. Method: one wrong field at a time in a good job.
 test('a wave with a wrong argument is rejected with a TypeError', async () => {
   const prepared = await prepare(forward);
-  const good = (): LayerJob => jobOf(prepared, waveOf(2, 3));
+  const good = (): LayerJob => jobOf(prepared, ubatchOf(2, 3));
   expect(await prepared.run(good())).toEqual({ bad: [] });
   const state = (name: string, numbers: unknown): object => ({
     state: new Map<string, unknown>([...good().state, [name, numbers]]),
@@ -379,9 +382,9 @@ test('weights that are not finite, missing or cut off are faults with their plac
 test('a file that becomes shorter between two waves is a fault, not a crash', async () => {
   const shrinking = mkdtempSync(join(directory, 'shrinking-'));
   const prepared = await prepare(forward, writeSmallLayer(shrinking));
-  await prepared.run(jobOf(prepared, waveOf(1, 2)));
+  await prepared.run(jobOf(prepared, ubatchOf(1, 2)));
   truncateSync(join(shrinking, 'second'), 1000);
-  expect(await faultOf(prepared.run(jobOf(prepared, waveOf(1, 2))))).toMatchObject({
+  expect(await faultOf(prepared.run(jobOf(prepared, ubatchOf(1, 2))))).toMatchObject({
     kind: kernelFaults.weightUnreadable,
   });
   prepared.close();

@@ -16,7 +16,7 @@ import type {
   PlacedWeight,
   PlanRegisters,
   PreparedLayer,
-  RotationAngles,
+  RopeAngles,
   WeightPiece,
 } from '../../ports/index.ts';
 import { kernelFaults } from './kernel-faults.ts';
@@ -105,8 +105,8 @@ function preparedLayer(
         return numbers;
       });
       try {
-        const wave = { ...job, layer: number, state: rows, rounded: job.rounded?.map(weight) };
-        return { bad: await cancellable(native, signal, () => native.run(wave)) };
+        const ubatch = { ...job, layer: number, state: rows, rounded: job.rounded?.map(weight) };
+        return { bad: await cancellable(native, signal, () => native.run(ubatch)) };
       } catch (error) {
         if (!(error instanceof Error && 'shrunk' in error)) throw error;
         const file = layer.weights[0]?.tensor ?? '';
@@ -167,7 +167,7 @@ function indexOf(numbers: ReadonlyMap<string, number>, name: string, what: strin
 function specOf(
   layer: Layer,
   weights: readonly PlacedWeight[],
-  tables: readonly RotationAngles[],
+  tables: readonly RopeAngles[],
   named: Numbers,
 ): object {
   return {
@@ -188,10 +188,10 @@ function specOf(
  */
 function numberTables(
   operations: readonly Operation[],
-  angles: readonly RotationAngles[],
+  angles: readonly RopeAngles[],
   named: Numbers,
 ): object {
-  const tables: (RotationAngles & { readonly pairs: number })[] = [];
+  const tables: (RopeAngles & { readonly pairs: number })[] = [];
   const numbered = operations.map((operation) => {
     const fields = numberOperation(operation, named);
     if (operation.kind !== 'rotate') return fields;

@@ -44,9 +44,12 @@ test('after the bytes 0 to 149 it is what was stored', async () => {
 });
 
 test('kernels and the plain steps go on with each other’s states', async () => {
-  const anyCuts = fc.array(fc.tuple(fc.nat(200), fc.boolean()), { minLength: 1, maxLength: 6 });
+  const anyBoundaries = fc.array(fc.tuple(fc.nat(200), fc.boolean()), {
+    minLength: 1,
+    maxLength: 6,
+  });
   await fc.assert(
-    fc.asyncProperty(anyCuts, async (cuts) => {
+    fc.asyncProperty(anyBoundaries, async (cuts) => {
       const bytes = new Uint8Array(cuts.reduce((sum, [size]) => sum + size, 0)).map(
         (_, i) => i * 5,
       );

@@ -17,7 +17,7 @@ import { networkFaults } from './faults.ts';
 import type { Tally } from './tally.ts';
 
 /** After so many streams without a block, a source is given up. */
-const BARREN_STREAMS_MAX = 3;
+const UNPRODUCTIVE_STREAMS_MAX = 3;
 
 /** After so many missing blocks in a row, a source probably lacks the rest too. */
 const REFUSALS_IN_A_ROW_MAX = 4;
@@ -37,7 +37,7 @@ interface Source {
   readonly peer: PeerId;
   readonly refused: Set<number>;
   refusalsInARow: number;
-  barrenStreams: number;
+  unproductiveStreams: number;
   /** Why the source was given up. */
   lost: string | undefined;
 }
@@ -67,7 +67,7 @@ class Pull {
       peer,
       refused: new Set(),
       refusalsInARow: 0,
-      barrenStreams: 0,
+      unproductiveStreams: 0,
       lost: undefined,
     }));
     this.#left = Math.ceil(options.blob.bytes / FRAGMENT_BYTES);
@@ -117,8 +117,8 @@ class Pull {
     this.#over.signal.removeEventListener('abort', close);
     pool.giveBack(source.peer, stream);
     if (failed === undefined) return;
-    source.barrenStreams = this.#left < before ? 0 : source.barrenStreams + 1;
-    if (source.barrenStreams >= BARREN_STREAMS_MAX) {
+    source.unproductiveStreams = this.#left < before ? 0 : source.unproductiveStreams + 1;
+    if (source.unproductiveStreams >= UNPRODUCTIVE_STREAMS_MAX) {
       this.#lose(source, failed.status === 'rejected' ? reasonOf(failed.reason) : '');
     }
   }

@@ -17,7 +17,7 @@ import {
 } from '../../../proto/peer/peer-codec.ts';
 import type { BlockRequest, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { BlobProvider, ConnectedPeer } from '../../ports/index.ts';
-import { Credit } from '../../util/semaphore.ts';
+import { Semaphore } from '../../util/semaphore.ts';
 import { BLOCK_STREAMS_MAX, BLOCKS_ASKED_MAX } from './block-limits.ts';
 import { type Chunk, received, sendAll } from './byte-streams.ts';
 import type { ControlLinks } from './control-links.ts';
@@ -55,7 +55,7 @@ interface Block {
 export class BlobServer {
   readonly #options: ServerOptions;
   readonly #providers = new Set<{ readonly provider: BlobProvider }>();
-  readonly #budget = new Credit(IN_FLIGHT_BYTES_MAX);
+  readonly #budget = new Semaphore(IN_FLIGHT_BYTES_MAX);
   readonly #streams = new Map<PeerId, number>();
 
   constructor(options: ServerOptions) {

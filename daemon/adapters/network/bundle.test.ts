@@ -14,8 +14,8 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import {
   connected,
   type Identity,
+  loopbackNode,
   madeIdentities,
-  madeNode,
   until,
 } from '../../../cluster-tests/support/network/loopback-nodes.ts';
 import { type BlobName, FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
@@ -28,10 +28,10 @@ const cleanups: (() => unknown)[] = [];
 /** A node that serves zeroes and tells its parent where it is. */
 const program = `
   import './daemon/polyfill.ts';
-  import { madeNode } from './cluster-tests/made-nodes.ts';
+  import { loopbackNode } from './cluster-tests/made-nodes.ts';
   const ids = JSON.parse(process.argv[2]).map(({ peer, identity }) =>
     ({ peer, identity: Buffer.from(identity, 'hex') }));
-  const node = await madeNode(ids[1], ids);
+  const node = await loopbackNode(ids[1], ids);
   node.network.serve({ read: async (_to, _blob, _offset, bytes) => new Uint8Array(bytes) });
   node.network.listen({ message: (from, message) => node.network.send(from.peer, message) });
   process.on('disconnect', () => process.exit());
@@ -78,7 +78,7 @@ async function both(): Promise<Both> {
   const child = fork(bundle, [JSON.stringify(ids.map(hex))], { execArgv: [] });
   cleanups.push(() => child.kill('SIGKILL'));
   const [addresses]: string[][] = await once(child, 'message');
-  const node = await madeNode(a, ids);
+  const node = await loopbackNode(a, ids);
   cleanups.push(() => node.stop());
   node.keep(b.peer, addresses ?? []);
   await connected(node, b.peer);

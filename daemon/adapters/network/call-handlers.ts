@@ -27,7 +27,7 @@ interface Running extends Work<Request> {
   stopWaiting?: () => void;
 }
 
-export class Works {
+export class CallHandlers {
   readonly #links: Links;
   readonly #clock: Clock;
   readonly #methods: Methods;

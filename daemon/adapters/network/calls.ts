@@ -55,7 +55,7 @@ class Calls {
     request: Asked,
     options: CallOptions<Asked> = {},
   ): Promise<ResultOf<Asked>> {
-    const { signal, patienceMs = 0, onPart, use } = options;
+    const { signal, timeoutMs = 0, onPart, use } = options;
     signal?.throwIfAborted();
     const id = this.#nextId++;
     let sentMs = this.#clock.now();
@@ -87,8 +87,8 @@ class Calls {
         },
         disconnected: () => {
           const now = this.#clock.now();
-          if (awaySinceMs === undefined || now - sentMs >= patienceMs) awaySinceMs = now;
-          const leftMs = awaySinceMs + patienceMs - now;
+          if (awaySinceMs === undefined || now - sentMs >= timeoutMs) awaySinceMs = now;
+          const leftMs = awaySinceMs + timeoutMs - now;
           const giveUp = (): void => fail(new AwayError('it is offline'));
           if (leftMs > 0) stopWaiting = this.#clock.after(leftMs, giveUp);
           else giveUp();

@@ -5,10 +5,10 @@ import {
   connected,
   dialableOf,
   type Identity,
+  loopbackNode,
   madeHello,
   madeIdentities,
   madeKey,
-  madeNode,
   rawPeer,
   until,
 } from '../../../cluster-tests/support/network/loopback-nodes.ts';
@@ -21,8 +21,8 @@ const cleanups: (() => Promise<void>)[] = [];
 afterEach(async () => {
   await Promise.all(cleanups.splice(0).map((cleanup) => cleanup()));
 });
-async function node(...parameters: Parameters<typeof madeNode>): Promise<PeerNode> {
-  const made = await madeNode(...parameters);
+async function node(...parameters: Parameters<typeof loopbackNode>): Promise<PeerNode> {
+  const made = await loopbackNode(...parameters);
   cleanups.push(() => made.stop());
   return made;
 }
@@ -139,7 +139,7 @@ describe('members of one network', () => {
   test('find each other again after one was restarted on its port', async () => {
     const [a, b] = await pair();
     const first = await node(a, [a, b]);
-    const second = await madeNode(b, [a, b]);
+    const second = await loopbackNode(b, [a, b]);
     const one = ears(first);
     first.keep(b.peer, second.addresses());
     await connected(first, b.peer);
@@ -342,12 +342,12 @@ test('a port that is taken is a fault with its address', async () => {
   const [a, b] = await pair();
   const first = await node(a, [a, b]);
   const port = first.addresses()[0]?.split('/')[4];
-  await expect(madeNode(b, [a, b], { listen: [`/ip4/127.0.0.1/tcp/${port}`] })).rejects.toThrow(
+  await expect(loopbackNode(b, [a, b], { listen: [`/ip4/127.0.0.1/tcp/${port}`] })).rejects.toThrow(
     'QD-8120',
   );
 });
 
 test('an identity that is none is a fault', async () => {
   const [a] = await pair();
-  await expect(madeNode({ ...a, identity: new Uint8Array(5) }, [])).rejects.toThrow('QD-8125');
+  await expect(loopbackNode({ ...a, identity: new Uint8Array(5) }, [])).rejects.toThrow('QD-8125');
 });

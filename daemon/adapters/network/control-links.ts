@@ -15,7 +15,7 @@ import type { ConnectedPeer, LinkSpeed, Log, NetworkListener } from '../../ports
 import { Waiters } from '../../util/waiters.ts';
 import type { Gate } from './connection-gater.ts';
 import { ControlLink } from './control-link.ts';
-import { hostOf, type Twins } from './duplicate-identities.ts';
+import { type DuplicateIdentities, hostOf } from './duplicate-identities.ts';
 import { LinkLog } from './link-log.ts';
 
 export const CONTROL_PROTOCOL = '/quantd/control/1';
@@ -46,7 +46,7 @@ interface LinksOptions {
   readonly hello: Hello;
   /** The speed of a peer's connection over the internet. */
   readonly speedOf?: (peer: PeerId) => LinkSpeed;
-  readonly twins: Twins;
+  readonly twins: DuplicateIdentities;
   readonly refused: (peer: PeerId, why: string, version?: string) => void;
   /** A second machine, at `host`, has the identity of a connected member. */
   readonly twin: (peer: PeerId, host: string) => void;
@@ -224,12 +224,12 @@ export class ControlLinks {
       ended: (from, why) => this.#ended(from, why),
     });
     // The side that opens the streams decides which one counts.
-    const former = this.#links.get(link.peer);
+    const previous = this.#links.get(link.peer);
     this.#links.set(link.peer, link);
     this.heard(link.peer);
-    if (former !== undefined) {
+    if (previous !== undefined) {
       this.#disconnect(link.peer);
-      former.close();
+      previous.close();
     }
   }
 

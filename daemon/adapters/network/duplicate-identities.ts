@@ -18,7 +18,7 @@ export function drawAgent(): string {
   return `quantd/${randomBytes(8).toString('hex')}`;
 }
 
-export class Twins {
+export class DuplicateIdentities {
   readonly #agents = new WeakMap<Connection, string | undefined>();
 
   constructor(libp2p: Pick<Libp2p, 'addEventListener'>) {

@@ -1,8 +1,8 @@
 import { afterEach, expect, test } from 'vitest';
 import {
   connected,
+  loopbackNode,
   madeIdentities,
-  madeNode,
   until,
 } from '../../../cluster-tests/support/network/loopback-nodes.ts';
 import type { MemberRole, PeerId, SumsHeld } from '../../../proto/peer/peer-messages.ts';
@@ -31,9 +31,9 @@ test('hints go on through members, and only theirs are heard', async () => {
   const revoked = new Set<PeerId>();
   const roleOf = (peer: PeerId): MemberRole | undefined =>
     revoked.has(peer) ? undefined : 'worker';
-  const first = await madeNode(a, ids);
-  const middle = await madeNode(b, ids);
-  const last = await madeNode(c, ids, { roleOf });
+  const first = await loopbackNode(a, ids);
+  const middle = await loopbackNode(b, ids);
+  const last = await loopbackNode(c, ids, { roleOf });
   nodes.push(first, middle, last);
   first.keep(b.peer, middle.addresses());
   last.keep(b.peer, middle.addresses());
@@ -68,8 +68,8 @@ test('a hint on the port is a message', async () => {
   const ids = await madeIdentities(2);
   const [a, b] = ids;
   if (!a || !b) throw new Error('two identities');
-  const first = await madeNode(a, ids);
-  const second = await madeNode(b, ids);
+  const first = await loopbackNode(a, ids);
+  const second = await loopbackNode(b, ids);
   nodes.push(first, second);
   first.keep(b.peer, second.addresses());
   await connected(first, b.peer);

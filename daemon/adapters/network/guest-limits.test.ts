@@ -6,9 +6,9 @@ import {
   connected,
   dialableOf,
   type Identity,
+  loopbackNode,
   madeIdentities,
   madeKey,
-  madeNode,
   rawPeer,
 } from '../../../cluster-tests/support/network/loopback-nodes.ts';
 import { keyedHandshakes } from './libp2p-node.ts';
@@ -17,7 +17,7 @@ import { keyedHandshakes } from './libp2p-node.ts';
 const CALL_MS = 250;
 
 test('joiners and each owner have their own places', { tags: 'long' }, async () => {
-  const [nas, tower, guest, stranger] = (await madeIdentities(4)) as [
+  const [nas, encoder, guest, stranger] = (await madeIdentities(4)) as [
     Identity,
     Identity,
     Identity,
@@ -25,10 +25,10 @@ test('joiners and each owner have their own places', { tags: 'long' }, async () 
   ];
   const guestKey = { epoch: 0, key: madeKey(2) };
   const roles = new Map([
-    [tower.peer, 'worker'],
+    [encoder.peer, 'worker'],
     [guest.peer, 'guest'],
   ] as const);
-  const node = await madeNode(nas, [], {
+  const node = await loopbackNode(nas, [], {
     networkKeys: [{ epoch: 1, key: madeKey(1) }, guestKey],
     roleOf: (peer) => roles.get(peer),
     ownerOf: (peer) => (peer === guest.peer ? 'forum' : undefined),
@@ -39,7 +39,7 @@ test('joiners and each owner have their own places', { tags: 'long' }, async () 
     await rawPeer(guest, { connectionEncrypters }),
     await rawPeer(stranger, { connectionEncrypters }),
   ];
-  const home = await madeNode(tower, [nas]);
+  const home = await loopbackNode(encoder, [nas]);
   try {
     for (const [caller, calls, places] of [
       [joiner, 10, 8],

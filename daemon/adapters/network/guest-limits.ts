@@ -6,7 +6,7 @@
 
 import type { Connection, Libp2p } from '@libp2p/interface';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import { Credit } from '../../util/semaphore.ts';
+import { Semaphore } from '../../util/semaphore.ts';
 import type { NodeOptions } from './node-options.ts';
 
 /** Beside the connections of the home. */
@@ -44,8 +44,8 @@ export function limitGuests(
 /** Memory for the blocks that guests ask for, so that one that does not read holds up only its own. */
 export class GuestBudget {
   readonly #ownerOf: OwnerOf | undefined;
-  readonly #all = new Credit(GUEST_BYTES_MAX);
-  readonly #owners = new Map<string, Credit>();
+  readonly #all = new Semaphore(GUEST_BYTES_MAX);
+  readonly #owners = new Map<string, Semaphore>();
 
   constructor(ownerOf: OwnerOf | undefined) {
     this.#ownerOf = ownerOf;
@@ -55,9 +55,9 @@ export class GuestBudget {
   take(peer: PeerId, bytes: number): Promise<() => void> | undefined {
     const owner = this.#ownerOf?.(peer);
     if (owner === undefined) return undefined;
-    const credit = this.#owners.get(owner) ?? new Credit(OWNER_BYTES_MAX);
-    this.#owners.set(owner, credit);
-    return credit.take(bytes).then(async (own) => {
+    const semaphore = this.#owners.get(owner) ?? new Semaphore(OWNER_BYTES_MAX);
+    this.#owners.set(owner, semaphore);
+    return semaphore.take(bytes).then(async (own) => {
       const all = await this.#all.take(bytes);
       return () => {
         all();

@@ -8,9 +8,9 @@ import { afterEach, describe, expect, test } from 'vitest';
 import {
   connected,
   dialableOf,
+  loopbackNode,
   madeHello,
   madeIdentities,
-  madeNode,
   rawPeer,
   until,
 } from '../../../cluster-tests/support/network/loopback-nodes.ts';
@@ -42,7 +42,7 @@ async function meeting(): Promise<Meeting> {
   const [a, b] = ids;
   if (!a || !b) throw new Error('two identities');
   const refusals: string[] = [];
-  const target = await madeNode(b, ids, { onRefused: (_, why) => refusals.push(why) });
+  const target = await loopbackNode(b, ids, { onRefused: (_, why) => refusals.push(why) });
   cleanups.push(() => target.stop());
   const raw = await rawPeer(a);
   cleanups.push(() => raw.stop());
@@ -159,7 +159,7 @@ describe('on the control stream', () => {
     const ids = await madeIdentities(2);
     const [a, b] = ids;
     if (!a || !b) throw new Error('two identities');
-    const target = await madeNode(a, ids);
+    const target = await loopbackNode(a, ids);
     cleanups.push(() => target.stop());
     const raw = await rawPeer(b);
     cleanups.push(() => raw.stop());
@@ -314,8 +314,8 @@ describe('under the protocols', () => {
     const ids = await madeIdentities(2);
     const [a, b] = ids;
     if (!a || !b) throw new Error('two identities');
-    const first = await madeNode(a, ids);
-    const second = await madeNode(b, ids);
+    const first = await loopbackNode(a, ids);
+    const second = await loopbackNode(b, ids);
     cleanups.push(
       () => first.stop(),
       () => second.stop(),
@@ -352,7 +352,7 @@ describe('under the protocols', () => {
     const ids = await madeIdentities(2);
     const [a, b] = ids;
     if (!a || !b) throw new Error('two identities');
-    const first = await madeNode(a, ids);
+    const first = await loopbackNode(a, ids);
     cleanups.push(() => first.stop());
     const garbage = createServer((socket) => {
       socket.on('error', () => undefined);

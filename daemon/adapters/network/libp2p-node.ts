@@ -75,7 +75,7 @@ type Services = {
 };
 type QuantdLibp2p = Libp2p<Services>;
 
-export interface MadeNode {
+export interface LoopbackNode {
   readonly libp2p: QuantdLibp2p;
   readonly race: RaceDial;
   /** The epoch of each key, by the name of the encryption protocol of a connection. */
@@ -87,7 +87,7 @@ export async function makeLibp2p(
   options: NodeOptions,
   gate: Gate,
   discovered: Discovered,
-): Promise<MadeNode> {
+): Promise<LoopbackNode> {
   const { encrypters, epochs } = keyedHandshakes(options.networkKeys);
   const { ownerOf } = options;
   const hasGuestKey = ({ encryption = '' }: Connection): boolean =>

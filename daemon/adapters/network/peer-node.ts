@@ -27,11 +27,11 @@ import { BlockStreamPool } from './block-stream-pool.ts';
 import { Gate } from './connection-gater.ts';
 import { CONTROL_PROTOCOL, ControlLinks, connectionsTo } from './control-links.ts';
 import type { Discovered } from './discovery.ts';
-import { Twins } from './duplicate-identities.ts';
+import { DuplicateIdentities } from './duplicate-identities.ts';
 import { gossip, onGossip } from './gossip.ts';
 import { GuestBudget } from './guest-limits.ts';
 import { guardLateStreamErrors } from './late-stream-errors.ts';
-import { type MadeNode, makeLibp2p, startLibp2p } from './libp2p-node.ts';
+import { type LoopbackNode, makeLibp2p, startLibp2p } from './libp2p-node.ts';
 import { LinkMeters } from './link-meters.ts';
 import type { Access, AskTarget, NodeCounters, NodeOptions } from './node-options.ts';
 import { Redial } from './redial.ts';
@@ -49,7 +49,7 @@ export type {
 export class PeerNode {
   readonly self: PeerId;
   readonly network: Links;
-  readonly #node: MadeNode;
+  readonly #node: LoopbackNode;
   readonly #links: ControlLinks;
   readonly #redial: Redial;
   readonly #questions: Questions;
@@ -92,7 +92,7 @@ export class PeerNode {
   private constructor(
     options: NodeOptions,
     gate: Gate,
-    node: MadeNode,
+    node: LoopbackNode,
     discovered: Set<Discovered>,
     unguard: () => void,
   ) {
@@ -110,7 +110,7 @@ export class PeerNode {
       hello: options.hello,
       speedOf: (peer) => this.#meters.speedOf(peer),
       log: options.log,
-      twins: new Twins(libp2p),
+      twins: new DuplicateIdentities(libp2p),
       twin: (peer, host) => options.onTwin?.(peer, host),
       refused: (peer, why, version) => {
         this.#redial.refused(peer);

@@ -2,8 +2,8 @@ import { randomBytes } from 'node:crypto';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import {
   connected,
+  loopbackNode,
   madeIdentities,
-  madeNode,
   serving,
   sha256,
   until,
@@ -22,7 +22,7 @@ afterEach(async () => {
 /** The first node pulls from all others. */
 async function star(count: number): Promise<[PeerNode, ...PeerNode[]]> {
   const ids = await madeIdentities(count);
-  const made = await Promise.all(ids.map((id) => madeNode(id, ids)));
+  const made = await Promise.all(ids.map((id) => loopbackNode(id, ids)));
   nodes.push(...made);
   const [first, ...others] = made;
   if (first === undefined) throw new Error('there is a first node');
@@ -217,8 +217,8 @@ describe('a source that goes away', () => {
     const ids = await madeIdentities(2);
     const [a, b] = ids;
     if (!a || !b) throw new Error('two identities');
-    const first = await madeNode(a, ids);
-    const second = await madeNode(b, ids);
+    const first = await loopbackNode(a, ids);
+    const second = await loopbackNode(b, ids);
     nodes.push(first);
     const [address] = second.addresses();
     if (address === undefined) throw new Error('the second node listens');
@@ -239,7 +239,7 @@ describe('a source that goes away', () => {
     await until(() => stopped !== undefined);
     await stopped;
     const port = address.split('/')[4];
-    const again = await madeNode(b, ids, { listen: [`/ip4/127.0.0.1/tcp/${port}`] });
+    const again = await loopbackNode(b, ids, { listen: [`/ip4/127.0.0.1/tcp/${port}`] });
     nodes.push(again);
     const askedAgain: number[] = [];
     again.network.serve(

@@ -41,8 +41,8 @@ export class RaceDial {
 
   /** Calls a peer; a second caller gets the same connection. @throws DialError */
   async dial(peer: PeerId, addresses: readonly string[], signal: AbortSignal): Promise<Connection> {
-    const former = this.#races.get(peer);
-    const shared = await former?.connection.catch(() => undefined);
+    const previous = this.#races.get(peer);
+    const shared = await previous?.connection.catch(() => undefined);
     if (shared !== undefined) return shared;
     signal.throwIfAborted();
     const running = new Set<AbortController>();

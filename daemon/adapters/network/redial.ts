@@ -62,8 +62,8 @@ export class Redial {
   /** @throws FaultError if an address is invalid; then nothing changes */
   keep(peer: PeerId, addresses: readonly string[]): void {
     const found = dialable(peer, addresses.slice(0, ADDRESSES_MAX));
-    const former = this.#kept.get(peer);
-    const kept = former ?? {
+    const previous = this.#kept.get(peer);
+    const kept = previous ?? {
       given: [],
       heard: [],
       failures: 0,

@@ -2,8 +2,8 @@ import { afterEach, describe, expect, test } from 'vitest';
 import {
   connected,
   dialableOf,
+  loopbackNode,
   madeIdentities,
-  madeNode,
   rawPeer,
   until,
 } from '../../../cluster-tests/support/network/loopback-nodes.ts';
@@ -25,8 +25,8 @@ const bytes = (said: string): Uint8Array => new TextEncoder().encode(said);
 async function strangers(admits: () => boolean): Promise<{ asker: PeerNode; target: PeerNode }> {
   const [a, b] = await madeIdentities(2);
   if (!a || !b) throw new Error('two identities');
-  const target = await madeNode(b, [b], { admitsStrangers: admits });
-  const asker = await madeNode(a, [a]);
+  const target = await loopbackNode(b, [b], { admitsStrangers: admits });
+  const asker = await loopbackNode(a, [a]);
   cleanups.push(
     () => target.stop(),
     () => asker.stop(),
@@ -82,11 +82,11 @@ describe('a stranger', () => {
     if (!a || !b) throw new Error('two identities');
     const members = new Set([b.peer]);
     const joined = new Set([a.peer]);
-    const target = await madeNode(b, [], {
+    const target = await loopbackNode(b, [], {
       admitsStrangers: () => true,
       roleOf: (peer) => (members.has(peer) ? 'worker' : undefined),
     });
-    const asker = await madeNode(a, [], {
+    const asker = await loopbackNode(a, [], {
       roleOf: (peer) => (joined.has(peer) ? 'coordinator' : undefined),
     });
     cleanups.push(

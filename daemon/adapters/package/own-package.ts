@@ -45,17 +45,18 @@ async function pack(folder: string): Promise<Uint8Array> {
   const platform = `${process.platform}-${process.arch}`;
   const prebuilt = `prebuilds/${platform}/quantd.node`;
   // Kernels that were built here are also for similar machines; each tests them first.
-  const isLent = !existsSync(join(folder, prebuilt));
-  const lent = /(^|\/)build\/kernels\/quantd\.node$/;
+  const isOffloaded = !existsSync(join(folder, prebuilt));
+  const offloaded = /(^|\/)build\/kernels\/quantd\.node$/;
   const options = {
     cwd: folder,
     prefix: 'package',
     gzip: true,
     portable: true,
     noMtime: true,
-    filter: (path: string) => !/(^|\/)build\/kernels\/./.test(path) || (isLent && lent.test(path)),
+    filter: (path: string) =>
+      !/(^|\/)build\/kernels\/./.test(path) || (isOffloaded && offloaded.test(path)),
     onWriteEntry: (entry: { path: string }) => {
-      entry.path = entry.path.replace(lent, `$1${prebuilt}`);
+      entry.path = entry.path.replace(offloaded, `$1${prebuilt}`);
     },
   };
   return buffer(create(options, (await readdir(folder)).sort()));

@@ -6,19 +6,19 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
-  tellingMerges,
-  tellingTokens,
+  revealingMerges,
+  revealingTokens,
 } from '../../../cluster-tests/support/texts/revealing-vocabulary.ts';
 import type { TextRule, TextVocabulary } from '../../ports/index.ts';
-import { wordRules } from './pre-tokenizers.ts';
+import { preTokenizers } from './pre-tokenizers.ts';
 import { openTextTokenizer } from './text-tokenizer.ts';
 
 const special = 'a b- ';
 
 const vocabulary = (rule: TextRule): TextVocabulary => ({
   rule,
-  tokens: [special, ...tellingTokens],
-  merges: tellingMerges,
+  tokens: [special, ...revealingTokens],
+  merges: revealingMerges,
   specials: [{ id: 0, text: special, always: true }],
 });
 
@@ -30,7 +30,7 @@ const texts = fc
   .array(fc.constantFrom(...pieces), { minLength: 1, maxLength: 60 })
   .map((parts) => parts.join(''));
 
-const byteRules = Object.keys(wordRules) as (keyof typeof wordRules)[];
+const byteRules = Object.keys(preTokenizers) as (keyof typeof preTokenizers)[];
 
 test.each(byteRules)('sections of a long text are cut where nothing changes: %s', async (rule) => {
   const tokenizer = openTextTokenizer(vocabulary(rule), { parseSpecial: false });
@@ -42,7 +42,7 @@ test.each(byteRules)('sections of a long text are cut where nothing changes: %s'
       const expected: number[] = [];
       for (const [index, part] of long.split(special).entries()) {
         if (index > 0) expected.push(0);
-        for (const word of part.match(wordRules[rule].word) ?? []) {
+        for (const word of part.match(preTokenizers[rule].word) ?? []) {
           expected.push(...(await idsOf(word)));
         }
       }

@@ -12,11 +12,11 @@ import {
   RUN_CHARACTERS_MAX,
   refuseLongRun,
 } from './bpe-merges.ts';
-import { seams, type WordRule } from './pre-tokenizers.ts';
+import { type PreTokenizer, seams } from './pre-tokenizers.ts';
 import { TextSeams } from './split-points.ts';
 import type { Words } from './words.ts';
 
-export class ByteWords implements Words {
+export class ByteLevelBpe implements Words {
   readonly #word: RegExp;
   /** Places that do not cut a special token in two. */
   readonly #seams: TextSeams;
@@ -25,7 +25,7 @@ export class ByteWords implements Words {
   /** @param specials the texts of tokens that were cut out before */
   constructor(
     { tokens, merges }: TextVocabulary,
-    { word, wholeWords }: WordRule,
+    { word, wholeWords }: PreTokenizer,
     specials: readonly string[],
   ) {
     this.#word = word;

@@ -87,8 +87,8 @@ function range(first: number, end?: number, step = 1): number[] {
 }
 
 const caller = new Script('work()');
-const room: { work: () => unknown } = { work: () => undefined };
-const roomContext = createContext(room);
+const space: { work: () => unknown } = { work: () => undefined };
+const spaceContext = createContext(space);
 
 /** Runs the template, which may neither take too long nor reach this process. */
 function bounded<Result>(
@@ -97,8 +97,8 @@ function bounded<Result>(
 ): Result {
   try {
     // Called from a script of its own, because only scripts can be stopped.
-    room.work = work;
-    return caller.runInContext(roomContext, { timeout: RENDER_MS_MAX }) as Result;
+    space.work = work;
+    return caller.runInContext(spaceContext, { timeout: RENDER_MS_MAX }) as Result;
   } catch (cause) {
     // An error of that script is not an `Error` of this realm.
     const { code, message }: { code?: unknown; message?: unknown } = Object(cause);

@@ -1,7 +1,7 @@
 /**
  * Word rules: cut a text into words before merging, for byte-level vocabularies.
  *
- *   `tokenizer.ggml.pre` ──▶ wordRules ──▶ an expression, each match of which is a word
+ *   `tokenizer.ggml.pre` ──▶ preTokenizers ──▶ an expression, each match of which is a word
  *
  * The expressions are those of the published tokenizer.json files, written for JavaScript, except
  * where llama.cpp differs: docs/calibration.md says where.
@@ -10,14 +10,14 @@
 import type { TextRule } from '../../ports/index.ts';
 import { blanks, digits, letters, marks } from './unicode.ts';
 
-export interface WordRule {
+export interface PreTokenizer {
   /** Global; its matches cover the whole text. */
   readonly word: RegExp;
   /** Whether a word that is a token becomes that token, whatever the merges say. */
   readonly wholeWords: boolean;
 }
 
-function rule(words: readonly string[], options: { readonly wholeWords: boolean }): WordRule {
+function rule(words: readonly string[], options: { readonly wholeWords: boolean }): PreTokenizer {
   return { word: new RegExp(words.join('|'), 'gv'), ...options };
 }
 
@@ -41,29 +41,30 @@ function visible(but = ''): string {
   return `[^${blanks}${but}]`;
 }
 
-export const wordRules: Readonly<Record<Exclude<TextRule, 'gemma4' | 'llama'>, WordRule>> = {
-  'gpt-2': rule([...gpt2, ` ?${digits}+`, `${blanks}+(?!${visible()})`, `${blanks}+`], merged),
-  // Digits are cut out first, one by one, so that blanks before one stay together.
-  smollm: rule([...gpt2, digits, `${blanks}+(?!${visible(digits)})`, `${blanks}+`], merged),
-  'llama-bpe': rule(llama, whole),
-  'smaug-bpe': rule(llama, merged),
-  qwen2: rule([ending, `${front}${letters}+`, digits, `${signs}[\\r\\n]*`, ...gaps], merged),
-  qwen35: rule(
-    [
-      ...[ending, `${front}[${letters}${marks}]+`, digits],
-      ...[` ?[^${blanks}${letters}${marks}${digits}]+[\\r\\n]*`, ...gaps],
-    ],
-    merged,
-  ),
-  'gpt-4o': rule(
-    [
-      ...cased.map((word) => `${word}(?:${ending})?`),
-      ...[`${digits}{1,3}`, `${signs}[\\r\\n\\/]*`, ...gaps],
-    ],
-    merged,
-  ),
-  tekken: rule([...cased, digits, `${signs}[\\r\\n\\/]*`, ...gaps], whole),
-};
+export const preTokenizers: Readonly<Record<Exclude<TextRule, 'gemma4' | 'llama'>, PreTokenizer>> =
+  {
+    'gpt-2': rule([...gpt2, ` ?${digits}+`, `${blanks}+(?!${visible()})`, `${blanks}+`], merged),
+    // Digits are cut out first, one by one, so that blanks before one stay together.
+    smollm: rule([...gpt2, digits, `${blanks}+(?!${visible(digits)})`, `${blanks}+`], merged),
+    'llama-bpe': rule(llama, whole),
+    'smaug-bpe': rule(llama, merged),
+    qwen2: rule([ending, `${front}${letters}+`, digits, `${signs}[\\r\\n]*`, ...gaps], merged),
+    qwen35: rule(
+      [
+        ...[ending, `${front}[${letters}${marks}]+`, digits],
+        ...[` ?[^${blanks}${letters}${marks}${digits}]+[\\r\\n]*`, ...gaps],
+      ],
+      merged,
+    ),
+    'gpt-4o': rule(
+      [
+        ...cased.map((word) => `${word}(?:${ending})?`),
+        ...[`${digits}{1,3}`, `${signs}[\\r\\n\\/]*`, ...gaps],
+      ],
+      merged,
+    ),
+    tekken: rule([...cased, digits, `${signs}[\\r\\n\\/]*`, ...gaps], whole),
+  };
 
 /**
  * Places where every rule begins a new word: at a character that is no letter, mark or digit behind a letter

@@ -1,7 +1,7 @@
 /**
  * Scored words: tokenizes text between special tokens, for SentencePiece (llama.cpp's kind llama).
  *
- *   text ──▶ ScoredWords.encode ──▶ ids
+ *   text ──▶ SentencePiece.encode ──▶ ids
  *
  * Of all neighbours that form a token, those with the highest score are joined first; of
  * equal ones the first in the text. A character without a token becomes those of its bytes. There are no
@@ -17,7 +17,7 @@ import type { Words } from './words.ts';
 const CACHED_CHARACTERS_MAX = 64;
 const CACHED_WORDS_MAX = 100_000;
 
-export class ScoredWords implements Words {
+export class SentencePiece implements Words {
   readonly #ids: ReadonlyMap<string, number>;
   readonly #scores: readonly number[];
   readonly #seams: TextSeams;

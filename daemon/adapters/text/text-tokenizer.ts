@@ -11,9 +11,9 @@
 import { joinNumbers } from '../../../proto/encoding/bytes.ts';
 import type { TextTokenizer, TextVocabulary } from '../../ports/index.ts';
 import { type Merge, mergeParts, openMerger } from './bpe-merges.ts';
-import { ByteWords } from './byte-level-bpe.ts';
-import { wordRules } from './pre-tokenizers.ts';
-import { ScoredWords } from './sentencepiece.ts';
+import { ByteLevelBpe } from './byte-level-bpe.ts';
+import { preTokenizers } from './pre-tokenizers.ts';
+import { SentencePiece } from './sentencepiece.ts';
 import { TextSeams } from './split-points.ts';
 import type { Words } from './words.ts';
 
@@ -38,9 +38,9 @@ export function openTextTokenizer(
 
 function wordsOf(vocabulary: TextVocabulary, specials: readonly string[]): Words {
   const { rule } = vocabulary;
-  if (rule === 'gemma4') return new GemmaWords(vocabulary, specials);
-  if (rule === 'llama') return new ScoredWords(vocabulary, specials);
-  return new ByteWords(vocabulary, wordRules[rule], specials);
+  if (rule === 'gemma4') return new GemmaBpe(vocabulary, specials);
+  if (rule === 'llama') return new SentencePiece(vocabulary, specials);
+  return new ByteLevelBpe(vocabulary, preTokenizers[rule], specials);
 }
 
 /** Tokenizes long texts section by section, and lets other work run in between. */
@@ -170,7 +170,7 @@ function cutBy(text: string, special: Special): Fragment[] {
 // are no other words: text is cut where no merge can reach across (split-points.ts), which only saves
 // time.
 
-class GemmaWords implements Words {
+class GemmaBpe implements Words {
   readonly #newlines: ReadonlyMap<string, number>;
   readonly #seams: TextSeams;
   readonly #merge: Merge;

@@ -23,7 +23,7 @@ import { AbstractMultiaddrConnection } from '@libp2p/utils';
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr';
 import { WayError } from '../network/dial-error.ts';
 import { keyIn } from './dht-address.ts';
-import type { Punches } from './hole-punches.ts';
+import type { HolePunches } from './hole-punches.ts';
 import type { DhtServer, DhtSocket, Directory, KeyPair } from './hyperdht.ts';
 
 /** The caller speaks first, and may have kept the stream for its next dial. */
@@ -37,7 +37,7 @@ const CLOSE_MS_MAX = 1000;
 
 interface DhtOptions {
   readonly directory: Directory;
-  readonly punches: Punches;
+  readonly punches: HolePunches;
   /** The key under which the directory lists this machine. */
   readonly own: KeyPair;
   /** The public keys with which members call. */

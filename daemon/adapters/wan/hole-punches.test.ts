@@ -2,7 +2,7 @@
 
 import { EventEmitter } from 'node:events';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { Punches } from './hole-punches.ts';
+import { HolePunches } from './hole-punches.ts';
 import type { DhtSocket } from './hyperdht.ts';
 
 beforeEach(() => {
@@ -14,7 +14,7 @@ afterEach(() => {
 
 /** Calls of which each ends as `ends` says, a tenth of a second after it began. */
 function makeCalls(ends: readonly ('busy' | 'shut' | 'open')[]): {
-  punches: Punches;
+  punches: HolePunches;
   count(): number;
 } {
   let count = 0;
@@ -28,7 +28,7 @@ function makeCalls(ends: readonly ('busy' | 'shut' | 'open')[]): {
     }, 100);
     return socket as unknown as DhtSocket;
   };
-  return { punches: new Punches({ connect, known: new Set() }), count: () => count };
+  return { punches: new HolePunches({ connect, known: new Set() }), count: () => count };
 }
 
 test('who is busy is called again until it has time', async () => {

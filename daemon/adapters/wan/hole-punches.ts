@@ -28,7 +28,7 @@ interface PunchParts {
   readonly known: Set<string>;
 }
 
-export class Punches {
+export class HolePunches {
   readonly #parts: PunchParts;
   readonly #open = new Map<string, Promise<DhtSocket>>();
 
@@ -68,13 +68,13 @@ export class Punches {
   async #punch(key: string): Promise<DhtSocket> {
     const { connect, known } = this.#parts;
     const isKnown = known.delete(key);
-    const former = isKnown
+    const previous = isKnown
       ? await opened(
           connect(key, true, () => undefined),
           KNOWN_WAY_MS_MAX,
         ).catch(() => undefined)
       : undefined;
-    const socket = former ?? (await this.#openWhenFree(key, !isKnown));
+    const socket = previous ?? (await this.#openWhenFree(key, !isKnown));
     known.add(key);
     return socket;
   }

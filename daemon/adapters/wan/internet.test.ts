@@ -9,15 +9,12 @@ import { createRequire } from 'node:module';
 import process from 'node:process';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { pullFromPlaced } from '../../../cluster-tests/support/network/dht-nodes.ts';
-import {
-  makeDirectory,
-  type TestDirectory,
-} from '../../../cluster-tests/support/network/local-dht.ts';
+import { type LocalDht, makeDirectory } from '../../../cluster-tests/support/network/local-dht.ts';
 import {
   connected,
+  loopbackNode,
   madeIdentities,
   madeKey,
-  madeNode,
 } from '../../../cluster-tests/support/network/loopback-nodes.ts';
 import { GUEST_EPOCH } from '../../../proto/peer/peer-messages.ts';
 import { callerSeed } from './dht-address.ts';
@@ -28,7 +25,7 @@ const BLOB_BYTES = 50e6;
 // Who is let in is connected in some 40 ms.
 const REFUSED_MS = 2000;
 
-let directory: TestDirectory;
+let directory: LocalDht;
 const open: { close(): Promise<void> }[] = [];
 
 beforeAll(async () => {
@@ -52,7 +49,7 @@ function makeInternet(changes: Partial<InternetOptions> = {}): Internet {
 async function placed(
   identity: Awaited<ReturnType<typeof madeIdentities>>[number],
   members: Awaited<ReturnType<typeof madeIdentities>>,
-): ReturnType<typeof madeNode> {
+): ReturnType<typeof loopbackNode> {
   const internet = makeInternet();
   await internet.openFor([]);
   const { listen, transports = [] } = internet.through({
@@ -60,7 +57,7 @@ async function placed(
     networkKeys: [{ epoch: 1, key: madeKey(1) }],
     listen: ['/ip4/127.0.0.1/tcp/0'],
   });
-  return madeNode(identity, members, { listen: listen.slice(1), transports });
+  return loopbackNode(identity, members, { listen: listen.slice(1), transports });
 }
 
 test('two machines connect by a key alone, 50 MB come over right, and both leave nothing open', async () => {
@@ -93,7 +90,7 @@ test('a machine that begins before its directory is found soon after that', {
   await internet.openFor([]);
   const options = { identity: member.identity, networkKeys: [{ epoch: 1, key: madeKey(1) }] };
   const { listen, transports = [] } = internet.through({ ...options, listen: ['none'] });
-  const node = await madeNode(member, [member], { listen: listen.slice(1), transports });
+  const node = await loopbackNode(member, [member], { listen: listen.slice(1), transports });
   expect(said.at(-1)).toContain('the directory does not answer yet');
   const late = await makeDirectory(port);
   try {
@@ -158,7 +155,7 @@ test('guest and coordinator tell each other no local addresses, as members do', 
     const internet = makeInternet();
     await internet.openFor([]);
     const { listen, transports = [] } = internet.through({ ...self, networkKeys, listen: listens });
-    const node = await madeNode(self, [], {
+    const node = await loopbackNode(self, [], {
       ...{ networkKeys, transports, listen: listen.slice(1), ownerOf: () => 'invite' },
       roleOf: (peer) => (peer === guest.peer ? 'guest' : 'worker'),
     });

@@ -15,7 +15,7 @@ import type { NodeOptions } from '../network/peer-node.ts';
 import { callerSeed, nodeIn, placeOf, placeSeed } from './dht-address.ts';
 import { DhtTransport } from './dht-transport.ts';
 import { wanFaults } from './faults.ts';
-import { Punches } from './hole-punches.ts';
+import { HolePunches } from './hole-punches.ts';
 import {
   type DhtPackages,
   type Directory,
@@ -110,7 +110,7 @@ export class Internet {
     const guests = isMeeting
       ? undefined
       : callers[options.networkKeys.findIndex(({ epoch }) => epoch === GUEST_EPOCH)];
-    const punches = new Punches({
+    const punches = new HolePunches({
       known,
       connect: (key, reusableSocket, onBegun) =>
         directory.connect(Buffer.from(key, 'hex'), {

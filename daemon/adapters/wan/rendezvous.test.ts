@@ -4,10 +4,7 @@
  */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import {
-  makeDirectory,
-  type TestDirectory,
-} from '../../../cluster-tests/support/network/local-dht.ts';
+import { type LocalDht, makeDirectory } from '../../../cluster-tests/support/network/local-dht.ts';
 import { topicOf } from './dht-address.ts';
 import { type DhtSocket, type Directory, loadHyperdht } from './hyperdht.ts';
 import { expectOthers, sayPlace } from './rendezvous.ts';
@@ -15,7 +12,7 @@ import { expectOthers, sayPlace } from './rendezvous.ts';
 const key = new Uint8Array(32).fill(7);
 const PLACE = `/hole/${'a'.repeat(64)}`;
 
-let directory: TestDirectory;
+let directory: LocalDht;
 beforeAll(async () => {
   directory = await makeDirectory();
 });

@@ -52,7 +52,8 @@ export function parseJsonValue(file: string, bytes: Uint8Array): Json {
   return parseJson(parseTextFile(file, bytes), {
     depthMax: DEPTH_MAX,
     fail: ({ reason, why, byte }) => {
-      const kind = reason === 'key-twice' ? checkpointFaults.keyTwice : checkpointFaults.notJson;
+      const kind =
+        reason === 'key-twice' ? checkpointFaults.duplicateKey : checkpointFaults.notJson;
       throw new FaultError(kind, { file, byte, why });
     },
   });

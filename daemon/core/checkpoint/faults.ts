@@ -24,7 +24,7 @@ export const checkpointFaults = {
     what: 'the header of a safetensors file is invalid',
     hint: again,
   },
-  headerKeyTwice: {
+  duplicateHeaderKey: {
     code: 'QD-2104',
     exit,
     what: 'the header of a safetensors file has a key twice',
@@ -151,7 +151,7 @@ export const checkpointFaults = {
     what: 'a file is not UTF-8 text',
     hint: again,
   },
-  keyTwice: {
+  duplicateKey: {
     code: 'QD-2209',
     exit,
     what: 'a JSON file gives the same key twice',
@@ -188,7 +188,7 @@ export const checkpointFaults = {
     what: 'a tensor file holds a tensor that the index does not name',
     hint: 'SOURCE mixes two releases: download this one again into an empty directory',
   },
-  tensorTwice: {
+  duplicateTensor: {
     code: 'QD-2216',
     exit,
     what: 'two tensor files hold a tensor of the same name',

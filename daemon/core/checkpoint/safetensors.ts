@@ -147,7 +147,7 @@ const headerFaults = {
   'too-deep': faults.headerNotJson,
   text: faults.headerNotJson,
   'too-many': faults.tooManyTensors,
-  'key-twice': faults.headerKeyTwice,
+  'key-twice': faults.duplicateHeaderKey,
   number: faults.tensorEntryWrong,
 } as const;
 

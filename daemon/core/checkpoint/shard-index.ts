@@ -175,7 +175,7 @@ function parseIndexJson(bytes: Uint8Array): JsonObject {
     depthMax: 8,
     valuesMax: INDEX_TENSORS_MAX,
     fail: ({ reason, why, byte }) => {
-      const kind = reason === 'key-twice' ? faults.keyTwice : faults.indexWrong;
+      const kind = reason === 'key-twice' ? faults.duplicateKey : faults.indexWrong;
       throw new FaultError(kind, { file: INDEX_FILE, byte, why });
     },
   });
@@ -235,7 +235,7 @@ export function mergeShards(
     const earlier = all.get(tensor.name);
     if (earlier !== undefined) {
       const why = `${earlier.file} has it, too`;
-      throw new FaultError(faults.tensorTwice, { file: tensor.file, tensor: tensor.name, why });
+      throw new FaultError(faults.duplicateTensor, { file: tensor.file, tensor: tensor.name, why });
     }
     all.set(tensor.name, tensor);
   }

@@ -1,7 +1,7 @@
 /** Goal: what goes to one disk counts together, and what goes to another does not. */
 
 import { expect, test } from 'vitest';
-import { missingRoom } from './disk-space.ts';
+import { missingSpace } from './disk-space.ts';
 
 const GIB = 1024 ** 3;
 const one = { id: 'one', freeBytes: 10 * GIB };
@@ -10,15 +10,15 @@ const other = { id: 'other', freeBytes: 10 * GIB };
 test('each part alone may fit where all of them do not', () => {
   const outputs = { name: 'outputs', bytes: 6 * GIB };
   const source = { name: 'SOURCE', bytes: 5 * GIB };
-  expect(missingRoom([{ ...outputs, disk: one }])).toBeUndefined();
+  expect(missingSpace([{ ...outputs, disk: one }])).toBeUndefined();
   expect(
-    missingRoom([
+    missingSpace([
       { ...outputs, disk: one },
       { ...source, disk: other },
     ]),
   ).toBeUndefined();
   expect(
-    missingRoom([
+    missingSpace([
       { ...outputs, disk: one },
       { ...source, disk: one },
     ]),
@@ -29,6 +29,6 @@ test('each part alone may fit where all of them do not', () => {
 
 test('a full disk is good enough for a run that writes nothing more', () => {
   const disk = { id: 'full', freeBytes: 0 };
-  expect(missingRoom([{ name: 'outputs', bytes: 0, disk }])).toBeUndefined();
-  expect(missingRoom([{ name: 'outputs', bytes: 1, disk: undefined }])).toBeUndefined();
+  expect(missingSpace([{ name: 'outputs', bytes: 0, disk }])).toBeUndefined();
+  expect(missingSpace([{ name: 'outputs', bytes: 1, disk: undefined }])).toBeUndefined();
 });

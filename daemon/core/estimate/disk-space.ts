@@ -1,7 +1,7 @@
 /**
  * Room: checks that all files of a run have room, on however many disks.
  *
- *   parts to write ──▶ missingRoom ──▶ a sentence about the full disk, or undefined
+ *   parts to write ──▶ missingSpace ──▶ a sentence about the full disk, or undefined
  *
  * Parts on one disk count together: each alone might fit.
  */
@@ -23,7 +23,7 @@ export interface WrittenPart {
   readonly disk: Disk | undefined;
 }
 
-export function missingRoom(parts: readonly WrittenPart[]): string | undefined {
+export function missingSpace(parts: readonly WrittenPart[]): string | undefined {
   const disks = new Map(parts.flatMap(({ disk }) => (disk === undefined ? [] : [[disk.id, disk]])));
   for (const [id, { freeBytes }] of disks) {
     const here = parts.filter(({ disk, bytes }) => disk?.id === id && bytes > 0);

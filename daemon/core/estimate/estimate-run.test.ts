@@ -78,7 +78,7 @@ const offers = {
 type WishedOffer = Omit<EstimateOffer, 'peer' | 'isLocal' | 'multiplicationsPerSecond'>;
 const anyOffer: fc.Arbitrary<WishedOffer> = fc.record(offers);
 
-interface Wish {
+interface TypeChoice {
   readonly layerRows: readonly number[];
   readonly embeddingRows: number;
   readonly types: Types;
@@ -87,7 +87,7 @@ interface Wish {
   readonly freeBytes: number;
 }
 
-const anyWish: fc.Arbitrary<Wish> = fc.record({
+const anyChoice: fc.Arbitrary<TypeChoice> = fc.record({
   layerRows: fc.array(fc.integer({ min: 1, max: 3000 }), { minLength: 1, maxLength: 5 }),
   embeddingRows: fc.integer({ min: 1, max: 3000 }),
   types: fc.subarray([...allTypes], { minLength: 1 }),
@@ -97,7 +97,13 @@ const anyWish: fc.Arbitrary<Wish> = fc.record({
   freeBytes: fc.constantFrom(0, 70 * MIB, 200 * MIB, 4096 * MIB),
 });
 
-function requestOf({ layerRows, embeddingRows, types, chunks, ...wish }: Wish): EstimateRequest {
+function requestOf({
+  layerRows,
+  embeddingRows,
+  types,
+  chunks,
+  ...requested
+}: TypeChoice): EstimateRequest {
   const costs = layerRows.map((rows) => {
     return { sourceBytes: rows * ROW_BYTES, multiplications: rows * COLUMNS };
   });
@@ -110,7 +116,7 @@ function requestOf({ layerRows, embeddingRows, types, chunks, ...wish }: Wish): 
   return {
     plan: planOf(layerRows, embeddingRows, types),
     names: types,
-    peers: wish.offers.map((offer, at) => {
+    peers: requested.offers.map((offer, at) => {
       const multiplicationsPerSecond = 200 * offer.speed;
       const named = { peer: `p${at}`, name: `box ${at}`, isLocal: at === 0 };
       return { ...offer, ...named, multiplicationsPerSecond };
@@ -118,12 +124,12 @@ function requestOf({ layerRows, embeddingRows, types, chunks, ...wish }: Wish): 
     costs: { speed: 1e8, reading: () => 1e-9, making: ({ type }) => secondsOf(type) },
     hashing: { bytesPerSecond: 1e9, threads: 2, files: [1e8] },
     measuring: chunks === 0 ? undefined : measuring,
-    room: { freeBytes: wish.freeBytes, allocatedBytes: 0 },
+    space: { freeBytes: requested.freeBytes, allocatedBytes: 0 },
     downloadBytes: 0,
   };
 }
 
-const anyRequest = anyWish.map(requestOf);
+const anyRequest = anyChoice.map(requestOf);
 const RUNS = { numRuns: 40 };
 
 test('the parts of the machines are the whole, where there is room for it', () => {
@@ -199,16 +205,16 @@ const SLACK = 1 + 1e-9;
 
 test('one more machine makes quantizing no slower, one more type no faster', () => {
   fc.assert(
-    fc.property(anyWish, anyOffer, (wish, offer) => {
-      const request = requestOf(wish);
-      const joined = requestOf({ ...wish, offers: [...wish.offers, offer] });
+    fc.property(anyChoice, anyOffer, (requested, offer) => {
+      const request = requestOf(requested);
+      const joined = requestOf({ ...requested, offers: [...requested.offers, offer] });
       expect(quantizing(joined)).toBeLessThanOrEqual(quantizing(request) * SLACK);
       const [left] = request.names;
       if (left === undefined || request.names.length < 2) return;
       const fewer = withoutOutputs(request, new Set([left]));
       expect(quantizing(fewer)).toBeLessThanOrEqual(quantizing(request) * SLACK);
       // As if it had never been asked for.
-      const planned = requestOf({ ...wish, types: wish.types.slice(1) });
+      const planned = requestOf({ ...requested, types: requested.types.slice(1) });
       expect(quantizing(fewer)).toBeCloseTo(quantizing(planned), 9);
       expect(estimateRun(fewer).outputBytes).toBe(estimateRun(planned).outputBytes);
     }),
@@ -219,12 +225,12 @@ test('one more machine makes quantizing no slower, one more type no faster', () 
 test('one more equal machine makes measuring no slower, more chunks no faster', () => {
   const roomy = { name: '', leasesMax: 4, memoryBytes: 4096 * MIB, diskBytes: 4096 * MIB };
   fc.assert(
-    fc.property(anyWish, fc.integer({ min: 1, max: 5 }), (wish, count) => {
-      const chunks = wish.chunks + 1;
+    fc.property(anyChoice, fc.integer({ min: 1, max: 5 }), (requested, count) => {
+      const chunks = requested.chunks + 1;
       const at = (machines: number, more = 0): number =>
         measuring(
           requestOf({
-            ...wish,
+            ...requested,
             chunks: chunks + more,
             offers: Array.from({ length: machines }, () => ({ ...roomy, speed: 1e8 })),
           }),
@@ -233,7 +239,7 @@ test('one more equal machine makes measuring no slower, more chunks no faster', 
       // Up to one group each, replicas of all layers end together.
       expect(at(count, 17)).toBeGreaterThanOrEqual(at(count));
       // All of the work, by machines that are as fast as the one that was measured.
-      const work = wish.layerRows.reduce((sum, rows) => sum + rows * COLUMNS, 0);
+      const work = requested.layerRows.reduce((sum, rows) => sum + rows * COLUMNS, 0);
       expect(at(1)).toBeCloseTo((work * chunks * 512) / 1e10, 6);
     }),
     RUNS,
@@ -243,9 +249,9 @@ test('one more equal machine makes measuring no slower, more chunks no faster', 
 test('layers are shared out by how fast machines multiply, whatever they quantize', () => {
   const layers = { layerRows: Array.from({ length: 9 }, () => 1000), types: ['Q4_K'] as Types };
   const roomy = { name: '', leasesMax: 4, memoryBytes: 4096 * MIB, diskBytes: 4096 * MIB };
-  const wish = { embeddingRows: 1, chunks: 160, freeBytes: 4096 * MIB, ...layers };
+  const requested = { embeddingRows: 1, chunks: 160, freeBytes: 4096 * MIB, ...layers };
   const offers = [1e8, 1e8].map((speed) => ({ ...roomy, speed }));
-  const request = requestOf({ ...wish, offers });
+  const request = requestOf({ ...requested, offers });
   const rates = [1e10, 8e10];
   const peers = request.peers.map((peer, at) => ({
     ...peer,
@@ -258,7 +264,7 @@ test('layers are shared out by how fast machines multiply, whatever they quantiz
   expect(measuring({ ...request, peers })).toBeCloseTo(longest + fill, 6);
 });
 
-const one: Wish = {
+const one: TypeChoice = {
   layerRows: [1024, 1024],
   embeddingRows: 1024,
   types: ['Q8_0', 'Q4_K'],
@@ -298,16 +304,16 @@ test('outputs that are left on all disks need room on some, and not on this one'
   expect(fault).toMatchObject({ code: 'QD-6401', why: expect.stringContaining('on any machine') });
   expect(fault?.remedies.map(({ kind }) => kind)).toContain('room');
   // Nor is there what has to stay free here.
-  const full = { ...tight, room: { freeBytes: 0, allocatedBytes: 0 } };
+  const full = { ...tight, space: { freeBytes: 0, allocatedBytes: 0 } };
   const more = estimateRun({ ...full, isSpread: true }).faults[0]?.remedies ?? [];
   expect(more).toContainEqual({ kind: 'room', bytes: expect.any(Number) });
 });
 
 test('files that an earlier run has left on the disk count as made', () => {
   const request = requestOf({ ...one, freeBytes: RESERVE_BYTES });
-  const room = { freeBytes: RESERVE_BYTES, allocatedBytes: 20 * MIB };
+  const space = { freeBytes: RESERVE_BYTES, allocatedBytes: 20 * MIB };
   expect(estimateRun(request).faults).toHaveLength(1);
-  expect(estimateRun({ ...request, room }).faults).toEqual([]);
+  expect(estimateRun({ ...request, space }).faults).toEqual([]);
 });
 
 test('the estimate includes the time to download from a hub', () => {
@@ -403,10 +409,10 @@ test('a machine over the internet measures whole groups, or nothing and is named
     speed: 1e8,
   };
   const layers = { layerRows: Array.from({ length: 9 }, () => 1000), types: ['Q4_K'] as Types };
-  const wish = { ...layers, embeddingRows: 1, chunks: 1600, freeBytes: 4096 * MIB };
-  const alone = requestOf({ ...wish, offers: [roomy] });
+  const requested = { ...layers, embeddingRows: 1, chunks: 1600, freeBytes: 4096 * MIB };
+  const alone = requestOf({ ...requested, offers: [roomy] });
   const with_ = (bytesPerSecond: number): EstimateRequest => {
-    const request = requestOf({ ...wish, offers: [roomy, roomy] });
+    const request = requestOf({ ...requested, offers: [roomy, roomy] });
     const link = { toBytesPerSecond: bytesPerSecond, fromBytesPerSecond: bytesPerSecond };
     return {
       ...request,

@@ -52,7 +52,7 @@ export function estimateRun(request: EstimateRequest): RunEstimate {
     ],
     stages,
     // The disks may have enough room together, but none for some row group.
-    seconds: placed.homelessBytes > 0 ? null : wholeSeconds(stages),
+    seconds: placed.unassignedBytes > 0 ? null : wholeSeconds(stages),
     scoreSeconds: request.scoring && scoreSeconds(request, request.scoring),
     faults: faultsOf(request, placed).map((fault) => told(request, fault)),
     basis: basisOf(request),
@@ -75,7 +75,7 @@ export function withScoring<Estimate extends RunEstimate>(estimate: Estimate): E
 }
 
 function estimatedPeer(
-  { plan, room }: EstimateRequest,
+  { plan, space }: EstimateRequest,
   { offer, tasks, stage, heldBytes, ramBytes }: PeerWork,
   seconds: number | null,
   /** Bytes of the outputs on this machine. */
@@ -91,7 +91,7 @@ function estimatedPeer(
     ...(stage === undefined ? {} : { layers: { from: stage.from, to: stage.to } }),
     fetchBytes: heldBytes,
     diskBytes: heldBytes + grownBytes,
-    diskOffered: isLocal ? (room?.freeBytes ?? null) : offer.diskBytes,
+    diskOffered: isLocal ? (space?.freeBytes ?? null) : offer.diskBytes,
     ramBytes,
     ramOffered: memoryBytes,
     seconds,

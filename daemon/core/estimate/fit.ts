@@ -62,14 +62,14 @@ function findFaults(request: EstimateRequest, placed: PlacedWork): Found[] {
 }
 
 function outputsFault(request: EstimateRequest): Found[] {
-  const { room } = request;
-  if (room === undefined) return [];
-  const needed = Math.max(0, outputBytes(request) - room.allocatedBytes);
-  const { otherBytes = 0 } = room;
-  const missing = needed + otherBytes + RESERVE_BYTES - room.freeBytes;
+  const { space } = request;
+  if (space === undefined) return [];
+  const needed = Math.max(0, outputBytes(request) - space.allocatedBytes);
+  const { otherBytes = 0 } = space;
+  const missing = needed + otherBytes + RESERVE_BYTES - space.freeBytes;
   if (needed === 0 || missing <= 0) return [];
   const beside = otherBytes === 0 ? '' : ` beside ${sizeText(otherBytes)} of SOURCE`;
-  const why = `${sizeText(needed)} are to be written${beside}, ${sizeText(room.freeBytes)} are free`;
+  const why = `${sizeText(needed)} are to be written${beside}, ${sizeText(space.freeBytes)} are free`;
   const candidates = (): FitRemedy[][] => [
     [{ kind: 'room', bytes: roundUp(missing) }],
     fewerTypes(request),
@@ -78,13 +78,13 @@ function outputsFault(request: EstimateRequest): Found[] {
 }
 
 function spreadFault(request: EstimateRequest, placed: PlacedWork): Found[] {
-  const { homelessBytes } = spreadOutputs(request, placed, RESERVE_BYTES);
-  if (request.room === undefined || homelessBytes === 0) return [];
-  const why = `${sizeText(homelessBytes)} of them do not fit on any machine`;
+  const { unassignedBytes } = spreadOutputs(request, placed, RESERVE_BYTES);
+  if (request.space === undefined || unassignedBytes === 0) return [];
+  const why = `${sizeText(unassignedBytes)} of them do not fit on any machine`;
   // As much as is missing; that and the reserve; or room for everything.
   const sizes = [
-    homelessBytes,
-    homelessBytes + RESERVE_BYTES,
+    unassignedBytes,
+    unassignedBytes + RESERVE_BYTES,
     outputBytes(request) + RESERVE_BYTES,
   ];
   const candidates = (): FitRemedy[][] => [
@@ -108,9 +108,9 @@ function fewerTypes({ plan, names }: EstimateRequest): FitRemedy[] {
 }
 
 function sourceFault(request: EstimateRequest, placed: PlacedWork): Found[] {
-  const { homelessBytes, unplaced } = placed;
+  const { unassignedBytes, unplaced } = placed;
   const peers = placed.peers.filter(({ offer }) => isComputing(offer));
-  const missing = Math.max(homelessBytes, unplaced?.sourceBytes ?? 0);
+  const missing = Math.max(unassignedBytes, unplaced?.sourceBytes ?? 0);
   if (missing === 0) return [];
   const newMachine = machineFor(request, missing);
   const here: FitRemedy[] = [{ kind: 'compute-here' }];
@@ -189,7 +189,7 @@ const ADDED_THREADS = 4;
 
 /** The same run after a remedy has been followed. */
 export function withRemedy(request: EstimateRequest, remedy: FitRemedy): EstimateRequest {
-  const { peers, costs, measuring, room } = request;
+  const { peers, costs, measuring, space } = request;
   const changed = (peer: string, change: (offer: EstimateOffer) => EstimateOffer) => ({
     ...request,
     peers: peers.map((offer) => (offer.peer === peer ? change(offer) : offer)),
@@ -202,9 +202,9 @@ export function withRemedy(request: EstimateRequest, remedy: FitRemedy): Estimat
         return { ...offer, diskBytes: offer.diskBytes + remedy.bytes };
       });
     case 'room': {
-      const { freeBytes = 0, allocatedBytes = 0 } = room ?? {};
+      const { freeBytes = 0, allocatedBytes = 0 } = space ?? {};
       const more = { freeBytes: freeBytes + remedy.bytes, allocatedBytes };
-      return { ...request, room: { ...room, ...more } };
+      return { ...request, space: { ...space, ...more } };
     }
     case 'fewer-types':
       return withoutOutputs(request, new Set(remedy.names));

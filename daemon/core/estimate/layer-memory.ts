@@ -12,7 +12,7 @@ import { planRegisters } from '../models/forward/registers.ts';
 import { spansOf } from '../models/forward/with-gram.ts';
 import type { Layer, Operation, Weight } from '../models/forward.ts';
 
-interface WaveSize {
+interface UbatchSize {
   readonly chunks: number;
   /** Tokens a chunk. */
   readonly positions: number;
@@ -39,7 +39,7 @@ const LOGIT_BLOCK = 256;
 const ALIGNMENT_BYTES = 65_536;
 
 /** At least what `scratchBytes` of the prepared layer says, and not half as much again. */
-export function scratchBytesMost(layer: Layer, size: WaveSize): number {
+export function scratchBytesMost(layer: Layer, size: UbatchSize): number {
   const { chunks, positions, threads } = size;
   const tokens = chunks * positions;
   const weights = new Map(layer.weights.map((weight) => [weight.tensor, weight]));
@@ -51,13 +51,13 @@ export function scratchBytesMost(layer: Layer, size: WaveSize): number {
     most('packed') +
     threads * (most('logits') + most('attention')) +
     most('experts') +
-    momentsScratch(layer, size) +
+    gramScratch(layer, size) +
     ALIGNMENT_BYTES
   );
 }
 
 /** A chunk of the widest span, packed and rounded; and the strips of 128 columns that threads work on. */
-function momentsScratch({ statistics }: Layer, { positions, threads }: WaveSize): number {
+function gramScratch({ statistics }: Layer, { positions, threads }: UbatchSize): number {
   const spans = statistics.flatMap(({ moments, columns }) => (moments ? spansOf(columns) : []));
   if (spans.length === 0) return 0;
   const strips = FLOAT_BYTES * threads * 128 * Math.max(1024, positions);
@@ -76,7 +76,7 @@ const nothing: Parts = { packed: 0, logits: 0, attention: 0, experts: 0 };
 function operationBytes(
   operation: Operation,
   weights: ReadonlyMap<string, Weight>,
-  size: WaveSize,
+  size: UbatchSize,
 ): Parts {
   const tokens = size.chunks * size.positions;
   switch (operation.kind) {
@@ -116,7 +116,7 @@ function panelBytes(tokens: number, columns: number): number {
 function expertsBytes(
   { gateUp, down, used }: Extract<Operation, { kind: 'experts' }>,
   weights: ReadonlyMap<string, Weight>,
-  { chunks, positions }: WaveSize,
+  { chunks, positions }: UbatchSize,
 ): number {
   const hidden = columnsOf(weights, gateUp);
   const inner = columnsOf(weights, down);

@@ -16,7 +16,7 @@ export interface Pipeline {
 }
 
 export function pipelineShare({ chunks, waveChunks, layers, starts }: Pipeline): number {
-  const wave = Math.min(waveChunks, chunks);
+  const ubatch = Math.min(waveChunks, chunks);
   // In the time that a stage takes for one chunk.
   const lefts = starts.map((from, stage) => {
     let [work, left] = [0, 0];
@@ -25,7 +25,7 @@ export function pipelineShare({ chunks, waveChunks, layers, starts }: Pipeline):
       left += multiplications * (chunks - passed);
     }
     // Its last wave has all later stages before it.
-    return left > 0 ? left / work + wave * (starts.length - 1 - stage) : 0;
+    return left > 0 ? left / work + ubatch * (starts.length - 1 - stage) : 0;
   });
-  return 1 - Math.max(...lefts) / (chunks + wave * (starts.length - 1));
+  return 1 - Math.max(...lefts) / (chunks + ubatch * (starts.length - 1));
 }

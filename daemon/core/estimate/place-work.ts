@@ -40,7 +40,7 @@ export interface PlacedWork {
   readonly whole: readonly Stage[];
   readonly weak: readonly WeakPeer[];
   /** Source bytes of tasks for which no machine has room. */
-  readonly homelessBytes: number;
+  readonly unassignedBytes: number;
   readonly unplaced: UnplacedLayers | undefined;
 }
 
@@ -60,14 +60,14 @@ export function placeWork(request: EstimateRequest): PlacedWork {
   const { stages, whole, unplaced } = stagesOf(request, workers, strong);
   const shares = sharesOf(request, workers, [...stages, ...whole]);
   const isPlaced = new Set([...shares.values()].flat());
-  const homelessBytes = request.plan.tasks.reduce((sum, task, index) => {
+  const unassignedBytes = request.plan.tasks.reduce((sum, task, index) => {
     return hasSource(task) && !isPlaced.has(index) ? sum + task.group.sourceBytes : sum;
   }, 0);
   const peers = workers.map((offer) => {
     const stage = [...stages, ...whole].find((one) => one.peers.includes(offer.peer));
     return workOf(request, offer, shares.get(offer.peer) ?? [], stage);
   });
-  return { peers, stages, whole, weak, homelessBytes, unplaced };
+  return { peers, stages, whole, weak, unassignedBytes, unplaced };
 }
 
 /** Memory for the smallest task with a source, or for the smallest layer. */
@@ -107,7 +107,7 @@ function stagesOf(
     isLocal,
     holds: () => false,
     link: offer.link,
-    roomBytes: isLocal ? Number.MAX_SAFE_INTEGER : diskBytes,
+    spaceBytes: isLocal ? Number.MAX_SAFE_INTEGER : diskBytes,
   }));
   const left = { groups: Math.ceil(chunks / GROUP_CHUNKS), tokens: chunks * positions };
   const { stages, whole, unplaced } = placeStages({ layers, mayCut, peers, replicas, left });

@@ -90,7 +90,7 @@ export interface EstimateRequest {
   /** Whether the outputs go to the disks of all machines, and stay there. */
   readonly isSpread?: boolean;
   /** The disk of the outputs; undefined if unknown. */
-  readonly room:
+  readonly space:
     | {
         readonly freeBytes: number;
         readonly allocatedBytes: number;

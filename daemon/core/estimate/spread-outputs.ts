@@ -14,27 +14,27 @@ interface SpreadOutputs {
   /** By machine; those that get none are absent. */
   readonly bytes: ReadonlyMap<string, number>;
   /** Of outputs for which no machine has room. */
-  readonly homelessBytes: number;
+  readonly unassignedBytes: number;
 }
 
 /** @param reserveBytes what stays free where SOURCE is */
 export function spreadOutputs(
-  { plan, peers, room }: EstimateRequest,
+  { plan, peers, space }: EstimateRequest,
   placed: Pick<PlacedWork, 'peers'>,
   reserveBytes: number,
 ): SpreadOutputs {
   const held = new Map(placed.peers.map(({ offer, heldBytes }) => [offer.peer, heldBytes]));
-  const own = room === undefined ? 0 : room.freeBytes + room.allocatedBytes - reserveBytes;
+  const own = space === undefined ? 0 : space.freeBytes + space.allocatedBytes - reserveBytes;
   const rooms = peers.map(({ peer, isLocal, diskBytes }) => {
     return { peer, bytes: Math.max(0, isLocal ? own : diskBytes - (held.get(peer) ?? 0)) };
   });
   const sizes = plan.outputs.map(({ layout }) => ({ bytes: layout.fileBytes }));
   const bytes = new Map<string, number>();
-  let homelessBytes = 0;
+  let unassignedBytes = 0;
   placeOutputs(sizes, rooms).forEach((peer, output) => {
     const size = sizes[output]?.bytes ?? 0;
-    if (peer === undefined) homelessBytes += size;
+    if (peer === undefined) unassignedBytes += size;
     else bytes.set(peer, (bytes.get(peer) ?? 0) + size);
   });
-  return { bytes, homelessBytes };
+  return { bytes, unassignedBytes };
 }

@@ -8,7 +8,7 @@ import {
   smallGguf,
 } from '../../../cluster-tests/damage/any-gguf.ts';
 import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
-import { planRetouch, type Wishes } from './edit-metadata.ts';
+import { planMetadataEdit, type ReleaseOptions } from './edit-metadata.ts';
 import { layoutGguf } from './layout.ts';
 import type { MetadataValue } from './metadata.ts';
 import { type GgufFile, parseGguf } from './reader.ts';
@@ -20,7 +20,7 @@ function read(bytes: Uint8Array): GgufFile {
   return result.gguf;
 }
 
-const none: Wishes = {
+const none: ReleaseOptions = {
   set: [],
   remove: [],
   name: undefined,
@@ -28,10 +28,10 @@ const none: Wishes = {
   force: false,
 };
 
-function retouch(bytes: Uint8Array, wishes: Partial<Wishes>) {
-  const { copied, changes } = planRetouch(
+function retouch(bytes: Uint8Array, options: Partial<ReleaseOptions>) {
+  const { copied, changes } = planMetadataEdit(
     { file: 'm.gguf', gguf: read(bytes) },
-    { ...none, ...wishes },
+    { ...none, ...options },
     'out.gguf',
   );
   const out = new Uint8Array(copied.layout.fileBytes);
@@ -144,7 +144,7 @@ test.each([
 
 const file = smallGguf();
 
-test.each<readonly [string, Partial<Wishes>, string]>([
+test.each<readonly [string, Partial<ReleaseOptions>, string]>([
   ['a key of the layout', { set: ['general.alignment=u32:64'], force: true }, 'QD-3409'],
   ['a split key', { remove: ['split.no'], force: true }, 'QD-3409'],
   ['a size of the model', { set: ['gemma4.block_count=int:3'] }, 'QD-3408'],
@@ -161,8 +161,8 @@ test.each<readonly [string, Partial<Wishes>, string]>([
   ['a text that has no UTF-8', { name: '\ud800' }, 'QD-3202'],
   // What nobody could read is not written, whoever wants it.
   ['no architecture', { remove: ['general.architecture'], force: true }, 'QD-3112'],
-])('%s is refused', (_, wishes, code) => {
-  expect(codeOf(() => retouch(file, wishes))).toBe(code);
+])('%s is refused', (_, options, code) => {
+  expect(codeOf(() => retouch(file, options))).toBe(code);
 });
 
 test('force changes a type and a size; what changes is told', () => {

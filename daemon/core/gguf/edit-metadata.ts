@@ -1,7 +1,7 @@
 /**
  * Retouch: sets and removes metadata keys of a GGUF; its tensors stay as they are.
  *
- *   GgufFile + wishes ──▶ planRetouch ──▶ CopiedFile + what changes
+ *   GgufFile + wishes ──▶ planMetadataEdit ──▶ CopiedFile + what changes
  *
  * A key that is set moves to the end. Keys that describe the tensors are protected
  * against mistakes: a file whose keys contradict its tensors still opens, but the model answers nonsense.
@@ -18,7 +18,7 @@ import { parseSetting } from './settings.ts';
 import { byKey } from './split.ts';
 import { firstOf } from './stored-elements.ts';
 
-export interface Wishes {
+export interface ReleaseOptions {
   /** `KEY=TYPE:VALUE`. */
   readonly set: readonly string[];
   readonly remove: readonly string[];
@@ -27,7 +27,7 @@ export interface Wishes {
   readonly force: boolean;
 }
 
-interface Retouch {
+interface MetadataEdit {
   readonly copied: CopiedFile;
   /** Empty if the file has all of this already. */
   readonly changes: readonly KeyChange[];
@@ -51,18 +51,22 @@ const guardedKeys: readonly RegExp[] = [
  * @param file the output's name
  * @throws FaultError QD-3407 to QD-3415, and QD-31xx if the result would be unreadable
  */
-export function planRetouch(source: GgufPart, wishes: Wishes, file: string): Retouch {
+export function planMetadataEdit(
+  source: GgufPart,
+  options: ReleaseOptions,
+  file: string,
+): MetadataEdit {
   const { gguf } = source;
   if (gguf.split !== undefined && gguf.split.part > 0) {
     throw new FaultError(rewriteFaults.laterPart, { file: source.file });
   }
   const before = byKey(gguf.metadata);
-  const settings = settingsOf(wishes, before);
-  checkTwice([...settings.map(({ key }) => key), ...wishes.remove]);
-  for (const { key, value } of settings) checkSetting(key, value, before.get(key), wishes.force);
-  for (const key of wishes.remove) checkRemoval(key, before, wishes.force);
+  const settings = settingsOf(options, before);
+  checkTwice([...settings.map(({ key }) => key), ...options.remove]);
+  for (const { key, value } of settings) checkSetting(key, value, before.get(key), options.force);
+  for (const key of options.remove) checkRemoval(key, before, options.force);
   const news = settings.filter(({ key, value }) => !isSame(before.get(key), value));
-  const kept = carriedMetadata(gguf).filter(({ key }) => !wishes.remove.includes(key));
+  const kept = carriedMetadata(gguf).filter(({ key }) => !options.remove.includes(key));
   const tensors = gguf.tensors.map((tensor) => ({ file: source.file, tensor }));
   const copied = planCopy(file, mergeMetadata(kept, news), tensors);
   const { header, fileBytes } = copied.layout;
@@ -70,13 +74,13 @@ export function planRetouch(source: GgufPart, wishes: Wishes, file: string): Ret
   parseGguf(file, fileBytes, header);
   const changes = [
     ...news.map(({ key, value }) => changeOf(key, before.get(key), value)),
-    ...wishes.remove.map((key) => changeOf(key, before.get(key), undefined)),
+    ...options.remove.map((key) => changeOf(key, before.get(key), undefined)),
   ];
   return { copied, changes };
 }
 
 function settingsOf(
-  { set, remove, name, chatTemplate }: Wishes,
+  { set, remove, name, chatTemplate }: ReleaseOptions,
   before: ReadonlyMap<string, MetadataValue>,
 ): KeyValue[] {
   const settings: KeyValue[] = set.map((text) => parseSetting(text, (key) => before.get(key)));
@@ -90,7 +94,7 @@ function settingsOf(
 
 function checkTwice(keys: readonly string[]): void {
   const twice = keys.find((key, index) => keys.indexOf(key) !== index);
-  if (twice !== undefined) throw new FaultError(rewriteFaults.keyTwice, { key: twice });
+  if (twice !== undefined) throw new FaultError(rewriteFaults.duplicateKey, { key: twice });
 }
 
 function checkSetting(

@@ -20,7 +20,7 @@ import { integerRanges, valueBytes, valueTypeIds, wideRanges } from './value-typ
 const KEY_PATTERN = /^[\w-]+(\.[\w-]+)*$/;
 
 /** A buffer that is filled from its beginning. */
-export interface Pen {
+export interface ByteWriter {
   readonly bytes: Uint8Array;
   readonly view: DataView;
   at: number;
@@ -133,56 +133,56 @@ function checkWide(key: string, type: WideType, number: bigint): void {
 }
 
 /** Writes the metadata that `metadataBytes` has checked. */
-export function writeMetadata(metadata: readonly KeyValue[], pen: Pen): void {
+export function writeMetadata(metadata: readonly KeyValue[], writer: ByteWriter): void {
   for (const { key, value, encoded } of metadata) {
-    writeString(pen, key);
-    writeU32(pen, valueTypeIds[value.type]);
-    if (encoded === undefined) writeValue(pen, value);
-    else writeBytes(pen, encoded);
+    writeString(writer, key);
+    writeU32(writer, valueTypeIds[value.type]);
+    if (encoded === undefined) writeValue(writer, value);
+    else writeBytes(writer, encoded);
   }
 }
 
-function writeBytes(pen: Pen, bytes: Uint8Array): void {
-  pen.bytes.set(bytes, pen.at);
-  pen.at += bytes.length;
+function writeBytes(writer: ByteWriter, bytes: Uint8Array): void {
+  writer.bytes.set(bytes, writer.at);
+  writer.at += bytes.length;
 }
 
-function writeValue(pen: Pen, value: MetadataValue): void {
+function writeValue(writer: ByteWriter, value: MetadataValue): void {
   switch (value.type) {
     case 'array':
-      writeArray(pen, value);
+      writeArray(writer, value);
       return;
     case 'string':
-      writeString(pen, value.value);
+      writeString(writer, value.value);
       return;
     case 'bool':
-      writeBool(pen, value.value);
+      writeBool(writer, value.value);
       return;
     case 'u64':
     case 'i64':
-      writeWide(pen, value.value);
+      writeWide(writer, value.value);
       return;
     default:
-      writeNumbers(pen, value.type, [value.value]);
+      writeNumbers(writer, value.type, [value.value]);
   }
 }
 
-function writeArray(pen: Pen, array: ArrayValue): void {
-  writeU32(pen, valueTypeIds[array.of]);
-  writeSize(pen, array.value.length);
+function writeArray(writer: ByteWriter, array: ArrayValue): void {
+  writeU32(writer, valueTypeIds[array.of]);
+  writeSize(writer, array.value.length);
   switch (array.of) {
     case 'string':
-      for (const text of array.value) writeString(pen, text);
+      for (const text of array.value) writeString(writer, text);
       return;
     case 'bool':
-      for (const claim of array.value) writeBool(pen, claim);
+      for (const claim of array.value) writeBool(writer, claim);
       return;
     case 'u64':
     case 'i64':
-      for (const number of array.value) writeWide(pen, number);
+      for (const number of array.value) writeWide(writer, number);
       return;
     default:
-      writeNumbers(pen, array.of, array.value);
+      writeNumbers(writer, array.of, array.value);
   }
 }
 
@@ -197,42 +197,42 @@ const setters: Readonly<Record<NumberType, (view: DataView, at: number, n: numbe
   f64: (view, at, n) => view.setFloat64(at, n, true),
 };
 
-function writeNumbers(pen: Pen, type: NumberType, numbers: Iterable<number>): void {
+function writeNumbers(writer: ByteWriter, type: NumberType, numbers: Iterable<number>): void {
   const set = setters[type];
   const bytes = valueBytes[type];
   for (const number of numbers) {
-    set(pen.view, pen.at, number);
-    pen.at += bytes;
+    set(writer.view, writer.at, number);
+    writer.at += bytes;
   }
 }
 
-function writeBool(pen: Pen, claim: boolean): void {
-  pen.bytes[pen.at++] = claim ? 1 : 0;
+function writeBool(writer: ByteWriter, claim: boolean): void {
+  writer.bytes[writer.at++] = claim ? 1 : 0;
 }
 
-function writeWide(pen: Pen, number: bigint): void {
+function writeWide(writer: ByteWriter, number: bigint): void {
   // The two's complement of a negative number is what the unsigned setter stores.
-  pen.view.setBigUint64(pen.at, BigInt.asUintN(64, number), true);
-  pen.at += 8;
+  writer.view.setBigUint64(writer.at, BigInt.asUintN(64, number), true);
+  writer.at += 8;
 }
 
 /** A length and the UTF-8 bytes, without terminator. */
-export function writeString(pen: Pen, text: string): void {
-  const start = pen.at + 8;
-  const end = writeUtf8(text, pen.bytes, start);
-  writeSize(pen, end - start);
-  pen.at = end;
+export function writeString(writer: ByteWriter, text: string): void {
+  const start = writer.at + 8;
+  const end = writeUtf8(text, writer.bytes, start);
+  writeSize(writer, end - start);
+  writer.at = end;
 }
 
-export function writeU32(pen: Pen, number: number): void {
-  pen.view.setUint32(pen.at, number, true);
-  pen.at += 4;
+export function writeU32(writer: ByteWriter, number: number): void {
+  writer.view.setUint32(writer.at, number, true);
+  writer.at += 4;
 }
 
 /** A u64 from a number below 2^53. */
-export function writeSize(pen: Pen, size: number): void {
+export function writeSize(writer: ByteWriter, size: number): void {
   assert(Number.isSafeInteger(size) && size >= 0, `${size} is no size`);
-  pen.view.setUint32(pen.at, size % 2 ** 32, true);
-  pen.view.setUint32(pen.at + 4, Math.floor(size / 2 ** 32), true);
-  pen.at += 8;
+  writer.view.setUint32(writer.at, size % 2 ** 32, true);
+  writer.view.setUint32(writer.at + 4, Math.floor(size / 2 ** 32), true);
+  writer.at += 8;
 }

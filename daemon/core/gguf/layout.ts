@@ -12,8 +12,8 @@ import { assert } from '../../util/assert.ts';
 import type { BlockTypeName } from './block-types.ts';
 import { blockTypes } from './block-types.ts';
 import {
+  type ByteWriter,
   metadataBytes,
-  type Pen,
   writeMetadata,
   writeSize,
   writeString,
@@ -83,15 +83,15 @@ export function layoutGguf(request: {
   const { placed, fileBytes } = place(tensors, dataStart, alignment);
 
   const header = new Uint8Array(dataStart);
-  const pen: Pen = { bytes: header, view: new DataView(header.buffer), at: 0 };
-  pen.at = 4;
+  const writer: ByteWriter = { bytes: header, view: new DataView(header.buffer), at: 0 };
+  writer.at = 4;
   header.set([0x47, 0x47, 0x55, 0x46]);
-  writeU32(pen, VERSION);
-  writeSize(pen, tensors.length);
-  writeSize(pen, metadata.length);
-  writeMetadata(metadata, pen);
-  for (const tensor of placed) writeTensorInfo(pen, tensor, dataStart);
-  assert(pen.at === FIXED_BYTES + keyBytes + tensorBytes, 'the header has the measured size');
+  writeU32(writer, VERSION);
+  writeSize(writer, tensors.length);
+  writeSize(writer, metadata.length);
+  writeMetadata(metadata, writer);
+  for (const tensor of placed) writeTensorInfo(writer, tensor, dataStart);
+  assert(writer.at === FIXED_BYTES + keyBytes + tensorBytes, 'the header has the measured size');
   return { header, dataStart, tensors: placed, fileBytes };
 }
 
@@ -155,13 +155,13 @@ function place(
   return { placed, fileBytes: offset };
 }
 
-function writeTensorInfo(pen: Pen, tensor: PlacedTensor, dataStart: number): void {
-  writeString(pen, tensor.name);
-  writeU32(pen, tensor.shape.length);
-  for (const elements of tensor.shape) writeSize(pen, elements);
-  writeU32(pen, blockTypes[tensor.type].id);
+function writeTensorInfo(writer: ByteWriter, tensor: PlacedTensor, dataStart: number): void {
+  writeString(writer, tensor.name);
+  writeU32(writer, tensor.shape.length);
+  for (const elements of tensor.shape) writeSize(writer, elements);
+  writeU32(writer, blockTypes[tensor.type].id);
   // In the file, offsets count from the start of the data.
-  writeSize(pen, tensor.offset - dataStart);
+  writeSize(writer, tensor.offset - dataStart);
 }
 
 /** The metadata with one key set: an old value of it is removed, the new one goes to the end. */

@@ -77,7 +77,7 @@ export const rewriteFaults = {
     what: 'no change is given',
     hint: 'give at least one of --set, --remove, --name or --chat-template',
   },
-  keyTwice: {
+  duplicateKey: {
     code: 'QD-3413',
     exit: usage,
     what: 'a key is named twice',

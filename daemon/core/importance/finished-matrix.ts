@@ -21,7 +21,7 @@ export interface FinishedMatrix {
   readonly matrix: Omit<ImportanceMatrix, 'datasets'>;
   readonly told: readonly MatrixEvent[];
   /** What guests have signed of its sums: one of them may be put out later. */
-  readonly lent?: readonly Comparison[] | undefined;
+  readonly offloaded?: readonly Comparison[] | undefined;
 }
 
 interface Head extends Omit<FinishedMatrix['matrix'], 'entries'>, Omit<FinishedMatrix, 'matrix'> {
@@ -32,13 +32,13 @@ interface Head extends Omit<FinishedMatrix['matrix'], 'entries'>, Omit<FinishedM
 
 const LENGTH_BYTES = 4;
 
-export function encodeFinished({ matrix, told, lent }: FinishedMatrix): Uint8Array {
+export function encodeFinished({ matrix, told, offloaded }: FinishedMatrix): Uint8Array {
   const { entries, chunkCount, chunkSize } = matrix;
   const heads = entries.map(
     ({ sums, signed, ...head }) => ({ ...head, isSigned: signed && true }) as const,
   );
   const numbers = entries.flatMap(({ sums, signed }) => (signed ? [sums, signed] : [sums]));
-  const head: Head = { chunkCount, chunkSize, told, lent, entries: heads };
+  const head: Head = { chunkCount, chunkSize, told, offloaded, entries: heads };
   const text = new TextEncoder().encode(JSON.stringify(head));
   const length = new Uint8Array(LENGTH_BYTES);
   new DataView(length.buffer).setUint32(0, text.length, true);
@@ -49,7 +49,7 @@ export function encodeFinished({ matrix, told, lent }: FinishedMatrix): Uint8Arr
 export function decodeFinished(bytes: Uint8Array): FinishedMatrix {
   const end = LENGTH_BYTES + new DataView(bytes.buffer, bytes.byteOffset).getUint32(0, true);
   const text = new TextDecoder().decode(bytes.subarray(LENGTH_BYTES, end));
-  const { entries: heads, told, lent, ...rest }: Head = JSON.parse(text);
+  const { entries: heads, told, offloaded, ...rest }: Head = JSON.parse(text);
   let at = end;
   const entries = heads.map(({ isSigned, ...head }) => {
     const next = (): Float32Array => {
@@ -59,5 +59,5 @@ export function decodeFinished(bytes: Uint8Array): FinishedMatrix {
     };
     return { ...head, sums: next(), ...(isSigned && { signed: next() }) };
   });
-  return { matrix: { ...rest, entries }, told, lent };
+  return { matrix: { ...rest, entries }, told, offloaded };
 }

@@ -1,13 +1,13 @@
 /**
  * Moments: Σ x xᵀ of the inputs of a layer, from the sums of groups to what refining reads.
  *
- *   triangles of binary32, group after group ──▶ addMoments ──▶ finishMoments ──▶ squares of bfloat16
+ *   triangles of binary32, group after group ──▶ addGram ──▶ finishGram ──▶ squares of bfloat16
  *
  * They are not whole numbers, which would take four times the room: so groups are added in their order.
  * docs/formats/refine.md defines the numbers.
  */
 
-import type { LockedMoments } from '../../../proto/formats/lockfile.ts';
+import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { spansOf, triangle, triangleNumbers } from '../models/forward/with-gram.ts';
 import type { Statistic } from '../models/forward.ts';
@@ -37,7 +37,7 @@ export function squareBytes(columns: number): number {
 const matrixBytes = (columns: number): number => NUMBER_BYTES * (1 + triangleNumbers(columns));
 
 /** Bytes that end the sums of a layer: for each matrix with moments its tokens, then its triangles. */
-export function momentsBytes(statistics: readonly Statistic[]): number {
+export function gramBytes(statistics: readonly Statistic[]): number {
   return statistics.reduce((sum, { moments, columns }) => {
     return moments === undefined ? sum : sum + moments.matrices * matrixBytes(columns);
   }, 0);
@@ -47,26 +47,23 @@ const viewOf = ({ buffer, byteOffset, byteLength }: Uint8Array): DataView =>
   new DataView(buffer, byteOffset, byteLength);
 
 /** Both have only moments; `added` are those of the next group. */
-export function addMoments(into: Uint8Array, added: Uint8Array): void {
+export function addGram(into: Uint8Array, added: Uint8Array): void {
   const [a, b] = [viewOf(into), viewOf(added)];
   for (let at = 0; at < into.length; at += NUMBER_BYTES) {
     a.setFloat32(at, a.getFloat32(at, true) + b.getFloat32(at, true), true);
   }
 }
 
-interface FinishedMoments extends Omit<LockedMoments, 'digests'> {
+interface FinishedGram extends Omit<LockedGram, 'digests'> {
   /** Each makes the squares of one matrix, which are large; undefined if no token has reached it. */
   readonly matrices: readonly (() => Uint8Array | undefined)[];
 }
 
 /** @param sums of a layer, over all groups */
-export function finishMoments(
-  statistics: readonly Statistic[],
-  sums: Uint8Array,
-): FinishedMoments[] {
+export function finishGram(statistics: readonly Statistic[], sums: Uint8Array): FinishedGram[] {
   return statistics.flatMap(({ moments, columns }, index) => {
     if (moments === undefined) return [];
-    const own = sums.subarray(sums.length - momentsBytes(statistics.slice(index)));
+    const own = sums.subarray(sums.length - gramBytes(statistics.slice(index)));
     const matrices = Array.from({ length: moments.matrices }, (_, matrix) => {
       return () => squaresOf(viewOf(own.subarray(matrix * matrixBytes(columns))), columns);
     });
@@ -129,9 +126,9 @@ function bfloat16Of(value: number): number {
 }
 
 /** Finds the digest of the moments of a tensor's matrix, in hex. */
-export type MomentsOf = (tensor: string, columns: number, matrix: number) => string | undefined;
+export type GramOf = (tensor: string, columns: number, matrix: number) => string | undefined;
 
-export function momentsOf(entries: readonly LockedMoments[]): MomentsOf {
+export function gramOf(entries: readonly LockedGram[]): GramOf {
   const byName = new Map(entries.flatMap((entry) => entry.tensors.map((name) => [name, entry])));
   return (tensor, columns, matrix) => {
     const entry = byName.get(tensor);
@@ -141,7 +138,7 @@ export function momentsOf(entries: readonly LockedMoments[]): MomentsOf {
 }
 
 /** Entries of the right size without measured values, for a plan. */
-export function unmeasuredMoments(statistics: readonly Statistic[]): LockedMoments[] {
+export function unmeasuredGram(statistics: readonly Statistic[]): LockedGram[] {
   return statistics.flatMap(({ moments, columns }) => {
     return moments ? { tensors: [...moments.tensors], columns, digests: ['0'.repeat(64)] } : [];
   });

@@ -13,9 +13,9 @@ import { CONTRACT, digestFields, type Sha256 } from '../ids/unit-id.ts';
 import type { Statistic } from '../models/forward.ts';
 import { importanceFaults } from './faults.ts';
 import { addFixed } from './fixed-point.ts';
-import { addMoments } from './gram.ts';
+import { addGram } from './gram.ts';
 import { areDisjoint, encodeGroups, type GroupSet, unionOf } from './group-set.ts';
-import { COUNT_BYTES, countsOffset, momentsOffset, placeOfSum } from './statistics.ts';
+import { COUNT_BYTES, countsOffset, gramOffset, placeOfSum } from './statistics.ts';
 
 /** The statistics of one layer over a set of groups. */
 export interface LayerSums {
@@ -56,9 +56,9 @@ export function mergeSums(
   if (overflow !== undefined) {
     throw new FaultError(importanceFaults.sumsOverflow, placeOfSum(statistics, overflow));
   }
-  const moments = momentsOffset(statistics);
+  const moments = gramOffset(statistics);
   addCounts(bytes.subarray(end, moments), other.bytes.subarray(end, moments));
-  addMoments(bytes.subarray(moments), other.bytes.subarray(moments));
+  addGram(bytes.subarray(moments), other.bytes.subarray(moments));
   return { layer: one.layer, groups: unionOf(one.groups, other.groups), bytes };
 }
 

@@ -14,7 +14,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
 import type { Statistic } from '../models/forward.ts';
 import { importanceFaults } from './faults.ts';
-import { momentsBytes } from './gram.ts';
+import { gramBytes } from './gram.ts';
 
 /** Bytes of a sum. */
 export const SUM_BYTES = 16;
@@ -23,11 +23,11 @@ export const COUNT_BYTES = 8;
 
 /** Bytes of the sums, counts and moments of a layer with these statistics. */
 export function sumsBytes(statistics: readonly Statistic[]): number {
-  return momentsOffset(statistics) + momentsBytes(statistics);
+  return gramOffset(statistics) + gramBytes(statistics);
 }
 
 /** The offset of the moments, which follow the counts. */
-export function momentsOffset(statistics: readonly Statistic[]): number {
+export function gramOffset(statistics: readonly Statistic[]): number {
   return countsOffset(statistics) + COUNT_BYTES * total(statistics, ({ matrices }) => matrices);
 }
 
@@ -128,7 +128,7 @@ export function checkSums(statistics: readonly Statistic[], bytes: Uint8Array): 
     }
   }
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  for (let at = end; at < momentsOffset(statistics); at += COUNT_BYTES) {
+  for (let at = end; at < gramOffset(statistics); at += COUNT_BYTES) {
     const count = view.getBigUint64(at, true);
     if (count <= BigInt(COUNT_MAX)) continue;
     throw new FaultError(importanceFaults.badSums, { why: `a count of ${count}` });

@@ -126,20 +126,20 @@ function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Wa
 function mixOf(target: Target, costs: readonly Costs[], { plan }: Mixing): RecipeOutput {
   const items = costs.map(({ choices }) => choices);
   const smallest = outputOf(target, costs, []);
-  let room = target.bytes - bytesOf(plan(smallest));
+  let space = target.bytes - bytesOf(plan(smallest));
   const least = items.reduce((sum, [first]) => sum + (first?.bytes ?? 0), 0);
-  while (room >= 0) {
+  while (space >= 0) {
     const output = outputOf(
       target,
       costs,
-      allocate(items, least + room, (SLACK * target.bytes) / 2),
+      allocate(items, least + space, (SLACK * target.bytes) / 2),
     );
     const over = bytesOf(plan(output)) - target.bytes;
     if (over <= 0) return output;
     const used = output.options.tensorTypes.reduce((sum, { type }, at) => {
       return sum + (items[at]?.find((choice) => choice.type === type)?.bytes ?? 0);
     }, 0);
-    room = used - least - over;
+    space = used - least - over;
   }
   if (bytesOf(plan(smallest)) <= target.bytes) return smallest;
   throw new FaultError(mixFaults.tooSmall, {

@@ -27,7 +27,7 @@ import { generalKeys } from './metadata/general-keys.ts';
 import { purposeOf, withPurpose, withQuestion } from './metadata/model-task.ts';
 import { countElements, sizeLabel } from './metadata/size-label.ts';
 import { quoted } from './quoted.ts';
-import { otherTowers } from './tensor-table.ts';
+import { otherEncoders } from './tensor-table.ts';
 
 const families: readonly ModelFamily[] = [
   gemma4,
@@ -74,24 +74,24 @@ export function describeModel(
  *
  * @throws FaultError QD-2310 if it has none, or none that this version knows; else what the family finds
  */
-export function describeTowers(
+export function describeEncoders(
   checkpoint: Checkpoint,
   name: string,
   options: ModelOptions & { readonly processor: ConfigReader },
 ): Model {
   const family = familyOf(checkpoint);
-  const described = hasTowers(checkpoint) && family.towers?.(checkpoint, options.processor);
+  const described = hasEncoders(checkpoint) && family.encoders?.(checkpoint, options.processor);
   if (described && described.tensors.length > 0) {
     return withGeneral(described, checkpoint, name, options);
   }
-  const why = hasTowers(checkpoint)
+  const why = hasEncoders(checkpoint)
     ? `this version does not know these towers of ${family.architecture}`
     : 'the checkpoint has no towers for pictures or sound';
-  throw new FaultError(modelFaults.noTowers, { why });
+  throw new FaultError(modelFaults.noEncoders, { why });
 }
 
-export function hasTowers({ tensors, unusable }: Checkpoint): boolean {
-  return [...tensors.keys(), ...unusable.keys()].some((name) => otherTowers.pattern.test(name));
+export function hasEncoders({ tensors, unusable }: Checkpoint): boolean {
+  return [...tensors.keys(), ...unusable.keys()].some((name) => otherEncoders.pattern.test(name));
 }
 
 function withGeneral(

@@ -131,5 +131,5 @@ export interface ModelFamily {
    * The parts that read pictures and sound, if this version can make an mmproj file of them.
    * @throws FaultError as `describe` does
    */
-  towers?(checkpoint: Checkpoint, processor: ConfigReader): Described;
+  encoders?(checkpoint: Checkpoint, processor: ConfigReader): Described;
 }

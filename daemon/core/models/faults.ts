@@ -62,7 +62,7 @@ export const modelFaults = {
     what: '--metadata has a key or a kind of value that is not one of `general.*`',
     hint: 'docs/formats/gguf.md lists them; any other key is set with --override-kv KEY=TYPE:VALUE',
   },
-  noTowers: {
+  noEncoders: {
     code: 'QD-2310',
     exit: exitCodes.input,
     what: 'no such mmproj file can be made',

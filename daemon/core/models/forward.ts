@@ -197,7 +197,7 @@ export interface Growth {
 }
 
 /** Cosine and sine of every position and pair. */
-export interface RotationTable {
+export interface RopeTable {
   /** Numbers a head. */
   readonly width: number;
   readonly base: number;
@@ -262,7 +262,7 @@ export interface Weight {
 }
 
 /** Numbers a token that pass from layer to layer. */
-export interface StateRegister {
+export interface ActivationRegister {
   readonly register: Register;
   readonly width: number;
 }
@@ -274,11 +274,11 @@ export interface Layer {
   /** Numbers a token of each register that is neither state (`reads`, `leaves`) nor in `inputs`. */
   readonly registers: ReadonlyMap<Register, number>;
   /** What it reads of the layers before it; the hidden state first. Each stays in its register. */
-  readonly reads: readonly StateRegister[];
+  readonly reads: readonly ActivationRegister[];
   /** What it leaves to those after it, in place of or beside what it read; the hidden state first. */
-  readonly leaves: readonly StateRegister[];
+  readonly leaves: readonly ActivationRegister[];
   /** Numbers a token that come from the tokens alone: a slice of per-layer inputs, targets. */
-  readonly inputs: readonly StateRegister[];
+  readonly inputs: readonly ActivationRegister[];
   /** Multiplications of one token with weights, for the plan. */
   readonly multiplications: number;
 }
@@ -292,7 +292,7 @@ interface Lookup {
 }
 
 /** What stands before the first layer. */
-export interface Front {
+export interface InputStage {
   /** One for each of `layer.reads`, in its order: the hidden state first. */
   readonly lookups: readonly Lookup[];
   /** Works on what was looked up; no operations where the hidden state is all there is. */
@@ -308,7 +308,7 @@ export interface Forward {
   readonly hiddenWidth: number;
   /** Rows of the embedding: a token is below it. */
   readonly vocabulary: number;
-  readonly front: Front;
+  readonly front: InputStage;
   readonly layers: readonly Layer[];
   /**
    * What stands behind the last layer, for perplexity and the statistic of the output matrix: norm,
@@ -316,12 +316,12 @@ export interface Forward {
    */
   readonly head: Layer;
   /** What `rotate` names by number; they belong to no layer and are made, not stored. */
-  readonly tables: readonly RotationTable[];
+  readonly tables: readonly RopeTable[];
   /**
    * What crosses the cut in front of layer n (from 0; behind the last is `layers.length`): the hidden
    * state first, then what a later layer still reads, last of it `slices.from` with the slices of
    * layers from n on alone, so that layer m finds its own at (m − n) · width. In front of layer 0 this
    * is what the front leaves. Undefined where no cut is allowed.
    */
-  readonly cuts: readonly (readonly StateRegister[] | undefined)[];
+  readonly boundaries: readonly (readonly ActivationRegister[] | undefined)[];
 }

@@ -77,7 +77,7 @@ export function plainName(name: string): string {
   return /^(?:embed_tokens|layers\.|norm\.|per_layer_)/.test(inner) ? `model.${inner}` : inner;
 }
 
-export const otherTowers: LeaveOut = {
+export const otherEncoders: LeaveOut = {
   pattern: /vision_|vision\.|visual\.|audio_|audio\.|projector\.|patch_embed/,
   reason: 'image and sound towers belong in a separate mmproj file',
 };
@@ -390,5 +390,5 @@ function countLeftOut(
   return [...counts].map(([reason, count]) => ({ count, reason }));
 }
 
-export const isOfTowers = ({ reason }: Pick<LeaveOut, 'reason'>): boolean =>
-  reason === otherTowers.reason;
+export const isOfEncoders = ({ reason }: Pick<LeaveOut, 'reason'>): boolean =>
+  reason === otherEncoders.reason;

@@ -18,15 +18,15 @@ function lines(cluster: Partial<MachineFacts['cluster']>, run?: RunNow, computin
 }
 
 test('a machine that has work and computes nothing waits, with the reason', () => {
-  const doings = new Map([['pi', { work: 'running layer 3', waitsFor: 'needs its weights' }]]);
-  const run = { stage: 'measure', doings, needs: [] };
+  const activities = new Map([['pi', { work: 'running layer 3', waitsFor: 'needs its weights' }]]);
+  const run = { stage: 'measure', activities, needs: [] };
   expect(lines({ members: [member('pi')] }, run, 0.9)).toEqual(['pi works: running layer 3']);
   expect(lines({ members: [member('pi')] }, run, 0)).toEqual(['pi waits: needs its weights']);
 });
 
 test('in a stage of one machine the others say which', () => {
   const members = [nas, member('pi'), member('box', { threads: 0 })];
-  expect(lines({ members }, { stage: 'fingerprint', doings: undefined, needs: [] })).toEqual([
+  expect(lines({ members }, { stage: 'fingerprint', activities: undefined, needs: [] })).toEqual([
     'nas works: hashing the source',
     'pi waits: nas is hashing the source',
     'box waits: offers no threads (--threads 0)',

@@ -5,18 +5,18 @@
  */
 
 import type { EstimatedPeer } from '../../../proto/events/estimate.ts';
-import { stageWords } from '../../../proto/events/stage-labels.ts';
+import { stageLabels } from '../../../proto/events/stage-labels.ts';
 import type { Usage } from '../../../proto/peer/peer-messages.ts';
 import type { ClusterView, MemberView, NearbyView } from '../../../proto/reports/cluster.ts';
 import type { GuestView, VisitView } from '../../../proto/reports/guests.ts';
 import type { MachineLine } from '../../../proto/reports/overview.ts';
-import type { Doing } from './snapshot.ts';
+import type { Activity } from './snapshot.ts';
 
 export interface RunNow {
   /** Undefined before its first one, and between two. */
   readonly stage: string | undefined;
   /** Undefined in a stage that the run's machine carries out alone. */
-  readonly doings: ReadonlyMap<string, Doing> | undefined;
+  readonly activities: ReadonlyMap<string, Activity> | undefined;
   readonly needs: readonly EstimatedPeer[];
 }
 
@@ -103,18 +103,18 @@ function standingOf(
   const { isSelf, threads } = member;
   const isComputing = (computing ?? 1) >= WORKING_SHARE;
   if (run === undefined) return idleStanding(member, computing, cluster);
-  const stage = stageWords(run.stage);
-  if (isSelf && (run.doings === undefined || threads === 0)) {
-    const why = run.doings === undefined ? stage : 'coordinating the run';
+  const stage = stageLabels(run.stage);
+  if (isSelf && (run.activities === undefined || threads === 0)) {
+    const why = run.activities === undefined ? stage : 'coordinating the run';
     return { state: 'works', why };
   }
-  if (!isSelf && cluster.state !== 'coordinator' && !run.doings?.has(member.peer))
+  if (!isSelf && cluster.state !== 'coordinator' && !run.activities?.has(member.peer))
     return waits('has no part in this run');
   if (threads === 0) return waits('offers no threads (--threads 0)');
-  if (run.doings === undefined) return waits(`${cluster.name} is ${stage}`);
-  const doing = run.doings.get(isSelf ? 'local' : member.peer);
-  if (doing?.work !== undefined && isComputing) return { state: 'works', why: doing.work };
-  return waits(doing?.waitsFor ?? 'has no part in this run');
+  if (run.activities === undefined) return waits(`${cluster.name} is ${stage}`);
+  const activity = run.activities.get(isSelf ? 'local' : member.peer);
+  if (activity?.work !== undefined && isComputing) return { state: 'works', why: activity.work };
+  return waits(activity?.waitsFor ?? 'has no part in this run');
 }
 
 const OUTSIDE: Partial<Record<ClusterView['state'], string>> = {

@@ -4,16 +4,16 @@ import type { RunProgress } from '../../../proto/formats/run-record.ts';
 import type { MapRow } from '../../../proto/reports/overview.ts';
 import type { Task } from '../plan/plan.ts';
 
-export interface Doing {
+export interface Activity {
   /** What it was told to do; undefined if it has no work. */
   readonly work?: string;
   /** What it waits for whenever it computes nothing. */
   readonly waitsFor: string;
 }
 
-export interface Sight {
+export interface Snapshot {
   /** By peer; the coordinator's own machine is `local`. */
-  machines(): ReadonlyMap<string, Doing>;
+  machines(): ReadonlyMap<string, Activity>;
   /** Why the stage cannot end with the machines that are here. */
   stuck(): string | undefined;
   /** The share of the stage's time that has passed, where tasks take these seconds and its progress says this. */

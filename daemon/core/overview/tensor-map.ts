@@ -15,8 +15,8 @@ export function tensorMap(tasks: readonly MappedTask[]): MapRow[] {
   const rows = new Map<string, { readonly cells: string[]; readonly isLayered: boolean }>();
   let layers = 0;
   for (const [tensor, cell] of tensors) {
-    const [, tower = '', number, kind = tensor] = /^(.*?)blk\.(\d+)\.(.*)$/.exec(tensor) ?? [];
-    const [name, layer] = [`${tower}${kind}`.replace(/\.weight$/, ''), Number(number ?? 0)];
+    const [, encoder = '', number, kind = tensor] = /^(.*?)blk\.(\d+)\.(.*)$/.exec(tensor) ?? [];
+    const [name, layer] = [`${encoder}${kind}`.replace(/\.weight$/, ''), Number(number ?? 0)];
     if (layer >= MAP_LAYERS_MAX) continue;
     const row = rows.get(name) ?? { cells: [], isLayered: number !== undefined };
     row.cells[layer] = cell;

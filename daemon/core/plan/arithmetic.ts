@@ -11,7 +11,7 @@ import type { Digests } from '../../../proto/self-tests.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import type { MeasuredModel } from '../models/forward/measured-model.ts';
-import { rotationsOf } from '../models/forward/rope-angles.ts';
+import { ropeAnglesOf } from '../models/forward/rope-angles.ts';
 import type { Forward, Layer } from '../models/forward.ts';
 import { releasedOperations } from './earlier-kernels.ts';
 import { digestOver, digestsOf, usedOperations } from './used-kernels.ts';
@@ -32,13 +32,13 @@ export function arithmeticOf(
     front: { ...front, layer: stepsOf(front.layer) },
     layers: model.layers.map(stepsOf),
   });
-  const rotations = tables.flatMap((table) => {
-    const { cosine, sine } = rotationsOf(table, model.positions);
+  const ropeAngles = tables.flatMap((table) => {
+    const { cosine, sine } = ropeAnglesOf(table, model.positions);
     return [cosine, sine].map(({ buffer, byteOffset, byteLength }) => {
       return sha256(new Uint8Array(buffer, byteOffset, byteLength));
     });
   });
-  const fields = ['arithmetic', digestOver(sha256, used), steps, ...rotations];
+  const fields = ['arithmetic', digestOver(sha256, used), steps, ...ropeAngles];
   return hex(digestFields(sha256, fields)).slice(0, DIGITS);
 }
 

@@ -3,7 +3,7 @@
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 
 export const planFaults = {
-  typeTwice: {
+  duplicateType: {
     code: 'QD-1101',
     exit: exitCodes.usage,
     what: 'two outputs would have the same name',

@@ -115,7 +115,7 @@ export function leaseOf(
 const SOURCE_BYTES_MAX = 64 * 1024 * 1024;
 const RESULT_BYTES_MAX = 256 * 1024 * 1024;
 // Those of an input of 65 536 columns; the widest known has 53 248.
-const MOMENTS_BYTES_MAX = 2 ** 30;
+const GRAM_BYTES_MAX = 2 ** 30;
 // The kernels read a row that has a form whole.
 const FORM_COLUMNS_MAX = 2 ** 20;
 
@@ -195,7 +195,7 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
   const { moments, headRows } = lease;
   const { columns } = tensorRows(lease.shape, headRows);
   const element = sourceType(tensor);
-  demand(!moments || squareBytes(columns) <= MOMENTS_BYTES_MAX, 'too many bytes of moments');
+  demand(!moments || squareBytes(columns) <= GRAM_BYTES_MAX, 'too many bytes of moments');
   return lease.extents.map((extent) => {
     const { isRefined } = extent;
     const type = blockTypeOf(extent.type);

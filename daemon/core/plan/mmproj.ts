@@ -1,11 +1,11 @@
 /**
  * Towers: the mmproj files of a run, and the names of all files that accompany a model.
  *
- *   the towers as a Model + a type ──▶ planTowers ──▶ OutputPlan ──▶ plan.ts
+ *   the towers as a Model + a type ──▶ planMmproj ──▶ OutputPlan ──▶ plan.ts
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { TOWER_TYPES } from '../../../proto/requests/mmproj-types.ts';
+import { MMPROJ_TYPES } from '../../../proto/requests/mmproj-types.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
@@ -17,7 +17,7 @@ import { type OutputPlan, quantizationVersion } from './outputs.ts';
 
 // llama.cpp, Ollama and LM Studio find companions by these beginnings.
 
-export function towersFile(model: string, type: string): string {
+export function mmprojFile(model: string, type: string): string {
   return `mmproj-${model}-${type}.gguf`;
 }
 
@@ -27,28 +27,28 @@ export function headFile(model: string): string {
 
 /** Whether the file is of no use without another output. */
 export function isCompanion(file: string, model: string): boolean {
-  return file === headFile(model) || TOWER_TYPES.some((type) => file === towersFile(model, type));
+  return file === headFile(model) || MMPROJ_TYPES.some((type) => file === mmprojFile(model, type));
 }
 
 /**
  * The file as llama.cpp's own converter writes it.
  * @throws FaultError QD-2310 for another type than it has
  */
-export function planTowers(towers: Model, file: string, typeName: string): OutputPlan {
+export function planMmproj(encoders: Model, file: string, typeName: string): OutputPlan {
   const ftype = parseFtype(typeName);
-  if (!TOWER_TYPES.some((type) => type === ftype.name)) {
-    const why = `${ftype.name} is none of ${TOWER_TYPES.join(', ')}`;
-    throw new FaultError(modelFaults.noTowers, { why, hint: 'take F16' });
+  if (!MMPROJ_TYPES.some((type) => type === ftype.name)) {
+    const why = `${ftype.name} is none of ${MMPROJ_TYPES.join(', ')}`;
+    throw new FaultError(modelFaults.noEncoders, { why, hint: 'take F16' });
   }
-  const tensors = towers.tensors.map((tensor) => ({
+  const tensors = encoders.tensors.map((tensor) => ({
     name: tensor.name,
     shape: tensor.writtenShape ?? tensor.shape,
     type: typeOf(tensor, ftype.type),
   }));
   const metadata = [
-    ...towers.general,
+    ...encoders.general,
     u32('general.file_type', ftype.id),
-    ...towers.parameters,
+    ...encoders.parameters,
     quantizationVersion,
   ];
   const assignments = tensors.map(({ type }) => ({ type, reason: 'default' }) as const);

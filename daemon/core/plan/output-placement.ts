@@ -7,13 +7,13 @@
  * roles/outputs/open-assemblers.ts, which asks the machines and goes to the next where one refuses.
  */
 
-interface OutputRoom {
+interface FreeSpace {
   readonly peer: string;
   /** Bytes for outputs on this machine. */
   readonly bytes: number;
 }
 
-interface Room {
+interface Space {
   readonly peer: string;
   left: number;
   taken: number;
@@ -26,7 +26,7 @@ interface Room {
  */
 export function placeOutputs(
   outputs: readonly { readonly bytes: number }[],
-  rooms: readonly OutputRoom[],
+  rooms: readonly FreeSpace[],
 ): (string | undefined)[] {
   const even = placeBy(outputs, rooms, (a, b) => a.taken - b.taken || b.left - a.left);
   if (!even.includes(undefined)) return even;
@@ -36,10 +36,10 @@ export function placeOutputs(
 /** @param compare orders the machines that have room for an output, the best first */
 function placeBy(
   outputs: readonly { readonly bytes: number }[],
-  rooms: readonly OutputRoom[],
-  compare: (a: Room, b: Room) => number,
+  rooms: readonly FreeSpace[],
+  compare: (a: Space, b: Space) => number,
 ): (string | undefined)[] {
-  const machines = rooms.map(({ peer, bytes }): Room => ({ peer, left: bytes, taken: 0 }));
+  const machines = rooms.map(({ peer, bytes }): Space => ({ peer, left: bytes, taken: 0 }));
   const placed: (string | undefined)[] = outputs.map(() => undefined);
   const largestFirst = outputs
     .map(({ bytes }, output) => ({ bytes, output }))

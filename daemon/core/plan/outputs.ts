@@ -30,7 +30,7 @@ import {
 import { assignTypes } from '../recipe/type-rules.ts';
 import { planFaults } from './faults.ts';
 import type { OutputRequest } from './plan.ts';
-import { formerFiles } from './previous-names.ts';
+import { previousFiles } from './previous-names.ts';
 import { cutBy, cutShards, type Shard } from './shards.ts';
 
 export interface OutputPlan extends OutputRequest {
@@ -61,7 +61,7 @@ export interface OutputOptions {
   readonly overrides: readonly KeyValue[];
   readonly importance: Importance | undefined;
   /** Earlier versions' names for the model; see previous-names.ts. */
-  readonly formerNames?: readonly string[];
+  readonly previousNames?: readonly string[];
   readonly compat: Compat;
   /** The name of the only output, without its ending; by default it consists of model and type. */
   readonly stem?: string;
@@ -83,7 +83,7 @@ export function planOutputs(
   outputs: readonly RecipeOutput[],
   options: OutputOptions,
 ): OutputPlan[] {
-  const { keepSplit, importance, formerNames = [] } = options;
+  const { keepSplit, importance, previousNames = [] } = options;
   const { leavesPackedExperts = !options.allowRequantize } = options;
   if (keepSplit && model.shards === undefined) throw new FaultError(planFaults.nothingSplit);
   checkNames(outputs, options);
@@ -141,7 +141,7 @@ export function planOutputs(
     const stem = options.stem ?? `${modelName}-${name}`;
     const planOf = (shard: Shard): OutputPlan => ({
       ...outputPlan(shard.file, ftype, shard.tensors, shard.pick(assignments), shard.metadata),
-      formerFiles: formerFiles(shard.file, modelName, formerNames),
+      previousFiles: previousFiles(shard.file, modelName, previousNames),
       name,
       notices,
       isRefined: refine,
@@ -221,13 +221,16 @@ function withFileType(parameters: readonly KeyValue[], type: KeyValue): KeyValue
 
 function checkNames(outputs: readonly RecipeOutput[], { stem }: OutputOptions): void {
   if (stem !== undefined && outputs.length > 1) {
-    throw new FaultError(planFaults.typeTwice, { why: stem, hint: 'give a directory as --out' });
+    throw new FaultError(planFaults.duplicateType, {
+      why: stem,
+      hint: 'give a directory as --out',
+    });
   }
   const names = new Set<string>();
   for (const { name } of outputs) {
     // On some file systems names that differ by capitals alone are one.
     const folded = name.toUpperCase();
-    if (names.has(folded)) throw new FaultError(planFaults.typeTwice, { why: name });
+    if (names.has(folded)) throw new FaultError(planFaults.duplicateType, { why: name });
     names.add(folded);
   }
 }

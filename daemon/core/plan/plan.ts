@@ -14,7 +14,7 @@ import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts
 import type { GgufLayout } from '../gguf/layout.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { type Field, outputId, type Sha256, type UnitId, unitId } from '../ids/unit-id.ts';
-import { isRefinable, type MomentsOf, REFINED, REFINING } from '../importance/gram.ts';
+import { type GramOf, isRefinable, REFINED, REFINING } from '../importance/gram.ts';
 import { sliceOf, type TensorImportance, usesImportance } from '../importance/importance.ts';
 import { numberBytes } from '../importance/weights.ts';
 import { tokenEmbedding } from '../models/categories.ts';
@@ -41,7 +41,7 @@ export interface OutputRequest {
   /** File name of the finished output. */
   readonly file: string;
   /** Earlier versions' names for it: blocks in files of these names are reused. */
-  readonly formerFiles?: readonly string[];
+  readonly previousFiles?: readonly string[];
   readonly layout: GgufLayout;
   /** The type of each tensor, by name. */
   readonly types: ReadonlyMap<string, BlockTypeName>;
@@ -95,7 +95,7 @@ export interface OutputExtent {
 export interface PlannedOutput {
   readonly file: string;
   /** As in OutputRequest. */
-  readonly formerFiles: readonly string[];
+  readonly previousFiles: readonly string[];
   readonly layout: GgufLayout;
   readonly extents: OutputExtents<OutputExtent>;
   /** Digest of the header, of the file's length and of every unit id: equal ids mean equal bytes. */
@@ -123,7 +123,7 @@ interface PlanRequest {
   readonly fileDigests: ReadonlyMap<string, string>;
   /** By tensor name; tensors without an entry have no importance. */
   readonly importance?: ReadonlyMap<string, TensorImportance>;
-  readonly momentsOf?: MomentsOf;
+  readonly gramOf?: GramOf;
   readonly sha256: Sha256;
   /** Of this program; needed to continue outputs. */
   readonly selfTests?: Pick<SelfTests, 'types'>;
@@ -178,7 +178,7 @@ function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): 
   // A row group is in one slice, so it has one weight for each column.
   const matrix = Math.floor(group.rowStart / rowsPerSlice);
   const slice = sliceOf(request.importance?.get(tensor.name), matrix);
-  const named = request.momentsOf?.(tensor.originalName ?? tensor.name, columns, matrix);
+  const named = request.gramOf?.(tensor.originalName ?? tensor.name, columns, matrix);
   const digest = named === undefined ? undefined : fromHex(named);
   // The weights do not change copied or rounded blocks, so they must not change their ids.
   const isWeighted = (type: BlockTypeName): boolean =>
@@ -229,12 +229,11 @@ type Blocks = Pick<Extent, 'type' | 'isRefined'>;
 function blocksOf(
   output: OutputRequest,
   tensor: ModelTensor,
-  hasMoments: boolean,
+  hasGram: boolean,
 ): Blocks | undefined {
   const type = output.types.get(tensor.name);
   if (type === undefined) return undefined;
-  const isRefined =
-    hasMoments && output.isRefined && isRefinable(type) && type !== sourceType(tensor);
+  const isRefined = hasGram && output.isRefined && isRefinable(type) && type !== sourceType(tensor);
   return isRefined ? { type, isRefined } : { type };
 }
 
@@ -337,7 +336,7 @@ function placeExtents(
     placements.push({ output: index, extent: position });
     return extent;
   });
-  const { file, formerFiles = [], layout } = output;
+  const { file, previousFiles = [], layout } = output;
   const id = outputId(sha256, layout.header, layout.fileBytes, extents);
   const hasFarValues = tasks.some(({ tensor, importance }) => {
     const type = output.types.get(tensor.name);
@@ -349,7 +348,7 @@ function placeExtents(
     ...(hasFarValues ? [FAR_VALUES] : []),
     ...(output.isRefined ? [REFINED] : []),
   ]);
-  return { file, formerFiles, layout, extents: outputExtents(extents), id, arithmetic };
+  return { file, previousFiles, layout, extents: outputExtents(extents), id, arithmetic };
 }
 
 type TaskPlace = Pick<Task, 'tensor' | 'group'>;

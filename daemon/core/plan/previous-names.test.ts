@@ -1,22 +1,22 @@
 /** Goal: an output is looked for under every name that an earlier version gave it, and under no other. */
 
 import { expect, test } from 'vitest';
-import { formerFiles, formerNames } from './previous-names.ts';
+import { previousFiles, previousNames } from './previous-names.ts';
 
 test('0.1.0 called a model by its repository, or by what its config says', () => {
   const config = { model_type: 'gemma4', _name_or_path: '/models/Marlowe' };
-  expect(formerNames({ config }, undefined)).toEqual(['Marlowe']);
-  expect(formerNames({ config: { model_type: 'gemma4', _name_or_path: '' } }, undefined)).toEqual([
-    'gemma4',
-  ]);
-  expect(formerNames({ config }, 'Marlowe-9B-it')).toEqual(['Marlowe-9B-it']);
-  expect(formerNames(undefined, undefined)).toEqual([]);
+  expect(previousNames({ config }, undefined)).toEqual(['Marlowe']);
+  expect(previousNames({ config: { model_type: 'gemma4', _name_or_path: '' } }, undefined)).toEqual(
+    ['gemma4'],
+  );
+  expect(previousNames({ config }, 'Marlowe-9B-it')).toEqual(['Marlowe-9B-it']);
+  expect(previousNames(undefined, undefined)).toEqual([]);
 });
 
 test('an output has the rest of its name still, a part of one too', () => {
   const part = 'Marlowe-9B-it-Q8_0-00002-of-00003.gguf';
-  expect(formerFiles(part, 'Marlowe-9B-it', ['gemma4', 'Marlowe-9B-it'])).toEqual([
+  expect(previousFiles(part, 'Marlowe-9B-it', ['gemma4', 'Marlowe-9B-it'])).toEqual([
     'gemma4-Q8_0-00002-of-00003.gguf',
   ]);
-  expect(formerFiles('model.gguf', 'Marlowe-9B-it', ['gemma4'])).toEqual([]);
+  expect(previousFiles('model.gguf', 'Marlowe-9B-it', ['gemma4'])).toEqual([]);
 });

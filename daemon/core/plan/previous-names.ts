@@ -1,7 +1,7 @@
 /**
  * Former names: what earlier versions called the outputs of a model that its user had given no name.
  *
- *   Checkpoint ──▶ formerNames ──▶ formerFiles ──▶ files whose blocks a run may take over
+ *   Checkpoint ──▶ previousNames ──▶ previousFiles ──▶ files whose blocks a run may take over
  *
  * A name alone decides nothing: roles/outputs/reuse-blocks.ts believes a file by the ids of its units.
  */
@@ -12,7 +12,7 @@ import type { Checkpoint } from '../checkpoint/checkpoint.ts';
  * Earlier names of the model: 0.1.0 took its repository, or only the config.
  * @param repository without its owner, if the source is from a hub
  */
-export function formerNames(
+export function previousNames(
   checkpoint: Pick<Checkpoint, 'config'> | undefined,
   repository: string | undefined,
 ): string[] {
@@ -29,7 +29,7 @@ export function formerNames(
  * Earlier names of an output.
  * @param name the model's, with which the output's begins
  */
-export function formerFiles(file: string, name: string, former: readonly string[]): string[] {
+export function previousFiles(file: string, name: string, previous: readonly string[]): string[] {
   if (!file.startsWith(`${name}-`)) return [];
-  return former.filter((each) => each !== name).map((each) => each + file.slice(name.length));
+  return previous.filter((each) => each !== name).map((each) => each + file.slice(name.length));
 }

@@ -1,7 +1,7 @@
 /**
  * Former output: recognizes the blocks of an output in a file with another header.
  *
- *   wanted output + header and journal that are there ──▶ formerOutput ──▶ place and digest of its extents
+ *   wanted output + header and journal that are there ──▶ previousOutput ──▶ place and digest of its extents
  *
  * Nobody has to be believed: the journal names the output by its id, and the id is made of the header and
  * of the units. So where the units that are wanted give that id with the header that is there, its blocks
@@ -27,7 +27,7 @@ interface FoundOutput {
 }
 
 /** An extent that is there already. */
-export interface FormerExtent {
+export interface PreviousExtent {
   /** Index among the extents that are wanted. */
   readonly extent: OutputExtentIndex;
   /** Its offset in the existing file. */
@@ -36,19 +36,19 @@ export interface FormerExtent {
   readonly digest: Uint8Array;
 }
 
-export interface FormerOutput {
+export interface PreviousOutput {
   /** The output that the existing file was to become. */
   readonly output: MappedOutput;
   /** In ascending order of their place there. */
-  readonly extents: readonly FormerExtent[];
+  readonly extents: readonly PreviousExtent[];
 }
 
 /** Undefined if the file has other blocks. */
-export function formerOutput(
+export function previousOutput(
   sha256: Sha256,
   wanted: MappedOutput,
   { header, gguf, journal }: FoundOutput,
-): FormerOutput | undefined {
+): PreviousOutput | undefined {
   const offsets = offsetsIn(gguf, wanted);
   if (offsets === undefined) return undefined;
   const places = wanted.extents

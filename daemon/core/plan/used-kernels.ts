@@ -82,7 +82,7 @@ export function usedOperations({ front }: Forward, layers: readonly Layer[]): Se
 }
 
 function testsOf(operation: Operation, weights: ReadonlyMap<TensorName, Weight>): string[] {
-  const product = (tensor: TensorName): string => {
+  const matmul = (tensor: TensorName): string => {
     const weight = weights.get(tensor);
     return `product ${weight === undefined || weight.isKeptF32 ? 'F32' : weight.type}`;
   };
@@ -103,7 +103,7 @@ function testsOf(operation: Operation, weights: ReadonlyMap<TensorName, Weight>)
     case 'unpair':
       return ['elements'];
     case 'product':
-      return [product(operation.weight)];
+      return [matmul(operation.weight)];
     case 'collect':
       return ['squares'];
     case 'moments':
@@ -112,11 +112,11 @@ function testsOf(operation: Operation, weights: ReadonlyMap<TensorName, Weight>)
       return [operation.activation];
     case 'experts': {
       const { activation, gateUp, down } = operation;
-      return [product(gateUp), product(down), activation, 'squares', 'elements'];
+      return [matmul(gateUp), matmul(down), activation, 'squares', 'elements'];
     }
     case 'compare':
-      return [product(operation.weight), product(operation.sourceWeight), 'log-sum', 'exp'];
+      return [matmul(operation.weight), matmul(operation.sourceWeight), 'log-sum', 'exp'];
     case 'loss':
-      return [product(operation.weight), 'log-sum', 'exp'];
+      return [matmul(operation.weight), 'log-sum', 'exp'];
   }
 }

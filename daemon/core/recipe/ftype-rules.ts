@@ -183,7 +183,7 @@ const seventyBillion: Readonly<Record<string, number>> = {
   deci: 80,
 };
 
-interface MixtureModel {
+interface FtypeRulesModel {
   readonly shape: ModelShape;
   readonly hasImportance: boolean;
   /** Value-like tensors in the whole file. */
@@ -193,12 +193,12 @@ interface MixtureModel {
 }
 
 /** Walks the tensors of one file in output order; every call counts its tensor. */
-export class Mixture {
-  readonly #model: MixtureModel;
+export class FtypeRules {
+  readonly #model: FtypeRulesModel;
   readonly #ftype: Ftype;
   readonly #seen = new Map<Category | 'value-like', number>();
 
-  constructor(model: MixtureModel, ftype: Ftype) {
+  constructor(model: FtypeRulesModel, ftype: Ftype) {
     this.#model = model;
     this.#ftype = ftype;
   }

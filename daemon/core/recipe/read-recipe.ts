@@ -177,7 +177,9 @@ class Reader {
     }
     const folded = name.toUpperCase();
     if (this.#names.has(folded)) {
-      this.faults.push(new FaultError(faults.nameTwice, { ...this.#place.of(path), why: name }));
+      this.faults.push(
+        new FaultError(faults.duplicateName, { ...this.#place.of(path), why: name }),
+      );
     }
     this.#names.add(folded);
   }

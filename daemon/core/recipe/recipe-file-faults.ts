@@ -45,7 +45,7 @@ export const recipeFileFaults = {
     what: 'an output has a name that a release uses for another file',
     hint: 'choose another name',
   },
-  nameTwice: {
+  duplicateName: {
     code: 'QD-5410',
     exit: exitCodes.usage,
     what: 'two outputs of a recipe have the same name',
@@ -93,7 +93,7 @@ export const recipeFileFaults = {
     what: 'none of these types can be refined',
     hint: 'leave out --refine, or add a type from Q2_K to Q6_K, Q4_0 to Q5_1, IQ3 or IQ4',
   },
-  momentsMissing: {
+  gramMissing: {
     code: 'QD-5422',
     exit: exitCodes.usage,
     what: 'refining needs the moments of the inputs, which an importance matrix does not contain',

@@ -40,7 +40,7 @@ export function withRefined(
 
 /**
  * @param isWhole false while outputs may still be added: those of a release's folder
- * @throws FaultError nothingToRefine, momentsMissing
+ * @throws FaultError nothingToRefine, gramMissing
  */
 export function checkRefined(
   asked: { readonly request: QuantizeRequest; readonly recipe: Recipe },
@@ -50,7 +50,7 @@ export function checkRefined(
   const { outputs } = asked.recipe;
   const refined = outputs.filter((output) => output.refine);
   if (refine !== true && refined.length === 0) return;
-  if (imatrix !== undefined) throw new FaultError(faults.momentsMissing, { file: imatrix.given });
+  if (imatrix !== undefined) throw new FaultError(faults.gramMissing, { file: imatrix.given });
   // The types of a mix are not known yet.
   if (isWhole && sizes === undefined) checkRefinable(refined.length > 0 ? refined : outputs);
 }

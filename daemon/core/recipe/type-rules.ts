@@ -24,7 +24,7 @@ import {
 import type { ModelShape } from '../models/family.ts';
 import { type ExpertRule, expertRule } from './expert-rule.ts';
 import { recipeFaults } from './faults.ts';
-import { Mixture } from './ftype-rules.ts';
+import { FtypeRules } from './ftype-rules.ts';
 import type { Ftype } from './ftypes.ts';
 import {
   type CompiledOverride,
@@ -68,12 +68,12 @@ interface Rules {
   readonly options: RecipeOptions;
   readonly overrides: readonly CompiledOverride[];
   readonly tied: boolean;
-  readonly mixture: Mixture;
+  readonly ftypeRules: FtypeRules;
   readonly experts: ExpertRule | undefined;
 }
 
 /** The type for a tensor before its row length is checked. */
-interface Wish {
+interface TypeChoice {
   readonly type: BlockTypeName;
   readonly reason: 'default' | 'mixture' | 'override';
 }
@@ -95,7 +95,7 @@ export function assignTypes(request: TypeRequest): readonly TypeAssignment[] {
     options,
     overrides: compileOverrides(options.tensorTypes, tensors),
     tied,
-    mixture: new Mixture({ shape, hasImportance, valueLike, tied }, ftype),
+    ftypeRules: new FtypeRules({ shape, hasImportance, valueLike, tied }, ftype),
     experts: expertRule(ftype, tensors),
   };
   return tensors.map((tensor) => assignType(tensor, rules));
@@ -115,9 +115,9 @@ function assignType(tensor: RecipeTensor, rules: Rules): TypeAssignment {
   // A type given for exactly this tensor has no fallback.
   if (forced !== undefined) return { type: fitting(forced, tensor), reason: 'override' };
   if (!blockTypes[ftype.type].quantized) return { type: ftype.type, reason: 'default' };
-  const wish: Wish =
+  const choice: TypeChoice =
     found === undefined ? ruledType(tensor, category, rules) : { type: found, reason: 'override' };
-  return withFallback(wish, tensor);
+  return withFallback(choice, tensor);
 }
 
 function forcedType(
@@ -132,17 +132,17 @@ function forcedType(
   return name === tokenEmbedding || found === undefined ? tokenEmbeddingType : undefined;
 }
 
-function ruledType({ name, shape }: RecipeTensor, category: Category, rules: Rules): Wish {
-  const { ftype, options, tied, mixture } = rules;
+function ruledType({ name, shape }: RecipeTensor, category: Category, rules: Rules): TypeChoice {
+  const { ftype, options, tied, ftypeRules } = rules;
   if (options.pure) return { type: ftype.type, reason: 'default' };
   if (tied && category === 'embedding' && options.outputTensorType !== undefined) {
     return { type: options.outputTensorType, reason: 'override' };
   }
-  const type = rules.experts?.(name) ?? mixture.typeFor(name, shape, category);
+  const type = rules.experts?.(name) ?? ftypeRules.typeFor(name, shape, category);
   return { type, reason: type === ftype.type ? 'default' : 'mixture' };
 }
 
-function withFallback({ type, reason }: Wish, tensor: RecipeTensor): TypeAssignment {
+function withFallback({ type, reason }: TypeChoice, tensor: RecipeTensor): TypeAssignment {
   if (isWholeBlocks(type, tensor)) return { type, reason };
   const smaller = fallbacks[type];
   if (smaller === undefined) throw misfit(type, tensor);

@@ -9,12 +9,12 @@ import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { recipeFile } from '../../../proto/formats/recipe-file.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../ids/canonical.ts';
-import { towersFile } from '../plan/mmproj.ts';
+import { mmprojFile } from '../plan/mmproj.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 import { refinedName } from '../recipe/refined.ts';
 import { rowsOf } from './card/card-rows.ts';
 import { makeFaults } from './make-faults.ts';
-import { lockedTowers, releaseCommand } from './release-command.ts';
+import { lockedMmproj, releaseCommand } from './release-command.ts';
 
 interface Existing {
   readonly lock: PureLock;
@@ -33,8 +33,8 @@ export function withKept(
   given: QuantizeRequest,
   { lock, place, files }: Existing,
 ): { readonly request: QuantizeRequest; readonly kept: readonly string[] } {
-  const towers = towersOf(given, { lock, place, files });
-  const asked = { ...given, mmproj: towers.mmproj };
+  const encoders = encodersOf(given, { lock, place, files });
+  const asked = { ...given, mmproj: encoders.mmproj };
   const plain =
     asked.recipe && 'plain' in asked.recipe ? recipeFile.parse(asked.recipe.plain) : undefined;
   const typeName = (type: string): string => parseFtype(type).name;
@@ -44,26 +44,30 @@ export function withKept(
   const kept = rowsOf(lock)
     .filter((row) => !named.includes(row.name) && row.files.some((file) => files.has(file)))
     .map(({ name }) => name);
-  if (kept.length === 0) return { request: asked, kept: towers.kept };
-  const { wishes } = lock;
+  if (kept.length === 0) return { request: asked, kept: encoders.kept };
+  const { wishes: options } = lock;
   // A twin comes of its plain output.
   const hasTwin = (name: string): boolean =>
-    wishes.refine === true && kept.includes(refinedName(name));
+    options.refine === true && kept.includes(refinedName(name));
   const stays = (name: string): boolean =>
     !named.includes(name) && (kept.includes(name) || hasTwin(name));
-  const types = [...wishes.types.filter((type) => stays(typeName(type))), ...asked.types];
-  const former = wishes.recipe?.plain;
-  const staying = former?.output.filter(({ name, ftype }) => stays(name ?? ftype)) ?? [];
+  const types = [...options.types.filter((type) => stays(typeName(type))), ...asked.types];
+  const previous = options.recipe?.plain;
+  const staying = previous?.output.filter(({ name, ftype }) => stays(name ?? ftype)) ?? [];
   const output = [...staying, ...stated];
-  const recipe = output.length === 0 ? undefined : { plain: { ...former, ...plain, output } };
+  const recipe = output.length === 0 ? undefined : { plain: { ...previous, ...plain, output } };
   const isTwinLost = !asked.refine && rowsOf(lock).some(({ name }) => hasTwin(name));
   const option = isTwinLost ? '--refine' : asked.overwrite ? undefined : otherOption(asked, lock);
   if (option === undefined) {
-    return { request: { ...asked, types, recipe }, kept: [...kept, ...towers.kept] };
+    return { request: { ...asked, types, recipe }, kept: [...kept, ...encoders.kept] };
   }
   const command = releaseCommand(
-    { ...lock, wishes: { ...wishes, types } },
-    { at: (file) => `${place}/${file}`, out: asked.out, isNamed: wishes.shareCalibration === true },
+    { ...lock, wishes: { ...options, types } },
+    {
+      at: (file) => `${place}/${file}`,
+      out: asked.out,
+      isNamed: options.shareCalibration === true,
+    },
   );
   throw new FaultError(makeFaults.otherOptions, {
     why: `${option} is not as it was for ${kept.join(', ')}`,
@@ -75,15 +79,15 @@ export function withKept(
  * Unless told otherwise, a release has the towers that it had, or none as before.
  * @returns also the files that stay although `--mmproj` does not name them
  */
-function towersOf(
+function encodersOf(
   { mmproj }: QuantizeRequest,
   { lock, files }: Existing,
 ): { readonly mmproj: QuantizeRequest['mmproj']; readonly kept: readonly string[] } {
-  const former = lockedTowers(lock);
-  if (former === undefined) return { mmproj, kept: [] };
-  const fileOf = (type: string): string => towersFile(lock.wishes.name, type);
-  const there = former.filter((type) => files.has(fileOf(type)));
-  if (!Array.isArray(mmproj)) return { mmproj: there.length > 0 ? there : former, kept: [] };
+  const previous = lockedMmproj(lock);
+  if (previous === undefined) return { mmproj, kept: [] };
+  const fileOf = (type: string): string => mmprojFile(lock.wishes.name, type);
+  const there = previous.filter((type) => files.has(fileOf(type)));
+  if (!Array.isArray(mmproj)) return { mmproj: there.length > 0 ? there : previous, kept: [] };
   const kept = there.filter((type) => !mmproj.includes(type)).map(fileOf);
   return { mmproj: [...there, ...mmproj], kept };
 }
@@ -104,15 +108,15 @@ const sameOptions = [
 ] as const;
 
 function otherOption(asked: QuantizeRequest, lock: PureLock): string | undefined {
-  const { wishes, imatrix, calibration } = lock;
+  const { wishes: options, imatrix, calibration } = lock;
   const hasMatrix = asked.imatrix !== undefined || asked.calibration !== undefined;
   if (hasMatrix !== (imatrix !== undefined)) {
     return (asked.calibration ?? calibration) ? '--calibration' : '--imatrix';
   }
   // New values only rewrite headers, but forgotten ones would be lost without a word.
-  if (wishes.metadata !== undefined && asked.metadata === undefined) return '--metadata';
-  if (wishes.overrideKv.length > 0 && asked.overrideKv.length === 0) return '--override-kv';
+  if (options.metadata !== undefined && asked.metadata === undefined) return '--metadata';
+  if (options.overrideKv.length > 0 && asked.overrideKv.length === 0) return '--override-kv';
   return sameOptions.find(
-    ([field]) => canonicalJson(asked[field] ?? '') !== canonicalJson(wishes[field] ?? ''),
+    ([field]) => canonicalJson(asked[field] ?? '') !== canonicalJson(options[field] ?? ''),
   )?.[1];
 }

@@ -222,7 +222,7 @@ export const releaseFaults = {
     what: 'this version writes the headers of the outputs differently',
     hint: 'the tensors are compared all the same; compare the metadata yourself',
   },
-  noMoments: {
+  noGram: {
     code: 'QD-6549',
     exit: mismatch,
     what: 'no refined blocks were made again, because their moments are not on this machine',

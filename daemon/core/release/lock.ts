@@ -9,9 +9,9 @@ import {
   type LockedCalibration,
   type LockedOutput,
   type LockFile,
+  wishes as optionsSchema,
   type PureLock,
-  type Wishes,
-  wishes as wishesSchema,
+  type ReleaseOptions,
 } from '../../../proto/formats/lockfile.ts';
 import type {
   CalibrationRequest,
@@ -24,7 +24,7 @@ import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import { REFINED, REFINING } from '../importance/gram.ts';
 import { forwardOf } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
-import { headWishesOf, measuredModel } from '../models/forward/measured-model.ts';
+import { headOptionsOf, measuredModel } from '../models/forward/measured-model.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { digestOver, digestsOf, usedOperations } from '../plan/used-kernels.ts';
@@ -39,7 +39,7 @@ interface LockFacts {
   readonly model: Model;
   /** What was measured, where anything was. */
   readonly checkpoint: Checkpoint | undefined;
-  readonly wishes: Wishes;
+  readonly wishes: ReleaseOptions;
   readonly source: PureLock['source'];
   readonly calibration: LockedCalibration | undefined;
   readonly imatrix: PureLock['imatrix'];
@@ -105,16 +105,16 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
 function measuringOperations({ calibration, checkpoint }: LockFacts): Iterable<string> {
   if (calibration === undefined || checkpoint === undefined) return [];
   const forward = forwardOf(checkpoint);
-  const head = headWishesOf(calibration.options, forward);
+  const head = headOptionsOf(calibration.options, forward);
   const measured = measuredModel(forward, calibration.chunkTokens, head);
   return usedOperations(forward, measured.layers);
 }
 
 /** What was asked for, without where things lie; the name as it was found, and by whom it was given. */
-export function wishesOf(
+export function requestedOptionsOf(
   request: QuantizeRequest,
   { name, called }: { readonly name: string; readonly called?: CalledModel | undefined },
-): Wishes {
+): ReleaseOptions {
   const {
     kind,
     source,
@@ -133,7 +133,7 @@ export function wishesOf(
   } = request;
   const isAsTyped = called === undefined || (called.from === 'option' && called.id === name);
   const found = isAsTyped ? { called: undefined } : { called };
-  return wishesSchema.parse({ ...wishes, name, ...found });
+  return optionsSchema.parse({ ...wishes, name, ...found });
 }
 
 /** How a calibration was cut, without its texts and without who measured it. */

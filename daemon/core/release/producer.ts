@@ -1,7 +1,7 @@
 /**
  * Maker: which quantd made a release, and how to come by that one.
  *
- *   LockFile ──▶ makerOf ──▶ Build ──▶ compareMaker ──▶ a warning where it is another than this
+ *   LockFile ──▶ producerOf ──▶ Build ──▶ compareProducer ──▶ a warning where it is another than this
  */
 
 import { type Build, buildText, howToGet } from '../../../proto/build.ts';
@@ -12,15 +12,15 @@ import { type Finding, warning } from './findings.ts';
 // Of versions whose lockfiles do not tell it.
 const commits: ReadonlyMap<string, string> = new Map([['0.1.0', '3ed4e69']]);
 
-export function makerOf({ lock, run }: Pick<LockFile, 'lock' | 'run'>): Build {
+export function producerOf({ lock, run }: Pick<LockFile, 'lock' | 'run'>): Build {
   const commit = run.commit ?? commits.get(lock.quantd);
   return { version: lock.quantd, commit };
 }
 
-export function compareMaker(file: LockFile, own: Build): Finding[] {
-  const maker = makerOf(file);
-  if (maker.version === own.version) return [];
-  const why = `${buildText(maker)}; this is ${buildText(own)}`;
-  const hint = `if something below differs, build that one: ${howToGet(maker)}`;
+export function compareProducer(file: LockFile, own: Build): Finding[] {
+  const producer = producerOf(file);
+  if (producer.version === own.version) return [];
+  const why = `${buildText(producer)}; this is ${buildText(own)}`;
+  const hint = `if something below differs, build that one: ${howToGet(producer)}`;
   return [warning(releaseFaults.otherVersion, { why, hint })];
 }

@@ -24,10 +24,10 @@ export interface RebuildPaths {
 
 /** The options of a release, with those that make this version act as the one that made it. */
 export function lockedOptions({
-  wishes,
+  wishes: options,
   quantd,
 }: PureLock): PureLock['wishes'] & { exactNames?: true } {
-  return /^0\.[123]\./.test(quantd) ? { ...wishes, exactNames: true } : wishes;
+  return /^0\.[123]\./.test(quantd) ? { ...options, exactNames: true } : options;
 }
 
 export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseRequest {
@@ -68,9 +68,9 @@ export function textsOf({
 export const PLAIN_NAME: RegExp = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
 /** What the folder of the release is called. @throws FaultError badLock where it is no name */
-export function folderName({ wishes }: PureLock): string {
+export function folderName({ wishes: options }: PureLock): string {
   // It becomes part of a path before the source has been asked.
-  if (PLAIN_NAME.test(wishes.name)) return `${wishes.name}-GGUF`;
-  const why = `wishes.name: ${JSON.stringify(wishes.name)} is no name of a file`;
+  if (PLAIN_NAME.test(options.name)) return `${options.name}-GGUF`;
+  const why = `wishes.name: ${JSON.stringify(options.name)} is no name of a file`;
   throw new FaultError(releaseFaults.badLock, { file: LOCK_FILE, why });
 }

@@ -23,7 +23,7 @@ export interface Places {
 }
 
 export function releaseCommand(lock: PureLock, places: Places): string {
-  const words = [...wishWords(lock, places), ...matrixWords(lock, places), '--out', places.out];
+  const words = [...optionArgs(lock, places), ...matrixWords(lock, places), '--out', places.out];
   // A variable of the shell: nobody but its owner has the text.
   const text = lock.calibration?.privateTexts === undefined ? [] : ['--calibration', '"$TEXT"'];
   const sources = [sourceWord(lock), ...headWords(lock)];
@@ -38,36 +38,39 @@ const flag = (option: string, isSet: boolean | undefined): string[] =>
   isSet === true ? [option] : [];
 
 /** The types of a release's mmproj files. Before format 2 none were made, which today takes `none`. */
-export function lockedTowers({ schema, wishes }: PureLock): PureLock['wishes']['mmproj'] {
-  return wishes.mmproj ?? (schema < 2 ? [] : undefined);
+export function lockedMmproj({
+  schema,
+  wishes: requested,
+}: PureLock): PureLock['wishes']['mmproj'] {
+  return requested.mmproj ?? (schema < 2 ? [] : undefined);
 }
 
-function wishWords(lock: PureLock, { at, title }: Places): string[] {
-  const { wishes, source, rebuilt, outputs } = lock;
-  const towers = lockedTowers(lock);
+function optionArgs(lock: PureLock, { at, title }: Places): string[] {
+  const { wishes: requested, source, rebuilt, outputs } = lock;
+  const encoders = lockedMmproj(lock);
   return [
-    ...(wishes.types.length > 0 ? ['--type', wishes.types.join(',')] : []),
-    ...one('--recipe', wishes.recipe && at(RECIPE_FILE)),
-    ...nameWords(wishes, title, source.repository !== undefined),
-    ...each('--tensor-type', wishes.tensorTypes),
-    ...one('--output-tensor-type', wishes.outputTensorType),
-    ...one('--token-embedding-type', wishes.tokenEmbeddingType),
-    ...flag('--leave-output-tensor', wishes.leaveOutputTensor),
-    ...flag('--pure', wishes.pure),
-    ...flag('--refine', wishes.refine),
-    ...flag('--allow-requantize', wishes.allowRequantize),
-    ...flag('--keep-split', wishes.keepSplit),
-    ...one('--split-max-tensors', wishes.splitMaxTensors),
-    ...one('--split-max-size', splitSize(wishes)),
+    ...(requested.types.length > 0 ? ['--type', requested.types.join(',')] : []),
+    ...one('--recipe', requested.recipe && at(RECIPE_FILE)),
+    ...nameWords(requested, title, source.repository !== undefined),
+    ...each('--tensor-type', requested.tensorTypes),
+    ...one('--output-tensor-type', requested.outputTensorType),
+    ...one('--token-embedding-type', requested.tokenEmbeddingType),
+    ...flag('--leave-output-tensor', requested.leaveOutputTensor),
+    ...flag('--pure', requested.pure),
+    ...flag('--refine', requested.refine),
+    ...flag('--allow-requantize', requested.allowRequantize),
+    ...flag('--keep-split', requested.keepSplit),
+    ...one('--split-max-tensors', requested.splitMaxTensors),
+    ...one('--split-max-size', splitSize(requested)),
     ...flag('--flat-parts', outputs.some(isFlatPart)),
-    ...one('--prune-layers', wishes.pruneLayers.join(',') || undefined),
-    ...each('--include-weights', wishes.includeWeights),
-    ...each('--exclude-weights', wishes.excludeWeights),
-    ...each('--override-kv', wishes.overrideKv),
-    ...one('--mmproj', towers && (towers.join(',') || 'none')),
-    ...one('--compat', wishes.compat),
-    ...one('--score-chunks', wishes.scoreChunks),
-    ...flag('--no-score', wishes.scoreChunks === undefined),
+    ...one('--prune-layers', requested.pruneLayers.join(',') || undefined),
+    ...each('--include-weights', requested.includeWeights),
+    ...each('--exclude-weights', requested.excludeWeights),
+    ...each('--override-kv', requested.overrideKv),
+    ...one('--mmproj', encoders && (encoders.join(',') || 'none')),
+    ...one('--compat', requested.compat),
+    ...one('--score-chunks', requested.scoreChunks),
+    ...flag('--no-score', requested.scoreChunks === undefined),
     ...one('--add-rebuilt', rebuilt === undefined ? undefined : at(REBUILT_FILE)),
   ];
 }

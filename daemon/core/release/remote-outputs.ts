@@ -1,7 +1,7 @@
 /**
  * Left record: outputs of a release that lie on other machines, as its folder tells of them.
  *
- *   LeftRecord ──▶ encodeLeft ──▶ quantd.left.json ──▶ readLeft ──▶ LeftRecord that fits the lockfile
+ *   RemoteOutputsRecord ──▶ encodeRemoteOutputs ──▶ quantd.left.json ──▶ parseRemoteOutputs ──▶ RemoteOutputsRecord that fits the lockfile
  *
  * Whoever has the folder can write the file: what it says of bytes counts only where the lockfile
  * says the same.
@@ -10,27 +10,31 @@
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockFile } from '../../../proto/formats/lockfile.ts';
 import {
-  LEFT_BYTES_MAX,
-  LEFT_FILE,
-  LEFT_SCHEMA,
-  type LeftRecord,
-  leftRecord,
+  REMOTE_OUTPUTS_BYTES_MAX,
+  REMOTE_OUTPUTS_FILE,
+  REMOTE_OUTPUTS_SCHEMA,
+  type RemoteOutputsRecord,
+  remoteOutputsRecord,
 } from '../../../proto/formats/remote-outputs-record.ts';
 import { releaseFaults } from './faults.ts';
 import { parseStrictly } from './read-lock.ts';
 
-export function encodeLeft(record: Omit<LeftRecord, 'schema'>): Uint8Array {
+export function encodeRemoteOutputs(record: Omit<RemoteOutputsRecord, 'schema'>): Uint8Array {
   return new TextEncoder().encode(
-    `${JSON.stringify({ schema: LEFT_SCHEMA, ...record }, undefined, 1)}\n`,
+    `${JSON.stringify({ schema: REMOTE_OUTPUTS_SCHEMA, ...record }, undefined, 1)}\n`,
   );
 }
 
 /** @throws FaultError badLeft where it is malformed, or tells of other outputs than the lockfile */
-export function readLeft(bytes: Uint8Array, lock: LockFile | undefined): LeftRecord {
+export function parseRemoteOutputs(
+  bytes: Uint8Array,
+  lock: LockFile | undefined,
+): RemoteOutputsRecord {
   const fail = (why: string, byte?: number): FaultError =>
-    new FaultError(releaseFaults.badLeft, { file: LEFT_FILE, byte, why });
-  if (bytes.length > LEFT_BYTES_MAX) throw fail(`more than ${LEFT_BYTES_MAX} bytes`);
-  const record = parseStrictly(bytes, leftRecord, fail);
+    new FaultError(releaseFaults.badLeft, { file: REMOTE_OUTPUTS_FILE, byte, why });
+  if (bytes.length > REMOTE_OUTPUTS_BYTES_MAX)
+    throw fail(`more than ${REMOTE_OUTPUTS_BYTES_MAX} bytes`);
+  const record = parseStrictly(bytes, remoteOutputsRecord, fail);
   if (lock === undefined) throw fail('without a lockfile nobody knows what they should be');
   const locked = new Map(lock.lock.outputs.map((output) => [output.file, output]));
   const seen = new Set<string>();

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { NASTY, shapeOf } from '../../../cluster-tests/support/hostile-text.ts';
+import { HOSTILE, shapeOf } from '../../../cluster-tests/support/hostile-text.ts';
 import { makeSmallRelease } from '../../../cluster-tests/support/small-release.ts';
 import { reproducePageOf } from './reproduce-page.ts';
 
@@ -15,13 +15,16 @@ test('it lists the sums of SHA256SUMS, wherever the lockfile has the matrix', ()
   }
 });
 
-test.each(NASTY)('names of machines and files, and options, are text (%#)', (text) => {
+test.each(HOSTILE)('names of machines and files, and options, are text (%#)', (text) => {
   const pageWith = (said: string): string => {
     const source = { files: [{ file: said, bytes: 1, sha256: 'ab'.repeat(32) }] };
-    const wishes = { ...lock.lock.wishes, overrideKv: [`general.description=str:${said}`] };
+    const options = { ...lock.lock.wishes, overrideKv: [`general.description=str:${said}`] };
     const peer = { name: said, tasks: 1, units: 1, sourceBytes: 1, resultBytes: 1 };
     const run = { ...lock.run, peers: [peer] };
-    return reproducePageOf({ ...lock.lock, source, wishes }, run, { title: said, isNamed: false });
+    return reproducePageOf({ ...lock.lock, source, wishes: options }, run, {
+      title: said,
+      isNamed: false,
+    });
   };
   const page = pageWith(text);
   expect(page.replaceAll('\n', '')).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);

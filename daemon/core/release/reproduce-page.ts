@@ -10,7 +10,7 @@ import { type Build, buildText, howToGet } from '../../../proto/build.ts';
 import { codeBlock, codeText, markdownText } from '../../../proto/encoding/escape.ts';
 import type { LockedRun, PureLock } from '../../../proto/formats/lockfile.ts';
 import { SUMS_FILE } from './checksums.ts';
-import { makerOf } from './producer.ts';
+import { producerOf } from './producer.ts';
 import { pureFiles } from './read-lock.ts';
 import { textsOf } from './rebuild.ts';
 import { type Places, releaseCommand } from './release-command.ts';
@@ -23,11 +23,11 @@ export function reproducePageOf(
   run: LockedRun,
   names: Pick<Places, 'title' | 'isNamed'>,
 ): string {
-  const maker = makerOf({ lock, run });
+  const producer = producerOf({ lock, run });
   return `${[
     `# Rebuild ${lock.model.name}-GGUF`,
     'A release is a function of checkpoint, recipe, calibration and program: the same bytes on any machine.',
-    commandSection(lock, maker, names),
+    commandSection(lock, producer, names),
     inputSection(lock),
     costSection(lock, run),
     expectedSection(lock),
@@ -36,17 +36,17 @@ export function reproducePageOf(
 
 function commandSection(
   lock: PureLock,
-  maker: Build,
+  producer: Build,
   names: Pick<Places, 'title' | 'isNamed'>,
 ): string {
   const folder = `rebuilt/${lock.model.name}-GGUF`;
   return [
     '## Commands',
     '',
-    `With quantd ${buildText(maker)}, in this folder. The first one compares by itself; the others are its single steps.`,
+    `With quantd ${buildText(producer)}, in this folder. The first one compares by itself; the others are its single steps.`,
     '',
     codeBlock('sh', [
-      `# That quantd: ${howToGet(maker)}`,
+      `# That quantd: ${howToGet(producer)}`,
       ...variablesOf(lock).map((line) => `# ${line}`),
       reproduceLine(lock),
       releaseCommand(lock, { at: (file) => file, out: 'rebuilt', ...names }),

@@ -188,10 +188,10 @@ class TimedWorld {
 }
 
 const home = (name: string, speed: number): MeasuringPeer => ({
-  ...{ peer: name, speed, roomBytes: 1e9, isLocal: name === 'desk' },
+  ...{ peer: name, speed, spaceBytes: 1e9, isLocal: name === 'desk' },
 });
-const elsewhere = (speed: number, to: number, from: number, roomBytes = 1e9): MeasuringPeer => ({
-  ...{ peer: 'attic', speed, roomBytes, isLocal: false },
+const elsewhere = (speed: number, to: number, from: number, spaceBytes = 1e9): MeasuringPeer => ({
+  ...{ peer: 'attic', speed, spaceBytes, isLocal: false },
   link: { toBytesPerSecond: to, fromBytesPerSecond: from },
 });
 const layersOf = (count: number, changes: Partial<LayerCost> = {}): LayerCost[] =>
@@ -237,22 +237,24 @@ test.each([
   ['has whole groups where it has room for all layers', 1e9, 'groups', 0.7],
   ['has some layers where it has room for those', 500, 'layers', 0.8],
   ['has nothing where it has no room', 50, undefined, 1],
-])('a machine elsewhere %s', (_, room, gets, share) => {
+])('a machine elsewhere %s', (_, space, gets, share) => {
   const plan = { layers: layersOf(10), groups: 40 };
   const alone = new TimedWorld(plan).run([home('desk', 1)]);
   const world = new TimedWorld(plan);
-  expect(world.run([home('desk', 1), elsewhere(1, 5, 5, room)])).toBeLessThanOrEqual(share * alone);
+  expect(world.run([home('desk', 1), elsewhere(1, 5, 5, space)])).toBeLessThanOrEqual(
+    share * alone,
+  );
   expect(world.notices).toEqual(gets === undefined ? [] : [`attic: ${gets}`]);
 });
 
 test.each([
   ['whole groups', 1e9],
   ['layers', 500],
-])('a link that turns out thin costs no more than the time until that is known: %s', (_, room) => {
+])('a link that turns out thin costs no more than the time until that is known: %s', (_, space) => {
   const plan = { layers: layersOf(10), groups: 40 };
   const alone = new TimedWorld(plan).run([home('desk', 1)]);
   const world = new TimedWorld(plan);
-  const attic = elsewhere(1, 0.01, 0.01, room);
+  const attic = elsewhere(1, 0.01, 0.01, space);
   const believed = { toBytesPerSecond: 5, fromBytesPerSecond: 5 };
   expect(world.run([home('desk', 1), attic], believed)).toBeLessThan(1.05 * alone);
   expect(world.notices.at(-1)).toBe('attic: nothing');

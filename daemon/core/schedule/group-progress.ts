@@ -9,7 +9,7 @@
  * with the same bytes.
  */
 
-import type { StateInput } from './measurement-events.ts';
+import type { ActivationInput } from './measurement-events.ts';
 import type { Stage } from './stages.ts';
 
 export interface Lease {
@@ -133,10 +133,10 @@ export class GroupProgress {
   rerouted(): Lease[] {
     return this.leases.filter((lease) => {
       if (lease.phase !== 'running' || lease.from === 0) return false;
-      const former = lease.inputs;
+      const previous = lease.inputs;
       lease.inputs = this.sources(lease.from);
-      const isSame = lease.inputs.every((input) => former.includes(input));
-      return !isSame || lease.inputs.length !== former.length;
+      const isSame = lease.inputs.every((input) => previous.includes(input));
+      return !isSame || lease.inputs.length !== previous.length;
     });
   }
 
@@ -232,6 +232,6 @@ function isRead({ peer, to }: Lease, looks: readonly Look[]): boolean {
 }
 
 /** What a peer is told about the leases whose states it reads. */
-export function told(inputs: readonly Lease[]): StateInput[] {
+export function told(inputs: readonly Lease[]): ActivationInput[] {
   return inputs.map(({ peer, lease }) => ({ peer, lease }));
 }

@@ -15,7 +15,7 @@ export interface MeasuringPeer {
   /** Work per time, to compare peers with; with 0 a peer gets no layers. */
   readonly speed: number;
   /** Weights that it may hold at a time; a local peer reads the source itself and needs no room. */
-  readonly roomBytes: number;
+  readonly spaceBytes: number;
   readonly isLocal: boolean;
   /** Leases that it may hold at a time: it computes one while the input of another arrives. Default: 2. */
   readonly leasesMax?: number;
@@ -26,7 +26,7 @@ export interface MeasuringPeer {
 }
 
 /** A peer that has the state at a boundary or will have it, and the lease that leaves it there. */
-export interface StateInput {
+export interface ActivationInput {
   readonly peer: PeerId;
   readonly lease: number;
 }
@@ -99,14 +99,14 @@ export type MeasurementEffect =
       /** Whether the state at `to` is to be kept until it is released. */
       readonly leavesState: boolean;
       /** Each of these has, or will have, the state at `from`. Empty: the lease begins with the tokens. */
-      readonly inputs: readonly StateInput[];
+      readonly inputs: readonly ActivationInput[];
     }
   /** The chunks that the lease still lacks now come from these; if there are none, from no peer yet. */
   | {
       readonly kind: 'inputs';
       readonly peer: PeerId;
       readonly lease: number;
-      readonly inputs: readonly StateInput[];
+      readonly inputs: readonly ActivationInput[];
     }
   /** Ends the lease, unless it has finished: then its results stay. */
   | { readonly kind: 'cancel'; readonly peer: PeerId; readonly lease: number }

@@ -6,7 +6,7 @@ import type { MeasurementEffect, MeasurementEvent, MeasuringPeer } from './measu
 type LeaseEffect = Extract<MeasurementEffect, { kind: 'lease' }>;
 
 /** A peer as it is in the world, whatever the measurement believes. */
-interface FalsePeer {
+interface FakePeer {
   readonly offer: MeasuringPeer;
   readonly running: Map<number, LeaseEffect>;
   /** What its leases left: group, chunks taken out and boundary, as a text. */
@@ -43,7 +43,7 @@ class World {
   readonly plan: MeasurementPlan;
   readonly measurement: Measurement;
   readonly luck: Luck;
-  readonly peers = new Map<string, FalsePeer>();
+  readonly peers = new Map<string, FakePeer>();
   /** Sums on the coordinator's disk, by `layer/group`: the chunks that are left out of them. */
   readonly disk = new Map<string, string>();
   /** How often each `layer/group` was run to its end, and by whom. */
@@ -153,7 +153,7 @@ class World {
     }
   }
 
-  isThere({ running, states }: FalsePeer, lease: number): boolean {
+  isThere({ running, states }: FakePeer, lease: number): boolean {
     const isDeclined = this.underWay.some(
       ({ event }) => event.kind === 'declined' && event.lease === lease,
     );
@@ -166,12 +166,12 @@ class World {
   }
 
   /** The leases that could come to their end now. */
-  ready(): [FalsePeer, LeaseEffect][] {
+  ready(): [FakePeer, LeaseEffect][] {
     return [...this.peers.values()].flatMap((peer) =>
       [...peer.running.values()]
         .filter((lease) => !peer.halted.has(lease.lease))
         .filter((lease) => lease.from === 0 || this.input(lease) !== undefined)
-        .map((lease): [FalsePeer, LeaseEffect] => [peer, lease]),
+        .map((lease): [FakePeer, LeaseEffect] => [peer, lease]),
     );
   }
 
@@ -183,7 +183,7 @@ class World {
     return undefined;
   }
 
-  run(peer: FalsePeer, lease: LeaseEffect): void {
+  run(peer: FakePeer, lease: LeaseEffect): void {
     const { from, to, group, excluded, collect } = lease;
     const { peer: id } = peer.offer;
     peer.running.delete(lease.lease);
@@ -244,7 +244,7 @@ class World {
       else if (choice - ready.length < this.underWay.length) {
         const [fate] = this.underWay.splice(choice - ready.length, 1);
         if (fate !== undefined) this.feed(fate.event);
-      } else this.misfortune(ready.length + this.underWay.length === 0);
+      } else this.failure(ready.length + this.underWay.length === 0);
     }
   }
 
@@ -259,13 +259,13 @@ class World {
     return false;
   }
 
-  misfortune(isIdle: boolean): void {
+  failure(isIdle: boolean): void {
     const ids = [...this.peers.keys()];
     const id = ids[this.luck.choose(Math.max(1, ids.length))];
     const fresh = (name: string): MeasuringPeer => ({
       peer: name,
       speed: 1 + this.luck.choose(3),
-      roomBytes: this.luck.choose(40),
+      spaceBytes: this.luck.choose(40),
       isLocal: this.luck.choose(4) === 0,
       leasesMax: 1 + this.luck.choose(3),
     });
@@ -289,19 +289,19 @@ class World {
 const anyPlan: fc.Arbitrary<MeasurementPlan> = fc
   .record({
     layers: fc.integer({ min: 1, max: 8 }),
-    cuts: fc.array(fc.integer({ min: 0, max: 3 }), { minLength: 8, maxLength: 8 }),
+    boundaries: fc.array(fc.integer({ min: 0, max: 3 }), { minLength: 8, maxLength: 8 }),
     groups: fc.array(fc.integer({ min: 1, max: 2 }), { minLength: 1, maxLength: 7 }),
     replicas: fc.integer({ min: 1, max: 3 }),
   })
-  .map(({ layers, cuts, groups, replicas }) => ({
+  .map(({ layers, boundaries, groups, replicas }) => ({
     layers: Array.from({ length: layers }, () => ({ sourceBytes: 4, multiplications: 4 })),
-    mayCut: (boundary) => cuts[boundary] !== 0,
+    mayCut: (boundary) => boundaries[boundary] !== 0,
     groups,
     replicas,
   }));
 
 /** Numbers that follow from a seed. */
-function diceOf(seed: number): Luck['choose'] {
+function rngOf(seed: number): Luck['choose'] {
   let state = seed;
   return (count) => {
     state = (state + 0x6d2b79f5) | 0;
@@ -322,7 +322,7 @@ const calm: Omit<Luck, 'choose'> = {
 const peer = (name: string, offer: Partial<MeasuringPeer> = {}): MeasuringPeer => ({
   peer: name,
   speed: 1,
-  roomBytes: 1e9,
+  spaceBytes: 1e9,
   isLocal: false,
   ...offer,
 });
@@ -354,7 +354,7 @@ test('a measurement ends with all sums of the right chunks, whatever happens', (
           const [group, chunk] = key.split('/').map(Number);
           return layer < plan.layers.length && (chunk ?? 0) < (groups[group ?? 0] ?? 0);
         });
-        const world = new World(plan, { ...luck, bad: new Map(real), choose: diceOf(seed) });
+        const world = new World(plan, { ...luck, bad: new Map(real), choose: rngOf(seed) });
         world.join(...Array.from({ length: peers }, (_, index) => peer(`p${index}`)));
         world.play(4000);
         expect(world.isFinished).toBe(true);
@@ -382,7 +382,7 @@ test('a measurement ends with all sums of the right chunks, whatever happens', (
 test('without a loss nothing is run twice, whoever joins and whatever comes late', () => {
   fc.assert(
     fc.property(anyPlan, fc.nat({ max: 4 }), fc.integer(), (plan, peers, seed) => {
-      const world = new World(plan, { ...calm, isUnruly: true, choose: diceOf(seed) });
+      const world = new World(plan, { ...calm, isUnruly: true, choose: rngOf(seed) });
       world.join(...Array.from({ length: peers + 1 }, (_, index) => peer(`p${index}`)));
       for (let step = 0; step < 40; step++) {
         world.play(20);
@@ -405,7 +405,7 @@ test('the loss of a peer costs what it had run and nothing that another had', ()
       fc.nat({ max: 60 }),
       fc.integer(),
       (plan, peers, before, seed) => {
-        const world = new World(plan, { ...calm, choose: diceOf(seed) });
+        const world = new World(plan, { ...calm, choose: rngOf(seed) });
         world.join(...Array.from({ length: peers }, (_, index) => peer(`p${index}`)));
         world.play(before);
         const lost = `p${world.luck.choose(peers)}`;

@@ -7,7 +7,7 @@ import type { MeasurementEffect, MeasurementEvent, MeasuringPeer } from './measu
 const peer = (name: string, offer: Partial<MeasuringPeer> = {}): MeasuringPeer => ({
   peer: name,
   speed: 1,
-  roomBytes: 1e9,
+  spaceBytes: 1e9,
   isLocal: false,
   ...offer,
 });
@@ -189,7 +189,7 @@ test('a peer that runs a lease after it has lost its stage gets the stage again'
 
 test('layers for which nobody has room are named, and those before them are measured', () => {
   const measurement = new Measurement(rowOf(4, 9));
-  const small = peer('a', { roomBytes: 3 });
+  const small = peer('a', { spaceBytes: 3 });
   const effects = measurement.step({ kind: 'peers-joined', peers: [small] }, 0);
   expect(effects).toContainEqual({ kind: 'stuck', from: 3, to: 4, sourceBytes: 1 });
   expect(leasesOf(effects)).toEqual(['0: 0-3 a', '1: 0-3 a']);
@@ -300,7 +300,7 @@ test('layers of a peer that is much slower than it said go to others, with what 
 
 test('a slow peer keeps layers for which nobody else has room', () => {
   const measurement = new Measurement({ ...rowOf(9, 9), mayCut: (at) => at % 3 === 0 });
-  const peers = ['a', 'b', 'c'].map((name) => peer(name, { roomBytes: 3 }));
+  const peers = ['a', 'b', 'c'].map((name) => peer(name, { spaceBytes: 3 }));
   measurement.step({ kind: 'peers-joined', peers }, 0);
   const before = measurement.stages;
   measurement.step({ kind: 'stage-done', peer: 'a', lease: 0, computeMs: 2000 }, 1);

@@ -22,7 +22,7 @@ import type {
 import { freest, isUsable, type Peer } from './measuring-peer.ts';
 import { type PlacedPlan, Placing } from './placing.ts';
 import { isSamePlacement, type Stage } from './stages.ts';
-import { Paces } from './throughput.ts';
+import { Throughputs } from './throughput.ts';
 import type { LinkSpeed } from './transfer-time.ts';
 
 export interface MeasurementPlan extends PlacedPlan {
@@ -52,18 +52,18 @@ export class Measurement {
   /** Every lease ever given, by number: answers may come late. */
   readonly #leases: Lease[] = [];
   readonly #touched = new Set<number>();
-  readonly #paces: Paces;
+  readonly #paces: Throughputs;
   readonly #lostWork = new LostWork();
   readonly #placing: Placing;
   #effects: MeasurementEffect[] = [];
-  #lent: readonly number[] = [];
+  #offloaded: readonly number[] = [];
   #nowMs = 0;
   #hasBegun = false;
   #isFinished = false;
 
   constructor(plan: MeasurementPlan) {
     this.#plan = plan;
-    this.#paces = new Paces(plan.layers);
+    this.#paces = new Throughputs(plan.layers);
     this.#placing = new Placing(plan);
     this.#lacking = plan.layers.map(() => 0);
     this.#addGroups(plan.groups);
@@ -147,7 +147,7 @@ export class Measurement {
         this.#placeIfWorth();
         break;
       case 'groups-lent':
-        this.#lent = event.groups;
+        this.#offloaded = event.groups;
         break;
       case 'tick':
         this.#openAgain();
@@ -368,12 +368,12 @@ export class Measurement {
     const leasesMax = [...staged].map((id) => this.#peers.get(id)?.leasesMax ?? 0);
     const begunMax = leasesMax.reduce((sum, leases) => sum + leases + GROUPS_BEYOND_LEASES, 0);
     let fresh = this.#groups.filter(({ isFresh }) => isFresh).length;
-    const lent = this.#lent.filter((index) => this.#group(index).isFresh);
+    const offloaded = this.#offloaded.filter((index) => this.#group(index).isFresh);
     // Nobody waits for a guest: the last that was lent has the longest way to go.
-    if (lent.length === fresh) lent.pop();
+    if (offloaded.length === fresh) offloaded.pop();
     let isFull = false;
     [...this.#groups.entries()]
-      .filter(([index]) => !lent.includes(index))
+      .filter(([index]) => !offloaded.includes(index))
       .forEach(([index, group]) => {
         const { isFresh, isComplete } = group;
         const taker = isFresh

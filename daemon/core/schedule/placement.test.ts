@@ -47,7 +47,7 @@ test('equal machines hold equal parts, to one layer or row group, and layers sta
       const peers = Array.from({ length: count }, (_, index) => ({
         peer: `p${index}`,
         speed: 1 + (index % 2) * 0.4,
-        roomBytes: 1e9,
+        spaceBytes: 1e9,
       }));
       const placed = placeTasks(tasks, all(tasks), peers);
       expect(placed.size).toBe(tasks.length);
@@ -72,7 +72,7 @@ test('no peer is given more than it has room for, and nothing waits while somebo
     fc.property(
       anyModel,
       fc.array(
-        fc.record({ speed: fc.integer({ min: 0, max: 9 }), roomBytes: fc.nat({ max: 60 }) }),
+        fc.record({ speed: fc.integer({ min: 0, max: 9 }), spaceBytes: fc.nat({ max: 60 }) }),
         {
           maxLength: 5,
         },
@@ -80,10 +80,10 @@ test('no peer is given more than it has room for, and nothing waits while somebo
       ({ tasks }, offers) => {
         const peers = offers.map((offer, index) => ({ ...offer, peer: `p${index}` }));
         const placed = placeTasks(tasks, all(tasks), peers);
-        const left = peers.map(({ peer, speed, roomBytes }) => {
+        const left = peers.map(({ peer, speed, spaceBytes }) => {
           const held = tasks.filter((_, index) => placed.get(index) === peer);
           if (speed === 0) expect(held).toEqual([]);
-          return speed === 0 ? 0 : roomBytes - bytesOf(held);
+          return speed === 0 ? 0 : spaceBytes - bytesOf(held);
         });
         expect(Math.min(0, ...left)).toBe(0);
         tasks.forEach(({ group }, index) => {
@@ -107,7 +107,7 @@ test('workers get the same tasks in whichever order they have connected', () => 
     placeTasks(
       tasks,
       all(tasks),
-      names.map((peer) => ({ peer, speed: 1, roomBytes: 1e9 })),
+      names.map((peer) => ({ peer, speed: 1, spaceBytes: 1e9 })),
     );
   expect(placed('local', 'b', 'a')).toEqual(placed('local', 'a', 'b'));
 });

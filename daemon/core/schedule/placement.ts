@@ -15,7 +15,7 @@ interface PlacedPeer {
   /** Work per time, in any unit; with 0 a peer gets nothing. */
   readonly speed: number;
   /** Source bytes that it may get now. */
-  readonly roomBytes: number;
+  readonly spaceBytes: number;
 }
 
 // A machine in use measures its own speed no better than this: two peers whose speeds differ
@@ -37,7 +37,7 @@ export function levelSpeeds(speeds: readonly number[]): number[] {
 interface Share {
   readonly peer: string;
   readonly targetBytes: number;
-  readonly roomBytes: number;
+  readonly spaceBytes: number;
   bytes: number;
 }
 
@@ -84,10 +84,10 @@ function sharesOf(peers: readonly PlacedPeer[], totalBytes: number): Share[] {
   const working = [...peers.slice(0, 1), ...others].filter(({ speed }) => speed > 0);
   const weights = levelSpeeds(working.map(({ speed }) => speed));
   const total = weights.reduce((sum, weight) => sum + weight, 0);
-  return working.map(({ peer, roomBytes }, index) => ({
+  return working.map(({ peer, spaceBytes }, index) => ({
     peer,
-    roomBytes,
-    targetBytes: Math.min(roomBytes, (totalBytes * (weights[index] ?? 0)) / total),
+    spaceBytes,
+    targetBytes: Math.min(spaceBytes, (totalBytes * (weights[index] ?? 0)) / total),
     bytes: 0,
   }));
 }
@@ -125,7 +125,7 @@ function shareAt(shares: readonly Share[], middle: number, bytes: number): Share
     end += targetBytes;
     return middle * total < end;
   });
-  const fits = (share: Share): boolean => share.bytes + bytes <= share.roomBytes;
+  const fits = (share: Share): boolean => share.bytes + bytes <= share.spaceBytes;
   return shares.slice(Math.max(0, at)).find(fits) ?? shares.findLast(fits);
 }
 
@@ -133,7 +133,7 @@ function shareAt(shares: readonly Share[], middle: number, bytes: number): Share
 function emptiest(shares: readonly Share[], bytes: number): Share | undefined {
   let best: Share | undefined;
   for (const share of shares) {
-    if (share.bytes + bytes > share.roomBytes) continue;
+    if (share.bytes + bytes > share.spaceBytes) continue;
     const lack = share.targetBytes - share.bytes;
     if (best === undefined || lack > best.targetBytes - best.bytes) best = share;
   }

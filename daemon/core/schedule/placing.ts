@@ -83,12 +83,12 @@ export class Placing {
     this.stages = stages;
     this.whole = whole;
     this.#unplaced = unplaced;
-    return [...effects, ...peers.flatMap((peer) => this.#tellFar(peer))];
+    return [...effects, ...peers.flatMap((peer) => this.#reportRemote(peer))];
   }
 
-  #tellFar({ peer, speed, link, roomBytes }: StagePeer): MeasurementEffect[] {
-    const hasRoom = this.#plan.layers.some(({ sourceBytes }) => sourceBytes <= roomBytes);
-    if (link === undefined || speed === 0 || !hasRoom) return [];
+  #reportRemote({ peer, speed, link, spaceBytes }: StagePeer): MeasurementEffect[] {
+    const hasSpace = this.#plan.layers.some(({ sourceBytes }) => sourceBytes <= spaceBytes);
+    if (link === undefined || speed === 0 || !hasSpace) return [];
     const isStaged = this.stages.some(({ peers }) => peers.includes(peer));
     const gets = isStaged ? 'layers' : this.isWhole(peer) ? 'groups' : 'nothing';
     if (this.#told.get(peer) === gets) return [];

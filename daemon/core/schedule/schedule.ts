@@ -117,7 +117,7 @@ export class Schedule {
   /** Written extents of each task; they are stored soon, or lost and made again. */
   readonly #written = new Map<number, Set<TaskExtentIndex>>();
   /** Tasks in no peer's queue: no peer has room for them, or none is connected. */
-  #homeless: number[] = [];
+  #unassigned: number[] = [];
   readonly #largestBytes: number;
   #leases = 0;
   #draining = false;
@@ -130,7 +130,7 @@ export class Schedule {
     this.#missing = plan.outputs.map((output) => output.extents.length);
     this.#outputState = plan.outputs.map(() => 'open');
     this.#holders = new Uint8Array(plan.tasks.length);
-    this.#homeless = plan.tasks.map((_, task) => task);
+    this.#unassigned = plan.tasks.map((_, task) => task);
     this.#largestBytes = plan.tasks.reduce((max, { group }) => Math.max(max, group.sourceBytes), 0);
   }
 
@@ -162,7 +162,7 @@ export class Schedule {
 
   /** Tasks that wait for a peer to join, or for one with more room. */
   get waiting(): number {
-    return this.#draining ? 0 : this.#homeless.length;
+    return this.#draining ? 0 : this.#unassigned.length;
   }
 
   #take(event: ScheduleEvent): ScheduleEffect[] {
@@ -310,7 +310,7 @@ export class Schedule {
   #place(): void {
     const open = [...this.#peers.values()].filter(({ closedUntilMs }) => closedUntilMs === 0);
     for (const peer of this.#peers.values()) peer.queue = [];
-    this.#homeless = [];
+    this.#unassigned = [];
     const homes = new Map<number, Peer>();
     const loads = new Map<Peer, number>();
     const free: number[] = [];
@@ -323,11 +323,11 @@ export class Schedule {
     const placed = placeTasks(
       this.#plan.tasks,
       free,
-      open.map((peer) => ({ peer: peer.peer, speed: peer.speed, roomBytes: this.#room(peer) })),
+      open.map((peer) => ({ peer: peer.peer, speed: peer.speed, spaceBytes: this.#space(peer) })),
     );
     for (const task of waiting) {
       const home = homes.get(task) ?? this.#peers.get(placed.get(task) ?? '');
-      (home?.queue ?? this.#homeless).push(task);
+      (home?.queue ?? this.#unassigned).push(task);
     }
   }
 
@@ -355,11 +355,11 @@ export class Schedule {
   }
 
   /** How many more source bytes the peer may get. */
-  #room({ peer, isLocal, diskBytes }: PeerOffer): number {
+  #space({ peer, isLocal, diskBytes }: PeerOffer): number {
     if (isLocal) return Number.MAX_SAFE_INTEGER;
-    let room = diskBytes;
-    for (const task of this.#given.get(peer) ?? []) room -= this.#task(task).group.sourceBytes;
-    return Math.max(0, room);
+    let space = diskBytes;
+    for (const task of this.#given.get(peer) ?? []) space -= this.#task(task).group.sourceBytes;
+    return Math.max(0, space);
   }
 
   #assign(): ScheduleEffect[] {
@@ -389,7 +389,7 @@ export class Schedule {
     while (peer.queue.length > 0 && !this.#waits(peer.queue[0] ?? 0)) peer.queue.shift();
     const [task] = peer.queue;
     if (task !== undefined) {
-      if (!this.#hasRoomFor(peer, task)) return undefined;
+      if (!this.#hasSpaceFor(peer, task)) return undefined;
       peer.queue.shift();
       return task;
     }
@@ -398,7 +398,7 @@ export class Schedule {
   }
 
   /** A peer that holds nothing has room for any task. */
-  #hasRoomFor(peer: Peer, task: number): boolean {
+  #hasSpaceFor(peer: Peer, task: number): boolean {
     if (peer.leased.size === 0) return true;
     return (
       peer.leased.size < peer.leasesMax &&
@@ -453,7 +453,7 @@ export class Schedule {
     const { ranges, sourceBytes } = this.#task(task).group;
     if (ranges.length === 0) return peer.isLocal;
     const has = this.#given.get(peer.peer)?.has(task) === true;
-    return (has || sourceBytes <= this.#room(peer)) && this.#hasRoomFor(peer, task);
+    return (has || sourceBytes <= this.#space(peer)) && this.#hasSpaceFor(peer, task);
   }
 
   /** The task's extents, by index, that some output lacks and that are not written yet. */

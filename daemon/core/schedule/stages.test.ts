@@ -6,7 +6,7 @@ const everywhere = (): boolean => true;
 const anyPeer: StagePeer = {
   peer: 'p',
   speed: 1,
-  roomBytes: 1e9,
+  spaceBytes: 1e9,
   isLocal: false,
   holds: () => false,
 };
@@ -30,11 +30,11 @@ const anyRequest: fc.Arbitrary<StageRequest> = fc
       }),
       { minLength: 1, maxLength: 7 },
     ),
-    cuts: fc.array(fc.boolean(), { minLength: 7, maxLength: 7 }),
+    boundaries: fc.array(fc.boolean(), { minLength: 7, maxLength: 7 }),
     peers: fc.array(
       fc.record({
         speed: fc.nat({ max: 4 }),
-        roomBytes: fc.nat({ max: 60 }),
+        spaceBytes: fc.nat({ max: 60 }),
         isLocal: fc.boolean(),
         held: fc.integer({ min: -1, max: 6 }),
       }),
@@ -42,9 +42,9 @@ const anyRequest: fc.Arbitrary<StageRequest> = fc
     ),
     replicas: fc.integer({ min: 1, max: 4 }),
   })
-  .map(({ layers, cuts, peers, replicas }) => ({
+  .map(({ layers, boundaries, peers, replicas }) => ({
     layers,
-    mayCut: (boundary) => cuts[boundary] === true,
+    mayCut: (boundary) => boundaries[boundary] === true,
     peers: peers.map(({ held, ...peer }, index) => ({
       ...peer,
       peer: `p${index}`,
@@ -72,8 +72,8 @@ test('stages follow one another, cut where it is allowed, each peer once and wit
         for (const id of peers) {
           const peer = request.peers.find((candidate) => candidate.peer === id);
           expect(peer?.speed).toBeGreaterThan(0);
-          const room = peer?.isLocal === true ? 1e9 : (peer?.roomBytes ?? 0);
-          expect(bytesOf(request, from, to)).toBeLessThanOrEqual(room);
+          const space = peer?.isLocal === true ? 1e9 : (peer?.spaceBytes ?? 0);
+          expect(bytesOf(request, from, to)).toBeLessThanOrEqual(space);
         }
         next = to;
       }
@@ -96,7 +96,7 @@ function tryAll(
   peers.forEach((peer, index) => {
     for (let to = from + 1; to <= request.layers.length; to++) {
       const isCut = to === request.layers.length || request.mayCut(to);
-      if (!isCut || (!peer.isLocal && bytesOf(request, from, to) > peer.roomBytes)) continue;
+      if (!isCut || (!peer.isLocal && bytesOf(request, from, to) > peer.spaceBytes)) continue;
       const [end, slowest] = tryAll(request, to, peers.toSpliced(index, 1));
       const time = Math.max(slowest, workOf(request, from, to) / peer.speed);
       if (end > best[0] || (end === best[0] && time < best[1])) best = [end, time];
@@ -156,7 +156,7 @@ test('replicas: two to a stage, or everything at everybody; who is over helps th
 });
 
 test('replicas that have no room for so large a stage make smaller ones', () => {
-  const peers = peersOf({ roomBytes: 60 }, { roomBytes: 60 });
+  const peers = peersOf({ spaceBytes: 60 }, { spaceBytes: 60 });
   const { stages } = placeStages({
     layers: equalLayers(12),
     mayCut: everywhere,
@@ -168,7 +168,7 @@ test('replicas that have no room for so large a stage make smaller ones', () => 
 
 test('layers that fit nowhere are named', () => {
   const layers = equalLayers(12);
-  const peers = peersOf({ roomBytes: 45 }, { roomBytes: 29 });
+  const peers = peersOf({ spaceBytes: 45 }, { spaceBytes: 29 });
   expect(placeStages({ layers, mayCut: everywhere, peers })).toMatchObject({
     unplaced: { from: 6, to: 12, sourceBytes: 60 },
   });
@@ -210,7 +210,7 @@ test('a machine behind a slow link stands where the cut is small', () => {
     return { ...layer, travel: { state: at === small ? 1 : 100, inputs: 0, sums: 0 } };
   });
   const link = { toBytesPerSecond: 1, fromBytesPerSecond: 1 };
-  const peers = peersOf({ roomBytes: 90, link }, {});
+  const peers = peersOf({ spaceBytes: 90, link }, {});
   const { stages } = placeStages({ layers, mayCut: everywhere, peers });
   expect(told(stages)).toEqual(['0-5 b', '5-12 a']);
 });

@@ -29,7 +29,7 @@ export interface StagePeer {
   /** Work per time, in any unit; with 0 a peer gets nothing. */
   readonly speed: number;
   /** Weights that it may hold at a time; a local peer reads the source itself and needs no room. */
-  readonly roomBytes: number;
+  readonly spaceBytes: number;
   readonly isLocal: boolean;
   /** Whether it has the weights of a layer already. */
   readonly holds: (layer: number) => boolean;
@@ -93,7 +93,7 @@ interface Member extends StagePeer {
 /** The peers of one stage. */
 type Team = readonly Member[];
 
-interface Cut {
+interface Boundary {
   readonly team: Team;
   readonly from: number;
   readonly to: number;
@@ -105,7 +105,7 @@ interface Way {
   readonly slowest: number;
   /** Pairs of teams in another order than they joined in: the last criterion. */
   readonly swaps: number;
-  readonly last?: Cut;
+  readonly last?: Boundary;
   readonly before?: Way;
 }
 
@@ -118,9 +118,9 @@ export function placeStages(request: StageRequest): StagePlacement {
   const beside = placeUseful(others, model);
   const isCovered = model.isCovered(beside);
   // If the others have no room for all layers, they are needed for stages.
-  const cuts = isCovered ? beside : placeUseful(request, model);
-  const whole = isCovered ? wholeTakers(roomy, cuts, model) : [];
-  const stages = cuts.map(({ team, ...range }) => {
+  const splits = isCovered ? beside : placeUseful(request, model);
+  const whole = isCovered ? wholeTakers(roomy, splits, model) : [];
+  const stages = splits.map(({ team, ...range }) => {
     return { ...range, peers: team.map(({ peer }) => peer) };
   });
   const from = stages.at(-1)?.to ?? 0;
@@ -131,12 +131,12 @@ export function placeStages(request: StageRequest): StagePlacement {
 /** Those that finish a group, weights included, before the stages have run the others. */
 function wholeTakers(
   roomy: readonly StagePeer[],
-  cuts: readonly Cut[],
+  splits: readonly Boundary[],
   model: LayerSums,
 ): WholeTaker[] {
   const { groups, tokens } = model.left;
   const end = model.boundaries.at(-1) ?? 0;
-  const slowest = model.slowest(cuts);
+  const slowest = model.slowest(splits);
   return roomy.flatMap((peer) => {
     if (peer.speed === 0) return [];
     // The sums of a group are sent after it is finished, so both times add up.
@@ -148,31 +148,31 @@ function wholeTakers(
 }
 
 /** Leaves out machines in other homes without which the run ends as early. */
-function placeUseful(request: StageRequest, model: LayerSums): readonly Cut[] {
+function placeUseful(request: StageRequest, model: LayerSums): readonly Boundary[] {
   let { peers } = request;
-  let cuts = placeAll(request, model);
+  let splits = placeAll(request, model);
   const far = peers
     .flatMap((peer) => (peer.link === undefined ? [] : [{ peer, link: peer.link }]))
     .sort((a, b) => a.link.toBytesPerSecond - b.link.toBytesPerSecond);
   for (const { peer } of far) {
     const others = peers.filter((other) => other !== peer);
     const without = placeAll({ ...request, peers: others }, model);
-    const isAsFar = without.at(-1)?.to === cuts.at(-1)?.to;
-    if (!isAsFar || model.seconds(without) > model.seconds(cuts)) continue;
+    const isAsFar = without.at(-1)?.to === splits.at(-1)?.to;
+    if (!isAsFar || model.seconds(without) > model.seconds(splits)) continue;
     peers = others;
-    cuts = without;
+    splits = without;
   }
-  return cuts;
+  return splits;
 }
 
-function placeAll(request: StageRequest, model: LayerSums): readonly Cut[] {
+function placeAll(request: StageRequest, model: LayerSums): readonly Boundary[] {
   const members = membersOf(request, model);
   const replicas = Math.max(1, Math.min(request.replicas ?? 1, members.length));
-  let best: readonly Cut[] = [];
+  let best: readonly Boundary[] = [];
   // If a stage fits into no team of this size, smaller teams make smaller stages.
   for (let size = replicas; size > 0 && !model.isCovered(best); size--) {
-    const cuts = cutLayers(model, teamsOf(members, size, model));
-    if ((cuts.at(-1)?.to ?? 0) > (best.at(-1)?.to ?? 0)) best = cuts;
+    const splits = cutLayers(model, teamsOf(members, size, model));
+    if ((splits.at(-1)?.to ?? 0) > (best.at(-1)?.to ?? 0)) best = splits;
   }
   // If each weight must be on one machine only, spare machines stay without a stage.
   const spares = (request.replicas ?? 1) > 1 ? members : [];
@@ -216,8 +216,11 @@ class LayerSums {
     return link === undefined ? 0 : travelSeconds(link, this.#layers, from, to);
   }
 
-  slowest(cuts: readonly Cut[]): number {
-    return cuts.reduce((most, { team, from, to }) => Math.max(most, this.time(team, from, to)), 0);
+  slowest(splits: readonly Boundary[]): number {
+    return splits.reduce(
+      (most, { team, from, to }) => Math.max(most, this.time(team, from, to)),
+      0,
+    );
   }
 
   /** The time until a machine in another home has the weights that it lacks. */
@@ -231,20 +234,20 @@ class LayerSums {
   }
 
   /** The time until everything is done: a stage that waits for its weights delays the others. */
-  seconds(cuts: readonly Cut[]): number {
-    const fetching = cuts.flatMap(({ team, from, to }) =>
+  seconds(splits: readonly Boundary[]): number {
+    const fetching = splits.flatMap(({ team, from, to }) =>
       team.map((member) => this.fetchSeconds(member, from, to)),
     );
-    return this.slowest(cuts) * this.left.tokens + Math.max(0, ...fetching);
+    return this.slowest(splits) * this.left.tokens + Math.max(0, ...fetching);
   }
 
   fits(team: readonly StagePeer[], from: number, to: number): boolean {
     const bytes = this.bytes(from, to);
-    return team.every(({ isLocal, roomBytes }) => isLocal || bytes <= roomBytes);
+    return team.every(({ isLocal, spaceBytes }) => isLocal || bytes <= spaceBytes);
   }
 
-  isCovered(cuts: readonly Cut[]): boolean {
-    return cuts.at(-1)?.to === this.boundaries.at(-1);
+  isCovered(splits: readonly Boundary[]): boolean {
+    return splits.at(-1)?.to === this.boundaries.at(-1);
   }
 }
 
@@ -295,7 +298,7 @@ function teamsOf(members: readonly Member[], size: number, model: LayerSums): Te
 }
 
 /** As many layers as fit; among the ways near the fastest, one that moves few weights. */
-function cutLayers(model: LayerSums, teams: readonly Team[]): Cut[] {
+function cutLayers(model: LayerSums, teams: readonly Team[]): Boundary[] {
   const fastest = bestWay(model, teams, Number.POSITIVE_INFINITY, (a, b) => a.slowest - b.slowest);
   const near = bestWay(
     model,
@@ -303,11 +306,11 @@ function cutLayers(model: LayerSums, teams: readonly Team[]): Cut[] {
     fastest.slowest * MOVE_SLACK,
     (a, b) => a.movedBytes - b.movedBytes || a.slowest - b.slowest || a.swaps - b.swaps,
   );
-  const cuts: Cut[] = [];
+  const splits: Boundary[] = [];
   for (let way: Way | undefined = near; way?.last !== undefined; way = way.before) {
-    cuts.unshift(way.last);
+    splits.unshift(way.last);
   }
-  return cuts;
+  return splits;
 }
 
 /** The first by `order` among the ways that reach furthest with no stage above `timeMax`. */
@@ -370,11 +373,15 @@ function nextTeams(teams: readonly Team[], used: number): Next[] {
 }
 
 /** Each of `spares` without a stage becomes a replica of the slowest stage that it has room for. */
-function addSpares(cuts: readonly Cut[], spares: readonly Member[], model: LayerSums): Cut[] {
-  const stages = cuts.map(({ team, from, to }) => ({ team: [...team], from, to }));
+function addSpares(
+  splits: readonly Boundary[],
+  spares: readonly Member[],
+  model: LayerSums,
+): Boundary[] {
+  const stages = splits.map(({ team, from, to }) => ({ team: [...team], from, to }));
   for (const spare of spares) {
     if (stages.some(({ team }) => team.includes(spare))) continue;
-    const cost = ({ team, from, to }: Cut): [number, number] => [
+    const cost = ({ team, from, to }: Boundary): [number, number] => [
       -model.time(team, from, to),
       movedBytes([spare], from, to),
     ];

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Lease } from './group-progress.ts';
-import { type OfferedPace, Paces } from './throughput.ts';
+import { type OfferedPace, Throughputs } from './throughput.ts';
 
 const layers = [1, 3].map((multiplications) => ({ multiplications, sourceBytes: 1 }));
 const leaseOf = (peer: string, from = 0, to = 2): Lease => {
@@ -11,8 +11,8 @@ const leaseOf = (peer: string, from = 0, to = 2): Lease => {
 const offers: OfferedPace[] = ['a', 'b'].map((peer) => ({ peer, speed: 5 }));
 
 /** Both run the first layer of a group, in so many seconds a time. */
-function judged(aSeconds: readonly number[], bSeconds: readonly number[]): Paces {
-  const paces = new Paces(layers);
+function judged(aSeconds: readonly number[], bSeconds: readonly number[]): Throughputs {
+  const paces = new Throughputs(layers);
   const times = Math.max(aSeconds.length, bSeconds.length);
   for (let time = 0; time < times; time++) {
     paces.ran(leaseOf('a', 0, 1), 16, 1000 * (aSeconds[time] ?? 0));
@@ -34,7 +34,7 @@ test('a peer is slow when it keeps to less than a quarter of what the fastest do
       anyTimes,
       fc.nat({ max: 1 }),
       (offered, chunks, times, from) => {
-        const paces = new Paces(layers);
+        const paces = new Throughputs(layers);
         // The other takes 10 s for a chunk of both layers, at a speed of 1.
         paces.ran(leaseOf('a'), 2, 20_000);
         const work = chunks * (from === 0 ? 4 : 3);

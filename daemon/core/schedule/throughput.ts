@@ -36,7 +36,7 @@ const SLOW_MS_MIN = 10_000;
 // A single pause makes no peer slow, and old leases no longer count.
 const LEASES_OBSERVED = 4;
 
-export class Paces {
+export class Throughputs {
   readonly #layers: readonly LayerCost[];
   readonly #peers = new Map<string, Pace>();
 

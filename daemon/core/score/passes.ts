@@ -26,7 +26,7 @@ import { COMPARE_NUMBERS } from './figures.ts';
 export const OF_SOURCE = '/source/';
 
 /** A score has one group, which the machines of a pool would otherwise run one after the other. */
-export const POOL_WAVE_CHUNKS = 4;
+export const POOL_UBATCH_CHUNKS = 4;
 
 /** What a probe rounds its tensors to, without importance: it is quick, and fits all rows. */
 export const PROBE_TYPE = 'Q4_0';
@@ -116,7 +116,7 @@ export function scoredModel(forward: Forward, positions: number, source?: Forwar
   return {
     layers: [...forward.layers, head],
     statistics: [...forward.layers.map(() => [passed]), [{ ...passed, columns, isList: true }]],
-    cuts: measuredModel(forward, positions, { perplexity: true, output: true }).cuts,
+    boundaries: measuredModel(forward, positions, { perplexity: true, output: true }).boundaries,
     positions,
     listed,
   };

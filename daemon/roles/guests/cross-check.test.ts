@@ -3,23 +3,23 @@
 import { expect, test } from 'vitest';
 import { keptFiles } from '../../../cluster-tests/simulator/fakes/durable-files.ts';
 import { peerOf } from '../../../cluster-tests/simulator/fakes/network.ts';
-import { diceOf } from '../../../cluster-tests/simulator/rng.ts';
+import { rngOf } from '../../../cluster-tests/simulator/rng.ts';
 import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
 import { Process, World } from '../../../cluster-tests/simulator/world.ts';
 import { RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type { Ask, Lease } from '../../../proto/peer/peer-messages.ts';
 import type { CallOptions, Network } from '../../ports/index.ts';
-import { type Job, Twice } from './cross-check.ts';
-import type { Door } from './guest-network.ts';
-import { GuestBook } from './ledger.ts';
-import { Lending } from './offloading.ts';
+import { CrossCheck, type Job } from './cross-check.ts';
+import type { GuestNetwork } from './guest-network.ts';
+import { GuestLedger } from './ledger.ts';
+import { Offloading } from './offloading.ts';
 
 const OFFER = { threads: 1, ramBytes: 1, diskBytes: 1, bytesPerSecond: 1 };
 const made = [{ unit: 'ab'.repeat(32), digest: new Uint8Array(32) }];
 const DELIVERED_LEASE = 3;
 
 test('the rest of a guest is short again after a confirmed result', async () => {
-  const world = new World(diceOf(1));
+  const world = new World(rngOf(1));
   const { clock } = new Process(world, 'home');
   const askedMs: number[] = [];
   let leases = 0;
@@ -35,34 +35,39 @@ test('the rest of a guest is short again after a confirmed result', async () => 
     connected?.(peerOf('guest', 'guest', OFFER));
     return nothing;
   };
-  const door = {
+  const guestNetwork = {
     network: { self: 'home', call, listen, serve: () => nothing },
     ...{ ownerOf: () => 'a', isSigned: () => true, draw: () => 0, sign: sha256 },
-  } as unknown as Door;
+  } as unknown as GuestNetwork;
   const files = keptFiles(new Map());
-  const lending = new Lending({
-    ...{ hall: { book: new GuestBook(files), door }, clock, sha256, onNotice: nothing },
+  const offloading = new Offloading({
+    ...{
+      guestAccess: { ledger: new GuestLedger(files), guestNetwork },
+      clock,
+      sha256,
+      onNotice: nothing,
+    },
     measurements: { open: async () => files },
   });
   const job: Job<Lease> = {
     ...{ index: 0, what: '', request: { kind: 'lease' } as Lease, seconds: () => 1 },
     ...{ claimOf: (answer) => answer, read: async () => undefined, take: async () => undefined },
     units: made.map(({ unit }) => unit),
-    toHome: async () => void clock.after(1, () => twice.homeMade(0, made)),
+    toHome: async () => void clock.after(1, () => crossCheck.homeMade(0, made)),
   };
-  const twice: Twice<Lease> = new Twice<Lease>(
+  const crossCheck: CrossCheck<Lease> = new CrossCheck<Lease>(
     {
-      ...{ run: '', atOnce: 1, roomOf: () => 4, stop: new AbortController() },
+      ...{ run: '', atOnce: 1, freeSpaceOf: () => 4, stop: new AbortController() },
       ask: async () => ({ kind: 'ask' }) as Ask,
-      fitting: (seats) => seats,
+      fitting: (sessions) => sessions,
       next: (isOpen) => (isOpen(0) ? undefined : job),
     },
-    lending,
-    door,
+    offloading,
+    guestNetwork,
   );
-  twice.start();
+  crossCheck.start();
   await world.pass(50_000);
-  await twice.stop(undefined);
+  await crossCheck.stop(undefined);
   // Rests of 10, 20 and 10 seconds, and one for each lease.
   expect(askedMs.map((each) => Math.round(each / 1000))).toEqual([0, 11, 32, 44]);
 });

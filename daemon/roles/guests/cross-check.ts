@@ -23,15 +23,15 @@ import type {
 import type { Comparison, Signed } from '../../../proto/reports/guests.ts';
 import { type Attestation, attestedBytes } from '../../core/plan/attestation.ts';
 import type { BlobProvider, Network } from '../../ports/index.ts';
-import { Answer } from '../../util/deferred.ts';
-import { Credit } from '../../util/semaphore.ts';
+import { Deferred } from '../../util/deferred.ts';
+import { Semaphore } from '../../util/semaphore.ts';
 import { TaskGroup } from '../../util/task-group.ts';
 import { every } from '../shared/interval.ts';
-import type { Door } from './guest-network.ts';
-import type { Lending } from './offloading.ts';
-import { type Seat, Seats } from './sessions.ts';
+import type { GuestNetwork } from './guest-network.ts';
+import type { Offloading } from './offloading.ts';
+import { type Session, Sessions } from './sessions.ts';
 
-export type { Seat } from './sessions.ts';
+export type { Session } from './sessions.ts';
 
 /** Pulls from the guest that has a result. */
 export type Pull = <Bytes>(
@@ -46,7 +46,7 @@ export interface Job<Asked extends Lease | StageLease> extends Pick<Comparison, 
   /** What an answer says that the guest has made. */
   claimOf(answer: ResultOf<Asked>): Omit<Attestation, 'peer'>;
   /** How long the guest should take to answer, and to send the result. */
-  seconds(seat: Seat): number;
+  seconds(session: Session): number;
   /** The bytes that a guest needs for it, and no others. */
   readonly read: BlobProvider['read'];
   /** Stores the confirmed result. `pull` rejects if its work does, which must compare the bytes. */
@@ -61,13 +61,13 @@ export interface JobKind<Asked extends Lease | StageLease> {
   /** Leases that a guest computes at a time. */
   readonly atOnce: number;
   /** The guests that are worth a job. */
-  fitting(seats: readonly Seat[]): readonly Seat[];
+  fitting(sessions: readonly Session[]): readonly Session[];
   /** Results that a guest has room for. */
-  roomOf(seat: Seat): number;
+  freeSpaceOf(session: Session): number;
   /** A job that is not open. */
   next(isOpen: (index: number) => boolean): Job<Asked> | undefined;
   /** Called with the jobs that the home should leave to guests, whenever they change. */
-  onLent?(indexes: readonly number[]): void;
+  onOffloaded?(indexes: readonly number[]): void;
   /** Called when stored results may rest on the word of an owner that is out. */
   onWithdrawn?(): Promise<void>;
   /** Ends the run with a failure of this machine. */
@@ -75,7 +75,7 @@ export interface JobKind<Asked extends Lease | StageLease> {
 }
 
 interface Word extends Attestation {
-  readonly seat: Seat;
+  readonly session: Session;
 }
 
 interface Open<Asked extends Lease | StageLease> {
@@ -85,7 +85,7 @@ interface Open<Asked extends Lease | StageLease> {
   /** Aborted when the guests need not keep their results. */
   readonly released: AbortController;
   /** The guest that computes it now. */
-  at?: Seat | undefined;
+  at?: Session | undefined;
   /** The owner that is to make it again. */
   drawn?: string | undefined;
   phase: 'lent' | 'home' | 'taken';
@@ -93,9 +93,9 @@ interface Open<Asked extends Lease | StageLease> {
 
 const TICK_MS = 1000;
 // A guest has so many times as long as it should take, within these limits, whatever speed it claims.
-const PATIENCE = 10;
-const PATIENCE_MS_MIN = 120_000;
-const PATIENCE_MS_MAX = 12 * 3_600_000;
+const TIMEOUT = 10;
+const TIMEOUT_MS_MIN = 120_000;
+const TIMEOUT_MS_MAX = 12 * 3_600_000;
 // Jobs that wait for a slow second maker must not become all jobs.
 const OPEN_PER_LEASE = 3;
 // Each takes memory for one extent or one layer's sums, and leaves the other streams to the home.
@@ -105,23 +105,28 @@ const MISSED = 'took work three times in a row and did not deliver it';
 /** A guest has not sent what it has signed. */
 class NotSent extends Error {}
 
-export class Twice<Asked extends Lease | StageLease> {
+export class CrossCheck<Asked extends Lease | StageLease> {
   readonly #kind: JobKind<Asked>;
-  readonly #lending: Lending;
-  readonly #door: Door;
-  readonly #seats: Seats;
+  readonly #offloading: Offloading;
+  readonly #guestNetwork: GuestNetwork;
+  readonly #sessions: Sessions;
   readonly #open = new Map<number, Open<Asked>>();
   /** Work that changes results or the book; leases of guests are not waited for. */
   readonly #busy = new TaskGroup((error) => this.#kind.stop.abort(error));
-  readonly #pulls = new Credit(PULLS_MAX);
+  readonly #pulls = new Semaphore(PULLS_MAX);
   #stops: (() => void)[] = [];
-  #lent = '';
+  #offloaded = '';
 
-  constructor(kind: JobKind<Asked>, lending: Lending, door: Door) {
+  constructor(kind: JobKind<Asked>, offloading: Offloading, guestNetwork: GuestNetwork) {
     this.#kind = kind;
-    this.#lending = lending;
-    this.#door = door;
-    this.#seats = new Seats({ ...lending.ports, ...kind, door, onChange: () => this.#give() });
+    this.#offloading = offloading;
+    this.#guestNetwork = guestNetwork;
+    this.#sessions = new Sessions({
+      ...offloading.ports,
+      ...kind,
+      guestNetwork,
+      onChange: () => this.#give(),
+    });
   }
 
   start(): void {
@@ -132,16 +137,19 @@ export class Twice<Asked extends Lease | StageLease> {
       }
       return undefined;
     };
-    const { clock } = this.#lending.ports;
-    this.#stops = [this.#door.network.serve({ read }), every(clock, TICK_MS, () => this.#give())];
-    this.#seats.start();
+    const { clock } = this.#offloading.ports;
+    this.#stops = [
+      this.#guestNetwork.network.serve({ read }),
+      every(clock, TICK_MS, () => this.#give()),
+    ];
+    this.#sessions.start();
   }
 
   /** @param isSealed as Machines.stop */
   async stop(isSealed: boolean | undefined): Promise<void> {
     for (const stop of this.#stops.splice(0)) stop();
     for (const open of this.#open.values()) this.#close(open);
-    this.#seats.stop(isSealed);
+    this.#sessions.stop(isSealed);
     await this.settled();
   }
 
@@ -165,13 +173,13 @@ export class Twice<Asked extends Lease | StageLease> {
     const open = this.#open.get(index);
     if (open === undefined) return;
     const { job, words, phase } = open;
-    const { network, sign } = this.#door;
+    const { network, sign } = this.#guestNetwork;
     const home = { peer: network.self, made, signature: sign(attestedBytes(made)) };
     const confirmed = words.filter((word) => {
       const isSame = isWhole(job, word) && agree(word.made, made);
       const compared = comparisonOf(job, isSame, word, home);
-      if (phase !== 'taken' || !isSame) this.#busy.add(this.#lending.keep(compared));
-      if (!isSame) this.#putOut(word.seat, `signed a wrong result for ${job.what}`, compared);
+      if (phase !== 'taken' || !isSame) this.#busy.add(this.#offloading.keep(compared));
+      if (!isSame) this.#ban(word.session, `signed a wrong result for ${job.what}`, compared);
       return isSame;
     });
     this.#close(open, confirmed);
@@ -182,46 +190,50 @@ export class Twice<Asked extends Lease | StageLease> {
   #give(): void {
     if (this.#stops.length === 0) return;
     const kind = this.#kind;
-    const { book } = this.#lending.ports.hall;
-    const seats = kind.fitting(
-      [...this.#seats.all.values()].filter(({ owner }) => !book.isOut(owner)),
+    const { ledger } = this.#offloading.ports.guestAccess;
+    const sessions = kind.fitting(
+      [...this.#sessions.all.values()].filter(({ owner }) => !ledger.isOut(owner)),
     );
-    const isFree = (seat: Seat): boolean =>
-      seat.computing < kind.atOnce && book.hasRoom(seat.owner);
+    const isFree = (session: Session): boolean =>
+      session.computing < kind.atOnce && ledger.hasSpace(session.owner);
     for (const open of this.#open.values()) {
       if (open.phase !== 'lent' || open.at !== undefined) continue;
-      if (!seats.some(({ owner }) => owner === open.drawn)) this.#draw(open, seats);
-      const seat = seats.find((each) => each.owner === open.drawn && isFree(each));
-      if (seat !== undefined) this.#lease(open, seat);
+      if (!sessions.some(({ owner }) => owner === open.drawn)) this.#draw(open, sessions);
+      const session = sessions.find((each) => each.owner === open.drawn && isFree(each));
+      if (session !== undefined) this.#lease(open, session);
     }
     // Each has room for one more, so that what it keeps never blocks its second makings.
-    const mayBegin = (seat: Seat): boolean =>
-      isFree(seat) &&
-      seat.computing + seat.keeping + 1 < kind.roomOf(seat) &&
-      this.#open.size < OPEN_PER_LEASE * kind.atOnce * seats.length;
-    for (const seat of seats.flatMap((each) => Array<Seat>(kind.atOnce).fill(each))) {
-      const job = mayBegin(seat) ? kind.next((index) => this.#open.has(index)) : undefined;
+    const mayBegin = (session: Session): boolean =>
+      isFree(session) &&
+      session.computing + session.keeping + 1 < kind.freeSpaceOf(session) &&
+      this.#open.size < OPEN_PER_LEASE * kind.atOnce * sessions.length;
+    for (const session of sessions.flatMap((each) => Array<Session>(kind.atOnce).fill(each))) {
+      const job = mayBegin(session) ? kind.next((index) => this.#open.has(index)) : undefined;
       if (job === undefined) continue;
       const [over, released] = [new AbortController(), new AbortController()];
       const open: Open<Asked> = { job, words: [], over, released, phase: 'lent' };
       this.#open.set(job.index, open);
-      this.#lease(open, seat);
+      this.#lease(open, session);
     }
-    this.#tellLent();
+    this.#reportOffloaded();
   }
 
-  #tellLent(): void {
-    const lent = [...this.#open].flatMap(([index, { phase }]) => (phase === 'home' ? [] : index));
-    if (lent.join() === this.#lent) return;
-    this.#lent = lent.join();
-    this.#kind.onLent?.(lent);
+  #reportOffloaded(): void {
+    const offloaded = [...this.#open].flatMap(([index, { phase }]) =>
+      phase === 'home' ? [] : index,
+    );
+    if (offloaded.join() === this.#offloaded) return;
+    this.#offloaded = offloaded.join();
+    this.#kind.onOffloaded?.(offloaded);
   }
 
   /** The home has the chance of one owner. */
-  #draw(open: Open<Asked>, seats: readonly Seat[]): void {
-    const first = open.words[0]?.seat.owner;
-    const others = [...new Set(seats.map(({ owner }) => owner))].filter((owner) => owner !== first);
-    open.drawn = others[Math.floor(this.#door.draw() * (others.length + 1))];
+  #draw(open: Open<Asked>, sessions: readonly Session[]): void {
+    const first = open.words[0]?.session.owner;
+    const others = [...new Set(sessions.map(({ owner }) => owner))].filter(
+      (owner) => owner !== first,
+    );
+    open.drawn = others[Math.floor(this.#guestNetwork.draw() * (others.length + 1))];
     if (open.drawn === undefined) this.#toHome(open);
   }
 
@@ -231,73 +243,73 @@ export class Twice<Asked extends Lease | StageLease> {
     this.#busy.add(open.job.toHome());
   }
 
-  #lease(open: Open<Asked>, seat: Seat): void {
-    const { clock, hall } = this.#lending.ports;
+  #lease(open: Open<Asked>, session: Session): void {
+    const { clock, guestAccess } = this.#offloading.ports;
     const givenMs = clock.now();
-    const late = this.#late(open.job, seat);
-    const signal = AbortSignal.any([open.over.signal, seat.leave.signal]);
-    open.at = seat;
-    seat.computing++;
-    hall.book.leased(seat, 1);
+    const late = this.#late(open.job, session);
+    const signal = AbortSignal.any([open.over.signal, session.leave.signal]);
+    open.at = session;
+    session.computing++;
+    guestAccess.ledger.leased(session, 1);
     let isComputing = true;
     const ended = (): void => {
       if (!isComputing) return;
       isComputing = false;
       late();
       open.at = undefined;
-      seat.computing--;
-      hall.book.leased(seat, -1);
+      session.computing--;
+      guestAccess.ledger.leased(session, -1);
     };
     const use = async (answer: ResultOf<Asked>): Promise<void> => {
-      const word = { ...open.job.claimOf(answer), peer: seat.peer, seat };
-      if (!this.#door.isSigned(seat.peer, attestedBytes(word.made), word.signature)) {
+      const word = { ...open.job.claimOf(answer), peer: session.peer, session };
+      if (!this.#guestNetwork.isSigned(session.peer, attestedBytes(word.made), word.signature)) {
         throw new NotSent();
       }
       ended();
-      seat.hasAnswered = true;
-      seat.keeping++;
+      session.hasAnswered = true;
+      session.keeping++;
       this.#signed(open, word);
-      const kept = new Answer<void>(AbortSignal.any([signal, open.released.signal]));
+      const kept = new Deferred<void>(AbortSignal.any([signal, open.released.signal]));
       await kept.promise.catch(() => undefined);
-      seat.keeping--;
+      session.keeping--;
     };
     const failed = (error: unknown): void => {
       ended();
-      if (!open.over.signal.aborted) this.#failed(seat, error, givenMs);
+      if (!open.over.signal.aborted) this.#failed(session, error, givenMs);
       if (open.words.length === 0) this.#close(open);
     };
-    this.#door.network
-      .call(seat.peer, open.job.request, { signal, use })
+    this.#guestNetwork.network
+      .call(session.peer, open.job.request, { signal, use })
       .catch(failed)
       .then(() => this.#give())
       .catch((error: unknown) => this.#kind.stop.abort(error));
   }
 
   /** Takes the seat of a guest that needs too long. @returns what calls that off */
-  #late(job: Job<Asked>, seat: Seat): () => void {
-    const patienceMs = Math.max(PATIENCE_MS_MIN, PATIENCE * 1000 * job.seconds(seat));
-    const { clock } = this.#lending.ports;
-    return clock.after(Math.min(PATIENCE_MS_MAX, patienceMs), () =>
-      seat.leave.abort(new NotSent()),
+  #late(job: Job<Asked>, session: Session): () => void {
+    const timeoutMs = Math.max(TIMEOUT_MS_MIN, TIMEOUT * 1000 * job.seconds(session));
+    const { clock } = this.#offloading.ports;
+    return clock.after(Math.min(TIMEOUT_MS_MAX, timeoutMs), () =>
+      session.leave.abort(new NotSent()),
     );
   }
 
   /** Who says that it cannot, as in a pause, only rests. Nothing that a guest says ends a run. */
-  #failed(seat: Seat, error: unknown, givenMs: number): void {
-    const { clock, hall } = this.#lending.ports;
-    seat.leave.abort(error);
+  #failed(session: Session, error: unknown, givenMs: number): void {
+    const { clock, guestAccess } = this.#offloading.ports;
+    session.leave.abort(error);
     if (error instanceof RefusedError) return;
-    if (hall.book.missed(seat, givenMs, clock.now())) this.#putOut(seat, MISSED);
+    if (guestAccess.ledger.missed(session, givenMs, clock.now())) this.#ban(session, MISSED);
   }
 
   #signed(open: Open<Asked>, word: Word): void {
-    const { book } = this.#lending.ports.hall;
+    const { ledger } = this.#offloading.ports.guestAccess;
     if (open.over.signal.aborted) return;
-    book.signed(word.seat);
+    ledger.signed(word.session);
     const [first = word] = open.words;
     open.words.push(word);
     const isSame = agree(first.made, word.made);
-    const isBelieved = open.words.every(({ seat }) => !book.isOut(seat.owner));
+    const isBelieved = open.words.every(({ session }) => !ledger.isOut(session.owner));
     if (!isWhole(open.job, word) || !isSame || !isBelieved) this.#toHome(open);
     else if (first !== word) this.#busy.add(this.#take(open, first, word));
     this.#give();
@@ -305,20 +317,20 @@ export class Twice<Asked extends Lease | StageLease> {
 
   async #take(open: Open<Asked>, first: Word, second: Word): Promise<void> {
     const { job, over } = open;
-    const { clock, hall } = this.#lending.ports;
+    const { clock, guestAccess } = this.#offloading.ports;
     open.phase = 'taken';
     const givenMs = clock.now();
     // The second sends its result only if the first has gone.
-    const word = first.seat.leave.signal.aborted ? second : first;
-    const { seat } = word;
-    const signal = AbortSignal.any([over.signal, seat.leave.signal]);
+    const word = first.session.leave.signal.aborted ? second : first;
+    const { session } = word;
+    const signal = AbortSignal.any([over.signal, session.leave.signal]);
     const pull: Pull = (work) =>
-      seat.pulls.run(async () => {
+      session.pulls.run(async () => {
         const giveBack = await this.#pulls.take(1);
-        const late = this.#late(job, seat);
+        const late = this.#late(job, session);
         try {
           signal.throwIfAborted();
-          return await work(this.#door.network, seat.peer, signal);
+          return await work(this.#guestNetwork.network, session.peer, signal);
         } catch {
           throw new NotSent();
         } finally {
@@ -327,40 +339,42 @@ export class Twice<Asked extends Lease | StageLease> {
         }
       });
     try {
-      await this.#lending.keep(comparisonOf(job, true, first, second));
+      await this.#offloading.keep(comparisonOf(job, true, first, second));
       await job.take(pull, word);
-      hall.book.delivered(seat);
+      guestAccess.ledger.delivered(session);
       // One of the two may have been put out meanwhile.
-      if (open.words.some((each) => hall.book.isOut(each.seat.owner))) {
+      if (open.words.some((each) => guestAccess.ledger.isOut(each.session.owner))) {
         await this.#kind.onWithdrawn?.();
       }
     } catch (error) {
       if (!(error instanceof NotSent)) throw error;
-      if (!over.signal.aborted) this.#failed(seat, seat.leave.signal.reason ?? error, givenMs);
+      if (!over.signal.aborted)
+        this.#failed(session, session.leave.signal.reason ?? error, givenMs);
     }
     this.#close(open, open.words);
     this.#give();
   }
 
   #close(open: Open<Asked>, confirmed: readonly Word[] = []): void {
-    const { book } = this.#lending.ports.hall;
+    const { ledger } = this.#offloading.ports.guestAccess;
     if (open.over.signal.aborted) return;
     open.over.abort();
     this.#open.delete(open.job.index);
-    for (const word of open.words) book.settled(word.seat, confirmed.includes(word));
-    for (const { seat } of confirmed) this.#seats.confirmed(seat);
-    if (open.phase !== 'taken') for (const { seat } of confirmed) book.delivered(seat);
+    for (const word of open.words) ledger.settled(word.session, confirmed.includes(word));
+    for (const { session } of confirmed) this.#sessions.confirmed(session);
+    if (open.phase !== 'taken') for (const { session } of confirmed) ledger.delivered(session);
   }
 
-  #putOut(seat: Seat, deed: string, evidence?: Comparison): void {
-    const { hall, onNotice } = this.#lending.ports;
-    if (hall.book.isOut(seat.owner)) return;
-    const why = `${seat.name} ${deed}`;
-    const written = hall.book.putOut(seat, why, evidence);
-    for (const each of this.#seats.all.values()) if (each.owner === seat.owner) each.leave.abort();
+  #ban(session: Session, deed: string, evidence?: Comparison): void {
+    const { guestAccess, onNotice } = this.#offloading.ports;
+    if (guestAccess.ledger.isOut(session.owner)) return;
+    const why = `${session.name} ${deed}`;
+    const written = guestAccess.ledger.ban(session, why, evidence);
+    for (const each of this.#sessions.all.values())
+      if (each.owner === session.owner) each.leave.abort();
     const told = written.then(async () => {
-      await Promise.all([this.#door.putOut(seat.owner), this.#kind.onWithdrawn?.()]);
-      onNotice(`the guest ${why}: all of invite ${seat.owner} are out (quantd peers)`);
+      await Promise.all([this.#guestNetwork.ban(session.owner), this.#kind.onWithdrawn?.()]);
+      onNotice(`the guest ${why}: all of invite ${session.owner} are out (quantd peers)`);
     });
     this.#busy.add(told);
   }
@@ -388,7 +402,13 @@ function comparisonOf(
   return { what, sums, isSame, first: lineOf(first), second: lineOf(second) };
 }
 
-function lineOf({ peer, made, signature, seat }: Attestation & Partial<Word>): Signed {
+function lineOf({ peer, made, signature, session }: Attestation & Partial<Word>): Signed {
   const units = made.map(({ unit, digest }): [string, string] => [unit, hex(digest)]);
-  return { peer, units, signature: base64(signature), invite: seat?.owner, credit: seat?.credit };
+  return {
+    peer,
+    units,
+    signature: base64(signature),
+    invite: session?.owner,
+    credit: session?.credit,
+  };
 }

@@ -7,21 +7,21 @@
 
 import type { PeerId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
 import type { Network } from '../../ports/index.ts';
-import type { GuestBook } from './ledger.ts';
+import type { GuestLedger } from './ledger.ts';
 
-export interface Hall {
-  readonly book: GuestBook;
+export interface GuestAccess {
+  readonly ledger: GuestLedger;
   /** Undefined for a daemon that belongs to no cluster. */
-  readonly door?: Door;
+  readonly guestNetwork?: GuestNetwork;
 }
 
-export interface Door {
+export interface GuestNetwork {
   /** Has the guests, and nobody else. */
   readonly network: Network;
   /** The invite that a guest came with; undefined if the peer is no guest any more. */
   readonly ownerOf: (peer: PeerId) => string | undefined;
   /** Ends an invite, and the membership of all that came with it. */
-  readonly putOut: (owner: string) => Promise<void>;
+  readonly ban: (owner: string) => Promise<void>;
   /** Whether the hub gives the file to somebody without a token. */
   readonly isPublic: (origin: SourceOrigin, file: string) => Promise<boolean>;
   /** From 0 to below 1; no guest can predict it. */

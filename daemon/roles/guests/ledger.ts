@@ -8,8 +8,8 @@ import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import {
   type Comparison,
-  type GuestBookFile,
-  guestBookFile,
+  type GuestLedgerFile,
+  guestLedgerFile,
 } from '../../../proto/reports/guests.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -21,7 +21,7 @@ const NEW_LEASES_MAX = 2;
 const LEASES_MAX = 16;
 const MISSES_MAX = 3;
 
-const bookFaults = {
+const ledgerFaults = {
   damaged: {
     code: 'QD-8501',
     exit: exitCodes.environment,
@@ -37,34 +37,37 @@ export interface Guest {
 }
 
 /** What counts only while the daemon runs. */
-interface Conduct {
+interface GuestStatus {
   leases: number;
   /** Times in a row that it took work and did not deliver, and when that was last. */
   misses: number;
   missedMs: number;
 }
 
-export class GuestBook {
-  readonly entries: GuestBookFile;
+export class GuestLedger {
+  readonly entries: GuestLedgerFile;
   /** By peer: signed results that wait for a second maker. */
   readonly waiting = new Map<PeerId, number>();
   readonly #files: Pick<DurableFiles, 'write'>;
-  readonly #conduct = new Map<string, Conduct>();
+  readonly #status = new Map<string, GuestStatus>();
   readonly #writing = new Mutex();
 
-  constructor(files: Pick<DurableFiles, 'write'>, entries: GuestBookFile = {}) {
+  constructor(files: Pick<DurableFiles, 'write'>, entries: GuestLedgerFile = {}) {
     this.#files = files;
     this.entries = entries;
   }
 
   /** @throws FaultError if the file is damaged: it alone says whose word no longer counts */
-  static async open(files: Pick<DurableFiles, 'read' | 'write'>): Promise<GuestBook> {
+  static async open(files: Pick<DurableFiles, 'read' | 'write'>): Promise<GuestLedger> {
     const bytes = await files.read(FILE);
     try {
-      const entries = bytes && guestBookFile.parse(JSON.parse(new TextDecoder().decode(bytes)));
-      return new GuestBook(files, entries);
+      const entries = bytes && guestLedgerFile.parse(JSON.parse(new TextDecoder().decode(bytes)));
+      return new GuestLedger(files, entries);
     } catch (error) {
-      throw new FaultError(bookFaults.damaged, { file: FILE, why: reasonOf(error).slice(0, 200) });
+      throw new FaultError(ledgerFaults.damaged, {
+        file: FILE,
+        why: reasonOf(error).slice(0, 200),
+      });
     }
   }
 
@@ -73,7 +76,7 @@ export class GuestBook {
   }
 
   /** Whether the owner may have one more lease. */
-  hasRoom(owner: string): boolean {
+  hasSpace(owner: string): boolean {
     const machines = Object.values(this.entries[owner]?.machines ?? {});
     const confirmed = machines.reduce((sum, machine) => sum + machine.confirmed, 0);
     return this.#of(owner).leases < (confirmed < PROVEN_RESULTS ? NEW_LEASES_MAX : LEASES_MAX);
@@ -103,14 +106,14 @@ export class GuestBook {
    * @returns whether that was once too often
    */
   missed(guest: Guest, givenMs: number, nowMs: number): boolean {
-    const conduct = this.#of(guest.owner);
-    if (givenMs < conduct.missedMs) return false;
-    conduct.missedMs = nowMs;
-    return ++conduct.misses >= MISSES_MAX;
+    const status = this.#of(guest.owner);
+    if (givenMs < status.missedMs) return false;
+    status.missedMs = nowMs;
+    return ++status.misses >= MISSES_MAX;
   }
 
   /** Counts at once; resolves when it is on disk. */
-  putOut(guest: Guest, why: string, evidence?: Comparison): Promise<void> {
+  ban(guest: Guest, why: string, evidence?: Comparison): Promise<void> {
     this.#machine(guest);
     const entry = this.#entry(guest.owner);
     entry.out = { why, evidence };
@@ -122,19 +125,19 @@ export class GuestBook {
     return this.#writing.run(() => this.#files.write(FILE, bytes()));
   }
 
-  #of(owner: string): Conduct {
+  #of(owner: string): GuestStatus {
     const fresh = { leases: 0, misses: 0, missedMs: Number.NEGATIVE_INFINITY };
-    const conduct = this.#conduct.get(owner) ?? fresh;
-    this.#conduct.set(owner, conduct);
-    return conduct;
+    const status = this.#status.get(owner) ?? fresh;
+    this.#status.set(owner, status);
+    return status;
   }
 
-  #entry(owner: string): GuestBookFile[string] {
+  #entry(owner: string): GuestLedgerFile[string] {
     this.entries[owner] ??= { machines: {} };
     return this.entries[owner];
   }
 
-  #machine({ owner, peer, name }: Guest): GuestBookFile[string]['machines'][string] {
+  #machine({ owner, peer, name }: Guest): GuestLedgerFile[string]['machines'][string] {
     const { machines } = this.#entry(owner);
     machines[peer] ??= { name, done: 0, confirmed: 0 };
     return machines[peer];

@@ -14,23 +14,23 @@ import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, DurableFiles, DurableFolders } from '../../ports/index.ts';
 import { once } from '../../util/once.ts';
-import type { Hall } from './guest-network.ts';
+import type { GuestAccess } from './guest-network.ts';
 
 export interface GuestPorts {
-  readonly hall?: Hall;
+  readonly guestAccess?: GuestAccess;
   /** Only in runs of a kind that takes guests (start-run.ts). */
-  readonly lending?: Lending;
+  readonly offloading?: Offloading;
 }
 
 /** What a stage of a run needs to have guests. */
 export interface Guests {
-  readonly lending: Lending;
+  readonly offloading: Offloading;
   /** Called when the first guest is here; undefined if guests cannot help. */
   readonly ask: () => Promise<Ask | undefined>;
 }
 
-interface LendingPorts {
-  readonly hall: Hall;
+interface OffloadingPorts {
+  readonly guestAccess: GuestAccess;
   readonly clock: Clock;
   readonly sha256: Sha256;
   readonly measurements: Pick<DurableFolders, 'open'>;
@@ -40,8 +40,8 @@ interface LendingPorts {
 /** Sums of this run rest on the word of a guest that is out now: it has to begin again from what is right. */
 export class Withdrawn extends Error {}
 
-export class Lending {
-  readonly ports: LendingPorts;
+export class Offloading {
+  readonly ports: OffloadingPorts;
   /** The digests of the matrix's file, which each beginning of this run writes. */
   readonly matrices: Set<string> = new Set();
   /** The ids of this run's measurements and units. */
@@ -50,13 +50,13 @@ export class Lending {
   readonly #told = new Set<string>();
   #files: DurableFiles | undefined;
 
-  constructor(ports: LendingPorts) {
+  constructor(ports: OffloadingPorts) {
     this.ports = ports;
   }
 
   /** Runs `work` until none of its sums rests on a withdrawn word; afterwards nothing needs the words. */
   async carry(work: () => Promise<void>): Promise<void> {
-    const { book } = this.ports.hall;
+    const { ledger } = this.ports.guestAccess;
     for (let isDone = false; !isDone; ) {
       try {
         await work();
@@ -66,7 +66,7 @@ export class Lending {
         this.ports.onNotice('what rests on the word of a guest that is out is measured again');
       } finally {
         // Only counts are new, which no result depends on.
-        if (this.#kept.size > 0) await book.write().catch(() => undefined);
+        if (this.#kept.size > 0) await ledger.write().catch(() => undefined);
       }
     }
     await this.forget(this.comparisons);
@@ -82,7 +82,7 @@ export class Lending {
     files: readonly SourceFile[],
     ids: readonly string[],
   ): Promise<Guests> {
-    const { hall, measurements } = this.ports;
+    const { guestAccess, measurements } = this.ports;
     for (const id of ids) this.#own.add(id);
     const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
     if (this.#files === undefined) {
@@ -105,10 +105,12 @@ export class Lending {
       `guests cannot help: ${repository} is not open to all without a token`,
     );
     const ask = once(async (): Promise<Ask | undefined> => {
-      const isPublic = await hall.door?.isPublic(origin, largest?.file ?? '').catch(() => false);
+      const isPublic = await guestAccess.guestNetwork
+        ?.isPublic(origin, largest?.file ?? '')
+        .catch(() => false);
       return isPublic === true ? { kind: 'ask', origin, bytes } : await closed.ask();
     });
-    return { lending: this, ask };
+    return { offloading: this, ask };
   }
 
   /** Tells the user once why the guests that are here get nothing. */
@@ -118,7 +120,7 @@ export class Lending {
       this.#told.add(why);
       return undefined;
     };
-    return { lending: this, ask };
+    return { offloading: this, ask };
   }
 
   /** Those about this run's results, also of an earlier process. */
@@ -172,8 +174,10 @@ export class Lending {
   }
 
   #isWithdrawn({ first, second }: Comparison): boolean {
-    const { book } = this.ports.hall;
-    return second.invite !== undefined && (book.isOut(first.invite) || book.isOut(second.invite));
+    const { ledger } = this.ports.guestAccess;
+    return (
+      second.invite !== undefined && (ledger.isOut(first.invite) || ledger.isOut(second.invite))
+    );
   }
 
   #nameOf({ first, second }: Comparison): string {

@@ -9,12 +9,12 @@ import { AwayError, RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type { Ask, Hello, PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import { cleanName } from '../../core/membership/names.ts';
 import type { Clock, ConnectedPeer, LinkSpeed } from '../../ports/index.ts';
-import { Answer } from '../../util/deferred.ts';
+import { Deferred } from '../../util/deferred.ts';
 import { Mutex } from '../../util/mutex.ts';
-import type { Door } from './guest-network.ts';
+import type { GuestNetwork } from './guest-network.ts';
 import type { Guest } from './ledger.ts';
 
-export interface Seat extends Guest {
+export interface Session extends Guest {
   readonly hello: Hello;
   readonly credit: string | undefined;
   /** Its line to the internet. */
@@ -29,8 +29,8 @@ export interface Seat extends Guest {
   hasAnswered: boolean;
 }
 
-interface SeatsParts {
-  readonly door: Door;
+interface SessionsParts {
+  readonly guestNetwork: GuestNetwork;
   readonly clock: Clock;
   readonly run: RunId;
   /** Called when the first guest is here; undefined if guests cannot help. */
@@ -46,20 +46,20 @@ const REST_MS_MAX = 600_000;
 const HOME_LINE: LinkSpeed = { toBytesPerSecond: 12e6, fromBytesPerSecond: 5e6 };
 const WHY_CHARACTERS_MAX = 200;
 
-export class Seats {
-  readonly all = new Map<PeerId, Seat>();
-  readonly #parts: SeatsParts;
+export class Sessions {
+  readonly all = new Map<PeerId, Session>();
+  readonly #parts: SessionsParts;
   readonly #visits = new Map<PeerId, AbortController>();
   readonly #restsMs = new Map<PeerId, number>();
   readonly #told = new Set<string>();
   #stopListening = (): void => undefined;
 
-  constructor(parts: SeatsParts) {
+  constructor(parts: SessionsParts) {
     this.#parts = parts;
   }
 
   start(): void {
-    this.#stopListening = this.#parts.door.network.listen({
+    this.#stopListening = this.#parts.guestNetwork.network.listen({
       connected: (guest) => {
         const visit = new AbortController();
         this.#visits.set(guest.peer, visit);
@@ -72,27 +72,27 @@ export class Seats {
 
   /** @param isSealed as Machines.stop */
   stop(isSealed: boolean | undefined): void {
-    const { door, run } = this.#parts;
+    const { guestNetwork, run } = this.#parts;
     this.#stopListening();
     for (const peer of isSealed === undefined ? [] : this.all.keys()) {
-      door.network.amend(peer, { kind: 'run', run, isSealed });
+      guestNetwork.network.amend(peer, { kind: 'run', run, isSealed });
     }
     for (const visit of this.#visits.values()) visit.abort();
   }
 
   /** Its next rest is the shortest again. */
-  confirmed({ peer }: Seat): void {
+  confirmed({ peer }: Session): void {
     this.#restsMs.delete(peer);
   }
 
   async #visit(guest: ConnectedPeer, signal: AbortSignal): Promise<void> {
-    const { door, clock, onNotice } = this.#parts;
+    const { guestNetwork, clock, onNotice } = this.#parts;
     const { peer } = guest;
     const ask = await this.#parts.ask();
-    const owner = door.ownerOf(peer);
+    const owner = guestNetwork.ownerOf(peer);
     const name = cleanName(guest.hello.name);
     while (ask !== undefined && owner !== undefined) {
-      const rested = new Answer<void>(signal);
+      const rested = new Deferred<void>(signal);
       await rested.promise.finally(clock.after(this.#restsMs.get(peer) ?? 0, rested.resolve));
       const why = await this.#sit(guest, { peer, owner, name }, ask, signal).catch(
         (error) => error,
@@ -108,9 +108,11 @@ export class Seats {
 
   /** Rejects with the reason for which the guest has no seat, or no longer. */
   async #sit(connected: ConnectedPeer, guest: Guest, ask: Ask, visit: AbortSignal): Promise<void> {
-    const { door, run, onChange } = this.#parts;
+    const { guestNetwork, run, onChange } = this.#parts;
     const { peer, hello, link = () => HOME_LINE } = connected;
-    const { credit, upload, download } = await door.network.call(peer, ask, { signal: visit });
+    const { credit, upload, download } = await guestNetwork.network.call(peer, ask, {
+      signal: visit,
+    });
     visit.throwIfAborted();
     const leave = new AbortController();
     const onAway = (): void => leave.abort(visit.reason);
@@ -130,9 +132,11 @@ export class Seats {
     });
     leave.signal.addEventListener('abort', () => this.all.delete(peer));
     // With it the guest keeps the model open between leases.
-    door.network.call(peer, { kind: 'run', run }, { signal: leave.signal }).catch(() => undefined);
+    guestNetwork.network
+      .call(peer, { kind: 'run', run }, { signal: leave.signal })
+      .catch(() => undefined);
     onChange();
-    await new Answer<void>(leave.signal).promise.finally(() => {
+    await new Deferred<void>(leave.signal).promise.finally(() => {
       visit.removeEventListener('abort', onAway);
       onChange();
     });

@@ -5,7 +5,7 @@
  */
 
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import type { TowerType } from '../../../proto/requests/mmproj-types.ts';
+import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { CalledModel, ModelRequest } from '../../../proto/requests/requests.ts';
 import type { Checkpoint, SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { parseTextFile } from '../../core/checkpoint/config.ts';
@@ -42,7 +42,7 @@ export interface DescribedSource {
   /** The same with the layers that the outputs leave out: measuring needs them. */
   readonly whole: Model;
   /** Set if mmproj files of these types are made beside the outputs. */
-  readonly towers?: { readonly model: Model; readonly types: readonly TowerType[] };
+  readonly encoders?: { readonly model: Model; readonly types: readonly MmprojType[] };
   /** Undefined if the source is a GGUF. */
   readonly checkpoint?: Checkpoint;
   /**
@@ -63,8 +63,8 @@ export interface DescribedSource {
 }
 
 /** The model with all tensors that its run reads: those of the towers have names of their own. */
-export function modelRead({ model, towers }: Pick<DescribedSource, 'model' | 'towers'>): Model {
-  return { ...model, tensors: [...model.tensors, ...(towers?.model.tensors ?? [])] };
+export function modelRead({ model, encoders }: Pick<DescribedSource, 'model' | 'encoders'>): Model {
+  return { ...model, tensors: [...model.tensors, ...(encoders?.model.tensors ?? [])] };
 }
 
 type Found = Omit<DescribedSource, 'whole'> & { readonly stored: readonly StoredTensor[] };

@@ -14,7 +14,7 @@ import { wantedFiles } from './fingerprint.ts';
  */
 export async function fetchSource(
   { remote }: Source,
-  described: Pick<DescribedSource, 'model' | 'towers' | 'files'>,
+  described: Pick<DescribedSource, 'model' | 'encoders' | 'files'>,
   progress: Progress,
   drain: AbortSignal,
 ): Promise<void> {
@@ -31,7 +31,7 @@ export async function fetchSource(
 }
 
 /** Reports the commit that the run uses. */
-export function tellRepository({ remote }: Source, report: Report): void {
+export function reportRepository({ remote }: Source, report: Report): void {
   if (remote === undefined) return;
   const { repository, commit, hubUrl } = remote;
   report({ type: 'repository', repository, commit, hubUrl });

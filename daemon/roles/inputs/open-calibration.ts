@@ -128,7 +128,7 @@ function manyNotices({ chunks, files }: CalibrationRequest, calibration: Calibra
 }
 
 /** Reports the texts; returns the number of chunks. */
-export function tellCalibration(
+export function reportCalibration(
   { calibration, files, notices }: OpenedCalibration,
   report: Report,
 ): number {

@@ -1,20 +1,20 @@
 /**
  * Open towers: adds the parts for pictures and sound to a described source, if a request wants them.
  *
- *   DescribedSource + request ──▶ withTowers ──▶ DescribedSource ──▶ towerOutputs
+ *   DescribedSource + request ──▶ withEncoders ──▶ DescribedSource ──▶ mmprojOutputs
  */
 
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
-import type { TowerType } from '../../../proto/requests/mmproj-types.ts';
+import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import { CONFIG_BYTES_MAX, parseJsonFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import { imageProcessor } from '../../core/models/families/gemma4-encoders.ts';
-import { describeTowers, hasTowers } from '../../core/models/families.ts';
+import { describeEncoders, hasEncoders } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { modelFaults } from '../../core/models/faults.ts';
-import { isOfTowers } from '../../core/models/tensor-table.ts';
-import { planTowers, towersFile } from '../../core/plan/mmproj.ts';
+import { isOfEncoders } from '../../core/models/tensor-table.ts';
+import { mmprojFile, planMmproj } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from './describe-source.ts';
@@ -25,7 +25,7 @@ import { readSmall } from './read-file.ts';
  * For `quantd mmproj` the towers take the place of the model.
  * @throws FaultError if the request names towers that cannot be made; with `auto` that is a notice
  */
-export async function withTowers(
+export async function withEncoders(
   described: DescribedSource,
   request: Exclude<ModelRequest, { readonly kind: 'imatrix' }>,
   source: Source,
@@ -34,21 +34,23 @@ export async function withTowers(
   const { mmproj = [] } = request;
   const { checkpoint } = described;
   const isWanted =
-    mmproj === 'auto' ? checkpoint && hasTowers(checkpoint) : mmproj === true || mmproj.length > 0;
+    mmproj === 'auto'
+      ? checkpoint && hasEncoders(checkpoint)
+      : mmproj === true || mmproj.length > 0;
   if (!isWanted) return described;
   try {
-    const model = await readTowers(described, request, source, signal);
-    const outdated = described.model.leftOut.filter(isOfTowers).map(leftOutNotice);
+    const model = await readEncoders(described, request, source, signal);
+    const outdated = described.model.leftOut.filter(isOfEncoders).map(leftOutNotice);
     const notices = described.notices.filter((text) => !outdated.includes(text));
     if (mmproj === true) return { ...described, model, whole: model, notices };
     const types = mmproj === 'auto' ? (['F16'] as const) : [...new Set(mmproj)];
-    return { ...described, towers: { model, types }, notices };
+    return { ...described, encoders: { model, types }, notices };
   } catch (error) {
     if (mmproj !== 'auto' || !(error instanceof FaultError) || !isOneOf(error.kind, OF_THE_FILES)) {
       throw error;
     }
     const { what, file, key, tensor, why } = error.toMessage();
-    const cause = error.kind === modelFaults.noTowers ? [why] : [what, file, key, tensor, why];
+    const cause = error.kind === modelFaults.noEncoders ? [why] : [what, file, key, tensor, why];
     const text = `there will be no mmproj file: ${cause.filter(Boolean).join(': ')}`;
     return { ...described, notices: [...described.notices, text] };
   }
@@ -57,7 +59,7 @@ export async function withTowers(
 /** Faults of config and tensors: every machine finds the same, at any time. */
 const OF_THE_FILES = [checkpointFaults, modelFaults].flatMap(Object.values);
 
-async function readTowers(
+async function readEncoders(
   { checkpoint, called, card }: DescribedSource,
   { metadata }: ModelRequest,
   source: Source,
@@ -65,7 +67,7 @@ async function readTowers(
 ): Promise<Model> {
   if (checkpoint === undefined || called === undefined) {
     const why = 'towers are made of a checkpoint, and SOURCE is a GGUF';
-    throw new FaultError(modelFaults.noTowers, { why, hint: "give the model's checkpoint" });
+    throw new FaultError(modelFaults.noEncoders, { why, hint: "give the model's checkpoint" });
   }
   const read = async (file: string) => {
     const bytes = await readSmall(source, file, CONFIG_BYTES_MAX, signal);
@@ -75,19 +77,21 @@ async function readTowers(
     await read('preprocessor_config.json'),
     await read('processor_config.json'),
   );
-  return describeTowers(checkpoint, called.id, { from: called.from, card, metadata, processor });
+  return describeEncoders(checkpoint, called.id, { from: called.from, card, metadata, processor });
 }
 
 /** The mmproj files beside the outputs of the model. */
-export function towerOutputs({ towers, name }: DescribedSource): OutputPlan[] {
-  return towers?.types.map((type) => planTowers(towers.model, towersFile(name, type), type)) ?? [];
+export function mmprojOutputs({ encoders, name }: DescribedSource): OutputPlan[] {
+  return (
+    encoders?.types.map((type) => planMmproj(encoders.model, mmprojFile(name, type), type)) ?? []
+  );
 }
 
 /** For a lockfile: the types that were made, an empty list if none were wanted, and never `auto`. */
-export function madeTowers(made: {
+export function madeEncoders(made: {
   readonly request: Exclude<ModelRequest, { readonly kind: 'imatrix' }>;
   readonly described: DescribedSource;
-}): TowerType[] | undefined {
-  const { towers } = made.described;
-  return towers || Array.isArray(made.request.mmproj) ? [...(towers?.types ?? [])] : undefined;
+}): MmprojType[] | undefined {
+  const { encoders } = made.described;
+  return encoders || Array.isArray(made.request.mmproj) ? [...(encoders?.types ?? [])] : undefined;
 }

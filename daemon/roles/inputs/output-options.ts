@@ -13,10 +13,10 @@ import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
 import type { OutputOptions } from '../../core/plan/outputs.ts';
 
 /** The options of all outputs, without importance, which is read later. */
-type Wishes = Omit<OutputOptions, 'importance'>;
+type ReleaseOptions = Omit<OutputOptions, 'importance'>;
 
 /** @throws FaultError if an option is wrong with any source */
-export function optionsOf(request: QuantizeRequest): Wishes {
+export function optionsOf(request: QuantizeRequest): ReleaseOptions {
   const { imatrix, calibration } = request;
   const filters = [...request.includeWeights, ...request.excludeWeights];
   if (imatrix === undefined && calibration === undefined && filters.length > 0) {

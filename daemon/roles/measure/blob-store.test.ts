@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
 import type { Clock, FragmentStore } from '../../ports/index.ts';
-import { KeptBlobs } from './blob-store.ts';
+import { BlobStore } from './blob-store.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 
@@ -65,7 +65,7 @@ const state = (chunk: number, bytes = 4) =>
 
 test('a machine that asks too early waits for a while', async () => {
   const clock = new Hands();
-  const states = new KeptBlobs({ store: new Memory(), clock, sha256 });
+  const states = new BlobStore({ store: new Memory(), clock, sha256 });
   const early = states.read(state(7), 1, 2);
   await states.keep(state(7), Uint8Array.of(1, 2, 3, 4));
   expect(await early).toEqual(Uint8Array.of(2, 3));
@@ -80,7 +80,7 @@ test('a machine that asks too early waits for a while', async () => {
 
 test('a state that two leases have left is kept until both are released', async () => {
   const store = new Memory();
-  const states = new KeptBlobs({ store, clock: new Hands(), sha256 });
+  const states = new BlobStore({ store, clock: new Hands(), sha256 });
   for (const _ of [1, 2]) await states.keep(state(7), Uint8Array.of(1, 2, 3, 4));
   await states.keep(state(8), Uint8Array.of(5, 6, 7, 8));
   await states.release(state(7));

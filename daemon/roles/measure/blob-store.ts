@@ -7,7 +7,7 @@
 import type { StateBlob, SumsBlob } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, FragmentStore } from '../../ports/index.ts';
-import { Turns } from '../../util/keyed-mutex.ts';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { Waiters } from '../../util/waiters.ts';
 
 export type KeptBlob = StateBlob | SumsBlob;
@@ -15,12 +15,12 @@ export type KeptBlob = StateBlob | SumsBlob;
 // The next stage may ask while the chunk is still in this one.
 const WAIT_MS = 4000;
 
-export class KeptBlobs {
+export class BlobStore {
   readonly #ports: { store: FragmentStore; clock: Clock; sha256: Sha256 };
   /** How many leases have made each: it stays until all have released it. */
-  readonly #makers = new Map<string, number>();
+  readonly #producers = new Map<string, number>();
   readonly #waiting = new Waiters();
-  readonly #turns = new Turns();
+  readonly #turns = new KeyedMutex();
 
   constructor(ports: { store: FragmentStore; clock: Clock; sha256: Sha256 }) {
     this.#ports = ports;
@@ -29,9 +29,9 @@ export class KeptBlobs {
   keep(blob: KeptBlob, bytes: Uint8Array): Promise<void> {
     const key = this.#key(blob);
     return this.#turns.take(key, async () => {
-      const makers = this.#makers.get(key) ?? 0;
-      if (makers === 0) await this.#ports.store.put(blob.run, key, bytes);
-      this.#makers.set(key, makers + 1);
+      const producers = this.#producers.get(key) ?? 0;
+      if (producers === 0) await this.#ports.store.put(blob.run, key, bytes);
+      this.#producers.set(key, producers + 1);
       this.#waiting.wake(key);
     });
   }
@@ -39,8 +39,8 @@ export class KeptBlobs {
   /** A part of a blob that is stored, or of a state that will be in a moment; otherwise undefined. */
   async read(blob: KeptBlob, offset: number, bytes: number): Promise<Uint8Array | undefined> {
     const key = this.#key(blob);
-    if (!this.#makers.has(key) && blob.kind === 'state') await this.#wait(key);
-    if (!this.#makers.has(key)) return undefined;
+    if (!this.#producers.has(key) && blob.kind === 'state') await this.#wait(key);
+    if (!this.#producers.has(key)) return undefined;
     const into = new Uint8Array(bytes);
     return (await this.#ports.store.readPart(blob.run, key, offset, into)) ? into : undefined;
   }
@@ -49,9 +49,9 @@ export class KeptBlobs {
   release(blob: KeptBlob): Promise<void> {
     const key = this.#key(blob);
     return this.#turns.take(key, async () => {
-      const makers = (this.#makers.get(key) ?? 0) - 1;
-      if (makers > 0) this.#makers.set(key, makers);
-      else if (this.#makers.delete(key))
+      const producers = (this.#producers.get(key) ?? 0) - 1;
+      if (producers > 0) this.#producers.set(key, producers);
+      else if (this.#producers.delete(key))
         await this.#ports.store.remove(blob.run, key).catch(() => undefined);
     });
   }

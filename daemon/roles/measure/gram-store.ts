@@ -1,32 +1,32 @@
 /**
  * Kept moments: the finished moments of a measurement in the data directory, until its outputs are sealed.
  *
- *   sums of each layer ──▶ MomentsWriter ──▶ a file for each input, then the index ──▶ KeptMoments ──▶ tasks
+ *   sums of each layer ──▶ GramWriter ──▶ a file for each input, then the index ──▶ GramStore ──▶ tasks
  *
  * A file is named by its SHA-256, which is compared whenever a task of this machine reads it.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { LockedMoments } from '../../../proto/formats/lockfile.ts';
-import { MOMENTS_INDEX, MOMENTS_KEPT } from '../../../proto/reports/held-data.ts';
+import type { LockedGram } from '../../../proto/formats/lockfile.ts';
+import { GRAM_INDEX, GRAM_KEPT } from '../../../proto/reports/held-data.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
-import { finishMoments, REFINING } from '../../core/importance/gram.ts';
+import { finishGram, REFINING } from '../../core/importance/gram.ts';
 import type { MeasuredLayer } from '../../core/importance/measured.ts';
 import type { DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
 import { readBytes } from '../inputs/read-file.ts';
 import type { OpenFile } from '../inputs/read-given-file.ts';
-import { MomentsCache } from '../shared/gram-cache.ts';
+import { GramCache } from '../shared/gram-cache.ts';
 
-export interface MomentsPorts {
+export interface GramPorts {
   readonly measurements: DurableFolders;
   readonly openFile: OpenFile;
   readonly kernels: Pick<Kernels, 'sha256'>;
 }
 
-export interface KeptMoments {
-  readonly entries: readonly LockedMoments[];
-  readonly cache: MomentsCache;
+export interface GramStore {
+  readonly entries: readonly LockedGram[];
+  readonly cache: GramCache;
   /** A part of a file, for another machine; undefined if there is none of this digest. */
   readonly read: (digest: string, offset: number, bytes: number) => Promise<Uint8Array | undefined>;
   /** Deletes them, unless this run or an earlier one was asked to keep them. */
@@ -34,17 +34,17 @@ export interface KeptMoments {
 }
 
 /** The folder of the moments that go with a finished matrix. */
-export function momentsId(sha256: Sha256, matrix: string): string {
+export function gramId(sha256: Sha256, matrix: string): string {
   return runId(sha256, ['moments', REFINING.version, matrix]);
 }
 
-export class MomentsWriter {
+export class GramWriter {
   readonly #id: string;
-  readonly #ports: MomentsPorts;
+  readonly #ports: GramPorts;
   readonly #drain: AbortSignal;
-  readonly #entries: LockedMoments[] = [];
+  readonly #entries: LockedGram[] = [];
 
-  constructor(id: string, ports: MomentsPorts, drain: AbortSignal) {
+  constructor(id: string, ports: GramPorts, drain: AbortSignal) {
     this.#id = id;
     this.#drain = drain;
     this.#ports = ports;
@@ -52,8 +52,8 @@ export class MomentsWriter {
 
   async add({ statistics, bytes }: MeasuredLayer): Promise<void> {
     const files = await this.#ports.measurements.open(this.#id);
-    for (const { matrices, ...entry } of finishMoments(statistics, bytes)) {
-      const digests: LockedMoments['digests'] = [];
+    for (const { matrices, ...entry } of finishGram(statistics, bytes)) {
+      const digests: LockedGram['digests'] = [];
       for (const finish of matrices) {
         this.#drain.throwIfAborted();
         const squares = finish();
@@ -65,20 +65,17 @@ export class MomentsWriter {
     }
   }
 
-  async end(): Promise<KeptMoments> {
+  async end(): Promise<GramStore> {
     const files = await this.#ports.measurements.open(this.#id);
-    await files.write(MOMENTS_INDEX, new TextEncoder().encode(JSON.stringify(this.#entries)));
+    await files.write(GRAM_INDEX, new TextEncoder().encode(JSON.stringify(this.#entries)));
     return keptIn(this.#id, files, this.#entries, this.#ports);
   }
 }
 
-export async function findMoments(
-  id: string,
-  ports: MomentsPorts,
-): Promise<KeptMoments | undefined> {
+export async function findGram(id: string, ports: GramPorts): Promise<GramStore | undefined> {
   const files = await ports.measurements.open(id);
   try {
-    const index = new TextDecoder().decode(await files.read(MOMENTS_INDEX));
+    const index = new TextDecoder().decode(await files.read(GRAM_INDEX));
     return keptIn(id, files, JSON.parse(index), ports);
   } catch {
     // There is no index, or the disk has damaged it.
@@ -88,12 +85,12 @@ export async function findMoments(
 
 /** The moments that a lockfile names, if some run has kept them here. */
 export async function findLocked(
-  entries: readonly LockedMoments[],
-  ports: MomentsPorts,
-): Promise<KeptMoments | undefined> {
+  entries: readonly LockedGram[],
+  ports: GramPorts,
+): Promise<GramStore | undefined> {
   const digestsOf = (all: typeof entries): string => all.map(({ digests }) => digests).join();
   for (const id of await ports.measurements.list()) {
-    const found = await findMoments(id, ports);
+    const found = await findGram(id, ports);
     if (found !== undefined && digestsOf(found.entries) === digestsOf(entries)) return found;
   }
   return undefined;
@@ -102,15 +99,15 @@ export async function findLocked(
 function keptIn(
   id: string,
   files: DurableFiles,
-  entries: readonly LockedMoments[],
-  { measurements, openFile, kernels }: MomentsPorts,
-): KeptMoments {
+  entries: readonly LockedGram[],
+  { measurements, openFile, kernels }: GramPorts,
+): GramStore {
   const names = new Set(entries.flatMap(({ digests }) => digests));
-  const cache = new MomentsCache(async (digest) => {
+  const cache = new GramCache(async (digest) => {
     const bytes = await files.read(hex(digest));
     if (bytes !== undefined && hex(await kernels.sha256(bytes)) === hex(digest)) return bytes;
     // So the same command measures them again.
-    await files.remove(MOMENTS_INDEX);
+    await files.remove(GRAM_INDEX);
     throw new FaultError(systemFaults.gone, { why: 'stored moments are missing or damaged' });
   });
   return {
@@ -122,8 +119,8 @@ function keptIn(
       return await readBytes(file, offset, bytes).finally(() => file.close());
     },
     forget: async (isKept) => {
-      if (isKept) await files.write(MOMENTS_KEPT, new Uint8Array(0));
-      else if ((await files.read(MOMENTS_KEPT)) === undefined) await files.drop();
+      if (isKept) await files.write(GRAM_KEPT, new Uint8Array(0));
+      else if ((await files.read(GRAM_KEPT)) === undefined) await files.drop();
     },
   };
 }

@@ -113,8 +113,8 @@ export class BegunGroups {
     const boundary = new DataView(head.buffer).getUint32(0, true);
     const isInside = boundary > from && boundary <= to;
     if (!isInside || [...collect].some((layer) => layer < boundary)) return undefined;
-    const { cuts, positions } = this.#model;
-    const bytes = stateBytes(cuts[boundary] ?? [], positions);
+    const { boundaries, positions } = this.#model;
+    const bytes = stateBytes(boundaries[boundary] ?? [], positions);
     const states: Reached['states'] = new Map();
     const digests: Uint8Array[] = [];
     for (const chunk of chunks) {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { madeModel as model } from '../../../cluster-tests/forward/made-layers.ts';
-import { ModelFront, type ModelFrontParts } from './input-embeddings.ts';
+import { InputEmbeddings, type InputEmbeddingsParts } from './input-embeddings.ts';
 
 // Goal: a chunk whose rows cannot be read is a failure of whoever asked for it, and of nobody else.
 // Method: its rows are still being read while the next chunk fills the memory for all of them.
@@ -12,10 +12,10 @@ test('a chunk that fails while others take its room fails once, and is begun ane
   const hidden = { register: 'hidden', width };
   const layer = { reads: [hidden], leaves: [], operations: [] };
   const lookups = [{ into: 'hidden', table: { tensor: 'embedding' }, factor: 1 }];
-  const front = new ModelFront({
+  const front = new InputEmbeddings({
     ...{ model, place, tokens: () => Int32Array.of(1), kernels: { embed: async () => undefined } },
     forward: { front: { lookups, layer }, layers: [layer] },
-  } as unknown as ModelFrontParts);
+  } as unknown as InputEmbeddingsParts);
 
   const first = front.state(0);
   const second = front.state(1);

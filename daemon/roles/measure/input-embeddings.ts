@@ -12,7 +12,7 @@ import { roundedOf } from '../../core/score/passes.ts';
 import type { ForwardKernels, PlacedWeight, PreparedLayer } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 
-export interface ModelFrontParts {
+export interface InputEmbeddingsParts {
   readonly forward: Forward;
   readonly model: MeasuredModel;
   /** The token ids of a chunk. */
@@ -35,20 +35,20 @@ interface Begun {
 // Several stages ask for the same chunk at different times; an evicted one is computed again.
 const CACHE_BYTES = 64 * 1024 * 1024;
 
-export class ModelFront {
-  readonly #parts: ModelFrontParts;
+export class InputEmbeddings {
+  readonly #parts: InputEmbeddingsParts;
   readonly #begun = new Map<number, Begun>();
   #layer: Promise<PreparedLayer> | undefined;
   #bytes = 0;
 
-  constructor(parts: ModelFrontParts) {
+  constructor(parts: InputEmbeddingsParts) {
     this.#parts = parts;
   }
 
   /** The registers of the cut in front of layer 0, in its order. */
   async state(chunk: number): Promise<readonly Float32Array[]> {
     const registers = await this.#begin(chunk);
-    const cut = this.#parts.model.cuts[0] ?? [];
+    const cut = this.#parts.model.boundaries[0] ?? [];
     return cut.map(({ register }) => {
       const numbers = registers.get(register);
       assert(numbers !== undefined, `the front leaves ${register}`);

@@ -12,12 +12,12 @@ import { stateBytes } from './stage-io.ts';
 
 /** @param sourceBytes of the weights of each layer */
 export function layerCosts(model: MeasuredModel, sourceBytes: readonly number[]): LayerCost[] {
-  const { layers, cuts, statistics, positions } = model;
+  const { layers, boundaries, statistics, positions } = model;
   return layers.map(({ multiplications, inputs }, layer) => ({
     multiplications,
     sourceBytes: sourceBytes[layer] ?? 0,
     travel: {
-      state: stateBytes(cuts[layer] ?? [], 1),
+      state: stateBytes(boundaries[layer] ?? [], 1),
       inputs: stateBytes(inputs, 1),
       sums: sumsBytes(statistics[layer] ?? []) / (GROUP_CHUNKS * positions),
     },

@@ -11,7 +11,7 @@ import { addFixed, writeFixed } from '../../core/importance/fixed-point.ts';
 import {
   COUNT_BYTES,
   countsOffset,
-  momentsOffset,
+  gramOffset,
   SUM_BYTES,
 } from '../../core/importance/statistics.ts';
 import { lossStatistic } from '../../core/models/forward/measured-model.ts';
@@ -66,7 +66,7 @@ export class LossSums {
     const joined = new Uint8Array(own.length + this.#sums.length + COUNT_BYTES);
     joined.set(own.subarray(0, sumsEnd));
     joined.set(this.#sums, sumsEnd);
-    const countsEnd = momentsOffset(statistics);
+    const countsEnd = gramOffset(statistics);
     const at = countsEnd + this.#sums.length;
     joined.set(own.subarray(sumsEnd, countsEnd), sumsEnd + this.#sums.length);
     new DataView(joined.buffer).setBigUint64(at, this.#count, true);

@@ -25,13 +25,13 @@ export function measureBlobs(
 ): BlobProvider & Pick<LayerFragments, 'allow'> {
   const { network, model, front, kept, calibration, sourcesFor } = parts;
   const fragments = new LayerFragments(parts);
-  const relay = new StateRelay(network, parts.stop.signal);
+  const relay = new ActivationRelay(network, parts.stop.signal);
   const whole = async (peer: PeerId, blob: BlobName): Promise<Uint8Array | undefined> => {
     if (blob.kind === 'description') return parts.description;
     if (blob.kind === 'layer-fragments') return await fragments.of(peer, blob.layer);
     if (blob.kind === 'layer-inputs') return gather(await front.inputs(blob.layer, blob.chunk));
     if (blob.kind !== 'state') return undefined;
-    if (stateBytes(model.cuts[blob.boundary] ?? [], model.positions) !== blob.bytes)
+    if (stateBytes(model.boundaries[blob.boundary] ?? [], model.positions) !== blob.bytes)
       return undefined;
     if (blob.boundary === 0) return gather(await front.state(blob.chunk));
     const sources = sourcesFor(peer, blob);
@@ -62,7 +62,7 @@ interface Relayed {
 // The blocks of a blob are requested one after the other, so older blobs are not needed.
 const CACHE_BYTES = 64 * 1024 * 1024;
 
-class StateRelay {
+class ActivationRelay {
   readonly #network: Network;
   readonly #relayed = new Map<string, Relayed>();
   readonly #signal: AbortSignal;

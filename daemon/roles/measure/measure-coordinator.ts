@@ -19,14 +19,14 @@ import { groupSet } from '../../core/importance/group-set.ts';
 import { sourceBytesOf } from '../../core/plan/layer-source.ts';
 import { Measurement } from '../../core/schedule/measurement.ts';
 import type {
+  ActivationInput,
   MeasurementEffect,
   MeasurementEvent,
   MeasuringPeer,
-  StateInput,
 } from '../../core/schedule/measurement-events.ts';
 import type { ConnectedPeer, LinkSpeed } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import { Answer } from '../../util/deferred.ts';
+import { Deferred } from '../../util/deferred.ts';
 import { TaskGroup } from '../../util/task-group.ts';
 import type { Guests } from '../guests/offloading.ts';
 import { runFaults } from '../shared/faults.ts';
@@ -38,10 +38,10 @@ import type { Watched } from '../shared/watch.ts';
 import { layerCosts } from './layer-costs.ts';
 import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
-import { measureSight } from './measure-snapshot.ts';
-import { LentGroups } from './offloaded-groups.ts';
+import { measureSnapshot } from './measure-snapshot.ts';
+import { OffloadedGroups } from './offloaded-groups.ts';
 import { type OwnStage, openOwnStage } from './own-stage.ts';
-import type { MeasurePorts, MeasureTelling, Measuring } from './prepare-measure.ts';
+import type { MeasureContext, MeasurePorts, Measuring } from './prepare-measure.ts';
 import { stateBytes } from './stage-io.ts';
 import { SumsIntake, type SumsOf } from './sums-intake.ts';
 
@@ -65,17 +65,17 @@ interface Given {
 export class MeasureCoordinator {
   readonly #of: Measuring;
   readonly #ports: MeasurePorts & Watched;
-  readonly #telling: MeasureTelling;
+  readonly #context: MeasureContext;
   readonly #measurement: Measurement;
   readonly #blobs: ReturnType<typeof measureBlobs> | undefined;
   readonly #intake: SumsIntake;
-  readonly #lent: LentGroups | undefined;
+  readonly #offloaded: OffloadedGroups | undefined;
   readonly #description: Uint8Array;
   readonly #busy = new TaskGroup((error) => this.stop.abort(error));
   readonly #given = new Map<number, Given>();
   readonly #links = new FarLinks();
   readonly #groups: number[];
-  #finished: Answer<void> | undefined;
+  #finished: Deferred<void> | undefined;
   #isStuck = false;
   readonly own: OwnStage;
   readonly machines: Machines<StageLease, typeof COUNTS>;
@@ -86,17 +86,17 @@ export class MeasureCoordinator {
   /** Bytes of states that leases have pulled from other machines. */
   stateBytes = 0;
 
-  constructor(of: Measuring, ports: MeasurePorts, telling: MeasureTelling, guests?: Guests) {
+  constructor(of: Measuring, ports: MeasurePorts, context: MeasureContext, guests?: Guests) {
     const { model, run } = of;
     const { network } = ports;
     this.#of = of;
     this.#ports = ports;
-    this.#telling = telling;
+    this.#context = context;
     this.#description = ports.sha256(of.description);
     this.#groups = groupSizes(of.calibration.chunks.length);
     this.#measurement = new Measurement({
       layers: layerCosts(model, of.weights.map(sourceBytesOf)),
-      mayCut: (boundary) => model.cuts[boundary] !== undefined,
+      mayCut: (boundary) => model.boundaries[boundary] !== undefined,
       replicas: of.options.replicas,
       groups: this.#groups,
       positions: model.positions,
@@ -105,7 +105,7 @@ export class MeasureCoordinator {
       ...of,
       ports,
       leftOutOf: (group) => (group < this.#groups.length ? this.#leftOutOf(group) : undefined),
-      onMade: (...sums) => this.#lent?.homeMade(...sums),
+      onMade: (...sums) => this.#offloaded?.homeMade(...sums),
       onStored: (sums) => this.#stored(sums),
       onPulled: (peer, bytes) => {
         this.machines.share(peer).sumsBytes += bytes;
@@ -126,13 +126,13 @@ export class MeasureCoordinator {
       onLeft: (peer) => this.#feed({ kind: 'peer-left', peer }),
       onNotice: (text) => this.#notice(text),
     });
-    this.#lent =
+    this.#offloaded =
       guests &&
-      new LentGroups({
-        ...{ ...guests, of, ports, progress: telling.progress, stop: this.stop },
+      new OffloadedGroups({
+        ...{ ...guests, of, ports, progress: context.progress, stop: this.stop },
         ...{ measurement: this.#measurement, groups: this.#groups, blobs: this.#blobs },
         store: (...sums) => this.#intake.put(...sums),
-        onLent: (groups) => this.#feed({ kind: 'groups-lent', groups }),
+        onOffloaded: (groups) => this.#feed({ kind: 'groups-lent', groups }),
       });
   }
 
@@ -148,11 +148,13 @@ export class MeasureCoordinator {
     for (const { group, leftOut } of store.list()) await this.#void(group, leftOut);
     for (const sums of store.list()) {
       this.#stored(sums);
-      this.#telling.progress.addEarlier(this.#groups[sums.group] ?? 0);
+      this.#context.progress.addEarlier(this.#groups[sums.group] ?? 0);
     }
     this.machines.start();
-    this.#lent?.start();
-    this.#ports.watch?.show(measureSight(this.#of, this.#groups, this.#measurement, this.machines));
+    this.#offloaded?.start();
+    this.#ports.watch?.show(
+      measureSnapshot(this.#of, this.#groups, this.#measurement, this.machines),
+    );
     await this.#untilFinished();
   }
 
@@ -178,7 +180,7 @@ export class MeasureCoordinator {
     this.#ports.watch?.show(undefined);
     this.stop.abort();
     this.machines.stop(isSealed);
-    await this.#lent?.stop(isSealed);
+    await this.#offloaded?.stop(isSealed);
     await this.#busy.ended();
     this.own.close();
   }
@@ -196,12 +198,12 @@ export class MeasureCoordinator {
           this.#busy.add(this.#intake.take(from, sums, sums.digest, AbortSignal.any([gone])));
       },
     });
-    this.#finished = new Answer(AbortSignal.any([this.#telling.drain, this.stop.signal]));
+    this.#finished = new Deferred(AbortSignal.any([this.#context.drain, this.stop.signal]));
     if (this.#measurement.missing === 0) this.#finished.resolve();
     await this.#finished.promise.catch(() => undefined);
     stopTicking();
     stopListening?.();
-    if (this.#measurement.missing === 0) await this.#lent?.check();
+    if (this.#measurement.missing === 0) await this.#offloaded?.check();
     this.stop.signal.throwIfAborted();
     if (this.#measurement.missing === 0) return;
     throw new FaultError(runFaults.interrupted, { why: 'not all layers were measured' });
@@ -209,9 +211,9 @@ export class MeasureCoordinator {
 
   #offerOf({ peer, connected }: Machine<StageLease>): MeasuringPeer {
     const { multiplicationsPerSecond: speed } = connected?.hello ?? this.#ports.offer;
-    const roomBytes = connected?.hello.diskBytes ?? Number.MAX_SAFE_INTEGER;
+    const spaceBytes = connected?.hello.diskBytes ?? Number.MAX_SAFE_INTEGER;
     const link = connected && this.#links.joined(connected);
-    return { peer, speed, roomBytes, link, isLocal: connected === undefined };
+    return { peer, speed, spaceBytes, link, isLocal: connected === undefined };
   }
 
   #feed(event: MeasurementEvent): void {
@@ -244,7 +246,7 @@ export class MeasureCoordinator {
           to,
           names: peers.map(nameOf),
         }));
-        if (this.#ports.network !== undefined) this.#telling.report({ type: 'layers', stages });
+        if (this.#ports.network !== undefined) this.#context.report({ type: 'layers', stages });
         break;
       }
       case 'stuck': {
@@ -302,7 +304,7 @@ export class MeasureCoordinator {
     );
     const chunks = all.filter((chunk) => !leftOut.includes(chunk));
     if (inputs.some((input) => input.peer !== peer)) {
-      this.stateBytes += chunks.length * stateBytes(model.cuts[from] ?? [], model.positions);
+      this.stateBytes += chunks.length * stateBytes(model.boundaries[from] ?? [], model.positions);
     }
     return {
       ...effect,
@@ -320,7 +322,7 @@ export class MeasureCoordinator {
   }
 
   /** Lets a machine find those with its states. @returns their ids as it knows them */
-  #introduce(to: PeerId, inputs: readonly StateInput[]): PeerId[] {
+  #introduce(to: PeerId, inputs: readonly ActivationInput[]): PeerId[] {
     const { network } = this.#ports;
     for (const { peer } of inputs) if (network) introduce(network, to, peer);
     return inputs.map(({ peer }) => (peer === LOCAL_PEER ? (network?.self ?? peer) : peer));
@@ -338,7 +340,7 @@ export class MeasureCoordinator {
     const steps = Math.max(0, passed - given.passed);
     given.passed += steps;
     this.machines.share(given.machine.peer).steps += steps;
-    this.#telling.progress.add(steps);
+    this.#context.progress.add(steps);
     for (const digest of sums.slice(given.sums.length, given.request.collect.length)) {
       const pulled = this.#pullSums(given, digest);
       given.sums.push(pulled);
@@ -372,7 +374,7 @@ export class MeasureCoordinator {
     if (report.bad.length > 0 || (connected && report.sums.length < request.collect.length)) {
       throw new RefusedError('it has not measured all layers');
     }
-    const released = new Answer<void>(signal);
+    const released = new Deferred<void>(signal);
     given.release = released.resolve;
     if (!request.leavesState) released.resolve();
     this.#feed({ kind: 'stage-done', peer, lease, computeMs: report.computeMs });
@@ -389,7 +391,7 @@ export class MeasureCoordinator {
   }
 
   #notice(text: string): void {
-    if (!this.stop.signal.aborted) this.#telling.report({ type: 'notice', text });
+    if (!this.stop.signal.aborted) this.#context.report({ type: 'notice', text });
   }
 
   /** Leaves chunks out of every layer: their group is measured again without them. */

@@ -3,21 +3,21 @@
 import type { PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { type Pipeline, pipelineShare } from '../../core/estimate/pipeline-share.ts';
-import type { Doing, Sight } from '../../core/overview/snapshot.ts';
+import type { Activity, Snapshot } from '../../core/overview/snapshot.ts';
 import type { Measurement } from '../../core/schedule/measurement.ts';
 import type { Machines } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import type { Measuring } from './prepare-measure.ts';
 
-type Seen = Pick<Machines<StageLease, unknown>, 'doings' | 'here' | 'share'>;
+type Seen = Pick<Machines<StageLease, unknown>, 'activities' | 'here' | 'share'>;
 
 /** @param groups the chunks of each */
-export function measureSight(
+export function measureSnapshot(
   of: Measuring,
   groups: readonly number[],
   measurement: Measurement,
   machines: Seen,
-): Sight {
+): Snapshot {
   const nameOf = (peer: PeerId): string =>
     peer === LOCAL_PEER ? 'the coordinator' : machines.share(peer).name;
   const stageOf = (peer: PeerId) => measurement.stages.find(({ peers }) => peers.includes(peer));
@@ -26,7 +26,7 @@ export function measureSight(
     if (stageOf(peer) === undefined) return 'has no layers: others are faster, or have more room';
     return 'has run its layers; the others are still running theirs';
   };
-  const running = ({ from, to }: { from: number; to: number }): Doing => {
+  const running = ({ from, to }: { from: number; to: number }): Activity => {
     const before = measurement.stages.find((stage) => stage.to === from)?.peers ?? [];
     const names = before.map(nameOf).join(', ');
     const input = names === '' ? 'chunks' : `the results of layer ${from - 1} from ${names}`;
@@ -37,7 +37,7 @@ export function measureSight(
   };
   return {
     machines: () =>
-      machines.doings((peer, calls) => {
+      machines.activities((peer, calls) => {
         const open = calls.find(({ isAnswered }) => !isAnswered);
         return open ? running(stageOf(peer) ?? open.request) : { waitsFor: whyIdle(peer) };
       }),

@@ -5,18 +5,18 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { LockedMoments } from '../../../proto/formats/lockfile.ts';
+import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { CalibrationRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
-import { unmeasuredMoments } from '../../core/importance/gram.ts';
+import { unmeasuredGram } from '../../core/importance/gram.ts';
 import {
   type ImportanceMatrix,
   type MatrixEntry,
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
 import { forwardOf } from '../../core/models/families.ts';
-import { headWishesOf, measuredModel } from '../../core/models/forward/measured-model.ts';
+import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { whyNotMeasured } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
@@ -24,7 +24,7 @@ import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { type Measured, measure, type Reused } from './measure.ts';
 import { measureFaults } from './measure-faults.ts';
-import type { MeasurePorts, MeasureRequest, MeasureTelling } from './prepare-measure.ts';
+import type { MeasureContext, MeasurePorts, MeasureRequest } from './prepare-measure.ts';
 
 /**
  * Measures a described and fingerprinted source, unless an earlier run has. The weights of a hub are
@@ -43,13 +43,13 @@ export async function measureSource(
   source: Source,
   {
     ports,
-    telling,
+    context,
     onBegin,
   }: {
     readonly ports: Omit<MeasurePorts, 'network'> & {
       readonly network: () => MeasurePorts['network'];
     };
-    readonly telling: MeasureTelling;
+    readonly context: MeasureContext;
     readonly onBegin: MeasureRequest['onBegin'];
   },
 ): Promise<Measured | Reused> {
@@ -78,7 +78,7 @@ export async function measureSource(
     isNamed: request.shareCalibration === true,
   };
   const network = ports.network();
-  const measured = await measure(wanted, { ...ports, network }, telling);
+  const measured = await measure(wanted, { ...ports, network }, context);
   await source.checkUnchanged();
   return measured;
 }
@@ -114,7 +114,7 @@ export function unmeasuredMatrix(
   calibration: Pick<Calibration, 'datasets' | 'chunks' | 'chunkTokens'>,
 ): ImportanceMatrix {
   const forward = forwardOf(measuredOf(described));
-  const head = headWishesOf({ ...request, ppl: false }, forward);
+  const head = headOptionsOf({ ...request, ppl: false }, forward);
   const model = measuredModel(forward, request.ctx, head);
   return {
     entries: sortedByName(model.statistics.flat().flatMap(emptyEntries)),
@@ -125,13 +125,10 @@ export function unmeasuredMatrix(
 }
 
 /** The same of its moments. */
-export function plannedMoments(
-  described: DescribedSource,
-  request: CalibrationRequest,
-): LockedMoments[] {
+export function plannedGram(described: DescribedSource, request: CalibrationRequest): LockedGram[] {
   const forward = forwardOf(measuredOf(described));
-  const { statistics } = measuredModel(forward, request.ctx, headWishesOf(request, forward));
-  return unmeasuredMoments(statistics.flat());
+  const { statistics } = measuredModel(forward, request.ctx, headOptionsOf(request, forward));
+  return unmeasuredGram(statistics.flat());
 }
 
 function emptyEntries({ names, columns, matrices }: Statistic): MatrixEntry[] {

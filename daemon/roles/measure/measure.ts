@@ -20,30 +20,30 @@ import {
 } from '../../core/importance/coverage.ts';
 import type { MatrixEvent } from '../../core/importance/finished-matrix.ts';
 import { toBinary32 } from '../../core/importance/fixed-point.ts';
-import { momentsBytes } from '../../core/importance/gram.ts';
+import { gramBytes } from '../../core/importance/gram.ts';
 import {
   type ImportanceMatrix,
   type MatrixEntry,
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
 import { layerEntries, type MeasuredLayer } from '../../core/importance/measured.ts';
-import { momentsOffset, readCounts, viewStatistics } from '../../core/importance/statistics.ts';
+import { gramOffset, readCounts, viewStatistics } from '../../core/importance/statistics.ts';
 import { datasetsOf } from '../../core/importance/text-names.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import { lossStatistic } from '../../core/models/forward/measured-model.ts';
 import type { GuestPorts, Guests } from '../guests/offloading.ts';
-import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts';
+import { openCalibration, reportCalibration } from '../inputs/open-calibration.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { runFaults } from '../shared/faults.ts';
 import { findFinished, finishedId, isMatrixEvent, keepFinished } from './finished-matrices.ts';
-import { findMoments, type KeptMoments, MomentsWriter, momentsId } from './gram-store.ts';
+import { findGram, type GramStore, GramWriter, gramId } from './gram-store.ts';
 import { MeasureCoordinator, type MeasureShare } from './measure-coordinator.ts';
 import {
   type BeginningMeasurement,
+  type MeasureContext,
   type MeasurePorts,
   type MeasureRequest,
-  type MeasureTelling,
   type Measuring,
   openFetching,
   prepare,
@@ -55,13 +55,13 @@ import { FILES_MAX } from './sums-store.ts';
 export interface Reused {
   readonly matrix: ImportanceMatrix;
   readonly measuredAt: Date;
-  readonly moments?: KeptMoments;
+  readonly moments?: GramStore;
 }
 
 export interface Measured {
   readonly matrix: ImportanceMatrix;
   readonly measuredAt?: undefined;
-  readonly moments?: KeptMoments;
+  readonly moments?: GramStore;
   /** The run's id among machines, under which they store its weights. */
   readonly run: string;
   readonly shares: readonly MeasureShare[];
@@ -75,7 +75,7 @@ export interface Measured {
 }
 
 // More take some ten seconds, in which no progress shows.
-const MOMENTS_TOLD_BYTES = 2 ** 30;
+const GRAM_TOLD_BYTES = 2 ** 30;
 
 // Without --min-expert-tokens, experts with fewer tokens than this are named.
 const FLOOR_TOKENS = 32;
@@ -84,53 +84,53 @@ const FLOOR_TOKENS = 32;
 export async function measure(
   request: MeasureRequest,
   ports: MeasurePorts & GuestPorts,
-  telling: MeasureTelling,
+  context: MeasureContext,
 ): Promise<Measured | Reused> {
-  const { report, drain } = telling;
+  const { report, drain } = context;
   const { model } = request.described;
   const opened = await openCalibration(request.calibration, model, ports, drain);
   const datasets = datasetsOf(opened.files, request.isNamed || request.calibration.default);
   const calibration = { ...opened.calibration, datasets };
-  tellCalibration(opened, report);
+  reportCalibration(opened, report);
   const prepared = await prepare(request, calibration, ports, report);
   const name = finishedId(ports.sha256, prepared.id, request.calibration);
-  const folder = request.calibration.moments && momentsId(ports.sha256, name);
+  const folder = request.calibration.moments && gramId(ports.sha256, name);
   const finished = await findFinished(name, ports);
-  const moments = folder === undefined ? undefined : await findMoments(folder, ports);
-  const { lending } = ports;
+  const moments = folder === undefined ? undefined : await findGram(folder, ports);
+  const { offloading } = ports;
   const guests = await guestsOf(request, prepared.id, ports);
   const isWhole = finished !== undefined && (folder === undefined || moments !== undefined);
-  if (isWhole && lending?.restsOn(finished.lent ?? []) !== false) {
+  if (isWhole && offloading?.restsOn(finished.offloaded ?? []) !== false) {
     await prepared.files.drop();
-    await lending?.dropSums(prepared.id, async () => undefined);
+    await offloading?.dropSums(prepared.id, async () => undefined);
     for (const event of finished.told) report(event);
     return { matrix: { ...finished.matrix, datasets }, measuredAt: finished.measuredAt, moments };
   }
   const others = ports.network?.peers().length ?? 0;
-  const room = measuringRoom(prepared.model, calibration.chunks.length, others);
-  await request.onBegin?.({ calibration, ...room });
+  const space = measuringSpace(prepared.model, calibration.chunks.length, others);
+  await request.onBegin?.({ calibration, ...space });
   const told: MatrixEvent[] = [];
   const noting = (event: RunEvent): void => {
     if (isMatrixEvent(event)) told.push(event);
     report(event);
   };
-  const fetching = await openFetching(request, prepared, ports, telling);
-  await lending?.dropSums(prepared.id, (group) => fetching.store.drop(group));
+  const fetching = await openFetching(request, prepared, ports, context);
+  await offloading?.dropSums(prepared.id, (group) => fetching.store.drop(group));
   const { source, calibration: options } = request;
   const fragments = new FragmentDigests(source, ports.kernels);
   const measuring = { ...prepared, ...fetching, source, calibration, options, fragments };
-  telling.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
-  const writer = folder === undefined ? undefined : new MomentsWriter(folder, ports, drain);
+  context.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
+  const writer = folder === undefined ? undefined : new GramWriter(folder, ports, drain);
   const measured = await measureAll(
     measuring,
     ports,
-    { ...telling, report: noting },
+    { ...context, report: noting },
     writer,
     guests,
   );
   const forget = async (): Promise<void> => {
-    const lent = lending?.comparisons.filter(({ sums }) => sums?.id === prepared.id);
-    await keepFinished(name, { matrix: measured.matrix, told, lent }, ports);
+    const offloaded = offloading?.comparisons.filter(({ sums }) => sums?.id === prepared.id);
+    await keepFinished(name, { matrix: measured.matrix, told, offloaded }, ports);
     await prepared.files.drop();
   };
   return { ...measured, forget, moments: await writer?.end() };
@@ -139,14 +139,14 @@ export async function measure(
 async function guestsOf(
   { source, described, calibration, isNamed }: MeasureRequest,
   id: string,
-  { lending }: GuestPorts,
+  { offloading }: GuestPorts,
 ): Promise<Guests | undefined> {
   // Also where they get nothing now: sums of an earlier process may be theirs.
-  const guests = await lending?.open(source, described.files, [id]);
-  if (calibration.moments) return lending?.refuse('guests do not measure for --refine');
+  const guests = await offloading?.open(source, described.files, [id]);
+  if (calibration.moments) return offloading?.refuse('guests do not measure for --refine');
   // The states that a guest gets tell the tokens.
   if (calibration.files.length === 0 || isNamed) return guests;
-  return lending?.refuse(
+  return offloading?.refuse(
     'guests do not measure, since they would see your text: --share-calibration lets them',
   );
 }
@@ -155,21 +155,21 @@ async function guestsOf(
 export async function measureAll(
   of: Measuring,
   ports: MeasurePorts,
-  telling: MeasureTelling,
-  writer?: MomentsWriter,
+  context: MeasureContext,
+  writer?: GramWriter,
   guests?: Guests,
 ): Promise<Omit<Measured, 'forget'>> {
   const { run, model, calibration, fragments } = of;
-  const { report, drain, goesOn } = telling;
-  const coordinator = new MeasureCoordinator(of, ports, telling, guests);
+  const { report, drain, goesOn } = context;
+  const coordinator = new MeasureCoordinator(of, ports, context, guests);
   let isSealed: boolean | undefined = false;
   try {
     if (needsChains(of)) of.chains?.start((error) => coordinator.stop.abort(error));
     await coordinator.run();
-    const chunks = await cover(coordinator, of, telling);
+    const chunks = await cover(coordinator, of, context);
     const chains = await prove(of, drain);
-    const large = momentsBytes(model.statistics.flat());
-    if (large > MOMENTS_TOLD_BYTES) {
+    const large = gramBytes(model.statistics.flat());
+    if (large > GRAM_TOLD_BYTES) {
       report({
         type: 'notice',
         text: `writing ${sizeText(large)} of moments into the data directory`,
@@ -240,7 +240,7 @@ async function prove(
 async function cover(
   coordinator: MeasureCoordinator,
   { model, calibration, options }: Measuring,
-  { report, progress }: MeasureTelling,
+  { report, progress }: MeasureContext,
 ): Promise<number> {
   const floor = options.minExpertTokens;
   let chunks = calibration.chunks.length;
@@ -281,7 +281,7 @@ const EXPERTS_NAMED_MAX = 32;
 async function finish(
   coordinator: MeasureCoordinator,
   { statistics, loss }: MeasuredModel,
-  writer?: MomentsWriter,
+  writer?: GramWriter,
 ): Promise<{
   readonly entries: readonly MatrixEntry[];
   readonly experts: readonly ExpertCounts[];
@@ -306,24 +306,24 @@ async function finish(
 // Measuring room: the most disk that a measurement takes on the coordinator's machine.
 
 /** @param others machines that also measure, and get states from here */
-function measuringRoom(
-  { statistics, cuts, positions }: MeasuredModel,
+function measuringSpace(
+  { statistics, boundaries, positions }: MeasuredModel,
   chunks: number,
   others: number,
 ): Pick<BeginningMeasurement, 'sumsBytes' | 'matrixBytes'> {
-  const layers = statistics.reduce((sum, layer) => sum + momentsOffset(layer), 0);
+  const layers = statistics.reduce((sum, layer) => sum + gramOffset(layer), 0);
   // The groups of a layer, and the file that joins them.
   const files = 1 + Math.min(FILES_MAX, Math.ceil(chunks / GROUP_CHUNKS));
   // The groups so far, those on their way through the machines, and the finished moments.
   const copies = 1 + Math.min(2 + others, Math.ceil(chunks / GROUP_CHUNKS));
-  const moments = copies * momentsBytes(statistics.flat());
+  const moments = copies * gramBytes(statistics.flat());
   // A group on its way to each machine, and the one before it.
   const states = others === 0 ? 0 : Math.min(chunks, GROUP_CHUNKS * (others + 1));
   const numbers = statistics.flat().reduce((sum, { names, matrices, columns, isSigned }) => {
     return sum + names.length * matrices * ((isSigned ? 2 : 1) * columns + 1);
   }, 0);
   return {
-    sumsBytes: layers * files + moments + states * stateBytes(cuts[0] ?? [], positions),
+    sumsBytes: layers * files + moments + states * stateBytes(boundaries[0] ?? [], positions),
     matrixBytes: numbers * Float32Array.BYTES_PER_ELEMENT,
   };
 }

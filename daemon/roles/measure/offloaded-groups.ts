@@ -24,33 +24,33 @@ import { signedSums } from '../../core/plan/attestation.ts';
 import { fragmentsOf, sourceBytesOf } from '../../core/plan/layer-source.ts';
 import type { Measurement } from '../../core/schedule/measurement.ts';
 import type { BlobProvider } from '../../ports/index.ts';
-import { type Job, type Pull, type Seat, Twice } from '../guests/cross-check.ts';
+import { CrossCheck, type Job, type Pull, type Session } from '../guests/cross-check.ts';
 import { type Guests, Withdrawn } from '../guests/offloading.ts';
 import { partOf } from '../shared/machines.ts';
-import { tryAgain } from '../shared/retry.ts';
-import type { MeasurePorts, MeasureTelling, Measuring } from './prepare-measure.ts';
+import { retry } from '../shared/retry.ts';
+import type { MeasureContext, MeasurePorts, Measuring } from './prepare-measure.ts';
 import { stateBytes } from './stage-io.ts';
 import type { SumsOf } from './sums-intake.ts';
 
-interface LentGroupsParts extends Guests {
+interface OffloadedGroupsParts extends Guests {
   readonly of: Measuring;
   readonly ports: MeasurePorts;
-  readonly progress: MeasureTelling['progress'];
+  readonly progress: MeasureContext['progress'];
   readonly measurement: Pick<Measurement, 'untouched'>;
   /** The chunks of each group. */
   readonly groups: readonly number[];
   readonly blobs: BlobProvider | undefined;
   readonly store: (of: SumsOf, bytes: Uint8Array) => Promise<void>;
-  readonly onLent: (groups: readonly number[]) => void;
+  readonly onOffloaded: (groups: readonly number[]) => void;
   readonly stop: AbortController;
 }
 
 // Sums wait on the guest's disk: those of one group while it computes the next, and one second making.
 const GROUPS_KEPT = 3;
 
-export class LentGroups {
-  readonly #parts: LentGroupsParts;
-  readonly #twice: Twice<StageLease> | undefined;
+export class OffloadedGroups {
+  readonly #parts: OffloadedGroupsParts;
+  readonly #crossCheck: CrossCheck<StageLease> | undefined;
   readonly #layers: number[];
   readonly #weightsBytes: number;
   readonly #sumsBytes: number;
@@ -58,9 +58,9 @@ export class LentGroups {
   readonly #home = new Map<number, Map<number, Uint8Array>>();
   #ask: Ask | undefined;
 
-  constructor(parts: LentGroupsParts) {
-    const { of, lending, measurement, onLent, stop } = parts;
-    const { door } = lending.ports.hall;
+  constructor(parts: OffloadedGroupsParts) {
+    const { of, offloading, measurement, onOffloaded, stop } = parts;
+    const { guestNetwork } = offloading.ports.guestAccess;
     this.#parts = parts;
     this.#layers = [...of.model.layers.keys()];
     this.#weightsBytes = sourceBytesOf(of.weights.flat());
@@ -70,35 +70,35 @@ export class LentGroups {
       this.#ask = await parts.ask();
       return this.#ask;
     };
-    this.#twice =
-      door &&
-      new Twice<StageLease>(
+    this.#crossCheck =
+      guestNetwork &&
+      new CrossCheck<StageLease>(
         {
-          ...{ run: of.run, ask, onLent, stop, atOnce: 1, roomOf: () => GROUPS_KEPT },
-          fitting: (seats) => seats.filter(({ hello }) => hello.diskBytes >= diskBytes),
+          ...{ run: of.run, ask, onOffloaded, stop, atOnce: 1, freeSpaceOf: () => GROUPS_KEPT },
+          fitting: (sessions) => sessions.filter(({ hello }) => hello.diskBytes >= diskBytes),
           next: (isOpen) => {
             const group = measurement.untouched.find((each) => !isOpen(each));
             return group === undefined ? undefined : this.#job(group);
           },
         },
-        lending,
-        door,
+        offloading,
+        guestNetwork,
       );
   }
 
   start(): void {
-    this.#twice?.start();
+    this.#crossCheck?.start();
   }
 
   async stop(isSealed: boolean | undefined): Promise<void> {
-    await this.#twice?.stop(isSealed);
+    await this.#crossCheck?.stop(isSealed);
   }
 
   /** Called with all sums of the home, before they are stored. */
   homeMade(of: SumsOf, bytes: Uint8Array): Promise<void> | undefined {
     // With a bad chunk there is nothing to compare.
-    if (of.leftOut.length > 0) this.#twice?.drop(of.group);
-    return this.#twice?.isOpen(of.group) ? this.#compare(of, bytes) : undefined;
+    if (of.leftOut.length > 0) this.#crossCheck?.drop(of.group);
+    return this.#crossCheck?.isOpen(of.group) ? this.#compare(of, bytes) : undefined;
   }
 
   async #compare({ layer, group }: SumsOf, bytes: Uint8Array): Promise<void> {
@@ -107,15 +107,18 @@ export class LentGroups {
     this.#home.set(group, digests.set(layer, digest));
     if (digests.size < this.#layers.length) return;
     const all = this.#layers.flatMap((each) => digests.get(each) ?? []);
-    this.#twice?.homeMade(group, signedSums(this.#parts.ports.sha256, this.#request(group), all));
+    this.#crossCheck?.homeMade(
+      group,
+      signedSums(this.#parts.ports.sha256, this.#request(group), all),
+    );
   }
 
   /** Called when all sums are stored. @throws Withdrawn after it has deleted those of guests that are out */
   async check(): Promise<void> {
-    const { of, lending, groups } = this.#parts;
-    for (const group of groups.keys()) this.#twice?.drop(group);
-    await this.#twice?.settled();
-    if (await lending.dropSums(of.id, (group) => of.store.drop(group))) throw new Withdrawn();
+    const { of, offloading, groups } = this.#parts;
+    for (const group of groups.keys()) this.#crossCheck?.drop(group);
+    await this.#crossCheck?.settled();
+    if (await offloading.dropSums(of.id, (group) => of.store.drop(group))) throw new Withdrawn();
   }
 
   #request(group: number): StageLease {
@@ -142,7 +145,7 @@ export class LentGroups {
       sums: { id: of.id, group },
       units: madeOf(this.#layers.map(() => new Uint8Array())).map(({ unit }) => unit),
       claimOf: ({ sums, signature = new Uint8Array() }) => ({ made: madeOf(sums), signature }),
-      seconds: (seat) => this.#seconds(seat, request.chunks.length),
+      seconds: (session) => this.#seconds(session, request.chunks.length),
       read: async (to, blob, ...part) => {
         if (blob.kind === 'layer-fragments') {
           return partOf(await this.#echo(to.peer, blob), blob.bytes, ...part);
@@ -155,12 +158,12 @@ export class LentGroups {
     };
   }
 
-  #seconds({ hello, line, hasAnswered }: Seat, chunks: number): number {
-    const { layers, cuts, positions } = this.#parts.of.model;
+  #seconds({ hello, line, hasAnswered }: Session, chunks: number): number {
+    const { layers, boundaries, positions } = this.#parts.of.model;
     const { toBytesPerSecond, fromBytesPerSecond } = line();
     const work = layers.reduce((sum, { multiplications }) => sum + multiplications, 0);
     const states = stateBytes(
-      [...(cuts[0] ?? []), ...layers.flatMap(({ inputs }) => inputs)],
+      [...(boundaries[0] ?? []), ...layers.flatMap(({ inputs }) => inputs)],
       positions,
     );
     return (
@@ -175,12 +178,17 @@ export class LentGroups {
     peer: PeerId,
     blob: Extract<BlobName, { kind: 'layer-fragments' }>,
   ): Promise<Uint8Array | undefined> {
-    const { of, lending, stop } = this.#parts;
+    const { of, offloading, stop } = this.#parts;
     const pieces = of.weights[blob.layer]?.flatMap((weight) => weight.pieces) ?? [];
     const count = pieces.reduce((sum, piece) => sum + fragmentsOf(piece), 0);
     if (blob.bytes !== count * DIGEST_BYTES) return undefined;
     const told = new Uint8Array(blob.bytes);
-    const pulled = lending.ports.hall.door?.network.pull([peer], blob, told, stop);
+    const pulled = offloading.ports.guestAccess.guestNetwork?.network.pull(
+      [peer],
+      blob,
+      told,
+      stop,
+    );
     return await pulled?.then(
       () => told,
       () => undefined,
@@ -201,7 +209,7 @@ export class LentGroups {
           const found = await this.#digest(layer, group, into);
           if (hex(found) !== hex(digest)) throw new Error('they are not the signed sums');
         };
-        await tryAgain(attempt, ports.clock, signal);
+        await retry(attempt, ports.clock, signal);
         checkSums(statistics, into);
         return into;
       });

@@ -1,39 +1,39 @@
 /**
  * Own stage: what the coordinator's machine needs to run layers itself.
  *
- *   source or fetched pieces ──▶ Stage;  tokens ──▶ ModelFront
+ *   source or fetched pieces ──▶ Stage;  tokens ──▶ InputEmbeddings
  */
 
 import type { WeightSource } from '../../core/plan/layer-source.ts';
 import type { WeightPiece } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { FileChains } from '../proof/file-chains.ts';
-import { KeptBlobs } from './blob-store.ts';
-import { ModelFront } from './input-embeddings.ts';
+import { BlobStore } from './blob-store.ts';
+import { InputEmbeddings } from './input-embeddings.ts';
 import type { MeasurePorts, Measuring } from './prepare-measure.ts';
 import { Stage } from './stage.ts';
 
 export interface OwnStage {
-  readonly front: ModelFront;
+  readonly front: InputEmbeddings;
   readonly stage: Stage;
-  readonly kept: KeptBlobs;
+  readonly kept: BlobStore;
   readonly close: () => void;
 }
 
 // Embeddings are a small part of the work.
-const FRONT_THREADS = 1;
+const EMBEDDING_THREADS = 1;
 
 export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
   const { reference, forward, model, sourceOf, chains, calibration } = of;
-  const frontKernels = ports.openForward(FRONT_THREADS);
+  const embeddingKernels = ports.openForward(EMBEDDING_THREADS);
   const locate = (wanted: readonly WeightSource[]): Promise<WeightPiece[][]> =>
     chains === undefined ? placesOf(wanted, of) : fetchedPlaces(wanted, chains);
   const all = [...calibration.chunks, ...calibration.reserve];
-  const front = new ModelFront({
+  const front = new InputEmbeddings({
     forward,
     model,
     reference,
-    kernels: frontKernels,
+    kernels: embeddingKernels,
     tokens: (chunk) => {
       const tokens = all[chunk];
       assert(tokens !== undefined, `the calibration has a chunk ${chunk}`);
@@ -45,13 +45,13 @@ export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
       return { weight: wanted.weight, pieces };
     },
   });
-  const kept = new KeptBlobs(ports);
+  const kept = new BlobStore(ports);
   const stage = new Stage(
     { ...ports, kept, memoryBytes: ports.offer.memoryBytes },
     { ...of, weights: { locate: (_, wanted) => locate(wanted) } },
   );
   const close = (): void => {
-    for (const each of [front, stage, frontKernels]) each.close();
+    for (const each of [front, stage, embeddingKernels]) each.close();
   };
   return { front, stage, kept, close };
 }

@@ -14,8 +14,8 @@ import type { Calibration } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
 import { CONTRACT, type Field, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
-import { encodeDescription, type PassWishes } from '../../core/models/forward/description.ts';
-import { headWishesOf, measuredModel } from '../../core/models/forward/measured-model.ts';
+import { encodeDescription, type PassOptions } from '../../core/models/forward/description.ts';
+import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
 import { arithmeticOf, isAsReleased } from '../../core/plan/arithmetic.ts';
 import { tensorPieces } from '../../core/plan/file-segments.ts';
 import { type LayerPiece, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
@@ -78,7 +78,7 @@ export interface MeasureRequest {
   readonly calibration: CalibrationRequest;
   readonly source: Source;
   readonly checkpoint: Checkpoint;
-  readonly described: Pick<DescribedSource, 'model' | 'towers' | 'files'>;
+  readonly described: Pick<DescribedSource, 'model' | 'encoders' | 'files'>;
   readonly fileDigests: ReadonlyMap<string, string>;
   /** Whether downloaded files stay on this machine. */
   readonly keepSource: boolean;
@@ -98,7 +98,7 @@ export interface BeginningMeasurement {
   readonly matrixBytes: number;
 }
 
-export interface MeasureTelling {
+export interface MeasureContext {
   readonly report: (event: RunEvent) => void;
   readonly progress: Progress;
   readonly drain: AbortSignal;
@@ -139,7 +139,7 @@ export interface Measuring extends Prepared, Fetching {
   readonly calibration: Calibration;
   readonly options: Pick<CalibrationRequest, 'replicas' | 'waveChunks' | 'minExpertTokens'>;
   readonly fragments: FragmentDigests;
-  /** As that of a ModelFront. */
+  /** As that of a InputEmbeddings. */
   readonly reference?: (chunk: number) => Promise<Float32Array>;
   /** Thrown for a chunk whose numbers are not finite, which is otherwise left out. */
   readonly badChunk?: FaultError;
@@ -150,7 +150,7 @@ export async function prepare(
   request: MeasureRequest,
   calibration: Calibration,
   ports: MeasurePorts,
-  report: MeasureTelling['report'],
+  report: MeasureContext['report'],
 ): Promise<Prepared> {
   const { source, checkpoint, described, fileDigests, purpose } = request;
   if (source.path === undefined) throw new FaultError(measureFaults.gguf);
@@ -160,7 +160,7 @@ export async function prepare(
   const all = [...tensorsOf(checkpoint), ...described.model.tensors];
   const tensors = new Map(all.map((tensor) => [tensor.name, tensor]));
   const passOf = async (signed: boolean | undefined) => {
-    const head = headWishesOf({ ...request.calibration, signed }, forward);
+    const head = headOptionsOf({ ...request.calibration, signed }, forward);
     const model = measuredModel(forward, chunkTokens, head);
     const description = await describePass(request, { positions: chunkTokens, head });
     return { forward, model, tensors, fileDigests, description, purpose };
@@ -209,14 +209,14 @@ export async function describePass(
     checkpoint,
     fileDigests,
   }: Pick<MeasureRequest, 'source' | 'checkpoint' | 'fileDigests'>,
-  wishes: PassWishes,
+  options: PassOptions,
 ): Promise<Uint8Array> {
   // Other files have no tensor of the model, so nobody reads them.
   const used = checkpoint.files.flatMap(({ file, bytes }) => {
     const digest = fileDigests.get(file);
     return digest === undefined ? [] : [{ file, bytes, digest }];
   });
-  return encodeDescription({ ...(await readHeaders(source, checkpoint, used)), ...wishes });
+  return encodeDescription({ ...(await readHeaders(source, checkpoint, used)), ...options });
 }
 
 /** Finds the weights of a pass, names it, and opens the folder of its sums. */
@@ -224,7 +224,7 @@ export async function preparePass(
   pass: Pass & Pick<Prepared, 'description'> & Pick<MeasureRequest, 'purpose'>,
   calibration: Calibration,
   ports: MeasurePorts,
-  report: MeasureTelling['report'],
+  report: MeasureContext['report'],
 ): Promise<Prepared> {
   const { forward, model, tensors, fileDigests, purpose } = pass;
   const sources = (weights: Parameters<typeof weightSources>[0]): WeightSource[] =>
@@ -256,7 +256,7 @@ export async function openFetching(
   request: Pick<MeasureRequest, 'source' | 'described' | 'fileDigests' | 'keepSource'>,
   { id, fields, files, weights, front, model }: Prepared,
   ports: MeasurePorts,
-  { progress, drain, goesOn }: MeasureTelling,
+  { progress, drain, goesOn }: MeasureContext,
 ): Promise<Fetching> {
   const { source, described, fileDigests, keepSource } = request;
   const store = await SumsStore.open(files, model.statistics, ports.sha256);

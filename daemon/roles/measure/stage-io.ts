@@ -6,10 +6,10 @@
  * binary32, little endian, register after register as the cut lists them.
  */
 
-import type { StateRegister } from '../../core/models/forward.ts';
+import type { ActivationRegister } from '../../core/models/forward.ts';
 
 /** The size of a cut's blob for one chunk. */
-export function stateBytes(registers: readonly StateRegister[], positions: number): number {
+export function stateBytes(registers: readonly ActivationRegister[], positions: number): number {
   const numbers = registers.reduce((sum, { width }) => sum + width * positions, 0);
   return numbers * Float32Array.BYTES_PER_ELEMENT;
 }

@@ -9,14 +9,19 @@
 
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { countedOf, type MeasuredModel } from '../../core/models/forward/measured-model.ts';
-import type { Layer, Register, StateRegister, Statistic } from '../../core/models/forward.ts';
+import type { ActivationRegister, Layer, Register, Statistic } from '../../core/models/forward.ts';
 import { listOf, roundedOf } from '../../core/score/passes.ts';
 import type { Clock, LayerJob, PreparedLayer } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import { Answer } from '../../util/deferred.ts';
-import { Credit } from '../../util/semaphore.ts';
+import { Deferred } from '../../util/deferred.ts';
+import { Semaphore } from '../../util/semaphore.ts';
 import { LossSums } from './loss-sums.ts';
-import { LEASES_AT_A_TIME, planWaves, WAVES_IN_MEMORY, type WavePlan } from './ubatch-plan.ts';
+import {
+  LEASES_AT_A_TIME,
+  planUbatches,
+  UBATCHES_IN_MEMORY,
+  type UbatchPlan,
+} from './ubatch-plan.ts';
 
 export interface StageTask {
   /** Layers [from, to). */
@@ -88,14 +93,14 @@ export interface StageRunnerParts {
 
 interface Stage extends StageTask {
   readonly prepared: readonly PreparedLayer[];
-  readonly registers: readonly StateRegister[];
-  readonly plan: WavePlan;
+  readonly registers: readonly ActivationRegister[];
+  readonly plan: UbatchPlan;
   readonly io: StageIo;
   readonly signal: AbortSignal;
   readonly sums: Map<number, LayerAccount>;
   readonly bad: Set<number>;
   /** Waves of this lease in memory. */
-  waves: number;
+  ubatches: number;
   computeMs: number;
 }
 
@@ -107,7 +112,7 @@ interface LayerAccount {
   readonly losses: LossSums | undefined;
 }
 
-interface Wave {
+interface Ubatch {
   readonly chunks: readonly number[];
   /** The numbers of each register: (chunks × positions × width). */
   readonly state: ReadonlyMap<Register, Float32Array>;
@@ -115,9 +120,9 @@ interface Wave {
 
 export class StageRunner {
   readonly #parts: StageRunnerParts;
-  readonly #computing = new Credit(1);
+  readonly #computing = new Semaphore(1);
   /** Waves in memory beyond the first of each lease. */
-  #secondWaves = 0;
+  #secondUbatches = 0;
   /** Leases that wait for room. */
   readonly #waiting: (() => void)[] = [];
   #running = 0;
@@ -158,9 +163,11 @@ export class StageRunner {
           break;
         }
         const fetched = this.#fetch(stage, chunks);
-        computed = Promise.all([fetched, computed]).then(([wave]) => this.#compute(stage, wave));
+        computed = Promise.all([fetched, computed]).then(([ubatch]) =>
+          this.#compute(stage, ubatch),
+        );
         kept = Promise.all([fetched, computed, kept])
-          .then(([wave]) => this.#keep(stage, wave))
+          .then(([ubatch]) => this.#keep(stage, ubatch))
           .finally(() => this.#leave(stage));
         kept.catch((error: unknown) => failed.abort(error));
         await fetched;
@@ -178,16 +185,16 @@ export class StageRunner {
 
   /** Every lease may always have one wave in memory; only one lease a second wave. */
   async #enter(stage: Stage): Promise<void> {
-    while (stage.waves > 0 && this.#secondWaves >= WAVES_IN_MEMORY - LEASES_AT_A_TIME) {
+    while (stage.ubatches > 0 && this.#secondUbatches >= UBATCHES_IN_MEMORY - LEASES_AT_A_TIME) {
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     }
-    if (stage.waves > 0) this.#secondWaves++;
-    stage.waves++;
+    if (stage.ubatches > 0) this.#secondUbatches++;
+    stage.ubatches++;
   }
 
   #leave(stage: Stage): void {
-    stage.waves--;
-    if (stage.waves > 0) this.#secondWaves--;
+    stage.ubatches--;
+    if (stage.ubatches > 0) this.#secondUbatches--;
     for (const look of this.#waiting.splice(0)) look();
   }
 
@@ -198,29 +205,29 @@ export class StageRunner {
     for (const index of indexes) {
       signal.throwIfAborted();
       // The weights go on arriving for the next lease, but this one must be able to end.
-      const ready = new Answer<PreparedLayer>(signal);
+      const ready = new Deferred<PreparedLayer>(signal);
       layer(index).then(ready.resolve, ready.reject);
       prepared.push(await ready.promise);
     }
     const registers = stageRegisters(model, indexes);
     const plan = this.#plan(task, prepared, registers);
     if (this.#scratch.length < plan.scratchBytes) this.#scratch = new Uint8Array(plan.scratchBytes);
-    const empty = { sums: new Map(), bad: new Set<number>(), waves: 0, computeMs: 0 };
+    const empty = { sums: new Map(), bad: new Set<number>(), ubatches: 0, computeMs: 0 };
     return { ...task, prepared, registers, plan, io, signal, ...empty };
   }
 
   #plan(
     task: StageTask,
     prepared: readonly PreparedLayer[],
-    registers: readonly StateRegister[],
-  ): WavePlan {
+    registers: readonly ActivationRegister[],
+  ): UbatchPlan {
     const { model, memoryBytes, cacheBytes, sourceBytes } = this.#parts;
     const { positions } = model;
     const widths = registers.reduce((sum, { width }) => sum + width, 0);
     const sums = [...task.collect].map((index) => sumsBytes(model.statistics[index] ?? []));
     let weights = 0;
     for (let index = task.from; index < task.to; index++) weights += sourceBytes(index);
-    return planWaves({
+    return planUbatches({
       chunks: task.chunks.length,
       positions,
       stateBytes: positions * widths * Float32Array.BYTES_PER_ELEMENT,
@@ -231,11 +238,11 @@ export class StageRunner {
       memoryBytes,
       // Each wave reads the weights that memory does not hold.
       isWhole: task.isWhole || weights > cacheBytes,
-      waveChunksMax: task.waveChunks === 0 ? task.chunks.length : task.waveChunks,
+      ubatchChunksMax: task.waveChunks === 0 ? task.chunks.length : task.waveChunks,
     });
   }
 
-  async #fetch(stage: Stage, chunks: readonly number[]): Promise<Wave> {
+  async #fetch(stage: Stage, chunks: readonly number[]): Promise<Ubatch> {
     const { model } = this.#parts;
     const { io, from, to, signal } = stage;
     const state = new Map(
@@ -244,17 +251,17 @@ export class StageRunner {
         this.#numbers(chunks.length * model.positions * width),
       ]),
     );
-    const wave = { chunks, state };
-    const cut = model.cuts[from] ?? [];
+    const ubatch = { chunks, state };
+    const cut = model.boundaries[from] ?? [];
     for (const [at, chunk] of chunks.entries()) {
-      await io.readState(from, chunk, this.#views(wave, cut, at), signal);
+      await io.readState(from, chunk, this.#views(ubatch, cut, at), signal);
       for (let index = from; index < to; index++) {
         const inputs = inputsOf(model, index);
         if (inputs.length === 0) continue;
-        await io.readInputs(index, chunk, this.#views(wave, inputs, at), signal);
+        await io.readInputs(index, chunk, this.#views(ubatch, inputs, at), signal);
       }
     }
-    return wave;
+    return ubatch;
   }
 
   /** The buffer is not cleared: each register is written before it is read. */
@@ -266,7 +273,7 @@ export class StageRunner {
     return new Float32Array(count);
   }
 
-  #reuse({ state }: Wave): void {
+  #reuse({ state }: Ubatch): void {
     for (const numbers of state.values()) {
       const spare = this.#spare.get(numbers.length) ?? [];
       spare.push(numbers);
@@ -275,17 +282,22 @@ export class StageRunner {
   }
 
   /** The numbers of one chunk of a wave (by its place in it), register by register. */
-  #views(wave: Wave, registers: readonly StateRegister[], at: number, count = 1): Float32Array[] {
+  #views(
+    ubatch: Ubatch,
+    registers: readonly ActivationRegister[],
+    at: number,
+    count = 1,
+  ): Float32Array[] {
     const { positions } = this.#parts.model;
     return registers.map(({ register, width }) => {
-      const whole = wave.state.get(register);
+      const whole = ubatch.state.get(register);
       assert(whole !== undefined, `the wave has a register ${register}`);
       const numbers = positions * width;
       return whole.subarray(at * numbers, (at + count) * numbers);
     });
   }
 
-  async #compute(stage: Stage, wave: Wave): Promise<void> {
+  async #compute(stage: Stage, ubatch: Ubatch): Promise<void> {
     const { from, to, signal } = stage;
     const { clock, model } = this.#parts;
     const stopComputing = await this.#computing.take(1);
@@ -293,14 +305,14 @@ export class StageRunner {
     try {
       for (let index = from; index < to && stage.bad.size === 0; index++) {
         signal.throwIfAborted();
-        await this.#runLayer(stage, wave, index);
-        if (stage.bad.size > 0 || wave.chunks.length < stage.chunks.length) continue;
+        await this.#runLayer(stage, ubatch, index);
+        if (stage.bad.size > 0 || ubatch.chunks.length < stage.chunks.length) continue;
         // All chunks have passed the layer, so its sums need no memory any more.
         await keepLayer(stage, index);
-        const cut = model.cuts[index + 1] ?? [];
+        const cut = model.boundaries[index + 1] ?? [];
         const lossMs = index + 1 === to ? FINISHED_MS : REACHED_MS;
         if (cut.length === 0 || clock.now() - reachedMs < lossMs) continue;
-        const states = wave.chunks.map((_, at) => this.#views(wave, cut, at));
+        const states = ubatch.chunks.map((_, at) => this.#views(ubatch, cut, at));
         await stage.io.reached(index + 1, states);
         reachedMs = clock.now();
       }
@@ -310,17 +322,17 @@ export class StageRunner {
   }
 
   /** Stores the states that the wave leaves, and frees its buffers for another. */
-  async #keep({ bad, to, io }: Stage, wave: Wave): Promise<void> {
-    const cut = this.#parts.model.cuts[to] ?? [];
+  async #keep({ bad, to, io }: Stage, ubatch: Ubatch): Promise<void> {
+    const cut = this.#parts.model.boundaries[to] ?? [];
     if (bad.size === 0 && cut.length > 0) {
-      for (const [at, chunk] of wave.chunks.entries()) {
-        await io.keepState(to, chunk, this.#views(wave, cut, at));
+      for (const [at, chunk] of ubatch.chunks.entries()) {
+        await io.keepState(to, chunk, this.#views(ubatch, cut, at));
       }
     }
-    this.#reuse(wave);
+    this.#reuse(ubatch);
   }
 
-  async #runLayer(stage: Stage, wave: Wave, index: number): Promise<void> {
+  async #runLayer(stage: Stage, ubatch: Ubatch, index: number): Promise<void> {
     const { model, clock } = this.#parts;
     const layer = model.layers[index];
     const prepared = stage.prepared[index - stage.from];
@@ -328,27 +340,27 @@ export class StageRunner {
     const account = stage.collect.has(index) ? this.#account(stage, layer, index) : undefined;
     const { sliceChunks } = stage.plan;
     const sums = account === undefined || model.listed ? {} : { sums: account.own };
-    for (let at = 0; at < wave.chunks.length; at += sliceChunks) {
-      const chunks = Math.min(sliceChunks, wave.chunks.length - at);
-      const job = this.#job(layer, index, wave, at, chunks);
+    for (let at = 0; at < ubatch.chunks.length; at += sliceChunks) {
+      const chunks = Math.min(sliceChunks, ubatch.chunks.length - at);
+      const job = this.#job(layer, index, ubatch, at, chunks);
       const startMs = clock.now();
       const { bad } = await prepared.run({ ...job, ...sums }, stage.signal);
       stage.computeMs += clock.now() - startMs;
-      for (const slot of bad) stage.bad.add(wave.chunks[at + slot] ?? 0);
+      for (const slot of bad) stage.bad.add(ubatch.chunks[at + slot] ?? 0);
       if (bad.length > 0) return;
       account?.losses?.add(job.state.get(model.loss?.register ?? ''));
       if (stage.collect.has(index)) stage.io.passed(chunks);
     }
-    if (account && index === model.layers.length - 1) this.#list(wave, account.own);
+    if (account && index === model.layers.length - 1) this.#list(ubatch, account.own);
   }
 
-  #list(wave: Wave, sums: Uint8Array): void {
+  #list(ubatch: Ubatch, sums: Uint8Array): void {
     const { model } = this.#parts;
     if (model.listed === undefined) return;
     const first = countedOf(model.positions).first * model.listed.width;
-    for (const [at, chunk] of wave.chunks.entries()) {
+    for (const [at, chunk] of ubatch.chunks.entries()) {
       const list = listOf(model, sums, chunk);
-      const [all] = this.#views(wave, [model.listed], at);
+      const [all] = this.#views(ubatch, [model.listed], at);
       list.set(all?.subarray(first, first + list.length) ?? []);
     }
   }
@@ -366,19 +378,19 @@ export class StageRunner {
     return account;
   }
 
-  #job(layer: Layer, index: number, wave: Wave, at: number, chunks: number): LayerJob {
+  #job(layer: Layer, index: number, ubatch: Ubatch, at: number, chunks: number): LayerJob {
     const state = new Map<Register, Float32Array>();
     for (const register of [...layer.reads, ...layer.leaves]) {
-      const [view] = this.#views(wave, [register], at, chunks);
+      const [view] = this.#views(ubatch, [register], at, chunks);
       if (view !== undefined) state.set(register.register, view);
     }
     for (const { register, width } of layer.inputs) {
       const named = { register: inputName(index, register), width };
-      const [view] = this.#views(wave, [named], at, chunks);
+      const [view] = this.#views(ubatch, [named], at, chunks);
       if (view !== undefined) state.set(register, view);
     }
     const { model } = this.#parts;
-    const rounded = roundedOf(model, wave.chunks[at] ?? 0, layer.weights);
+    const rounded = roundedOf(model, ubatch.chunks[at] ?? 0, layer.weights);
     return { chunks, positions: model.positions, state, scratch: this.#scratch, rounded };
   }
 }
@@ -401,18 +413,24 @@ function inputName(layer: number, register: Register): Register {
 }
 
 /** The inputs of a layer under their names in a wave. */
-function inputsOf({ layers }: MeasuredModel, index: number): StateRegister[] {
+function inputsOf({ layers }: MeasuredModel, index: number): ActivationRegister[] {
   const inputs = layers[index]?.inputs ?? [];
   return inputs.map(({ register, width }) => ({ register: inputName(index, register), width }));
 }
 
 /** All registers that a wave has in memory on its way through these layers. */
-export function stageRegisters(model: MeasuredModel, indexes: readonly number[]): StateRegister[] {
+export function stageRegisters(
+  model: MeasuredModel,
+  indexes: readonly number[],
+): ActivationRegister[] {
   const widths = new Map<Register, number>();
   // A state that only a later stage needs is read at one cut and left at the other.
   const [from = 0] = indexes;
   const to = (indexes.at(-1) ?? 0) + 1;
-  for (const { register, width } of [...(model.cuts[from] ?? []), ...(model.cuts[to] ?? [])]) {
+  for (const { register, width } of [
+    ...(model.boundaries[from] ?? []),
+    ...(model.boundaries[to] ?? []),
+  ]) {
     widths.set(register, width);
   }
   for (const index of indexes) {

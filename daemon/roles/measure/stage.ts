@@ -20,7 +20,7 @@ import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import type { ModelTensor } from '../../core/models/family.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
-import { rotationsOf } from '../../core/models/forward/rope-angles.ts';
+import { ropeAnglesOf } from '../../core/models/forward/rope-angles.ts';
 import type { Forward, Layer } from '../../core/models/forward.ts';
 import { sourceBytesOf, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
 import type {
@@ -28,15 +28,15 @@ import type {
   ForwardKernels,
   Links,
   PreparedLayer,
-  RotationAngles,
+  RopeAngles,
   WeightPiece,
   Work,
 } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
-import type { KeptBlob, KeptBlobs } from './blob-store.ts';
+import type { BlobStore, KeptBlob } from './blob-store.ts';
 import { BegunGroups, type BegunPorts } from './group-checkpoints.ts';
-import type { ModelFront } from './input-embeddings.ts';
+import type { InputEmbeddings } from './input-embeddings.ts';
 import { bytesOfNumbers, gather, scatter, stateBytes } from './stage-io.ts';
 import { type StageIo, StageRunner } from './stage-runner.ts';
 
@@ -44,7 +44,7 @@ export interface StagePorts extends BegunPorts {
   /** Undefined if this machine measures alone. */
   readonly network: Links | undefined;
   readonly clock: Clock;
-  readonly kept: KeptBlobs;
+  readonly kept: BlobStore;
   readonly openForward: () => ForwardKernels;
   /** Memory for waves, scratch and sums. */
   readonly memoryBytes: number;
@@ -63,7 +63,7 @@ interface StageModel extends Pick<StageWeightsParts, 'tensors' | 'fileDigests'> 
 
 /** What the coordinator's machine has at hand; other machines pull the one and offer the other. */
 export interface AtHand {
-  readonly front: ModelFront;
+  readonly front: InputEmbeddings;
   readonly storeSums: (
     of: Pick<SumsHeld, 'layer' | 'group' | 'leftOut'>,
     bytes: Uint8Array,
@@ -83,7 +83,7 @@ export class Stage {
   constructor(ports: StagePorts, of: StageModel) {
     const { model, tensors, fileDigests } = of;
     const { layers, positions } = model;
-    const angles = of.forward.tables.map((table) => rotationsOf(table, positions));
+    const angles = of.forward.tables.map((table) => ropeAnglesOf(table, positions));
     const sizes = layers.map(({ weights }) =>
       sourceBytesOf(weightSources(weights, tensors, fileDigests)),
     );
@@ -158,13 +158,16 @@ export class Stage {
     }
   }
 
-  #reading(work: Work<StageLease>, front?: ModelFront): Pick<StageIo, 'readState' | 'readInputs'> {
+  #reading(
+    work: Work<StageLease>,
+    front?: InputEmbeddings,
+  ): Pick<StageIo, 'readState' | 'readInputs'> {
     const { run, model } = this.#of;
-    const { cuts, layers, positions } = model;
+    const { boundaries, layers, positions } = model;
     return {
       readState: async (boundary, chunk, into, signal) => {
         if (boundary === 0 && front) return scatter(gather(await front.state(chunk)), into);
-        const bytes = stateBytes(cuts[boundary] ?? [], positions);
+        const bytes = stateBytes(boundaries[boundary] ?? [], positions);
         await this.#fill(work, { kind: 'state', run, boundary, chunk, bytes }, into, signal);
       },
       readInputs: async (layer, chunk, into, signal) => {
@@ -216,10 +219,10 @@ export class Stage {
 }
 
 /** Checks the claims of a lease: layers that the model has, and cuts that it allows. */
-function checkLease(lease: StageLease, { layers, cuts }: MeasuredModel): StageLease {
+function checkLease(lease: StageLease, { layers, boundaries }: MeasuredModel): StageLease {
   const { from, to, chunks, collect } = lease;
   const isStage =
-    from < to && to <= layers.length && cuts[from] && (cuts[to] || !lease.leavesState);
+    from < to && to <= layers.length && boundaries[from] && (boundaries[to] || !lease.leavesState);
   const isInside = collect.every((layer) => layer >= from && layer < to);
   if (isStage && isInside && chunks.length > 0) return lease;
   throw new Error('the lease is for no stage of the model');
@@ -233,7 +236,7 @@ interface StageWeightsParts {
   readonly layers: readonly Layer[];
   readonly tensors: ReadonlyMap<string, ModelTensor>;
   readonly fileDigests: ReadonlyMap<string, string>;
-  readonly angles: readonly RotationAngles[];
+  readonly angles: readonly RopeAngles[];
   readonly kernels: ForwardKernels;
   /** Resolves with the places of one layer's weights, once they are on this machine's disk. */
   readonly locate: (

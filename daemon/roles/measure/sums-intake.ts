@@ -10,9 +10,9 @@ import { hex } from '../../core/ids/unit-id.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
-import { Turns } from '../../util/keyed-mutex.ts';
-import { Credit } from '../../util/semaphore.ts';
-import { tryAgain } from '../shared/retry.ts';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
+import { Semaphore } from '../../util/semaphore.ts';
+import { retry } from '../shared/retry.ts';
 import { measureFaults } from './measure-faults.ts';
 import type { MeasurePorts, Measuring } from './prepare-measure.ts';
 import { isSame } from './sums-store.ts';
@@ -34,8 +34,8 @@ const PULL_BYTES_MAX = 64 * 1024 * 1024;
 
 export class SumsIntake {
   readonly #parts: SumsIntakeParts;
-  readonly #turns = new Turns();
-  readonly #credit = new Credit(PULL_BYTES_MAX);
+  readonly #turns = new KeyedMutex();
+  readonly #semaphore = new Semaphore(PULL_BYTES_MAX);
 
   constructor(parts: SumsIntakeParts) {
     this.#parts = parts;
@@ -53,7 +53,7 @@ export class SumsIntake {
       if (statistics === undefined || !this.#isWanted(of)) return true;
       if (store.has(layer, group, of.leftOut)) return true;
       const bytes = sumsBytes(statistics);
-      const giveBack = await this.#credit.take(bytes);
+      const giveBack = await this.#semaphore.take(bytes);
       try {
         const into = new Uint8Array(bytes);
         const wrong = new FaultError(measureFaults.keepsFailing, { why: from });
@@ -63,7 +63,7 @@ export class SumsIntake {
           const found = sumsDigest(ports.sha256, named, await ports.kernels.sha256(into));
           if (hex(found) !== hex(digest)) throw wrong;
         };
-        const failure = await tryAgain(pull, ports.clock, signal).catch((error: unknown) => error);
+        const failure = await retry(pull, ports.clock, signal).catch((error: unknown) => error);
         if (failure === wrong && !signal.aborted) throw wrong;
         if (failure !== undefined) return false;
         checkSums(statistics, into);

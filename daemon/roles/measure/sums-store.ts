@@ -130,12 +130,12 @@ export class SumsStore {
       const statistics = this.#statistics[layer] ?? [];
       const all = this.#inOrder(layer).filter(({ groups }) => groups.every(complete));
       // Moments are large, and only the groups from the first on may be added.
-      const hasMoments = statistics.some(({ moments }) => moments !== undefined);
+      const hasGram = statistics.some(({ moments }) => moments !== undefined);
       const groupsSoFar = all.flatMap(({ groups }) => groups);
       const joinable = all.filter(({ groups: [first = 0] }) => {
-        return !hasMoments || groupsSoFar[first] === first;
+        return !hasGram || groupsSoFar[first] === first;
       });
-      if (joinable.length < (hasMoments ? 2 : FILES_MAX)) return;
+      if (joinable.length < (hasGram ? 2 : FILES_MAX)) return;
       if (statistics.some(({ isList }) => isList)) return;
       const { bytes, groups } = await this.#sum(layer, joinable);
       const leftOut = joinable.flatMap((stored) => stored.leftOut).sort((a, b) => a - b);

@@ -3,11 +3,16 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
-import { LEASES_AT_A_TIME, planWaves, WAVES_IN_MEMORY, type WaveSizes } from './ubatch-plan.ts';
+import {
+  LEASES_AT_A_TIME,
+  planUbatches,
+  UBATCHES_IN_MEMORY,
+  type UbatchSizes,
+} from './ubatch-plan.ts';
 
 const MIB = 2 ** 20;
 
-const anySizes: fc.Arbitrary<WaveSizes> = fc
+const anySizes: fc.Arbitrary<UbatchSizes> = fc
   .record({
     chunks: fc.integer({ min: 1, max: 16 }),
     positions: fc.integer({ min: 16, max: 4096 }),
@@ -17,7 +22,7 @@ const anySizes: fc.Arbitrary<WaveSizes> = fc
     layers: fc.integer({ min: 1, max: 30 }),
     memoryBytes: fc.integer({ min: 1, max: 2048 * MIB }),
     isWhole: fc.boolean(),
-    waveChunksMax: fc.integer({ min: 1, max: 16 }),
+    ubatchChunksMax: fc.integer({ min: 1, max: 16 }),
   })
   .map(({ perChunk, layers, ...sizes }) => ({
     ...sizes,
@@ -26,20 +31,20 @@ const anySizes: fc.Arbitrary<WaveSizes> = fc
   }));
 
 /** What a plan holds at most, by the rule of the page above it. */
-function heldBytes(sizes: WaveSizes, wave: number, slice: number): number {
+function heldBytes(sizes: UbatchSizes, ubatch: number, slice: number): number {
   const open = LEASES_AT_A_TIME * sizes.sumsBytes;
-  const sums = wave >= sizes.chunks ? sizes.sumsBytesLargest : open;
-  return WAVES_IN_MEMORY * wave * sizes.stateBytes + sizes.scratchBytes(slice) + sums;
+  const sums = ubatch >= sizes.chunks ? sizes.sumsBytesLargest : open;
+  return UBATCHES_IN_MEMORY * ubatch * sizes.stateBytes + sizes.scratchBytes(slice) + sums;
 }
 
 test('a plan keeps to the memory, and only what cannot fit is refused', () => {
   fc.assert(
     fc.property(anySizes, (sizes) => {
       try {
-        const { waveChunks, sliceChunks, scratchBytes } = planWaves(sizes);
+        const { waveChunks, sliceChunks, scratchBytes } = planUbatches(sizes);
         expect(sliceChunks).toBeGreaterThanOrEqual(1);
         expect(sliceChunks).toBeLessThanOrEqual(waveChunks);
-        expect(waveChunks).toBeLessThanOrEqual(Math.min(sizes.chunks, sizes.waveChunksMax));
+        expect(waveChunks).toBeLessThanOrEqual(Math.min(sizes.chunks, sizes.ubatchChunksMax));
         expect(scratchBytes).toBe(sizes.scratchBytes(sliceChunks));
         expect(heldBytes(sizes, waveChunks, sliceChunks)).toBeLessThanOrEqual(sizes.memoryBytes);
       } catch (error) {
@@ -53,10 +58,10 @@ test('a plan keeps to the memory, and only what cannot fit is refused', () => {
 test('whole groups are one wave, or the largest that fits', () => {
   const sizes = {
     ...{ chunks: 16, positions: 512, stateBytes: MIB, scratchBytes: (n: number) => n * MIB },
-    ...{ sumsBytesLargest: MIB, sumsBytes: 4 * MIB, memoryBytes: 200 * MIB, waveChunksMax: 16 },
+    ...{ sumsBytesLargest: MIB, sumsBytes: 4 * MIB, memoryBytes: 200 * MIB, ubatchChunksMax: 16 },
   };
-  expect(planWaves({ ...sizes, isWhole: false })).toMatchObject({ waveChunks: 8 });
-  expect(planWaves({ ...sizes, isWhole: true })).toMatchObject({ waveChunks: 16 });
+  expect(planUbatches({ ...sizes, isWhole: false })).toMatchObject({ waveChunks: 8 });
+  expect(planUbatches({ ...sizes, isWhole: true })).toMatchObject({ waveChunks: 16 });
 });
 
 test('a machine that offers too little memory is told how much is needed, and that is enough', () => {
@@ -67,10 +72,10 @@ test('a machine that offers too little memory is told how much is needed, and th
       stateBytes: 6 * MIB,
       scratchBytes: (n: number) => n * 90 * MIB,
     },
-    ...{ sumsBytesLargest: 7 * MIB, sumsBytes: 14 * MIB, isWhole: true, waveChunksMax: 4 },
+    ...{ sumsBytesLargest: 7 * MIB, sumsBytes: 14 * MIB, isWhole: true, ubatchChunksMax: 4 },
   };
   const refusal = /^QD-5301 .*: a chunk of 512 tokens needs (\d+) bytes, 67108864 are offered$/;
-  const refused = (): unknown => planWaves({ ...sizes, memoryBytes: 64 * MIB });
+  const refused = (): unknown => planUbatches({ ...sizes, memoryBytes: 64 * MIB });
   expect(refused).toThrow(refusal);
   let said = '';
   try {
@@ -79,8 +84,8 @@ test('a machine that offers too little memory is told how much is needed, and th
     said = error instanceof Error ? error.message : '';
   }
   const memoryBytes = Number(refusal.exec(said)?.[1]);
-  expect(() => planWaves({ ...sizes, memoryBytes })).not.toThrow();
-  expect(() => planWaves({ ...sizes, memoryBytes: memoryBytes - 1 })).toThrow(
+  expect(() => planUbatches({ ...sizes, memoryBytes })).not.toThrow();
+  expect(() => planUbatches({ ...sizes, memoryBytes: memoryBytes - 1 })).toThrow(
     refusal.source.slice(1, 8),
   );
 });

@@ -229,7 +229,7 @@ export class Admission {
   }
 
   /** Ends an invite for guests, and removes all that came with it. The keys stay. */
-  async putOut(invite: string): Promise<void> {
+  async ban(invite: string): Promise<void> {
     await this.#change((state, roster) => {
       roster.merge(this.#sealed(roster, { kind: 'revoke-invite', invite }));
       for (const { peer, role, invite: own } of roster.members()) {

@@ -51,7 +51,7 @@ test('putting an owner out ends its invite and its machines, and nothing else', 
   const guests = [await forum.join(), await forum.join(), await friend.join()];
   const before = keyOf(owner);
   for (const guest of guests) expect(keyOf(guest).key).not.toEqual(before.key);
-  await admission.putOut(forum.id);
+  await admission.ban(forum.id);
   expect(guests.map(({ self }) => owner.roleOf(self))).toEqual([undefined, undefined, 'guest']);
   await expect(forum.join()).rejects.toThrow(/revoked/);
   const worker = await own.join();

@@ -37,8 +37,8 @@ export class MemberExchange {
     this.#membership = membership;
     this.#ports = ports;
     this.#stops = [
-      membership.onChange(() => this.#tellChange()),
-      membership.onWritten((next) => this.#tellDeparted(next)),
+      membership.onChange(() => this.#reportChange()),
+      membership.onWritten((next) => this.#reportDeparted(next)),
       ports.network.listen({
         connected: (peer) => this.#greet(peer),
         message: (from, message) => {
@@ -57,13 +57,13 @@ export class MemberExchange {
   #greet({ peer }: ConnectedPeer): void {
     const { state, isOwner } = this.#membership;
     if (state === undefined) return;
-    this.#tellRecords(peer);
+    this.#reportRecords(peer);
     const { epoch } = newestKey(state);
     const theirs = this.#ports.epochOf(peer);
-    if (isOwner && theirs !== undefined && theirs < epoch) this.#tellKey(peer);
+    if (isOwner && theirs !== undefined && theirs < epoch) this.#reportKey(peer);
   }
 
-  #tellRecords(to: PeerId): void {
+  #reportRecords(to: PeerId): void {
     const { roster } = this.#membership.require();
     // The other machines of the home know no guests, and so let none in.
     const guests = roster.members().filter(({ role }) => role === 'guest');
@@ -73,13 +73,13 @@ export class MemberExchange {
     }
   }
 
-  #tellKey(to: PeerId): void {
+  #reportKey(to: PeerId): void {
     const { epoch, key } = newestKey(this.#membership.require().state);
     this.#ports.network.send(to, { kind: 'key-change', epoch, networkKey: key });
   }
 
   /** Tells a removed member, so that its owner may know. */
-  #tellDeparted(next: ClusterState): void {
+  #reportDeparted(next: ClusterState): void {
     const { verify } = this.#membership.ports.cryptography;
     const roster = new Roster(next.cluster, verify, next.records);
     for (const { peer } of this.#ports.network.peers()) {
@@ -90,7 +90,7 @@ export class MemberExchange {
   }
 
   /** Sends changes to all connected members. */
-  #tellChange(): void {
+  #reportChange(): void {
     const { state, isOwner } = this.#membership;
     if (state === undefined) return;
     const { epoch } = newestKey(state);
@@ -100,9 +100,9 @@ export class MemberExchange {
     this.#toldEpoch = epoch;
     for (const { peer } of this.#ports.network.peers()) {
       if (this.#membership.roleOf(peer) === undefined) continue;
-      this.#tellRecords(peer);
+      this.#reportRecords(peer);
       const theirs = this.#ports.epochOf(peer);
-      if (isOwner && theirs !== undefined && theirs < epoch) this.#tellKey(peer);
+      if (isOwner && theirs !== undefined && theirs < epoch) this.#reportKey(peer);
     }
   }
 

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports/index.ts';
 import { StableNetwork } from './stable-network.ts';
 
-class FalseNetwork implements Links {
+class FakeNetwork implements Links {
   readonly self = 'self';
   readonly sent: string[] = [];
   readonly listeners = new Set<NetworkListener>();
@@ -71,9 +71,9 @@ test('a change of nodes is peers that go and peers that come', async () => {
   await expect(network.pull(...pull, options)).rejects.toThrow('QD-8231');
   expect(network.peers()).toEqual([]);
 
-  const first = new FalseNetwork('a', 'b');
+  const first = new FakeNetwork('a', 'b');
   network.use(first);
-  const second = new FalseNetwork('b', 'c');
+  const second = new FakeNetwork('b', 'c');
   network.use(second);
   network.send('c', message);
   await network.pull(...pull, options);
@@ -84,15 +84,15 @@ test('a change of nodes is peers that go and peers that come', async () => {
   expect([first.listeners.size, second.listeners.size]).toEqual([0, 0]);
 
   stop();
-  network.use(new FalseNetwork('d'));
+  network.use(new FakeNetwork('d'));
   expect(events).toHaveLength(8);
 });
 
 test('a new node serves what the last one did, until that is withdrawn', () => {
   const network = new StableNetwork('self');
   const stop = network.serve({ read: async () => undefined });
-  const first = new FalseNetwork();
-  const second = new FalseNetwork();
+  const first = new FakeNetwork();
+  const second = new FakeNetwork();
   network.use(first);
   expect(first.providers.size).toBe(1);
   network.use(second);
@@ -106,10 +106,10 @@ test('one listener given twice hears twice, and leaves once each', () => {
   let heard = 0;
   const listener: NetworkListener = { connected: () => heard++ };
   const [stop] = [network.listen(listener), network.listen(listener)];
-  network.use(new FalseNetwork('a'));
+  network.use(new FakeNetwork('a'));
   expect(heard).toBe(2);
   stop();
-  network.use(new FalseNetwork('b'));
+  network.use(new FakeNetwork('b'));
   expect(heard).toBe(3);
 });
 
@@ -117,7 +117,7 @@ test('a listener may leave while it is told', () => {
   const network = new StableNetwork('self');
   const events: string[] = [];
   let stop = (): void => undefined;
-  network.use(new FalseNetwork('a'));
+  network.use(new FakeNetwork('a'));
   stop = network.listen({
     disconnected: (peer) => {
       events.push(peer);
@@ -125,6 +125,6 @@ test('a listener may leave while it is told', () => {
     },
     connected: ({ peer }) => events.push(`+${peer}`),
   });
-  network.use(new FalseNetwork('b'));
+  network.use(new FakeNetwork('b'));
   expect(events).toEqual(['+a', 'a']);
 });

@@ -56,7 +56,7 @@ function makeOutput(
   expected.set(header);
   for (const [index, [, bytes]] of parts.entries()) expected.set(bytes, extents[index]?.offset);
   const layout = { header, fileBytes, dataStart: header.length, tensors: [] };
-  const named = { file: 'model.gguf', formerFiles: [], layout };
+  const named = { file: 'model.gguf', previousFiles: [], layout };
   const output = { ...named, extents: outputExtents(extents), id: sha256(expected) };
   return { output, extents: outputExtents(parts.map(([, bytes]) => bytes)), expected };
 }
@@ -281,11 +281,11 @@ test('blocks of other kernels are made again, and a sealed file of them is not t
   await directory.close();
 });
 
-test('a later run makes again what this one has disowned, and nothing else', async () => {
+test('a later run makes again what this one has invalidated, and nothing else', async () => {
   const parts = [7, 8, 9].map((byte) => [0, new Uint8Array(50).fill(byte)] as const);
   const made = makeOutput(Uint8Array.of(1), parts, 0);
   const { assembler, path, close } = await assemble(made);
-  await assembler.disown([1 as OutputExtentIndex]);
+  await assembler.invalidate([1 as OutputExtentIndex]);
   // This one decides by itself when it makes the extent again.
   expect(assembler.storedExtents()).toEqual([0, 1, 2]);
   await close();

@@ -55,7 +55,7 @@ export class Assembler implements OutputAssembler {
   readonly #sums = new Map<OutputExtentIndex, Uint8Array>();
   #written: StoredExtent[] = [];
   /** Written extents that the journal must not list. */
-  readonly #disowned = new Set<OutputExtentIndex>();
+  readonly #invalidated = new Set<OutputExtentIndex>();
   /** Extents that are written, but not committed. */
   readonly #pending = new Set<OutputExtentIndex>();
   /** Bytes written since the last commit. */
@@ -172,9 +172,9 @@ export class Assembler implements OutputAssembler {
     this.#readBack = undefined;
   }
 
-  async disown(extents: readonly OutputExtentIndex[]): Promise<void> {
+  async invalidate(extents: readonly OutputExtentIndex[]): Promise<void> {
     const waiting = new Set(this.#written.map(({ extent }) => extent));
-    for (const extent of extents) if (waiting.has(extent)) this.#disowned.add(extent);
+    for (const extent of extents) if (waiting.has(extent)) this.#invalidated.add(extent);
     const recorded = extents.filter((extent) => !waiting.has(extent));
     if (recorded.length === 0) return;
     const records = lostRecords(this.#ports.sha256, recorded);
@@ -199,7 +199,7 @@ export class Assembler implements OutputAssembler {
     await this.#file.write(offset, bytes);
     if (sum === undefined) this.#sums.delete(extent);
     else this.#sums.set(extent, sum.slice());
-    this.#disowned.delete(extent);
+    this.#invalidated.delete(extent);
     this.#written.push({ extent, digest: digest.slice() });
     this.#pending.add(extent);
     this.bytesPending += bytes.length;
@@ -215,7 +215,7 @@ export class Assembler implements OutputAssembler {
     this.#written = [];
     this.bytesPending = 0;
     if (written.length === 0) return [];
-    const recorded = written.filter(({ extent }) => !this.#disowned.has(extent));
+    const recorded = written.filter(({ extent }) => !this.#invalidated.has(extent));
     await this.#file.commit(journalRecords(this.#ports.sha256, recorded));
     for (const { extent, digest } of written) {
       this.#digests.set(extent, digest);
@@ -280,7 +280,7 @@ export class Assembler implements OutputAssembler {
 
   /** Gives the file its name, unless it has it; returns its SHA-256. */
   async seal(): Promise<string> {
-    // In turn with `disown`: the journal of a sealed file lists all extents.
+    // In turn with `invalidate`: the journal of a sealed file lists all extents.
     await this.#committing.run(async () => {
       if (!this.#sealed) await this.#file.seal();
       this.#sealed = true;

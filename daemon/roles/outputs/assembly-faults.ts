@@ -3,7 +3,7 @@
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 
 export const assemblyFaults = {
-  noRoom: {
+  noSpace: {
     code: 'QD-6701',
     areas: ['disk', 'cluster'],
     exit: exitCodes.environment,

@@ -12,7 +12,7 @@ import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, Kernels, Network, OutputDirectory } from '../../ports/index.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
-import { tryAgain } from '../shared/retry.ts';
+import { retry } from '../shared/retry.ts';
 import { Assembler, COMMIT_BYTES } from './assembler.ts';
 import { assemblyFaults } from './assembly-faults.ts';
 import type { OpenedAssemblers } from './open-assemblers.ts';
@@ -122,7 +122,7 @@ async function pullPart(
   const blob = { kind: 'output', run: remote.at.release, id, offset, bytes: into.length } as const;
   const pull = () => network.pull([remote.peer], blob, into, { signal: drain });
   try {
-    await tryAgain(pull, clock, drain, PULL_TRIES);
+    await retry(pull, clock, drain, PULL_TRIES);
   } catch (error) {
     if (drain.aborted) return;
     const why = `${remote.name}: ${reasonOf(error)}`;

@@ -1,25 +1,29 @@
 /**
  * Find former: checks whether an existing file has the blocks of an output, under whatever header.
  *
- *   OutputDirectory, name ──▶ header and journal ──▶ core/plan/previous-output.ts ──▶ FoundFormer
+ *   OutputDirectory, name ──▶ header and journal ──▶ core/plan/previous-output.ts ──▶ FoundPrevious
  */
 
 import { FaultError } from '../../../proto/fault.ts';
 import { type GgufFile, parseGrowingGguf } from '../../core/gguf/reader.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
-import { type FormerOutput, formerOutput, hasTensorsOf } from '../../core/plan/previous-output.ts';
+import {
+  hasTensorsOf,
+  type PreviousOutput,
+  previousOutput,
+} from '../../core/plan/previous-output.ts';
 import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
 
 /** A file that may have blocks of an output. */
-export interface FormerFile {
+export interface PreviousFile {
   readonly directory: OutputDirectory;
   readonly file: string;
   /** Its name for the user: with its folder, if that is not the output's own. */
   readonly name?: string;
 }
 
-export interface FoundFormer extends FormerOutput, FormerFile {
+export interface FoundPrevious extends PreviousOutput, PreviousFile {
   /** The file is finished, so programs may be reading it. */
   readonly isSealed: boolean;
 }
@@ -31,21 +35,21 @@ const FIRST_READ_BYTES = 65_536;
  * Undefined if there is no file of that name, or it has other blocks.
  * @param successor looks at the file that will replace `file`
  */
-export async function findFormer(
+export async function findPrevious(
   wanted: MappedOutput,
-  former: FormerFile,
+  previous: PreviousFile,
   sha256: Sha256,
   successor = false,
-): Promise<FoundFormer | undefined> {
-  const { directory, file } = former;
+): Promise<FoundPrevious | undefined> {
+  const { directory, file } = previous;
   const opened = await directory.open(file, 0, { overwrite: false, successor });
   try {
     if (opened.state !== 'partial' && opened.state !== 'sealed') return undefined;
     const found = await readHeader(opened, file);
     if (found === undefined) return undefined;
     const journal = await opened.readJournal();
-    const output = formerOutput(sha256, wanted, { ...found, journal });
-    return output && { ...former, ...output, isSealed: opened.state === 'sealed' };
+    const output = previousOutput(sha256, wanted, { ...found, journal });
+    return output && { ...previous, ...output, isSealed: opened.state === 'sealed' };
   } finally {
     await opened.close();
   }

@@ -29,7 +29,7 @@ import {
   offerOf,
   plannedShares,
 } from '../shared/offers.ts';
-import { untilHere } from '../shared/wait-for-peers.ts';
+import { waitForPeers } from '../shared/wait-for-peers.ts';
 import { Assembler } from './assembler.ts';
 import { assemblyFaults } from './assembly-faults.ts';
 import type { OutputAssembler } from './output-assembler.ts';
@@ -107,7 +107,7 @@ async function takeOverAll(parts: OpenAssemblersParts): Promise<ReadonlyMap<stri
   const finished = new Map<string, string>();
   if (overwrite || takingOver === undefined) return finished;
   for (const output of plan.outputs) {
-    const formers = output.formerFiles.flatMap((file) => [
+    const formers = output.previousFiles.flatMap((file) => [
       { directory: own, file },
       ...takingOver.places.map(({ name, directory }) => {
         return { directory, file, name: `${name}/${file}` };
@@ -223,11 +223,11 @@ class Opening {
         if (on !== undefined) this.#leftovers.push(this.#remote(index, output, on));
       } else recorded.push({ index, output, on });
     }
-    if (!this.#parts.overwrite) await this.#openFormers(others);
+    if (!this.#parts.overwrite) await this.#openPreviousOutputs(others);
     this.#noticeAway(recorded.map(({ on }) => on));
     await Promise.all(
       recorded.map(async ({ index, output, on }) => {
-        const formers = this.#formersOn(on.peer, output);
+        const formers = this.#previousOutputsOn(on.peer, output);
         await this.#openThere(index, output, on, { formers, whereBegun: false });
         const why = this.#refusals.get(on.peer);
         if (!this.#remotes.has(index) && why !== undefined) this.#giveUp(index, output, on, why);
@@ -235,10 +235,12 @@ class Opening {
     );
   }
 
-  async #openFormers(outputs: readonly [number, PlannedOutput][]): Promise<void> {
+  async #openPreviousOutputs(outputs: readonly [number, PlannedOutput][]): Promise<void> {
     if (outputs.length === 0) return;
     const machines = await this.#machinesBefore();
-    await Promise.all(outputs.map(([index, output]) => this.#openFormer(index, output, machines)));
+    await Promise.all(
+      outputs.map(([index, output]) => this.#openPrevious(index, output, machines)),
+    );
   }
 
   /** Connected machines with outputs of other plans. A daemon that has just started waits for them. */
@@ -247,7 +249,7 @@ class Opening {
     if (spread === undefined) return [];
     const { placedBefore, onNotice } = spread;
     const peers = placedBefore.map(({ peer }) => peer);
-    const here = await untilHere(peers, spread, takingOver?.drain);
+    const here = await waitForPeers(peers, spread, takingOver?.drain);
     // 0.1.0 did not record for which directory an output was placed.
     const away = placedBefore.filter((on) => on.directory !== undefined && !here.has(on.peer));
     const names = away.map(({ name }) => name).join(', ');
@@ -258,17 +260,17 @@ class Opening {
   }
 
   /** Continues an output of another plan with the same blocks. */
-  async #openFormer(
+  async #openPrevious(
     index: number,
     output: PlannedOutput,
     machines: readonly PlacedBefore[],
   ): Promise<void> {
     for (const on of machines) {
-      const formers = this.#formersOn(on.peer, output);
+      const formers = this.#previousOutputsOn(on.peer, output);
       await this.#openThere(index, output, on, { formers, whereBegun: true });
       const remote = this.#remotes.get(index);
       if (remote !== undefined) {
-        this.#tellTaken(remote);
+        this.#reportTaken(remote);
         return;
       }
       // The machine may still take other outputs.
@@ -276,16 +278,19 @@ class Opening {
     }
   }
 
-  #formersOn(machine: PeerId, { file, formerFiles }: PlannedOutput): readonly OutputPlace[] {
+  #previousOutputsOn(
+    machine: PeerId,
+    { file, previousFiles }: PlannedOutput,
+  ): readonly OutputPlace[] {
     const on = this.#parts.spread?.placedBefore.find(({ peer }) => peer === machine);
-    const files = [heldName(file), ...formerFiles];
+    const files = [heldName(file), ...previousFiles];
     const places = on?.releases.flatMap((release) =>
       files.map((each) => ({ release, file: each })),
     );
     return places?.slice(0, mostOf('Assemble', 'formers')) ?? [];
   }
 
-  #tellTaken(remote: RemoteAssembler): void {
+  #reportTaken(remote: RemoteAssembler): void {
     const { file, extents } = remote.output;
     const stored = remote.storedExtents();
     const bytes = stored.reduce((sum, extent) => sum + (extents[extent]?.bytes ?? 0), 0);
@@ -327,7 +332,7 @@ class Opening {
         }),
       );
     }
-    await this.#checkRoom(spread?.isLeft === true);
+    await this.#checkSpace(spread?.isLeft === true);
   }
 
   async #placesOf(waiting: readonly PlannedOutput[]): Promise<readonly string[]> {
@@ -338,7 +343,7 @@ class Opening {
     return places.map((peer, at) => {
       if (peer !== undefined) return peer;
       const refusals = [...this.#refusals].map(([each, why]) => `${this.#nameOf(each)}: ${why}`);
-      throw new FaultError(assemblyFaults.noRoom, {
+      throw new FaultError(assemblyFaults.noSpace, {
         file: waiting[at]?.file ?? '',
         why: [`${sizes[at]?.bytes} bytes are needed in one place`, ...refusals].join('; '),
       });
@@ -372,7 +377,7 @@ class Opening {
   }
 
   /** If outputs are collected, this machine needs room for all of them in the end. */
-  async #checkRoom(isLeft: boolean): Promise<void> {
+  async #checkSpace(isLeft: boolean): Promise<void> {
     const { directory } = this.#parts;
     const collected = [...this.#remotes.values()].reduce(
       (sum, { output }) => sum + (isLeft ? 0 : output.layout.fileBytes),

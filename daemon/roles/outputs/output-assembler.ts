@@ -64,7 +64,7 @@ export interface OutputAssembler {
   /** These extents have to be made again; until then their old bytes do not count. */
   forget(extents: readonly OutputExtentIndex[]): void;
   /** Records that these extents are wrong, in case this run ends before it makes them again. */
-  disown?(extents: readonly OutputExtentIndex[]): Promise<void>;
+  invalidate?(extents: readonly OutputExtentIndex[]): Promise<void>;
   /** Begins to report events. */
   follow?(events: AssemblyEvents): void;
   /** @returns whether the output has the extent now; false if its bytes could not be fetched */

@@ -22,7 +22,7 @@ import { assemblyMap, type MappedOutput } from '../../core/plan/assembly-map.ts'
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import { heldName } from '../../core/plan/shards.ts';
 import type { CallOptions, Clock, Network } from '../../ports/index.ts';
-import { Answer } from '../../util/deferred.ts';
+import { Deferred } from '../../util/deferred.ts';
 import { runFaults } from '../shared/faults.ts';
 import { introduce } from '../shared/introduce.ts';
 import { partOf } from '../shared/machines.ts';
@@ -44,7 +44,7 @@ interface RemoteParts {
 export type BegunThere = Pick<Assemble, 'formers' | 'whereBegun'>;
 
 // A machine that restarts, or whose connection returns, continues within this time.
-const PATIENCE_MS = 2 * 60_000;
+const TIMEOUT_MS = 2 * 60_000;
 // For so long the coordinator passes on the extents of a maker that the machine cannot reach.
 const UNREACHABLE_MS = 60_000;
 const CLOSE_MS_MAX = 10_000;
@@ -99,7 +99,7 @@ export class RemoteAssembler implements OutputAssembler {
         return partOf(mapBytes, blob.bytes, ...part);
       },
     });
-    const opened = new Answer<void>(this.#over.signal);
+    const opened = new Deferred<void>(this.#over.signal);
     const onPart = ({ stored, isAll }: StoredExtents): void => {
       mapBytes = undefined;
       // The answer to `seal` says what is lost meanwhile.
@@ -151,9 +151,13 @@ export class RemoteAssembler implements OutputAssembler {
     }
   }
 
-  async disown(wrong: readonly OutputExtentIndex[]): Promise<void> {
+  async invalidate(wrong: readonly OutputExtentIndex[]): Promise<void> {
     await this.#call(
-      { kind: 'disown', output: this.at, extents: extentBits(wrong, this.output.extents.length) },
+      {
+        kind: 'invalidate',
+        output: this.at,
+        extents: extentBits(wrong, this.output.extents.length),
+      },
       {},
     );
   }
@@ -228,7 +232,7 @@ export class RemoteAssembler implements OutputAssembler {
     if (!isNeeded || !this.#isConnected()) return false;
     const late = new AbortController();
     const cancel = clock.after(CLOSE_MS_MAX, () => late.abort());
-    const options = { signal: late.signal, patienceMs: CLOSE_MS_MAX };
+    const options = { signal: late.signal, timeoutMs: CLOSE_MS_MAX };
     const closed = network.call(this.peer, { kind: 'close', output: this.at, erase }, options);
     return await closed.then(Boolean, () => false).finally(cancel);
   }
@@ -244,7 +248,7 @@ export class RemoteAssembler implements OutputAssembler {
       await this.#parts.network.call(this.peer, request, {
         ...options,
         signal,
-        patienceMs: PATIENCE_MS,
+        timeoutMs: TIMEOUT_MS,
       });
     } catch (error) {
       // A sealed file stays on its machine, connected or not.

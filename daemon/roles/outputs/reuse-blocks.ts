@@ -12,12 +12,12 @@ import { FaultError } from '../../../proto/fault.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
-import type { FormerExtent } from '../../core/plan/previous-output.ts';
+import type { PreviousExtent } from '../../core/plan/previous-output.ts';
 import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
 import { Assembler, beginsAgain, COMMIT_BYTES } from './assembler.ts';
-import { type FormerFile, type FoundFormer, findFormer } from './find-previous.ts';
+import { type FoundPrevious, findPrevious, type PreviousFile } from './find-previous.ts';
 
 export interface TakeOverPorts {
   readonly directory: OutputDirectory;
@@ -54,49 +54,49 @@ type Taken = TakenOver & { readonly sha256?: string };
  */
 export async function takeOver(
   output: MappedOutput,
-  formers: readonly FormerFile[],
+  formers: readonly PreviousFile[],
   ports: TakeOverPorts,
 ): Promise<Taken | undefined> {
   const own = { directory: ports.directory, file: output.file };
-  const begun = await findFormer(output, own, ports.sha256, true);
+  const begun = await findPrevious(output, own, ports.sha256, true);
   if (begun !== undefined && !isSame(begun.output, output)) {
     // A third header: this file may have the only copy of some blocks.
     await takeOver(begun.output, formers, ports);
     return await takeOver(output, formers, ports);
   }
-  const former = await findFirst(output, [own, ...formers], ports.sha256);
-  const isOwn = former !== undefined && isSameFile(former, own);
-  if (isOwn && isSame(former.output, output)) return undefined;
-  if (former === undefined && begun === undefined) return undefined;
-  if (former === undefined || former.output.arithmetic === output.arithmetic) {
-    return await new Succession(output, former, ports).run();
+  const previous = await findFirst(output, [own, ...formers], ports.sha256);
+  const isOwn = previous !== undefined && isSameFile(previous, own);
+  if (isOwn && isSame(previous.output, output)) return undefined;
+  if (previous === undefined && begun === undefined) return undefined;
+  if (previous === undefined || previous.output.arithmetic === output.arithmetic) {
+    return await new Succession(output, previous, ports).run();
   }
   // Other kernels have made the blocks: a finished file stays, an unfinished one begins again.
-  if (former.isSealed || !isOwn) return undefined;
+  if (previous.isSealed || !isOwn) return undefined;
   ports.onNotice?.(beginsAgain(own.file));
-  return await new Succession(output, { ...former, extents: [] }, ports).run();
+  return await new Succession(output, { ...previous, extents: [] }, ports).run();
 }
 
 /** @param files the output's own first: a file with its name is its beginning, or in the way */
 async function findFirst(
   output: MappedOutput,
-  files: readonly FormerFile[],
+  files: readonly PreviousFile[],
   sha256: Sha256,
-): Promise<FoundFormer | undefined> {
+): Promise<FoundPrevious | undefined> {
   for (const [index, file] of files.entries()) {
-    const found = await findFormer(output, file, sha256);
+    const found = await findPrevious(output, file, sha256);
     if (found !== undefined || (index === 0 && !(await isFree(file)))) return found;
   }
   return undefined;
 }
 
-async function isFree({ directory, file }: FormerFile): Promise<boolean> {
+async function isFree({ directory, file }: PreviousFile): Promise<boolean> {
   const opened = await directory.open(file, 0, { overwrite: false });
   await opened.close();
   return opened.state === 'new';
 }
 
-function isSameFile(one: FormerFile, other: FormerFile): boolean {
+function isSameFile(one: PreviousFile, other: PreviousFile): boolean {
   return one.directory === other.directory && one.file === other.file;
 }
 
@@ -106,12 +106,12 @@ function isSame(one: MappedOutput, other: MappedOutput): boolean {
 
 class Succession {
   readonly #output: MappedOutput;
-  readonly #former: FoundFormer | undefined;
+  readonly #previous: FoundPrevious | undefined;
   readonly #ports: TakeOverPorts;
 
-  constructor(output: MappedOutput, former: FoundFormer | undefined, ports: TakeOverPorts) {
+  constructor(output: MappedOutput, previous: FoundPrevious | undefined, ports: TakeOverPorts) {
     this.#output = output;
-    this.#former = former;
+    this.#previous = previous;
     this.#ports = ports;
   }
 
@@ -122,33 +122,33 @@ class Succession {
     const successor = await Assembler.open(this.#output, false, { directory: successors, sha256 });
     let digest: string | undefined;
     try {
-      if (this.#former !== undefined && !successor.isSealed) {
-        await this.#fill(successor, this.#former);
+      if (this.#previous !== undefined && !successor.isSealed) {
+        await this.#fill(successor, this.#previous);
       }
       if (successor.isSealed || (await this.#isRight(successor))) digest = await successor.seal();
     } finally {
       await successor.close();
     }
     await directory.succeed(file);
-    await this.#removeFormer();
+    await this.#removePrevious();
     const taken = successor.storedExtents();
     const bytes = taken.reduce((sum, extent) => sum + (extents[extent]?.bytes ?? 0), 0);
-    const from = this.#former?.name ?? this.#former?.file ?? file;
+    const from = this.#previous?.name ?? this.#previous?.file ?? file;
     const isWhole = taken.length === extents.length;
-    const fromStays = this.#former?.isSealed === true && from !== file;
+    const fromStays = this.#previous?.isSealed === true && from !== file;
     const told = { file, from, extents: taken.length, bytes, isWhole, fromStays };
     return digest === undefined ? told : { ...told, sha256: digest };
   }
 
-  async #fill(successor: Assembler, former: FoundFormer): Promise<void> {
+  async #fill(successor: Assembler, previous: FoundPrevious): Promise<void> {
     const { progress, batchBytes = COMMIT_BYTES } = this.#ports;
-    if (former.isSealed) await this.#checkRoom(successor);
-    const missing = former.extents.filter(({ extent }) => !successor.hasExtent(extent));
+    if (previous.isSealed) await this.#checkSpace(successor);
+    const missing = previous.extents.filter(({ extent }) => !successor.hasExtent(extent));
     progress.begin(
       'copy',
       missing.reduce((sum, { bytes }) => sum + bytes, 0),
     );
-    const file = await former.directory.open(former.file, 0, { overwrite: false });
+    const file = await previous.directory.open(previous.file, 0, { overwrite: false });
     try {
       for (const batch of batchesFromEnd(missing, batchBytes)) {
         this.#checkDrain();
@@ -156,7 +156,7 @@ class Succession {
         await successor.commit();
         // Of this last batch, the successor may have everything already.
         const first = batch.at(-1);
-        if (!former.isSealed && first !== undefined) await file.shorten(first.offset);
+        if (!previous.isSealed && first !== undefined) await file.shorten(first.offset);
       }
     } finally {
       await file.close();
@@ -164,7 +164,7 @@ class Succession {
   }
 
   async #copy(
-    { extent, offset, bytes, digest }: FormerExtent,
+    { extent, offset, bytes, digest }: PreviousExtent,
     from: OutputFile,
     successor: Assembler,
   ): Promise<void> {
@@ -184,7 +184,7 @@ class Succession {
   /** Verifies the successor of a finished file; false if blocks have to be made again. */
   async #isRight(successor: Assembler): Promise<boolean> {
     const { output } = successor;
-    if (this.#former?.isSealed !== true) return false;
+    if (this.#previous?.isSealed !== true) return false;
     if (successor.storedExtents().length < output.extents.length) return false;
     const { progress, drain } = this.#ports;
     progress.begin('verify', output.layout.fileBytes);
@@ -198,15 +198,15 @@ class Succession {
   }
 
   /** An unfinished file with another name is empty now; a finished one stays its owner's. */
-  async #removeFormer(): Promise<void> {
-    const former = this.#former;
+  async #removePrevious(): Promise<void> {
+    const previous = this.#previous;
     const own = { directory: this.#ports.directory, file: this.#output.file };
-    if (former === undefined || former.isSealed || isSameFile(former, own)) return;
-    const opened = await former.directory.open(former.file, 0, { overwrite: true });
+    if (previous === undefined || previous.isSealed || isSameFile(previous, own)) return;
+    const opened = await previous.directory.open(previous.file, 0, { overwrite: true });
     await opened.close();
   }
 
-  async #checkRoom({ allocatedBytes, output }: Assembler): Promise<void> {
+  async #checkSpace({ allocatedBytes, output }: Assembler): Promise<void> {
     const needed = output.layout.fileBytes - allocatedBytes;
     const free = await this.#ports.directory.freeBytes();
     if (needed + RESERVE_BYTES <= free) return;
@@ -229,10 +229,10 @@ function successorsOf(directory: OutputDirectory): OutputDirectory {
 
 /** Batches of extents, the last ones first. */
 function* batchesFromEnd(
-  extents: readonly FormerExtent[],
+  extents: readonly PreviousExtent[],
   bytesMax: number,
-): Generator<readonly FormerExtent[]> {
-  let batch: FormerExtent[] = [];
+): Generator<readonly PreviousExtent[]> {
+  let batch: PreviousExtent[] = [];
   let bytes = 0;
   for (const extent of extents.toReversed()) {
     if (batch.length > 0 && bytes + extent.bytes > bytesMax) {

@@ -30,7 +30,7 @@ import {
 } from '../../core/plan/file-segments.ts';
 import { digestOf } from '../../core/plan/plan.ts';
 import type { FragmentStore, Network, PieceDigests } from '../../ports/index.ts';
-import { Credit } from '../../util/semaphore.ts';
+import { Semaphore } from '../../util/semaphore.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import {
   type ChainLink,
@@ -74,7 +74,7 @@ const FETCH_ATTEMPTS_MAX = 2;
 export class FileChains {
   readonly #parts: FileChainsParts;
   readonly #byFile = new Map<string, readonly FilePiece[]>();
-  readonly #credit = new Credit(FETCHED_BYTES_MAX);
+  readonly #semaphore = new Semaphore(FETCHED_BYTES_MAX);
   readonly #stop = new AbortController();
   /** Files that do not match the repository. */
   readonly #wrong = new Set<string>();
@@ -248,7 +248,7 @@ export class FileChains {
   async #fetchKept(piece: FilePiece): Promise<unknown> {
     const { pieces, run, origin } = this.#parts;
     const { signal } = this.#stop;
-    const giveBack = await this.#credit.take(piece.bytes);
+    const giveBack = await this.#semaphore.take(piece.bytes);
     try {
       signal.throwIfAborted();
       const into = new Uint8Array(piece.bytes);
@@ -321,7 +321,7 @@ export class FileChains {
     { file, offset, bytes }: Omit<FilePiece, 'fileDigest'>,
     state: Uint8Array,
   ): Promise<PieceDigests> {
-    const giveBack = await this.#credit.take(bytes);
+    const giveBack = await this.#semaphore.take(bytes);
     try {
       const into = new Uint8Array(bytes);
       const asked = { file, fileDigest: digestOf(this.#parts.fileDigests, file) };

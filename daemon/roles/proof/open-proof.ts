@@ -57,7 +57,7 @@ export interface ProofPorts {
 export interface ProvenRun {
   readonly request: { readonly keepSource?: boolean | undefined };
   readonly plan: Plan;
-  readonly described: Pick<DescribedSource, 'model' | 'towers' | 'files'>;
+  readonly described: Pick<DescribedSource, 'model' | 'encoders' | 'files'>;
   readonly source: Source;
   readonly network: Network | undefined;
   readonly run: RunId;

@@ -73,7 +73,7 @@ function filesInMemory(): DurableFiles {
 }
 
 /** A file of tensors with gaps between them, and the plan that reads them. */
-function planOf(files: ReadonlyMap<string, Uint8Array>, cuts: readonly Cut[]): Plan {
+function planOf(files: ReadonlyMap<string, Uint8Array>, cuts: readonly Boundary[]): Plan {
   return planRun({
     tensors: cuts.map(({ file, offset, bytes }, index) => ({
       name: `t${index}`,
@@ -93,7 +93,7 @@ function planOf(files: ReadonlyMap<string, Uint8Array>, cuts: readonly Cut[]): P
 
 const digestOf = (bytes: Uint8Array): string => Buffer.from(sha256(bytes)).toString('hex');
 
-interface Cut {
+interface Boundary {
   readonly file: string;
   readonly offset: number;
   readonly bytes: number;
@@ -101,7 +101,7 @@ interface Cut {
 
 interface Case {
   readonly files: ReadonlyMap<string, Uint8Array>;
-  readonly cuts: readonly Cut[];
+  readonly cuts: readonly Boundary[];
   /** Who uses each task: this machine, one that stays, or one that goes away. */
   readonly users: readonly string[];
   readonly order: readonly number[];
@@ -227,7 +227,7 @@ test('any cut, any holders, any order: the chain closes on each file’s digest'
 test('one wrong bit, whoever has used it: the file is named and dropped everywhere', async () => {
   await fc.assert(
     fc.asyncProperty(anyCase, fc.nat(), async (each, at) => {
-      const wrong = each.cuts[at % each.cuts.length] as Cut;
+      const wrong = each.cuts[at % each.cuts.length] as Boundary;
       const right = readerOf(each.files);
       let isFlipped = false;
       const reader: OriginReader = {

@@ -6,15 +6,15 @@ import type { Attestation } from '../../core/plan/attestation.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Clock, Kernels, Network, Source } from '../../ports/index.ts';
 import type { Guests } from '../guests/offloading.ts';
-import type { KeptMoments } from '../measure/gram-store.ts';
+import type { GramStore } from '../measure/gram-store.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import type { FragmentDigests } from '../proof/fragment-digests.ts';
 import type { SourceProof } from '../proof/source-proof.ts';
 import type { Offer, PlannedShare } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import type { Watched } from '../shared/watch.ts';
-import type { RepeatWishes } from './rechecks.ts';
-import type { TaskMaker } from './task-runner.ts';
+import type { RecheckOptions } from './rechecks.ts';
+import type { TaskRunner } from './task-runner.ts';
 
 /** Extents that the coordinator's own machine made. */
 export interface OwnWork {
@@ -25,9 +25,9 @@ export interface CoordinatorParts extends Watched {
   readonly plan: Plan;
   readonly source: Pick<Source, 'read'>;
   /** Needed if extents are refined. */
-  readonly moments?: Pick<KeptMoments, 'cache' | 'read'>;
+  readonly moments?: Pick<GramStore, 'cache' | 'read'>;
   readonly offer: Offer;
-  readonly maker: TaskMaker;
+  readonly runner: TaskRunner;
   readonly kernels: Pick<Kernels, 'sha256'>;
   /** One for each output of the plan, in its order; replaced when the output moves. */
   readonly assemblers: readonly OutputAssembler[];
@@ -48,7 +48,7 @@ export interface CoordinatorParts extends Watched {
     readonly isSigned: (peer: PeerId, message: Uint8Array, signature: Uint8Array) => boolean;
   };
   /** Which tasks a second machine repeats; undefined for none. */
-  readonly repeats?: RepeatWishes;
+  readonly repeats?: RecheckOptions;
   /** Undefined for a run that takes no guests. */
   readonly guests?: Guests;
   /** Called for each written extent, with the signature of another machine or none for this one. */

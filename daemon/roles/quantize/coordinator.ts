@@ -19,7 +19,7 @@ import type { Task } from '../../core/plan/plan.ts';
 import { Schedule, type ScheduleEffect, type ScheduleEvent } from '../../core/schedule/schedule.ts';
 import type { BlobProvider, Work } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import { Answer } from '../../util/deferred.ts';
+import { Deferred } from '../../util/deferred.ts';
 import { TaskGroup } from '../../util/task-group.ts';
 import { COMMIT_BYTES } from '../outputs/assembler.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
@@ -29,9 +29,9 @@ import { every } from '../shared/interval.ts';
 import { Machines, partOf, type Share } from '../shared/machines.ts';
 import { LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
-import { LentTasks } from './offloaded-tasks.ts';
-import { QuantizeSight } from './quantize-snapshot.ts';
-import { Repeats } from './rechecks.ts';
+import { OffloadedTasks } from './offloaded-tasks.ts';
+import { QuantizeSnapshot } from './quantize-snapshot.ts';
+import { Rechecks } from './rechecks.ts';
 import { type Made, Results } from './results.ts';
 
 export type { CoordinatorParts, OwnWork } from './coordinator-parts.ts';
@@ -49,11 +49,11 @@ export class Coordinator {
   readonly #parts: CoordinatorParts;
   readonly #schedule: Schedule;
   readonly #machines: Machines<Lease, typeof COUNTS>;
-  readonly #sight: QuantizeSight;
+  readonly #snapshot: QuantizeSnapshot;
   readonly #leases: TaskLeases;
   readonly #results: Results;
-  readonly #repeats: Repeats | undefined;
-  readonly #lent: LentTasks | undefined;
+  readonly #repeats: Rechecks | undefined;
+  readonly #offloaded: OffloadedTasks | undefined;
   /** A failure ends the leasing; running work ends by itself, so that no write is torn. */
   readonly #busy = new TaskGroup((error) => this.#stop.abort(error));
   readonly #stop = new AbortController();
@@ -61,7 +61,7 @@ export class Coordinator {
   readonly #calls = new Map<string, AbortController>();
   readonly #verifyAttempts = new Map<number, number>();
   readonly #reading = new Set<OutputAssembler>();
-  readonly #ended = new Answer<void>(this.#stop.signal);
+  readonly #ended = new Deferred<void>(this.#stop.signal);
   /** Ends the verification of stored extents. */
   #stopReading = this.#stop.signal;
   #isCommitting = false;
@@ -90,10 +90,10 @@ export class Coordinator {
       onLeft: (peer) => this.#feed({ kind: 'peer-left', peer }),
       onNotice,
     });
-    this.#sight = new QuantizeSight(parts, this.#schedule, this.#machines);
-    this.#lent =
+    this.#snapshot = new QuantizeSnapshot(parts, this.#schedule, this.#machines);
+    this.#offloaded =
       parts.guests &&
-      new LentTasks({
+      new OffloadedTasks({
         ...{ ...parts, ...parts.guests, schedule: this.#schedule, stop: this.#stop },
         results: this.#results,
         makeHere: (task, extents, signal = this.#stop.signal) =>
@@ -107,7 +107,7 @@ export class Coordinator {
         onLost: (output, extents) => this.#feed({ kind: 'extents-lost', output, extents }),
       });
     if (cluster === undefined || repeats === undefined) return;
-    this.#repeats = new Repeats({
+    this.#repeats = new Rechecks({
       ...parts,
       ...repeats,
       machines: this.#machines,
@@ -138,11 +138,11 @@ export class Coordinator {
       progress.begin('quantize', this.#bytesToMake());
       proof?.chains.start((error) => this.#stop.abort(error));
       this.#join();
-      this.#lent?.start();
-      watch?.show(this.#sight);
+      this.#offloaded?.start();
+      watch?.show(this.#snapshot);
       if (drain.aborted) onDrain();
       await this.#ended.promise.catch(() => undefined);
-      await this.#lent?.stop(isSealed());
+      await this.#offloaded?.stop(isSealed());
       proof?.chains.stop(new FaultError(runFaults.interrupted));
       await this.#busy.ended();
       // After a failure, too, what is written is kept.
@@ -164,7 +164,7 @@ export class Coordinator {
     const others = this.#machines.shares();
     const local = {
       ...this.#machines.share(LOCAL_PEER),
-      sourceBytes: this.#parts.maker.sourceBytesRead,
+      sourceBytes: this.#parts.runner.sourceBytesRead,
     };
     return local.tasks > 0 || others.length === 0 ? [local, ...others] : others;
   }
@@ -224,7 +224,7 @@ export class Coordinator {
   #feed(event: ScheduleEvent): void {
     if (this.#stop.signal.aborted) return;
     const effects = this.#schedule.step(event, this.#parts.clock.now());
-    this.#sight.note(event);
+    this.#snapshot.note(event);
     for (const effect of effects) {
       if (effect.kind === 'lease') this.#busy.add(this.#lease(effect));
       else if (effect.kind === 'release') this.#calls.get(`${effect.peer} ${effect.task}`)?.abort();
@@ -280,12 +280,12 @@ export class Coordinator {
   }
 
   async #makeHere({ request, signal, answer }: Work<Lease>): Promise<void> {
-    const { maker, source, proof, moments } = this.#parts;
+    const { runner, source, proof, moments } = this.#parts;
     const planned = this.#task(request.task);
     const task = request.moments && moments ? await moments.cache.fill(planned) : planned;
     const units = new Set(request.extents.map(({ unit }) => unit));
     const wanted = task.extents.flatMap(({ unit }, index) => (units.has(unit) ? [index] : []));
-    await maker.run(task, wanted, proof ?? source, signal, (extents) => {
+    await runner.run(task, wanted, proof ?? source, signal, (extents) => {
       const made = extents.map(({ extent, bytes: content, digest, sum }): Made => {
         return { unit: task.extents[extent]?.unit ?? '', digest: digest.slice(), content, sum };
       });
@@ -307,7 +307,7 @@ export class Coordinator {
     }
     proof?.used(peer, task);
     const made = answer.made.map(({ unit, digest }) => ({ unit, digest }));
-    this.#lent?.homeMade(task, made);
+    this.#offloaded?.homeMade(task, made);
     try {
       await this.#results.write(peer, task, answer.made, signal);
     } finally {
@@ -351,7 +351,7 @@ export class Coordinator {
       try {
         await Promise.all(
           pending.map(async ([output, assembler]) => {
-            await this.#repeats?.disown(output);
+            await this.#repeats?.invalidate(output);
             const extents = await assembler.commit();
             this.#feed({ kind: 'extents-stored', output, extents });
             this.#readAhead(assembler);
@@ -390,15 +390,15 @@ export class Coordinator {
     this.#parts.progress.begin('verify', bytes);
   }
 
-  async #spoils(output: number): Promise<boolean | undefined> {
-    return (await this.#repeats?.spoils(output)) || (await this.#lent?.spoils(output));
+  async #taints(output: number): Promise<boolean | undefined> {
+    return (await this.#repeats?.taints(output)) || (await this.#offloaded?.taints(output));
   }
 
   async #seal(output: number): Promise<void> {
     const { assemblers, progress, proof, checkSource, onSealed } = this.#parts;
     const assembler = assemblers[output];
     if (assembler === undefined) throw new Error(`the plan has no output ${output}`);
-    if (await this.#spoils(output)) return;
+    if (await this.#taints(output)) return;
     await checkSource();
     await proof?.chains.closed();
     // Meanwhile its machine may have lost extents: the schedule asks again when they are made.
@@ -415,7 +415,7 @@ export class Coordinator {
       return;
     }
     // Meanwhile a machine may have been found damaged. An output elsewhere is sealed by now.
-    if (!assembler.isSealed && (await this.#spoils(output))) return;
+    if (!assembler.isSealed && (await this.#taints(output))) return;
     onSealed(output, await assembler.seal());
     this.#feed({ kind: 'sealed', output });
   }

@@ -18,7 +18,7 @@ import type { Task } from '../../core/plan/plan.ts';
 import { guestSeconds, savingTime, workOf } from '../../core/schedule/guest-work.ts';
 import type { Schedule } from '../../core/schedule/schedule.ts';
 import { Mutex } from '../../util/mutex.ts';
-import { type Job, Twice } from '../guests/cross-check.ts';
+import { CrossCheck, type Job } from '../guests/cross-check.ts';
 import { type Guests, Withdrawn } from '../guests/offloading.ts';
 import { partOf } from '../shared/machines.ts';
 import { isWorking, LOCAL_PEER } from '../shared/offers.ts';
@@ -26,7 +26,7 @@ import { pullChecked } from '../shared/retry.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 import type { Made, Results } from './results.ts';
 
-interface LentTasksParts extends CoordinatorParts, Guests {
+interface OffloadedTasksParts extends CoordinatorParts, Guests {
   readonly schedule: Pick<Schedule, 'shares' | 'wanted'>;
   /** Makes extents on this machine, and writes them. */
   readonly makeHere: (task: number, extents: readonly TaskExtentIndex[]) => Promise<void>;
@@ -43,9 +43,9 @@ const PLAIN_FIELDS: ReadonlySet<string> = new Set([
   ...['unit', 'type', 'bytes'],
 ]);
 
-export class LentTasks {
-  readonly #parts: LentTasksParts;
-  readonly #twice: Twice<Lease> | undefined;
+export class OffloadedTasks {
+  readonly #parts: OffloadedTasksParts;
+  readonly #crossCheck: CrossCheck<Lease> | undefined;
   /** By output: the withdrawn results that it has forgotten. */
   readonly #forgotten: readonly Set<Comparison>[];
   /** The next one last. A task that guests have failed at stays with the home. */
@@ -54,12 +54,12 @@ export class LentTasks {
   readonly #here = new Mutex();
   #ask: Ask | undefined;
 
-  constructor(parts: LentTasksParts) {
-    const { plan, lending, cluster, offer, stop } = parts;
-    const { door } = lending.ports.hall;
+  constructor(parts: OffloadedTasksParts) {
+    const { plan, offloading, cluster, offer, stop } = parts;
+    const { guestNetwork } = offloading.ports.guestAccess;
     this.#parts = parts;
     this.#forgotten = plan.outputs.map(() => new Set());
-    if (door === undefined || cluster === undefined) return;
+    if (guestNetwork === undefined || cluster === undefined) return;
     const work = workOf(plan.tasks);
     const largest = plan.tasks.reduce((most, task) => Math.max(most, task.memoryBytes), 1);
     const homeSpeed = (): number =>
@@ -67,43 +67,43 @@ export class LentTasks {
         .peers()
         .filter(isWorking)
         .reduce((sum, { hello }) => sum + hello.bytesPerSecond, offer.bytesPerSecond);
-    this.#twice = new Twice<Lease>(
+    this.#crossCheck = new CrossCheck<Lease>(
       {
         ...{ run: cluster.run, stop, atOnce: 2 },
         ask: async () => {
           this.#ask = await parts.ask();
           return this.#ask;
         },
-        fitting: (seats) => savingTime(seats, work, homeSpeed()),
-        roomOf: ({ hello }) => Math.floor(hello.ramBytes / largest),
+        fitting: (sessions) => savingTime(sessions, work, homeSpeed()),
+        freeSpaceOf: ({ hello }) => Math.floor(hello.ramBytes / largest),
         next: () => this.#next(),
-        onWithdrawn: () => this.#disown(),
+        onWithdrawn: () => this.#invalidate(),
       },
-      lending,
-      door,
+      offloading,
+      guestNetwork,
     );
   }
 
   start(): void {
-    this.#twice?.start();
+    this.#crossCheck?.start();
   }
 
   async stop(isSealed: boolean): Promise<void> {
-    await this.#twice?.stop(isSealed);
+    await this.#crossCheck?.stop(isSealed);
   }
 
   homeMade(task: number, made: readonly MadeUnit[]): void {
-    this.#twice?.homeMade(task, made);
+    this.#crossCheck?.homeMade(task, made);
   }
 
   /**
    * Called before an output is sealed. @returns whether parts of it rest on a guest that is out, and are
    * made again. @throws Withdrawn if the importance matrix does
    */
-  async spoils(output: number): Promise<boolean> {
-    const { lending, assemblers, onLost } = this.#parts;
-    await this.#twice?.settled();
-    const { withdrawn } = lending;
+  async taints(output: number): Promise<boolean> {
+    const { offloading, assemblers, onLost } = this.#parts;
+    await this.#crossCheck?.settled();
+    const { withdrawn } = offloading;
     if (withdrawn.some(({ sums }) => sums !== undefined)) throw new Withdrawn();
     const lost = this.#spoilt(output);
     for (const each of withdrawn) this.#forgotten[output]?.add(each);
@@ -114,17 +114,19 @@ export class LentTasks {
   }
 
   /** The words may be deleted before an interrupted run goes on, so the journals must know by themselves. */
-  async #disown(): Promise<void> {
+  async #invalidate(): Promise<void> {
     for (const [output, assembler] of this.#parts.assemblers.entries()) {
       const lost = this.#spoilt(output);
-      if (lost.length > 0) await assembler.disown?.(lost);
+      if (lost.length > 0) await assembler.invalidate?.(lost);
     }
   }
 
   /** The extents that rest on newly withdrawn words. A sealed output cannot change: its user is told. */
   #spoilt(output: number): OutputExtentIndex[] {
-    const { plan, lending, assemblers, onNotice } = this.#parts;
-    const news = lending.withdrawn.filter((each) => this.#forgotten[output]?.has(each) === false);
+    const { plan, offloading, assemblers, onNotice } = this.#parts;
+    const news = offloading.withdrawn.filter(
+      (each) => this.#forgotten[output]?.has(each) === false,
+    );
     if (news.length === 0) return [];
     const units = new Set(news.flatMap(({ first }) => first.units.map(([unit]) => unit)));
     const lost = plan.tasks
@@ -173,7 +175,7 @@ export class LentTasks {
       ...{ index, request, units },
       what: `rows ${request.rowStart} to ${request.rowStart + request.rows - 1} of ${request.tensor}`,
       claimOf: ({ made, signature }) => ({ made, signature }),
-      seconds: (seat) => guestSeconds(seat, workOf([task])),
+      seconds: (session) => guestSeconds(session, workOf([task])),
       read: async (_, blob, ...part) => {
         const { importance } = task;
         const isIt =
@@ -200,7 +202,7 @@ export class LentTasks {
       },
       toHome: () =>
         this.#here.run(async () => {
-          if (this.#twice?.isOpen(index) !== true) return;
+          if (this.#crossCheck?.isOpen(index) !== true) return;
           await makeHere(index, extents);
           onMade(LOCAL_PEER, index, extents);
         }),

@@ -4,7 +4,7 @@ import type { RunProgress } from '../../../proto/formats/run-record.ts';
 import type { Lease, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { MapRow } from '../../../proto/reports/overview.ts';
 import { sum } from '../../core/estimate/times.ts';
-import type { Doing, Sight } from '../../core/overview/snapshot.ts';
+import type { Activity, Snapshot } from '../../core/overview/snapshot.ts';
 import { type MappedTask, tensorMap } from '../../core/overview/tensor-map.ts';
 import type { Task } from '../../core/plan/plan.ts';
 import type { Schedule, ScheduleEvent } from '../../core/schedule/schedule.ts';
@@ -15,10 +15,10 @@ import type { CoordinatorParts } from './coordinator-parts.ts';
 
 type Parts = Pick<CoordinatorParts, 'plan' | 'assemblers' | 'proof'>;
 
-export class QuantizeSight implements Sight {
+export class QuantizeSnapshot implements Snapshot {
   readonly #parts: Parts;
   readonly #schedule: Schedule;
-  readonly #machines: Pick<Machines<Lease, unknown>, 'doings' | 'here'>;
+  readonly #machines: Pick<Machines<Lease, unknown>, 'activities' | 'here'>;
   /** Tasks that must still be made; undefined when the schedule must be asked again. */
   #known: Set<number> | undefined;
   #seconds: readonly number[] | undefined;
@@ -26,7 +26,7 @@ export class QuantizeSight implements Sight {
   constructor(
     parts: Parts,
     schedule: Schedule,
-    machines: Pick<Machines<Lease, unknown>, 'doings' | 'here'>,
+    machines: Pick<Machines<Lease, unknown>, 'activities' | 'here'>,
   ) {
     this.#parts = parts;
     this.#schedule = schedule;
@@ -47,8 +47,8 @@ export class QuantizeSight implements Sight {
       this.#known.delete(task);
   }
 
-  machines(): ReadonlyMap<PeerId, Doing> {
-    return this.#machines.doings((peer, calls) => {
+  machines(): ReadonlyMap<PeerId, Activity> {
+    return this.#machines.activities((peer, calls) => {
       if (calls.length === 0) return { waitsFor: this.#whyIdle() };
       const isLocal = peer === LOCAL_PEER;
       const source = this.#parts.proof ? 'the hub' : isLocal ? 'its disk' : 'the network';

@@ -22,7 +22,7 @@ import type { Machines } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 
 /** How much is repeated, and who is told about mismatches. */
-export interface RepeatWishes {
+export interface RecheckOptions {
   /** The part of all tasks, 0 to 1. */
   readonly share: number;
   /** Random, from 0 to below 1, so that no machine can predict which tasks are repeated. */
@@ -44,7 +44,7 @@ export interface Mismatch {
   readonly signature: Uint8Array;
 }
 
-interface RepeatPorts extends RepeatWishes {
+interface RepeatPorts extends RecheckOptions {
   readonly plan: Plan;
   readonly clock: Clock;
   readonly assemblers: readonly OutputAssembler[];
@@ -66,12 +66,12 @@ type Signed = Pick<Attestation, 'peer' | 'made' | 'signature'>;
 // A machine may have to finish other tasks first.
 const ANSWER_MS_MAX = 30_000;
 
-export class Repeats {
+export class Rechecks {
   readonly #ports: RepeatPorts;
   /** By output and maker: extents that may be in the output. Other machines make lost ones again. */
   readonly #made: readonly Map<PeerId, Set<OutputExtentIndex>>[];
   /** By output: extents in #made that the journal no longer counts as stored. */
-  readonly #disowned: readonly Set<OutputExtentIndex>[];
+  readonly #invalidated: readonly Set<OutputExtentIndex>[];
   readonly #checks = new TaskGroup((error) => this.#ports.stop.abort(error));
   readonly #out: Set<PeerId>;
 
@@ -79,7 +79,7 @@ export class Repeats {
     this.#ports = ports;
     this.#out = ports.machines.expelled;
     this.#made = ports.plan.outputs.map(() => new Map());
-    this.#disowned = ports.plan.outputs.map(() => new Set());
+    this.#invalidated = ports.plan.outputs.map(() => new Set());
   }
 
   written(task: number, signed: Signed): void {
@@ -100,26 +100,26 @@ export class Repeats {
    * Waits until all repeated tasks are compared. @returns whether parts of this output must be made
    * again. @throws FaultError if this machine computes different bytes each time
    */
-  async spoils(output: number): Promise<boolean> {
+  async taints(output: number): Promise<boolean> {
     await this.#checks.ended();
     this.#ports.stop.signal.throwIfAborted();
     const lost = this.#wrongOf(output);
     if (lost.length === 0) return false;
     for (const peer of this.#out) this.#made[output]?.delete(peer);
-    for (const extent of lost) this.#disowned[output]?.delete(extent);
+    for (const extent of lost) this.#invalidated[output]?.delete(extent);
     this.#ports.assemblers[output]?.forget(lost);
     this.#ports.onLost(output, lost);
     return true;
   }
 
   /** After a crash, the run then makes again what the expelled machines have made. */
-  async disown(output: number): Promise<void> {
+  async invalidate(output: number): Promise<void> {
     const assembler = this.#ports.assemblers[output];
-    if (assembler?.disown === undefined || assembler.isSealed) return;
-    const disowned = this.#disowned[output];
-    const extents = this.#wrongOf(output).filter((extent) => disowned?.has(extent) === false);
-    for (const extent of extents) disowned?.add(extent);
-    if (extents.length > 0) await assembler.disown(extents);
+    if (assembler?.invalidate === undefined || assembler.isSealed) return;
+    const invalidated = this.#invalidated[output];
+    const extents = this.#wrongOf(output).filter((extent) => invalidated?.has(extent) === false);
+    for (const extent of extents) invalidated?.add(extent);
+    if (extents.length > 0) await assembler.invalidate(extents);
   }
 
   #wrongOf(output: number): OutputExtentIndex[] {
@@ -128,8 +128,8 @@ export class Repeats {
   }
 
   async #check(task: number, first: Signed): Promise<void> {
-    const makers = [...this.#ports.machines.here.keys()].filter((peer) => peer !== first.peer);
-    const second = makers[Math.floor(this.#ports.draw() * makers.length)];
+    const producers = [...this.#ports.machines.here.keys()].filter((peer) => peer !== first.peer);
+    const second = producers[Math.floor(this.#ports.draw() * producers.length)];
     let other = second === undefined ? undefined : await this.#ask(second, task);
     if (first.peer !== LOCAL_PEER) other ??= await this.#ask(LOCAL_PEER, task);
     if (other && differing(first.made, other.made)) await this.#settle(task, [first, other]);
@@ -175,7 +175,7 @@ export class Repeats {
     const { name: tensor } = this.#task(task).tensor;
     machines.drop(peer);
     // The journal is written first, so that a crash after the message loses nothing.
-    for (const output of this.#made.keys()) await this.disown(output);
+    for (const output of this.#made.keys()) await this.invalidate(output);
     onMismatch({ ...wrong, peer, name, tensor, made, signature });
     for (const [output, made] of this.#made.entries()) {
       const assembler = assemblers[output];

@@ -10,8 +10,8 @@ import { reasonOf } from '../../../proto/fault.ts';
 import { RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type { MadeUnit, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Extent } from '../../core/plan/plan.ts';
-import { Turns } from '../../util/keyed-mutex.ts';
-import { Credit } from '../../util/semaphore.ts';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
+import { Semaphore } from '../../util/semaphore.ts';
 import type { MadeBlocks } from '../outputs/output-assembler.ts';
 import { pullChecked } from '../shared/retry.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
@@ -24,8 +24,8 @@ const PULL_BYTES_MAX = 96 * 1024 * 1024;
 
 export class Results {
   readonly #parts: CoordinatorParts;
-  readonly #turns = new Turns();
-  readonly #credit = new Credit(PULL_BYTES_MAX);
+  readonly #turns = new KeyedMutex();
+  readonly #semaphore = new Semaphore(PULL_BYTES_MAX);
 
   constructor(parts: CoordinatorParts) {
     this.#parts = parts;
@@ -60,7 +60,7 @@ export class Results {
     if (this.isHeld(extent) || made.content !== undefined || cluster === undefined) return;
     const { network, run } = cluster;
     const blob = { kind: 'extent', run, unit: made.unit, bytes: extent.bytes } as const;
-    const giveBack = await this.#credit.take(extent.bytes);
+    const giveBack = await this.#semaphore.take(extent.bytes);
     try {
       const pulled = pullChecked(
         { network, clock, kernels },

@@ -12,7 +12,7 @@ import type { FreeTensor } from '../../core/mix/targets.ts';
 import { tensorRows } from '../../core/models/row-groups.ts';
 import { PROBE_TYPE } from '../../core/score/passes.ts';
 import type { Kernels, Source } from '../../ports/index.ts';
-import { TaskMaker } from './task-runner.ts';
+import { TaskRunner } from './task-runner.ts';
 
 /** @throws FaultError if the source cannot be read, or has a number that is not finite */
 export async function sampleErrors(
@@ -21,12 +21,12 @@ export async function sampleErrors(
   signal: AbortSignal,
 ): Promise<TensorErrors> {
   const { columns, rowsPerSlice } = tensorRows(tensor.shape);
-  const maker = new TaskMaker(kernels);
+  const producer = new TaskRunner(kernels);
   const probe = new ErrorSums();
   const sums = new Map(types.map((type) => [type, new ErrorSums()]));
   const unable = new Set<BlockTypeName>();
   for (const group of sampleOf(tensor)) {
-    const rows = (await maker.numbers(tensor, group, source, signal)).subarray(
+    const rows = (await producer.numbers(tensor, group, source, signal)).subarray(
       0,
       RUN_ROWS * columns,
     );

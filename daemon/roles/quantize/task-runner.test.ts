@@ -7,7 +7,7 @@ import { loadKernels } from '../../adapters/native/kernels.ts';
 import type { BlockTypeName } from '../../core/gguf/block-types.ts';
 import { layoutGguf } from '../../core/gguf/layout.ts';
 import { planRun } from '../../core/plan/plan.ts';
-import { TaskMaker } from './task-runner.ts';
+import { TaskRunner } from './task-runner.ts';
 
 const kernels = loadKernels({ addonPath, threads: 2 });
 afterAll(() => {
@@ -50,10 +50,10 @@ const source = {
 };
 
 /** Of every second task only one extent is wanted. */
-async function makeAll(maker: TaskMaker): Promise<unknown[]> {
+async function makeAll(runner: TaskRunner): Promise<unknown[]> {
   const all: unknown[] = [];
   for (const [index, task] of plan.tasks.entries()) {
-    await maker.run(
+    await runner.run(
       task,
       [...task.extents.keys()].slice(index % 2),
       source,
@@ -75,16 +75,16 @@ test.each([
   [0, 5e4, signal],
   [0, 1e6, AbortSignal.abort()],
 ])('%i tasks are made ahead in %i bytes', async (count, memoryBytes, stop) => {
-  const maker = new TaskMaker(kernels);
-  await maker.runAhead(unhashed.tasks, source, { leasesMax: 2, memoryBytes }, stop);
-  expect(maker.sourceBytesRead).toBe(count * bytesOfOne);
-  expect(await makeAll(maker)).toEqual(await makeAll(new TaskMaker(kernels)));
-  expect(maker.sourceBytesRead).toBe(content.length);
+  const runner = new TaskRunner(kernels);
+  await runner.runAhead(unhashed.tasks, source, { leasesMax: 2, memoryBytes }, stop);
+  expect(runner.sourceBytesRead).toBe(count * bytesOfOne);
+  expect(await makeAll(runner)).toEqual(await makeAll(new TaskRunner(kernels)));
+  expect(runner.sourceBytesRead).toBe(content.length);
 });
 
 test('a task that fails ahead is made when it is asked for', async () => {
-  const maker = new TaskMaker(kernels);
+  const runner = new TaskRunner(kernels);
   const broken = { read: () => Promise.reject(new Error('unreadable')) };
-  await maker.runAhead(unhashed.tasks, broken, { leasesMax: 2, memoryBytes: 1e6 }, signal);
-  expect(await makeAll(maker)).toEqual(await makeAll(new TaskMaker(kernels)));
+  await runner.runAhead(unhashed.tasks, broken, { leasesMax: 2, memoryBytes: 1e6 }, signal);
+  expect(await makeAll(runner)).toEqual(await makeAll(new TaskRunner(kernels)));
 });

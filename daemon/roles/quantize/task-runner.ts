@@ -51,7 +51,7 @@ export function placesIn({ outputs }: Plan): PlaceOf {
 const keyOf = ({ tensor, group, extents }: Task): string =>
   `${group.rowStart} ${tensor.name} ${[...extents][0]?.placements[0]?.output}`;
 
-export class TaskMaker {
+export class TaskRunner {
   readonly #kernels: Kernels;
   /** Lets an extent lie in memory as it will in the file, which saves a copy. */
   placeOf: PlaceOf = () => 0;
@@ -74,12 +74,12 @@ export class TaskMaker {
     stop: AbortSignal,
   ): Promise<void> {
     const largest = tasks.reduce((most, task) => Math.max(most, task.memoryBytes), 0);
-    let room = Math.min(memoryBytes / 4, memoryBytes - leasesMax * largest);
+    let space = Math.min(memoryBytes / 4, memoryBytes - leasesMax * largest);
     const waiting = tasks.values();
     const work = async (): Promise<void> => {
       for (const task of waiting) {
-        room -= task.memoryBytes - task.group.sourceBytes;
-        if (room < 0 || stop.aborted) return;
+        space -= task.memoryBytes - task.group.sourceBytes;
+        if (space < 0 || stop.aborted) return;
         // A task that has begun is finished, so that no byte is read twice.
         const { signal } = new AbortController();
         await this.run(task, [...task.extents.keys()], source, signal, async (made) => {

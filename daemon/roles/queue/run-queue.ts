@@ -19,7 +19,13 @@ import {
   takesTurns,
 } from '../../../proto/formats/run-record.ts';
 import { type RunRequest, runRequest } from '../../../proto/requests/requests.ts';
-import type { Listener, LocalRuns, QueuePorts, Submitted, Wishes } from '../../ports/queue.ts';
+import type {
+  Listener,
+  LocalRuns,
+  QueuePorts,
+  ReleaseOptions,
+  Submitted,
+} from '../../ports/queue.ts';
 import { runFaults } from '../shared/faults.ts';
 import { queueFaults } from './queue-faults.ts';
 
@@ -35,7 +41,7 @@ type EndState = Exclude<RunState, 'waits' | 'runs'>;
 interface Held {
   record: RunRecord;
   readonly isRecorded: boolean;
-  readonly story: RunStory;
+  readonly history: RunHistory;
   readonly drain: AbortController;
   /** Why the run is being ended. */
   ending: 'paused' | 'stopped' | undefined;
@@ -81,22 +87,22 @@ export class RunQueue implements LocalRuns {
     this.#beginNext();
   }
 
-  async submit(asked: RunRequest, wishes: Wishes): Promise<Submitted> {
+  async submit(asked: RunRequest, options: ReleaseOptions): Promise<Submitted> {
     this.#ports.check(asked);
     const request = this.#asBegun(asked);
-    const isRecorded = wishes.isSolo !== true && !isTrial(request);
+    const isRecorded = options.isSolo !== true && !isTrial(request);
     const running = isRecorded ? this.#runningOf(request) : undefined;
     if (running?.ending !== undefined) {
       // The run is being stopped, and continues after that.
-      await running.story.follow(() => undefined, new AbortController().signal);
-      return await this.submit(request, wishes);
+      await running.history.follow(() => undefined, new AbortController().signal);
+      return await this.submit(request, options);
     }
     if (running !== undefined) {
-      if (wishes.notify !== undefined) this.#change(running, { notify: wishes.notify });
+      if (options.notify !== undefined) this.#change(running, { notify: options.notify });
       return submitted(running, running.record.asked);
     }
     const earlier = isRecorded ? this.#takeResting(request) : undefined;
-    const held = hold(this.#recordOf(request, wishes, earlier), isRecorded);
+    const held = hold(this.#recordOf(request, options, earlier), isRecorded);
     const { run } = held.record;
     this.#held.set(run, held);
     if (isRecorded) await this.#write(held);
@@ -131,7 +137,7 @@ export class RunQueue implements LocalRuns {
 
   #recordOf(
     request: RunRequest,
-    { isBeside = false, notify }: Wishes,
+    { isBeside = false, notify }: ReleaseOptions,
     earlier: RunRecord | undefined,
   ): RunRecord {
     const begun = earlier && continued(earlier);
@@ -213,7 +219,7 @@ export class RunQueue implements LocalRuns {
     // A run that its user has stopped does not become paused when the daemon ends.
     held.ending ??= ending;
     if (!isWaiting && !held.drain.signal.aborted) {
-      held.story.tell({ type: 'progress', ...stopping(held.record), bytesPerSecond: 0 });
+      held.history.tell({ type: 'progress', ...stopping(held.record), bytesPerSecond: 0 });
     }
     held.drain.abort();
     if (isWaiting) await this.#end(held, held.ending, this.#faultOfEnding(held.ending));
@@ -227,7 +233,7 @@ export class RunQueue implements LocalRuns {
     for (const held of this.#held.values()) {
       if (held.record.state !== 'waits') continue;
       if (isTaken && takesTurns(held.record)) {
-        this.#tellPlace(held);
+        this.#reportPlace(held);
         continue;
       }
       isTaken ||= takesTurns(held.record);
@@ -236,12 +242,12 @@ export class RunQueue implements LocalRuns {
     }
   }
 
-  #tellPlace(held: Held): void {
+  #reportPlace(held: Held): void {
     const ahead = this.records.filter((other) => isAhead(other, held.record));
     const behind = ahead.map(({ run }) => run);
     if (behind.join() === held.behind) return;
     held.behind = behind.join();
-    held.story.tell({ type: 'waits', behind });
+    held.history.tell({ type: 'waits', behind });
   }
 
   /** Never rejects: the record has the result. */
@@ -254,7 +260,7 @@ export class RunQueue implements LocalRuns {
     const report = (event: RunEvent): void => {
       if (event.type === 'progress' && held.ending !== undefined) return;
       if (event.type === 'done') done = event;
-      else held.story.tell(event);
+      else held.history.tell(event);
       if (event.type === 'progress') this.#noteProgress(held, event);
       if (event.type === 'plan') {
         this.#change(held, { hasReplaced: true });
@@ -292,17 +298,17 @@ export class RunQueue implements LocalRuns {
     const isMoving = state === 'paused' && this.#isReplaced;
     const ending = fault === undefined ? done : ({ type: 'fault', ...fault } as const);
     const last = isMoving ? ({ type: 'moves' } as const) : ending;
-    const { record, story, isRecorded } = held;
+    const { record, history, isRecorded } = held;
     if (isRecorded) {
-      const events = last === undefined ? story.events : [...story.events, last];
+      const events = last === undefined ? history.events : [...history.events, last];
       await this.#ports.records.tell(record.run, events).catch(() => undefined);
       await this.#write(held);
       if (!hasEnded(record)) this.#resting.set(record.run, record);
       if (state !== 'paused') this.#ports.notify(record);
     }
     this.#held.delete(record.run);
-    if (last !== undefined) story.tell(last);
-    story.end();
+    if (last !== undefined) history.tell(last);
+    history.end();
     this.#beginNext();
   }
 
@@ -320,7 +326,7 @@ export class RunQueue implements LocalRuns {
         // The run continues without it, and says so.
         const why = reasonOf(error);
         const text = `this run could not be recorded, so a crash of the daemon would lose it: ${why}`;
-        if (isFirst) held.story.tell({ type: 'notice', text });
+        if (isFirst) held.history.tell({ type: 'notice', text });
       });
     return held.written;
   }
@@ -362,7 +368,7 @@ function hold(record: RunRecord, isRecorded: boolean): Held {
   return {
     record,
     isRecorded,
-    story: new RunStory(),
+    history: new RunHistory(),
     drain: new AbortController(),
     ending: undefined,
     behind: '',
@@ -371,12 +377,12 @@ function hold(record: RunRecord, isRecorded: boolean): Held {
   };
 }
 
-function submitted({ record, isRecorded, story }: Held, since?: string): Submitted {
+function submitted({ record, isRecorded, history }: Held, since?: string): Submitted {
   return {
     run: record.run,
     since,
     isFleeting: !isRecorded,
-    follow: (listener, signal) => story.follow(listener, signal),
+    follow: (listener, signal) => history.follow(listener, signal),
   };
 }
 
@@ -406,7 +412,7 @@ function wordsFor({ request }: RunRecord): string {
 // Later events are not stored: a run with so many repeats itself.
 const EVENTS_MAX = 5000;
 
-class RunStory {
+class RunHistory {
   readonly #events: RunEvent[] = [];
   readonly #listeners = new Map<Listener, () => void>();
   #progress: RunEvent | undefined;

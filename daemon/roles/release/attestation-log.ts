@@ -23,7 +23,7 @@ import { encoded } from './digested-folder.ts';
 export class AttestationLog {
   readonly #folder: Pick<FolderFiles, 'append' | 'read'>;
   /** Folders of the same release before its name changed. */
-  readonly #former: readonly Pick<FolderFiles, 'read'>[];
+  readonly #previous: readonly Pick<FolderFiles, 'read'>[];
   readonly #key: Identity;
   readonly #self: PeerId;
   /** Lines that are not written yet; the first break ends a line that a crash may have torn. */
@@ -34,10 +34,10 @@ export class AttestationLog {
   constructor(
     folder: Pick<FolderFiles, 'append' | 'read'>,
     key: Identity,
-    former: readonly Pick<FolderFiles, 'read'>[] = [],
+    previous: readonly Pick<FolderFiles, 'read'>[] = [],
   ) {
     this.#folder = folder;
-    this.#former = former;
+    this.#previous = previous;
     this.#key = key;
     this.#self = peerIdOf(key.publicKey);
   }
@@ -51,7 +51,7 @@ export class AttestationLog {
   /** The file's final text, and how many units of the plan have no signature. */
   async text({ tasks }: Plan): Promise<ReturnType<typeof keepAttestations>> {
     await this.#writing.run(() => this.#write());
-    const logs = [this.#folder, ...this.#former].map((folder) => folder.read(ATTESTATIONS_FILE));
+    const logs = [this.#folder, ...this.#previous].map((folder) => folder.read(ATTESTATIONS_FILE));
     const texts = (await Promise.all(logs)).map((found) => new TextDecoder().decode(found));
     const units = tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit));
     return keepAttestations(texts.join('\n'), units);

@@ -17,7 +17,7 @@ import type { OutputDirectory, RunningDigest } from '../../ports/index.ts';
 import { assemblyFaults } from '../outputs/assembly-faults.ts';
 import type { Progress } from '../shared/progress.ts';
 import { hashPieces } from './hash-pieces.ts';
-import type { LeftFile } from './remote-outputs.ts';
+import type { RemoteFile } from './remote-outputs.ts';
 
 interface DigestRequest {
   readonly outputs: readonly OutputPlan[];
@@ -25,7 +25,7 @@ interface DigestRequest {
   readonly sealed: ReadonlyMap<string, string>;
   readonly directory: OutputDirectory;
   /** Outputs that are on other machines. */
-  readonly left: readonly LeftFile[];
+  readonly left: readonly RemoteFile[];
   readonly startDigest: () => RunningDigest;
   readonly progress: Progress;
   readonly signal: AbortSignal;
@@ -94,7 +94,7 @@ async function digestHere(
 }
 
 async function digestThere(
-  { reader }: LeftFile,
+  { reader }: RemoteFile,
   pieces: readonly Piece[],
   { startDigest, progress, signal }: DigestRequest,
 ): Promise<Digested> {

@@ -26,9 +26,9 @@ import { wantedFiles } from '../inputs/fingerprint.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
-import { checkFirst, filesOf } from '../runs/preflight.ts';
+import { filesOf, preflight } from '../runs/preflight.ts';
 import { type FinishedRun, run } from '../runs/run.ts';
-import type { Run, RunPorts, Telling } from '../runs/run-ports.ts';
+import type { Run, RunContext, RunPorts } from '../runs/run-ports.ts';
 import { Progress } from '../shared/progress.ts';
 import type { ExistingPorts } from './existing-release.ts';
 import { evenPieces, hashPieces } from './hash-pieces.ts';
@@ -44,7 +44,7 @@ export interface PlannedHead {
   readonly bytesOn: (disk?: string) => number;
 }
 
-type Room = Awaited<ReturnType<RunPorts['roomOf']>>;
+type Space = Awaited<ReturnType<RunPorts['freeSpaceOf']>>;
 
 export interface LockedHead {
   readonly source: PureLock['source'];
@@ -53,13 +53,13 @@ export interface LockedHead {
 
 /**
  * Reads only headers, so that a wrong head is refused before the model takes its hours.
- * @throws FaultError otherHead, a fault of the head's source, or as checkFirst
+ * @throws FaultError otherHead, a fault of the head's source, or as preflight
  */
 export async function planHead(
   { mtp, hub, keepSource, overwrite, dryRun }: ReleaseRequest,
   { described, place }: Pick<FinishedRun, 'described' | 'place'>,
   ports: RunPorts,
-  { report, drain }: Pick<Telling, 'report' | 'drain'>,
+  { report, drain }: Pick<RunContext, 'report' | 'drain'>,
 ): Promise<PlannedHead | undefined> {
   if (mtp === undefined) return undefined;
   const request = quantizeRequest.parse({
@@ -80,8 +80,8 @@ export async function planHead(
     assert(plan !== undefined, 'a type has its output');
     const progress = new Progress(ports.clock, report);
     const opened = { request, ports, source, described: head, place, report, progress, drain };
-    const unread = { former: [], digests: async () => new Map(), outputsWith: () => outputs };
-    if (!dryRun) await checkFirst({ ...opened, ...unread }, outputs);
+    const unread = { previous: [], digests: async () => new Map(), outputsWith: () => outputs };
+    if (!dryRun) await preflight({ ...opened, ...unread }, outputs);
     const { file, ftype, layout, bitsPerWeight } = plan;
     const sizes = { bytes: layout.fileBytes, bitsPerWeight, bytesDone: 0, fallbacks: 0 };
     const output = { file, ftype: ftype.name, ...sizes };
@@ -96,18 +96,18 @@ async function needsOf(
   const files = wantedFiles(described.model, described.files);
   const sourceBytes = files.reduce((sum, { bytes }) => sum + bytes, 0);
   const downloadBytes = (await source.remote?.missingBytes(files.map(({ file }) => file))) ?? 0;
-  const room = await ports.roomOf(place, filesOf([output]));
-  const data = await ports.roomOf(ports.dataDirectory, []);
-  const missing = Math.max(0, output.layout.fileBytes - (room?.allocatedBytes ?? 0));
-  const bytesOn = (disk = room?.disk): number =>
-    (disk === room?.disk ? missing : 0) + (disk === data?.disk ? downloadBytes : 0);
+  const space = await ports.freeSpaceOf(place, filesOf([output]));
+  const data = await ports.freeSpaceOf(ports.dataDirectory, []);
+  const missing = Math.max(0, output.layout.fileBytes - (space?.allocatedBytes ?? 0));
+  const bytesOn = (disk = space?.disk): number =>
+    (disk === space?.disk ? missing : 0) + (disk === data?.disk ? downloadBytes : 0);
   return { sourceBytes, downloadBytes, bytesOn };
 }
 
 /** The room that is left for the model: its checks and its estimate know nothing of a head. */
-export function roomBeside(room: Room, head: PlannedHead | undefined): Room {
-  if (room === undefined || head === undefined) return room;
-  return { ...room, freeBytes: Math.max(0, room.freeBytes - head.bytesOn(room.disk)) };
+export function spaceBeside(space: Space, head: PlannedHead | undefined): Space {
+  if (space === undefined || head === undefined) return space;
+  return { ...space, freeBytes: Math.max(0, space.freeBytes - head.bytesOn(space.disk)) };
 }
 
 async function withHeadSource<Result>(
@@ -146,11 +146,11 @@ export async function clearHead(
 export async function makeHead(
   { request }: PlannedHead,
   ports: RunPorts & InputPorts,
-  telling: { readonly report: Report; readonly drain: AbortSignal },
+  context: { readonly report: Report; readonly drain: AbortSignal },
   lockOf: (made: FinishedRun, files: PureLock['source']['files']) => Promise<LockedHead>,
 ): Promise<LockedHead> {
-  const { report, drain } = telling;
-  const inputs = new ReleaseInputs({ ...request, kind: 'release' }, false, ports, telling);
+  const { report, drain } = context;
+  const inputs = new ReleaseInputs({ ...request, kind: 'release' }, false, ports, context);
   // The release has one plan and one end.
   const tell: Report = (event) => {
     if (['output', 'progress', 'notice', 'mismatch'].includes(event.type)) report(event);
@@ -177,7 +177,7 @@ export function withHead(event: RunEvent, head: PlannedHead | undefined): RunEve
 function estimateWith(estimate: EventOf<'estimate'>, head: PlannedHead): RunEvent {
   const peers = estimate.peers.map((peer) => {
     if (!peer.isLocal) return peer;
-    // `roomBeside` has set this much aside.
+    // `spaceBeside` has set this much aside.
     const diskOffered = peer.diskOffered && peer.diskOffered + head.bytesOn();
     return { ...peer, diskBytes: peer.diskBytes + head.output.bytes, diskOffered };
   });
@@ -208,9 +208,9 @@ export async function keptHead(
   if (!(await folder.list()).some((entry) => entry.file === file)) {
     throw new FaultError(makeFaults.keptHead, { file: `${file}.part`, why: 'it is unfinished' });
   }
-  const telling = { onBytes: () => undefined, signal };
+  const context = { onBytes: () => undefined, signal };
   const digest = await withFile(folder, file, (it) =>
-    hashPieces(it, evenPieces(it.bytes), telling),
+    hashPieces(it, evenPieces(it.bytes), context),
   );
   if (hex(digest) !== output.sha256) {
     throw new FaultError(makeFaults.keptHead, { file, why: 'it is not the one of the lockfile' });

@@ -9,7 +9,7 @@ import { readLock } from '../../core/release/read-lock.ts';
 import type { Clock } from '../../ports/index.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
 import { asFinding, readWhole } from './release-documents.ts';
-import { readLeftOutputs } from './remote-outputs.ts';
+import { readRemoteOutputs } from './remote-outputs.ts';
 
 export interface ExistingPorts {
   readonly openRelease: (path: string) => Promise<ReleaseFolder>;
@@ -34,7 +34,7 @@ export async function joinExisting(
   const found = bytes && (await asFinding([], () => readLock(bytes)));
   if (found === undefined) return { request: withLayout(asked, here) };
   const unread = { network: undefined, clock };
-  const left = await asFinding([], () => readLeftOutputs(folder, unread, found));
+  const left = await asFinding([], () => readRemoteOutputs(folder, unread, found));
   const all = [...here, ...(left ?? []).map(({ output }) => output)];
   // A run that was stopped may be making one of them again.
   const files = new Set(all.map(({ file }) => file.replace(/\.part$/, '')));

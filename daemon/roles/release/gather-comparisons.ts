@@ -21,7 +21,7 @@ export async function gatherComparisons(
       : second.units.some(([unit]) => units.has(unit));
   const all = [
     ...lines.flatMap(comparisonIn).filter(isStillIn),
-    ...(ports.lending?.standing ?? []),
+    ...(ports.offloading?.standing ?? []),
   ];
   return [
     ...new Map(all.map((each) => [each.first.signature + each.second.signature, each])).values(),

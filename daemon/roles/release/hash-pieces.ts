@@ -8,7 +8,7 @@
 import { BATCH_BYTES, batchesOf } from '../../core/release/verify/pieces.ts';
 import type { OutputFile } from '../../ports/index.ts';
 
-interface Telling<Piece> {
+interface Context<Piece> {
   /** Gets each batch of pieces, with their SHA-256. */
   readonly onPieces?: (pieces: readonly Piece[], digests: readonly Uint8Array[]) => void;
   /** Called with the number of bytes that were read since the last call. */
@@ -23,7 +23,7 @@ interface Telling<Piece> {
 export async function hashPieces<Piece extends { readonly bytes: number }>(
   file: Pick<OutputFile, 'hash'>,
   pieces: Iterable<Piece>,
-  { onPieces, onBytes, signal }: Telling<Piece>,
+  { onPieces, onBytes, signal }: Context<Piece>,
 ): Promise<Uint8Array> {
   let chain: Uint8Array | undefined;
   let digest: Uint8Array | undefined;

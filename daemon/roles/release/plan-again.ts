@@ -7,7 +7,7 @@
 import type { LockFile, PureLock } from '../../../proto/formats/lockfile.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
-import { momentsOf } from '../../core/importance/gram.ts';
+import { gramOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { headFile, isCompanion } from '../../core/plan/mmproj.ts';
 import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
@@ -25,7 +25,7 @@ import {
 import { otherContract } from '../../core/release/verify/contracts.ts';
 import type { Source } from '../../ports/index.ts';
 import { type DescribePorts, describeSource, modelRead } from '../inputs/describe-source.ts';
-import { towerOutputs, withTowers } from '../inputs/open-encoders.ts';
+import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
 import { type ImportancePorts, openImatrix } from '../inputs/open-imatrix.ts';
 import { openRecipe, type RecipePorts } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
@@ -49,14 +49,14 @@ export async function planAgain(
   { folder, ports }: { readonly folder: string; readonly ports: PlanPorts },
   signal: AbortSignal,
 ): Promise<PlannedAgain> {
-  const { request, recipe } = await openRecipe(wishesOf(lock, folder), ports);
+  const { request, recipe } = await openRecipe(requestedOptionsOf(lock, folder), ports);
   const found = await describeSource(source, request, ports, signal);
-  const described = await withTowers(found, request, source, signal);
+  const described = await withEncoders(found, request, source, signal);
   const { model, name, files } = described;
   const importance = await importanceOf(lock, request, model.tensors, ports);
   const options = { ...optionsOf(request), importance };
   const own = planOutputs(model, name, recipe.outputs, options);
-  const outputs = [...own, ...towerOutputs(described)];
+  const outputs = [...own, ...mmprojOutputs(described)];
   // The head has a source of its own.
   const locked = lock.outputs.filter(({ file }) => file !== headFile(name));
   const fileDigests = lockedDigests(lock, files);
@@ -66,7 +66,7 @@ export async function planAgain(
     fileDigests,
     sha256: ports.sha256,
     importance: importance?.tensors,
-    momentsOf: momentsOf(lock.moments ?? []),
+    gramOf: gramOf(lock.moments ?? []),
   });
   const findings = [
     ...compareSource(lock, await source.list()),
@@ -88,7 +88,7 @@ export async function checkRules(
   const { lock } = file;
   const { rules } = lock.contracts;
   if (rules === RULES) return;
-  const { request, recipe } = await openRecipe(wishesOf(lock, ''), ports);
+  const { request, recipe } = await openRecipe(requestedOptionsOf(lock, ''), ports);
   const source = await ports.openSource(place.source, place);
   const { model, name } = await describeSource(source, request, ports, signal).finally(() =>
     source.close(),
@@ -115,7 +115,7 @@ const noImportance: Importance = {
 };
 
 /** The options of a release as a request, with the paths of this machine. */
-function wishesOf(lock: PureLock, folder: string): QuantizeRequest {
+function requestedOptionsOf(lock: PureLock, folder: string): QuantizeRequest {
   const { imatrix } = lock;
   const request = { ...lockedOptions(lock), kind: 'quantize', source: '', out: '' } as const;
   const flags = { overwrite: false, dryRun: false };

@@ -21,13 +21,16 @@ import {
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_FILE, type LockedOutput } from '../../../proto/formats/lockfile.ts';
-import { LEFT_FILE, type LeftOutput } from '../../../proto/formats/remote-outputs-record.ts';
+import {
+  REMOTE_OUTPUTS_FILE,
+  type RemoteOutput,
+} from '../../../proto/formats/remote-outputs-record.ts';
 import type { BlobName } from '../../../proto/peer/peer-messages.ts';
 import { openPublishTarget } from '../../adapters/hub/hub-publish.ts';
 import { parseYaml } from '../../adapters/text/yaml.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { encodeLock } from '../../core/release/lock.ts';
-import { encodeLeft } from '../../core/release/remote-outputs.ts';
+import { encodeRemoteOutputs } from '../../core/release/remote-outputs.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';
 import type { ConnectedPeer } from '../../ports/index.ts';
 import { type PublishPorts, publish } from './publish.ts';
@@ -65,7 +68,7 @@ afterEach(() => hub.close());
 const idOf = (file: string): string => digestOf(encoded(file));
 const peerOf = (file: string): string => file.slice(0, 1);
 
-const leftOutputs = (): LeftOutput[] =>
+const leftOutputs = (): RemoteOutput[] =>
   Object.entries(contents).map(([file, bytes]) => ({
     ...{ file, bytes: bytes.length, sha256: digestOf(bytes), id: idOf(file) },
     ...{ machine: `machine ${peerOf(file)}`, peer: peerOf(file), path: `/there/${file}` },
@@ -83,7 +86,7 @@ function makeFolder(): Files {
     ['README.md', card],
     ['SHA256SUMS', encoded(encodeSums([...outputs, ...pure]))],
     [LOCK_FILE, encoded(encodeLock({ ...lock, lock: { ...rest, outputs, files: pure } }))],
-    [LEFT_FILE, encodeLeft({ release: RELEASE, outputs: leftOutputs() })],
+    [REMOTE_OUTPUTS_FILE, encodeRemoteOutputs({ release: RELEASE, outputs: leftOutputs() })],
   ]);
 }
 
@@ -102,7 +105,7 @@ const network = (): ReturnType<PublishPorts['network']> => ({
 });
 
 async function run(
-  wishes: { confirmed?: boolean } = {},
+  options: { confirmed?: boolean } = {},
   ports: Partial<PublishPorts> = {},
 ): Promise<RunEvent[]> {
   const events: RunEvent[] = [];
@@ -121,7 +124,7 @@ async function run(
     network,
     ...ports,
   };
-  const { confirmed = true } = wishes;
+  const { confirmed = true } = options;
   const request = { kind: 'publish', folder: '/release', repository: REPOSITORY } as const;
   await publish(
     {
@@ -151,7 +154,7 @@ const total = Object.values(contents).reduce((sum, { length }) => sum + length, 
 const count = Object.keys(contents).length;
 
 function expectAllReceived(): void {
-  const local = [...files.keys()].filter((file) => file !== LEFT_FILE);
+  const local = [...files.keys()].filter((file) => file !== REMOTE_OUTPUTS_FILE);
   expect(new Set(received().keys())).toEqual(new Set([...Object.keys(contents), ...local]));
   for (const [file, bytes] of Object.entries(contents)) {
     expect(digestOf(received().get(file) ?? new Uint8Array(0))).toBe(digestOf(bytes));
@@ -257,22 +260,31 @@ test('a record that tells of other outputs than the lockfile is refused', async 
   const [first, ...rest] = leftOutputs();
   if (first === undefined) throw new Error('there are some');
   const records: [RegExp, Uint8Array][] = [
-    [/b\.gguf/, encodeLeft({ release: RELEASE, outputs: [{ ...first, file: 'b.gguf' }] })],
+    [/b\.gguf/, encodeRemoteOutputs({ release: RELEASE, outputs: [{ ...first, file: 'b.gguf' }] })],
     [
       /no output c\.gguf/,
-      encodeLeft({ release: RELEASE, outputs: [{ ...first, file: 'c.gguf' }] }),
+      encodeRemoteOutputs({ release: RELEASE, outputs: [{ ...first, file: 'c.gguf' }] }),
     ],
-    [/tells 5242887/, encodeLeft({ release: RELEASE, outputs: [{ ...first, bytes: 1 }, ...rest] })],
-    [/twice/, encodeLeft({ release: RELEASE, outputs: [first, first] })],
-    [/is no name/, encodeLeft({ release: RELEASE, outputs: [{ ...first, file: '../x' }] })],
-    [/no line/, encodeLeft({ release: RELEASE, outputs: [{ ...first, machine: '\u001b[2J' }] })],
-    [/is no name/, encodeLeft({ release: '..', outputs: [first] })],
-    [/at least|>=1|small/i, encodeLeft({ release: RELEASE, outputs: [] })],
+    [
+      /tells 5242887/,
+      encodeRemoteOutputs({ release: RELEASE, outputs: [{ ...first, bytes: 1 }, ...rest] }),
+    ],
+    [/twice/, encodeRemoteOutputs({ release: RELEASE, outputs: [first, first] })],
+    [
+      /is no name/,
+      encodeRemoteOutputs({ release: RELEASE, outputs: [{ ...first, file: '../x' }] }),
+    ],
+    [
+      /no line/,
+      encodeRemoteOutputs({ release: RELEASE, outputs: [{ ...first, machine: '\u001b[2J' }] }),
+    ],
+    [/is no name/, encodeRemoteOutputs({ release: '..', outputs: [first] })],
+    [/at least|>=1|small/i, encodeRemoteOutputs({ release: RELEASE, outputs: [] })],
   ];
   for (const [why, record] of records) {
-    files.set(LEFT_FILE, record);
+    files.set(REMOTE_OUTPUTS_FILE, record);
     const fault = await faultOf();
-    expect([fault.kind.code, fault.detail.file]).toEqual(['QD-6534', LEFT_FILE]);
+    expect([fault.kind.code, fault.detail.file]).toEqual(['QD-6534', REMOTE_OUTPUTS_FILE]);
     expect(fault.detail.why).toMatch(why);
   }
   expect(hub.asked).toEqual([]);

@@ -80,9 +80,9 @@ function put(extra: Readonly<Record<string, Buffer | string>> = {}): void {
   }
 }
 
-type Wishes = Partial<Omit<PublishRequest, 'kind' | 'folder'>>;
+type ReleaseOptions = Partial<Omit<PublishRequest, 'kind' | 'folder'>>;
 
-async function run(wishes: Wishes = {}): Promise<RunEvent[]> {
+async function run(options: ReleaseOptions = {}): Promise<RunEvent[]> {
   const events: RunEvent[] = [];
   const ports = {
     openRelease: (path: string) => openReleaseFolder(path, kernels),
@@ -102,16 +102,16 @@ async function run(wishes: Wishes = {}): Promise<RunEvent[]> {
       dryRun: false,
     } as const),
     ...{ private: false, hub: { url: hub.url, token: TOKEN }, shareCalibration: true },
-    ...wishes,
+    ...options,
   };
   const report = (event: RunEvent): void => void events.push(event);
   await publish(request, ports, report, new AbortController().signal);
   return events;
 }
 
-async function faultOf(wishes: Wishes = {}): Promise<string> {
+async function faultOf(options: ReleaseOptions = {}): Promise<string> {
   try {
-    await run(wishes);
+    await run(options);
   } catch (error) {
     if (error instanceof FaultError) return error.message;
     throw error;

@@ -11,7 +11,7 @@ import type { Report } from '../../../proto/events/events.ts';
 import type { CardFinding, PublishFile } from '../../../proto/events/publish-plan.ts';
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import { LOCK_BYTES_MAX, LOCK_FILE, type PureLock } from '../../../proto/formats/lockfile.ts';
-import { LEFT_FILE } from '../../../proto/formats/remote-outputs-record.ts';
+import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
 import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
@@ -40,7 +40,7 @@ import { evenPieces, hashPieces } from './hash-pieces.ts';
 import { publishFaults } from './publish-faults.ts';
 import { lintHead, refuseFaulty } from './release-card.ts';
 import { asFinding, readSome } from './release-documents.ts';
-import { type LeftFile, missingOf, readLeftOutputs } from './remote-outputs.ts';
+import { missingOf, type RemoteFile, readRemoteOutputs } from './remote-outputs.ts';
 
 export interface PublishPorts {
   readonly openRelease: (path: string) => Promise<ReleaseFolder>;
@@ -106,7 +106,7 @@ class Publication {
     }
     const folder = await openRelease(this.#request.folder);
     const network = this.#ports.network();
-    const left = await readLeftOutputs(folder, { network, clock });
+    const left = await readRemoteOutputs(folder, { network, clock });
     const entries = await folder.list();
     const sums = entries.some(({ file }) => file === SUMS_FILE)
       ? readSums(await readSome(folder, SUMS_FILE, SUMS_BYTES_MAX))
@@ -139,7 +139,7 @@ class Publication {
     });
     refuseFaulty(CARD_FILE, card);
     await this.#checkTexts(files, lock);
-    await this.#checkLeft(left, planned);
+    await this.#checkRemoteOutputs(left, planned);
     if (confirmed) await this.#send(files, planned, prune ? stale : [], listed === undefined);
     else if (!dryRun) throw new FaultError(publishFaults.notConfirmed);
     this.#report(doneEvent(clock, startMs));
@@ -166,19 +166,22 @@ class Publication {
     for (const { file } of entries) {
       const opened = await folder.open(file);
       this.#opened.push(opened);
-      const telling = {
+      const context = {
         onBytes: (bytes: number) => this.#progress.add(bytes),
         signal: this.#signal,
       };
       const sha256 =
-        trusted.get(file) ?? hex(await hashPieces(opened, evenPieces(opened.bytes), telling));
+        trusted.get(file) ?? hex(await hashPieces(opened, evenPieces(opened.bytes), context));
       files.push({ file, bytes: opened.bytes, sha256, read: opened.read });
     }
     return files;
   }
 
   /** Checked before the first byte is sent, since half a release helps nobody. */
-  async #checkLeft(left: readonly LeftFile[], planned: readonly PublishFile[]): Promise<void> {
+  async #checkRemoteOutputs(
+    left: readonly RemoteFile[],
+    planned: readonly PublishFile[],
+  ): Promise<void> {
     const isSent = new Set(planned.flatMap(({ file, state }) => (state === 'same' ? [] : [file])));
     const wanted = left.filter(({ output }) => isSent.has(output.file));
     const missing = await missingOf(wanted, this.#signal);
@@ -348,7 +351,7 @@ function hidingCommand(path: string): string {
     : `quantd retouch ${word} --set quantize.imatrix.dataset=str:private`;
 }
 
-function sentFrom({ output, reader }: LeftFile): SentFile {
+function sentFrom({ output, reader }: RemoteFile): SentFile {
   const { file, bytes, sha256, machine } = output;
   const unasked = new AbortController().signal;
   const read: SentFile['read'] = (offset, into, signal = unasked) =>
@@ -365,7 +368,7 @@ function publishable(
   sums: ReadonlyMap<string, string>,
 ): FolderEntry[] {
   const isOwn = (file: string): boolean =>
-    (/(^|\/)\./.test(file) && file !== ATTRIBUTES_FILE) || file === LEFT_FILE;
+    (/(^|\/)\./.test(file) && file !== ATTRIBUTES_FILE) || file === REMOTE_OUTPUTS_FILE;
   const files = entries.filter(
     ({ file }) => !isOwn(file) && (sums.has(file) || !CLUTTER.test(file)),
   );

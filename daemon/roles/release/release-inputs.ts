@@ -173,20 +173,20 @@ export class ReleaseInputs {
   }
 
   /** Texts and matrices in the folder that an earlier run has put there, or the user. */
-  former(place: string, former: PureLock | undefined): string[] {
+  previous(place: string, previous: PureLock | undefined): string[] {
     const { calibration, imatrix } = this.#request;
     const given = [...(calibration?.files ?? []), ...(imatrix ? [imatrix] : [])]
       .filter(({ path }) => path.startsWith(`${place}/`))
       .map(({ path }) => path.slice(place.length + 1));
-    return [...textFilesOf(former ?? {}), ...given];
+    return [...textFilesOf(previous ?? {}), ...given];
   }
 
   /** Puts those that do not belong to the release beside its folder: nobody else may have them. */
-  async setAside(former: readonly string[], lock: PureLock, place: string): Promise<void> {
+  async setAside(previous: readonly string[], lock: PureLock, place: string): Promise<void> {
     const { openFolder } = this.#ports;
     const [folder, aside] = [openFolder(place), openFolder(`${place}.private`)];
     const kept = new Set(textFilesOf(lock));
-    for (const file of new Set(former)) {
+    for (const file of new Set(previous)) {
       const bytes = kept.has(file) ? undefined : await folder.read(file);
       if (bytes === undefined) continue;
       const { file: name } = this.#ports.splitPath(file);

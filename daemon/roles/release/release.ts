@@ -12,7 +12,7 @@ import { base64 } from '../../../proto/encoding/bytes.ts';
 import type { EventOf, Report, RunEvent } from '../../../proto/events/events.ts';
 import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
 import { LOCK_FILE, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
-import { LEFT_FILE } from '../../../proto/formats/remote-outputs-record.ts';
+import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { type Comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
@@ -28,9 +28,9 @@ import { SUMS_FILE } from '../../core/release/checksums.ts';
 import { CLAIM_FILE, REBUILT_FILE, signClaim, statementOf } from '../../core/release/claims.ts';
 import { encodeComparisons, guestsSection } from '../../core/release/guests.ts';
 import { sharedLabelWarnings } from '../../core/release/hub-labels.ts';
-import { encodeLock, pureLockOf, wishesOf } from '../../core/release/lock.ts';
+import { encodeLock, pureLockOf, requestedOptionsOf } from '../../core/release/lock.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
-import { encodeLeft } from '../../core/release/remote-outputs.ts';
+import { encodeRemoteOutputs } from '../../core/release/remote-outputs.ts';
 import { reproducePageOf } from '../../core/release/reproduce-page.ts';
 import { RECIPE_FILE } from '../../core/release/shell.ts';
 import type { Verify } from '../../core/release/signature.ts';
@@ -38,7 +38,7 @@ import { encodeSums } from '../../core/release/write-sums.ts';
 import type { FolderFiles, Identity, RunningDigest, Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
-import { madeTowers } from '../inputs/open-encoders.ts';
+import { madeEncoders } from '../inputs/open-encoders.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
 import type { OwnWork } from '../quantize/coordinator.ts';
 import type { OutputPlaces } from '../runs/output-paths.ts';
@@ -55,7 +55,7 @@ import {
   makeHead,
   type PlannedHead,
   planHead,
-  roomBeside,
+  spaceBeside,
   withHead,
 } from './draft-head.ts';
 import { type ExistingPorts, joinExisting } from './existing-release.ts';
@@ -64,7 +64,7 @@ import { putOllama } from './put-ollama.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
 import { putCard, readOwnWords, readSourceCard } from './release-card.ts';
 import { checkNames, type InputPorts, ReleaseInputs } from './release-inputs.ts';
-import { LeftReader } from './remote-output-reader.ts';
+import { RemoteOutputReader } from './remote-output-reader.ts';
 import { scoreOutputs } from './score-outputs.ts';
 
 export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {
@@ -85,7 +85,7 @@ const GIT_ATTRIBUTES = '*.gguf filter=lfs diff=lfs merge=lfs -text\n';
 type Origin = Pick<PureLock['source'], 'repository' | 'commit'>;
 
 /** What `reproduce` takes from the old lockfile, since nothing here determines it. */
-export interface Former {
+export interface PreviousRelease {
   /** The origin of a source whose files all match the old lockfile. */
   readonly origin: Origin;
   /** That of the MTP head. */
@@ -104,31 +104,31 @@ export async function release(
   ports: ReleasePorts,
   report: Report,
   drain: AbortSignal,
-  former?: Former,
+  previous?: PreviousRelease,
 ): Promise<void> {
   const request = await inlineRecipe(asked, ports);
-  const isNamed = former?.isNamed ?? request.shareCalibration === true;
+  const isNamed = previous?.isNamed ?? request.shareCalibration === true;
   if (isNamed) checkNames(request, ports);
   const key = await ports.identity();
   const given = await readGiven(request, ports);
   const own = await readOwnWords(request, ports);
-  const maker = new ReleaseMaker(request, ports, {
+  const producer = new ReleaseProducer(request, ports, {
     report,
     drain,
     key,
-    former,
+    previous,
     isNamed,
     given,
     own,
   });
-  const openSource: RunPorts['openSource'] = (...asked) => maker.openSource(...asked);
-  const roomOf: RunPorts['roomOf'] = (...asked) => maker.roomOf(...asked);
-  const seen = { ...ports, openSource, roomOf };
-  await run(maker.quantize, seen, (event) => maker.note(event), drain, {
-    place: (...names) => maker.choosePlace(...names),
-    complete: (...found) => maker.complete(...found),
-    onAttested: (attested) => maker.attest(attested),
-    finish: (made) => maker.finish(made),
+  const openSource: RunPorts['openSource'] = (...asked) => producer.openSource(...asked);
+  const freeSpaceOf: RunPorts['freeSpaceOf'] = (...asked) => producer.freeSpaceOf(...asked);
+  const seen = { ...ports, openSource, freeSpaceOf };
+  await run(producer.quantize, seen, (event) => producer.note(event), drain, {
+    place: (...names) => producer.choosePlace(...names),
+    complete: (...found) => producer.complete(...found),
+    onAttested: (attested) => producer.attest(attested),
+    finish: (made) => producer.finish(made),
   });
 }
 
@@ -137,7 +137,7 @@ interface Making {
   readonly drain: AbortSignal;
   /** This machine's key. */
   readonly key: Identity;
-  readonly former: Former | undefined;
+  readonly previous: PreviousRelease | undefined;
   readonly isNamed: boolean;
   /** What others have signed. */
   readonly given: Awaited<ReturnType<typeof readGiven>>;
@@ -145,7 +145,7 @@ interface Making {
   readonly own: CardParts | undefined;
 }
 
-class ReleaseMaker {
+class ReleaseProducer {
   quantize: QuantizeRequest;
   readonly #request: ReleaseRequest;
   readonly #ports: ReleasePorts;
@@ -161,7 +161,7 @@ class ReleaseMaker {
   /** The release that the folder had before. */
   #existing: PureLock | undefined;
   #log: AttestationLog | undefined;
-  #lent: readonly Comparison[] = [];
+  #offloaded: readonly Comparison[] = [];
   #head: PlannedHead | undefined;
   #cleared: Promise<void> | undefined;
   /** The head that the folder has, if none is asked for. */
@@ -199,8 +199,10 @@ class ReleaseMaker {
     }
   }
 
-  async roomOf(...asked: Parameters<RunPorts['roomOf']>): ReturnType<RunPorts['roomOf']> {
-    return roomBeside(await this.#ports.roomOf(...asked), this.#head);
+  async freeSpaceOf(
+    ...asked: Parameters<RunPorts['freeSpaceOf']>
+  ): ReturnType<RunPorts['freeSpaceOf']> {
+    return spaceBeside(await this.#ports.freeSpaceOf(...asked), this.#head);
   }
 
   /** Collects events of the run for the card and the lockfile. */
@@ -218,20 +220,20 @@ class ReleaseMaker {
     this.#making.report(withHead(told, this.#head));
   }
 
-  choosePlace(name: string, formerNames: readonly string[]): OutputPlaces {
+  choosePlace(name: string, previousNames: readonly string[]): OutputPlaces {
     const folderOf = (model: string): string => `${this.#request.out}/${model}-GGUF`;
-    const former = formerNames.filter((each) => each !== name).map(folderOf);
+    const previous = previousNames.filter((each) => each !== name).map(folderOf);
     const { openFolder } = this.#ports;
     const place = folderOf(name);
-    this.#log = new AttestationLog(openFolder(place), this.#making.key, former.map(openFolder));
-    return { place, former };
+    this.#log = new AttestationLog(openFolder(place), this.#making.key, previous.map(openFolder));
+    return { place, previous };
   }
 
   /** A release that is made again has all it needs in its lockfile. */
   async complete(place: string, described: DescribedSource): Promise<QuantizeRequest> {
-    const { former, report, drain } = this.#making;
+    const { previous, report, drain } = this.#making;
     this.#head = await planHead(this.#request, { described, place }, this.#ports, this.#making);
-    if (former !== undefined) return this.quantize;
+    if (previous !== undefined) return this.quantize;
     const into = { place, replaceTypes: this.#request.replaceTypes };
     const { request, lock, files } = await joinExisting(this.quantize, into, this.#ports, report);
     this.#existing = lock;
@@ -252,22 +254,25 @@ class ReleaseMaker {
     const { openFolder, kernels, build, selfTests, sha256 } = this.#ports;
     const folder = new DigestedFolder(openFolder(place), kernels);
     const calibration = await this.#inputs.putTexts(request.calibration, this.#calibration, folder);
-    if (calibration?.privateTexts !== undefined && this.#making.former === undefined) {
+    if (calibration?.privateTexts !== undefined && this.#making.previous === undefined) {
       const text =
         'your calibration text is not in the release, nor its name: --share-calibration adds both';
       this.#making.report({ type: 'notice', text });
     }
     const imatrix = await this.#inputs.putMatrix(this.#imatrix, described.name, folder);
-    const former = this.#inputs.former(place, this.#existing);
+    const previous = this.#inputs.previous(place, this.#existing);
     const licenseFile = await this.#inputs.putLicense(folder);
     const head = await this.#makeHead();
     const outputs = [...(await this.#digestTensors(made)), ...(head?.outputs ?? [])];
     const rebuilt = await this.#gatherClaims(outputs, folder.raw);
     // What the user has asked for, which is absent where an earlier version did not ask.
     const { shareCalibration } = this.#request;
-    const wishes = wishesOf({ ...request, shareCalibration, mmproj: madeTowers(made) }, described);
-    if (wishes.recipe !== undefined)
-      await folder.put(RECIPE_FILE, renderRecipe(wishes.recipe.plain));
+    const options = requestedOptionsOf(
+      { ...request, shareCalibration, mmproj: madeEncoders(made) },
+      described,
+    );
+    if (options.recipe !== undefined)
+      await folder.put(RECIPE_FILE, renderRecipe(options.recipe.plain));
     const lock = pureLockOf({
       version: build.version,
       selfTests,
@@ -279,9 +284,9 @@ class ReleaseMaker {
       rebuilt: rebuilt.keys,
       model: described.model,
       checkpoint: calibration === undefined ? undefined : described.measured?.(),
-      wishes,
+      wishes: options,
       source: {
-        ...(this.#making.former?.origin ?? repositoryOf(source)),
+        ...(this.#making.previous?.origin ?? repositoryOf(source)),
         files: await this.#inputs.sourceFiles(made, licenseFile),
       },
     });
@@ -296,17 +301,18 @@ class ReleaseMaker {
       this.#making.report({ type: 'notice', text });
     }
     const card = await this.#putCard(lock, licenseFile, made, folder);
-    if (this.#making.former?.hasOllama !== false) {
+    if (this.#making.previous?.hasOllama !== false) {
       const where = { folder, place, existing: this.#existing, report: this.#making.report };
       await putOllama(described.model, where, this.#ports);
     }
     await folder.put('.gitattributes', GIT_ATTRIBUTES);
     const whole = { ...lock, card, files: folder.files };
-    await this.#writeLeft(made, folder.raw);
-    this.#lent = await gatherComparisons(made, [this.#existing, whole], folder.raw);
+    await this.#writeRemoteOutputs(made, folder.raw);
+    this.#offloaded = await gatherComparisons(made, [this.#existing, whole], folder.raw);
     await this.#writeLock(whole, made, folder.raw, rebuilt.text);
-    await this.#inputs.setAside(former, whole, place);
-    const others = RUN_FILES + (rebuilt.text === '' ? 0 : 1) + (this.#lent.length === 0 ? 0 : 1);
+    await this.#inputs.setAside(previous, whole, place);
+    const others =
+      RUN_FILES + (rebuilt.text === '' ? 0 : 1) + (this.#offloaded.length === 0 ? 0 : 1);
     const count = pureFiles(whole).length + others - made.left.outputs.length;
     this.#making.report({ type: 'release', path: place, files: count, peer: this.#self });
     // The release is complete, without that line.
@@ -317,9 +323,9 @@ class ReleaseMaker {
   async #makeHead(): Promise<LockedHead | undefined> {
     if (this.#head === undefined) return this.#kept;
     await this.#cleared;
-    const telling = { ...this.#making, report: (event: RunEvent) => this.note(event) };
-    return await makeHead(this.#head, this.#ports, telling, async (made, files) => {
-      const { repository, commit } = this.#making.former?.head ?? repositoryOf(made.source);
+    const context = { ...this.#making, report: (event: RunEvent) => this.note(event) };
+    return await makeHead(this.#head, this.#ports, context, async (made, files) => {
+      const { repository, commit } = this.#making.previous?.head ?? repositoryOf(made.source);
       return { source: { repository, commit, files }, outputs: await this.#digestTensors(made) };
     });
   }
@@ -344,16 +350,16 @@ class ReleaseMaker {
   }
 
   /** If all outputs are here now, the record of an earlier run is deleted. */
-  async #writeLeft({ left }: FinishedRun, folder: FolderFiles): Promise<void> {
+  async #writeRemoteOutputs({ left }: FinishedRun, folder: FolderFiles): Promise<void> {
     const count = left.outputs.length;
     if (count === 0) {
-      await folder.remove(LEFT_FILE);
+      await folder.remove(REMOTE_OUTPUTS_FILE);
       return;
     }
-    await folder.write(LEFT_FILE, encodeLeft(left));
+    await folder.write(REMOTE_OUTPUTS_FILE, encodeRemoteOutputs(left));
     const which =
       count === 1 ? 'one output is on another machine' : `${count} outputs are on other machines`;
-    const text = `${which}, see ${LEFT_FILE}: quantd publish sends from there`;
+    const text = `${which}, see ${REMOTE_OUTPUTS_FILE}: quantd publish sends from there`;
     this.#making.report({ type: 'notice', text });
   }
 
@@ -388,10 +394,10 @@ class ReleaseMaker {
     const names = { title: title?.toString(), isNamed: this.#making.isNamed };
     await ofRun.put(
       'REPRODUCE.md',
-      reproducePageOf(lock, run, names) + guestsSection(this.#lent, lock.rebuilt),
+      reproducePageOf(lock, run, names) + guestsSection(this.#offloaded, lock.rebuilt),
     );
-    if (this.#lent.length === 0) await folder.remove(GUESTS_FILE);
-    else await ofRun.put(GUESTS_FILE, encodeComparisons(this.#lent));
+    if (this.#offloaded.length === 0) await folder.remove(GUESTS_FILE);
+    else await ofRun.put(GUESTS_FILE, encodeComparisons(this.#offloaded));
     await ofRun.put(ATTESTATIONS_FILE, await this.#attestations(made));
     const { key } = this.#making;
     await ofRun.put(CLAIM_FILE, signClaim(statementOf(lock, build), key));
@@ -413,8 +419,8 @@ class ReleaseMaker {
     outputs: readonly LockedOutput[],
     folder: FolderFiles,
   ): Promise<Pick<Awaited<ReturnType<typeof gatherClaims>>, 'text' | 'keys' | 'refused'>> {
-    const { former, given, report } = this.#making;
-    if (former !== undefined) return { text: '', keys: former.rebuilt, refused: undefined };
+    const { previous, given, report } = this.#making;
+    if (previous !== undefined) return { text: '', keys: previous.rebuilt, refused: undefined };
     const ports = { ...this.#ports, own: this.#self };
     const found = await gatherClaims(given, outputs, folder, ports);
     if (given.length > 0) {
@@ -445,7 +451,7 @@ class ReleaseMaker {
     const directory = await openOutputs(place);
     const ports = { network: networkOf(), clock };
     const left = record.outputs.map((output) => {
-      return { output, reader: new LeftReader(output, record.release, ports) };
+      return { output, reader: new RemoteOutputReader(output, record.release, ports) };
     });
     const { report, drain: signal } = this.#making;
     const progress = new Progress(clock, report);

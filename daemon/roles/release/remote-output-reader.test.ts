@@ -3,7 +3,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { ConnectedPeer } from '../../ports/index.ts';
-import { LeftReader } from './remote-output-reader.ts';
+import { RemoteOutputReader } from './remote-output-reader.ts';
 
 const content = new Uint8Array(6_000_000).map((_, index) => (index * 2654435761) >>> 24);
 const left = {
@@ -36,7 +36,10 @@ test('any places in any order; a pull in so many fails', async () => {
           into.set(content.subarray(blob.offset, blob.offset + blob.bytes));
         };
         const peers = (): ConnectedPeer[] => [];
-        const reader = new LeftReader(left, '2'.repeat(32), { network: { pull, peers }, clock });
+        const reader = new RemoteOutputReader(left, '2'.repeat(32), {
+          network: { pull, peers },
+          clock,
+        });
         let end = 0;
         for (const { offset, bytes } of places) {
           // Most readers go on where they were.
@@ -52,4 +55,4 @@ test('any places in any order; a pull in so many fails', async () => {
   );
 });
 
-type Pull = NonNullable<ConstructorParameters<typeof LeftReader>[2]['network']>['pull'];
+type Pull = NonNullable<ConstructorParameters<typeof RemoteOutputReader>[2]['network']>['pull'];

@@ -1,7 +1,7 @@
 /**
  * Left reader: reads a sealed output on another machine, without storing it.
  *
- *   LeftOutput, offset ──▶ read ──▶ bytes, pulled from its machine
+ *   RemoteOutput, offset ──▶ read ──▶ bytes, pulled from its machine
  *
  * While some bytes are used, the next arrive. Their digest is not checked here: whoever reads the
  * whole file compares it. Read next: sealed-outputs.ts (the other end).
@@ -9,13 +9,13 @@
 
 import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import type { LeftOutput } from '../../../proto/formats/remote-outputs-record.ts';
+import type { RemoteOutput } from '../../../proto/formats/remote-outputs-record.ts';
 import type { Clock, Network } from '../../ports/index.ts';
 import { assemblyFaults } from '../outputs/assembly-faults.ts';
-import { tryAgain } from '../shared/retry.ts';
-import { untilHere } from '../shared/wait-for-peers.ts';
+import { retry } from '../shared/retry.ts';
+import { waitForPeers } from '../shared/wait-for-peers.ts';
 
-export interface LeftPorts {
+export interface RemoteOutputPorts {
   /** Undefined if the daemon belongs to no cluster. */
   readonly network: Pick<Network, 'pull' | 'peers'> | undefined;
   readonly clock: Pick<Clock, 'after'>;
@@ -33,15 +33,15 @@ const WINDOW_BYTES: number = 2 * 1024 * 1024;
 const PULL_TRIES = { attempts: 3, pauseMs: 2000 };
 
 /** For one reader at a time. */
-export class LeftReader {
-  readonly #left: LeftOutput;
+export class RemoteOutputReader {
+  readonly #left: RemoteOutput;
   readonly #release: string;
-  readonly #ports: LeftPorts;
+  readonly #ports: RemoteOutputPorts;
   #window: Window | undefined;
   #next: { readonly offset: number; readonly window: Promise<Window> } | undefined;
 
   /** @param release the folder of the outputs on their machines */
-  constructor(left: LeftOutput, release: string, ports: LeftPorts) {
+  constructor(left: RemoteOutput, release: string, ports: RemoteOutputPorts) {
     this.#left = left;
     this.#release = release;
     this.#ports = ports;
@@ -52,7 +52,7 @@ export class LeftReader {
     const { peer } = this.#left;
     const { network, clock } = this.#ports;
     if (network !== undefined) {
-      const here = await untilHere([peer], { network, clock }, signal);
+      const here = await waitForPeers([peer], { network, clock }, signal);
       if (!here.has(peer)) throw this.#away('it is not connected');
     }
     await this.#pull(this.#left.bytes - 1, 1, signal);
@@ -102,7 +102,7 @@ export class LeftReader {
     const blob = { kind: 'output', ...output, offset, bytes: bytes.length } as const;
     try {
       const pull = () => network.pull([peer], blob, bytes, { signal });
-      await tryAgain(pull, clock, signal, PULL_TRIES);
+      await retry(pull, clock, signal, PULL_TRIES);
       return { offset, bytes };
     } catch (error) {
       signal.throwIfAborted();

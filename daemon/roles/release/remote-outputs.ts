@@ -1,26 +1,26 @@
 /**
  * Left outputs: files of a release that are on other machines, by the record in its folder.
  *
- *   folder, lockfile ──▶ readLeftOutputs ──▶ LeftFile: its digest, its machine, and a reader
+ *   folder, lockfile ──▶ readRemoteOutputs ──▶ RemoteFile: its digest, its machine, and a reader
  */
 
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_BYTES_MAX, LOCK_FILE, type LockFile } from '../../../proto/formats/lockfile.ts';
 import {
-  LEFT_BYTES_MAX,
-  LEFT_FILE,
-  type LeftOutput,
+  REMOTE_OUTPUTS_BYTES_MAX,
+  REMOTE_OUTPUTS_FILE,
+  type RemoteOutput,
 } from '../../../proto/formats/remote-outputs-record.ts';
 import { readLock } from '../../core/release/read-lock.ts';
-import { readLeft } from '../../core/release/remote-outputs.ts';
+import { parseRemoteOutputs } from '../../core/release/remote-outputs.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
 import { assemblyFaults } from '../outputs/assembly-faults.ts';
 import { readSome } from './release-documents.ts';
-import { type LeftPorts, LeftReader } from './remote-output-reader.ts';
+import { type RemoteOutputPorts, RemoteOutputReader } from './remote-output-reader.ts';
 
-export interface LeftFile {
-  readonly output: LeftOutput;
-  readonly reader: LeftReader;
+export interface RemoteFile {
+  readonly output: RemoteOutput;
+  readonly reader: RemoteOutputReader;
 }
 
 /**
@@ -28,19 +28,19 @@ export interface LeftFile {
  * @param lock the lockfile, if it has been read already
  * @throws FaultError badLeft, badLock
  */
-export async function readLeftOutputs(
+export async function readRemoteOutputs(
   folder: ReleaseFolder,
-  ports: LeftPorts,
+  ports: RemoteOutputPorts,
   lock?: LockFile,
-): Promise<LeftFile[]> {
+): Promise<RemoteFile[]> {
   const here = new Set((await folder.list()).map(({ file }) => file));
-  if (!here.has(LEFT_FILE)) return [];
-  const bytes = await readSome(folder, LEFT_FILE, LEFT_BYTES_MAX);
+  if (!here.has(REMOTE_OUTPUTS_FILE)) return [];
+  const bytes = await readSome(folder, REMOTE_OUTPUTS_FILE, REMOTE_OUTPUTS_BYTES_MAX);
   const known = lock ?? (here.has(LOCK_FILE) ? await readOwnLock(folder) : undefined);
-  const { release, outputs } = readLeft(bytes, known);
+  const { release, outputs } = parseRemoteOutputs(bytes, known);
   return outputs
     .filter(({ file }) => !here.has(file))
-    .map((output) => ({ output, reader: new LeftReader(output, release, ports) }));
+    .map((output) => ({ output, reader: new RemoteOutputReader(output, release, ports) }));
 }
 
 async function readOwnLock(folder: ReleaseFolder): Promise<LockFile> {
@@ -52,7 +52,7 @@ async function readOwnLock(folder: ReleaseFolder): Promise<LockFile> {
  * @returns undefined if all answer, else a fault that names the missing files
  */
 export async function missingOf(
-  files: readonly LeftFile[],
+  files: readonly RemoteFile[],
   signal: AbortSignal,
 ): Promise<FaultError | undefined> {
   const faults = await Promise.all(

@@ -84,7 +84,7 @@ export async function reproduce(
   await compareInputs(lock, paths, ports, { progress, drain });
   await checkRules(lockFile, paths.source, ports, drain);
   const place = await ports.openRebuild(request.out ?? beside, name, id);
-  await checkRoom(lock, place);
+  await checkSpace(lock, place);
   const done = await make(lock, { ...paths, out: place.path }, ports, report, drain);
   const made = await ports.openRelease(`${place.path}/${name}`);
   const compared = await compare(lock, made, { ports, progress, drain });
@@ -216,7 +216,7 @@ function hubSource({ repository, commit }: PureLock['source']): string | undefin
   return `${HUB_PREFIX}${repository}${commit === undefined ? '' : `@${commit}`}`;
 }
 
-async function checkRoom(lock: PureLock, place: RebuildFolder): Promise<void> {
+async function checkSpace(lock: PureLock, place: RebuildFolder): Promise<void> {
   const whole = pureFiles(lock).reduce((sum, { bytes }) => sum + bytes, 0);
   const needed = whole - place.allocatedBytes;
   const free = await place.freeBytes();
@@ -267,8 +267,8 @@ async function make(
   const own = { ...ports, splitPath, placements: noPlacements, finished: nothingFinished };
   const isNamed = lock.calibration?.privateTexts === undefined;
   const hasOllama = lock.files.some(({ file }) => file === OLLAMA_FILES[0]);
-  const former = { origin, head: lock.mtp, rebuilt: lock.rebuilt ?? 0, isNamed, hasOllama };
-  await release(requestFromLock(lock, paths), own, note, drain, former);
+  const previous = { origin, head: lock.mtp, rebuilt: lock.rebuilt ?? 0, isNamed, hasOllama };
+  await release(requestFromLock(lock, paths), own, note, drain, previous);
   if (done === undefined) throw new Error('a release that is made tells that it is done');
   return done;
 }

@@ -13,10 +13,10 @@ import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
 import type { FinishedRun } from '../runs/run.ts';
-import type { RunPorts, Telling } from '../runs/run-ports.ts';
+import type { RunContext, RunPorts } from '../runs/run-ports.ts';
 import { knownOf, type Scored, scoreFiles, sealedSource } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
-import { LeftReader } from './remote-output-reader.ts';
+import { RemoteOutputReader } from './remote-output-reader.ts';
 
 type Lock = Omit<PureLock, 'files'>;
 
@@ -31,7 +31,7 @@ export async function scoreOutputs(
   lock: Lock,
   made: Made,
   ports: RunPorts,
-  { report, drain }: Omit<Telling, 'progress'>,
+  { report, drain }: Omit<RunContext, 'progress'>,
 ): Promise<LockedOutput[]> {
   const { outputs } = lock;
   const { keepSource, existing } = made;
@@ -58,12 +58,12 @@ export async function scoreOutputs(
     } else files.push({ name, use: (work) => work(sourceOf(parts, made, ports, drain)) });
   }
   if (files.length === 0) return scored();
-  const telling = { report, drain, progress: new Progress(ports.clock, report) };
+  const context = { report, drain, progress: new Progress(ports.clock, report) };
   const model: Scored = { name: made.described.name, use: (work) => work(made.source) };
   try {
-    const known = await knownOf(model.name, made.source, made.described, telling);
-    const wishes = { source: { ...model, ...known, keepSource }, files, text: { chunks } };
-    const scores = await scoreFiles(wishes, { ...ports, network: ports.network() }, telling);
+    const known = await knownOf(model.name, made.source, made.described, context);
+    const options = { source: { ...model, ...known, keepSource }, files, text: { chunks } };
+    const scores = await scoreFiles(options, { ...ports, network: ports.network() }, context);
     for (const [at, { name }] of files.entries()) byFile.set(name, scores[at]);
     return scored();
   } catch (error) {
@@ -85,12 +85,15 @@ export async function scoreOutputs(
 }
 
 /** All that decides the score of the output with these files. */
-function inputsOf({ quantd, source, wishes, outputs }: Lock, files: readonly string[]): string {
+function inputsOf(
+  { quantd, source, wishes: options, outputs }: Lock,
+  files: readonly string[],
+): string {
   return canonicalJson([
     quantd,
     source.files.filter(({ file }) => !/^(README|LICENSE|COPYING)/.test(file)),
-    wishes.scoreChunks ?? 0,
-    wishes.overrideKv,
+    options.scoreChunks ?? 0,
+    options.overrideKv,
     outputs.filter(({ file }) => files.includes(file)).map(({ tensors }) => tensors),
   ]);
 }
@@ -110,7 +113,7 @@ function sourceOf(
 ): Source {
   const far = { network: ports.network(), clock: ports.clock };
   const readers = new Map(
-    left.outputs.map((output) => [output.file, new LeftReader(output, left.release, far)]),
+    left.outputs.map((output) => [output.file, new RemoteOutputReader(output, left.release, far)]),
   );
   const here = sealedSource(parts, place, ports);
   const turn = new Mutex();

@@ -1,7 +1,7 @@
 /**
  * Spot check: makes some blocks of a release again from the source, and compares them.
  *
- *   Plan + seed ──▶ some extents of some outputs ──▶ TaskMaker ──▶ bytes of the release ──▶ findings
+ *   Plan + seed ──▶ some extents of some outputs ──▶ TaskRunner ──▶ bytes of the release ──▶ findings
  */
 
 import type { SpotReport } from '../../../proto/events/verify.ts';
@@ -16,8 +16,8 @@ import { type Finding, faulty } from '../../core/release/findings.ts';
 import { drawDistinct } from '../../core/release/verify/seeded-random.ts';
 import type { Kernels, Source } from '../../ports/index.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
-import { type MadeExtent, TaskMaker } from '../quantize/task-runner.ts';
-import type { MomentsCache } from '../shared/gram-cache.ts';
+import { type MadeExtent, TaskRunner } from '../quantize/task-runner.ts';
+import type { GramCache } from '../shared/gram-cache.ts';
 import type { Progress } from '../shared/progress.ts';
 import { asFinding, withFile } from './release-documents.ts';
 import type { Attested } from './verify-attestations.ts';
@@ -33,7 +33,7 @@ interface SpotParts {
   readonly attested: Attested;
   readonly progress: Progress;
   /** Without them refined extents are left out. */
-  readonly moments?: MomentsCache;
+  readonly moments?: GramCache;
 }
 
 /** A task, and the extents of it that are made again. */
@@ -52,7 +52,7 @@ export async function spotCheck(
   const { progress, kernels, source } = parts;
   const sourceBytes = spots.reduce((sum, { task }) => sum + task.group.sourceBytes, 0);
   progress.begin('spot', sourceBytes);
-  const maker = new TaskMaker(kernels);
+  const producer = new TaskRunner(kernels);
   const findings: Finding[] = [];
   let bytes = 0;
   let groups = 0;
@@ -60,7 +60,7 @@ export async function spotCheck(
   const work = async (): Promise<void> => {
     for (const { task, extents } of waiting) {
       const filled = (await parts.moments?.fill(task)) ?? task;
-      await maker.run(filled, [...extents.keys()], source, signal, async (made) => {
+      await producer.run(filled, [...extents.keys()], source, signal, async (made) => {
         for (const extent of made) {
           const places = extents.get(extent.extent) ?? [];
           findings.push(...compareAttested(extent, task, parts));

@@ -46,7 +46,7 @@ interface Ports {
   readonly sha256: Sha256;
 }
 
-interface Telling {
+interface Context {
   /** Called with the number of bytes that were read since the last call. */
   readonly onBytes: (bytes: number) => void;
   readonly signal: AbortSignal;
@@ -59,7 +59,7 @@ interface Telling {
 export async function verifyFiles(
   expected: readonly ExpectedFile[],
   ports: Ports & { readonly kernels: Pick<Kernels, 'info'> },
-  { progress, signal, tell }: FilesTelling,
+  { progress, signal, tell }: FilesContext,
 ): Promise<FileChecked[]> {
   const entries = new Map((await ports.folder.list()).map(({ file, bytes }) => [file, bytes]));
   const bytesOf = ({ file }: ExpectedFile): number => entries.get(file) ?? 0;
@@ -67,12 +67,12 @@ export async function verifyFiles(
     'verify',
     expected.reduce((total, file) => total + bytesOf(file), 0),
   );
-  const telling = { onBytes: (bytes: number) => progress.add(bytes), signal };
+  const context = { onBytes: (bytes: number) => progress.add(bytes), signal };
   const waiting = expected.toSorted((a, b) => bytesOf(b) - bytesOf(a)).values();
   const checked: FileChecked[] = [];
   const work = async (): Promise<void> => {
     for (const file of waiting) {
-      const found = await verifyFile(file, ports, telling);
+      const found = await verifyFile(file, ports, context);
       tell(found.findings);
       checked.push(found);
     }
@@ -81,7 +81,7 @@ export async function verifyFiles(
   return checked;
 }
 
-interface FilesTelling {
+interface FilesContext {
   readonly progress: Progress;
   readonly signal: AbortSignal;
   readonly tell: (findings: readonly Finding[]) => void;
@@ -91,12 +91,12 @@ interface FilesTelling {
 async function verifyFile(
   expected: ExpectedFile,
   ports: Ports,
-  telling: Telling,
+  context: Context,
 ): Promise<FileChecked> {
   const { file } = expected;
   try {
     return await withFile(ports.folder, file, (opened) =>
-      new Checking(expected, opened, ports, telling).check(),
+      new Checking(expected, opened, ports, context).check(),
     );
   } catch (error) {
     if (!(error instanceof FaultError)) throw error;
@@ -109,14 +109,14 @@ class Checking {
   readonly #expected: ExpectedFile;
   readonly #opened: ReleaseFile;
   readonly #sha256: Sha256;
-  readonly #telling: Telling;
+  readonly #context: Context;
   readonly #findings: Finding[] = [];
 
-  constructor(expected: ExpectedFile, opened: ReleaseFile, ports: Ports, telling: Telling) {
+  constructor(expected: ExpectedFile, opened: ReleaseFile, ports: Ports, context: Context) {
     this.#expected = expected;
     this.#opened = opened;
     this.#sha256 = ports.sha256;
-    this.#telling = telling;
+    this.#context = context;
   }
 
   async check(): Promise<FileChecked> {
@@ -169,9 +169,9 @@ class Checking {
     };
     const digest =
       gguf === undefined
-        ? await hashPieces(this.#opened, evenPieces(this.#opened.bytes), this.#telling)
+        ? await hashPieces(this.#opened, evenPieces(this.#opened.bytes), this.#context)
         : await hashPieces(this.#opened, ggufPieces(gguf, wanted !== undefined), {
-            ...this.#telling,
+            ...this.#context,
             onPieces,
           });
     const sha256 = hex(digest);

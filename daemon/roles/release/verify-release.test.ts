@@ -19,12 +19,12 @@ import {
   type LockFile,
   SIGNATURE_FILE,
 } from '../../../proto/formats/lockfile.ts';
-import { LEFT_FILE } from '../../../proto/formats/remote-outputs-record.ts';
+import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import { cryptography } from '../../adapters/disk/cryptography.ts';
 import { compareSums, readSums } from '../../core/release/checksums.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
-import { encodeLeft } from '../../core/release/remote-outputs.ts';
+import { encodeRemoteOutputs } from '../../core/release/remote-outputs.ts';
 import { checkSignature } from '../../core/release/signature.ts';
 import { type VerifyPorts, verifyRelease } from './verify-release.ts';
 
@@ -223,7 +223,7 @@ describe('an output that was left on another machine', () => {
     const files = new Map(whole);
     files.delete(file);
     const outputs = [{ file, sha256: digest, ...where, ...told }];
-    files.set(LEFT_FILE, encodeLeft({ release: '0'.repeat(32), outputs }));
+    files.set(REMOTE_OUTPUTS_FILE, encodeRemoteOutputs({ release: '0'.repeat(32), outputs }));
     return files;
   };
 
@@ -244,7 +244,7 @@ describe('an output that was left on another machine', () => {
     const { code, faults } = await verify(leaving({ bytes: bytes + 1 }));
     expect(code).toBe('QD-6501');
     expect(faults.map((fault) => [fault.code, fault.file])).toEqual([
-      ['QD-6534', LEFT_FILE],
+      ['QD-6534', REMOTE_OUTPUTS_FILE],
       ['QD-6552', file],
     ]);
   });

@@ -12,7 +12,7 @@ import type { Report } from '../../../proto/events/events.ts';
 import type { SpotReport } from '../../../proto/events/verify.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_FILE, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
-import { LEFT_FILE } from '../../../proto/formats/remote-outputs-record.ts';
+import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import type { VerifyRequest } from '../../../proto/requests/release-requests.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
 import { parseGguf } from '../../core/gguf/reader.ts';
@@ -32,14 +32,14 @@ import {
   otherHeaders,
   otherKeys,
 } from '../../core/release/header-rules.ts';
-import { compareMaker } from '../../core/release/producer.ts';
+import { compareProducer } from '../../core/release/producer.ts';
 import { releaseFiles } from '../../core/release/read-lock.ts';
 import type { Verify } from '../../core/release/signature.ts';
 import type { Clock, Kernels, Source } from '../../ports/index.ts';
 import type { FolderEntry, ReleaseFolder } from '../../ports/release.ts';
 import { assert } from '../../util/assert.ts';
 import { readGguf } from '../inputs/inspect.ts';
-import { findLocked, type MomentsPorts } from '../measure/gram-store.ts';
+import { findLocked, type GramPorts } from '../measure/gram-store.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { runFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
@@ -52,12 +52,12 @@ import {
   readSome,
   withFile,
 } from './release-documents.ts';
-import { readLeftOutputs } from './remote-outputs.ts';
+import { readRemoteOutputs } from './remote-outputs.ts';
 import { spotCheck } from './spot-check.ts';
 import { type Attested, verifyAttestations } from './verify-attestations.ts';
 import { type ExpectedFile, type FileChecked, verifyFiles } from './verify-file.ts';
 
-export interface VerifyPorts extends PlanPorts, Pick<MomentsPorts, 'measurements'> {
+export interface VerifyPorts extends PlanPorts, Pick<GramPorts, 'measurements'> {
   readonly openRelease: (path: string) => Promise<ReleaseFolder>;
   readonly openSource: RunPorts['openSource'];
   readonly kernels: Kernels;
@@ -139,8 +139,8 @@ class Verification {
     const rebuilt = await this.#rebuilt(folder, documents, named);
     const planned = await this.#plan(folder, source, documents);
     const { sha256, kernels } = this.#ports;
-    const checked = await verifyFiles(expected, { folder, sha256, kernels }, this.#telling());
-    if (planned !== undefined) await this.#tellHeaders(folder, planned, documents);
+    const checked = await verifyFiles(expected, { folder, sha256, kernels }, this.#context());
+    if (planned !== undefined) await this.#reportHeaders(folder, planned, documents);
     const spot =
       source &&
       planned &&
@@ -182,7 +182,7 @@ class Verification {
     if (lock === undefined) return new Set();
     const unread = { network: undefined, clock: this.#ports.clock };
     const findings: Finding[] = [];
-    const read = await asFinding(findings, () => readLeftOutputs(folder, unread, lock));
+    const read = await asFinding(findings, () => readRemoteOutputs(folder, unread, lock));
     const left = (read ?? []).map(({ output }) => output);
     const elsewhere = left.map(({ file, machine: why }) =>
       warning(releaseFaults.leftElsewhere, { file, why }),
@@ -197,7 +197,7 @@ class Verification {
     entries: readonly FolderEntry[],
     named: string | undefined,
   ): ExpectedFile[] {
-    if (lock !== undefined) this.#tell(compareMaker(lock, this.#ports.build));
+    if (lock !== undefined) this.#tell(compareProducer(lock, this.#ports.build));
     const known = lock === undefined ? sumsAsFiles(sums, entries) : releaseFiles(lock);
     if (named === undefined) {
       const isMissing = !entries.some(({ file }) => file === LOCK_FILE);
@@ -252,7 +252,7 @@ class Verification {
   }
 
   /** Names the keys that differ in headers of other rules. */
-  async #tellHeaders(
+  async #reportHeaders(
     folder: ReleaseFolder,
     { outputs }: PlannedAgain,
     { lock: file }: Documents,
@@ -287,7 +287,7 @@ class Verification {
     const { kernels } = this.#ports;
     const locked = documents.lock?.lock.moments;
     const moments = locked && (await findLocked(locked, this.#ports))?.cache;
-    if (locked && !moments) this.#tell([warning(releaseFaults.noMoments, {})]);
+    if (locked && !moments) this.#tell([warning(releaseFaults.noGram, {})]);
     const parts = { plan, source, folder, kernels, tensors, attested, progress: this.#progress };
     const { report, findings } = await spotCheck(
       { count, seed },
@@ -298,7 +298,7 @@ class Verification {
     return report;
   }
 
-  #telling(): Parameters<typeof verifyFiles>[2] {
+  #context(): Parameters<typeof verifyFiles>[2] {
     const tell = (findings: readonly Finding[]): void => this.#tell(findings);
     return { progress: this.#progress, signal: this.#signal, tell };
   }
@@ -347,7 +347,7 @@ function sumsAsFiles(
 }
 
 function unlisted(known: readonly ExpectedFile[], entries: readonly FolderEntry[]): Finding[] {
-  const own = [LOCK_FILE, SIGNATURE_FILE, SUMS_FILE, LEFT_FILE, CARD_FILE];
+  const own = [LOCK_FILE, SIGNATURE_FILE, SUMS_FILE, REMOTE_OUTPUTS_FILE, CARD_FILE];
   const names = new Set([...known.map(({ file }) => file), ...own]);
   return entries
     .filter(({ file }) => !names.has(file))

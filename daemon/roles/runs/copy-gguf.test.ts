@@ -28,7 +28,7 @@ import type { RunEvent } from '../../../proto/events/events.ts';
 import {
   type GgufRequest,
   mergeRequest,
-  retouchRequest,
+  metadataEditRequest,
   splitRequest,
 } from '../../../proto/requests/gguf-requests.ts';
 import { openOutputDirectory } from '../../adapters/disk/output-files.ts';
@@ -114,7 +114,7 @@ const merge = (more: object = {}): GgufRequest =>
     ...more,
   });
 const retouch = (more: object = {}): GgufRequest =>
-  retouchRequest.parse({ kind: 'retouch', source: whole, name: 'New', ...more });
+  metadataEditRequest.parse({ kind: 'retouch', source: whole, name: 'New', ...more });
 
 const unitsMade = (events: readonly RunEvent[]): number =>
   events.flatMap((event) => (event.type === 'done' ? [event.unitsMade] : []))[0] ?? -1;
@@ -286,8 +286,8 @@ test('in its place a file is replaced when the new one is whole, and never by a 
 test('whatever step is the last before a crash, the old file or the new one is there', async () => {
   const old = Buffer.from(smallGguf());
   writeFileSync(at('small.gguf'), old);
-  const wish = { source: at('small.gguf'), out: undefined };
-  await run(retouch({ ...wish, out: at('wanted.gguf') }));
+  const choice = { source: at('small.gguf'), out: undefined };
+  await run(retouch({ ...choice, out: at('wanted.gguf') }));
   const wanted = readFileSync(at('wanted.gguf'));
   const crash = new Error('crash');
   let steps = 0;
@@ -315,7 +315,7 @@ test('whatever step is the last before a crash, the old file or the new one is t
   for (let last = 0; ; last++) {
     steps = 0;
     writeFileSync(at('small.gguf'), old);
-    const ended = await run(retouch(wish), { outputs: crashing(last) }).catch((error) => error);
+    const ended = await run(retouch(choice), { outputs: crashing(last) }).catch((error) => error);
     const left = readFileSync(at('small.gguf'));
     if (ended !== crash) {
       expect(left.equals(wanted)).toBe(true);
@@ -323,7 +323,7 @@ test('whatever step is the last before a crash, the old file or the new one is t
       return;
     }
     expect(left.equals(old)).toBe(true);
-    await run(retouch(wish));
+    await run(retouch(choice));
     expect(readFileSync(at('small.gguf')).equals(wanted)).toBe(true);
   }
 });

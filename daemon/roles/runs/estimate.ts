@@ -25,7 +25,7 @@ import { FINALIST_TOKENS, probesOf, searchTokens } from '../../core/mix/probes.t
 import { mayBeQuantized } from '../../core/models/categories.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import {
-  headWishesOf,
+  headOptionsOf,
   type MeasuredModel,
   measuredModel,
 } from '../../core/models/forward/measured-model.ts';
@@ -34,12 +34,12 @@ import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
-import { POOL_WAVE_CHUNKS, quick, unrounded } from '../../core/score/passes.ts';
+import { POOL_UBATCH_CHUNKS, quick, unrounded } from '../../core/score/passes.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
 import { layerCosts } from '../measure/layer-costs.ts';
 import { stageRegisters } from '../measure/stage-runner.ts';
-import { leastWaveBytes } from '../measure/ubatch-plan.ts';
-import { benchmarkProducts, LAYER_SHARE } from '../shared/benchmark-matmul.ts';
+import { leastUbatchBytes } from '../measure/ubatch-plan.ts';
+import { benchmarkMatmul, LAYER_SHARE } from '../shared/benchmark-matmul.ts';
 import { type BusyClock, benchmarkHashing, benchmarkTypes } from '../shared/benchmark-types.ts';
 import { isWorking, localOffer, offerOf } from '../shared/offers.ts';
 import { filesOf, isLeft } from './preflight.ts';
@@ -67,8 +67,8 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
   // As open-proof.ts decides.
   const isFetchedApart =
     downloadBytes > 0 && !run.request.keepSource && !searching && peers.length > 1;
-  const room = await ports.roomOf(place, filesOf(outputs));
-  const data = isFetchedApart ? undefined : await ports.roomOf(ports.dataDirectory, []);
+  const space = await ports.freeSpaceOf(place, filesOf(outputs));
+  const data = isFetchedApart ? undefined : await ports.freeSpaceOf(ports.dataDirectory, []);
   return {
     plan,
     names: outputs.map(({ name }) => name),
@@ -88,7 +88,7 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
     downloadBytes,
     isFetchedApart,
     isSpread: isLeft(run),
-    room: room && { ...room, otherBytes: data?.disk === room.disk ? downloadBytes : 0 },
+    space: space && { ...space, otherBytes: data?.disk === space.disk ? downloadBytes : 0 },
   };
 }
 
@@ -140,7 +140,7 @@ async function scoringOf(run: EstimatedRun, ports: RunPorts): Promise<MeasuringW
   const calibration = { request: calibrationRequest.parse({ ppl: true }), chunks };
   try {
     const work = await measuringOf({ ...run, calibration }, ports, unrounded);
-    return work && { ...work, waveChunks: POOL_WAVE_CHUNKS };
+    return work && { ...work, waveChunks: POOL_UBATCH_CHUNKS };
   } catch (error) {
     // The release goes without scores then.
     if (error instanceof FaultError) return undefined;
@@ -161,7 +161,7 @@ async function searchingOf(run: EstimatedRun): Promise<EstimateRequest['searchin
   const matrices = tensors.filter((one) => mayBeQuantized(one.name, one.shape, shape.architecture));
   const { probes, finalists } = searchTokens(probesOf(matrices.map(({ name }) => name)).length);
   const passes = (probes + sizes * finalists) / (GROUP_CHUNKS * FINALIST_TOKENS);
-  return pass && { pass: { ...pass, waveChunks: POOL_WAVE_CHUNKS }, passes, sizes };
+  return pass && { pass: { ...pass, waveChunks: POOL_UBATCH_CHUNKS }, passes, sizes };
 }
 
 async function measuringOf(
@@ -173,7 +173,7 @@ async function measuringOf(
   if (calibration === undefined || checkpointOf === undefined) return undefined;
   const { ctx: positions, replicas } = calibration.request;
   const forward = computed(forwardOf(checkpointOf()));
-  const measured = measuredModel(forward, positions, headWishesOf(calibration.request, forward));
+  const measured = measuredModel(forward, positions, headOptionsOf(calibration.request, forward));
   const tensors = new Map(whole.tensors.map((tensor) => [tensor.name, tensor]));
   const sources = (weights: readonly Weight[]): ReturnType<typeof weightSources> =>
     weightSources(weights, tensors, plan.fileDigests);
@@ -192,11 +192,10 @@ async function measuringOf(
       measured,
       measured.layers.map(({ weights }) => sourceBytesOf(sources(weights))),
     ),
-    mayCut: (boundary) => measured.cuts[boundary] !== undefined,
+    mayCut: (boundary) => measured.boundaries[boundary] !== undefined,
     stageRam: (from, to, threads) => stageRam(measured, { from, to }, calibration.chunks, threads),
     // Where the weights are not here yet, made-up ones tell nearly the same.
-    multiplicationsPerSecond:
-      (await productsPerSecond(forward, place, ports)) ?? LAYER_SHARE * speed,
+    multiplicationsPerSecond: (await matmulSpeed(forward, place, ports)) ?? LAYER_SHARE * speed,
     speed,
     replicas,
     positions,
@@ -216,7 +215,7 @@ function stageRam(
   const widths = stageRegisters(model, indexes).reduce((sum, { width }) => sum + width, 0);
   const sums = indexes.map((index) => sumsBytes(model.statistics[index] ?? []));
   const layers = model.layers.slice(from, to);
-  return leastWaveBytes({
+  return leastUbatchBytes({
     chunks: Math.min(GROUP_CHUNKS, chunks),
     stateBytes: positions * widths * Float32Array.BYTES_PER_ELEMENT,
     scratchBytes: (count) =>
@@ -228,14 +227,14 @@ function stageRam(
   });
 }
 
-async function productsPerSecond(
+async function matmulSpeed(
   forward: Forward,
   place: (weight: Weight) => PlacedWeight,
   ports: RunPorts,
 ): Promise<number | undefined> {
   const kernels = ports.openForward();
   try {
-    return await benchmarkProducts(forward, place, kernels, busyClock(ports, 'process'));
+    return await benchmarkMatmul(forward, place, kernels, busyClock(ports, 'process'));
   } catch (error) {
     // The weights are still on the hub. If something else is wrong with them, the run reports it.
     if (error instanceof FaultError) return undefined;

@@ -2,13 +2,13 @@
 
 import { estimateRun, withScoring } from '../../core/estimate/estimate-run.ts';
 import { taskSeconds } from '../../core/estimate/request.ts';
-import { momentsOf } from '../../core/importance/gram.ts';
+import { gramOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { unmeasuredMix } from '../../core/mix/finalists.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { planRun } from '../../core/plan/plan.ts';
 import { modelRead } from '../inputs/describe-source.ts';
-import { plannedMoments } from '../measure/measure-source.ts';
+import { plannedGram } from '../measure/measure-source.ts';
 import { type EstimatedRun, estimateRequest } from './estimate.ts';
 import { isSearched, mixingOf } from './preflight.ts';
 import type { Run } from './run-ports.ts';
@@ -33,7 +33,7 @@ export async function forecast(
     tensors: modelRead(described).tensors,
     outputs,
     importance: importance?.tensors,
-    momentsOf: momentsOf(measuring?.moments ? plannedMoments(described, measuring) : []),
+    gramOf: gramOf(measuring?.moments ? plannedGram(described, measuring) : []),
   };
   const plan = planRun({ ...wanted, sha256, selfTests, order: 'source', fileDigests });
   const [startMs, spent] = [clock.now(), spentSeconds().process];

@@ -13,16 +13,16 @@ import { hideNames } from '../../core/importance/text-names.ts';
 import type { Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { describeSource } from '../inputs/describe-source.ts';
-import { tellRepository } from '../inputs/fetch-source.ts';
+import { reportRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
 import { readMatrix } from '../inputs/read-imatrix.ts';
 import type { Measured, Reused } from '../measure/measure.ts';
 import { measureSource } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
-import { demandRoom, measuringParts, sourceParts } from './preflight.ts';
+import { measuringParts, requireSpace, sourceParts } from './preflight.ts';
 import { keepDefaultText } from './previous-calibration.ts';
-import type { RunPorts, Telling } from './run-ports.ts';
+import type { RunContext, RunPorts } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 
 /** @throws FaultError if the run cannot end; the same request continues the measurement */
@@ -40,14 +40,14 @@ export async function makeImatrix(
   for (const { path } of request.inFiles) {
     files.push(await readMatrix(ports.openFile, { path, file: ports.splitPath(path).file }));
   }
-  const telling = { report, drain, progress: new Progress(ports.clock, report), goesOn: false };
+  const context = { report, drain, progress: new Progress(ports.clock, report), goesOn: false };
   const { calibration } = out ? await keepDefaultText(request, out, ports, report) : request;
   const place = { ...request, signal: drain };
   const source = calibration && (await ports.openSource(request.source, place));
   try {
     const measured =
       source && out !== undefined
-        ? await measureAlone({ ...request, out, calibration }, source, ports, telling)
+        ? await measureAlone({ ...request, out, calibration }, source, ports, context)
         : undefined;
     const matrix = files.length === 0 ? measured?.matrix : mergeMatrices(files, measured?.matrix);
     assert(matrix !== undefined, 'there is a text or a file');
@@ -70,11 +70,11 @@ async function measureAlone(
   request: MakeImatrixRequest & { readonly calibration: CalibrationRequest; readonly out: string },
   source: Source,
   ports: RunPorts,
-  telling: Telling & { readonly goesOn: boolean },
+  context: RunContext & { readonly goesOn: boolean },
 ): Promise<Measured | Reused> {
-  const { report, progress, drain } = telling;
+  const { report, progress, drain } = context;
   const described = await describeSource(source, request, ports, drain);
-  tellRepository(source, report);
+  reportRepository(source, report);
   for (const text of described.notices) report({ type: 'notice', text });
   const { model, files } = described;
   const digests = await fingerprint(source, model, files, progress, drain);
@@ -85,7 +85,7 @@ async function measureAlone(
       await checkImatrixPlace(into, measurement.calibration, ports);
     }
     const parts = await sourceParts({ request, described, source }, ports);
-    demandRoom([...parts, ...(await measuringParts(directory, measurement, ports))]);
+    requireSpace([...parts, ...(await measuringParts(directory, measurement, ports))]);
   };
-  return await measureSource(request, described, digests, source, { ports, telling, onBegin });
+  return await measureSource(request, described, digests, source, { ports, context, onBegin });
 }

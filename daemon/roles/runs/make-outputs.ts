@@ -5,7 +5,7 @@
  */
 
 import type { OutputSummary, PeerWork, RunEvent } from '../../../proto/events/events.ts';
-import type { LeftRecord } from '../../../proto/formats/remote-outputs-record.ts';
+import type { RemoteOutputsRecord } from '../../../proto/formats/remote-outputs-record.ts';
 import { fitsGb } from '../../core/advice/memory.ts';
 import { hex, runId } from '../../core/ids/unit-id.ts';
 import { elementsOf } from '../../core/models/metadata/size-label.ts';
@@ -13,7 +13,7 @@ import { isCompanion } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { encodeAttestation } from '../../core/release/attestations.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
-import type { Guests, Lending } from '../guests/offloading.ts';
+import type { Guests, Offloading } from '../guests/offloading.ts';
 import type { Measured } from '../measure/measure.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
@@ -29,22 +29,22 @@ import { placesInUse } from './output-paths.ts';
 import { isLeft } from './preflight.ts';
 import type { PlannedRun } from './run-ports.ts';
 
-interface Making extends PlannedRun, Pick<CoordinatorParts, 'maker' | 'onAttested'> {
+interface Making extends PlannedRun, Pick<CoordinatorParts, 'runner' | 'onAttested'> {
   /** The measurement for this run: other machines know its run id, and store weights of it. */
   readonly measured?: Measured;
   /** Without it no guest gets any of these tasks. */
-  readonly lending?: Lending;
+  readonly offloading?: Offloading;
 }
 
 export interface Made {
   readonly unitsMade: number;
   readonly peers: readonly PeerWork[];
   /** Outputs that stay on other machines, with the name of their folder there. */
-  readonly left: Omit<LeftRecord, 'schema'>;
+  readonly left: Omit<RemoteOutputsRecord, 'schema'>;
 }
 
 export async function makeOutputs(making: Making): Promise<Made> {
-  const { plan, outputs, place, measured, source, maker, ports, report, progress, drain } = making;
+  const { plan, outputs, place, measured, source, runner, ports, report, progress, drain } = making;
   const pool = poolOf(making);
   const { network, run, release } = pool;
   const onNotice: CoordinatorParts['onNotice'] = (text, kind) =>
@@ -65,13 +65,13 @@ export async function makeOutputs(making: Making): Promise<Made> {
     const wanted = { ...making, ...pool, assemblers, isMade, chains: measured?.chains };
     const proof = await provideSource(wanted, ports, making);
     if (opened.remotes().length > 0) report(assemblyEvent(opened));
-    maker.placeOf = placesIn(plan);
+    runner.placeOf = placesIn(plan);
     const coordinator = new Coordinator({
       offer: ports.offer,
       plan,
       source,
       moments: making.moments,
-      maker,
+      runner,
       kernels: ports.kernels,
       assemblers,
       outputBytes,
@@ -112,15 +112,20 @@ export async function makeOutputs(making: Making): Promise<Made> {
   }
 }
 
-async function guestsOf({ plan, source, described, lending }: Making): Promise<Guests | undefined> {
+async function guestsOf({
+  plan,
+  source,
+  described,
+  offloading,
+}: Making): Promise<Guests | undefined> {
   const units = plan.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit));
-  return await lending?.open(source, described.files, units);
+  return await offloading?.open(source, described.files, units);
 }
 
 /** Also if withdrawn sums were wrong: what this run has made with its first matrix is in the way. */
 function overwrites({ request, ports }: PlannedRun): boolean {
   const isMeasured = request.kind === 'quantize' && request.calibration !== undefined;
-  return request.overwrite || (isMeasured && (ports.lending?.matrices.size ?? 0) > 1);
+  return request.overwrite || (isMeasured && (ports.offloading?.matrices.size ?? 0) > 1);
 }
 
 /** `release` is the same for every run of the same outputs, so that machines recognize one that resumes. */
@@ -155,16 +160,16 @@ async function openAll(
   };
   const places: { name: string; directory: OutputDirectory }[] = [];
   try {
-    for (const former of await placesInUse(planned, planned.outputs, ports)) {
-      const name = ports.splitPath(former).file;
-      places.push({ name, directory: await ports.openOutputs(former) });
+    for (const previous of await placesInUse(planned, planned.outputs, ports)) {
+      const name = ports.splitPath(previous).file;
+      places.push({ name, directory: await ports.openOutputs(previous) });
     }
     const takingOver = { progress, drain, places, onTaken };
     const overwrite = overwrites(planned);
     const parts = { plan, directory, overwrite, sha256, onNotice, takingOver, spread };
     return await openAssemblers(parts);
   } finally {
-    await Promise.all(places.map((former) => former.directory.close()));
+    await Promise.all(places.map((previous) => previous.directory.close()));
   }
 }
 
@@ -191,7 +196,7 @@ function isMadeAlready(assembler: OutputAssembler): boolean {
 }
 
 /** The sealed outputs that stay on other machines. */
-function leftOf(opened: OpenedAssemblers): LeftRecord['outputs'] {
+function leftOf(opened: OpenedAssemblers): RemoteOutputsRecord['outputs'] {
   return opened.remotes().map(({ remote }) => {
     const { output, sha256, peer, name, path } = remote;
     const { file, id, layout } = output;

@@ -15,28 +15,30 @@ const request = { kind: 'quantize', out: '/out' } as QuantizeRequest;
 
 test('the names of before are those that nobody chose', () => {
   expect(placesOf(request, described, local, ports)).toEqual({
-    ...{ place: '/out', former: [], formerNames: ['gemma4'] },
+    ...{ place: '/out', previous: [], previousNames: ['gemma4'] },
   });
   const named = { ...request, name: 'Marlowe-9B-it' };
-  expect(placesOf(named, described, local, ports).formerNames).toEqual(['Marlowe-9B-it']);
+  expect(placesOf(named, described, local, ports).previousNames).toEqual(['Marlowe-9B-it']);
 });
 
 test('a release has a folder of its own name, and had one of its former', async () => {
-  const choose: ChoosePlaces = (name, former) => {
-    return { place: `/out/${name}-GGUF`, former: former.map((each) => `/out/${each}-GGUF`) };
+  const choose: ChoosePlaces = (name, previous) => {
+    return { place: `/out/${name}-GGUF`, previous: previous.map((each) => `/out/${each}-GGUF`) };
   };
   const places = placesOf(request, described, local, ports, choose);
   expect(places).toMatchObject({
-    ...{ place: '/out/Marlowe-9B-it-GGUF', former: ['/out/gemma4-GGUF'] },
+    ...{ place: '/out/Marlowe-9B-it-GGUF', previous: ['/out/gemma4-GGUF'] },
   });
   const asked: [string, readonly string[]][] = [];
-  const roomOf =
+  const freeSpaceOf =
     (allocatedBytes: number) => async (directory: string, files: readonly string[]) => {
       asked.push([directory, files]);
       return { disk: '', freeBytes: 0, allocatedBytes };
     };
-  const outputs = [{ formerFiles: ['gemma4-Q8_0.gguf'] }, {}];
-  expect(await placesInUse(places, outputs, { roomOf: roomOf(0) })).toEqual([]);
-  expect(await placesInUse(places, outputs, { roomOf: roomOf(4096) })).toEqual(places.former);
+  const outputs = [{ previousFiles: ['gemma4-Q8_0.gguf'] }, {}];
+  expect(await placesInUse(places, outputs, { freeSpaceOf: freeSpaceOf(0) })).toEqual([]);
+  expect(await placesInUse(places, outputs, { freeSpaceOf: freeSpaceOf(4096) })).toEqual(
+    places.previous,
+  );
   expect(asked[0]).toEqual(['/out/gemma4-GGUF', ['gemma4-Q8_0.gguf']]);
 });

@@ -6,15 +6,15 @@
  */
 
 import type { OutputRequest } from '../../core/plan/plan.ts';
-import { formerNames } from '../../core/plan/previous-names.ts';
+import { previousNames } from '../../core/plan/previous-names.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import type { Run, RunPorts } from './run-ports.ts';
 
-export type OutputPlaces = Pick<Run, 'place' | 'former'>;
+export type OutputPlaces = Pick<Run, 'place' | 'previous'>;
 
 /** Takes the model's name, and the names that earlier versions gave it. */
-export type ChoosePlaces = (name: string, formerNames: readonly string[]) => OutputPlaces;
+export type ChoosePlaces = (name: string, previousNames: readonly string[]) => OutputPlaces;
 
 /** @param choose replaces the directory that the request names */
 export function placesOf(
@@ -23,21 +23,21 @@ export function placesOf(
   { remote }: Source,
   { splitPath }: Pick<RunPorts, 'splitPath'>,
   choose?: ChoosePlaces,
-): OutputPlaces & { readonly formerNames: readonly string[] } {
+): OutputPlaces & { readonly previousNames: readonly string[] } {
   const repository = remote?.repository.replace(/^.*\//, '');
   const named = request.name;
-  const names = named === undefined ? formerNames(checkpoint, repository) : [named];
+  const names = named === undefined ? previousNames(checkpoint, repository) : [named];
   const own = request.kind === 'convert' ? splitPath(request.out).directory : request.out;
-  return { formerNames: names, ...(choose?.(name, names) ?? { place: own, former: [] }) };
+  return { previousNames: names, ...(choose?.(name, names) ?? { place: own, previous: [] }) };
 }
 
 /** The former directories that have any of the outputs, finished or not. */
 export async function placesInUse(
-  { former }: Pick<OutputPlaces, 'former'>,
-  outputs: readonly Pick<OutputRequest, 'formerFiles'>[],
-  { roomOf }: Pick<RunPorts, 'roomOf'>,
+  { previous }: Pick<OutputPlaces, 'previous'>,
+  outputs: readonly Pick<OutputRequest, 'previousFiles'>[],
+  { freeSpaceOf }: Pick<RunPorts, 'freeSpaceOf'>,
 ): Promise<readonly string[]> {
-  const files = outputs.flatMap(({ formerFiles = [] }) => formerFiles);
-  const rooms = await Promise.all(former.map((place) => roomOf(place, files)));
-  return former.filter((_, index) => (rooms[index]?.allocatedBytes ?? 0) > 0);
+  const files = outputs.flatMap(({ previousFiles = [] }) => previousFiles);
+  const rooms = await Promise.all(previous.map((place) => freeSpaceOf(place, files)));
+  return previous.filter((_, index) => (rooms[index]?.allocatedBytes ?? 0) > 0);
 }

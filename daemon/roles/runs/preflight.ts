@@ -1,7 +1,7 @@
 /**
  * Check first: refuses a run that could not end, before anything takes long.
  *
- *   outputs as they will be ──▶ checkFirst ──▶ may they be written there, is another run's file in the way,
+ *   outputs as they will be ──▶ preflight ──▶ may they be written there, is another run's file in the way,
  *                                              is there room for them and all else that the run writes
  *
  * A run that passes may still be refused later: existing outputs are compared completely once the
@@ -10,7 +10,7 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
-import { missingRoom, type WrittenPart } from '../../core/estimate/disk-space.ts';
+import { missingSpace, type WrittenPart } from '../../core/estimate/disk-space.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { mixFaults } from '../../core/mix/faults.ts';
 import { unmeasuredMix } from '../../core/mix/finalists.ts';
@@ -33,13 +33,13 @@ import type { Run, RunPorts } from './run-ports.ts';
  * @returns the sizes of all that the run writes, so that the caller can add more
  * @throws FaultError notEnoughDisk, foreignFile, otherPlan, or a fault of the disk
  */
-export async function checkFirst(
+export async function preflight(
   run: Run,
   outputs: readonly OutputPlan[],
 ): Promise<readonly WrittenPart[]> {
   const { request, place, ports } = run;
   const parts = [await outputsPart(run, outputs), ...(await sourceParts(run, ports))];
-  demandRoom(parts);
+  requireSpace(parts);
   const directory = await ports.openOutputs(place);
   try {
     for (const { file, layout } of request.overwrite ? [] : outputs) {
@@ -87,11 +87,11 @@ export async function searchParts(
   if (!isSearched(run.request)) return [];
   const { mixing, targets } = mixingOf(run, importance);
   const files = targets.flatMap((target) => mixing.plan(unmeasuredMix(target, mixing)));
-  const room = await run.ports.roomOf(run.place, filesOf(files));
+  const space = await run.ports.freeSpaceOf(run.place, filesOf(files));
   // With a file of a mix there, its search has ended.
-  if (room?.allocatedBytes) return [];
+  if (space?.allocatedBytes) return [];
   const sizes = targets.map(({ bytes }) => bytes);
-  const begun = await run.ports.roomOf(run.place, filesOf(finalistFiles(run)));
+  const begun = await run.ports.freeSpaceOf(run.place, filesOf(finalistFiles(run)));
   const most = Math.max(FINALISTS_MAX * Math.max(...sizes), bytesOf(files));
   const bytes = Math.max(0, most - (begun?.allocatedBytes ?? 0));
   return [{ name: 'finalists', bytes, disk: await diskOf(run.place, run.ports) }];
@@ -102,8 +102,8 @@ export function finalistFiles({ described }: Run): { readonly file: string }[] {
 }
 
 /** @throws FaultError notEnoughDisk */
-export function demandRoom(parts: readonly WrittenPart[]): void {
-  const why = missingRoom(parts);
+export function requireSpace(parts: readonly WrittenPart[]): void {
+  const why = missingSpace(parts);
   if (why !== undefined) throw new FaultError(outputFaults.notEnoughDisk, { why });
 }
 
@@ -135,26 +135,26 @@ export async function sourceParts(
   return [{ name: 'SOURCE', bytes, disk: await diskOf(ports.dataDirectory, ports) }];
 }
 
-async function diskOf(directory: string, { roomOf }: RunPorts): Promise<WrittenPart['disk']> {
-  const room = await roomOf(directory, []);
-  return room && { id: room.disk, freeBytes: room.freeBytes };
+async function diskOf(directory: string, { freeSpaceOf }: RunPorts): Promise<WrittenPart['disk']> {
+  const space = await freeSpaceOf(directory, []);
+  return space && { id: space.disk, freeBytes: space.freeBytes };
 }
 
 async function outputsPart(
   { request, place, ports }: Run,
   outputs: readonly OutputPlan[],
 ): Promise<WrittenPart> {
-  const room = await ports.roomOf(place, filesOf(outputs));
+  const space = await ports.freeSpaceOf(place, filesOf(outputs));
   const all = outputs.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
-  const bytes = isLeft({ request }) ? 0 : Math.max(0, all - (room?.allocatedBytes ?? 0));
-  return { name: 'outputs', bytes, disk: room && { id: room.disk, freeBytes: room.freeBytes } };
+  const bytes = isLeft({ request }) ? 0 : Math.max(0, all - (space?.allocatedBytes ?? 0));
+  return { name: 'outputs', bytes, disk: space && { id: space.disk, freeBytes: space.freeBytes } };
 }
 
 /** The names of all files that may have blocks of these outputs, earlier names included. */
-export function filesOf(outputs: readonly Pick<OutputPlan, 'file' | 'formerFiles'>[]): string[] {
-  return outputs.flatMap(({ file, formerFiles = [] }) => [
+export function filesOf(outputs: readonly Pick<OutputPlan, 'file' | 'previousFiles'>[]): string[] {
+  return outputs.flatMap(({ file, previousFiles = [] }) => [
     ...[file, `${file}.next`],
-    ...formerFiles.map((former) => `${former}.part`),
+    ...previousFiles.map((previous) => `${previous}.part`),
   ]);
 }
 

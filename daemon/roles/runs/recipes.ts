@@ -113,7 +113,7 @@ export async function checkRecipe(
 }
 
 /** Collects the findings for the report. */
-interface Told {
+interface Findings {
   readonly file: string;
   readonly warnings: string[];
   readonly faults: FaultMessage[];
@@ -123,7 +123,7 @@ async function planAll(
   recipe: Recipe,
   described: DescribedSource,
   ports: RecipesPorts,
-  told: Told,
+  told: Findings,
 ): Promise<RecipeOutputReport[]> {
   if (recipe.calibration === undefined) {
     told.warnings.push('these are the types without an importance matrix; with one some differ');
@@ -163,8 +163,8 @@ async function describe(
   const source = await ports.openSource(path, { hub, signal });
   try {
     // There are no outputs, so their directory does not matter.
-    const wishes = { kind: 'quantize', source: path, out: path, dryRun: true };
-    return await describeSource(source, quantizeRequest.parse(wishes), ports, signal);
+    const requested = { kind: 'quantize', source: path, out: path, dryRun: true };
+    return await describeSource(source, quantizeRequest.parse(requested), ports, signal);
   } finally {
     // Deletes what was downloaded.
     await source.remote?.forget(true);
@@ -197,7 +197,7 @@ function plannedOutput(
   output: RecipeOutput,
   { model, name }: DescribedSource,
   importance: Importance | undefined,
-  { warnings }: Told,
+  { warnings }: Findings,
 ): PlannedOutput {
   for (const text of idlePatterns(model, output)) warnings.push(`output ${output.name}: ${text}`);
   const plans = planOutputs(model, name, [output], {

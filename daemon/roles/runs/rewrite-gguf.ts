@@ -11,7 +11,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type {
   GgufRequest,
   MergeRequest,
-  RetouchRequest,
+  MetadataEditRequest,
   SplitRequest,
 } from '../../../proto/requests/gguf-requests.ts';
 import type { RunRequest } from '../../../proto/requests/requests.ts';
@@ -23,7 +23,7 @@ import {
   planMerge,
   planSplit,
 } from '../../core/gguf/cut-parts.ts';
-import { planRetouch } from '../../core/gguf/edit-metadata.ts';
+import { planMetadataEdit } from '../../core/gguf/edit-metadata.ts';
 import type { GgufPart } from '../../core/gguf/reader.ts';
 import { rewriteFaults } from '../../core/gguf/rewrite-faults.ts';
 import { readUtf8 } from '../../core/gguf/utf8.ts';
@@ -115,7 +115,7 @@ async function planned(
   await checkArrived(source, storedInGguf([first]), drain);
   return request.kind === 'split'
     ? splitOf(request, first, ports)
-    : await retouchOf(request, first, ports);
+    : await metadataEditOf(request, first, ports);
 }
 
 /** The source with the named file as its only one. */
@@ -150,8 +150,8 @@ function mergeOf(request: MergeRequest, parts: readonly GgufPart[], ports: Rewri
   return { ...rewriteOf(parts[0]?.file ?? file, directory, [whole]), notices };
 }
 
-async function retouchOf(
-  request: RetouchRequest,
+async function metadataEditOf(
+  request: MetadataEditRequest,
   part: GgufPart,
   ports: RewritePorts,
 ): Promise<Rewrite> {
@@ -159,7 +159,11 @@ async function retouchOf(
   const template = request.chatTemplate;
   const chatTemplate = template === undefined ? undefined : await readTemplate(template, ports);
   const { directory, file } = ports.splitPath(request.out ?? request.source);
-  const { copied, changes } = planRetouch(part, { set, remove, name, chatTemplate, force }, file);
+  const { copied, changes } = planMetadataEdit(
+    part,
+    { set, remove, name, chatTemplate, force },
+    file,
+  );
   const inPlace = request.out === undefined;
   const isIdle = inPlace && changes.length === 0;
   return {
@@ -167,11 +171,11 @@ async function retouchOf(
     changes,
     inPlace,
     isIdle,
-    notices: retouchNotices(part, inPlace, isIdle),
+    notices: metadataEditNotices(part, inPlace, isIdle),
   };
 }
 
-function retouchNotices(
+function metadataEditNotices(
   { gguf: { split } }: GgufPart,
   inPlace: boolean,
   isIdle: boolean,

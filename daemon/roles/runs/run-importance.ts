@@ -4,7 +4,7 @@
  *   QuantizeRequest ──▶ openImatrix, or measureSource + writeImatrix ──▶ Weighed  (read next: run.ts)
  */
 
-import type { LockedMoments } from '../../../proto/formats/lockfile.ts';
+import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { WrittenPart } from '../../core/estimate/disk-space.ts';
 import type { Importance } from '../../core/importance/importance.ts';
@@ -12,20 +12,20 @@ import type { ImportanceMatrix } from '../../core/importance/importance-matrix.t
 import { datasetsOf, hideNames, matrixName } from '../../core/importance/text-names.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
-import { openCalibration, tellCalibration } from '../inputs/open-calibration.ts';
+import { openCalibration, reportCalibration } from '../inputs/open-calibration.ts';
 import { openImatrix, useMatrix } from '../inputs/open-imatrix.ts';
-import type { KeptMoments } from '../measure/gram-store.ts';
+import type { GramStore } from '../measure/gram-store.ts';
 import type { Measured } from '../measure/measure.ts';
 import {
   checkRunnable,
   measureSource,
-  plannedMoments,
+  plannedGram,
   unmeasuredMatrix,
 } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
 import type { EstimatedRun } from './estimate.ts';
 import { forecast } from './forecast.ts';
-import { checkFirst, demandRoom, isSearched, measuringParts, searchParts } from './preflight.ts';
+import { isSearched, measuringParts, preflight, requireSpace, searchParts } from './preflight.ts';
 import type { Run, RunPorts } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 
@@ -33,9 +33,9 @@ import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 export interface Weighed {
   readonly importance: Importance | undefined;
   readonly measured?: Measured;
-  readonly moments?: KeptMoments;
+  readonly moments?: GramStore;
   /** In a dry run, the moments that would be measured. */
-  readonly unmeasured?: readonly LockedMoments[];
+  readonly unmeasured?: readonly LockedGram[];
   /** In a dry run, the calibration that would be measured. */
   readonly calibration?: EstimatedRun['calibration'];
 }
@@ -53,20 +53,20 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   if (calibration === undefined) return { importance: undefined };
   if (dryRun) {
     const opened = await openCalibration(calibration, model, ports, drain);
-    const chunks = tellCalibration(opened, report);
+    const chunks = reportCalibration(opened, report);
     const isNamed = request.shareCalibration === true || calibration.default;
     const named = { ...opened.calibration, datasets: datasetsOf(opened.files, isNamed) };
     const matrix = unmeasuredMatrix(described, calibration, named);
     // Nothing is measured, so notices about experts without tokens would mean all of them.
     const importance = { ...(await use(matrix, request, described, ports)), notices: [] };
-    const unmeasured = plannedMoments(described, calibration);
+    const unmeasured = plannedGram(described, calibration);
     return { importance, unmeasured, calibration: { request: calibration, chunks } };
   }
   const calibrated = { ...request, calibration };
   // A search sends the weights to the machines anew, from a source that is all here.
   const goesOn = !isSearched(request);
-  const telling = { report, progress, drain, goesOn };
-  const matrices = ports.lending?.matrices;
+  const context = { report, progress, drain, goesOn };
+  const matrices = ports.offloading?.matrices;
   // A run that begins again finds its own file, which may have withdrawn sums.
   const overwrite = request.overwrite || (matrices?.size ?? 0) > 0;
   const file = matrixName(described.name);
@@ -77,7 +77,7 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   const parts = await checkWith(run, unmeasured);
   const onBegin = async (measurement: BeginningMeasurement): Promise<void> => {
     await checkImatrixPlace(into, measurement.calibration, ports);
-    demandRoom([...parts, ...(await measuringParts(place, measurement, ports))]);
+    requireSpace([...parts, ...(await measuringParts(place, measurement, ports))]);
     const chunks = measurement.calibration.chunks.length;
     await forecast(run, unmeasured, { request: calibration, chunks });
   };
@@ -85,7 +85,7 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   if (!goesOn) await fetchSource(source, described, progress, drain);
   const measured = await measureSource(calibrated, described, fileDigests, source, {
     ports,
-    telling,
+    context,
     onBegin,
   });
   const { matrix, measuredAt, moments } = measured;
@@ -124,8 +124,8 @@ async function given(
 
 async function checkWith(run: Run, importance: Importance): Promise<readonly WrittenPart[]> {
   const searching = await searchParts(run, importance);
-  const parts = [...(await checkFirst(run, run.outputsWith(importance))), ...searching];
-  demandRoom(parts);
+  const parts = [...(await preflight(run, run.outputsWith(importance))), ...searching];
+  requireSpace(parts);
   return parts;
 }
 

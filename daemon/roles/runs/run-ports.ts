@@ -23,16 +23,16 @@ import type { DescribedSource, DescribePorts } from '../inputs/describe-source.t
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import type { RecipePorts } from '../inputs/open-recipe.ts';
-import type { KeptMoments } from '../measure/gram-store.ts';
+import type { GramStore } from '../measure/gram-store.ts';
 import type { MeasureTools } from '../measure/prepare-measure.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
-import type { RepeatWishes } from '../quantize/rechecks.ts';
+import type { RecheckOptions } from '../quantize/rechecks.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import type { Watched } from '../shared/watch.ts';
 
 /** Receives the events of a run, and can end it. */
-export interface Telling {
+export interface RunContext {
   readonly report: Report;
   readonly progress: Progress;
   readonly drain: AbortSignal;
@@ -70,7 +70,7 @@ export interface RunPorts
   /** This machine's name. */
   readonly machine: string;
   /** The share of tasks that a second machine repeats; undefined for none. */
-  readonly repeats?: Pick<RepeatWishes, 'share' | 'draw'>;
+  readonly repeats?: Pick<RecheckOptions, 'share' | 'draw'>;
   /** Whether this peer has signed the message. */
   readonly isSigned: (peer: PeerId, message: Uint8Array, signature: Uint8Array) => boolean;
   /** Records which machine has which output, by plan. */
@@ -83,7 +83,7 @@ export interface RunPorts
    * The free space of the disk that a directory is on, or would be, and the space that files of these names,
    * finished or not, take in it already.
    */
-  readonly roomOf: (
+  readonly freeSpaceOf: (
     directory: string,
     files: readonly string[],
   ) => Promise<
@@ -95,7 +95,7 @@ export interface RunPorts
 }
 
 /** A quantization or conversion whose source is open. */
-export interface Run extends Telling {
+export interface Run extends RunContext {
   readonly request: Exclude<ModelRequest, { readonly kind: 'imatrix' }>;
   readonly ports: RunPorts;
   readonly source: Source;
@@ -103,7 +103,7 @@ export interface Run extends Telling {
   /** The directory of the outputs. */
   readonly place: string;
   /** Directories that earlier versions would have chosen. */
-  readonly former: readonly string[];
+  readonly previous: readonly string[];
   /** Hashes the files of the source, when it is first called. */
   readonly digests: () => Promise<ReadonlyMap<string, string>>;
   /** Types and headers depend on the importance. @param trial an output in place of the recipe's; nothing refuses it for lack of importance */
@@ -117,5 +117,5 @@ export interface PlannedRun extends Run {
   readonly outputs: readonly OutputPlan[];
   readonly plan: Plan;
   /** Set if outputs are refined, unless the run is dry. */
-  readonly moments?: KeptMoments;
+  readonly moments?: GramStore;
 }

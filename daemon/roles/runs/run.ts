@@ -7,10 +7,10 @@
 import type { Report } from '../../../proto/events/events.ts';
 import type { ModelRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
-import { momentsOf } from '../../core/importance/gram.ts';
+import { gramOf } from '../../core/importance/gram.ts';
 import { coverageNotices } from '../../core/importance/importance.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
-import { planTowers } from '../../core/plan/mmproj.ts';
+import { planMmproj } from '../../core/plan/mmproj.ts';
 import {
   type OutputOptions,
   type OutputPlan,
@@ -26,14 +26,14 @@ import { checkRefined } from '../../core/recipe/refined.ts';
 import { assert } from '../../util/assert.ts';
 import { once } from '../../util/once.ts';
 import { type DescribedSource, describeSource, modelRead } from '../inputs/describe-source.ts';
-import { tellRepository } from '../inputs/fetch-source.ts';
+import { reportRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
-import { towerOutputs, withTowers } from '../inputs/open-encoders.ts';
+import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import type { CoordinatorParts } from '../quantize/coordinator.ts';
-import { TaskMaker } from '../quantize/task-runner.ts';
+import { TaskRunner } from '../quantize/task-runner.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { estimate } from './estimate.ts';
 import { forecast } from './forecast.ts';
@@ -41,7 +41,7 @@ import { makeImatrix } from './make-imatrix.ts';
 import { type Made, makeOutputs, planEvent } from './make-outputs.ts';
 import { adviseMatrix } from './matrix-advice.ts';
 import { type ChoosePlaces, placesOf } from './output-paths.ts';
-import { checkFirst, filesOf } from './preflight.ts';
+import { filesOf, preflight } from './preflight.ts';
 import { keepDefaultText } from './previous-calibration.ts';
 import { importanceOf, type Weighed } from './run-importance.ts';
 import type { PlannedRun, Run, RunPorts } from './run-ports.ts';
@@ -75,7 +75,7 @@ export async function run(
   drain: AbortSignal,
   hooks: RunHooks = {},
 ): Promise<void> {
-  const { request, wishes } = await check(asked, ports, hooks.complete === undefined);
+  const { request, wishes: requested } = await check(asked, ports, hooks.complete === undefined);
   if (request.kind === 'imatrix') return await makeImatrix(request, ports, report, drain);
   const startMs = ports.clock.now();
   const source = await ports.openSource(request.source, { ...request, signal: drain });
@@ -83,7 +83,7 @@ export async function run(
   try {
     const { opened, withFound } = await open(
       { request, source, ports, report, drain },
-      wishes,
+      requested,
       hooks,
     );
 
@@ -95,16 +95,16 @@ export async function run(
     // A release has one recipe for all its outputs.
     const mixes = await searchMixes(opened, importance, hooks.finish === undefined);
 
-    const maker = new TaskMaker(ports.kernels);
-    const planned = await plan({ ...withFound(mixes), moments }, weighed, maker);
+    const runner = new TaskRunner(ports.kernels);
+    const planned = await plan({ ...withFound(mixes), moments }, weighed, runner);
 
     let made: Made | undefined;
     if (isDryRun(request)) {
       report(planEvent(planned, []));
       report(await estimate({ ...planned, request: opened.request, calibration }));
     } else {
-      const [{ onAttested }, { lending }] = [hooks, ports];
-      made = await makeOutputs({ ...planned, maker, measured, onAttested, lending });
+      const [{ onAttested }, { offloading }] = [hooks, ports];
+      made = await makeOutputs({ ...planned, runner, measured, onAttested, offloading });
       await hooks.finish?.({ ...planned, ...made });
     }
     await adviseMatrix(planned);
@@ -122,7 +122,7 @@ export async function run(
 }
 
 /** The outputs that a quantization wants, as far as they are known without its source. */
-interface Wishes extends CompleteRequest {
+interface ReleaseOptions extends CompleteRequest {
   readonly options: Omit<OutputOptions, 'importance'>;
 }
 
@@ -131,7 +131,7 @@ async function check(
   asked: ModelRequest,
   ports: RunPorts,
   isWhole: boolean,
-): Promise<{ readonly request: ModelRequest; readonly wishes?: Wishes }> {
+): Promise<{ readonly request: ModelRequest; readonly wishes?: ReleaseOptions }> {
   const read = asked.kind === 'quantize' ? await openRecipe(asked, ports) : undefined;
   const request = read?.request ?? asked;
   checkRunRequest(request);
@@ -142,59 +142,61 @@ async function check(
 /** Reads the headers of the source, and finds the directory of the outputs. */
 async function open(
   begun: Pick<Run, 'request' | 'source' | 'ports' | 'report' | 'drain'>,
-  asked: Wishes | undefined,
+  asked: ReleaseOptions | undefined,
   hooks: RunHooks,
 ): Promise<{ readonly opened: Run; readonly withFound: (mixes: readonly RecipeOutput[]) => Run }> {
   const { request, source, ports, report, drain } = begun;
   const progress = new Progress(ports.clock, report);
   const found = await describeSource(source, request, { ...ports, progress }, drain);
-  tellRepository(source, report);
-  const { place, former, formerNames } = placesOf(request, found, source, ports, hooks.place);
+  reportRepository(source, report);
+  const { place, previous, previousNames } = placesOf(request, found, source, ports, hooks.place);
   const completed = await hooks.complete?.(place, found);
   const matrix = `${place}/${matrixName(found.name)}`;
   const stated = completed ? (await check(completed, ports, true)).wishes : asked;
-  const wishes = stated && {
+  const requested = stated && {
     ...stated,
     request: await keepDefaultText(stated.request, matrix, ports, report),
   };
-  const described = await withTowers(found, completed ?? request, source, drain);
+  const described = await withEncoders(found, completed ?? request, source, drain);
   const { model, whole, name, files } = described;
   const notices = [...described.notices, ...idleOptions(model, request, asked?.recipe)];
   for (const text of notices) report({ type: 'notice', text });
   const outputsOf =
-    (wanted: Wishes | undefined): Run['outputsWith'] =>
+    (wanted: ReleaseOptions | undefined): Run['outputsWith'] =>
     (importance, trial) => {
       if (request.kind === 'convert') {
         const { file } = ports.splitPath(request.out);
-        if (request.mmproj) return [planTowers(model, file, request.type)];
+        if (request.mmproj) return [planMmproj(model, file, request.type)];
         return [planConversion(model, file, parseFtype(request.type))];
       }
       assert(wanted !== undefined, 'a quantization has its wishes');
-      const options = { ...wanted.options, formerNames, importance };
+      const options = { ...wanted.options, previousNames, importance };
       // The header of a refined twin is longer, and must fit too.
       const { refine } = wanted.request;
       if (trial)
         return planOutputs(model, name, [{ ...trial, refine }], { ...options, dryRun: true });
       const own = planOutputs(model, name, wanted.recipe.outputs, options);
-      return [...own, ...towerOutputs(described)];
+      return [...own, ...mmprojOutputs(described)];
     };
   // A measurement includes the layers that the outputs leave out.
   const read = modelRead({ ...described, model: isCalibrated(request) ? whole : model });
   const digests = once(() => fingerprint(source, read, files, progress, drain));
-  const runOf = (wanted: Wishes | undefined): Run => {
+  const runOf = (wanted: ReleaseOptions | undefined): Run => {
     const own = { request: wanted?.request ?? request, outputsWith: outputsOf(wanted) };
-    return { ...begun, ...own, progress, described, place, former, digests };
+    return { ...begun, ...own, progress, described, place, previous, digests };
   };
   const withFound = (mixes: readonly RecipeOutput[]): Run =>
-    runOf(wishes && mixes.length > 0 ? { ...wishes, ...withMixes(wishes, mixes) } : wishes);
-  return { opened: runOf(wishes), withFound };
+    runOf(
+      requested && mixes.length > 0 ? { ...requested, ...withMixes(requested, mixes) } : requested,
+    );
+  return { opened: runOf(requested), withFound };
 }
 
 /** Chooses the types, checks that the outputs can be written, and hashes the source for the ids. */
 async function plan(
   opened: Run & Pick<PlannedRun, 'moments'>,
   { importance, unmeasured = [] }: Weighed,
-  maker: TaskMaker,
+  runner: TaskRunner,
 ): Promise<PlannedRun> {
   const { request, source, described, ports, report } = opened;
   const { sha256, selfTests } = ports;
@@ -216,15 +218,15 @@ async function plan(
     sha256,
     selfTests,
     order,
-    momentsOf: momentsOf(opened.moments?.entries ?? unmeasured),
+    gramOf: gramOf(opened.moments?.entries ?? unmeasured),
   };
   if (isDryRun(request)) return { ...opened, outputs, plan: planRun({ ...wanted, fileDigests }) };
   // A run that measures was checked and hashed before its measurement.
   if (!isCalibrated(request)) {
-    await checkFirst(opened, outputs);
+    await preflight(opened, outputs);
     await whileHashing(opened, outputs, async (stop) => {
       const { tasks } = planRun({ ...wanted, fileDigests, order: 'source' });
-      await maker.runAhead(tasks, source, ports.offer, stop);
+      await runner.runAhead(tasks, source, ports.offer, stop);
     });
   }
   return { ...opened, outputs, plan: planRun({ ...wanted, fileDigests: await opened.digests() }) };
@@ -240,7 +242,7 @@ async function whileHashing(
   work: (stop: AbortSignal) => Promise<void>,
 ): Promise<void> {
   const isAlone = !source.remote && !ports.network() && ports.offer.bytesPerSecond > 0;
-  if (!isAlone || (await ports.roomOf(place, filesOf(outputs)))?.allocatedBytes) return;
+  if (!isAlone || (await ports.freeSpaceOf(place, filesOf(outputs)))?.allocatedBytes) return;
   const stop = new AbortController();
   let working: Promise<unknown> | undefined;
   const cancel = ports.clock.after(AHEAD_AFTER_MS, () => {

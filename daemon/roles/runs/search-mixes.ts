@@ -40,7 +40,7 @@ import { openCalibration } from '../inputs/open-calibration.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { sampleErrors } from '../quantize/sample-errors.ts';
-import { TaskMaker } from '../quantize/task-runner.ts';
+import { TaskRunner } from '../quantize/task-runner.ts';
 import { probeSource } from '../score/probe.ts';
 import { knownOf, scoreFiles, sealedSource } from '../score/score-files.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
@@ -116,13 +116,13 @@ class Search {
     progress.begin('search', tokens.probes + targets.length * (tokens.building + tokens.finalists));
     const divergences = await this.#part(tokens.probes, 'score', (told) => {
       const steps = new Progress(ports.clock, told);
-      const telling = { report: told, progress: steps, drain, goesOn: false };
+      const context = { report: told, progress: steps, drain, goesOn: false };
       const pool = { ...ports, network: ports.network() };
       const scoring = {
         calibration: this.#excerpt(PROBE_TOKENS),
         isQuick: true,
         ports: pool,
-        telling,
+        context,
         steps,
       };
       return probeSource(
@@ -267,11 +267,12 @@ class Search {
     await this.#part(tokens.building, 'quantize', async (told) => {
       const report: Report = (event) =>
         event.type === 'output' ? sealed.push(event) : told(event);
-      const telling = { report, progress: new Progress(ports.clock, told) };
+      const context = { report, progress: new Progress(ports.clock, told) };
       const make = (overwrite: boolean) => {
         const request = { ...this.#request, assembly: undefined, overwrite };
-        const maker = new TaskMaker(ports.kernels);
-        return makeOutputs({ ...this.#run, ...telling, request, former: [], outputs, plan, maker });
+        const runner = new TaskRunner(ports.kernels);
+        const run = { ...this.#run, ...context };
+        return makeOutputs({ ...run, request, previous: [], outputs, plan, runner });
       };
       await make(false).catch(async (error: unknown) => {
         // The names are the search's own, so what another search has left under them may go.
@@ -294,14 +295,14 @@ class Search {
     const scores = await this.#part(tokens.finalists, 'score', (report) => {
       const use: (typeof files)[number]['use'] = (work) => work(this.#run.source);
       const text = { calibration, kinds: calibration.chunks.map(() => 'calibration'), notices: [] };
-      const telling = { report, drain, progress: new Progress(ports.clock, report) };
-      const wishes = {
+      const context = { report, drain, progress: new Progress(ports.clock, report) };
+      const options = {
         source: { ...this.#source, use, keepSource: true },
         files,
         text,
         isQuick: true,
       };
-      return scoreFiles(wishes, { ...ports, network: ports.network() }, telling);
+      return scoreFiles(options, { ...ports, network: ports.network() }, context);
     });
     const figures = scores.map(({ all }) => all.kld);
     await keepChecked(id, new TextEncoder().encode(JSON.stringify(figures)), ports);

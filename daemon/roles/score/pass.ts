@@ -7,16 +7,16 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
-import type { PassWishes } from '../../core/models/forward/description.ts';
+import type { PassOptions } from '../../core/models/forward/description.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
-import { listOf, POOL_WAVE_CHUNKS, passOf } from '../../core/score/passes.ts';
+import { listOf, POOL_UBATCH_CHUNKS, passOf } from '../../core/score/passes.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { measureAll } from '../measure/measure.ts';
 import {
   describePass,
+  type MeasureContext,
   type MeasurePorts,
-  type MeasureTelling,
   type Measuring,
   type Prepared,
   preparePass,
@@ -44,16 +44,16 @@ export interface Scoring {
   /** Whether products are in BF16, for a search. */
   readonly isQuick?: boolean;
   readonly ports: MeasurePorts;
-  readonly telling: MeasureTelling;
+  readonly context: MeasureContext;
   /** Counts the steps of all passes; `telling` has downloads. */
-  readonly steps: MeasureTelling['progress'];
+  readonly steps: MeasureContext['progress'];
 }
 
 /** @param compared nothing for the source's own pass */
 export async function prepareScored(
   known: Known & { readonly source: Source },
-  { calibration, isQuick, ports, telling }: Scoring,
-  compared?: Pick<PassWishes, 'against' | 'probes'>,
+  { calibration, isQuick, ports, context }: Scoring,
+  compared?: Pick<PassOptions, 'against' | 'probes'>,
 ): Promise<Prepared> {
   const positions = calibration.chunkTokens;
   const description = await describePass(known, {
@@ -63,16 +63,16 @@ export async function prepareScored(
     ...compared,
   });
   const pass = { ...passOf(description), description, purpose: 'score' };
-  return await preparePass(pass, calibration, ports, telling.report);
+  return await preparePass(pass, calibration, ports, context.report);
 }
 
 /** @throws FaultError QD-5313: without some chunks, files could not be compared with each other */
 export async function runPass(
   file: string,
   of: Omit<Measuring, 'calibration' | 'options' | 'fragments'>,
-  { calibration, ports, telling, steps }: Scoring,
+  { calibration, ports, context, steps }: Scoring,
 ): Promise<void> {
-  const waveChunks = ports.network?.peers().length ? POOL_WAVE_CHUNKS : undefined;
+  const waveChunks = ports.network?.peers().length ? POOL_UBATCH_CHUNKS : undefined;
   const fragments = new FragmentDigests(of.source, ports.kernels);
   const badChunk = new FaultError(scoreFaults.notFinite, { file });
   const measuring = {
@@ -83,9 +83,9 @@ export async function runPass(
     options: { replicas: 1, waveChunks },
   };
   // The same table of machines for each file would hide the scores.
-  const report: MeasureTelling['report'] = (event) =>
-    event.type === 'layers' || telling.report(event);
-  await measureAll(measuring, ports, { ...telling, report, progress: steps });
+  const report: MeasureContext['report'] = (event) =>
+    event.type === 'layers' || context.report(event);
+  await measureAll(measuring, ports, { ...context, report, progress: steps });
   await ports.store.drop(of.run);
 }
 

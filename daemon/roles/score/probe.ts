@@ -23,14 +23,14 @@ export async function probeSource(
   probes: readonly (readonly string[])[],
   scoring: Scoring,
 ): Promise<number[]> {
-  const { calibration, ports, telling, steps } = scoring;
+  const { calibration, ports, context, steps } = scoring;
   const chunks = probes.flatMap(() => calibration.chunks);
   const repeated = { ...scoring, calibration: { ...calibration, chunks } };
   const plain = await prepareScored(source, scoring);
   const probed = await prepareScored(source, repeated, { probes });
   const id = runId(ports.sha256, ['probes', plain.id, probed.id]);
   const run = async (prepared: Prepared, on: Scoring, reference?: ReturnType<typeof listsOf>) => {
-    const fetching = await openFetching({ ...source, keepSource: true }, prepared, ports, telling);
+    const fetching = await openFetching({ ...source, keepSource: true }, prepared, ports, context);
     await runPass(source.name, { ...prepared, ...fetching, source: source.source, reference }, on);
     return listsOf({ store: fetching.store, model: prepared.model });
   };

@@ -36,7 +36,7 @@ export async function openReference(
   prepared: Prepared,
   scoring: Scoring,
 ): Promise<Reference> {
-  const { calibration, ports, telling, steps } = scoring;
+  const { calibration, ports, context, steps } = scoring;
   const { forward, model, tensors, fileDigests } = prepared;
   const pieces = weightSources(forward.head.weights, tensors, fileDigests).flatMap(
     (each) => each.pieces,
@@ -53,13 +53,13 @@ export async function openReference(
   const isThere = isListed && pieces.every((piece) => copied.includes(nameOf(piece)));
   await of.use(async (source) => {
     if (isThere) return steps.addEarlier(calibration.chunks.length * model.layers.length);
-    const fetching = await openFetching({ ...of, source }, prepared, ports, telling);
+    const fetching = await openFetching({ ...of, source }, prepared, ports, context);
     store = fetching.store;
     await runPass(of.name, { ...prepared, ...fetching, source }, scoring);
     const reader = (fetching.chains && source.remote) ?? source;
     for (const piece of pieces) {
       const bytes = new Uint8Array(piece.bytes);
-      await reader.read(piece.file, piece.offset, bytes, telling.drain);
+      await reader.read(piece.file, piece.offset, bytes, context.drain);
       await source.checkUnchanged();
       await copy.write(nameOf(piece), bytes);
     }

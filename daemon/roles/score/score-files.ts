@@ -25,7 +25,7 @@ import { fingerprint } from '../inputs/fingerprint.ts';
 import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
-import type { MeasurePorts, MeasureTelling, Prepared } from '../measure/prepare-measure.ts';
+import type { MeasureContext, MeasurePorts, Prepared } from '../measure/prepare-measure.ts';
 import { SumsStore } from '../measure/sums-store.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { Progress } from '../shared/progress.ts';
@@ -34,11 +34,11 @@ import { openReference, type Reference, type ScoredSource } from './reference.ts
 
 export type { Scored } from './pass.ts';
 
-type Telling = Omit<MeasureTelling, 'goesOn'>;
+type Context = Omit<MeasureContext, 'goesOn'>;
 
 type Text = Pick<OpenedCalibration, 'calibration' | 'kinds' | 'notices'>;
 
-interface ScoreWishes {
+interface ScoreOptions {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
   readonly isQuick?: Scoring['isQuick'];
@@ -63,11 +63,11 @@ const FORMAT = 1;
  * @throws FaultError if a file cannot be scored, or the run cannot end; the same wishes continue it
  */
 export async function scoreFiles(
-  { source, files, text, isQuick }: ScoreWishes,
+  { source, files, text, isQuick }: ScoreOptions,
   ports: MeasurePorts,
-  telling: Telling,
+  context: Context,
 ): Promise<FileScore[]> {
-  const { report, drain } = telling;
+  const { report, drain } = context;
   const { calibration, kinds, notices } = await openText(
     text,
     source.described.model,
@@ -76,7 +76,7 @@ export async function scoreFiles(
   );
   for (const notice of notices) report({ type: 'notice', text: notice });
   const steps = new Progress(ports.clock, report);
-  const scoring = { calibration, isQuick, ports, steps, telling: { ...telling, goesOn: false } };
+  const scoring = { calibration, isQuick, ports, steps, context: { ...context, goesOn: false } };
   const first = await source.use(
     (open) => prepareScored({ ...source, source: open }, scoring),
     false,
@@ -96,7 +96,7 @@ export async function scoreFiles(
       const whole = scored.name.replace(/-\d{5}(?=-of-\d{5}\.gguf)/, '');
       if (parts.length > 1 && splitFiles.has(whole)) return;
       splitFiles.add(whole);
-      const known = await readFile(scored.name, parts, open, source.described.model, telling);
+      const known = await readFile(scored.name, parts, open, source.described.model, context);
       const prepared = await prepareScored({ ...known, source: open }, scoring, {
         against: first.description,
       });
@@ -130,7 +130,7 @@ export async function scoreFiles(
 }
 
 async function openText(
-  text: ScoreWishes['text'],
+  text: ScoreOptions['text'],
   model: Model,
   ports: MeasurePorts,
   drain: AbortSignal,
@@ -170,7 +170,7 @@ export async function knownOf(
   file: string,
   source: Source,
   { whole: model, files, checkpoint }: Pick<DescribedSource, 'whole' | 'files' | 'checkpoint'>,
-  { progress, drain }: Telling,
+  { progress, drain }: Context,
 ): Promise<Known> {
   const why = whyNotScored(model);
   if (why !== undefined) throw new FaultError(scoreFaults.unscorable, { file, why });
@@ -197,14 +197,14 @@ async function readFile(
   parts: readonly GgufPart[],
   source: Source,
   of: Model,
-  telling: Telling,
+  context: Context,
 ): Promise<Known> {
   const whole = describeGguf(parts);
   checkSameModel(file, whole, of);
   // A download that has not ended would pass for a bad file.
-  if (source.isAt !== undefined) await checkArrived(source, storedInGguf(parts), telling.drain);
+  if (source.isAt !== undefined) await checkArrived(source, storedInGguf(parts), context.drain);
   const files = parts.map((part) => ({ file: part.file, bytes: part.gguf.fileBytes }));
-  return await knownOf(file, source, { whole, files }, telling);
+  return await knownOf(file, source, { whole, files }, context);
 }
 
 async function compare(
@@ -213,17 +213,17 @@ async function compare(
   kinds: readonly string[],
   scoring: Scoring,
 ): Promise<ComparedChunk[]> {
-  const { calibration, ports, telling } = scoring;
+  const { calibration, ports, context } = scoring;
   const run = runId(ports.sha256, prepared.fields);
   const store = await SumsStore.open(prepared.files, prepared.model.statistics, ports.sha256);
   await scored.use(async (own) => {
-    await fetchSource(own, described, telling.progress, telling.drain);
+    await fetchSource(own, described, context.progress, context.drain);
     const read: Source['read'] = (file, ...part) =>
       (file.startsWith(OF_SOURCE) ? reference : own).read(file, ...part);
     const copies = new Map<string, Promise<void>>();
     const copy = async (key: string, piece: LayerPiece): Promise<void> => {
       const bytes = new Uint8Array(piece.bytes);
-      await own.read(piece.file, piece.offset, bytes, telling.drain);
+      await own.read(piece.file, piece.offset, bytes, context.drain);
       await ports.store.put(run, key, bytes);
     };
     const place = async (piece: LayerPiece): Promise<WeightPiece> => {

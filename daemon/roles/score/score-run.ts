@@ -6,7 +6,7 @@ import { quantizeRequest, type ScoreRequest } from '../../../proto/requests/requ
 import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { type DescribePorts, describeSource } from '../inputs/describe-source.ts';
-import { tellRepository } from '../inputs/fetch-source.ts';
+import { reportRepository } from '../inputs/fetch-source.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { Progress } from '../shared/progress.ts';
 import { knownOf, type Scored, scoreFiles } from './score-files.ts';
@@ -26,7 +26,7 @@ export async function scoreRun(
   drain: AbortSignal,
 ): Promise<void> {
   const startMs = ports.clock.now();
-  const telling = { report, drain, progress: new Progress(ports.clock, report) };
+  const context = { report, drain, progress: new Progress(ports.clock, report) };
   const opened = (path: string, name: string): Opened =>
     new Opened(name, () => ports.openSource(path, { ...request, signal: drain }));
   const model = opened(request.source, request.source);
@@ -44,9 +44,9 @@ export async function scoreRun(
         name: 'model',
       });
       const described = await describeSource(source, plain, ports, drain);
-      tellRepository(source, report);
+      reportRepository(source, report);
       for (const text of described.notices) report({ type: 'notice', text });
-      return await knownOf(model.name, source, described, telling);
+      return await knownOf(model.name, source, described, context);
     }, false);
     const source = {
       ...known,
@@ -57,7 +57,7 @@ export async function scoreRun(
     const { texts, chunks, ctx } = request;
     const each = texts.map((file) => ({ ...file, tokens: chunks * ctx }));
     const text = texts.length === 0 ? { chunks, ctx } : { files: each, ctx };
-    await scoreFiles({ source, files: named, text }, ports, telling);
+    await scoreFiles({ source, files: named, text }, ports, context);
   } finally {
     for (const each of [model, ...files]) await each.close();
   }

@@ -12,7 +12,7 @@
 import { LayerWriter } from '../../core/models/forward/layer-writer.ts';
 import type { Forward, Layer, Weight } from '../../core/models/forward.ts';
 import type { ForwardKernels, PlacedWeight } from '../../ports/index.ts';
-import { madeSource } from './benchmark-speed.ts';
+import { syntheticSource } from './benchmark-speed.ts';
 import { type BusyClock, timed } from './benchmark-types.ts';
 
 // With more tokens, the product of a dense matrix is not faster.
@@ -26,29 +26,29 @@ const WEIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
 export const LAYER_SHARE = 0.7;
 
 /** Undefined if every matrix of the model is too large. */
-export async function benchmarkProducts(
+export async function benchmarkMatmul(
   { layers }: Forward,
   place: (weight: Weight) => PlacedWeight,
   kernels: ForwardKernels,
   clock: BusyClock,
 ): Promise<number | undefined> {
-  const weight = layers.map(largestProduct).find((found) => found !== undefined);
+  const weight = layers.map(largestMatmul).find((found) => found !== undefined);
   if (weight === undefined) return undefined;
-  const product = { placed: place(weight), tokens: TOKENS, turns: TURNS, turnsMs: TURNS_MS };
-  return LAYER_SHARE * (await perSecond(product, kernels, clock));
+  const matmul = { placed: place(weight), tokens: TOKENS, turns: TURNS, turnsMs: TURNS_MS };
+  return LAYER_SHARE * (await perSecond(matmul, kernels, clock));
 }
 
 // A matrix that fits the caches of one core, and tokens enough for every kernel's widest tile.
-const MADE_COLUMNS = 1024;
-const MADE_ROWS = 256;
-const MADE_TOKENS = 256;
+const SYNTHETIC_COLUMNS = 1024;
+const SYNTHETIC_ROWS = 256;
+const SYNTHETIC_TOKENS = 256;
 // Short, since another program may have the core, and nobody wants to wait for a daemon to start.
-const MADE_TURNS = 20;
-const MADE_TURNS_MS = 100;
+const SYNTHETIC_RUNS = 20;
+const SYNTHETIC_RUNS_MS = 100;
 
 /** The content of the file for `benchmarkMultiplying`. */
 export function multipliedWeights(): Uint8Array {
-  return madeSource(MADE_ROWS * MADE_COLUMNS);
+  return syntheticSource(SYNTHETIC_ROWS * SYNTHETIC_COLUMNS);
 }
 
 /** The speed that machines tell each other: see Hello.multiplicationsPerSecond. */
@@ -57,14 +57,19 @@ export async function benchmarkMultiplying(
   kernels: ForwardKernels,
   clock: BusyClock,
 ): Promise<number> {
-  const shape = [MADE_COLUMNS, MADE_ROWS];
+  const shape = [SYNTHETIC_COLUMNS, SYNTHETIC_ROWS];
   const weight: Weight = { tensor: 'made', type: 'BF16', isKeptF32: false, shape };
-  const placed = { weight, pieces: [{ path, offset: 0, rows: MADE_ROWS }] };
-  const product = { placed, tokens: MADE_TOKENS, turns: MADE_TURNS, turnsMs: MADE_TURNS_MS };
-  return Math.round(await perSecond(product, kernels, clock));
+  const placed = { weight, pieces: [{ path, offset: 0, rows: SYNTHETIC_ROWS }] };
+  const matmul = {
+    placed,
+    tokens: SYNTHETIC_TOKENS,
+    turns: SYNTHETIC_RUNS,
+    turnsMs: SYNTHETIC_RUNS_MS,
+  };
+  return Math.round(await perSecond(matmul, kernels, clock));
 }
 
-interface TimedProduct {
+interface TimedMatmul {
   readonly placed: PlacedWeight;
   readonly tokens: number;
   /** The most turns, and the milliseconds for them; but at least two turns. */
@@ -74,7 +79,7 @@ interface TimedProduct {
 
 /** Multiplications a second of a product with the matrix, by the fastest turn. */
 async function perSecond(
-  { placed, tokens, turns, turnsMs }: TimedProduct,
+  { placed, tokens, turns, turnsMs }: TimedMatmul,
   kernels: ForwardKernels,
   clock: BusyClock,
 ): Promise<number> {
@@ -82,7 +87,7 @@ async function perSecond(
   const [columns = 0, rows = 1] = weight.shape;
   const writer = new LayerWriter(new Map([[weight.tensor, weight]]), '');
   writer.read('from', columns);
-  writer.product('into', 'from', weight.tensor);
+  writer.matmul('into', 'from', weight.tensor);
   writer.leave('into');
   const prepared = await kernels.prepareLayer(writer.finish(), [placed], []);
   try {
@@ -106,7 +111,7 @@ async function perSecond(
   }
 }
 
-function largestProduct({ operations, weights }: Layer): Weight | undefined {
+function largestMatmul({ operations, weights }: Layer): Weight | undefined {
   const multiplied = new Set(
     operations.flatMap((operation) => (operation.kind === 'product' ? [operation.weight] : [])),
   );

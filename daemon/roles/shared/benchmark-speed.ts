@@ -27,7 +27,7 @@ export async function benchmarkSpeed(
   cpuSeconds?: () => number,
 ): Promise<number> {
   const { threads } = kernels.info;
-  const source = madeSource(ROWS * COLUMNS);
+  const source = syntheticSource(ROWS * COLUMNS);
   const startMs = clock.now();
   let leastMs = Number.POSITIVE_INFINITY;
   const startSeconds = cpuSeconds?.() ?? 0;
@@ -63,7 +63,7 @@ function target(): { type: number; into: Uint8Array } {
 }
 
 /** BF16 numbers of both signs between 2^-7 and 2, without order, as weights are. */
-export function madeSource(elements: number): Uint8Array {
+export function syntheticSource(elements: number): Uint8Array {
   const source = new Uint8Array(2 * elements);
   let state = 1;
   for (let at = 0; at < source.length; at += 2) {

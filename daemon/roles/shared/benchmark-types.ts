@@ -13,7 +13,7 @@ import { type BlockTypeName, blockTypes, rowBytes } from '../../core/gguf/block-
 import { squareBytes } from '../../core/importance/gram.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Clock, KernelInfo, Kernels, QuantizeJob } from '../../ports/index.ts';
-import { madeSource } from './benchmark-speed.ts';
+import { syntheticSource } from './benchmark-speed.ts';
 
 const ROWS = 64;
 const COLUMNS = 1024;
@@ -154,7 +154,12 @@ class Timer {
   async #sourceOf(element: BlockTypeName): Promise<Uint8Array> {
     const known = this.#sources.get(element);
     if (known !== undefined) return known;
-    const job = jobOf(madeSource(ELEMENTS), 'BF16', [element], new Float32Array(COLUMNS).fill(1));
+    const job = jobOf(
+      syntheticSource(ELEMENTS),
+      'BF16',
+      [element],
+      new Float32Array(COLUMNS).fill(1),
+    );
     if (element === 'BF16') this.#sources.set(element, job.source);
     else {
       if (this.#quantizer(element) !== undefined) await this.#kernels.quantize(job);

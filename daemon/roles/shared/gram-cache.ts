@@ -9,7 +9,7 @@ type Load = (digest: Uint8Array, bytes: number) => Promise<Uint8Array>;
 // Beside those of the last task, however large they are.
 const BYTES_MAX = 64 * 1024 * 1024;
 
-export class MomentsCache {
+export class GramCache {
   readonly #load: Load;
   /** Those that were used last come last. */
   readonly #known = new Map<string, { bytes: number; values: Promise<Uint8Array> }>();

@@ -9,7 +9,7 @@
 import { isOneOf } from '../../../proto/fault.ts';
 import { RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type { PeerId, Request, ResultOf, RunId } from '../../../proto/peer/peer-messages.ts';
-import type { Doing } from '../../core/overview/snapshot.ts';
+import type { Activity } from '../../core/overview/snapshot.ts';
 import type { BlobProvider, CallOptions, ConnectedPeer, Network, Work } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { faultOf, numberFaults } from './faults.ts';
@@ -155,15 +155,22 @@ export class Machines<Asked extends Request, Counts> {
   }
 
   /** What each machine does. @param ofStage knows it, unless a machine has refused or is expelled */
-  doings(ofStage: (peer: PeerId, calls: readonly OpenCall<Asked>[]) => Doing): Map<PeerId, Doing> {
-    const doings = new Map<PeerId, Doing>();
+  activities(
+    ofStage: (peer: PeerId, calls: readonly OpenCall<Asked>[]) => Activity,
+  ): Map<PeerId, Activity> {
+    const activities = new Map<PeerId, Activity>();
     for (const { peer, calls } of this.#here.values()) {
       const refusal = calls.size === 0 ? this.#refusals.get(peer) : undefined;
-      doings.set(peer, refusal === undefined ? ofStage(peer, [...calls]) : { waitsFor: refusal });
+      activities.set(
+        peer,
+        refusal === undefined ? ofStage(peer, [...calls]) : { waitsFor: refusal },
+      );
     }
     for (const peer of this.expelled)
-      doings.set(peer, { waitsFor: 'has made wrong blocks, and gets no more work of this run' });
-    return doings;
+      activities.set(peer, {
+        waitsFor: 'has made wrong blocks, and gets no more work of this run',
+      });
+    return activities;
   }
 
   /** The shares of the other machines. */

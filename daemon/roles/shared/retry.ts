@@ -5,7 +5,7 @@ import type { BlobName, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Clock, Kernels, Network } from '../../ports/index.ts';
 
 /** @throws the error of the last attempt, or of the first after the signal */
-export async function tryAgain(
+export async function retry(
   work: () => Promise<void>,
   clock: Pick<Clock, 'after'>,
   signal: AbortSignal,
@@ -42,6 +42,6 @@ export async function pullChecked(
     if (hex(await kernels.sha256(into)) === hex(digest)) return;
     throw new Error(`the ${blob.kind} does not match its digest`);
   };
-  await tryAgain(pull, clock, signal);
+  await retry(pull, clock, signal);
   return into;
 }

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest';
 import type { ConnectedPeer } from '../../ports/index.ts';
-import { untilHere } from './wait-for-peers.ts';
+import { waitForPeers } from './wait-for-peers.ts';
 
 /** Each peer is here from its time on. */
 function world(peers: Readonly<Record<string, number>>) {
@@ -28,12 +28,12 @@ test.each([
   [[], [], 0],
 ])('of %j %j are here, after %i ms', async (wanted, here, ms) => {
   const { time, ports } = world({ a: 0, b: 2000, c: 60_000 });
-  expect([...(await untilHere(wanted, ports, undefined))]).toEqual(here);
+  expect([...(await waitForPeers(wanted, ports, undefined))]).toEqual(here);
   expect(time.ms).toBe(ms);
 });
 
 test('whoever ends the run does not wait for it', async () => {
   const { ports } = world({});
   const signal = AbortSignal.abort(new Error('enough'));
-  await expect(untilHere(['a'], ports, signal)).rejects.toThrow('enough');
+  await expect(waitForPeers(['a'], ports, signal)).rejects.toThrow('enough');
 });

@@ -1,7 +1,7 @@
 /**
  * Until here: waits for machines that are still connecting, and returns those that are connected.
  *
- *   peers ──▶ untilHere ──▶ connected ones; a daemon that has just started is still dialling the others
+ *   peers ──▶ waitForPeers ──▶ connected ones; a daemon that has just started is still dialling the others
  */
 
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
@@ -16,7 +16,7 @@ const CONNECT_MS_MAX = 5000;
 const LOOK_MS = 250;
 
 /** Resolves when all of them are connected, or after five seconds. */
-export async function untilHere(
+export async function waitForPeers(
   wanted: readonly PeerId[],
   { network, clock }: UntilHerePorts,
   signal: AbortSignal | undefined,

@@ -1,7 +1,7 @@
 /** Watch: what a run shows beside its events, to whoever looks at it. Read next: daemon/overview/. */
 
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
-import type { Sight } from '../../core/overview/snapshot.ts';
+import type { Snapshot } from '../../core/overview/snapshot.ts';
 import type { Task } from '../../core/plan/plan.ts';
 
 export interface Forecast {
@@ -16,7 +16,7 @@ export interface Watch {
   /** Called once, before the first long stage. */
   expect(forecast: Forecast): void;
   /** Called when a stage has got its machines, and with undefined at its end. */
-  show(sight: Sight | undefined): void;
+  show(snapshot: Snapshot | undefined): void;
 }
 
 export interface Watched {

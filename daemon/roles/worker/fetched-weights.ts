@@ -15,7 +15,7 @@ import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
 import type { WeightPiece } from '../../ports/index.ts';
 import type { OriginPieces } from '../proof/origin-pieces.ts';
-import { tryAgain } from '../shared/retry.ts';
+import { retry } from '../shared/retry.ts';
 import { type PullPorts, placedPieces, provideAll, pullPiece } from './source-pieces.ts';
 
 interface FetchedWeightsParts extends PullPorts {
@@ -85,7 +85,7 @@ export class FetchedWeights {
     if (own.length === 0) return;
     const said = new Uint8Array(own.length);
     const blob = { kind: 'layer-fragments', run, layer, bytes: said.length } as const;
-    await tryAgain(() => network.pull([coordinator], blob, said, { signal }), clock, signal);
+    await retry(() => network.pull([coordinator], blob, said, { signal }), clock, signal);
     if (hex(said) !== hex(own)) throw new Error('the run knows other bytes of these weights');
   }
 }

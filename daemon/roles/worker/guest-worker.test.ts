@@ -2,12 +2,12 @@
 
 import { expect, test } from 'vitest';
 import { keptFiles } from '../../../cluster-tests/simulator/fakes/durable-files.ts';
-import { diceOf } from '../../../cluster-tests/simulator/rng.ts';
+import { rngOf } from '../../../cluster-tests/simulator/rng.ts';
 import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
 import { Process, World } from '../../../cluster-tests/simulator/world.ts';
 import type { Ask, Lease, Request } from '../../../proto/peer/peer-messages.ts';
 import type { BlobProvider, Links, Method, Methods } from '../../ports/index.ts';
-import { type GuestWishes, GuestWorker } from './guest-worker.ts';
+import { type GuestOptions, GuestWorker } from './guest-worker.ts';
 
 const origin = { hubUrl: 'http://hub', repository: 'org/name', commit: 'ab'.repeat(20) };
 const ask: Ask = { kind: 'ask', origin, bytes: 1000 };
@@ -15,10 +15,13 @@ const lease = { kind: 'lease', origin } as Lease;
 const endless = { most: 1, run: () => new Promise<void>(() => undefined) };
 const FILE = { file: 'a', fileDigest: '' };
 
-async function guestWith(wishes: Partial<GuestWishes> = {}, kept = new Map<string, Uint8Array>()) {
-  const world = new World(diceOf(1));
+async function guestWith(
+  options: Partial<GuestOptions> = {},
+  kept = new Map<string, Uint8Array>(),
+) {
+  const world = new World(rngOf(1));
   const guest = await GuestWorker.open({
-    ...{ wishes: { agreed: [], ...wishes }, isGuest: () => true, sha256, files: keptFiles(kept) },
+    ...{ wishes: { agreed: [], ...options }, isGuest: () => true, sha256, files: keptFiles(kept) },
     ...{ clock: new Process(world, 'guest').clock, sign: sha256, checkHub: () => undefined },
   });
   const methods = guest.methods({ lease: endless, assemble: endless, write: endless });

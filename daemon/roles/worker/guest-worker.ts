@@ -12,12 +12,12 @@ import type { AskedView, VisitView } from '../../../proto/reports/guests.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { attestedBytes, signedSums } from '../../core/plan/attestation.ts';
 import type { Clock, DurableFiles, Links, Method, Methods, Work } from '../../ports/index.ts';
-import { Answer } from '../../util/deferred.ts';
+import { Deferred } from '../../util/deferred.ts';
 import { Mutex } from '../../util/mutex.ts';
 import type { OpenOrigin } from '../proof/origin-pieces.ts';
 
 /** What the user of a guest has said. */
-export interface GuestWishes {
+export interface GuestOptions {
   /** Repositories for which nobody is asked. */
   readonly agreed: readonly string[];
   readonly credit?: string | undefined;
@@ -27,7 +27,7 @@ export interface GuestWishes {
 }
 
 interface GuestWorkerParts {
-  readonly wishes: GuestWishes;
+  readonly wishes: GuestOptions;
   readonly isGuest: () => boolean;
   readonly clock: Clock;
   readonly sha256: Sha256;
@@ -182,14 +182,14 @@ export class GuestWorker {
 
   /** Answers when the user has agreed, and the machine does not pause. */
   async #answer(work: Work<Ask>): Promise<void> {
-    const { wishes, checkHub } = this.#parts;
+    const { wishes: requested, checkHub } = this.#parts;
     const { request: ask } = work;
     const { origin, bytes } = ask;
     checkHub(origin);
-    if (wishes.agreed.includes(origin.repository) && !this.#isAgreed(ask)) {
+    if (requested.agreed.includes(origin.repository) && !this.#isAgreed(ask)) {
       await this.agree({ ...origin, bytes });
     }
-    const ready = new Answer<void>(work.signal);
+    const ready = new Deferred<void>(work.signal);
     const look = (): void => {
       if (this.#isAgreed(ask) && this.#pause === undefined) ready.resolve();
     };
@@ -200,7 +200,7 @@ export class GuestWorker {
       this.#asked.delete(ask);
       this.#watchers.delete(look);
     });
-    const { credit, upload, download } = wishes;
+    const { credit, upload, download } = requested;
     await work.answer({ kind: 'ask', credit, upload, download });
   }
 
@@ -212,7 +212,7 @@ export class GuestWorker {
       throw new Error('its user has not agreed to this model');
     }
     if (this.#pause !== undefined) throw new Error(`it pauses ${this.#pause}`);
-    const paused = new Answer<void>();
+    const paused = new Deferred<void>();
     const look = (): void => {
       if (this.#pause !== undefined) paused.reject(new Error(`it pauses ${this.#pause}`));
     };
@@ -245,7 +245,7 @@ class Pace {
     const nowMs = this.#clock.now();
     const waitMs = Math.max(0, this.#freeMs - nowMs);
     this.#freeMs = nowMs + waitMs + (1000 * bytes) / this.#bytesPerSecond;
-    const passed = new Answer<void>(signal);
+    const passed = new Deferred<void>(signal);
     await passed.promise.finally(this.#clock.after(waitMs, passed.resolve));
   }
 }

@@ -9,8 +9,8 @@
 import { fromHex, hex } from '../../../proto/encoding/bytes.ts';
 import type {
   Assemble,
-  Disown,
   ExtentBlob,
+  Invalidate,
   Seal,
   Verified,
   Write,
@@ -23,14 +23,14 @@ import {
 } from '../../core/plan/assembly-map.ts';
 import { type OutputExtentIndex, outputExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Clock, Kernels, Links, Work } from '../../ports/index.ts';
-import { Answer } from '../../util/deferred.ts';
-import { Turns } from '../../util/keyed-mutex.ts';
-import type { Credit } from '../../util/semaphore.ts';
+import { Deferred } from '../../util/deferred.ts';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
+import type { Semaphore } from '../../util/semaphore.ts';
 import { TaskGroup } from '../../util/task-group.ts';
 import { Assembler, COMMIT_BYTES } from '../outputs/assembler.ts';
 import { extentBits, setBits } from '../outputs/extent-bits.ts';
 import { every } from '../shared/interval.ts';
-import { pullChecked, tryAgain } from '../shared/retry.ts';
+import { pullChecked, retry } from '../shared/retry.ts';
 import { findHeld, moveHeld } from './previous-outputs.ts';
 import type { ReleaseFolders } from './release-folders.ts';
 
@@ -43,7 +43,7 @@ export interface OutputPorts {
   /** An extent that this machine has made itself, as long as it is in memory. */
   readonly own: (blob: ExtentBlob) => Uint8Array | undefined;
   /** Memory for extents between their maker and the disk. */
-  readonly memory: Credit;
+  readonly memory: Semaphore;
 }
 
 // Extents arrive one by one; a sync for each would take longer than making them.
@@ -60,8 +60,8 @@ export class OpenOutput {
   readonly #signal: AbortSignal;
   readonly #ports: OutputPorts;
   readonly #busy = new TaskGroup((error) => this.stop.abort(error));
-  readonly #turns = new Turns();
-  readonly #opened: Answer<Assembler>;
+  readonly #turns = new KeyedMutex();
+  readonly #opened: Deferred<Assembler>;
   /** Resolves when the latest call has heard what is on the disk; nothing is answered before. */
   #listed: Promise<Assembler>;
   #output: MappedOutput | undefined;
@@ -75,7 +75,7 @@ export class OpenOutput {
     this.mapBytes = assemblyMapBytes(work.request.headerBytes, work.request.extentCount);
     this.#ports = ports;
     this.#signal = AbortSignal.any([work.signal, this.stop.signal]);
-    this.#opened = new Answer(this.#signal);
+    this.#opened = new Deferred(this.#signal);
     this.#listed = this.#list();
     work.onCall = () => {
       this.#listed = this.#list();
@@ -90,19 +90,19 @@ export class OpenOutput {
     const blob = { kind: 'assembly-map', run, digest, bytes: this.mapBytes } as const;
     const map = await pullChecked(this.#ports, [caller], blob, digest, this.#signal);
     const output = readAssemblyMap(request, map, sha256);
-    const former = await findHeld(output, formers, this.#ports);
-    if (former !== undefined) await folders.giveRoom(former, place);
+    const previous = await findHeld(output, formers, this.#ports);
+    if (previous !== undefined) await folders.giveSpace(previous, place);
     else if (whereBegun && !(await folders.has(place)))
       throw new Error('it has no part of the output');
-    await folders.demandRoom({ ...place, bytes: fileBytes, run });
+    await folders.requireSpace({ ...place, bytes: fileBytes, run });
     const { directory, close } = await folders.open(place.release);
     try {
-      if (former)
-        await moveHeld(output, former, directory, { ...this.#ports, drain: this.#signal });
+      if (previous)
+        await moveHeld(output, previous, directory, { ...this.#ports, drain: this.#signal });
       const assembler = await Assembler.open(output, false, { directory, sha256 });
       this.#output = output;
       this.#opened.resolve(assembler);
-      await new Answer(this.#signal).promise.catch(() => this.#busy.ended());
+      await new Deferred(this.#signal).promise.catch(() => this.#busy.ended());
       this.#cancelCommit?.();
       await assembler.commit().finally(() => assembler.close());
       throw this.#signal.reason;
@@ -123,13 +123,13 @@ export class OpenOutput {
     await released;
   }
 
-  async disown({ request, answer }: Work<Disown>): Promise<void> {
+  async invalidate({ request, answer }: Work<Invalidate>): Promise<void> {
     await this.#use(async (assembler) => {
       await this.#commit(assembler);
       if (this.#sealing !== undefined) return;
       const wrong = setBits(request.extents, assembler.output.extents);
       assembler.forget(wrong);
-      await assembler.disown(wrong);
+      await assembler.invalidate(wrong);
     });
     await answer({ kind: 'done' });
   }
@@ -204,7 +204,7 @@ export class OpenOutput {
       else await network.pull([from], blob, into, { signal });
       if (hex(await kernels.sha256(into)) !== hex(digest)) throw new Error('it sends other bytes');
     };
-    await tryAgain(pull, clock, signal, PULL_TRIES);
+    await retry(pull, clock, signal, PULL_TRIES);
     return into;
   }
 

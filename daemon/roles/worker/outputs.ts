@@ -1,14 +1,14 @@
 /**
  * Outputs: the methods by which this machine writes outputs for the runs of others.
  *
- *   assemble ──▶ OpenOutput ◀── write, disown, seal      close ──▶ durable, or deleted      sealed bytes ──▶ pulls
+ *   assemble ──▶ OpenOutput ◀── write, invalidate, seal      close ──▶ durable, or deleted      sealed bytes ──▶ pulls
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
 import type { Assemble, Close, OutputPlace, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { HeldOutputs, Methods, OfferedDisk, Work } from '../../ports/index.ts';
-import { Turns } from '../../util/keyed-mutex.ts';
-import { Credit } from '../../util/semaphore.ts';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
+import { Semaphore } from '../../util/semaphore.ts';
 import { every } from '../shared/interval.ts';
 import { OpenOutput, type OutputPorts } from './open-output.ts';
 import { ReleaseFolders } from './release-folders.ts';
@@ -32,7 +32,7 @@ export class Outputs {
   readonly #ports: OutputPorts;
   readonly #sealed: SealedOutputs;
   /** A file is opened or deleted only when it is closed. */
-  readonly #turns = new Turns();
+  readonly #turns = new KeyedMutex();
 
   readonly methods: Methods = {
     assemble: {
@@ -41,7 +41,7 @@ export class Outputs {
       run: (work) => this.#assemble(work),
     },
     write: { most: 8192, run: (work) => this.#of(work.caller, work.request).write(work) },
-    disown: { most: 1024, run: (work) => this.#of(work.caller, work.request).disown(work) },
+    invalidate: { most: 1024, run: (work) => this.#of(work.caller, work.request).invalidate(work) },
     seal: { most: 1024, run: (work) => this.#of(work.caller, work.request).seal(work) },
     close: { most: 1024, run: (work) => this.#close(work) },
   };
@@ -49,7 +49,7 @@ export class Outputs {
   constructor(parts: OutputsParts) {
     const folders = new ReleaseFolders(parts.outputs, parts.disk);
     this.#sealed = new SealedOutputs({ ...parts, folders });
-    this.#ports = { ...parts, folders, memory: new Credit(WRITE_BYTES_MAX) };
+    this.#ports = { ...parts, folders, memory: new Semaphore(WRITE_BYTES_MAX) };
   }
 
   /** Resolves when the outputs of earlier processes are counted, with the function that stops it. */

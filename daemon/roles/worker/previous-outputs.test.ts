@@ -30,7 +30,7 @@ beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'quantd-former-'));
   reserved = 0;
   folders = new ReleaseFolders(openHeldOutputs(directory, noHasher), {
-    makeRoom: async () => true,
+    makeSpace: async () => true,
     reserve: (bytes) => {
       reserved += bytes;
     },
@@ -48,7 +48,7 @@ test.each([
 ])('%s is moved, and its folder is gone', async (_, count, isSealed) => {
   const { output, expected } = before;
   const { file } = output;
-  await folders.demandRoom({ release: BEFORE, file, bytes: expected.length, run: BEFORE });
+  await folders.requireSpace({ release: BEFORE, file, bytes: expected.length, run: BEFORE });
   const old = await folders.open(BEFORE);
   const assembler = await Assembler.open(output, false, { directory: old.directory, sha256 });
   for (const [extent, { offset, bytes }] of [...output.extents.entries()].slice(0, count)) {
@@ -61,14 +61,14 @@ test.each([
   await old.close();
 
   const ports = { folders, sha256, drain: new AbortController().signal };
-  const former = await findHeld(now.output, places, ports);
-  if (former === undefined) throw new Error('it is not found');
-  expect(former).toEqual(places[1]);
+  const previous = await findHeld(now.output, places, ports);
+  if (previous === undefined) throw new Error('it is not found');
+  expect(previous).toEqual(places[1]);
   const own = { release: NOW, file: now.output.file };
-  await folders.giveRoom(former, own);
-  await folders.demandRoom({ ...own, bytes: now.expected.length, run: NOW });
+  await folders.giveSpace(previous, own);
+  await folders.requireSpace({ ...own, bytes: now.expected.length, run: NOW });
   const folder = await folders.open(NOW);
-  await moveHeld(now.output, former, folder.directory, ports);
+  await moveHeld(now.output, previous, folder.directory, ports);
   await folder.close();
 
   expect(existsSync(join(directory, BEFORE))).toBe(false);

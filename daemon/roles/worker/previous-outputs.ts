@@ -12,11 +12,11 @@ import type { OutputPlace } from '../../../proto/peer/peer-messages.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
-import { findFormer } from '../outputs/find-previous.ts';
+import { findPrevious } from '../outputs/find-previous.ts';
 import { takeOver } from '../outputs/reuse-blocks.ts';
 import type { ReleaseFolders } from './release-folders.ts';
 
-interface FormerPorts {
+interface PreviousPorts {
   readonly folders: ReleaseFolders;
   readonly sha256: Sha256;
 }
@@ -25,16 +25,16 @@ interface FormerPorts {
 export async function findHeld(
   output: MappedOutput,
   formers: readonly OutputPlace[],
-  { folders, sha256 }: FormerPorts,
+  { folders, sha256 }: PreviousPorts,
 ): Promise<OutputPlace | undefined> {
-  for (const former of formers) {
-    if (!(await folders.has(former))) continue;
-    const { directory, close } = await folders.open(former.release);
+  for (const previous of formers) {
+    if (!(await folders.has(previous))) continue;
+    const { directory, close } = await folders.open(previous.release);
     try {
-      const found = await findFormer(output, { directory, file: former.file }, sha256);
+      const found = await findPrevious(output, { directory, file: previous.file }, sha256);
       if (found?.output.arithmetic !== output.arithmetic || found === undefined) continue;
-      if (found.isSealed) await directory.unseal(former.file);
-      return former;
+      if (found.isSealed) await directory.unseal(previous.file);
+      return previous;
     } finally {
       await close();
     }
@@ -47,15 +47,15 @@ export async function moveHeld(
   output: MappedOutput,
   { release, file }: OutputPlace,
   directory: OutputDirectory,
-  { folders, sha256, drain }: FormerPorts & { readonly drain: AbortSignal },
+  { folders, sha256, drain }: PreviousPorts & { readonly drain: AbortSignal },
 ): Promise<void> {
-  const former = await folders.open(release);
+  const previous = await folders.open(release);
   try {
     const progress = { begin: () => undefined, add: () => undefined };
-    const places = [{ directory: former.directory, file }];
+    const places = [{ directory: previous.directory, file }];
     await takeOver(output, places, { directory, sha256, progress, drain });
   } finally {
-    await former.close();
+    await previous.close();
   }
   await folders.remove(release, file);
 }

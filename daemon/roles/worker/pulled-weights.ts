@@ -10,7 +10,7 @@ import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { fragmentsOf, type LayerPiece, type WeightSource } from '../../core/plan/layer-source.ts';
 import type { WeightPiece } from '../../ports/index.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
-import { tryAgain } from '../shared/retry.ts';
+import { retry } from '../shared/retry.ts';
 import {
   type From,
   type PiecePorts,
@@ -58,7 +58,7 @@ export class PulledWeights {
     const digests = new Uint8Array(count * DIGEST_BYTES);
     const blob = { kind: 'layer-fragments', run, layer, bytes: digests.length } as const;
     if (digests.length > 0) {
-      await tryAgain(() => network.pull(sources, blob, digests, { signal }), clock, signal);
+      await retry(() => network.pull(sources, blob, digests, { signal }), clock, signal);
     }
     let at = 0;
     return pieces.map((piece) => {

@@ -46,7 +46,7 @@ const wanted = (
 
 /** An output of which nothing is written yet, as the disk has it. */
 async function grow(file: string, bytes: number, release = RELEASE): Promise<string> {
-  await folders.demandRoom(wanted(file, bytes, release));
+  await folders.requireSpace(wanted(file, bytes, release));
   const folder = await folders.open(release);
   const path = `${folders.path(release, file)}.part`;
   await writeFile(path, '');
@@ -57,14 +57,14 @@ async function grow(file: string, bytes: number, release = RELEASE): Promise<str
 
 test('outputs and fragments share what is offered, also after a restart', async () => {
   await grow('one.gguf', 600);
-  await expect(folders.demandRoom(wanted('two.gguf', 401))).rejects.toThrow('QD-6003');
+  await expect(folders.requireSpace(wanted('two.gguf', 401))).rejects.toThrow('QD-6003');
   await store.put(RUN, RUN, new Uint8Array(400));
   await expect(store.put(RUN, OTHER, new Uint8Array(1))).rejects.toThrow('QD-8302');
   await begin();
   await expect(store.put(RUN, OTHER, new Uint8Array(1))).rejects.toThrow('QD-8302');
   // What it has already needs no more room; fragments of its own run are not dropped for another.
-  await folders.demandRoom(wanted('one.gguf', 600));
-  await expect(folders.demandRoom(wanted('two.gguf', 1))).rejects.toThrow('QD-6003');
+  await folders.requireSpace(wanted('one.gguf', 600));
+  await expect(folders.requireSpace(wanted('two.gguf', 1))).rejects.toThrow('QD-6003');
 });
 
 test('fragments that another run left give way', async () => {

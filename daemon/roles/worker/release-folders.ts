@@ -59,7 +59,7 @@ export class ReleaseFolders {
    * @param wanted `run`: this run's own unfinished files are not deleted for it
    * @throws FaultError if the offer or the disk has too little room
    */
-  async demandRoom(wanted: {
+  async requireSpace(wanted: {
     readonly release: string;
     readonly file: string;
     readonly bytes: number;
@@ -73,14 +73,14 @@ export class ReleaseFolders {
     // Reserved at once, so that two outputs cannot both get the same room.
     taken.set(key, bytes);
     this.#disk.reserve(more);
-    if (await this.#hasRoom(release, run, more)) return;
+    if (await this.#hasSpace(release, run, more)) return;
     this.#disk.reserve(-more);
     taken.set(key, bytes - more);
     throw new FaultError(outputFaults.notEnoughDisk, { file, why: `${bytes} bytes are needed` });
   }
 
-  async #hasRoom(release: string, run: string, bytes: number): Promise<boolean> {
-    if (!(await this.#disk.makeRoom(run, 0))) return false;
+  async #hasSpace(release: string, run: string, bytes: number): Promise<boolean> {
+    if (!(await this.#disk.makeSpace(run, 0))) return false;
     const folder = await this.open(release);
     try {
       return bytes + RESERVE_BYTES <= (await folder.directory.freeBytes());
@@ -113,7 +113,7 @@ export class ReleaseFolders {
   }
 
   /** Gives the room of one output to another, which takes over its blocks. */
-  async giveRoom(from: OutputPlace, to: OutputPlace): Promise<void> {
+  async giveSpace(from: OutputPlace, to: OutputPlace): Promise<void> {
     const taken = await this.#counted();
     const [own, others] = [from, to].map(({ release, file }) => `${release}/${file}`);
     const bytes = taken.get(own ?? '') ?? 0;

@@ -1,7 +1,7 @@
 /**
  * Make lease: makes one task for another machine.
  *
- *   lease ──▶ memory ──▶ source (own store, else pulled or downloaded) ──▶ TaskMaker ──▶ answer ──▶ released
+ *   lease ──▶ memory ──▶ source (own store, else pulled or downloaded) ──▶ TaskRunner ──▶ answer ──▶ released
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
@@ -9,17 +9,17 @@ import type { Lease, SourcePiece } from '../../../proto/peer/peer-messages.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import { readLease } from '../../core/plan/leased-task.ts';
 import type { Work } from '../../ports/index.ts';
-import type { Credit } from '../../util/semaphore.ts';
+import type { Semaphore } from '../../util/semaphore.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import type { Fetched, OriginPieces } from '../proof/origin-pieces.ts';
-import type { TaskMaker } from '../quantize/task-runner.ts';
-import { MomentsCache } from '../shared/gram-cache.ts';
+import type { TaskRunner } from '../quantize/task-runner.ts';
+import { GramCache } from '../shared/gram-cache.ts';
 import { pullChecked } from '../shared/retry.ts';
 import { type PiecePorts, pullPiece, takePiece } from './source-pieces.ts';
 
 export interface LeasePorts extends PiecePorts {
-  readonly maker: TaskMaker;
-  readonly memory: Credit;
+  readonly runner: TaskRunner;
+  readonly memory: Semaphore;
   readonly origins: OriginPieces;
   /** Signs as this machine. */
   readonly sign: (message: Uint8Array) => Uint8Array;
@@ -30,13 +30,13 @@ export interface LeasesOfRun {
   readonly over: AbortController;
   /** Weights of the columns, by their digest. */
   readonly weights: Map<string, Promise<Float32Array>>;
-  moments?: MomentsCache;
+  moments?: GramCache;
   /** The extents that wait to be pulled, by their unit. */
   readonly made: Map<Work<Lease>, ReadonlyMap<string, Uint8Array>>;
   sourceBytes: number;
 }
 
-export async function makeLease(
+export async function runLease(
   work: Work<Lease>,
   run: LeasesOfRun,
   ports: LeasePorts,
@@ -57,12 +57,12 @@ export async function makeLease(
     const digest = lease.importance;
     const importance = digest && { digest, values: await weightsOf(lease, digest, run, ports) };
     const all = [...task.extents.keys()];
-    run.moments ??= new MomentsCache((digest, bytes) => {
+    run.moments ??= new GramCache((digest, bytes) => {
       const blob = { kind: 'importance', run: lease.run, digest, bytes } as const;
       return pullChecked(ports, lease.sources, blob, digest, run.over.signal);
     });
     const filled = await run.moments.fill({ ...task, importance });
-    await ports.maker.run(filled, all, { read }, signal, (extents) => {
+    await ports.runner.run(filled, all, { read }, signal, (extents) => {
       const made = extents.map((each) => ({
         ...each,
         unit: task.extents[each.extent]?.unit ?? '',

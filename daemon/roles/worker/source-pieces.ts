@@ -17,7 +17,7 @@ import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
 import type { Clock, FragmentStore, Kernels, Network, WeightPiece } from '../../ports/index.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
-import { tryAgain } from '../shared/retry.ts';
+import { retry } from '../shared/retry.ts';
 
 export interface PullPorts {
   readonly network: Pick<Network, 'pull'>;
@@ -79,7 +79,7 @@ export async function pullPiece(
 ): Promise<void> {
   const blob = { kind: 'source', run, fileDigest, offset, bytes } as const;
   const digests = fragments.length > 0 ? { digests: fragments } : {};
-  await tryAgain(() => network.pull(sources, blob, into, { ...digests, signal }), clock, signal);
+  await retry(() => network.pull(sources, blob, into, { ...digests, signal }), clock, signal);
 }
 
 /** Reads a piece from this machine's store, else pulls it. Returns whether it was pulled. */

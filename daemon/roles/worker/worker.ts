@@ -20,21 +20,21 @@ import type {
 } from '../../../proto/peer/peer-messages.ts';
 import { passOf } from '../../core/score/passes.ts';
 import type { Kernels, Methods, Work } from '../../ports/index.ts';
-import { Answer } from '../../util/deferred.ts';
-import { Credit } from '../../util/semaphore.ts';
-import { KeptBlobs } from '../measure/blob-store.ts';
+import { Deferred } from '../../util/deferred.ts';
+import { Semaphore } from '../../util/semaphore.ts';
+import { BlobStore } from '../measure/blob-store.ts';
 import { Stage, type StagePorts } from '../measure/stage.ts';
-import { TaskMaker } from '../quantize/task-runner.ts';
+import { TaskRunner } from '../quantize/task-runner.ts';
 import { partOf } from '../shared/machines.ts';
 import { pullChecked } from '../shared/retry.ts';
 import { FetchedWeights } from './fetched-weights.ts';
 import { Outputs, type OutputsParts } from './outputs.ts';
 import { PulledWeights } from './pulled-weights.ts';
-import { type LeasePorts, type LeasesOfRun, makeLease } from './run-lease.ts';
+import { type LeasePorts, type LeasesOfRun, runLease } from './run-lease.ts';
 
 export type WorkerParts = Omit<
   LeasePorts & StagePorts & OutputsParts,
-  'maker' | 'memory' | 'kept' | 'own'
+  'runner' | 'memory' | 'kept' | 'own'
 > & { readonly kernels: Kernels };
 
 interface SharedRun extends LeasesOfRun {
@@ -59,20 +59,20 @@ export class Worker {
   #runs: SharedRun[] = [];
 
   constructor(parts: WorkerParts) {
-    const [maker, memory] = [new TaskMaker(parts.kernels), new Credit(parts.memoryBytes)];
-    this.#ports = { ...parts, maker, memory, kept: new KeptBlobs(parts) };
+    const [runner, memory] = [new TaskRunner(parts.kernels), new Semaphore(parts.memoryBytes)];
+    this.#ports = { ...parts, runner, memory, kept: new BlobStore(parts) };
     this.#outputs = new Outputs({ ...parts, own: (blob) => this.#made(blob) });
     this.methods = {
       ...this.#outputs.methods,
       run: {
         most: 64,
         name: ({ run }) => run,
-        run: (work) => this.#within(work, () => new Answer<void>(work.signal).promise),
+        run: (work) => this.#within(work, () => new Deferred<void>(work.signal).promise),
       },
       lease: {
         most: 1024,
         name: ({ run, extents }) => `${run} ${extents.map(({ unit }) => unit)}`,
-        run: (work) => this.#within(work, (shared) => makeLease(work, shared, this.#ports)),
+        run: (work) => this.#within(work, (shared) => runLease(work, shared, this.#ports)),
       },
       stage: {
         most: 512,

@@ -46,10 +46,10 @@ export interface DecoderConfig {
   /** Whether the head is the embedding table. */
   readonly tied: boolean;
   /** Experts that replace the one feed-forward part in every layer. */
-  readonly mixture?: Mixture;
+  readonly moe?: MoeConfig;
 }
 
-export interface Mixture {
+export interface MoeConfig {
   readonly experts: number;
   /** Experts that each token uses. */
   readonly used: number;
@@ -63,7 +63,7 @@ interface DecoderReading {
   readonly headDim?: number;
   /** Whether transformers' own config of the family has no such value. */
   readonly lacksHeadDim?: boolean;
-  readonly skipsRotation?: boolean;
+  readonly skipsRope?: boolean;
   /** The default of `partial_rotary_factor`, in a family that has it. */
   readonly rotatedShare?: number;
 }
@@ -80,13 +80,13 @@ export function readDecoderConfig(
   {
     headDim: usualHeadDim,
     lacksHeadDim = false,
-    skipsRotation = false,
+    skipsRope = false,
     hasExperts = false,
     rotatedShare,
   }: DecoderReading = {},
 ): DecoderConfig {
   const file = new ConfigReader('config.json', textConfig(root));
-  refuseUnsayable(file);
+  rejectUnsupported(file);
   const hidden = file.integer('hidden_size', { min: 1, max: WIDTH_MAX });
   const heads = file.integer('num_attention_heads', { min: 1, max: HEADS_MAX });
   const kvHeads = file.integer('num_key_value_heads', { min: 1, max: heads, default: heads });
@@ -120,8 +120,8 @@ export function readDecoderConfig(
     epsilon: file.number('rms_norm_eps', { min: 1e-12, max: 0.1, default: 1e-6 }),
     rope: readRope(file, headDim, rotatedShare),
     tied: file.boolean('tie_word_embeddings', { default: false }),
-    ...(skipsRotation && { rotates: readRotating(file, layers) }),
-    ...(hasExperts && { mixture: readMixture(file) }),
+    ...(skipsRope && { rotates: readRotating(file, layers) }),
+    ...(hasExperts && { moe: readMoeConfig(file) }),
   };
 }
 
@@ -146,7 +146,7 @@ function readRotating(file: ConfigReader, layers: number): boolean[] {
   return usual.map(Boolean);
 }
 
-function readMixture(file: ConfigReader): Mixture {
+function readMoeConfig(file: ConfigReader): MoeConfig {
   if (file.integer('decoder_sparse_step', { min: 0, max: LAYERS_MAX, default: 1 }) !== 1) {
     refuse(file, 'decoder_sparse_step', 'every layer must have experts');
   }
@@ -177,7 +177,7 @@ export function refuse(file: Pick<ConfigReader, 'file'>, key: string, why: strin
   throw new FaultError(modelFaults.unsupportedConfig, { file: file.file, key, why });
 }
 
-function refuseUnsayable(file: ConfigReader): void {
+function rejectUnsupported(file: ConfigReader): void {
   const activation = file.string('hidden_act', { default: 'silu' });
   if (activation !== 'silu') refuse(file, 'hidden_act', `it must be silu, not ${activation}`);
   const key = 'use_sliding_window';
@@ -203,10 +203,10 @@ function scalingKeys(architecture: string, { scaling }: Rope): KeyValue[] {
 /** The keys of every such architecture, in the order of llama.cpp's own converter. */
 export function decoderParameters(architecture: string, config: DecoderConfig): KeyValue[] {
   const key = (name: string): string => `${architecture}.${name}`;
-  const { mixture } = config;
+  const { moe } = config;
   const headDim = config.statesHeadDim ? [config.headDim] : [];
-  const ofExperts = (keys: (mixture: Mixture) => KeyValue[]): KeyValue[] =>
-    mixture === undefined ? [] : keys(mixture);
+  const ofExperts = (keys: (moe: MoeConfig) => KeyValue[]): KeyValue[] =>
+    moe === undefined ? [] : keys(moe);
   return [
     u32(key('block_count'), config.layers),
     u32(key('context_length'), config.context),

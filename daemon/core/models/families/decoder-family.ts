@@ -37,7 +37,7 @@ interface DecoderTraits extends DecoderLayout {
   /** Whether transformers' config has no `head_dim`: then a converted file does not state it either. */
   readonly lacksHeadDim?: boolean;
   /** Whether some layers do not rotate. */
-  readonly skipsRotation?: boolean;
+  readonly skipsRope?: boolean;
   /** Keys of this architecture alone, after the common ones. */
   readonly parameters?: (config: DecoderConfig) => KeyValue[];
   /** Keys of the vocabulary for this architecture alone, before the common ones. */
@@ -57,7 +57,7 @@ export function decoderFamily(traits: DecoderTraits): ModelFamily {
       ...(traits.parameters?.(config) ?? []),
     ],
     forward: (config, tensors, { isGguf }) =>
-      plainForward(config, tensors, { isPaired: traits.turnsNeighbours && isGguf }),
+      plainForward(config, tensors, { isPaired: traits.isRopeInterleaved && isGguf }),
     configOf: (facts) => decoderConfigOf(facts, classes[0]),
   });
 }
@@ -84,7 +84,7 @@ export function customDecoder<Config extends DecoderConfig>(
   const describe = (checkpoint: Checkpoint, { preTokenizer }: DescribeOptions = {}): Described => {
     const config = read(checkpoint);
     const { tensors, leftOut } = match(config, checkpoint);
-    const { layers, heads, kvHeads, mixture, rope } = config;
+    const { layers, heads, kvHeads, moe, rope } = config;
     // Readers get the factors from keys, or from rope_freqs.weight, which not all families have.
     const isSaid = rope.scaling !== undefined || tensors[0]?.source.kind === 'generated';
     if (rope.factors !== undefined && !isSaid) {
@@ -95,7 +95,7 @@ export function customDecoder<Config extends DecoderConfig>(
       );
     }
     return {
-      shape: { architecture, layers, heads, kvHeads, experts: mixture?.experts ?? 0 },
+      shape: { architecture, layers, heads, kvHeads, experts: moe?.experts ?? 0 },
       tensors,
       parameters: steps.parameters(config),
       vocabulary: [

@@ -12,7 +12,7 @@
 import { assert } from '../../../util/assert.ts';
 import type { ModelTensor } from '../family.ts';
 import { LayerWriter, type Weights, weightsOf } from '../forward/layer-writer.ts';
-import type { Activation, Forward, Front, Layer, Register, RotationTable } from '../forward.ts';
+import type { Activation, Forward, InputStage, Layer, Register, RopeTable } from '../forward.ts';
 import type { DecoderConfig } from './decoder-config.ts';
 import { type LinearHeads, linearAttention } from './linear-attention.ts';
 
@@ -51,17 +51,17 @@ export function plainForward(
   return {
     hiddenWidth: config.hidden,
     vocabulary: config.vocabulary,
-    front: frontOf(weights),
+    front: inputStageOf(weights),
     layers: Array.from({ length: config.layers }, (_, n) =>
       layerOf({ ...config, ...options }, weights, n),
     ),
     head: headOf(config, weights),
     tables: tablesOf(config),
-    cuts: Array.from({ length: config.layers + 1 }, () => state),
+    boundaries: Array.from({ length: config.layers + 1 }, () => state),
   };
 }
 
-function frontOf(weights: Weights): Front {
+function inputStageOf(weights: Weights): InputStage {
   const table = weights.get(EMBEDDING);
   assert(table !== undefined, `the model has no ${EMBEDDING}`);
   const front = new LayerWriter(weights, '');
@@ -89,8 +89,8 @@ function layerOf(c: DecoderConfig & PlainOptions, weights: Weights, n: number): 
 
   const weight = layer.has('ffn_norm.weight') ? 'ffn_norm.weight' : 'post_attention_norm.weight';
   layer.norm(NORMED, HIDDEN, { weight, epsilon });
-  if (c.mixture === undefined) feedForward(layer, BRANCH);
-  else mixture(layer, c.mixture.used, c.activation);
+  if (c.moe === undefined) feedForward(layer, BRANCH);
+  else moe(layer, c.moe.used, c.activation);
   layer.add(HIDDEN, HIDDEN, BRANCH);
 
   layer.leave(HIDDEN);
@@ -103,14 +103,14 @@ function project(layer: LayerWriter, c: DecoderConfig & PlainOptions): void {
   layer.collect(NORMED, ['attn_q.weight', 'attn_k.weight', 'attn_v.weight']);
   for (const [register, name] of rotated) {
     if (c.isPaired) {
-      product(layer, `paired ${register}`, NORMED, name);
+      matmul(layer, `paired ${register}`, NORMED, name);
       layer.unpair(register, `paired ${register}`, width);
     } else if (c.hasGatedHeads && register === 'queries') {
-      product(layer, 'gated queries', NORMED, name);
+      matmul(layer, 'gated queries', NORMED, name);
       layer.split('gated queries', { queries: width, gates: width });
-    } else product(layer, register, NORMED, name);
+    } else matmul(layer, register, NORMED, name);
   }
-  product(layer, 'values', NORMED, 'attn_v');
+  matmul(layer, 'values', NORMED, 'attn_v');
 }
 
 function attention(layer: LayerWriter, c: DecoderConfig & PlainOptions, n: number): void {
@@ -121,7 +121,7 @@ function attention(layer: LayerWriter, c: DecoderConfig & PlainOptions, n: numbe
     if (layer.has(weight)) layer.norm(register, register, { width, weight, epsilon });
     if (c.rotates?.[n] === false) continue;
     const grows = register === 'queries' && c.rope.growth !== undefined;
-    layer.rotate(register, width, grows ? GROWING_TABLE : USUAL_TABLE, c.rope.width);
+    layer.rope(register, width, grows ? GROWING_TABLE : USUAL_TABLE, c.rope.width);
   }
   const heads = { into: 'queries', queries: 'queries', keys: 'keys', values: 'values' };
   const window = c.windowOf?.(n) ?? 0;
@@ -134,28 +134,28 @@ function attention(layer: LayerWriter, c: DecoderConfig & PlainOptions, n: numbe
   });
   if (c.hasGatedHeads) layer.gate('queries', 'gates', 'queries', 'sigmoid');
   layer.collect('queries', ['attn_output.weight']);
-  product(layer, BRANCH, 'queries', 'attn_output');
+  matmul(layer, BRANCH, 'queries', 'attn_output');
 }
 
 /** With its bias, where the model has one. */
-function product(layer: LayerWriter, into: Register, from: Register, name: string): void {
-  layer.product(into, from, `${name}.weight`);
+function matmul(layer: LayerWriter, into: Register, from: Register, name: string): void {
+  layer.matmul(into, from, `${name}.weight`);
   if (layer.has(`${name}.bias`)) layer.bias(into, `${name}.bias`);
 }
 
 /** @param ending of the names of its tensors */
 function feedForward(layer: LayerWriter, into: Register, ending = ''): void {
   layer.collect(NORMED, [`ffn_gate${ending}.weight`, `ffn_up${ending}.weight`]);
-  product(layer, 'gate', NORMED, `ffn_gate${ending}`);
-  product(layer, 'up', NORMED, `ffn_up${ending}`);
+  matmul(layer, 'gate', NORMED, `ffn_gate${ending}`);
+  matmul(layer, 'up', NORMED, `ffn_up${ending}`);
   layer.gate('gate', 'gate', 'up', 'silu');
   layer.collect('gate', [`ffn_down${ending}.weight`]);
-  product(layer, into, 'gate', `ffn_down${ending}`);
+  matmul(layer, into, 'gate', `ffn_down${ending}`);
 }
 
-function mixture(layer: LayerWriter, used: number, activation: Activation = 'silu'): void {
+function moe(layer: LayerWriter, used: number, activation: Activation = 'silu'): void {
   layer.collect(NORMED, ['ffn_gate_inp.weight']);
-  product(layer, 'router', NORMED, 'ffn_gate_inp');
+  matmul(layer, 'router', NORMED, 'ffn_gate_inp');
   layer.route('routing', 'router', used, layer.has(DOWN_SCALE) ? DOWN_SCALE : undefined);
   layer.experts({
     into: BRANCH,
@@ -170,7 +170,7 @@ function mixture(layer: LayerWriter, used: number, activation: Activation = 'sil
   });
   if (!layer.has('ffn_gate_inp_shexp.weight')) return;
   layer.collect(NORMED, ['ffn_gate_inp_shexp.weight']);
-  product(layer, 'share', NORMED, 'ffn_gate_inp_shexp');
+  matmul(layer, 'share', NORMED, 'ffn_gate_inp_shexp');
   feedForward(layer, 'shared', '_shexp');
   layer.gate('gated shared', 'share', 'shared', 'sigmoid');
   layer.add(BRANCH, BRANCH, 'gated shared');
@@ -193,7 +193,7 @@ export function headOf(
 }
 
 /** One for keys, and for queries one of their own where they grow. */
-function tablesOf({ headDim, rope }: DecoderConfig): RotationTable[] {
+function tablesOf({ headDim, rope }: DecoderConfig): RopeTable[] {
   const { width = headDim, base, factors, magnitude, growth } = rope;
   const table = { width, base, factors, magnitude };
   return growth === undefined ? [table] : [table, { ...table, growth }];

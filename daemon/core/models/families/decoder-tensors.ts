@@ -14,13 +14,13 @@ import {
   inGguf,
   type Matched,
   matchTensors,
-  otherTowers,
+  otherEncoders,
   type SourceShape,
   type Sources,
   type TensorRow,
   tiedHead,
 } from '../tensor-table.ts';
-import { type DecoderConfig, EXPERTS_MAX, type Mixture } from './decoder-config.ts';
+import { type DecoderConfig, EXPERTS_MAX, type MoeConfig } from './decoder-config.ts';
 
 /** The differences between families with the same kind of layers. */
 export interface DecoderLayout {
@@ -32,7 +32,7 @@ export interface DecoderLayout {
    * Whether llama.cpp rotates neighbours, while transformers rotates the halves of a head: then
    * a GGUF has the rows of q and k in another order.
    */
-  readonly turnsNeighbours?: boolean;
+  readonly isRopeInterleaved?: boolean;
   /** Whether q, k and v have a bias in every model; in others they may have one. */
   readonly hasBiases?: boolean;
   /** Whether readers also add those of the other products of a layer. */
@@ -48,7 +48,7 @@ export function matchDecoder(
   const { tensors, leftOut } = matchTensors(
     expectTensors(checkpoint.isGguf ? inGguf(table) : table, config, config.layers),
     withExpertsApart(checkpoint),
-    [...needless, foreignMtp, otherTowers, ...(config.tied ? [tiedHead] : [])],
+    [...needless, foreignMtp, otherEncoders, ...(config.tied ? [tiedHead] : [])],
   );
   return { tensors: [...ropeFactors(config), ...tensors], leftOut };
 }
@@ -90,11 +90,11 @@ const keys: Shape = (c) => [c.kvHeads * c.headDim, c.hidden];
 const dense =
   (shape: Shape): Shape =>
   (c, n) =>
-    c.mixture === undefined ? shape(c, n) : undefined;
+    c.moe === undefined ? shape(c, n) : undefined;
 const experts =
-  (shape: (mixture: Mixture, hidden: number) => SourceShape): Shape =>
-  ({ mixture, hidden: size }) =>
-    mixture === undefined ? undefined : shape(mixture, size);
+  (shape: (moe: MoeConfig, hidden: number) => SourceShape): Shape =>
+  ({ moe, hidden: size }) =>
+    moe === undefined ? undefined : shape(moe, size);
 
 export const matrix = (source: string, name: string, shape: Shape): Row => {
   return { source: `${source}.weight`, name: `${name}.weight`, shape, keepF32: false };
@@ -146,11 +146,11 @@ function tableOf(layout: DecoderLayout): readonly Row[] {
 }
 
 export function attentionRows(layout: DecoderLayout): Row[] {
-  const { hasHeadNorms, hasGatedHeads, turnsNeighbours, hasBiases, mayHaveMoreBiases } = layout;
+  const { hasHeadNorms, hasGatedHeads, isRopeInterleaved, hasBiases, mayHaveMoreBiases } = layout;
   const queries: Shape = (c) => [(hasGatedHeads ? 2 : 1) * c.heads * c.headDim, c.hidden];
   const heads: Shape = (c) => (hasHeadNorms ? [c.headDim] : undefined);
   const turned = (row: Row): Row =>
-    turnsNeighbours ? { ...row, headRows: (c) => c.headDim } : row;
+    isRopeInterleaved ? { ...row, headRows: (c) => c.headDim } : row;
   return [
     turned(matrix('self_attn.q_proj', 'attn_q', queries)),
     turned(matrix('self_attn.k_proj', 'attn_k', keys)),

@@ -58,7 +58,7 @@ export interface Gemma4Config {
 export function readGemma4Config(root: JsonObject): Gemma4Config {
   const file = new ConfigReader('config.json', root);
   const text = file.has('text_config') ? file.object('text_config') : file;
-  refuseUnsayable(text);
+  rejectUnsupported(text);
 
   const layers = text.integer('num_hidden_layers', { min: 1, max: LAYERS_MAX });
   const sliding = readLayerTypes(text, layers);
@@ -89,7 +89,7 @@ export function readGemma4Config(root: JsonObject): Gemma4Config {
 }
 
 /** Settings that change the arithmetic and have no place in a GGUF of this architecture. */
-function refuseUnsayable(text: ConfigReader): void {
+function rejectUnsupported(text: ConfigReader): void {
   const refuse = (key: string, why: string): never => {
     throw new FaultError(modelFaults.unsupportedConfig, { file: text.file, key, why });
   };

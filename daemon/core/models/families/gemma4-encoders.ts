@@ -1,7 +1,7 @@
 /**
  * Gemma 4's towers: the parts that read pictures and sound, as the second GGUF of a checkpoint (mmproj).
  *
- *   Checkpoint + processor files ──▶ describeGemma4Towers ──▶ tensors and `clip.*`  (read next: plan/mmproj.ts)
+ *   Checkpoint + processor files ──▶ describeGemma4Encoders ──▶ tensors and `clip.*`  (read next: plan/mmproj.ts)
  *
  * llama.cpp's loader skips a misspelt tensor in silence, so the tables are as strict as those of the text
  * model. Source of every fact: docs/formats/mmproj.md.
@@ -20,7 +20,7 @@ import { withForm, withRuns } from '../stored-form.ts';
 import {
   expectTensors,
   matchTensors,
-  otherTowers,
+  otherEncoders,
   plainName,
   type SourceShape,
   type TensorRow,
@@ -28,7 +28,7 @@ import {
 
 type Row = TensorRow<undefined>;
 
-interface Tower {
+interface Encoder {
   readonly kind: 'vision' | 'audio';
   readonly projector: string;
   readonly width: number;
@@ -49,38 +49,38 @@ const COLOURS = 3;
 const POOLED = 3;
 
 /** @throws FaultError if a tensor is missing, left over or has another shape than config.json says */
-export function describeGemma4Towers(
+export function describeGemma4Encoders(
   checkpoint: Checkpoint,
   { isUnified, textWidth }: { readonly isUnified: boolean; readonly textWidth: number },
   processor: ConfigReader,
 ): Described {
   const root = new ConfigReader('config.json', checkpoint.config);
-  const [tensors, unusable] = [ofTowers(checkpoint.tensors), ofTowers(checkpoint.unusable)];
+  const [tensors, unusable] = [ofEncoders(checkpoint.tensors), ofEncoders(checkpoint.unusable)];
   const names = [...tensors.keys(), ...unusable.keys()];
   const readers = isUnified ? [unifiedVision, unifiedAudio] : [vision, audio];
   // People strip one tower from a checkpoint and leave its config.
-  const towers = ['vision', 'audio'].flatMap((kind, index) =>
+  const encoders = ['vision', 'audio'].flatMap((kind, index) =>
     names.some((name) => name.includes(kind))
       ? (readers[index]?.(root.object(`${kind}_config`), textWidth) ?? [])
       : [],
   );
-  const expected = towers.flatMap(({ table, layers }) => expectTensors(table, undefined, layers));
+  const expected = encoders.flatMap(({ table, layers }) => expectTensors(table, undefined, layers));
   return {
     shape: { architecture: 'clip', layers: 0, heads: 0, kvHeads: 0, experts: 0 },
     ...matchTensors(expected, { tensors, unusable }, []),
     parameters: [
-      ...towers.flatMap((tower) => sizeKeys(tower, textWidth, processor)),
-      ...towers.flatMap(projectorKeys),
+      ...encoders.flatMap((encoder) => sizeKeys(encoder, textWidth, processor)),
+      ...encoders.flatMap(projectorKeys),
     ],
     vocabulary: [],
   };
 }
 
 /** Exports of the inner model have no `model.` in front. */
-function ofTowers<Tensor extends UnusableTensor>(
+function ofEncoders<Tensor extends UnusableTensor>(
   all: ReadonlyMap<string, Tensor>,
 ): Map<string, Tensor> {
-  const own = [...all.values()].filter(({ name }) => otherTowers.pattern.test(name));
+  const own = [...all.values()].filter(({ name }) => otherEncoders.pattern.test(name));
   return new Map(
     own.map((tensor) => {
       const name = `model.${plainName(tensor.name).replace(/^model\./, '')}`;
@@ -91,9 +91,10 @@ function ofTowers<Tensor extends UnusableTensor>(
 
 // ── Metadata, in the order of llama.cpp's own converter ─────────────────────────────────────────
 
-function sizeKeys(tower: Tower, textWidth: number, processor: ConfigReader): KeyValue[] {
-  const key = (name: string): string => `clip.${tower.kind}.${name}`;
-  const ofVision = (keys: () => KeyValue[]): KeyValue[] => (tower.kind === 'vision' ? keys() : []);
+function sizeKeys(encoder: Encoder, textWidth: number, processor: ConfigReader): KeyValue[] {
+  const key = (name: string): string => `clip.${encoder.kind}.${name}`;
+  const ofVision = (keys: () => KeyValue[]): KeyValue[] =>
+    encoder.kind === 'vision' ? keys() : [];
   const colours = (name: string, otherwise: number): KeyValue =>
     f32s(
       key(name),
@@ -102,19 +103,19 @@ function sizeKeys(tower: Tower, textWidth: number, processor: ConfigReader): Key
         : [otherwise, otherwise, otherwise],
     );
   return [
-    bool(`clip.has_${tower.kind}_encoder`, true),
+    bool(`clip.has_${encoder.kind}_encoder`, true),
     u32(key('projection_dim'), textWidth),
     // The loader demands an image size, and never uses it.
-    ...ofVision(() => [u32(key('image_size'), 224), u32(key('patch_size'), tower.input)]),
-    u32(key('embedding_length'), tower.width),
-    u32(key('feed_forward_length'), tower.feedForward),
-    u32(key('block_count'), tower.layers),
-    u32(key('attention.head_count'), tower.heads),
+    ...ofVision(() => [u32(key('image_size'), 224), u32(key('patch_size'), encoder.input)]),
+    u32(key('embedding_length'), encoder.width),
+    u32(key('feed_forward_length'), encoder.feedForward),
+    u32(key('block_count'), encoder.layers),
+    u32(key('attention.head_count'), encoder.heads),
     ...ofVision(() => [colours('image_mean', 0), colours('image_std', 1)]),
   ];
 }
 
-function projectorKeys({ kind, projector, epsilon, input }: Tower): KeyValue[] {
+function projectorKeys({ kind, projector, epsilon, input }: Encoder): KeyValue[] {
   const type = str(`clip.${kind}.projector_type`, projector);
   const norm = f32(`clip.${kind}.attention.layer_norm_epsilon`, epsilon);
   // Without `use_gelu` older loaders take another activation.
@@ -185,7 +186,7 @@ const visionProjection = (shape: SourceShape): Row =>
 const audioProjection = (shape: SourceShape): Row =>
   matrix('embed_audio.embedding_projection.weight', 'mm.a.input_projection.weight', shape);
 
-function vision(config: ConfigReader, textWidth: number): Tower {
+function vision(config: ConfigReader, textWidth: number): Encoder {
   demand(config, { hidden_activation: 'gelu_pytorch_tanh', pooling_kernel_size: POOLED });
   if (config.has('rope_parameters')) demand(config.object('rope_parameters'), { rope_theta: 100 });
   const width = size(config, 'hidden_size', 768);
@@ -226,7 +227,7 @@ function vision(config: ConfigReader, textWidth: number): Tower {
   return { kind: 'vision', projector: 'gemma4v', ...sizes, epsilon: epsilonOf(config), table };
 }
 
-function audio(config: ConfigReader, textWidth: number): Tower {
+function audio(config: ConfigReader, textWidth: number): Encoder {
   demand(config, {
     hidden_act: 'silu',
     attention_chunk_size: 12,
@@ -306,7 +307,7 @@ function audioLayer(config: ConfigReader, width: number, heads: number): Row[] {
 
 const noLayers = { feedForward: 0, layers: 0, heads: 0 };
 
-function unifiedVision(config: ConfigReader, textWidth: number): Tower {
+function unifiedVision(config: ConfigReader, textWidth: number): Encoder {
   demand(config, { pooling_kernel_size: POOLED });
   const width = size(config, 'mm_embed_dim');
   const patch = size(config, 'patch_size', 16, PATCH_MAX);
@@ -345,7 +346,7 @@ function byAxis(tensor: ModelTensor): ModelTensor {
   return readAs(moved, [width, rows, order.length / rows]);
 }
 
-function unifiedAudio(config: ConfigReader, textWidth: number): Tower {
+function unifiedAudio(config: ConfigReader, textWidth: number): Encoder {
   const width = size(config, 'audio_embed_dim', 640);
   const table = [audioProjection([textWidth, width])];
   const sizes = { ...noLayers, width, input: 128 };

@@ -167,9 +167,9 @@ describe('26B-A4B', () => {
   test('has its registers, its cuts and its cost', () => {
     expect(Object.fromEntries(layerOf(forward, 0).registers)).toEqual({
       ...{ normed: 2816, queries: 4096, keys: 2048, values: 2048, branch: 2816 },
-      ...{ gate: 2112, up: 2112, router: 128, routing: 16, mixture: 2816 },
+      ...{ gate: 2112, up: 2112, router: 128, routing: 16, moe: 2816 },
     });
-    expect(forward.cuts).toEqual(
+    expect(forward.boundaries).toEqual(
       Array.from({ length: 31 }, () => [{ register: 'hidden', width: 2816 }]),
     );
     // All that is active of the model but its head: 3.08 billion, less norms and scales.
@@ -219,17 +219,17 @@ describe('E2B', () => {
     const sliding = ['keys.13', 'values.13'].map((register) => ({ register, width: 256 }));
     const full = ['keys.14', 'values.14'].map((register) => ({ register, width: 512 }));
     const inputs = (layers: number) => ({ register: 'all_inputs', width: layers * 256 });
-    expect(forward.cuts.length).toBe(36);
-    expect(forward.cuts[0]).toEqual(forward.front.layer.leaves);
-    expect(forward.cuts[13]).toEqual([hidden, inputs(22)]);
-    expect(forward.cuts[14]).toEqual([hidden, ...sliding, inputs(21)]);
-    expect(forward.cuts[15]).toEqual([hidden, ...sliding, ...full, inputs(20)]);
-    expect(forward.cuts[33]).toEqual([hidden, ...sliding, ...full, inputs(2)]);
-    expect(forward.cuts[34]).toEqual([hidden, ...full, inputs(1)]);
-    expect(forward.cuts[35]).toEqual([hidden]);
+    expect(forward.boundaries.length).toBe(36);
+    expect(forward.boundaries[0]).toEqual(forward.front.layer.leaves);
+    expect(forward.boundaries[13]).toEqual([hidden, inputs(22)]);
+    expect(forward.boundaries[14]).toEqual([hidden, ...sliding, inputs(21)]);
+    expect(forward.boundaries[15]).toEqual([hidden, ...sliding, ...full, inputs(20)]);
+    expect(forward.boundaries[33]).toEqual([hidden, ...sliding, ...full, inputs(2)]);
+    expect(forward.boundaries[34]).toEqual([hidden, ...full, inputs(1)]);
+    expect(forward.boundaries[35]).toEqual([hidden]);
     // Whoever takes over at a cut has what its layers read.
     for (const [n, layer] of forward.layers.entries()) {
-      expect(forward.cuts[n]).toEqual(expect.arrayContaining([...layer.reads]));
+      expect(forward.boundaries[n]).toEqual(expect.arrayContaining([...layer.reads]));
     }
   });
 

@@ -12,12 +12,12 @@ import { assert } from '../../../util/assert.ts';
 import type { ModelTensor } from '../family.ts';
 import { LayerWriter, type Weights, weightsOf } from '../forward/layer-writer.ts';
 import type {
+  ActivationRegister,
   Forward,
-  Front,
+  InputStage,
   Layer,
   Register,
-  RotationTable,
-  StateRegister,
+  RopeTable,
   TensorName,
 } from '../forward.ts';
 import { headOf } from './decoder-forward.ts';
@@ -44,18 +44,22 @@ export function gemma4Forward(config: Gemma4Config, tensors: readonly ModelTenso
   return {
     hiddenWidth: config.hidden,
     vocabulary: config.vocabulary,
-    front: frontOf(config, weights),
+    front: inputStageOf(config, weights),
     layers: Array.from({ length: config.layers }, (_, n) => layerOf(sizes, weights, n)),
     head: headOf(config, weights, config.softcap),
     tables: tablesOf(config, tensors),
-    cuts: Array.from({ length: config.layers + 1 }, (_, n) => crossing(sizes, n)),
+    boundaries: Array.from({ length: config.layers + 1 }, (_, n) => crossing(sizes, n)),
   };
 }
 
 /** The embedding, and of models with per-layer embeddings what every layer gets of them. */
-function frontOf(c: Gemma4Config, weights: Weights): Front {
+function inputStageOf(c: Gemma4Config, weights: Weights): InputStage {
   const front = new LayerWriter(weights, '');
-  const lookUp = (into: Register, name: TensorName, width: number): Front['lookups'][number] => {
+  const lookUp = (
+    into: Register,
+    name: TensorName,
+    width: number,
+  ): InputStage['lookups'][number] => {
     const table = weights.get(name);
     assert(table !== undefined, `the model has no ${name}`);
     front.read(into, table.shape[0] ?? 0);
@@ -68,7 +72,7 @@ function frontOf(c: Gemma4Config, weights: Weights): Front {
   }
   const width = c.perLayerWidth;
   const ofToken = lookUp('token_inputs', 'per_layer_token_embd.weight', width);
-  front.product(ALL_INPUTS, HIDDEN, 'per_layer_model_proj.weight');
+  front.matmul(ALL_INPUTS, HIDDEN, 'per_layer_model_proj.weight');
   front.scale(ALL_INPUTS, 1 / Math.fround(Math.sqrt(c.hidden)));
   front.norm(ALL_INPUTS, ALL_INPUTS, {
     width,
@@ -117,16 +121,16 @@ function attention(layer: LayerWriter, c: Sizes, n: number): void {
     ...(hasKeys ? ['attn_k.weight'] : []),
     ...(hasValues ? ['attn_v.weight'] : []),
   ]);
-  layer.product('queries', NORMED, 'attn_q.weight');
+  layer.matmul('queries', NORMED, 'attn_q.weight');
   layer.norm('queries', 'queries', { width, weight: 'attn_q_norm.weight', epsilon });
-  layer.rotate('queries', width, table);
+  layer.rope('queries', width, table);
   if (hasKeys) {
-    layer.product(keys, NORMED, 'attn_k.weight');
-    if (hasValues) layer.product(values, NORMED, 'attn_v.weight');
+    layer.matmul(keys, NORMED, 'attn_k.weight');
+    if (hasValues) layer.matmul(values, NORMED, 'attn_v.weight');
     // Where there is no V, it is K as it was before its own norm and rotation.
     layer.norm(values, hasValues ? values : keys, { width, epsilon });
     layer.norm(keys, keys, { width, weight: 'attn_k_norm.weight', epsilon });
-    layer.rotate(keys, width, table);
+    layer.rope(keys, width, table);
   } else {
     layer.read(keys, keyWidth(c, n));
     layer.read(values, keyWidth(c, n));
@@ -135,7 +139,7 @@ function attention(layer: LayerWriter, c: Sizes, n: number): void {
   const into = 'queries';
   layer.attention({ into, queries: 'queries', keys, values, width, window, scale: 1 });
   layer.collect('queries', ['attn_output.weight']);
-  layer.product(BRANCH, 'queries', 'attn_output.weight');
+  layer.matmul(BRANCH, 'queries', 'attn_output.weight');
   layer.norm(BRANCH, BRANCH, { weight: 'post_attention_norm.weight', epsilon });
   layer.add(HIDDEN, HIDDEN, BRANCH);
 }
@@ -144,14 +148,14 @@ function feedForward(layer: LayerWriter, c: Gemma4Config): void {
   const { epsilon } = c;
   layer.norm(NORMED, HIDDEN, { weight: 'ffn_norm.weight', epsilon });
   layer.collect(NORMED, ['ffn_gate.weight', 'ffn_up.weight']);
-  layer.product('gate', NORMED, 'ffn_gate.weight');
-  layer.product('up', NORMED, 'ffn_up.weight');
+  layer.matmul('gate', NORMED, 'ffn_gate.weight');
+  layer.matmul('up', NORMED, 'ffn_up.weight');
   layer.gate('gate', 'gate', 'up', 'gelu');
   layer.collect('gate', ['ffn_down.weight']);
-  layer.product(BRANCH, 'gate', 'ffn_down.weight');
+  layer.matmul(BRANCH, 'gate', 'ffn_down.weight');
   if (c.moe !== null) {
     layer.norm(BRANCH, BRANCH, { weight: 'post_ffw_norm_1.weight', epsilon });
-    mixture(layer, c, c.moe.used);
+    moe(layer, c, c.moe.used);
     layer.add(BRANCH, BRANCH, 'mixture');
   }
   layer.norm(BRANCH, BRANCH, { weight: 'post_ffw_norm.weight', epsilon });
@@ -159,13 +163,13 @@ function feedForward(layer: LayerWriter, c: Gemma4Config): void {
 }
 
 /** The router reads the hidden state, not what the dense part reads. */
-function mixture(layer: LayerWriter, c: Gemma4Config, used: number): void {
+function moe(layer: LayerWriter, c: Gemma4Config, used: number): void {
   const { epsilon } = c;
   layer.norm(NORMED, HIDDEN, { epsilon });
   layer.scale(NORMED, 1 / Math.fround(Math.sqrt(c.hidden)));
   layer.multiply(NORMED, 'ffn_gate_inp.scale');
   layer.collect(NORMED, ['ffn_gate_inp.weight']);
-  layer.product('router', NORMED, 'ffn_gate_inp.weight');
+  layer.matmul('router', NORMED, 'ffn_gate_inp.weight');
   layer.route('routing', 'router', used, 'ffn_down_exps.scale');
 
   layer.norm(NORMED, HIDDEN, { weight: 'pre_ffw_norm_2.weight', epsilon });
@@ -183,15 +187,15 @@ function mixture(layer: LayerWriter, c: Gemma4Config, used: number): void {
 function perLayer(layer: LayerWriter, c: Gemma4Config): void {
   layer.input(PER_LAYER, c.perLayerWidth);
   layer.collect(HIDDEN, ['inp_gate.weight']);
-  layer.product('input_gate', HIDDEN, 'inp_gate.weight');
+  layer.matmul('input_gate', HIDDEN, 'inp_gate.weight');
   layer.gate('input_gate', 'input_gate', PER_LAYER, 'gelu');
   layer.collect('input_gate', ['proj.weight']);
-  layer.product(BRANCH, 'input_gate', 'proj.weight');
+  layer.matmul(BRANCH, 'input_gate', 'proj.weight');
   layer.norm(BRANCH, BRANCH, { weight: 'post_norm.weight', epsilon: c.epsilon });
   layer.add(HIDDEN, HIDDEN, BRANCH);
 }
 
-function tablesOf(c: Gemma4Config, tensors: readonly ModelTensor[]): RotationTable[] {
+function tablesOf(c: Gemma4Config, tensors: readonly ModelTensor[]): RopeTable[] {
   const generated = tensors.find(({ name }) => name === 'rope_freqs.weight')?.source;
   assert(generated?.kind === 'generated', 'what turns in a full layer is not known');
   return [
@@ -242,8 +246,8 @@ function keyWidth(c: Sizes, n: number): number {
 }
 
 /** What layers from n on read of those before n; every cut is allowed. */
-function crossing(c: Sizes, n: number): StateRegister[] {
-  const state: StateRegister[] = [{ register: HIDDEN, width: c.hidden }];
+function crossing(c: Sizes, n: number): ActivationRegister[] {
+  const state: ActivationRegister[] = [{ register: HIDDEN, width: c.hidden }];
   for (let source = 0; source < n; source++) {
     if (!isSharedLater(c, source) || (c.lastReader[source] ?? source) < n) continue;
     const width = keyWidth(c, source);

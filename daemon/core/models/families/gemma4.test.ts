@@ -316,16 +316,16 @@ describe('the output head', () => {
 test('towers for images and sound are left out and counted', () => {
   const [one] = list(moe);
   if (one === undefined) throw new Error('the fixture has no tensors');
-  const towers = [
+  const encoders = [
     'model.vision_tower.encoder.layers.0.mlp.gate_proj.linear.weight',
     'model.embed_vision.embedding_projection.weight',
     'model.audio_tower.layers.0.input_max',
     'model.embed_audio.embedding_projection.weight',
     'multi_modal_projector.weight',
   ].map((name) => ({ ...one, name }));
-  const { tensors, leftOut } = describeModel(withTensors(moe, [...towers, ...list(moe)]), 'x');
+  const { tensors, leftOut } = describeModel(withTensors(moe, [...encoders, ...list(moe)]), 'x');
   expect(tensors.length).toBe(moe.tensors.size + 1);
-  expect(leftOut).toEqual([{ count: towers.length, reason: expect.stringContaining('mmproj') }]);
+  expect(leftOut).toEqual([{ count: encoders.length, reason: expect.stringContaining('mmproj') }]);
 });
 
 describe('experts stored one by one', () => {
@@ -388,8 +388,8 @@ test('a tensor of a dtype that cannot be converted matters only where it is need
   if (first === undefined) throw new Error('the fixture has no tensors');
   const odd = (name: string) => new Map([[name, { ...first, name, dtype: 'F8_E4M3' }]]);
   expect(codeOf({ ...withTensors(moe, rest), unusable: odd(first.name) })).toBe('QD-2112');
-  const tower = { ...moe, unusable: odd('model.vision_tower.patch.weight') };
-  expect(describeModel(tower, 'x').leftOut).toHaveLength(1);
+  const encoder = { ...moe, unusable: odd('model.vision_tower.patch.weight') };
+  expect(describeModel(encoder, 'x').leftOut).toHaveLength(1);
 });
 
 describe('config', () => {

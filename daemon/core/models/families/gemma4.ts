@@ -22,7 +22,7 @@ import {
   inGguf,
   type Matched,
   matchTensors,
-  otherTowers,
+  otherEncoders,
   type SourceShape,
   type TensorRow,
   tiedHead,
@@ -33,7 +33,7 @@ import {
   type TokenizerKind,
 } from '../vocabulary/tokenizer.ts';
 import { type Gemma4Config, readGemma4Config } from './gemma4-config.ts';
-import { describeGemma4Towers } from './gemma4-encoders.ts';
+import { describeGemma4Encoders } from './gemma4-encoders.ts';
 import { gemma4Forward } from './gemma4-forward.ts';
 
 const ARCHITECTURE = 'gemma4';
@@ -46,15 +46,15 @@ export const gemma4: ModelFamily = {
   forward,
   configOf: (facts) => gemma4ConfigOf(facts, 'Gemma4ForCausalLM'),
   tensors: (checkpoint) => tensorsOf(readGemma4Config(checkpoint.config), checkpoint).tensors,
-  towers: (checkpoint, processor) => {
+  encoders: (checkpoint, processor) => {
     const { config } = checkpoint;
     const model = { isUnified: isUnified(config), textWidth: readGemma4Config(config).hidden };
-    return describeGemma4Towers(checkpoint, model, processor);
+    return describeGemma4Encoders(checkpoint, model, processor);
   },
 };
 
 /** What divides the angle of a pair that full attention does not rotate: it leaves an angle of 0. */
-const NO_ROTATION = 1e30;
+const NO_ROPE = 1e30;
 
 function describe(checkpoint: Checkpoint): Described {
   const config = readGemma4Config(checkpoint.config);
@@ -88,7 +88,7 @@ function tensorsOf(config: Gemma4Config, checkpoint: Checkpoint): Matched {
   const { tensors, leftOut } = matchTensors(
     expectTensors(checkpoint.isGguf ? inGguf(tensorTable) : tensorTable, config, config.layers),
     checkpoint,
-    config.tied ? [otherTowers, tiedHead] : [otherTowers],
+    config.tied ? [otherEncoders, tiedHead] : [otherEncoders],
   );
   return { tensors: [ropeFactors(config), ...tensors], leftOut };
 }
@@ -228,12 +228,12 @@ export const tensorTable: readonly Row[] = [
 
 /**
  * What the angles of full attention are divided by, one number per pair of dimensions: 1 for the
- * share that turns, then NO_ROTATION. Loaders refuse a file without it.
+ * share that turns, then NO_ROPE. Loaders refuse a file without it.
  */
 export function ropeFactors({ headDimFull, rotatedFraction }: Gemma4Config): ModelTensor {
   const pairs = headDimFull / 2;
   const rotated = Math.floor((headDimFull * rotatedFraction) / 2);
-  const factors = new Float32Array(pairs).fill(1, 0, rotated).fill(NO_ROTATION, rotated);
+  const factors = new Float32Array(pairs).fill(1, 0, rotated).fill(NO_ROPE, rotated);
   return {
     name: 'rope_freqs.weight',
     shape: [pairs],

@@ -89,7 +89,7 @@ function read({ config }: Checkpoint): GptOssConfig {
 }
 
 function match(c: GptOssConfig, checkpoint: Checkpoint): Matched {
-  const experts = c.mixture?.experts ?? 0;
+  const experts = c.moe?.experts ?? 0;
   const rows: Row[] = [
     norm('input_layernorm', 'attn_norm'),
     ...attentionRows({}),

@@ -33,7 +33,7 @@ export function linearAttention(layer: LayerWriter, options: LinearOptions): voi
     inputs.map((name) => `${name}.weight`),
   );
   // Each register is called as its tensor.
-  for (const name of inputs) layer.product(name, from, `${name}.weight`);
+  for (const name of inputs) layer.matmul(name, from, `${name}.weight`);
 
   layer.convolve('attn_qkv', 'ssm_conv1d.weight');
   layer.split('attn_qkv', { queries: keys, keys, values });
@@ -56,5 +56,5 @@ export function linearAttention(layer: LayerWriter, options: LinearOptions): voi
   layer.norm('values', 'values', { width, weight: 'ssm_norm.weight', epsilon });
   layer.gate('values', 'attn_gate', 'values', 'silu');
   layer.collect('values', ['ssm_out.weight']);
-  layer.product(into, 'values', 'ssm_out.weight');
+  layer.matmul(into, 'values', 'ssm_out.weight');
 }

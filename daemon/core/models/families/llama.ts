@@ -9,7 +9,7 @@ import { decoderFamily } from './decoder-family.ts';
 export const llama = decoderFamily({
   architecture: 'llama',
   classes: ['LlamaForCausalLM', 'MistralForCausalLM', 'LlamaModel', 'MistralModel'],
-  turnsNeighbours: true,
+  isRopeInterleaved: true,
   mayHaveMoreBiases: true,
   parameters: ({ vocabulary, headDim }) => [
     u32('llama.vocab_size', vocabulary),

@@ -8,7 +8,7 @@ import type { Rope } from './rope-config.ts';
 export const mistral3 = decoderFamily({
   architecture: 'mistral3',
   classes: ['Mistral3ForConditionalGeneration', 'Ministral3ForCausalLM'],
-  turnsNeighbours: true,
+  isRopeInterleaved: true,
   mayHaveMoreBiases: true,
   parameters: ({ vocabulary, headDim, rope }) => [
     u32('mistral3.vocab_size', vocabulary),

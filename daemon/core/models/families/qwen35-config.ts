@@ -121,7 +121,7 @@ function readLinear(file: ConfigReader): LinearHeads {
 export function qwen35Parameters(architecture: string, c: Qwen35Config): KeyValue[] {
   const key = (name: string): string => `${architecture}.${name}`;
   const common = decoderParameters(architecture, c).filter(
-    (each) => c.mixture === undefined || each.key !== key('feed_forward_length'),
+    (each) => c.moe === undefined || each.key !== key('feed_forward_length'),
   );
   const rope = common.findIndex((each) => each.key.startsWith(key('rope.')));
   const { heads, keyHeads, width } = c.linear;

@@ -15,7 +15,7 @@ import {
   inGguf,
   type Matched,
   matchTensors,
-  otherTowers,
+  otherEncoders,
   tiedHead,
 } from '../tensor-table.ts';
 import { refuse } from './decoder-config.ts';
@@ -64,7 +64,7 @@ export function matchQwen35(c: Qwen35Config, checkpoint: Checkpoint): Matched {
     source: inMtp(each.source),
     perExpert: each.perExpert.map(inMtp),
   }));
-  const leaveOut = [...needless, otherTowers, ...(c.tied ? [tiedHead] : [])];
+  const leaveOut = [...needless, otherEncoders, ...(c.tied ? [tiedHead] : [])];
   return matchTensors(expected, withExpertsApart(checkpoint), leaveOut);
 }
 

@@ -252,11 +252,11 @@ function llama3Factors(scaling: ConfigReader, { base, width, positions }: Traine
     scaling.wrong('high_freq_factor', `${high} is not above low_freq_factor, ${low}`);
   return Float32Array.from(frequenciesOf({ width, base }), (exact) => {
     const frequency = fround(1 / fround(1 / exact));
-    const wave = fround(fround(2 * Math.PI) / frequency);
-    if (wave < positions / high) return 1;
-    if (wave > positions / low) return factor;
-    const waves = fround(positions / wave);
-    const smooth = fround(fround(waves - fround(low)) / fround(high - low));
+    const ubatch = fround(fround(2 * Math.PI) / frequency);
+    if (ubatch < positions / high) return 1;
+    if (ubatch > positions / low) return factor;
+    const ubatches = fround(positions / ubatch);
+    const smooth = fround(fround(ubatches - fround(low)) / fround(high - low));
     return 1 / fround(fround(fround(1 - smooth) / fround(factor)) + smooth);
   });
 }

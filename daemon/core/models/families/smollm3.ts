@@ -7,8 +7,8 @@ export const smollm3 = decoderFamily({
   architecture: 'smollm3',
   classes: ['SmolLM3ForCausalLM'],
   lacksHeadDim: true,
-  turnsNeighbours: true,
-  skipsRotation: true,
+  isRopeInterleaved: true,
+  skipsRope: true,
   parameters: ({ vocabulary, headDim }) => [
     u32('smollm3.vocab_size', vocabulary),
     u32('smollm3.rope.dimension_count', headDim),

@@ -15,7 +15,7 @@ import { parseSafetensorsHeader } from '../../checkpoint/safetensors.ts';
 import { mergeShards } from '../../checkpoint/shard-index.ts';
 import { blockTypes, isBlockType, rowBytes } from '../../gguf/block-types.ts';
 import { modelFaults } from '../faults.ts';
-import type { HeadWishes } from './measured-model.ts';
+import type { HeadOptions } from './measured-model.ts';
 
 interface DescribedFile extends SourceFile {
   /** SHA-256 of the whole file, lower-case hex. */
@@ -25,17 +25,17 @@ interface DescribedFile extends SourceFile {
 }
 
 /** What is measured. */
-export interface PassWishes {
+export interface PassOptions {
   /** Tokens of a chunk. */
   readonly positions: number;
-  readonly head: HeadWishes | 'score';
+  readonly head: HeadOptions | 'score';
   /** Of a file that is scored: the description of its source. */
   readonly against?: Uint8Array;
   /** Set in the passes of a search. With any, a source is compared with itself: see MeasuredModel. */
   readonly probes?: readonly (readonly string[])[];
 }
 
-interface Description extends PassWishes {
+interface Description extends PassOptions {
   /** The bytes of config.json. */
   readonly config: Uint8Array;
   /** Sorted by name. */
@@ -43,7 +43,7 @@ interface Description extends PassWishes {
 }
 
 /** The checkpoint without its vocabulary, which the description does not have. */
-interface DescribedCheckpoint extends PassWishes {
+interface DescribedCheckpoint extends PassOptions {
   readonly checkpoint: Checkpoint;
   readonly fileDigests: ReadonlyMap<string, string>;
 }
@@ -114,7 +114,7 @@ function readProbes(value: unknown): string[][] {
   throw broken('probes');
 }
 
-function readHead(value: unknown): HeadWishes {
+function readHead(value: unknown): HeadOptions {
   if (!isRecord(value)) throw broken('head');
   const tied = value['tied'] === true || undefined;
   const moments = value['moments'] === true || undefined;

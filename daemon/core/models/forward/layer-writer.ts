@@ -12,10 +12,10 @@ import { isSourceDtype } from '../../checkpoint/checkpoint.ts';
 import type { ModelTensor } from '../family.ts';
 import type {
   Activation,
+  ActivationRegister,
   Layer,
   Operation,
   Register,
-  StateRegister,
   Statistic,
   TensorName,
   Weight,
@@ -103,9 +103,9 @@ export class LayerWriter {
   readonly #used = new Map<TensorName, Weight>();
   readonly #statistics: Statistic[] = [];
   readonly #widths = new Map<Register, number>();
-  readonly #reads: StateRegister[] = [];
-  readonly #leaves: StateRegister[] = [];
-  readonly #inputs: StateRegister[] = [];
+  readonly #reads: ActivationRegister[] = [];
+  readonly #leaves: ActivationRegister[] = [];
+  readonly #inputs: ActivationRegister[] = [];
   #multiplications = 0;
 
   /** @param prefix stands before every tensor name that a method is given, such as `blk.3.` */
@@ -169,15 +169,15 @@ export class LayerWriter {
   }
 
   /** Also with a part of a fused tensor, whose product is computed once for all parts. */
-  product(into: Register, from: Register, name: TensorName): void {
+  matmul(into: Register, from: Register, name: TensorName): void {
     const fused = this.#holder(name);
     if (fused === name) {
-      this.#product(into, from, name);
+      this.#matmul(into, from, name);
       return;
     }
     // Its register is called as the tensor.
     if (!this.#widths.has(fused)) {
-      this.#product(fused, from, fused);
+      this.#matmul(fused, from, fused);
       const bias = fused.replace(/weight$/, 'bias');
       if (this.has(bias)) this.bias(fused, bias);
     }
@@ -198,7 +198,7 @@ export class LayerWriter {
     }
   }
 
-  #product(into: Register, from: Register, name: TensorName): void {
+  #matmul(into: Register, from: Register, name: TensorName): void {
     const weight = this.#weight(name);
     const [columns = 0, rows = 1] = weight.shape;
     assert(columns === this.#width(from), `${weight.tensor} does not fit ${from}`);
@@ -221,7 +221,7 @@ export class LayerWriter {
     this.#operations.push({ kind: 'collect', from, statistic });
   }
 
-  rotate(into: Register, width: number, table: number, rotated?: number): void {
+  rope(into: Register, width: number, table: number, rotated?: number): void {
     assert(this.#width(into) % width === 0, `${into} is no whole number of heads of ${width}`);
     this.#operations.push({ kind: 'rotate', into, width, table, rotated });
   }

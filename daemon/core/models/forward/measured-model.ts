@@ -10,8 +10,15 @@
 import type { CalibrationRequest } from '../../../../proto/requests/requests.ts';
 import { assert } from '../../../util/assert.ts';
 import { outputTensor, tokenEmbedding } from '../categories.ts';
-import type { Forward, Layer, Register, StateRegister, Statistic, TensorName } from '../forward.ts';
-import { withMoments } from './with-gram.ts';
+import type {
+  ActivationRegister,
+  Forward,
+  Layer,
+  Register,
+  Statistic,
+  TensorName,
+} from '../forward.ts';
+import { withGram } from './with-gram.ts';
 
 export interface MeasuredModel {
   /** Those of the model, then the head where it is measured. */
@@ -19,13 +26,13 @@ export interface MeasuredModel {
   /** What the sums of each layer hold; of the head with its losses last. */
   readonly statistics: readonly (readonly Statistic[])[];
   /** As Forward.cuts, for `layers`; nothing crosses the last. */
-  readonly cuts: readonly (readonly StateRegister[] | undefined)[];
+  readonly boundaries: readonly (readonly ActivationRegister[] | undefined)[];
   /** Tokens a chunk. */
   readonly positions: number;
   /** The layer that leaves losses, and in which register. */
   readonly loss?: { readonly layer: number; readonly register: Register };
   /** Set in a pass of a score: nothing is summed, and the head lists this register for each token that counts. */
-  readonly listed?: StateRegister;
+  readonly listed?: ActivationRegister;
   /** Set in a pass of probes: the tensors that are rounded for the chunks of each group. */
   readonly probes?: readonly (readonly TensorName[])[];
 }
@@ -36,7 +43,7 @@ export function countedOf(positions: number): { readonly first: number; readonly
   return { first, tokens: positions - 1 - first };
 }
 
-export interface HeadWishes {
+export interface HeadOptions {
   readonly perplexity: boolean;
   /** The statistic of the output matrix too. */
   readonly output: boolean;
@@ -48,7 +55,7 @@ export interface HeadWishes {
   readonly signed?: true;
 }
 
-export function headWishesOf(
+export function headOptionsOf(
   {
     ppl,
     processOutput,
@@ -57,7 +64,7 @@ export function headWishesOf(
     signed = true,
   }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'signed'>,
   { head }: Forward,
-): HeadWishes {
+): HeadOptions {
   const isTied = head.statistics.some(({ names }) => names.includes(tokenEmbedding));
   const tied = isTied && !processOutput ? tiedOutput : undefined;
   return { perplexity: ppl, output: processOutput, tied, moments, signed: signed || undefined };
@@ -69,23 +76,26 @@ export const lossStatistic: Statistic = { names: [], matrices: 1, columns: 2 };
 export function measuredModel(
   forward: Forward,
   positions: number,
-  wishes: HeadWishes,
+  options: HeadOptions,
 ): MeasuredModel {
   const measured = (layer: Layer): Layer => {
     const statistics = layer.statistics.map((each) => ({ ...each, isSigned: true }) as const);
-    const summed = wishes.signed ? { ...layer, statistics } : layer;
-    return wishes.moments ? withMoments(summed) : summed;
+    const summed = options.signed ? { ...layer, statistics } : layer;
+    return options.moments ? withGram(summed) : summed;
   };
-  const head = headOf(measured(forward.head), wishes);
+  const head = headOf(measured(forward.head), options);
   const layers = [...forward.layers.map(measured), ...(head === undefined ? [] : [head])];
   const own = layers.map(({ statistics }) => statistics);
-  const hasLoss = head !== undefined && wishes.perplexity;
+  const hasLoss = head !== undefined && options.perplexity;
   const [register] = forward.head.leaves;
   assert(!hasLoss || register !== undefined, 'the head leaves its losses');
   return {
     layers,
     statistics: hasLoss ? [...own.slice(0, -1), [...(own.at(-1) ?? []), lossStatistic]] : own,
-    cuts: [...forward.cuts.slice(0, layers.length).map((cut) => withoutInputs(forward, cut)), []],
+    boundaries: [
+      ...forward.boundaries.slice(0, layers.length).map((cut) => withoutInputs(forward, cut)),
+      [],
+    ],
     positions,
     ...(hasLoss && register !== undefined
       ? { loss: { layer: layers.length - 1, register: register.register } }
@@ -96,13 +106,13 @@ export function measuredModel(
 /** What comes from the tokens alone, each stage gets from where the tokens are. */
 function withoutInputs(
   { front }: Forward,
-  cut: readonly StateRegister[] | undefined,
-): readonly StateRegister[] | undefined {
+  cut: readonly ActivationRegister[] | undefined,
+): readonly ActivationRegister[] | undefined {
   return cut?.filter(({ register }) => register !== front.slices?.from);
 }
 
 /** The head without what nobody asks for; undefined where that is everything. */
-function headOf(head: Layer, { perplexity, output, tied }: HeadWishes): Layer | undefined {
+function headOf(head: Layer, { perplexity, output, tied }: HeadOptions): Layer | undefined {
   if (tied || (!output && head.statistics.some(({ moments }) => moments))) {
     // Moments alone add no entry to the matrix, which is then the same with and without them.
     const names = tied ? [outputTensor] : [];

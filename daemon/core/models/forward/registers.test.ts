@@ -74,14 +74,14 @@ test('registers that are alive at the same time never overlap', () => {
 });
 
 test('a place is used again when nothing reads it any more', () => {
-  const product = (into: string, from: string): Operation => ({
+  const matmul = (into: string, from: string): Operation => ({
     kind: 'product',
     into,
     from,
     weight: 'w',
   });
   const layer: Layer = {
-    operations: [product('a', 'hidden'), product('b', 'a'), product('c', 'b'), product('d', 'c')],
+    operations: [matmul('a', 'hidden'), matmul('b', 'a'), matmul('c', 'b'), matmul('d', 'c')],
     weights: [],
     statistics: [],
     registers: new Map([

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { frequenciesOf, ln, rotationsOf } from './rope-angles.ts';
+import { frequenciesOf, ln, ropeAnglesOf } from './rope-angles.ts';
 
 /** How many units in the last place of binary64 two numbers are apart, about. */
 const unitsApart = (one: number, other: number): number =>
@@ -45,7 +45,7 @@ describe('near the library', () => {
   test('cosines and sines, to the bit of binary32', () => {
     let [different, numbers] = [0, 0];
     for (const [base, width] of [[1e4, 256] as const, [1e6, 512] as const, [1e4, 64] as const]) {
-      const { cosine, sine } = rotationsOf({ width, base }, 1100);
+      const { cosine, sine } = ropeAnglesOf({ width, base }, 1100);
       const frequencies = frequenciesOf({ width, base });
       for (const [place, cos] of cosine.entries()) {
         const position = Math.floor(place / frequencies.length);
@@ -62,13 +62,13 @@ describe('near the library', () => {
   test('angles of the longest context', () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 262_143 }), (position) => {
-        const { cosine, sine } = rotationsOf({ width: 2, base: position }, 2);
+        const { cosine, sine } = ropeAnglesOf({ width: 2, base: position }, 2);
         // The only pair turns by 1 a position.
         expect([cosine[1], sine[1]]).toEqual([Math.cos(1), Math.sin(1)].map(Math.fround));
       }),
       { numRuns: 10 },
     );
-    const { cosine, sine } = rotationsOf({ width: 2, base: 1e4 }, 262_144);
+    const { cosine, sine } = ropeAnglesOf({ width: 2, base: 1e4 }, 262_144);
     let worst = 0;
     for (const [position, cos] of cosine.entries()) {
       worst = Math.max(worst, Math.abs(cos - Math.cos(position)));
@@ -109,7 +109,7 @@ test('a factor divides the angle, and one of 1e30 leaves a pair as it is', () =>
   const divided = frequenciesOf({ width: 8, base: 1e6, factors });
   expect(divided[0]).toBe(plain[0]);
   expect(divided[1]).toBe((plain[1] ?? 0) / 2);
-  const { cosine, sine } = rotationsOf({ width: 8, base: 1e6, factors }, 1000);
+  const { cosine, sine } = ropeAnglesOf({ width: 8, base: 1e6, factors }, 1000);
   expect(cosine[999 * 4 + 3]).toBe(1);
   expect(Math.abs(sine[999 * 4 + 3] ?? 1)).toBeLessThan(1e-25);
 });
@@ -117,5 +117,5 @@ test('a factor divides the angle, and one of 1e30 leaves a pair as it is', () =>
 test('no logarithm of what has none, no angle past the parts of π / 2', () => {
   for (const x of [0, -1, Number.NaN, Infinity]) expect(() => ln(x)).toThrow();
   const oneTurn = { width: 2, base: 2, factors: new Float32Array([1e-6]) };
-  expect(() => rotationsOf(oneTurn, 2)).toThrow();
+  expect(() => ropeAnglesOf(oneTurn, 2)).toThrow();
 });

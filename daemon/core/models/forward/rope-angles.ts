@@ -1,7 +1,7 @@
 /**
  * Rotation: cosines and sines of positions, and the logarithm, the same bits on every machine.
  *
- *   RotationTable + positions ──▶ rotationsOf ──▶ cosine, sine (binary32)
+ *   RopeTable + positions ──▶ ropeAnglesOf ──▶ cosine, sine (binary32)
  *
  * The functions of a mathematics library differ in their last bits from one to the next, and these
  * numbers are part of a measurement that machines make together. So they are computed here from
@@ -10,16 +10,16 @@
  */
 
 import { assert } from '../../../util/assert.ts';
-import type { RotationTable } from '../forward.ts';
+import type { RopeTable } from '../forward.ts';
 
-export interface Rotations {
+export interface RopeAngleTable {
   /** (positions, width / 2), row-major. */
   readonly cosine: Float32Array;
   readonly sine: Float32Array;
 }
 
 /** Cosines and sines of the positions 0 … `positions` − 1, for each pair of a head's numbers. */
-export function rotationsOf(table: RotationTable, positions: number): Rotations {
+export function ropeAnglesOf(table: RopeTable, positions: number): RopeAngleTable {
   const frequencies = frequenciesOf(table);
   const pairs = frequencies.length;
   const cosine = new Float32Array(positions * pairs);
@@ -35,13 +35,13 @@ export function rotationsOf(table: RotationTable, positions: number): Rotations 
   return { cosine, sine };
 }
 
-function sizeAt({ magnitude = 1, growth }: RotationTable, position: number): number {
+function sizeAt({ magnitude = 1, growth }: RopeTable, position: number): number {
   if (growth === undefined) return magnitude;
   return magnitude * (1 + growth.rate * ln(1 + Math.floor(position / growth.positions)));
 }
 
 /** What a pair turns by from one position to the next: base^(−2i / width) / factor, in radians. */
-export function frequenciesOf({ width, base, factors }: RotationTable): Float64Array {
+export function frequenciesOf({ width, base, factors }: RopeTable): Float64Array {
   const log = logOf(base);
   return Float64Array.from({ length: width / 2 }, (_, pair) => {
     return negativePower(log, 2 * pair, width) / (factors?.[pair] ?? 1);
@@ -109,10 +109,10 @@ function logOf(x: number): Sum {
 
 /** e^(−log · numerator / denominator). */
 function negativePower(log: Sum, numerator: number, denominator: number): number {
-  const product = multiplied(log.high, numerator);
-  const high = product.high / denominator;
+  const matmul = multiplied(log.high, numerator);
+  const high = matmul.high / denominator;
   const back = multiplied(high, denominator);
-  const left = product.high - back.high - back.low + product.low;
+  const left = matmul.high - back.high - back.low + matmul.low;
   return exp(-high, -(left + log.low * numerator) / denominator);
 }
 

@@ -1,7 +1,7 @@
 /**
  * With moments: a layer that also adds up x xᵀ of the inputs of its products, for refining.
  *
- *   Layer of any family ──▶ withMoments ──▶ the same Layer, with more operations and sums
+ *   Layer of any family ──▶ withGram ──▶ the same Layer, with more operations and sums
  *
  * Products that read the same numbers share their moments, and so do gate and up of all experts.
  */
@@ -40,7 +40,7 @@ export function triangleNumbers(columns: number): number {
 }
 
 /** @throws FaultError tooLarge */
-export function withMoments(layer: Layer): Layer {
+export function withGram(layer: Layer): Layer {
   const hidden = layer.reads[0]?.register;
   const statistics = [...layer.statistics];
   const operations: Operation[] = [];

@@ -26,8 +26,8 @@ export function companionSections(
     mtmd: `-m ${shellWord(row.files[0])} ${other}`,
   };
   const head = outputs.find(({ file }) => file === headFile(model.name));
-  const towers = outputs.filter((each) => each !== head && isCompanion(each.file, model.name));
-  return [towersSection(towers, words), head === undefined ? '' : headSection(head, words)];
+  const encoders = outputs.filter((each) => each !== head && isCompanion(each.file, model.name));
+  return [mmprojSection(encoders, words), head === undefined ? '' : headSection(head, words)];
 }
 
 /** The options that name the model and limit its memory: for llama-server, and for llama-mtmd-cli. */
@@ -37,8 +37,8 @@ interface Words {
   readonly mtmd: string;
 }
 
-function towersSection(towers: readonly LockedOutput[], { remote, mtmd }: Words): string {
-  const [first] = towers;
+function mmprojSection(encoders: readonly LockedOutput[], { remote, mtmd }: Words): string {
+  const [first] = encoders;
   if (first === undefined) return '';
   const has = (tensor: string): boolean => first.tensors.some(([name]) => name === tensor);
   const inputs = [
@@ -50,7 +50,7 @@ function towersSection(towers: readonly LockedOutput[], { remote, mtmd }: Words)
   return [
     `## With ${names}`,
     `For ${names} the model needs a second file, which fits every type above and takes its own size in memory: ` +
-      `${towers.map(link).join(' or ')}. LM Studio takes it if it lies beside the model. llama.cpp downloads it by itself:`,
+      `${encoders.map(link).join(' or ')}. LM Studio takes it if it lies beside the model. llama.cpp downloads it by itself:`,
     codeBlock('sh', [`llama-server ${remote}`]),
     'Or with files that you have downloaded:',
     codeBlock('sh', [

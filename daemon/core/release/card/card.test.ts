@@ -2,7 +2,7 @@ import { parseGGUFQuantLabel } from '@huggingface/gguf';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parseDocument } from 'yaml';
-import { NASTY, shapeOf } from '../../../../cluster-tests/support/hostile-text.ts';
+import { HOSTILE, shapeOf } from '../../../../cluster-tests/support/hostile-text.ts';
 import { u32 } from '../../models/key-values.ts';
 import { headFile } from '../../plan/mmproj.ts';
 import { hubLabel, sharedLabelWarnings } from '../hub-labels.ts';
@@ -196,8 +196,8 @@ test('the lines for a model with sliding layers limit its checkpoints and the sl
 
 test('the note of a recipe stands instead of the usual one', () => {
   const output = [{ name: 'Q4_K_M', ftype: 'Q4_K_M', note: 'for 8 | 16 GB *at* best' }];
-  const wishes = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
-  const card = cardOf({ ...facts, lock: { ...facts.lock, wishes } });
+  const options = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
+  const card = cardOf({ ...facts, lock: { ...facts.lock, wishes: options } });
   expect(card).toContain('GiB | for 8 \\| 16 GB \\*at\\* best |');
 });
 
@@ -233,9 +233,9 @@ test("a maker's edit of the head stays until quantd has a new value for that key
 });
 
 test('whatever a source says of itself stays a text in the head', () => {
-  const nasty = 'a: b # [c] "d" \\ {e} \u0000';
+  const hostile = 'a: b # [c] "d" \\ {e} \u0000';
   const source = sourceCardOf({
-    license: nasty,
+    license: hostile,
     extra_gated_prompt: 'line\nline',
     language: 'no',
   });
@@ -243,13 +243,13 @@ test('whatever a source says of itself stays a text in the head', () => {
   expect(head.errors).toEqual([]);
   expect(head.toJS()).toMatchObject({
     license: 'other',
-    license_name: nasty,
+    license_name: hostile,
     extra_gated_prompt: 'line\nline',
     language: ['no'],
   });
 });
 
-test.each(NASTY)(
+test.each(HOSTILE)(
   'what a source, a recipe or a lockfile says is text in the body, too (%#)',
   (text) => {
     const cardWith = (said: string): string => {
@@ -260,8 +260,8 @@ test.each(NASTY)(
         gating: [['extra_gated_prompt', said]],
       };
       const output = [{ name: 'Q8_0', ftype: 'Q8_0', note: said }];
-      const wishes = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
-      const lock = { ...facts.lock, wishes, source: { repository: said, files: [] } };
+      const options = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
+      const lock = { ...facts.lock, wishes: options, source: { repository: said, files: [] } };
       return cardOf({ ...facts, source, lock, chatFormat: said });
     };
     const card = cardWith(text);

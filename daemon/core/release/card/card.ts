@@ -13,7 +13,7 @@ import type { PureLock } from '../../../../proto/formats/lockfile.ts';
 import { contextOf, FITS_CONTEXT, memoryOptions, type Sized } from '../../advice/memory.ts';
 import type { ModelUse } from '../../advice/model-use.ts';
 import type { Model } from '../../models/family.ts';
-import { isOfTowers } from '../../models/tensor-table.ts';
+import { isOfEncoders } from '../../models/tensor-table.ts';
 import { reproduceLine, variablesOf } from '../shell.ts';
 import { choiceSection, qualitySection } from './card-choice.ts';
 import { companionSections } from './card-companions.ts';
@@ -163,8 +163,8 @@ function reproduceSection(lock: CardFacts['lock']): string {
 
 function limitsSection({ lock, model, coverage }: CardFacts): string {
   const few = coverage?.layers.reduce((sum, { belowFloor }) => sum + belowFloor, 0) ?? 0;
-  const hasTowers = model.leftOut.some(isOfTowers);
-  const isTextOnly = hasTowers && !lock.wishes.mmproj?.length;
+  const hasEncoders = model.leftOut.some(isOfEncoders);
+  const isTextOnly = hasEncoders && !lock.wishes.mmproj?.length;
   const isScored = lock.outputs.some(({ score }) => score !== undefined);
   const lines = [
     ...(isTextOnly ? ['- Text only: towers for images and sound are not in these files.'] : []),

@@ -6,7 +6,7 @@ import { makeSmallRelease } from '../../../../cluster-tests/support/small-releas
 import { FaultError } from '../../../../proto/fault.ts';
 import type { PureLock } from '../../../../proto/formats/lockfile.ts';
 import { quantizeRequest } from '../../../../proto/requests/requests.ts';
-import { wishesOf } from '../lock.ts';
+import { requestedOptionsOf } from '../lock.ts';
 import { folderName, requestFromLock } from '../rebuild.ts';
 import { compareLocks } from './compare-locks.ts';
 
@@ -37,11 +37,11 @@ test('the same lockfile has no difference, whatever order its keys are in', () =
 });
 
 // Who made a release is told, and not compared.
-const MAKER = ['schema', 'quantd', 'contracts'];
+const PRODUCER = ['schema', 'quantd', 'contracts'];
 
 test('a change of any one value is found, unless it is of who made it', () => {
   for (const path of leavesOf(lock)) {
-    const isFound = !MAKER.includes(path[0] ?? '');
+    const isFound = !PRODUCER.includes(path[0] ?? '');
     const other = changed(lock, path);
     expect(compareLocks(lock, other).length > 0, path.join('.')).toBe(isFound);
     expect(compareLocks(other, lock).length > 0, path.join('.')).toBe(isFound);
@@ -155,13 +155,13 @@ describe('a lockfile as a request', () => {
           const request = quantizeRequest.parse(
             compat === undefined ? common : { ...common, compat },
           );
-          const wishes = wishesOf(request, { name: 'Small' });
-          const { kind, ...again } = requestFromLock({ ...lock, wishes }, paths);
+          const options = requestedOptionsOf(request, { name: 'Small' });
+          const { kind, ...again } = requestFromLock({ ...lock, wishes: options }, paths);
           expect(kind).toBe('release');
           expect(again).toMatchObject({ source: '/s', out: '/o', overwrite: false });
           expect(
-            wishesOf({ ...again, kind: 'quantize', dryRun: false }, { name: 'Small' }),
-          ).toEqual(wishes);
+            requestedOptionsOf({ ...again, kind: 'quantize', dryRun: false }, { name: 'Small' }),
+          ).toEqual(options);
         },
       ),
     );

@@ -46,7 +46,7 @@ export function compareLocks(released: PureLock, rebuilt: PureLock): Finding[] {
   const headers = compareHeaders(wanted, again);
   const made = headers.length === 0 ? again : withHeadersOf(wanted, again);
   const differences = [...compareMade(madeOf(wanted, made), madeOf(made, wanted)), ...headers];
-  if (isSameMaker(wanted, made)) return differences;
+  if (isSameProducer(wanted, made)) return differences;
   const written = [wanted, made].map(({ files }) =>
     files.filter(({ file }) => WRITTEN_FILES.has(file)),
   );
@@ -84,14 +84,14 @@ function withHeadersOf(wanted: PureLock, made: PureLock): PureLock {
   return { ...made, outputs };
 }
 
-function isSameMaker(one: PureLock, other: PureLock): boolean {
+function isSameProducer(one: PureLock, other: PureLock): boolean {
   return one.quantd === other.quantd && headerRulesOf(one) === headerRulesOf(other);
 }
 
 /** Leaves out who made it, and for another version the fields that only one of them has. */
 function madeOf(whole: PureLock, other: PureLock): Made {
   const { schema, quantd, contracts, ...lock } = whole;
-  if (isSameMaker(whole, other)) return lock;
+  if (isSameProducer(whole, other)) return lock;
   const { tokenizer, ...made } = lock;
   const known = new Set(other.source.files.map(({ file }) => file));
   const sources = lock.source.files.filter(({ file }) => known.has(file));

@@ -17,7 +17,7 @@ import { earlierKernels } from '../../plan/earlier-kernels.ts';
 import { digestsOf } from '../../plan/used-kernels.ts';
 import { releaseFaults } from '../faults.ts';
 import type { Finding } from '../findings.ts';
-import { compareMaker, makerOf } from '../producer.ts';
+import { compareProducer, producerOf } from '../producer.ts';
 
 /** A field of `contracts`, and what this program has in its place. */
 type Pair = readonly [key: string, wanted: string, own: string | undefined];
@@ -41,7 +41,7 @@ export function checkContracts(
     ...kernelPairs(file.lock, selfTests),
   ];
   const found = pairs.find(([, wanted, own]) => wanted !== own);
-  if (found === undefined) return compareMaker(file, build);
+  if (found === undefined) return compareProducer(file, build);
   const [key, wanted, own] = found;
   throw otherContract(file, {
     key,
@@ -57,7 +57,7 @@ export function otherContract(
   return new FaultError(releaseFaults.otherContract, {
     ...detail,
     key: `contracts.${key}`,
-    hint: `build the version that made it: ${howToGet(makerOf(file))}`,
+    hint: `build the version that made it: ${howToGet(producerOf(file))}`,
   });
 }
 
