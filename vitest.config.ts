@@ -20,30 +20,37 @@ if (process.env['QUANTD_SOAK'] === undefined) {
   soakTests.push('cluster-tests/score/real-model.test.ts');
 }
 
-// Modules without state of their own, so that one process can test them one after the other: a process
-// for each file takes longer than most of them.
-const statelessTests = ['{proto,cli,daemon/core,daemon/roles}/**/*.test.ts'];
+// These mock modules, timers or the environment, or watch their process, so each needs its own. The
+// others share one, because loading the daemon's modules takes longer than most test files.
+const isolatedTests = [
+  'daemon/adapters/{disk,native,network,wan}/**/*.test.ts',
+  'cluster-tests/{cluster,doctor}/**/*.test.ts',
+  'cluster-tests/oracle/left-out-sets.test.ts',
+];
+const exclude = [...configDefaults.exclude, ...soakTests];
 
 const config: ViteUserConfig = defineConfig({
   test: {
     // On a test, or for all of a file in its first comment: `@module-tag long`. See CONTRIBUTING.md.
     tags: [{ name: 'long', description: 'run by npm run test:long', timeout: 600_000 }],
-    // No test asks the public directory: those of the internet make one of their own.
+    // No test asks the public DHT: those of the internet make one of their own.
     // Releases are scored only where a test asks for it.
     env: { QUANTD_DHT: 'none', QUANTD_SCORE_CHUNKS: '0' },
+    globalSetup: ['./cluster-tests/support/daemon-pool.ts'],
     setupFiles: ['./daemon/polyfill.ts'],
     testTimeout: 120_000,
     hookTimeout: 120_000,
     pool: 'forks',
     maxWorkers: 2,
     projects: [
-      { extends: true, test: { name: 'parts', include: statelessTests, isolate: false } },
+      { extends: true, test: { name: 'isolated', include: isolatedTests, exclude } },
       {
         extends: true,
         test: {
-          name: 'whole',
-          include: ['{daemon,cli,cluster-tests}/**/*.test.ts'],
-          exclude: [...configDefaults.exclude, ...soakTests, ...statelessTests],
+          name: 'shared',
+          include: ['{proto,cli,daemon,cluster-tests}/**/*.test.ts'],
+          exclude: [...exclude, ...isolatedTests],
+          isolate: false,
         },
       },
     ],

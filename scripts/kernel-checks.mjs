@@ -1,10 +1,12 @@
 // Kernel checks: what the kernels promise, where vitest cannot look.
-//   node scripts/kernel-checks.mjs           as `npm run test:long` does, in some minutes
+//   node scripts/kernel-checks.mjs           as `npm run test:long` does, unless the kernels are unchanged
+//   node scripts/kernel-checks.mjs --force   even if this code has passed before
 //   node scripts/kernel-checks.mjs --soak    the same at length
 // Arm in an emulator; address and undefined-behaviour sanitizers; random floats; the bench at its
 // smallest. Compilers of Debian that are missing are installed on CI; elsewhere what needs them is left out, but not of a soak.
 import { execFile, spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -19,10 +21,28 @@ const soak = process.argv.includes('--soak');
 // Enough for a few thousand cases, and for a few million.
 const fuzzSeconds = soak ? 1200 : 15;
 
+// Committed, so that a fresh clone knows too.
+const passedFile = join(root, 'kernels', 'checks', 'passed.sha256');
+let isComplete = true;
+
+/** A digest of all code that the checks cover or consist of, without its line comments. */
+function digestOfCode() {
+  const files = readdirSync(join(root, 'kernels'), { recursive: true })
+    .filter((name) => /\.(cpp|h|inc|mjs)$/.test(name))
+    .map((name) => `kernels/${name}`);
+  const hash = createHash('sha256');
+  for (const file of [...files.sort(), 'scripts/kernel-checks.mjs']) {
+    const code = readFileSync(join(root, file), 'utf8').replace(/(^\s*| +)\/\/.*/gm, '');
+    hash.update(`${file}\n${code.replace(/\n+/g, '\n')}`);
+  }
+  return `${hash.digest('hex')}\n`;
+}
+
 /** Whether a part's compilers are there; a soak that leaves something out has not passed. */
 function provideCompilers(commands, packages) {
   const provided = provide(commands, packages);
   if (!provided && soak) process.exit(3);
+  isComplete &&= provided;
   return provided;
 }
 
@@ -145,6 +165,16 @@ function checkLeftOut() {
   }
 }
 
+const digest = digestOfCode();
+const hasPassed = existsSync(passedFile) && readFileSync(passedFile, 'utf8') === digest;
+if (hasPassed && !soak && !process.argv.includes('--force')) {
+  console.log('kernel checks: skipped, because this code has passed them; --force runs them');
+  process.exit(0);
+}
 for (const work of [checkNative, smokeBench, checkLeftOut, checkArm, checkSanitized]) {
   console.log(`${work.name} took ${await timed(work)} s`);
+}
+if (isComplete && !hasPassed) {
+  writeFileSync(passedFile, digest);
+  console.log('kernel checks: passed; commit kernels/checks/passed.sha256');
 }

@@ -1,5 +1,8 @@
 // Test report: how many tests ran, how many were left to another command, and which files took longest.
+// The time of every file and test goes to build/test-times.tsv, or build/long-test-times.tsv.
 //   vitest --reporter=./scripts/test-report.mjs
+import { writeFileSync } from 'node:fs';
+
 const SLOWEST = 8;
 const SLOW_SECONDS = 5;
 
@@ -15,6 +18,21 @@ export default class TestReport {
       const { collectDuration, setupDuration, duration } = module.diagnostic();
       return (collectDuration + setupDuration + duration) / 1000;
     };
+    const rows = modules
+      .toSorted((a, b) => seconds(b) - seconds(a))
+      .flatMap((module) => [
+        [seconds(module), module.relativeModuleId, ''],
+        ...[...module.children.allTests()]
+          .filter((test) => test.diagnostic()?.duration >= 1000)
+          .map((test) => [
+            test.diagnostic().duration / 1000,
+            module.relativeModuleId,
+            test.fullName,
+          ]),
+      ]);
+    const name = `${this.#tags === 'long' ? 'long-' : ''}test-times.tsv`;
+    const lines = rows.map(([time, ...names]) => `${[time.toFixed(1), ...names].join('\t')}\n`);
+    writeFileSync(new URL(`../build/${name}`, import.meta.url), lines.join(''));
     const slow = modules.filter((module) => seconds(module) >= SLOW_SECONDS);
     for (const module of slow.sort((a, b) => seconds(b) - seconds(a)).slice(0, SLOWEST)) {
       console.log(`slow  ${seconds(module).toFixed(1).padStart(6)} s  ${module.relativeModuleId}`);

@@ -1,5 +1,5 @@
 // Tests: sets up what is missing, then runs what matters most, or the rest.
-//   npm test              every test without the tag `long`: some 6 minutes on 2 cores
+//   npm test              every test without the tag `long`: the most important ones
 //   npm run test:long     those with it, and the kernels' checks
 //   npm run test:all      both, one after the other
 import { provide } from './debian-packages.mjs';
@@ -10,7 +10,7 @@ const long = process.argv.includes('--long');
 const times = [];
 const part = async (name, work) => times.push([name, await timed(work)]);
 
-await part('set-up', () => setup({ dev: true, isas: 'all' }));
+await part('set-up', () => setup({ dev: true, isas: long ? 'all' : 'native' }));
 // Hosts in network namespaces with firewalls, and an image built without Docker.
 await part('packages', () => {
   provide(['ip'], ['iproute2']);

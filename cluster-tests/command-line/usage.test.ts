@@ -1,8 +1,7 @@
 /** Goal: what a user types wrong, or has in the way, ends in a code, a reason and a hint. */
 
-import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import {
@@ -273,8 +272,11 @@ test('a data directory whose path no socket can have is refused with a reason', 
 test('a socket that someone else left is no daemon', async () => {
   const data = at('data-stale');
   mkdirSync(data);
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(join(data, 'api.sock'), resolve));
-  await new Promise((resolve) => server.close(resolve));
+  const socket = join(data, 'api.sock');
+  // A server that closes removes its socket; one that is killed cannot.
+  const killed =
+    "net.createServer().listen(process.argv[1], () => process.kill(process.pid, 'SIGKILL'))";
+  spawnSync(process.execPath, ['-e', killed, socket]);
+  expect(statSync(socket).isSocket()).toBe(true);
   await mustRunQuantd(['inspect', `${SOURCE}/model-00001-of-00002.safetensors`], { data });
 });

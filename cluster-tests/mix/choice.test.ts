@@ -20,15 +20,7 @@ let opened: Awaited<ReturnType<typeof openModel>>;
 beforeAll(async () => {
   scratch = await makeScratch('choice');
   const path = join(scratch.path, 'm.gguf');
-  await mustRunQuantd([
-    'convert',
-    'fixtures/tiny-gemma4',
-    '--type',
-    'BF16',
-    '--out',
-    path,
-    '--solo',
-  ]);
+  await mustRunQuantd(['convert', 'fixtures/tiny-gemma4', '--type', 'BF16', '--out', path]);
   opened = await openModel(path);
 });
 afterAll(() => scratch.remove());

@@ -37,7 +37,7 @@ const tensorsOf = async (path: string): Promise<Map<string, Buffer>> =>
   new Map((await readGguf(path)).tensors.map(({ name, bytes }) => [name, bytes]));
 
 async function run(...words: string[]): Promise<Record<string, unknown>[]> {
-  return parseEvents(await mustRunQuantd([...words, '--solo', '--json'], { data: at('data') }));
+  return parseEvents(await mustRunQuantd([...words, '--json'], { data: at('data') }));
 }
 
 /** The names of the tensors whose bytes differ. */
@@ -265,7 +265,7 @@ describe('more', { tags: 'long' }, () => {
       [],
     );
     expect(readFileSync(`${folder}/README.md`, 'utf8')).toContain('m-Q5_K_M_MIX.gguf');
-    await mustRunQuantd(['verify', folder, '--source', SMALL, '--solo']);
+    await mustRunQuantd(['verify', folder, '--source', SMALL]);
     const again = await mustRunQuantd([
       'reproduce',
       `${folder}/quantd.lock.json`,

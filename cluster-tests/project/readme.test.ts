@@ -3,11 +3,16 @@
  * Method: each of its commands is run, with a small model for the real one and a folder of the test's.
  */
 
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import process from 'node:process';
+import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
+import { launcher } from '../support/built.ts';
+import { connectedNames, endDaemons, startDaemon, untilCluster } from '../support/cluster.ts';
 import { makeScratch, runQuantd } from '../support/quantd.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
@@ -56,7 +61,26 @@ test.each(shown.filter((words) => !isOfCluster(words)))('quantd %s %s …', asyn
 });
 
 test('machines join by the line that up prints', async () => {
-  const coordinator = await startCoordinator(scratch.path);
-  const workers = await startWorkers(scratch.path, coordinator, [{ name: 'a' }]);
-  for (const machine of [...workers, coordinator]) await machine.stop();
+  const data = join(scratch.path, 'nas');
+  const up = spawn(process.execPath, [launcher, 'up', '--listen', '127.0.0.1:0', '--name', 'nas'], {
+    env: { ...process.env, NO_COLOR: '1', QUANTD_DATA: data },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  const closed = once(up, 'close');
+  try {
+    const printed: string[] = [];
+    for await (const line of createInterface({ input: up.stdout })) {
+      printed.push(line.trim());
+      if (/^ +qd1\S+$/.test(line)) break;
+    }
+    up.stdout.resume();
+    const [, ...args] = printed.find((line) => line.startsWith('quantd join'))?.split(' ') ?? [];
+    const input = `${printed.at(-1)}\n`;
+    const worker = await startDaemon(args, { data: join(scratch.path, 'worker'), input });
+    await untilCluster(worker, (view) => connectedNames(view).includes('nas'), 'connected');
+  } finally {
+    await endDaemons();
+    up.kill();
+    await closed;
+  }
 });

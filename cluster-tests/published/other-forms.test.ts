@@ -20,7 +20,7 @@ import { published } from './families.ts';
 type Tensor = Omit<GgufTensor, 'offset'>;
 type Change = (tensors: readonly Tensor[]) => readonly Tensor[];
 
-const SHORT = ['--chunks=2', '--ctx=32', '--solo'];
+const SHORT = ['--chunks=2', '--ctx=32'];
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 const at = (name: string): string => join(scratch.path, name);
 const quantd = (...words: string[]) => mustRunQuantd(words, { data: at('data') });
@@ -33,7 +33,7 @@ afterAll(() => scratch.remove());
 
 async function converted(family: string): Promise<string> {
   const out = at(`${family}.gguf`);
-  await quantd('convert', join(published, family), '--type=F32', '--out', out, '--solo');
+  await quantd('convert', join(published, family), '--type=F32', '--out', out);
   return out;
 }
 
@@ -130,7 +130,7 @@ test('the matrix and recipe of a fused file on a hub give its blocks, tensor by 
   await quantd('imatrix', fused, '--out', at('imatrix.gguf'), ...SHORT);
   const types = ['attn_qkv_gate=q5_1', 'attn_qkv=q4_1', 'ssm_beta_alpha=f32'];
   await quantd(
-    ...['quantize', fused, '--type=Q4_0', '--pure', '--imatrix', at('imatrix.gguf'), '--solo'],
+    ...['quantize', fused, '--type=Q4_0', '--pure', '--imatrix', at('imatrix.gguf')],
     ...[...types.map((type) => `--tensor-type=${type}`), '--out', at('M-Q4_K_XL.gguf')],
   );
   const files = {
@@ -143,14 +143,7 @@ test('the matrix and recipe of a fused file on a hub give its blocks, tensor by 
     await writeFile(at('theirs.toml'), recipe.stdout);
     const { stdout } = await quantd(
       ...['release', source, '--recipe', at('theirs.toml'), '--name=M', '--out', at('ours')],
-      ...[
-        '--imatrix',
-        'hf://org/M-GGUF/imatrix.gguf',
-        '--hub-url',
-        hub.url,
-        '--no-score',
-        '--solo',
-      ],
+      ...['--imatrix', 'hf://org/M-GGUF/imatrix.gguf', '--hub-url', hub.url, '--no-score'],
     );
     expect(stdout).not.toMatch(/pattern|no tensors here/);
   } finally {
@@ -161,7 +154,7 @@ test('the matrix and recipe of a fused file on a hub give its blocks, tensor by 
   const { tensors } = await readGguf(at('ours/M-GGUF/M-Q4_0_CUSTOM.gguf'));
   const ours = [...linear, qkv].reduce<readonly Tensor[]>((all, change) => change(all), tensors);
   expect(sorted(ours)).toEqual(sorted((await readGguf(at('M-Q4_K_XL.gguf'))).tensors));
-  await quantd('reproduce', at('ours/M-GGUF/quantd.lock.json'), '--source', source, '--solo');
+  await quantd('reproduce', at('ours/M-GGUF/quantd.lock.json'), '--source', source);
 });
 
 test('of all GGUFs in a folder, each text model is scored once', async () => {
@@ -200,9 +193,9 @@ test('refusals name the matrix as it was typed, and what a quantized source rule
 }, async () => {
   const [source, matrix] = [await converted('qwen2'), at('of-base.gguf')];
   await quantd('imatrix', join(published, 'qwen35'), '--out', matrix, ...SHORT);
-  const words = ['--imatrix', matrix, '--out', at('none'), '--solo'];
+  const words = ['--imatrix', matrix, '--out', at('none')];
   expect(await refusal('quantize', source, '--type=Q4_0', ...words)).toMatch(/QD-4315.*of-base/s);
-  await quantd('quantize', source, '--type=Q8_0', '--out', at('q8.gguf'), '--solo');
+  await quantd('quantize', source, '--type=Q8_0', '--out', at('q8.gguf'));
   expect(await refusal('quantize', at('q8.gguf'), '--size=Q4_0', ...words)).toMatch(
     /QD-5305.*need an unquantized source/,
   );

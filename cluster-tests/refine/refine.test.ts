@@ -40,7 +40,7 @@ const refining = (...given: Parameters<typeof words>): string[] => [
 
 beforeAll(async () => {
   scratch = await makeScratch('refine');
-  await mustRunQuantd([...refining('alone'), '--keep-moments', '--solo'], { data: at('data') });
+  await mustRunQuantd([...refining('alone'), '--keep-moments'], { data: at('data') });
   reference = digestsOf(at('alone'));
 });
 afterAll(async () => {
@@ -69,7 +69,7 @@ async function changedIn(out: string, type = 'Q3_K_M'): Promise<string[]> {
 }
 
 test('the plain file and the matrix are those of a run without --refine', async () => {
-  await mustRunQuantd([...words('plain'), '--calibration', 'default', ...MEASURE, '--solo']);
+  await mustRunQuantd([...words('plain'), '--calibration', 'default', ...MEASURE]);
   const plain = digestsOf(at('plain'));
   expect([...reference.keys()]).toEqual(['m-Q3_K_M.gguf', 'm-Q3_K_M_R.gguf', 'm-imatrix.gguf']);
   expect([...reference].filter(([file]) => !file.includes('_R'))).toEqual([...plain]);
@@ -79,7 +79,7 @@ test('the plain file and the matrix are those of a run without --refine', async 
 describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
   test('loads the refined file, which is nearer to the source', async () => {
     const text = { chunks: 12, ctx: 64 };
-    await mustRunQuantd(['convert', SOURCE, '--type', 'BF16', '--out', at('m.gguf'), '--solo']);
+    await mustRunQuantd(['convert', SOURCE, '--type', 'BF16', '--out', at('m.gguf')]);
     const files = ['m-Q3_K_M.gguf', 'm-Q3_K_M_R.gguf'].map((file) => at('alone', file));
     const scoring = [
       'score',
@@ -90,7 +90,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
       '--ctx',
       `${text.ctx}`,
     ];
-    const scores = scoresOf(parseEvents(await mustRunQuantd([...scoring, '--solo', '--json'])));
+    const scores = scoresOf(parseEvents(await mustRunQuantd([...scoring, '--json'])));
     const figures = await besideLlama(at('m.gguf'), scores, text);
     const [plain = 0, refined = 1] = figures
       .filter(({ what }) => /all.* kld$/.test(what))
@@ -103,7 +103,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
 test('kept moments spare the next run its measurement, unless they are damaged', async () => {
   const data = at('data');
   const measures = async (out: string): Promise<boolean> => {
-    const events = parseEvents(await mustRunQuantd([...refining(out), '--solo'], { data }));
+    const events = parseEvents(await mustRunQuantd([...refining(out)], { data }));
     expect(digestsOf(at(out))).toEqual(reference);
     return events.some(({ stage }) => stage === 'measure');
   };
@@ -111,7 +111,7 @@ test('kept moments spare the next run its measurement, unless they are damaged',
   const [folder = ''] = readdirSync(at('data', 'measurements'));
   const [file = ''] = readdirSync(at('data', 'measurements', folder)).sort();
   writeFileSync(at('data', 'measurements', folder, file), 'damaged');
-  expect((await runQuantd([...refining('damaged'), '--solo'], { data })).stdout).toContain(
+  expect((await runQuantd([...refining('damaged')], { data })).stdout).toContain(
     'moments are missing or damaged',
   );
   expect(await measures('damaged')).toBe(true);
@@ -161,12 +161,9 @@ test('a release names the method and its gain; it verifies and reproduces', {
 }, async () => {
   const [, ...requested] = refining('release');
   const data = at('publisher');
-  await mustRunQuantd(
-    ['release', ...requested, '--score-chunks', '2', '--keep-moments', '--solo'],
-    {
-      data,
-    },
-  );
+  await mustRunQuantd(['release', ...requested, '--score-chunks', '2', '--keep-moments'], {
+    data,
+  });
   const folder = at('release', 'm-GGUF');
   expect(digestsOf(folder)).toEqual(reference);
   const { lock } = lockFile.parse(
@@ -193,7 +190,7 @@ test('a release names the method and its gain; it verifies and reproduces', {
   expect([own.codes, stranger.codes]).toEqual([[], ['QD-6549']]);
   // Each refined tensor has a row group at least.
   expect(own.groups - stranger.groups).toBeGreaterThanOrEqual((await changedIn('alone')).length);
-  await mustRunQuantd(['reproduce', folder, '--source', SOURCE, '--solo']);
+  await mustRunQuantd(['reproduce', folder, '--source', SOURCE]);
   const later = await runQuantd([
     'release',
     ...words('release', SOURCE, 'Q8_0').slice(1),
@@ -203,7 +200,7 @@ test('a release names the method and its gain; it verifies and reproduces', {
   ]);
   expect(later.stdout).toContain('--refine is not as it was');
   const [, ...more] = refining('release', SOURCE, 'Q8_0');
-  await mustRunQuantd(['release', ...more, '--solo'], { data });
+  await mustRunQuantd(['release', ...more], { data });
   expect(new Set(digestsOf(folder).keys())).toEqual(new Set([...reference.keys(), 'm-Q8_0.gguf']));
 });
 
@@ -212,7 +209,7 @@ test.each(['qwen35', 'qwen35-moe', 'gpt-oss'])(
   { tags: 'long' },
   async (name) => {
     const source = `fixtures/published/${name}`;
-    await mustRunQuantd([...refining(name, source, 'Q4_0'), '--solo']);
+    await mustRunQuantd([...refining(name, source, 'Q4_0')]);
     const { tensors } = await readGguf(at(name, 'm-Q4_0.gguf'));
     const layers = Number(
       /"num_hidden_layers": (\d+)/.exec(readFileSync(`${source}/config.json`, 'utf8'))?.[1],
@@ -228,7 +225,7 @@ test.each(['qwen35', 'qwen35-moe', 'gpt-oss'])(
     expect(tensors.some(({ type }) => type === MXFP4.id)).toBe(name === 'gpt-oss');
     expect(await changedIn(name, 'Q4_0')).toEqual(wanted.map((tensor) => tensor.name));
     const files = ['m-Q4_0.gguf', 'm-Q4_0_R.gguf'].map((file) => at(name, file));
-    const scoring = ['score', source, ...files, '--ctx', '64', '--solo', '--json'];
+    const scoring = ['score', source, ...files, '--ctx', '64', '--json'];
     const [plain, refined] = scoresOf(parseEvents(await mustRunQuantd(scoring)));
     expect(refined?.all.kld.value).toBeLessThan(plain?.all.kld.value ?? 0);
   },

@@ -32,14 +32,12 @@ const figuresOf = (scores: readonly EventOf<'score'>[]): object[] =>
   scores.map(({ all, kinds }) => ({ all, kinds }));
 
 async function quantize(source: string, name: string, ...more: string[]): Promise<string> {
-  const words = ['--type', 'BF16,Q3_K_M', '--name', name, '--out', at('made'), '--solo'];
+  const words = ['--type', 'BF16,Q3_K_M', '--name', name, '--out', at('made')];
   return (await mustRunQuantd(['quantize', source, ...words, ...more])).stdout;
 }
 
 async function score(...words: string[]): Promise<EventOf<'score'>[]> {
-  return scoresOf(
-    parseEvents(await mustRunQuantd(['score', ...SHORT, ...words, '--solo', '--json'])),
-  );
+  return scoresOf(parseEvents(await mustRunQuantd(['score', ...SHORT, ...words, '--json'])));
 }
 
 beforeAll(async () => {
@@ -101,20 +99,20 @@ describe.skipIf(whyNoOracle() !== undefined)('beside the logits of llama.cpp', (
 test("each of the user's texts has a row", async () => {
   const messages = [{ role: 'user', content: 'How far is it?' }];
   writeFileSync(at('chats.jsonl'), `${JSON.stringify({ messages })}\n`.repeat(99));
-  const texts = ['--text', `${at('chats.jsonl')},LICENSE`, '--chunks=2', '--ctx=32', '--solo'];
+  const texts = ['--text', `${at('chats.jsonl')},LICENSE`, '--chunks=2', '--ctx=32'];
   const { stdout } = await mustRunQuantd(['score', SOURCE, file('Q3_K_M'), ...texts]);
   expect(stdout).toMatch(/60 tokens\n.*\n {2}chats.jsonl .*±.*\n {2}LICENSE .*\n {2}all /);
 });
 
 test('a file of another model is refused', async () => {
-  const run = await runQuantd(['score', 'fixtures/tiny-gemma4', file('Q3_K_M'), '--solo']);
+  const run = await runQuantd(['score', 'fixtures/tiny-gemma4', file('Q3_K_M')]);
   expect(run.stderr).toContain('QD-5312');
 });
 
 test('a damaged file is named, and the next run has the pass through the source', async () => {
   const bytes = readFileSync(file('Q3_K_M'));
   writeFileSync(at('damaged.gguf'), bytes.fill(255, bytes.length - 4096));
-  const words = ['score', SOURCE, ...SHORT, '--solo'];
+  const words = ['score', SOURCE, ...SHORT];
   const { stderr } = await runQuantd([...words, at('damaged.gguf')], { data: at('data') });
   expect(stderr).toMatch(/QD-5105.*of the file.*\n.*damaged.gguf/);
   const events = parseEvents(
@@ -175,6 +173,6 @@ describe('on a pool', { tags: 'long' }, () => {
     expect(scores).toHaveLength(2);
     expect(outputs.flatMap((output) => output.score ?? [])).toEqual(scores);
     expect(readdirSync(at('out/model-GGUF'))).toContain('quality.svg');
-    await mustRunQuantd(['reproduce', path, '--source', SOURCE, '--solo']);
+    await mustRunQuantd(['reproduce', path, '--source', SOURCE]);
   });
 });

@@ -11,8 +11,10 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import process from 'node:process';
-import { type Connection, connectOwn } from '../../cli/client/daemon.ts';
+import { type Connection, connectOwn, findDaemon, isBusy } from '../../cli/client/daemon.ts';
 import { daemonScript, launcher, root } from './built.ts';
+import { DAEMON_POOL } from './daemon-pool.ts';
+import { REAL_MODEL } from './real-model.ts';
 
 /** Longer than any run of the tests; a run that hangs must not hold up the others for ever. */
 const RUN_MS_MAX = 110_000;
@@ -36,11 +38,16 @@ interface RunOptions {
 }
 
 /**
- * Runs `quantd` with `words` and waits for its end, whatever it is. Without `data` it has a data
- * directory of its own, so that it neither meets nor disturbs a daemon that runs already.
+ * Runs `quantd` and waits until it exits. Without `data` the command sees no stored results of other commands, and
+ * never the user's own daemon.
  */
 export async function runQuantd(words: readonly string[], options: RunOptions = {}): Promise<Run> {
   if (options.data !== undefined) return await run(words, options.data, options);
+  const pool = process.env[DAEMON_POOL];
+  // These would replace the daemon, or leave it busy.
+  const needsOwn =
+    options.environment ?? options.signal ?? words.some((word) => OWN_DAEMON.test(word));
+  if (pool !== undefined && !needsOwn) return await runInPool(pool, words, options);
   const data = await makeScratch('data');
   try {
     return await run(words, data.path, options);
@@ -49,11 +56,41 @@ export async function runQuantd(words: readonly string[], options: RunOptions = 
   }
 }
 
+const OWN_DAEMON = /^--(solo|detach|threads|ram)\b/;
+const busy = new Set<string>();
+
+/** Starting a daemon takes longer than most commands, so each test process keeps some and clears their caches. */
+async function runInPool(
+  pool: string,
+  words: readonly string[],
+  options: RunOptions,
+): Promise<Run> {
+  const slotOf = (slot: number): string => join(pool, `${process.env['VITEST_POOL_ID']}-${slot}`);
+  let slot = 0;
+  while (busy.has(slotOf(slot))) slot++;
+  const data = slotOf(slot);
+  busy.add(data);
+  try {
+    return await run(words, data, options);
+  } finally {
+    const daemon = await findDaemon(data);
+    const isReusable = daemon !== undefined && !isBusy(daemon);
+    if (isReusable) await daemon.client.clean({ all: true });
+    const stale = isReusable ? join(data, 'source-digests.json') : data;
+    await rm(stale, { recursive: true, force: true, maxRetries: 5 });
+    busy.delete(data);
+  }
+}
+
 function run(words: readonly string[], data: string, options: RunOptions): Promise<Run> {
   const { directory = root, environment = {}, signal, timeoutMs = RUN_MS_MAX } = options;
+  // Node parses these certificates at every start, and only the real hub needs them.
+  const certificates = words.some((word) => word.includes(REAL_MODEL))
+    ? {}
+    : { NODE_EXTRA_CA_CERTS: undefined };
   const quantd = spawn(process.execPath, [launcher, ...words], {
     cwd: directory,
-    env: { ...process.env, NO_COLOR: '1', QUANTD_DATA: data, ...environment },
+    env: { ...process.env, ...certificates, NO_COLOR: '1', QUANTD_DATA: data, ...environment },
     stdio: ['ignore', 'pipe', 'pipe'],
     timeout: timeoutMs,
     ...(signal !== undefined && { signal }),

@@ -4,7 +4,7 @@
  *   POST /v1/clean   CleanRequest ──▶ CleanReport      (in a dry run: what would be deleted)
  */
 
-import { z } from 'zod';
+import * as z from 'zod';
 
 /** In a folder of finished moments: their list, and the mark of `--keep-moments`. */
 export const GRAM_INDEX = 'index';

@@ -7,7 +7,7 @@
 
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { z } from 'zod';
+import * as z from 'zod';
 import type { RecipeTensor } from '../models/categories.ts';
 import { parseBlockType, parseFtype } from './ftypes.ts';
 import { assignTypes, defaultOptions } from './type-rules.ts';
