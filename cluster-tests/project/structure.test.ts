@@ -202,13 +202,13 @@ describe('rooms', () => {
 });
 
 test('the glossary of ARCHITECTURE.md stays short', () => {
-  const [, words = ''] = /^## Words$(.*?)^## /ms.exec(read('ARCHITECTURE.md')) ?? [];
+  const [, words = ''] = /^## Glossary$(.*?)^## /ms.exec(read('ARCHITECTURE.md')) ?? [];
   const lines = words
     .split('\n')
     .filter((line) => line.startsWith('|'))
     .slice(2);
   expect(lines.length).toBeGreaterThan(10);
-  expect(lines.length).toBeLessThanOrEqual(30);
+  expect(lines.length).toBeLessThanOrEqual(15);
 });
 
 describe('"Where do I change it?" in ARCHITECTURE.md', () => {
