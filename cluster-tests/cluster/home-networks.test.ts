@@ -274,7 +274,7 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
       { data: coordinator.data },
     );
     expect(run.code, run.stdout).toBe(0);
-    expect(run.stdout).toContain('jumbo is left out, because its connection keeps breaking');
+    expect(run.stdout).toContain('jumbo is left out because its connection keeps dropping');
   });
 
   test('IPv6 alone, packets that get lost and a link that dies again and again hold up no run', async () => {

@@ -51,7 +51,8 @@ test('a machine finishes the tasks that it has, and leaves', async () => {
 
   await mustRunQuantd(['leave', '--after-task'], encoder);
   expect(await encoder.ended).toBe(0);
-  const refused = /^tower accepts no work at the moment: it leaves the cluster after its tasks$/;
+  const refused =
+    /^tower is not accepting work at the moment: it leaves the cluster after its tasks$/;
   await run.until((event) => event.type === 'notice' && refused.test(event.text));
   const { machines, run: left } = await overview();
   expect(machines.map(({ name }) => name)).toEqual(['nas']);

@@ -58,13 +58,13 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
 
     const words = ['quantize', SOURCE, '--type', 'Q4_K_M,Q8_0', '--out', at('secret'), '--json'];
     startRun(words, nas.data);
-    await sees(page, /tasks wait for a worker, and none is connected/);
+    await sees(page, /tasks are waiting for a worker, and none is connected/);
     await press(page, 'Cancel run 1');
     await sees(page, 'it was cancelled: the same command continues it');
     // The focus has stayed on the button.
     await page.getByRole('button', { name: 'Continue run 1' }).waitFor();
     await page.keyboard.press('Enter');
-    await sees(page, /tasks wait for a worker, and none is connected/);
+    await sees(page, /tasks are waiting for a worker, and none is connected/);
     const run = startRun(['attach', '--json'], nas.data);
 
     await press(page, 'Add a machine');
@@ -86,7 +86,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     ] as const;
 
     const giving = 'nas works coordinating the run';
-    const full = 'waits its offered disk has no room for the next task (--disk)';
+    const full = 'waits its offered disk has no space for the next task (--disk)';
     const half = await expectAll(both, { machines: [`<i>pi ${full}`, giving, `tower ${full}`] });
     expect(half.run).toMatchObject({ secondsLeft: null, limit: { kind: 'stuck' } });
     const { left = 0, total = 0, tensors = [] } = half.run ?? {};

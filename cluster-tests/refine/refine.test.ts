@@ -112,7 +112,7 @@ test('kept moments spare the next run its measurement, unless they are damaged',
   const [file = ''] = readdirSync(at('data', 'measurements', folder)).sort();
   writeFileSync(at('data', 'measurements', folder, file), 'damaged');
   expect((await runQuantd([...refining('damaged')], { data })).stdout).toContain(
-    'moments are missing or damaged',
+    'Gram matrices are missing or damaged',
   );
   expect(await measures('damaged')).toBe(true);
   const { stdout } = await mustRunQuantd(['clean', '--dry-run'], { data });

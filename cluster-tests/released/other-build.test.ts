@@ -77,7 +77,9 @@ test('a measurement is begun again, and its matrix is that of this build', async
   const [begun = ''] = readdirSync(at('data', 'measurements'));
   expect(readdirSync(at('data', 'measurements', begun)).length).toBeGreaterThan(0);
   const run = await mustRunQuantd([...words, '--json'], { data: at('data') });
-  expect(noticesOf(parseEvents(run))).toContainEqual(expect.stringContaining('measured again'));
+  expect(noticesOf(parseEvents(run))).toContainEqual(
+    expect.stringContaining('restarting the measurement'),
+  );
   expect(digestsOf(at('matrices'))).toEqual(digestsOf(at('alone')));
   expect(readdirSync(at('data', 'measurements'))).toEqual([]);
 });
@@ -87,7 +89,9 @@ test('outputs are begun again, and a finished one is not said to be done', async
   await mustRunQuantd([...QUANTIZE, '--out', at('reference')]);
   await killAt('quantize', 0.6, words);
   const run = await mustRunQuantd([...words, '--json'], { data: at('data') });
-  expect(noticesOf(parseEvents(run))).toContainEqual(expect.stringContaining('is started again'));
+  expect(noticesOf(parseEvents(run))).toContainEqual(
+    expect.stringContaining('computes different blocks'),
+  );
   expect(digestsOf(at('out'))).toEqual(digestsOf(at('reference')));
 
   const program = at('program', 'cli', 'quantd');

@@ -108,7 +108,7 @@ function swapping(right: WeakMap<Uint8Array, Uint8Array>): Undo {
 /** A run ends when a guest is put out, and the next one finds no words. */
 const losingWords: Undo = ({ offloading }) => {
   const onNotice = (text: string): void => {
-    if (text.includes('are out')) throw new FaultError(outputFaults.notEnoughDisk);
+    if (text.includes('are banned')) throw new FaultError(outputFaults.notEnoughDisk);
   };
   Object.assign(offloading.ports, { onNotice });
   const open = offloading.open.bind(offloading);
@@ -221,7 +221,7 @@ test.each(['silence', 'leaving', 'no bytes', 'refusal'] as const)(
       1,
     );
     expect(out).toEqual(
-      fail === 'refusal' ? [] : ['0 took work three times in a row and did not deliver it'],
+      fail === 'refusal' ? [] : ['0 accepted three tasks in a row without returning a result'],
     );
   },
 );

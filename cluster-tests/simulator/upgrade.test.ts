@@ -13,7 +13,7 @@ test('unfinished outputs of the older version are started again, and finished on
   for (let seed = 1; seed <= 40 && told.size < 2; seed++) {
     const { trace, violation } = await simulate(seed, { scenario, traced: true });
     expect(violation).toBeUndefined();
-    for (const event of ['QD-6001', 'is started again']) {
+    for (const event of ['QD-6001', 'it was started by a version of quantd']) {
       if (trace.some((line) => line.includes(event))) told.add(event);
     }
   }

@@ -56,7 +56,9 @@ test('a release counts the keys that have made it again', { tags: 'long' }, asyn
   writeFileSync(sent, `${line}${line}${own}`);
   const added = await release('Q8_0', '--add-rebuilt', sent);
   expect(added.code).toBe(0);
-  expect(added.stdout + added.stderr).toContain('lines of 1 key; the line of this machine itself');
+  expect(added.stdout + added.stderr).toContain(
+    'lines from 1 key; the line signed by this machine',
+  );
   const verified = async (): Promise<unknown> => {
     const run = await runQuantd(['verify', folder, '--json'], { data: at('reader') });
     return parseEvents(run).find(({ type }) => type === 'verified');

@@ -127,7 +127,7 @@ describe('a change', () => {
     const { findings, last } = await verify(copy);
     expect(new Set(findings.map(({ file }) => file))).toEqual(new Set(files));
     // The line of an attestation that was changed is signed by nobody, besides.
-    expect(last).toMatchObject({ type: 'fault', code: 'QD-6501', why: '5 faults' });
+    expect(last).toMatchObject({ type: 'fault', code: 'QD-6501', why: '5 errors' });
   });
 
   test('in signed blocks is found by making them again from the source', async () => {

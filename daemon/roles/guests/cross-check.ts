@@ -100,7 +100,7 @@ const TIMEOUT_MS_MAX = 12 * 3_600_000;
 const OPEN_PER_LEASE = 3;
 // Each takes memory for one extent or one layer's sums, and leaves the other streams to the home.
 const PULLS_MAX = 8;
-const MISSED = 'took work three times in a row and did not deliver it';
+const MISSED = 'accepted three tasks in a row without returning a result';
 
 /** A guest has not sent what it has signed. */
 class NotSent extends Error {}
@@ -374,7 +374,7 @@ export class CrossCheck<Asked extends Lease | StageLease> {
       if (each.owner === session.owner) each.leave.abort();
     const told = written.then(async () => {
       await Promise.all([this.#guestNetwork.ban(session.owner), this.#kind.onWithdrawn?.()]);
-      onNotice(`the guest ${why}: all of invite ${session.owner} are out (quantd peers)`);
+      onNotice(`the guest ${why}: all guests of invite ${session.owner} are banned (quantd peers)`);
     });
     this.#busy.add(told);
   }

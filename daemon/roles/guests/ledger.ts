@@ -25,8 +25,8 @@ const ledgerFaults = {
   damaged: {
     code: 'QD-8501',
     exit: exitCodes.environment,
-    what: 'the file about guests cannot be read',
-    hint: 'restore it from a copy, or move it away and make unfinished outputs again with --overwrite',
+    what: 'the guest ledger cannot be read',
+    hint: 'restore it from a backup, or move it aside and rebuild unfinished outputs with --overwrite',
   },
 } as const satisfies Record<string, FaultKind>;
 

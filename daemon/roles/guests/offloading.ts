@@ -63,7 +63,7 @@ export class Offloading {
         isDone = true;
       } catch (error) {
         if (!(error instanceof Withdrawn)) throw error;
-        this.ports.onNotice('what rests on the word of a guest that is out is measured again');
+        this.ports.onNotice('recomputing the sums that depend on a banned guest');
       } finally {
         // Only counts are new, which no result depends on.
         if (this.#kept.size > 0) await ledger.write().catch(() => undefined);
@@ -102,7 +102,7 @@ export class Offloading {
     const origin = { hubUrl, repository, commit };
     const [largest] = files.toSorted((a, b) => b.bytes - a.bytes);
     const closed = this.refuse(
-      `guests cannot help: ${repository} is not open to all without a token`,
+      `guests cannot help: ${repository} is not publicly readable without a token`,
     );
     const ask = once(async (): Promise<Ask | undefined> => {
       const isPublic = await guestAccess.guestNetwork

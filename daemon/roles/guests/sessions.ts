@@ -102,7 +102,9 @@ export class Sessions {
       this.#restsMs.set(peer, Math.min(REST_MS_MAX, restMs));
       if (!(why instanceof RefusedError) || this.#told.has(peer)) continue;
       this.#told.add(peer);
-      onNotice(`the guest ${name} takes no work: ${cleanName(reasonOf(why), WHY_CHARACTERS_MAX)}`);
+      onNotice(
+        `the guest ${name} is not accepting work: ${cleanName(reasonOf(why), WHY_CHARACTERS_MAX)}`,
+      );
     }
   }
 

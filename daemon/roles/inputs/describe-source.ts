@@ -127,7 +127,7 @@ async function describeDirectory(
   const leftOut = model.leftOut.map(leftOutNotice);
   const { files } = checkpoint;
   const found = source.remote?.notices ?? [];
-  const guess = `nothing names this model itself: it is called ${id}, unless you give --name`;
+  const guess = `the model has no name of its own: using ${id} (set one with --name)`;
   const unnamed = isGuess === true && request.kind !== 'imatrix' ? [guess] : [];
   const told = [
     ...[...found, ...notices, ...card.notices, ...unnamed],
@@ -176,8 +176,7 @@ async function describeFile(
     : await checkpointOfGguf(model, files, source, signal);
   const stored = storedInGguf(parts);
   const keys = hidden.map(({ key }) => key).join(', ');
-  const notices =
-    keys === '' ? [] : [`${named} names places on a disk, which are left out: ${keys}`];
+  const notices = keys === '' ? [] : [`${named} contains local paths, which are left out: ${keys}`];
   return { model, ...(measured && { measured }), name, files, notices, stored };
 }
 
@@ -253,11 +252,11 @@ async function readCard(
   try {
     const text = cardHead(parseTextFile(CARD, bytes));
     const { head, keys } = withoutPlaces(text === undefined ? undefined : await parseYaml(text));
-    const left = `${CARD} names places on a disk, which are left out: ${keys.join(', ')}`;
+    const left = `${CARD} contains local paths, which are left out: ${keys.join(', ')}`;
     return { head, notices: keys.length === 0 ? [] : [left] };
   } catch (error) {
     const why = reasonOf(error).split('\n')[0]?.replace(/:$/, '');
-    const text = `the metadata of ${CARD} cannot be read, so licence and tags are left out: ${why}`;
+    const text = `the metadata of ${CARD} cannot be read, so its licence and tags are left out: ${why}`;
     return { head: undefined, notices: [text] };
   }
 }

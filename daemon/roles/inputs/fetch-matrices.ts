@@ -52,7 +52,9 @@ export async function fetchMatrices(
       assert(remote !== undefined, 'a hub name opens a repository');
       const entry = (await source.list()).find(({ file }) => file === named);
       if (entry === undefined || entry.bytes > BYTES_MAX) {
-        const why = entry ? 'a matrix on a hub may have at most 2 GiB' : 'it is a whole repository';
+        const why = entry
+          ? 'an imatrix on a hub must not exceed 2 GiB'
+          : 'it is a whole repository';
         throw new FaultError(importanceFaults.fileMissing, { file: given, why });
       }
       const { file, bytes } = entry;

@@ -26,7 +26,7 @@ export async function fetchSource(
     await remote.fetch(wanted, (part) => progress.add(part), drain);
   } catch (error) {
     if (!drain.aborted) throw error;
-    throw new FaultError(runFaults.interrupted, { why: 'the source is not fetched yet' });
+    throw new FaultError(runFaults.interrupted, { why: 'the source has not been downloaded yet' });
   }
 }
 

@@ -183,7 +183,7 @@ test('conversations are recognized where nobody has said what a file is', async 
   const [recognized, raw] = [await open([chats], { recognize: true }), await open([chats])];
   expect(recognized.calibration.digest).toEqual(asked.calibration.digest);
   expect(recognized.notices).toEqual([
-    'given/c.jsonl has conversations and is measured as such; --no-chat measures it as it stands',
+    'given/c.jsonl contains conversations and is read as such; use --no-chat to read it as plain text',
   ]);
   // As it was measured before, and still is in a release that is made again.
   expect(raw.files[0]).toMatchObject({ chat: false, tokens: 1 + (await idsOf(lines)).length });
@@ -199,7 +199,7 @@ test('conversations are recognized where nobody has said what a file is', async 
   const { files, notices } = await open([other], { recognize: true });
   expect([files[0]?.chat, notices]).toEqual([
     false,
-    [expect.stringContaining('other.json is measured as it stands: it has no conversations')],
+    [expect.stringContaining('other.json is read as plain text: it has no conversations')],
   ]);
 });
 
@@ -280,7 +280,7 @@ test('any beginning of the default text has each kind in its share', async () =>
   }
   const more = await open([], { default: true, mixed: true, ctx: 512, chunks: kinds.length + 5 });
   expect(more.kinds).toHaveLength(kinds.length + 5);
-  expect(more.notices.join()).toContain(`for ${kinds.length} chunks`);
+  expect(more.notices.join()).toContain(`the first ${kinds.length} chunks`);
 });
 
 test.each([

@@ -124,7 +124,9 @@ function manyNotices({ chunks, files }: CalibrationRequest, calibration: Calibra
   const count = calibration.chunks.length;
   const isAgain = files.some(({ tokens }) => tokens !== undefined);
   if (chunks !== undefined || isAgain || count <= CHUNKS_PLENTY) return [];
-  return [`${count} chunks take long to measure, and most matrices have some 300: --chunks 300`];
+  return [
+    `${count} chunks will take a long time; most importance matrices use about 300 (--chunks 300)`,
+  ];
 }
 
 /** Reports the texts; returns the number of chunks. */
@@ -237,7 +239,7 @@ class Reading {
         },
       );
       const isUneven = inProportion < Math.min(kinds.length, fromChunk + (chunks ?? 0));
-      const uneven = `the text has all its kinds for ${inProportion} chunks: later ones lack some`;
+      const uneven = `only the first ${inProportion} chunks cover every kind of text; later ones lack some kinds`;
       const sha256 = hex(await this.#ports.kernels.sha256File(path, this.#signal));
       return {
         name,
@@ -345,10 +347,11 @@ interface Done extends FirstSample {
 function noticesOf(file: string, { sample, whyNot, format, isCut, isBare }: Done): string[] {
   const what = typeof sample?.content === 'string' ? `texts in ${format}` : 'conversations';
   return [
-    sample && `${file} has ${what} and is measured as such; --no-chat measures it as it stands`,
-    whyNot && `${file} is measured as it stands: it has no conversations (${whyNot})`,
-    isBare && `the model has no chat template: of ${file} only the texts are measured`,
-    isCut && `only the beginning of ${file} is measured, since it is long`,
+    sample &&
+      `${file} contains ${what} and is read as such; use --no-chat to read it as plain text`,
+    whyNot && `${file} is read as plain text: it has no conversations (${whyNot})`,
+    isBare && `the model has no chat template: only the message texts of ${file} are used`,
+    isCut && `${file} is long, so only its beginning is used`,
   ].filter((text) => typeof text === 'string');
 }
 

@@ -259,10 +259,10 @@ function codeNotices(
 ): string[] {
   const code = names.filter((name) => name.endsWith('.py')).length;
   const noticed: [boolean, string][] = [
-    [Object.hasOwn(config, 'auto_map'), 'config.json names code of its own (auto_map); ignored'],
+    [Object.hasOwn(config, 'auto_map'), 'config.json refers to custom code (auto_map); ignored'],
     [
       Object.hasOwn(tokenizerConfig, 'auto_map'),
-      'tokenizer_config.json names code of its own (auto_map); ignored',
+      'tokenizer_config.json refers to custom code (auto_map); ignored',
     ],
     [code > 0, `${code} Python ${code === 1 ? 'file is' : 'files are'} not run`],
   ];
@@ -303,7 +303,7 @@ class TopFiles {
   async bytes(file: string, bytesMax: number): Promise<Uint8Array> {
     const bytes = this.size(file);
     if (bytes > bytesMax) {
-      const why = `${bytes} bytes, where ${bytesMax} are allowed`;
+      const why = `${bytes} bytes, the limit is ${bytesMax}`;
       throw new FaultError(faults.fileTooLarge, { file, why });
     }
     return await readBytes(this.#reader(file), 0, bytes);

@@ -66,8 +66,8 @@ async function readEncoders(
   signal: AbortSignal,
 ): Promise<Model> {
   if (checkpoint === undefined || called === undefined) {
-    const why = 'towers are made of a checkpoint, and SOURCE is a GGUF';
-    throw new FaultError(modelFaults.noEncoders, { why, hint: "give the model's checkpoint" });
+    const why = 'vision and audio encoders need a checkpoint, but SOURCE is a GGUF';
+    throw new FaultError(modelFaults.noEncoders, { why, hint: "pass the model's checkpoint" });
   }
   const read = async (file: string) => {
     const bytes = await readSmall(source, file, CONFIG_BYTES_MAX, signal);

@@ -28,7 +28,7 @@ test.each<[string, string | Uint8Array, RegExp]>([
   ['a key twice', 'recipe = 1\nrecipe = 1', /^QD-5402 .*line 2/],
   ['brackets without end', `recipe = ${'['.repeat(200_000)}`, /^QD-5402 .*nested/],
   ['no UTF-8', Uint8Array.of(0x61, 0xff), /^QD-5401 .*\(given\/r\.toml\)/],
-  ['too large', '#'.repeat(1024 * 1024 + 1), /^QD-5416 .*1048577 bytes, where 1048576 are/],
+  ['too large', '#'.repeat(1024 * 1024 + 1), /^QD-5416 .*1048577 bytes, the limit is 1048576/],
   ['nothing', '', /^QD-5405 .*key recipe/],
   ['tables as deep as the file', `[${'a.'.repeat(100_000)}b]\nx = 1`, /^QD-5405 .*key recipe/],
 ])('%s', async (_, content, said) => {

@@ -25,7 +25,7 @@ export async function openGiven(
 ): ReturnType<OpenFile> {
   return await openFile(path).catch((cause: unknown) => {
     if (!(cause instanceof FaultError)) throw cause;
-    const { why = 'there is no regular file' } = cause.detail;
+    const { why = 'it is missing or not a regular file' } = cause.detail;
     throw new FaultError(faults.fileMissing, { file, why }, { cause });
   });
 }
@@ -36,7 +36,7 @@ export async function readGivenFile(given: GivenFile, openFile: OpenFile): Promi
   const reader = await openGiven(given, openFile);
   try {
     if (reader.bytes > bytesMax) {
-      const why = `${reader.bytes} bytes, where ${bytesMax} are allowed`;
+      const why = `${reader.bytes} bytes, the limit is ${bytesMax}`;
       throw new FaultError(faults.fileTooLarge, { file, why });
     }
     return await readBytes(reader, 0, reader.bytes);

@@ -61,4 +61,4 @@ export async function settleEarlierSums(
 }
 
 const OTHERS =
-  'another version of quantd had started this measurement and computes other numbers: it is measured again';
+  'restarting the measurement: it was started by a version of quantd that computes different numbers';

@@ -108,7 +108,9 @@ function keptIn(
     if (bytes !== undefined && hex(await kernels.sha256(bytes)) === hex(digest)) return bytes;
     // So the same command measures them again.
     await files.remove(GRAM_INDEX);
-    throw new FaultError(systemFaults.gone, { why: 'stored moments are missing or damaged' });
+    throw new FaultError(systemFaults.gone, {
+      why: 'the stored Gram matrices are missing or damaged',
+    });
   });
   return {
     entries,

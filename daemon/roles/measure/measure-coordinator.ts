@@ -402,7 +402,7 @@ export class MeasureCoordinator {
     if (news.length === 0) return;
     if (this.#of.badChunk !== undefined) throw this.#of.badChunk;
     for (const chunk of news) this.leftOut.add(chunk);
-    this.#notice(`chunk ${news.join(', ')} gives numbers that are not finite and is left out`);
+    this.#notice(`chunk ${news.join(', ')} produces NaN or infinity and is left out`);
     if (this.leftOut.size >= this.#groups.reduce((sum, size) => sum + size, 0)) {
       throw new FaultError(measureFaults.nothingLeft);
     }
@@ -422,21 +422,21 @@ function noticeOf(effect: OfPeer): string {
       return `is ${effect.times.toFixed(0)} times slower than it announced and gets fewer layers`;
     case 'broken':
       // The usual cause is a switch that drops large packets.
-      return 'is left out, because its connection keeps breaking: check cable and MTU';
+      return 'is left out because its connection keeps dropping: check the cable and MTU';
     case 'far':
       return `${farTexts[effect.gets]} (${linkText(effect.link)})`;
   }
 }
 
 const farTexts = {
-  groups: 'measures whole groups of chunks, so that less passes its internet connection',
+  groups: 'measures whole groups of chunks, to send less over its internet connection',
   layers: 'measures layers over its internet connection',
-  nothing: 'takes no part in measuring: the others would wait for its internet connection',
+  nothing: 'is not used for measuring: the others would wait for its internet connection',
 };
 
 function linkText({ toBytesPerSecond, fromBytesPerSecond }: LinkSpeed): string {
   const megabytes = (bytes: number): string => (bytes / 1e6).toFixed(1);
-  return `${megabytes(toBytesPerSecond)} MB/s there, ${megabytes(fromBytesPerSecond)} back`;
+  return `${megabytes(toBytesPerSecond)} MB/s out, ${megabytes(fromBytesPerSecond)} back`;
 }
 
 // Far links: the connections to machines in other homes, as fast as a measurement assumes them.

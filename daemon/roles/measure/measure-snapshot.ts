@@ -22,8 +22,9 @@ export function measureSnapshot(
     peer === LOCAL_PEER ? 'the coordinator' : machines.share(peer).name;
   const stageOf = (peer: PeerId) => measurement.stages.find(({ peers }) => peers.includes(peer));
   const whyIdle = (peer: PeerId): string => {
-    if (measurement.missing === 0) return 'all chunks have passed; their sums are being added';
-    if (stageOf(peer) === undefined) return 'has no layers: others are faster, or have more room';
+    if (measurement.missing === 0) return 'all chunks are done; adding up their sums';
+    if (stageOf(peer) === undefined)
+      return 'has no layers: other machines are faster or have more space';
     return 'has run its layers; the others are still running theirs';
   };
   const running = ({ from, to }: { from: number; to: number }): Activity => {
@@ -60,7 +61,7 @@ export function measureSnapshot(
       const here = [...machines.here.values()];
       const hasWork = here.some(({ peer, calls }) => calls.size > 0 || stageOf(peer) !== undefined);
       if (hasWork || measurement.missing === 0) return undefined;
-      return 'the layers wait for a worker with threads, memory and disk for them';
+      return 'the layers are waiting for a worker with enough threads, memory and disk';
     },
   };
 }

@@ -101,8 +101,8 @@ export function checkRunnable(
   if (imatrix !== undefined && whyNotScored(described.whole) !== undefined) return;
   const fault = {
     ...measureFaults.gguf,
-    what: 'mixes and refining need an unquantized source of a family that quantd knows',
-    hint: 'give the checkpoint, or a GGUF in BF16, F16 or F32; or use --type without --size, --fits and --refine',
+    what: 'mixes and refining need an unquantized source of a supported model family',
+    hint: 'pass the checkpoint, or a GGUF in BF16, F16 or F32; or use --type without --size, --fits and --refine',
   };
   throw new FaultError(fault, { why: whyNotMeasured(described.whole) });
 }

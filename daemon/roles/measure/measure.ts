@@ -147,7 +147,7 @@ async function guestsOf(
   // The states that a guest gets tell the tokens.
   if (calibration.files.length === 0 || isNamed) return guests;
   return offloading?.refuse(
-    'guests do not measure, since they would see your text: --share-calibration lets them',
+    'guests do not measure, since they would see your text: allow it with --share-calibration',
   );
 }
 
@@ -172,7 +172,7 @@ export async function measureAll(
     if (large > GRAM_TOLD_BYTES) {
       report({
         type: 'notice',
-        text: `writing ${sizeText(large)} of moments into the data directory`,
+        text: `writing ${sizeText(large)} of Gram matrices to the data directory`,
       });
     }
     const { entries, experts, losses } = await finish(coordinator, model, writer);

@@ -207,7 +207,8 @@ export class OffloadedGroups {
             signal,
           });
           const found = await this.#digest(layer, group, into);
-          if (hex(found) !== hex(digest)) throw new Error('they are not the signed sums');
+          if (hex(found) !== hex(digest))
+            throw new Error('the sums do not match the signed digest');
         };
         await retry(attempt, ports.clock, signal);
         checkSums(statistics, into);

@@ -169,7 +169,8 @@ export async function prepare(
   const wanted = await passOf(signed);
   const older = signed === undefined ? await passOf(false) : undefined;
   if (older && (await isBegun(namesOf(older, calibration, ports), ports.measurements))) {
-    const text = 'this measurement was begun without signed sums: its matrix gets the older form';
+    const text =
+      'this measurement was started without signed sums, so its imatrix uses the older format';
     report({ type: 'notice', text });
     return await preparePass(older, calibration, ports, report);
   }
@@ -181,7 +182,7 @@ export async function prepare(
   // A stored matrix may have lost its moments, and would be measured again in the older form.
   if (older && !moments && (await isFinished(older)) && !(await isFinished(wanted))) {
     const text =
-      "the stored matrix has the older form; after quantd clean --all it is measured in today's";
+      'the cached imatrix has the older format; run quantd clean --all to recompute it in the current one';
     report({ type: 'notice', text });
     return await preparePass(older, calibration, ports, report);
   }

@@ -225,7 +225,7 @@ function checkLease(lease: StageLease, { layers, boundaries }: MeasuredModel): S
     from < to && to <= layers.length && boundaries[from] && (boundaries[to] || !lease.leavesState);
   const isInside = collect.every((layer) => layer >= from && layer < to);
   if (isStage && isInside && chunks.length > 0) return lease;
-  throw new Error('the lease is for no stage of the model');
+  throw new Error('the lease does not name a valid stage of the model');
 }
 
 // Stage weights: layers in memory, ready to run.

@@ -74,7 +74,8 @@ test('a machine that offers too little memory is told how much is needed, and th
     },
     ...{ sumsBytesLargest: 7 * MIB, sumsBytes: 14 * MIB, isWhole: true, ubatchChunksMax: 4 },
   };
-  const refusal = /^QD-5301 .*: a chunk of 512 tokens needs (\d+) bytes, 67108864 are offered$/;
+  const refusal =
+    /^QD-5301 .*: a chunk of 512 tokens needs (\d+) bytes, but only 67108864 are offered$/;
   const refused = (): unknown => planUbatches({ ...sizes, memoryBytes: 64 * MIB });
   expect(refused).toThrow(refusal);
   let said = '';

@@ -58,7 +58,7 @@ export function planUbatches(sizes: UbatchSizes): UbatchPlan {
     const ubatch = isWhole ? largestUbatch(sizes, slice, ubatchMax) : fitting;
     return { waveChunks: ubatch, sliceChunks: slice, scratchBytes: sizes.scratchBytes(slice) };
   }
-  const why = `a chunk of ${positions} tokens needs ${leastUbatchBytes(sizes)} bytes, ${memoryBytes} are offered`;
+  const why = `a chunk of ${positions} tokens needs ${leastUbatchBytes(sizes)} bytes, but only ${memoryBytes} are offered`;
   throw new FaultError(measureFaults.notEnoughMemory, { why });
 }
 

@@ -91,7 +91,7 @@ export class Admission {
     const { state } = this.#owned();
     if (options.uses < 1 || options.uses > INVITE_USES_MAX) {
       throw new FaultError(clusterFaults.badOption, {
-        why: `--uses is not 1 to ${INVITE_USES_MAX}`,
+        why: `--uses must be between 1 and ${INVITE_USES_MAX}`,
       });
     }
     const id = cryptography.random(INVITE_ID_BYTES);

@@ -80,7 +80,9 @@ export async function adoptAnswer(
   const roster = new Roster(token.cluster, membership.ports.cryptography.verify, answer.records);
   const record = roster.member(membership.self);
   if (record === undefined) {
-    throw new FaultError(joinFaults.badAnswer, { why: 'it does not say that this is a member' });
+    throw new FaultError(joinFaults.badAnswer, {
+      why: 'it does not list this machine as a member',
+    });
   }
   await membership.update((state) => {
     const isGuest = token.role === 'guest';

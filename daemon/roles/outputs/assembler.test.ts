@@ -276,7 +276,7 @@ test('blocks of other kernels are made again, and a sealed file of them is not t
   expect(await last.verify(() => undefined, signal)).toEqual([]);
   await last.seal();
   await last.close();
-  await expect(open('ab'.repeat(32))).rejects.toThrow(/QD-6001.*another version/);
+  await expect(open('ab'.repeat(32))).rejects.toThrow(/QD-6001.*written by a version/);
   await (await open()).close();
   await directory.close();
 });

@@ -40,7 +40,7 @@ export const COMMIT_BYTES: number = 32 * 1024 * 1024;
 
 /** The notice if other kernels have made the blocks of a file. */
 export function beginsAgain(file: string): string {
-  return `${file} is started again: another version of quantd had started it and computes other blocks`;
+  return `restarting ${file}: it was started by a version of quantd that computes different blocks`;
 }
 
 export class Assembler implements OutputAssembler {
@@ -111,7 +111,7 @@ export class Assembler implements OutputAssembler {
       }
       if (journal.arithmetic !== output.arithmetic) {
         if (file.state === 'sealed') {
-          const why = 'another version of quantd made it and computes other blocks';
+          const why = 'it was written by a version of quantd that computes different blocks';
           throw new FaultError(outputFaults.otherPlan, { file: output.file, why });
         }
         ports.onNotice?.(beginsAgain(output.file));

@@ -156,7 +156,7 @@ export async function finishOutputs(
   const forget = async (remote: RemoteAssembler): Promise<void> => {
     const { file } = remote.output;
     if (await remote.end(true)) await record.remove(remote.output);
-    else onNotice(`${remote.name} may still have ${file}, which is here now`);
+    else onNotice(`${remote.name} may still have a copy of ${file}, which is now on this machine`);
   };
   if (!isLeft && remotes.length > 0) {
     // Each byte is fetched and then verified.

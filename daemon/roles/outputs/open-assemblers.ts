@@ -254,7 +254,7 @@ class Opening {
     const away = placedBefore.filter((on) => on.directory !== undefined && !here.has(on.peer));
     const names = away.map(({ name }) => name).join(', ');
     if (names !== '') {
-      onNotice(`${names} is offline: its outputs are made again here; its copies stay there`);
+      onNotice(`${names} is offline: rebuilding its outputs here; its copies stay there`);
     }
     return placedBefore.filter(({ peer }) => here.has(peer));
   }
@@ -307,14 +307,14 @@ class Opening {
     if (away.length === 0) return;
     const names = [...new Set(away)].join(', ');
     onNotice?.(
-      `${names} has outputs of this run and is offline: they are made again elsewhere in 2 minutes`,
+      `${names} has outputs of this run and is offline: they will be rebuilt elsewhere in 2 minutes`,
     );
   }
 
   /** The machine cannot continue the output. If it comes back in time, it can delete what it has. */
   #giveUp(index: number, output: PlannedOutput, on: PlacedOn, why: string): void {
     this.#leftovers.push(this.#remote(index, output, on));
-    this.#parts.spread?.onNotice(`${output.file} is made again on another disk: ${why}`);
+    this.#parts.spread?.onNotice(`rebuilding ${output.file} on another disk: ${why}`);
   }
 
   /** Opens outputs that have not begun anywhere, or cannot continue where they have. */
@@ -345,7 +345,7 @@ class Opening {
       const refusals = [...this.#refusals].map(([each, why]) => `${this.#nameOf(each)}: ${why}`);
       throw new FaultError(assemblyFaults.noSpace, {
         file: waiting[at]?.file ?? '',
-        why: [`${sizes[at]?.bytes} bytes are needed in one place`, ...refusals].join('; '),
+        why: [`${sizes[at]?.bytes} bytes are needed on one disk`, ...refusals].join('; '),
       });
     });
   }

@@ -205,7 +205,8 @@ export class RemoteAssembler implements OutputAssembler {
       const { digest, path = file, stored = new Uint8Array() } = answer;
       onPart(answer);
       if (digest !== undefined) [this.sha256, this.path] = [hex(digest), path];
-      else if (this.#store(stored, true).length === 0) throw new RefusedError('it seals nothing');
+      else if (this.#store(stored, true).length === 0)
+        throw new RefusedError('it did not seal the output');
     };
     this.#isVerifying = true;
     await this.#call({ kind: 'seal', output: this.at }, { signal, onPart, use });
@@ -220,7 +221,7 @@ export class RemoteAssembler implements OutputAssembler {
 
   drain(): void {
     if (this.isSealed || this.#isConnected()) return;
-    this.#events?.failed(new FaultError(runFaults.interrupted, { why: `${this.name} is away` }));
+    this.#events?.failed(new FaultError(runFaults.interrupted, { why: `${this.name} is offline` }));
     this.#over.abort();
   }
 

@@ -277,7 +277,7 @@ export class FileChains {
     const { digest } = await this.#hash(new Uint8Array(0), state);
     const wanted = digestOf(fileDigests, file);
     if (hex(digest) === wanted) return;
-    throw this.open(file, `SHA-256 ${hex(digest)}, where the repository says ${wanted}`);
+    throw this.open(file, `SHA-256 ${hex(digest)}, but the repository lists ${wanted}`);
   }
 
   /** Continues the chain at a holder of the piece, or downloads it again if no holder is left. */
@@ -291,7 +291,7 @@ export class FileChains {
       const { pieces, chain } = await this.#fetch(piece, state);
       if (isSameFragments(pieces, record.fragments)) return chain;
     }
-    throw this.open(piece.file, 'the hub now sends other data than was used', piece.offset);
+    throw this.open(piece.file, 'the hub now sends different data than was used', piece.offset);
   }
 
   async #ask(holder: PeerId, piece: FilePiece, state: Uint8Array): Promise<ChainLink | undefined> {
@@ -370,6 +370,6 @@ const originFaults = {
     code: 'QD-6801',
     exit: exitCodes.mismatch,
     what: 'a file that the machines downloaded does not match the repository; it was deleted',
-    hint: 'run the same command again: it downloads this file again; no output contains it',
+    hint: 'run the same command to download the file again; no output contains the bad data',
   },
 } as const satisfies Record<string, FaultKind>;

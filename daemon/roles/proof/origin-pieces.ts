@@ -249,7 +249,9 @@ export class OriginPieces {
   async #openReader(origin: SourceOrigin): Promise<OriginReader> {
     const { clock, openOrigin } = this.#parts;
     const tooLong = new AbortController();
-    const cancel = clock.after(OPEN_MS_MAX, () => tooLong.abort(new Error('the hub is silent')));
+    const cancel = clock.after(OPEN_MS_MAX, () =>
+      tooLong.abort(new Error('the hub is not responding')),
+    );
     try {
       return await openOrigin(origin, tooLong.signal);
     } finally {

@@ -82,7 +82,8 @@ export class SourceProof implements Pick<Source, 'read'> {
   used(peer: PeerId, task: number): void {
     for (const piece of taskPieces(this.#plan, task)) {
       const fragments = this.#claims.get(claimKey(peer, piece));
-      if (fragments === undefined) throw this.chains.open(piece.file, 'nobody says what was used');
+      if (fragments === undefined)
+        throw this.chains.open(piece.file, 'no machine reported which source bytes it used');
       this.chains.note(peer, piece, fragments);
     }
   }

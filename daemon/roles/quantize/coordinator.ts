@@ -208,7 +208,7 @@ export class Coordinator {
     // Reported once for each time of waiting.
     if (now - sinceMs < WAITING_NOTICE_MS) return;
     this.#waitingSinceMs = Number.POSITIVE_INFINITY;
-    const text = `${this.#schedule.waiting} tasks wait for a worker: quantd invite, quantd peers`;
+    const text = `${this.#schedule.waiting} tasks are waiting for a worker: quantd invite, quantd peers`;
     this.#parts.onNotice(text, 'waiting');
   }
 
@@ -246,7 +246,7 @@ export class Coordinator {
       if (!signal.aborted) this.#answered(peer, task, extents);
     } catch (error) {
       if (!signal.aborted) {
-        this.#machines.refused(peer, 'accepts no work at the moment', error);
+        this.#machines.refused(peer, 'is not accepting work at the moment', error);
         this.#feed({ kind: 'task-declined', peer, task });
       }
     }
@@ -274,7 +274,7 @@ export class Coordinator {
           peer === LOCAL_PEER ||
           this.#parts.cluster?.isSigned(peer, attestedBytes(made), signature);
         if (isAll && isSigned) return use(answer);
-        throw new RefusedError('it did not sign what it made');
+        throw new RefusedError('it did not sign its result');
       },
     });
   }
@@ -303,7 +303,7 @@ export class Coordinator {
     const { signature, fragments = [], detour } = answer;
     this.#machines.detour(peer, detour);
     if (peer !== LOCAL_PEER && proof?.claim(peer, task, fragments) === false) {
-      throw new RefusedError('it does not say what it fetched');
+      throw new RefusedError('it did not report what it downloaded');
     }
     proof?.used(peer, task);
     const made = answer.made.map(({ unit, digest }) => ({ unit, digest }));

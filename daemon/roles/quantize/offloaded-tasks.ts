@@ -137,7 +137,7 @@ export class OffloadedTasks {
     if (lost.length === 0 || assembler?.isSealed !== true) return lost;
     for (const each of news) this.#forgotten[output]?.add(each);
     onNotice(
-      `${assembler.output.file} was finished earlier and may have blocks of a guest that is out: make it again with --overwrite`,
+      `${assembler.output.file} was finished earlier and may contain blocks from a banned guest: rebuild it with --overwrite`,
     );
     return [];
   }

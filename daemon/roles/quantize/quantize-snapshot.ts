@@ -53,24 +53,25 @@ export class QuantizeSnapshot implements Snapshot {
       const isLocal = peer === LOCAL_PEER;
       const source = this.#parts.proof ? 'the hub' : isLocal ? 'its disk' : 'the network';
       const waitsFor = calls.every(({ isAnswered }) => isAnswered)
-        ? 'its blocks are on their way into the files'
-        : `the weights of its task are on their way from ${source}`;
+        ? 'its blocks are being written to the files'
+        : `the weights for its task are being read from ${source}`;
       return { work: 'quantizing', waitsFor };
     });
   }
 
   #whyIdle(): string {
     if (this.#schedule.waiting > 0)
-      return 'its offered disk has no room for the next task (--disk)';
-    if (this.#left.size > 0) return 'has made its share; the others are finishing theirs';
-    return 'all blocks are made; the files are being verified';
+      return 'its offered disk has no space for the next task (--disk)';
+    if (this.#left.size > 0) return 'has finished its share; the others are finishing theirs';
+    return 'all blocks are computed; the files are being verified';
   }
 
   stuck(): string | undefined {
     const { waiting, leases } = this.#schedule;
     if (waiting === 0 || leases > 0) return undefined;
-    const why = this.#machines.here.size > 1 ? 'none here can take them' : 'none is connected';
-    return `${waiting} tasks wait for a worker, and ${why}`;
+    const why =
+      this.#machines.here.size > 1 ? 'no connected worker can take them' : 'none is connected';
+    return `${waiting} tasks are waiting for a worker, and ${why}`;
   }
 
   share(secondsOf: (task: Task) => number, progress: RunProgress): number | undefined {

@@ -181,7 +181,7 @@ export class Rechecks {
       const assembler = assemblers[output];
       if (assembler?.isSealed !== true || !made.has(peer)) continue;
       onNotice(
-        `${assembler.output.file} was finished earlier with blocks of ${name}: make it again with --overwrite`,
+        `${assembler.output.file} was finished earlier with blocks from ${name}: rebuild it with --overwrite`,
       );
     }
   }

@@ -81,7 +81,7 @@ export class RunQueue implements LocalRuns {
         await this.#end(held, 'failed', new FaultError(queueFaults.keepsCrashing).toMessage());
       } else {
         this.#held.set(record.run, held);
-        this.#ports.log.write('info', `${wordsFor(record)} is continued`, { run: record.run });
+        this.#ports.log.write('info', `resuming ${wordsFor(record)}`, { run: record.run });
       }
     }
     this.#beginNext();

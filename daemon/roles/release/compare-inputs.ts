@@ -59,7 +59,7 @@ async function compareFile(
 ): Promise<void> {
   const found = await openFile(path).catch((cause: unknown) => {
     if (!(cause instanceof FaultError)) throw cause;
-    throw other(wanted.file, 'it is not there');
+    throw other(wanted.file, 'it is missing');
   });
   await found.close();
   const digest = hex(await kernels.sha256File(path, drain));

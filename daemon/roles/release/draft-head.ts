@@ -213,7 +213,7 @@ export async function keptHead(
     hashPieces(it, evenPieces(it.bytes), context),
   );
   if (hex(digest) !== output.sha256) {
-    throw new FaultError(makeFaults.keptHead, { file, why: 'it is not the one of the lockfile' });
+    throw new FaultError(makeFaults.keptHead, { file, why: 'it does not match the lockfile' });
   }
   // With --overwrite the model may be another one.
   const source = await ports.openSource(`${place}/${file}`, { signal });

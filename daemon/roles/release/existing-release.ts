@@ -42,7 +42,7 @@ export async function joinExisting(
   const staying = replaceTypes ? new Set<string>() : files;
   const { request, kept } = withKept(withLayout(asked, all), { lock, place, files: staying });
   if (kept.length > 0) {
-    const text = `the release keeps ${kept.join(', ')}; to take a type out of it, delete its file first`;
+    const text = `the release keeps ${kept.join(', ')}; to remove a type, delete its file first`;
     report({ type: 'notice', text });
   }
   return { request, lock, files };

@@ -7,25 +7,25 @@ export const publishFaults = {
     code: 'QD-6301',
     exit: exitCodes.usage,
     what: 'nothing was sent',
-    hint: 'the same command with --yes sends what is listed; --dry-run lists it alone',
+    hint: 'add --yes to upload the listed files, or --dry-run to only list them',
   },
   unfinished: {
     code: 'QD-6302',
     exit: exitCodes.input,
     what: 'the folder is not finished',
-    hint: 'let the run that makes it finish: the command that began it continues it',
+    hint: 'wait for its run to finish, or resume it with the command that started it',
   },
   badCard: {
     code: 'QD-6303',
     exit: exitCodes.input,
     what: 'the metadata of the model card is invalid',
-    hint: 'correct the YAML at the beginning of README.md',
+    hint: 'fix the YAML front matter of README.md',
   },
   empty: {
     code: 'QD-6304',
     exit: exitCodes.input,
     what: 'the folder contains nothing to publish',
-    hint: 'give the folder that quantd release made',
+    hint: 'pass a folder created by quantd release',
   },
   notRegular: {
     code: 'QD-6305',
@@ -37,7 +37,7 @@ export const publishFaults = {
     code: 'QD-6306',
     exit: exitCodes.mismatch,
     what: 'a file does not match SHA256SUMS',
-    hint: 'quantd verify FOLDER lists all differences',
+    hint: 'run quantd verify FOLDER to list all differences',
   },
   noToken: {
     code: 'QD-6307',
@@ -48,13 +48,13 @@ export const publishFaults = {
   privateText: {
     code: 'QD-6309',
     exit: exitCodes.input,
-    what: 'the folder tells of a calibration text that may be private',
-    hint: '--share-calibration sends it',
+    what: 'the folder contains or names a calibration text that may be private',
+    hint: 'add --share-calibration to upload it anyway',
   },
   notReceived: {
     code: 'QD-6308',
     exit: exitCodes.mismatch,
     what: 'the repository does not list a file as it was sent',
-    hint: 'run the same command again: it sends what differs',
+    hint: 'run the same command again to upload the files that differ',
   },
 } as const satisfies Record<string, FaultKind>;

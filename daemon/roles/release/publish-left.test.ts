@@ -209,7 +209,7 @@ test('a machine that is away is named before anything is sent; a list alone tell
     file: 'a-small.gguf',
     why: 'machine a: absent',
   });
-  expect((await faultOf({}, { network: () => undefined })).detail.why).toMatch(/in no cluster/);
+  expect((await faultOf({}, { network: () => undefined })).detail.why).toMatch(/not in a cluster/);
   const events = await run({ confirmed: false });
   expect(events.find((event) => event.type === 'notice')).toMatchObject({
     text: expect.stringContaining('a-small.gguf could not be sent now: machine a'),

@@ -240,7 +240,7 @@ test('a storage that is busy for a moment, and a private repository', async () =
 test('the files that the repository then lists are compared with those that were sent', async () => {
   put();
   hub.rule({ at: 'hub', path: '/tree/', trouble: { kind: 'text', text: '[]' } });
-  expect(await faultOf()).toMatch(/QD-6308.*it is not there/);
+  expect(await faultOf()).toMatch(/QD-6308.*it is missing/);
 });
 
 test('folders that are not as they should be', async () => {
@@ -250,7 +250,7 @@ test('folders that are not as they should be', async () => {
   expect(await faultOf()).toMatch(/QD-6303.*no head/);
   put({ 'README.md': '---\na: [\n---\n', SHA256SUMS: '' });
   rmSync(join(folder, 'SHA256SUMS'));
-  expect(await faultOf()).toMatch(/QD-6303.*no YAML/);
+  expect(await faultOf()).toMatch(/QD-6303.*not valid YAML/);
   put({ 'README.md': CARD.replace('apache-2.0', 'Apache 2.0'), SHA256SUMS: '' });
   rmSync(join(folder, 'SHA256SUMS'));
   expect(await faultOf()).toMatch(/QD-6303.*license must be the name of a licence/);

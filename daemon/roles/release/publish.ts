@@ -157,7 +157,7 @@ class Publication {
   ): Promise<SentFile[]> {
     const names = entries.map(({ file }) => file);
     if (!names.includes(LOCK_FILE)) {
-      const text = `there is no ${LOCK_FILE}: nobody can make this again from it`;
+      const text = `there is no ${LOCK_FILE}: nobody will be able to reproduce these files`;
       this.#report({ type: 'notice', text });
     }
     const total = entries.reduce((sum, { bytes }) => sum + bytes, 0);
@@ -201,7 +201,7 @@ class Publication {
     const out = folder.replace(/\/[^/]+$/, '');
     const again = lock && releaseCommand(lock, { at, out, isNamed: false });
     const where = again?.includes('$SOURCE') ? ' (SOURCE is the checkpoint)' : '';
-    const hint = `this takes it and its name out${where}: ${again ?? hidingCommand(at(file))}; --share-calibration sends it`;
+    const hint = `to remove it and its name${where}: ${again ?? hidingCommand(at(file))}; or add --share-calibration to upload it`;
     const fault = new FaultError(publishFaults.privateText, { file, hint });
     if (!this.#request.dryRun) throw fault;
     this.#report({ type: 'notice', text: `${file}: ${publishFaults.privateText.what}; ${hint}` });
@@ -227,7 +227,10 @@ class Publication {
         error instanceof FaultError &&
         isOneOf(error.kind, [handledFaults.hubUnreachable, handledFaults.hubOffline]);
       if (this.#request.confirmed || !isAway) throw error;
-      this.#report({ type: 'notice', text: 'the hub was not reached: what it has is not known' });
+      this.#report({
+        type: 'notice',
+        text: 'the hub was not reached, so the repository contents are unknown',
+      });
       return 'unknown';
     }
   }
@@ -314,7 +317,7 @@ class Publication {
   async #received(files: readonly SentFile[], deleted: readonly string[]): Promise<PublishedState> {
     const listed = await this.#target.list(this.#signal);
     if (listed === undefined) {
-      throw new FaultError(publishFaults.notReceived, { why: 'the repository cannot be seen' });
+      throw new FaultError(publishFaults.notReceived, { why: 'the repository is not visible' });
     }
     for (const sent of files) {
       // The hub adds lines of its own to this file.
@@ -322,7 +325,7 @@ class Publication {
       const there = listed.files.get(sent.file);
       if (there !== undefined && (await this.#target.isSame(there, sent, this.#signal))) continue;
       const why =
-        there === undefined ? 'it is not there' : `${there.sha256 ?? there.blob} is there`;
+        there === undefined ? 'it is missing' : `the repository has ${there.sha256 ?? there.blob}`;
       throw new FaultError(publishFaults.notReceived, { file: sent.file, why });
     }
     const file = deleted.find((each) => listed.files.has(each));
@@ -388,12 +391,12 @@ function checkSums(files: readonly SentFile[], sums: ReadonlyMap<string, string>
     if (sha256 === wanted) continue;
     if (sha256 === undefined) {
       const hint =
-        'repeat quantd release: it makes the file again, or drops a type that you no longer name';
-      throw new FaultError(publishFaults.otherSums, { file, why: 'it is not there', hint });
+        'run quantd release again: it rebuilds the file, or drops its type if you no longer request it';
+      throw new FaultError(publishFaults.otherSums, { file, why: 'it is missing', hint });
     }
     throw new FaultError(publishFaults.otherSums, {
       file,
-      why: `${sha256}, where it says ${wanted}`,
+      why: `${sha256}, expected ${wanted}`,
     });
   }
 }

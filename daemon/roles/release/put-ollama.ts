@@ -34,7 +34,8 @@ export async function putOllama(
   });
   const files = ollamaFiles(prompt ?? '', model.general);
   if (files === undefined) {
-    const text = "the release has no template for Ollama: the model's own is not that of Gemma 4";
+    const text =
+      "the release has no template for Ollama: the model's chat template is not Gemma 4's";
     report({ type: 'notice', text });
   }
   for (const [file, text] of Object.entries(files ?? {})) {
@@ -42,7 +43,7 @@ export async function putOllama(
     const ours = [hex(sha256(encoded(text))), ...(existing?.files ?? []).map((old) => old.sha256)];
     if (there !== undefined && !ours.includes(hex(sha256(there)))) {
       await openFolder(`${place}.private`).write(file, there);
-      report({ type: 'notice', text: `${file} is replaced: yours is in ${place}.private now` });
+      report({ type: 'notice', text: `replaced ${file}: your version is now in ${place}.private` });
     }
     await folder.put(file, text);
   }

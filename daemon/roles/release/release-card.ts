@@ -74,7 +74,12 @@ export async function lintHead(
   try {
     return lintCard(head === '' ? undefined : await parseYaml(head), head);
   } catch (error) {
-    return [{ severity: 'fault', text: `its head is no YAML: ${reasonOf(error).split('\n')[0]}` }];
+    return [
+      {
+        severity: 'fault',
+        text: `its front matter is not valid YAML: ${reasonOf(error).split('\n')[0]}`,
+      },
+    ];
   }
 }
 
@@ -83,7 +88,7 @@ export function refuseFaulty(file: string, findings: readonly CardFinding[]): vo
   const faults = findings.filter(({ severity }) => severity === 'fault');
   if (faults.length === 0) return;
   const why = faults.map(({ key, text }) => (key === undefined ? text : `${key} ${text}`));
-  const hint = `correct the YAML at the beginning of ${file}`;
+  const hint = `fix the YAML front matter of ${file}`;
   throw new FaultError(publishFaults.badCard, { file, why: why.join('; '), hint });
 }
 
@@ -169,7 +174,7 @@ async function editedCard(
   if (!isIntact || isReplaced) {
     const file = `README-${digest.slice(0, 8)}.md`;
     await openFolder(`${place}.private`).write(file, bytes);
-    const text = `words of ${CARD_FILE} are replaced: the old card is in ${place}.private/${file}`;
+    const text = `replaced text in ${CARD_FILE}: the old card is in ${place}.private/${file}`;
     report({ type: 'notice', text });
   }
   // Without marks nobody can tell the maker's words from old tables.

@@ -50,7 +50,7 @@ export function checkNames(
   const names = new Set<string>();
   for (const file of given) {
     const name = splitPath(file.path).file;
-    const why = names.has(name) ? `there are two of the name ${name}` : undefined;
+    const why = names.has(name) ? `two files are named ${name}` : undefined;
     if (why !== undefined || !PLAIN_NAME.test(name)) {
       throw new FaultError(makeFaults.fileName, { file: file.given, why });
     }
@@ -192,7 +192,7 @@ export class ReleaseInputs {
       const { file: name } = this.#ports.splitPath(file);
       await aside.write(name, bytes);
       await folder.remove(file);
-      const text = `${file} does not belong to the release: it is in ${place}.private now`;
+      const text = `${file} does not belong to the release: moved it to ${place}.private`;
       this.#report({ type: 'notice', text });
     }
   }

@@ -256,7 +256,7 @@ class ReleaseProducer {
     const calibration = await this.#inputs.putTexts(request.calibration, this.#calibration, folder);
     if (calibration?.privateTexts !== undefined && this.#making.previous === undefined) {
       const text =
-        'your calibration text is not in the release, nor its name: --share-calibration adds both';
+        'the release includes neither your calibration text nor its name: --share-calibration adds both';
       this.#making.report({ type: 'notice', text });
     }
     const imatrix = await this.#inputs.putMatrix(this.#imatrix, described.name, folder);
@@ -359,7 +359,7 @@ class ReleaseProducer {
     await folder.write(REMOTE_OUTPUTS_FILE, encodeRemoteOutputs(left));
     const which =
       count === 1 ? 'one output is on another machine' : `${count} outputs are on other machines`;
-    const text = `${which}, see ${REMOTE_OUTPUTS_FILE}: quantd publish sends from there`;
+    const text = `${which}, see ${REMOTE_OUTPUTS_FILE}: quantd publish uploads from there`;
     this.#making.report({ type: 'notice', text });
   }
 
@@ -425,11 +425,11 @@ class ReleaseProducer {
     const found = await gatherClaims(given, outputs, folder, ports);
     if (given.length > 0) {
       const who = found.keys === 1 ? '1 key' : `${found.keys} keys`;
-      const own = found.hasOwn ? '; the line of this machine itself adds nothing' : '';
-      report({ type: 'notice', text: `${REBUILT_FILE} has lines of ${who}${own}` });
+      const own = found.hasOwn ? '; the line signed by this machine does not count' : '';
+      report({ type: 'notice', text: `${REBUILT_FILE} has lines from ${who}${own}` });
     }
     if (found.outdated > 0) {
-      const text = `${found.outdated} lines of ${REBUILT_FILE} tell of earlier files and are left out`;
+      const text = `${found.outdated} lines of ${REBUILT_FILE} refer to earlier files and are left out`;
       report({ type: 'notice', text });
     }
     return found;
@@ -440,7 +440,7 @@ class ReleaseProducer {
     assert(log !== undefined, 'outputs have a place before they are made');
     const { text, missing } = await log.text(plan);
     if (missing > 0) {
-      const told = `${missing} units were made before, and nobody's signature is left of them`;
+      const told = `${missing} units were computed earlier, and their signatures are no longer available`;
       this.#making.report({ type: 'notice', text: told });
     }
     return text;

@@ -96,7 +96,7 @@ export class RemoteOutputReader {
   async #pull(offset: number, most: number, signal: AbortSignal): Promise<Window> {
     const { peer, id, bytes: size } = this.#left;
     const { network, clock } = this.#ports;
-    if (network === undefined) throw this.#away('this machine is in no cluster: quantd up');
+    if (network === undefined) throw this.#away('this machine is not in a cluster: run quantd up');
     const bytes = new Uint8Array(Math.min(most, size - offset));
     const output = { run: this.#release, id: fromHex(id) };
     const blob = { kind: 'output', ...output, offset, bytes: bytes.length } as const;

@@ -137,8 +137,10 @@ async function attest(
   const path = made.request.attest;
   if (path === undefined) return {};
   if (!made.isSame || made.hasOtherHeaders) {
-    const why = made.isSame ? 'other rules wrote the headers' : 'they are not the same';
-    report({ type: 'notice', text: `nothing is signed of these files: ${why}` });
+    const why = made.isSame
+      ? 'the headers were written under different rules'
+      : 'they are not the same';
+    report({ type: 'notice', text: `these files were not signed: ${why}` });
     return {};
   }
   const line = signClaim(statementOf(lock, ports.build), await ports.identity());
@@ -187,7 +189,7 @@ function pathsOf(
   if (source === undefined) throw new FaultError(releaseFaults.noSource);
   const mtp = lock.mtp && (givenHead ?? hubSource(lock.mtp));
   if (lock.mtp !== undefined && mtp === undefined) {
-    const hint = 'name the checkpoint of its MTP head: --mtp HEAD';
+    const hint = 'pass the checkpoint of its MTP head: --mtp HEAD';
     throw new FaultError(releaseFaults.noSource, { why: 'of the MTP head', hint });
   }
   const texts = textsOf(lock);
@@ -198,7 +200,7 @@ function pathsOf(
     throw new FaultError(releaseFaults.privateTexts, { why });
   }
   if (calibration.length > 0 && calibration.length !== texts.length) {
-    const why = `${calibration.length} are named, it was measured with ${texts.length}`;
+    const why = `${calibration.length} given, but it was calibrated with ${texts.length}`;
     throw new FaultError(releaseFaults.otherTexts, { why });
   }
   const isGiven = lock.calibration === undefined && lock.imatrix !== undefined;
@@ -269,7 +271,7 @@ async function make(
   const hasOllama = lock.files.some(({ file }) => file === OLLAMA_FILES[0]);
   const previous = { origin, head: lock.mtp, rebuilt: lock.rebuilt ?? 0, isNamed, hasOllama };
   await release(requestFromLock(lock, paths), own, note, drain, previous);
-  if (done === undefined) throw new Error('a release that is made tells that it is done');
+  if (done === undefined) throw new Error('a finished release must report a done event');
   return done;
 }
 

@@ -72,7 +72,7 @@ export async function scoreOutputs(
     if (exit !== exitCodes.input || !isOneOf(error.kind, OF_THE_MODEL)) {
       const detail = {
         ...error.detail,
-        hint: `${hint}; --no-score ends the release without scores`,
+        hint: `${hint}; add --no-score to finish the release without scores`,
       };
       throw new FaultError(error.kind, detail, { cause: error });
     }

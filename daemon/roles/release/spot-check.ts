@@ -114,7 +114,7 @@ function compareAttested(
   const signed = attested.get(extents[made.extent]?.unit ?? '');
   const digest = hex(made.digest);
   if (signed === undefined || signed.digest === digest) return [];
-  const why = `${signed.peer} has signed for ${signed.digest}, not ${digest}`;
+  const why = `${signed.peer} signed ${signed.digest}, not ${digest}`;
   return [
     faulty(releaseFaults.otherAttested, { file: ATTESTATIONS_FILE, tensor: tensor.name, why }),
   ];

@@ -31,7 +31,7 @@ export async function verifyAttestations(
   if (bytes === undefined) return { attested, findings };
   const text = bytes.length > ATTESTATIONS_BYTES_MAX ? undefined : decodeUtf8(bytes);
   if (text === undefined || (text !== '' && !text.endsWith('\n'))) {
-    const why = 'it is too large, no UTF-8, or its last line does not end';
+    const why = 'it is too large, is not UTF-8, or does not end with a newline';
     findings.push(faulty(releaseFaults.badAttestation, { file: ATTESTATIONS_FILE, why }));
     return { attested, findings };
   }

@@ -80,7 +80,7 @@ export async function verifyRelease(
     await new Verification(request, ports, report, drain).run();
   } catch (error) {
     if (!drain.aborted) throw error;
-    const hint = 'run the same command again: it begins anew';
+    const hint = 'run the same command again to start over';
     throw new FaultError(runFaults.interrupted, { hint }, { cause: error });
   }
 }
@@ -238,7 +238,7 @@ class Verification {
   ): Promise<PlannedAgain | undefined> {
     if (source === undefined) return undefined;
     if (lock === undefined) {
-      const why = 'without it nobody knows how the source was used';
+      const why = 'it is needed to tell how the source was used';
       throw new FaultError(releaseFaults.noLock, { why });
     }
     const paths = { folder: folder.path, ports: this.#ports };
@@ -313,7 +313,7 @@ class Verification {
   }
 
   #countText(): string {
-    return this.#faults === 1 ? 'one fault' : `${this.#faults} faults`;
+    return this.#faults === 1 ? 'one error' : `${this.#faults} errors`;
   }
 }
 

@@ -227,7 +227,7 @@ class Copying {
     const stored = assembler.heldDigest(index);
     const isThere = stored?.every((byte, at) => byte === digest[at]) === true;
     if (!isThere && assembler.isSealed) {
-      const why = 'it was made of another SOURCE';
+      const why = 'it was made from a different SOURCE';
       throw new FaultError(outputFaults.otherPlan, { file: name, byte: extent.offset, why });
     }
     if (!isThere) {

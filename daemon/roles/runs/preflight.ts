@@ -47,7 +47,7 @@ export async function preflight(
       try {
         if (there.state === 'foreign') throw new FaultError(outputFaults.foreignFile, { file });
         if (there.state !== 'new' && (await hasOtherTensors(there, { file, layout }))) {
-          throw new FaultError(outputFaults.otherPlan, { file, why: 'it has other tensors' });
+          throw new FaultError(outputFaults.otherPlan, { file, why: 'it has different tensors' });
         }
       } finally {
         await there.close();
@@ -68,7 +68,9 @@ export function mixingOf(run: Run, importance: Importance): { mixing: Mixing; ta
   const { request, described, outputsWith } = run;
   assert(request.kind === 'quantize', 'only a quantization has sizes');
   const isPruned = request.pruneLayers.length > 0;
-  const why = isPruned ? 'with --prune-layers it is another model' : whyNotScored(described.whole);
+  const why = isPruned
+    ? 'with --prune-layers it is a different model'
+    : whyNotScored(described.whole);
   if (why !== undefined) throw new FaultError(mixFaults.unmixable, { why });
   const forward = forwardOf(measuredOf(described));
   const plan: Mixing['plan'] = (output) => outputsWith(importance, output);

@@ -35,7 +35,7 @@ export async function keepDefaultText<Request extends Calibrated>(
     throw error;
   });
   if (datasets.join() !== defaultDataset({ mixed: false })) return request;
-  const text = `${path} was measured with --calibration default-1 and keeps that text; --overwrite measures with today's default`;
+  const text = `${path} was measured with --calibration default-1 and keeps that text; add --overwrite to use the current default`;
   report({ type: 'notice', text });
   return { ...request, calibration };
 }
@@ -64,7 +64,7 @@ export async function keepPlainText(
     const isOtherMatrix = error instanceof FaultError && error.kind === outputFaults.otherPlan;
     if (!isOtherMatrix || !isMeasuringChats) throw error;
     const text =
-      'the existing matrix is not that of this data set: trying it as plain text (--no-chat), as earlier versions measured it';
+      'the existing imatrix does not match this data set: retrying as plain text (--no-chat), as earlier versions read it';
     report({ type: 'notice', text });
     await run({ ...request, calibration: { ...calibration, recognize: false } }, report);
   }

@@ -126,7 +126,9 @@ async function planAll(
   told: Findings,
 ): Promise<RecipeOutputReport[]> {
   if (recipe.calibration === undefined) {
-    told.warnings.push('these are the types without an importance matrix; with one some differ');
+    told.warnings.push(
+      'these are the types without an importance matrix; with one, some of them differ',
+    );
   }
   const importance = await attempt(told.faults, () => importanceOf(recipe, described, ports));
   const reports: RecipeOutputReport[] = [];

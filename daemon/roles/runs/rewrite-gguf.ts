@@ -180,12 +180,12 @@ function metadataEditNotices(
   inPlace: boolean,
   isIdle: boolean,
 ): string[] {
-  if (isIdle) return ['the file has these values already: it is not changed'];
+  if (isIdle) return ['the file already has these values: nothing to change'];
   if (inPlace || split === undefined || split.parts === 1) return [];
   // A part that is copied to another folder cannot be read without the others.
   const others = split.parts - 1;
   return [
-    `the ${others} other ${others === 1 ? 'part is' : 'parts are'} not copied: they belong beside it, under names like its own`,
+    `the ${others} other ${others === 1 ? 'part is' : 'parts are'} not copied: keep all parts in one folder, with matching names`,
   ];
 }
 
@@ -208,7 +208,7 @@ async function readTemplate(path: string, { openFile }: RewritePorts): Promise<s
     // Some editors write a byte order mark, which would become tokens of every prompt.
     const text = readUtf8(bytes)?.replace(/^\ufeff/, '');
     if (text === undefined || text.includes('\0')) {
-      throw new FaultError(rewriteFaults.badTemplate, { file: path, why: 'it is no UTF-8 text' });
+      throw new FaultError(rewriteFaults.badTemplate, { file: path, why: 'it is not UTF-8 text' });
     }
     const template = templateOfFile(path, text);
     if (template !== undefined) return template;

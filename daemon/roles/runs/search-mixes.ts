@@ -170,7 +170,7 @@ class Search {
       if (bytes < target.bytes * (1 - SLACK)) {
         report({
           type: 'notice',
-          text: `no types of this model come nearer to ${target.bytes} bytes than ${bytes}`,
+          text: `the closest this model can get to ${target.bytes} bytes is ${bytes}`,
         });
       }
       found.push(output);
@@ -209,7 +209,7 @@ class Search {
     const errors = new Map<string, TensorErrors>();
     for (const one of free) {
       if (drain.aborted)
-        throw new FaultError(runFaults.interrupted, { why: 'no mix is found yet' });
+        throw new FaultError(runFaults.interrupted, { why: 'no mix has been found yet' });
       if (errors.has(one.tensor.name)) continue;
       const types = new Set(
         free.flatMap(({ tensor, types: own }) => (tensor === one.tensor ? own : [])),
@@ -341,7 +341,7 @@ class Search {
     if (there !== undefined && new TextDecoder().decode(there) !== text) {
       report({
         type: 'notice',
-        text: `${file} has another recipe and stays; --overwrite replaces it`,
+        text: `${file} contains a different recipe and was kept; add --overwrite to replace it`,
       });
       return undefined;
     }

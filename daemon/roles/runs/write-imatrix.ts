@@ -134,7 +134,7 @@ export async function checkImatrixPlace(
     const { chunks, datasets } = calibration;
     // The log keeps this, and the file may name a private text.
     const [found] = hideNames(index.datasets);
-    const why = `it is of ${index.chunks} chunks of ${found}, and ${chunks.length} of ${datasets[0]} are to be measured`;
+    const why = `it covers ${index.chunks} chunks of ${found}, but this run uses ${chunks.length} of ${datasets[0]}`;
     throw new FaultError(outputFaults.otherPlan, { file, why });
   } finally {
     await directory.close();

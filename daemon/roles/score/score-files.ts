@@ -187,7 +187,7 @@ async function readParts(
   drain: AbortSignal,
 ): Promise<readonly GgufPart[]> {
   if (source.named === undefined) {
-    throw new FaultError(scoreFaults.unscorable, { file, why: 'it is no GGUF' });
+    throw new FaultError(scoreFaults.unscorable, { file, why: 'it is not a GGUF' });
   }
   return await openGguf(source, source.named, drain);
 }

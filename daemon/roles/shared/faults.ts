@@ -23,8 +23,8 @@ export const runFaults = {
     code: 'QD-6006',
     areas: ['machine'],
     exit: exitCodes.environment,
-    what: 'this machine got different bytes for the same blocks',
-    hint: 'its memory is probably damaged: test it (memtest86+), then run the same command again on another machine',
+    what: 'this machine computed different bytes for the same blocks',
+    hint: 'its memory is probably faulty: test it (memtest86+), then run the same command again on another machine',
   },
   modelName: {
     code: 'QD-1201',
@@ -35,13 +35,13 @@ export const runFaults = {
   noFileNamed: {
     code: 'QD-2522',
     exit: exitCodes.usage,
-    what: 'a repository is named, but no file in it',
+    what: 'the source names a repository, but not a file in it',
     hint: 'name one: quantd inspect org/name/model.gguf',
   },
   interrupted: {
     code: 'QD-1301',
     exit: exitCodes.interrupted,
-    what: 'the run was interrupted; what is finished is kept',
+    what: 'the run was interrupted; finished work is kept',
     hint: 'run the same command again to continue',
   },
 } as const satisfies Record<string, FaultKind>;
@@ -50,32 +50,32 @@ export const outputFaults = {
   otherPlan: {
     code: 'QD-6001',
     exit: exitCodes.usage,
-    what: 'the output directory holds an unfinished or finished file of another run',
+    what: 'the output directory contains a file from a different run',
     hint: 'choose another --out, or add --overwrite to replace the file',
   },
   foreignFile: {
     code: 'QD-6002',
     exit: exitCodes.usage,
-    what: 'a file that quantd did not make is in the way',
+    what: 'a file that quantd did not create is in the way',
     hint: 'choose another --out, or add --overwrite to replace the file',
   },
   notEnoughDisk: {
     code: 'QD-6003',
     areas: ['disk'],
     exit: exitCodes.environment,
-    what: 'the disk has too little room',
-    hint: 'free some space (quantd clean tells what earlier runs have left), or choose an --out on another disk',
+    what: 'not enough disk space',
+    hint: 'free some space (quantd clean lists what earlier runs left behind), or choose an --out on another disk',
   },
   changedSince: {
     code: 'QD-6005',
     exit: exitCodes.mismatch,
     what: 'a finished file was changed',
-    hint: 'another program changed it, or the disk is failing; make it again with --overwrite',
+    hint: 'another program changed it, or the disk is failing; rebuild it with --overwrite',
   },
   keepsFailing: {
     code: 'QD-6004',
     exit: exitCodes.mismatch,
-    what: 'the disk returns other data than was written',
+    what: 'the disk returned different data than was written',
     hint: 'the disk or memory of this machine is failing; use another --out',
   },
 } as const satisfies Record<string, FaultKind>;
@@ -86,7 +86,7 @@ const poolFaults = {
     areas: ['cluster'],
     exit: exitCodes.network,
     what: 'a worker failed',
-    hint: 'quantd peers tells which machines take part; run the same command again to continue',
+    hint: 'check the machines with quantd peers, then run the same command again to continue',
   },
 } as const satisfies Record<string, FaultKind>;
 

@@ -168,7 +168,7 @@ export class Machines<Asked extends Request, Counts> {
     }
     for (const peer of this.expelled)
       activities.set(peer, {
-        waitsFor: 'has made wrong blocks, and gets no more work of this run',
+        waitsFor: 'computed wrong blocks and gets no more work in this run',
       });
     return activities;
   }

@@ -86,6 +86,7 @@ export class FetchedWeights {
     const said = new Uint8Array(own.length);
     const blob = { kind: 'layer-fragments', run, layer, bytes: said.length } as const;
     await retry(() => network.pull([coordinator], blob, said, { signal }), clock, signal);
-    if (hex(said) !== hex(own)) throw new Error('the run knows other bytes of these weights');
+    if (hex(said) !== hex(own))
+      throw new Error('the run recorded different bytes for these weights');
   }
 }

@@ -74,7 +74,7 @@ test('a pause ends its work, and it takes the next when the pause is over', asyn
   const working = call(lease);
   guest.pause('on battery');
   const again = call(ask);
-  expect([await working(), await again()]).toEqual(['it pauses on battery', 'waits']);
+  expect([await working(), await again()]).toEqual(['it is paused on battery', 'waits']);
   guest.pause(undefined);
   expect(await again()).toBe('answered');
 });

@@ -155,7 +155,7 @@ export class GuestWorker {
       return {
         read: async (file, offset, into, stop) => {
           // A daemon may have been a member of another cluster before.
-          if (isGuest() && !wasGuest) throw new Error('it must start quantd join again');
+          if (isGuest() && !wasGuest) throw new Error('it must restart quantd join');
           if (isGuest()) await this.#download(origin, into.length, stop);
           await reader.read(file, offset, into, stop);
         },
@@ -165,7 +165,7 @@ export class GuestWorker {
 
   /** An agreement ends with the bytes that were shown, so the next ask is shown again. */
   async #download(origin: SourceOrigin, bytes: number, signal?: AbortSignal): Promise<void> {
-    if (this.#pause !== undefined) throw new Error(`it pauses ${this.#pause}`);
+    if (this.#pause !== undefined) throw new Error(`it is paused ${this.#pause}`);
     const key = keyOf(origin);
     const fetched = (this.#fetched.get(key) ?? 0) + bytes;
     if (fetched > (this.#agreed.get(key) ?? 0)) {
@@ -211,10 +211,10 @@ export class GuestWorker {
     if (request.origin === undefined || !this.#agreed.has(keyOf(request.origin))) {
       throw new Error('its user has not agreed to this model');
     }
-    if (this.#pause !== undefined) throw new Error(`it pauses ${this.#pause}`);
+    if (this.#pause !== undefined) throw new Error(`it is paused ${this.#pause}`);
     const paused = new Deferred<void>();
     const look = (): void => {
-      if (this.#pause !== undefined) paused.reject(new Error(`it pauses ${this.#pause}`));
+      if (this.#pause !== undefined) paused.reject(new Error(`it is paused ${this.#pause}`));
     };
     this.#watchers.add(look);
     const answer: Work<Asked>['answer'] = (result) => {

@@ -177,7 +177,7 @@ export class OpenOutput {
     const place = extent === undefined ? undefined : this.#output?.extents[extent];
     if (extent === undefined || place === undefined) return false;
     if (hex(assembler.heldDigest(extent) ?? new Uint8Array()) === hex(write.digest)) return true;
-    if (this.#sealing !== undefined) throw new Error('the output is sealed with other bytes');
+    if (this.#sealing !== undefined) throw new Error('the output is sealed with different bytes');
     assembler.forget([extent]);
     const giveBack = await memory.take(place.bytes);
     try {
@@ -202,7 +202,8 @@ export class OpenOutput {
       // It takes a moment to connect to a maker whose addresses have just arrived.
       else if (!network.peers().some(({ peer }) => peer === from)) throw new Error('it is offline');
       else await network.pull([from], blob, into, { signal });
-      if (hex(await kernels.sha256(into)) !== hex(digest)) throw new Error('it sends other bytes');
+      if (hex(await kernels.sha256(into)) !== hex(digest))
+        throw new Error('it sent different bytes');
     };
     await retry(pull, clock, signal, PULL_TRIES);
     return into;

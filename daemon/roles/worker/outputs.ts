@@ -84,7 +84,7 @@ export class Outputs {
     this.open.set(key, open);
     try {
       const bytes = [...this.open.values()].reduce((sum, { mapBytes }) => sum + mapBytes, 0);
-      if (bytes > MAP_BYTES_MAX) throw new Error('it is writing as many outputs as it can');
+      if (bytes > MAP_BYTES_MAX) throw new Error('it is already writing as many outputs as it can');
       await this.#turns.take(key, () => Promise.all(closing).then(() => open.run()));
     } finally {
       if (this.open.get(key) === open) this.open.delete(key);

@@ -172,7 +172,7 @@ export class Worker {
     const { caller: coordinator, over } = shared;
     const ports = this.#ports;
     if (this.#runs.filter(({ stage }) => stage).length >= MEASUREMENTS_MAX) {
-      throw new Error('it measures as many models as it can');
+      throw new Error('it is already measuring as many models as it can');
     }
     const blob = { kind: 'description', run, digest, bytes } as const;
     const described = await pullChecked(ports, [coordinator], blob, digest, over.signal);
