@@ -31,7 +31,7 @@ const report: InspectReport = {
       { type: 'F32', tensors: 1, elements: 256, bytes: 1_024 },
     ],
   },
-  notices: ['general.name holds bytes that are no UTF-8; they are shown as U+FFFD'],
+  notices: ['general.name contains bytes that are not UTF-8; they are shown as U+FFFD'],
 };
 
 test('a report reads like this', () => {
@@ -53,7 +53,7 @@ test('a report reads like this', () => {
     'total: 262 k elements · 211 KiB · 6.587 bits per weight',
     '  Q6_K  1 tensor  262 k elements   210 KiB  99.5 %',
     '  F32   1 tensor    256 elements  1.00 KiB   0.5 %',
-    'note: general.name holds bytes that are no UTF-8; they are shown as U+FFFD',
+    'note: general.name contains bytes that are not UTF-8; they are shown as U+FFFD',
   ]);
 });
 

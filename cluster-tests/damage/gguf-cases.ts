@@ -373,7 +373,7 @@ const places: readonly DamageCase[] = [
   ...cases(ggufFaults.badOffset.code, [
     ['a first offset of 32', offset(first, 32n)],
     ['an offset that is not aligned', offset(second, 289n)],
-    ['an offset inside the tensor before', offset(third, 288n)],
+    ['an offset inside the previous tensor', offset(third, 288n)],
     ['two tensors in one place', offset(second, 0n)],
     ['a gap between two tensors', offset(second, 320n)],
     ['an offset past the end', offset(third, 2n ** 20n)],

@@ -175,7 +175,7 @@ const leftovers: Readonly<Record<string, [string, RegExp, () => Promise<string>]
   ],
   'parts under other names': [
     'QD-3120',
-    /call this one gemma-00002-of-00002\.gguf, and the others alike/,
+    /rename this one to gemma-00002-of-00002\.gguf, and the others likewise/,
     async () => {
       await rename(at(first), at('gemma-part1.gguf'));
       await rename(at(second), at('gemma-part2.gguf'));

@@ -105,7 +105,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     await look(page, 'stuck');
 
     await pi.kill();
-    const away = expect.stringMatching(/^<i>pi away its connection has ended/);
+    const away = expect.stringMatching(/^<i>pi away has disconnected/);
     const killed = await expectAll(both, { machines: [away, giving, `tower ${full}`] });
     expect(killed.run?.left).toBe(left);
     expect(killed.machines.find(({ state }) => state === 'away')?.memory).toEqual({});
@@ -143,7 +143,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
       const cellar = await start('cellar', 'up', '--internet', '--word', ...dht);
       const { page, complaints } = await openPage(browser, cellar.data);
       const roof = await start('roof', 'join', '--word', String(cellar.first['words']), ...dht);
-      await sees(page, 'asks to be let in');
+      await sees(page, 'is asking to join');
       await look(page, 'asks');
       await press(page, `Approve roof (${(await roof.view()).fingerprint})`);
       await press((await openPage(browser, roof.data)).page, /^Approve cellar/);

@@ -134,7 +134,7 @@ test('the same command measures nothing again, and leaves an edited recipe alone
   writeFileSync(String(mix.recipe), edited);
   const events = await run('quantize', SOURCE, ...TEXT, '--size', 'Q3_K_M', '--out', at('out'));
   expect(mixOf(events)).toMatchObject({ finalists: mix.finalists, probes: mix.probes });
-  expect(JSON.stringify(events)).not.toContain('matrix changes nothing');
+  expect(JSON.stringify(events)).not.toContain('matrix has no effect');
   expect(
     events.filter(({ stage, bytesPerSecond }) => stage === 'search' && bytesPerSecond !== 0),
   ).toEqual([]);

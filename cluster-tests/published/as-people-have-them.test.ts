@@ -210,7 +210,7 @@ test.each<[string, Values, RegExp]>([
   ['a length at the wrong place', { original_max_position_embeddings: 9 }, /"original_max/],
   ['a word of another class', { rotary_pct: 0.5 }, /"rotary_pct"/],
   ['two bases', { rope_theta: 5 }, /"rope_theta"/],
-  ['two kinds', { rope_scaling: yarn }, /rope_scaling \(yarn\) .* the first counts/],
+  ['two kinds', { rope_scaling: yarn }, /rope_scaling \(yarn\) .* using the former/],
   ['ranges that are not rounded', { rope_scaling: { ...yarn, truncate: false } }, /truncate/],
 ])('nothing about rotation is ignored silently: %s', async (_, change, notice) => {
   const { notices } = await changed('qwen3', (edited) => {

@@ -52,7 +52,7 @@ describe('the model of llama3 is read from', () => {
         );
         model.spread((at) => shard(1 + (at % 2), 2));
       },
-      [expect.stringContaining(`${INDEX} is not of these files`)],
+      [expect.stringContaining(`${INDEX} does not match these files`)],
     ],
     [
       'the files of the index, beside others',
@@ -180,7 +180,7 @@ describe('what is no whole model is refused with the way to one:', () => {
       'llama3',
       (model) => model.spread(() => shard(2, 2)),
       'QD-2213',
-      /not complete/,
+      /is incomplete/,
     ],
   ])('%s', async (_, name, change, code, hint) => {
     const fault = await changed(name, change).catch((error: unknown) => error);

@@ -128,7 +128,7 @@ test('towers that lack a tensor are refused if asked for, and else left out with
 });
 
 test.each([
-  ['a model without towers', [join(published, 'qwen3')], 'has no towers'],
+  ['a model without towers', [join(published, 'qwen3')], 'has no vision or audio encoder'],
   ['a type that no tower has', [BOTH, '--type', 'Q4_K_M'], 'none of F16'],
 ])('%s is refused', async (_, words, why) => {
   const run = await runQuantd(['mmproj', ...words, '--out', at('no.gguf')], shared());

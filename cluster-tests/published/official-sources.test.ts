@@ -56,7 +56,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOU
     const run = await mustRunQuantd([...ask, '--out', out, '--json'], {
       data: join(scratch.path, 'data'),
     });
-    const notice = `${packed} tensors of experts are MXFP4 already and stay so`;
+    const notice = `${packed} expert tensors are already MXFP4 and are kept`;
     const told = parseEvents(run).some(({ text }) => String(text).includes(notice));
     expect(told).toBe(packed > 0);
     for (const [type, ftype] of Object.entries(types)) {

@@ -145,7 +145,7 @@ test('the matrix and recipe of a fused file on a hub give its blocks, tensor by 
       ...['release', source, '--recipe', at('theirs.toml'), '--name=M', '--out', at('ours')],
       ...['--imatrix', 'hf://org/M-GGUF/imatrix.gguf', '--hub-url', hub.url, '--no-score'],
     );
-    expect(stdout).not.toMatch(/pattern|no tensors here/);
+    expect(stdout).not.toMatch(/pattern|match no tensor/);
   } finally {
     await hub.close();
   }
@@ -178,7 +178,7 @@ test('intact files that quantd cannot run are not called damaged', { tags: 'long
   const ollama = await rewritten(plain, 'ollama.gguf', (tensors) =>
     tensors.map((tensor) => ({ ...tensor, name: tensor.name.replace('ssm_dt.bias', 'ssm_dt') })),
   );
-  expect(await refusal('score', plain, ollama, ...SHORT)).toMatch(/QD-3302.*Ollama's own form/);
+  expect(await refusal('score', plain, ollama, ...SHORT)).toMatch(/QD-3302.*Ollama's own format/);
   const scaled = await rewritten(plain, 'scaled.gguf', scale(/gate_exps/));
   expect(await refusal('score', plain, scaled, ...SHORT)).toMatch(/cannot run experts/);
   const [bytes, name] = [await readFile(plain), 'blk.0.ssm_out.weight'];

@@ -129,7 +129,7 @@ describe('a reranker', () => {
     edited.text('modules.json', '[{"type":"x.LogitScore"}]');
     const { keys, notices } = await edited.describe();
     expect(keys.has('llama.pooling_type')).toBe(false);
-    expect(notices).toEqual([expect.stringContaining('answers in words')]);
+    expect(notices).toEqual([expect.stringContaining('generates text instead of scores')]);
   });
 
   test('as sentence-transformers saves it has the rows that its module names', async () => {

@@ -87,7 +87,7 @@ test('the newer of two templates is taken, and the other is named', async () => 
   await save('older', (config) => ({ ...config, chat_template: 'older' }));
   const { keys, notices } = await describe('older');
   expect(keys.get('tokenizer.chat_template')).toBe(template);
-  expect(notices.join()).toContain('tokenizer_config.json has another chat template');
+  expect(notices.join()).toContain('tokenizer_config.json has a different chat template');
 });
 
 test('a further template in its folder is kept by its name', async () => {
@@ -182,7 +182,7 @@ test.each<[string, Json, string, RegExp]>([
     kind: { code: 'QD-2226' },
     detail: {
       why: expect.stringMatching(why),
-      hint: 'take the release that it was made from: org/Model-7B',
+      hint: 'use the original model: org/Model-7B',
     },
   });
 });

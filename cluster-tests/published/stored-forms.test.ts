@@ -61,7 +61,7 @@ function withMtpFile(model: Edited): Edited {
 test.each<[string, (model: Edited) => unknown]>([
   ['a missing tensor', (model) => model.tensors.delete(FC)],
   [
-    'another shape',
+    'shape does not match',
     (model) => setTensor(model, FC, ({ shape }) => ({ shape: shape.toReversed() })),
   ],
   ['a second layer', (model) => setTensor(model, 'mtp.layers.1.mlp.gate.weight', () => ({}))],

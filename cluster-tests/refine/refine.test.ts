@@ -126,7 +126,7 @@ test('what cannot be refined is refused with the way out', async () => {
     '--imatrix',
     at('alone', 'm-imatrix.gguf'),
   ]);
-  expect(given.stdout).toMatch(/QD-5422.*needs the moments.*leave out --imatrix/);
+  expect(given.stdout).toMatch(/QD-5422.*needs the Gram matrices.*remove --imatrix/);
   expect((await runQuantd(refining('no', SOURCE, 'Q8_0'))).stdout).toContain('QD-5421');
   const roomy = await runQuantd([...refining('no', SOURCE, 'Q8_0'), '--fits', '16GB']);
   expect(roomy.stdout).toContain('QD-5421');
@@ -198,7 +198,7 @@ test('a release names the method and its gain; it verifies and reproduces', {
     'default',
     ...MEASURE,
   ]);
-  expect(later.stdout).toContain('--refine is not as it was');
+  expect(later.stdout).toContain('--refine differs from what was used');
   const [, ...more] = refining('release', SOURCE, 'Q8_0');
   await mustRunQuantd(['release', ...more], { data });
   expect(new Set(digestsOf(folder).keys())).toEqual(new Set([...reference.keys(), 'm-Q8_0.gguf']));

@@ -1,7 +1,7 @@
 /**
- * Choice: which file to take, and how good it is in words.
+ * Picks the file to recommend, and describes its quality in words.
  *
- *   files with their memory and scores ──▶ bestWithin ──▶ the one to take
+ *   files with their memory and scores ──▶ bestWithin ──▶ the recommended file
  */
 
 import { blockTypes } from '../gguf/block-types.ts';
@@ -19,7 +19,7 @@ export function bestWithin<File extends Candidate>(
   files: readonly File[],
   bytes: number,
 ): File | undefined {
-  // Nobody tells them from Q8_0, which takes half the memory.
+  // Indistinguishable from Q8_0, which takes half the memory.
   const isNeedless = ({ ftype }: File): boolean =>
     !blockTypes[parseFtype(ftype).type].quantized && files.some((file) => file.ftype === 'Q8_0');
   const fitting = files.filter((file) => file.memoryBytes <= bytes && !isNeedless(file));
@@ -28,7 +28,7 @@ export function bestWithin<File extends Candidate>(
   return fitting.toSorted((a, b) => rank(a) - rank(b))[0];
 }
 
-// Our own scale: each step is about one bit a weight on the models of typical-scores.ts.
+// Our own scale: each step is about one bit per weight on the models of typical-scores.ts.
 const verdicts: readonly (readonly [below: number, verdict: string])[] = [
   [0.005, 'as good as the original'],
   [0.025, 'very close to the original'],

@@ -1,5 +1,5 @@
 /**
- * Choose type: the advice of a model card, before any file exists.
+ * Gives the same recommendation as a model card, before any file exists.
  *
  *   Model + memory ──▶ chooseType ──▶ ChoiceReport
  */
@@ -25,7 +25,7 @@ import { typicalScores } from './typical-scores.ts';
 interface Question {
   readonly model: Model;
   readonly name: string;
-  /** As a run would have it; undefined if the model cannot be measured. */
+  /** The imatrix that a run would compute; undefined if the model cannot be calibrated. */
   readonly importance: Importance | undefined;
   readonly fitsBytes: number;
   readonly context?: number | undefined;
@@ -59,9 +59,9 @@ export function chooseType(question: Question): ChoiceReport {
   const notices = [
     longest < context && `the model was trained for at most ${longest} tokens`,
     importance === undefined &&
-      'quantd cannot measure an importance matrix of this model; without --imatrix its files lose more than these',
+      'quantd cannot compute an importance matrix for this model; without --imatrix, expect more loss than shown',
     planned.some(({ fallbacks }) => fallbacks > 0) &&
-      'some rows of this model are no multiple of 256, so K and IQ types are larger than usual and lose less',
+      'some rows of this model are not a multiple of 256, so K and IQ types are larger than usual and lose less',
     context > SHORT_CONTEXT &&
       shorter !== undefined &&
       shorter !== best &&
@@ -84,7 +84,7 @@ export function chooseType(question: Question): ChoiceReport {
   };
 }
 
-/** One plan, or none for a type that cannot be made without a matrix. */
+/** One plan, or none for a type that cannot be made without an imatrix. */
 function plansOf(type: string, { model, name, importance }: Question): OutputPlan[] {
   const ftype = parseFtype(type);
   if (importance === undefined && requirementsOf(ftype).needsImportance) return [];

@@ -1,5 +1,5 @@
 /**
- * Memory: what llama.cpp needs to run a model without a graphics card.
+ * Estimates the memory that llama.cpp needs to run a model on the CPU.
  *
  *   model + bytes of its file + context ──▶ memoryBytes: file + KV cache + checkpoints + buffers + the program
  *
@@ -12,17 +12,17 @@ import type { Model } from '../models/family.ts';
 /** Tokens of context with which a file must fit, unless the user says otherwise. */
 export const FITS_CONTEXT = 8192;
 
-// Memory is sold in these sizes, and its gigabytes are binary.
+// Common RAM sizes, in binary gigabytes.
 export const MACHINES_GB = [
   1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 192, 256, 384, 512, 1024,
 ];
 
 // Keys and values are binary16 unless a user asks for less.
 const ELEMENT_BYTES = 2;
-// llama.cpp computes so many tokens at once, and allocates its cache in steps of 256 positions.
+// llama.cpp's micro-batch size. It allocates its KV cache in steps of 256 positions.
 const BATCH_TOKENS = 512;
 const CACHE_STEP = 256;
-// Code, vocabulary and stacks: llama-cli takes 75 MiB beside the file and the cache of a small model.
+// Code, vocabulary and stacks: llama-cli takes 75 MiB on top of the file and the cache of a small model.
 const PROGRAM_BYTES = 100 * 1024 ** 2;
 
 // llama.cpp's default is 32. With two it can still go back to before its last answer.
@@ -118,7 +118,7 @@ export function cacheBytes(
   return bytes;
 }
 
-/** A pattern that is not known counts as none, which gives too much memory, never too little. */
+/** An unknown pattern counts as no sliding window, which can only overestimate memory. */
 function isSliding(model: Sized, layer: number): boolean {
   const pattern = valueAt(model, 'attention.sliding_window_pattern');
   if (pattern?.type === 'array') return pattern.value.at(layer) === true;
@@ -141,7 +141,7 @@ function valueAt({ general, parameters, shape }: Sized, name: string): MetadataV
     ?.value;
 }
 
-/** The number of a layer, where there is one for each. */
+/** The value for a layer, if the key has one per layer. */
 function numberAt(model: Sized, name: string, layer = 0): number | undefined {
   const value = valueAt(model, name);
   const found = value?.type === 'array' ? value.value.at(layer) : value?.value;

@@ -1,5 +1,5 @@
 /**
- * Model use: what a model is for, and the line that tries it.
+ * Determines what a model is for, and the llama.cpp command that tries it out.
  *
  *   Model ──▶ useOf ──▶ llamaLine
  */

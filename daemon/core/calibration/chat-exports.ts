@@ -3,9 +3,8 @@
  *
  *   JSON of one conversation ──▶ exportedChat ──▶ what user and assistant said, in turns
  *
- * Each answer that was made again and each edited question stays in an export. What counts is the path
- * that the user saw last. Left out is everything that nobody said: instructions, hidden messages,
- * pictures, thoughts, calls of tools and what these answered.
+ * An export keeps every regenerated answer and edited question; only the branch that the user last saw is used.
+ * Instructions, hidden messages, images, reasoning, tool calls and tool results are dropped.
  */
 
 import { isJsonObject } from '../checkpoint/config.ts';
@@ -30,7 +29,7 @@ const speakers: ReadonlyMap<Json | undefined, string> = new Map([
 
 /** Undefined if the value is no such conversation; a conversation may be empty. */
 export function exportedChat(value: JsonObject): Turn[] | undefined {
-  // Open WebUI has the conversation one step deeper.
+  // Open WebUI has the conversation one level deeper.
   const chat = objectIn(value, 'chat') ?? value;
   const history = objectIn(chat, 'history');
   const messages = chat['mapping'] ?? history?.['messages'] ?? chat['chat_messages'];
@@ -59,7 +58,7 @@ function pathTo(last: Json, said: ReadonlyMap<Json, Said>): JsonObject[] {
   }
   const path: JsonObject[] = [];
   const seen = new Set<Said>();
-  // Older exports don't say where the user was: at the newest message.
+  // Older exports don't record the current branch: use the newest message.
   let at =
     said.get(last) ?? all.reduce((one, other) => (timeOf(other) < timeOf(one) ? one : other));
   while (!seen.has(at)) {
@@ -70,12 +69,12 @@ function pathTo(last: Json, said: ReadonlyMap<Json, Said>): JsonObject[] {
   return path.reverse();
 }
 
-/** Seconds since 1970 or a date: as texts, either can be compared with its like. */
+/** A Unix time or a date; two of the same kind can be compared as strings. */
 function timeOf({ message }: Said): string {
   return String(message['create_time'] ?? message['timestamp'] ?? message['created_at'] ?? '');
 }
 
-/** Question and answer by turns, as templates demand it, beginning with a question. */
+/** Alternating user and assistant turns, starting with the user, as templates require. */
 function turnsOf(path: readonly JsonObject[]): Turn[] {
   const turns: { role: string; content: string }[] = [];
   for (const message of path) {
@@ -121,7 +120,7 @@ function partText(part: Json): string {
   return typeof text === 'string' && spoken.has(part['type'] ?? part['content_type']) ? text : '';
 }
 
-/** Without the places of sources (ChatGPT), and without thoughts and calls of tools (Open WebUI). */
+/** Strips citation markers (ChatGPT), and reasoning and tool calls (Open WebUI). */
 function withoutMarks(text: string): string {
   const said = text.replace(
     /\ue200(?:entity\ue202\["[^"\ue200\ue201]*","([^"\ue200\ue201]*)")?[^\ue200\ue201]*\ue201/g,

@@ -1,5 +1,5 @@
 /**
- * Check request: refuses options about importance matrices that contradict each other.
+ * Rejects contradictory imatrix options.
  *
  *   ModelRequest ──▶ checkRunRequest ──▶ nothing, or a fault
  *
@@ -26,6 +26,6 @@ export function checkRunRequest(request: ModelRequest): void {
 function checkTexts(calibration: CalibrationRequest): void {
   const hasFiles = calibration.files.length > 0;
   if (hasFiles !== calibration.default) return;
-  const why = hasFiles ? 'both are asked for' : 'neither is asked for';
+  const why = hasFiles ? 'both were given' : 'neither was given';
   throw new FaultError(faults.noText, { why });
 }

@@ -1,11 +1,10 @@
 /**
- * Chunks: the tokens of a calibration text, cut as llama-imatrix cuts them.
+ * Splits the tokens of a calibration text into chunks, as llama-imatrix does.
  *
  *   ids of each file ──▶ cutFile, chooseChunks ──▶ Calibration (chunks, digest)
  *
- * Each chunk is a context of its own. A group is 16
- * consecutive chunks, the smallest part of a measurement that leaves a machine. The rules are in
- * docs/calibration.md. Read next: vocabulary.ts, samples.ts.
+ * Each chunk is a separate context. A group is 16 consecutive chunks, the smallest part of a measurement that
+ * leaves a machine. The rules are in docs/calibration.md. Read next: vocabulary.ts, samples.ts.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -16,10 +15,10 @@ import { calibrationFaults as faults } from './faults.ts';
 /** Chunks of a group; the last group may have fewer. */
 export const GROUP_CHUNKS = 16;
 
-// llama-imatrix needs as many: a single chunk says too little.
+// llama-imatrix has the same minimum: one chunk is too little data.
 export const CHUNKS_MIN = 2;
 
-// A part of the digest; raise it when the same ids are measured in another way.
+// Part of the digest; bump it when the same ids are processed differently.
 const VERSION = 1;
 
 export interface Calibration {
@@ -41,7 +40,7 @@ export interface Calibration {
 
 export interface ChunkOptions {
   readonly chunkTokens: number;
-  /** The most chunks; all if absent. */
+  /** The maximum number of chunks; all if absent. */
   readonly chunksMax?: number;
   /** The number of chunks to skip at the beginning. */
   readonly fromChunk: number;
@@ -58,8 +57,8 @@ export interface FileTokens {
 }
 
 /**
- * Cuts the ids of one file; the rest at its end is not measured. The first id of each chunk becomes
- * `bos`, if there is one.
+ * Splits the ids of one file into chunks and drops the remainder. The first id of each chunk becomes `bos`, if
+ * there is one.
  * @throws FaultError QD-8406 below two chunks
  */
 function cutFile(
@@ -87,8 +86,8 @@ interface CutCalibration {
 }
 
 /**
- * Cuts each file by itself, so that no chunk has text of two. The chunks follow each other,
- * and `fromChunk` and `chunksMax` count all of them.
+ * Splits each file separately, so that no chunk spans two files. The chunks are concatenated, and `fromChunk`
+ * and `chunksMax` apply to the whole list.
  * @throws FaultError QD-8406, QD-8407
  */
 export function cutCalibration(

@@ -1,5 +1,5 @@
 /**
- * Conversation: reads one sample of a data set as messages, in any of the usual forms.
+ * Parses one sample of a data set into messages, in any of the common formats.
  *
  *   JSON ──▶ conversationsOf ──▶ ChatMessage[] of each sample, or a text
  *
@@ -15,13 +15,13 @@ import type { Fail } from './json-parts.ts';
 export interface ChatMessage {
   readonly role: string;
   readonly content: string;
-  /** An assistant's calls of tools, in the form that templates read. */
+  /** An assistant's tool calls, in the form that templates expect. */
   readonly tool_calls?: Json;
   /** The name of the tool that answers. */
   readonly name?: string;
 }
 
-/** What a template formats, or a text that is measured as it stands. */
+/** What a template formats, or a text that is used verbatim. */
 export type Content = readonly ChatMessage[] | string;
 
 // A longer conversation is probably an archive, and a template would make one text of it.
@@ -101,7 +101,7 @@ function answered(
   ];
 }
 
-/** A text is one message, but some data sets have a list of messages there. */
+/** A string is one message, but some data sets have a list of messages here. */
 function turnOf(role: string, value: Json, fail: Fail): ChatMessage[] {
   return typeof value === 'string' ? [{ role, content: value }] : messagesOf(value, fail);
 }
@@ -116,7 +116,7 @@ export function isMessage(value: Json): boolean {
   return !isJsonObject(value) || ['role', 'from', 'value'].some((key) => Object.hasOwn(value, key));
 }
 
-/** In a file's own list that is a text; in a sample's list it is a message without a role. */
+/** In a file's top-level list this is a text sample; in a sample's list it is a message without a role. */
 const hasContent = (value: Json): boolean => isJsonObject(value) && Object.hasOwn(value, 'content');
 
 export function messagesOf(list: Json, fail: Fail): ChatMessage[] {
@@ -154,7 +154,7 @@ function textOf(content: Json, fail: Fail): string | undefined {
   const parts = content.map((part: Json) => {
     const { type, text } = isJsonObject(part) ? part : {};
     if (typeof text === 'string') return text;
-    return typeof type === 'string' ? fail(`has a part that is no text: ${type}`) : undefined;
+    return typeof type === 'string' ? fail(`has a part that is not text: ${type}`) : undefined;
   });
   return parts.includes(undefined) ? undefined : parts.join('');
 }
@@ -164,7 +164,7 @@ export function plainText(messages: readonly ChatMessage[]): string {
   return whole(messages.map(({ content }) => content).join('\n\n'));
 }
 
-/** Half a surrogate pair is not text, but some programs cut texts there. */
+/** An unpaired surrogate is not valid text, but some programs truncate strings there. */
 function whole(text: string): string {
   return text.replace(/\p{Surrogate}/gu, '\ufffd');
 }

@@ -19,7 +19,7 @@ export const calibrationFaults = {
     code: 'QD-8403',
     exit: exitCodes.input,
     what: 'a calibration file is too large',
-    hint: 'take a part of it: head -c 8M FILE > part.txt',
+    hint: 'use part of it: head -c 8M FILE > part.txt',
   },
   notUtf8: {
     code: 'QD-8404',
@@ -49,13 +49,13 @@ export const calibrationFaults = {
     code: 'QD-8408',
     exit: exitCodes.input,
     what: '--chat needs a chat template, and SOURCE has none',
-    hint: 'leave --chat out: base models are measured on plain text',
+    hint: 'remove --chat: base models are calibrated on plain text',
   },
   badMessages: {
     code: 'QD-8409',
     exit: exitCodes.input,
-    what: 'a line is not a conversation in a known form',
-    hint: 'a sample is {"messages":[{"role":"user","content":"..."}]}; docs/calibration.md has other forms. With --calibration, --no-chat reads the file as plain text',
+    what: 'a line is not a conversation in a known format',
+    hint: 'a sample is {"messages":[{"role":"user","content":"..."}]}; docs/calibration.md lists other formats. With --calibration, --no-chat reads the file as plain text',
   },
   noSamples: {
     code: 'QD-8410',
@@ -67,19 +67,19 @@ export const calibrationFaults = {
     code: 'QD-8411',
     exit: exitCodes.input,
     what: 'this version cannot tokenize text for this model',
-    hint: 'measure the matrix with llama-imatrix and give it with --imatrix',
+    hint: 'compute the imatrix with llama-imatrix and pass it with --imatrix',
   },
   noText: {
     code: 'QD-8412',
     exit: exitCodes.usage,
-    what: 'no calibration text is given, or the default text together with others',
+    what: 'no calibration text was given, or the default text was combined with others',
     hint: 'give files, --calibration FILE[,FILE...], or --calibration default alone',
   },
   twoMatrices: {
     code: 'QD-8413',
     exit: exitCodes.usage,
     what: '--imatrix and --calibration cannot be combined',
-    hint: 'leave out --imatrix or --calibration',
+    hint: 'remove --imatrix or --calibration',
   },
   nothingToMake: {
     code: 'QD-8414',
@@ -90,8 +90,8 @@ export const calibrationFaults = {
   notMeasured: {
     code: 'QD-8415',
     exit: exitCodes.failed,
-    what: 'this version cannot measure an importance matrix yet',
-    hint: 'measure it with llama-imatrix and give it with --imatrix',
+    what: 'this version cannot compute an importance matrix yet',
+    hint: 'compute it with llama-imatrix and pass it with --imatrix',
   },
   badTable: {
     code: 'QD-8416',

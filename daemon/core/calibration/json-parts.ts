@@ -1,10 +1,10 @@
 /**
- * JSON parts: cuts a file of JSON values into parts that fit into memory, while it is read.
+ * Splits a stream of JSON values into parts that fit in memory.
  *
  *   blocks of bytes ──▶ JsonParts ──▶ the text of each value, or of each sample in a list
  *
- * It only looks for the ends of values: whoever reads a part finds what is wrong inside. Values may
- * stand on a line each or follow each other in any way. Read next: samples.ts.
+ * It only finds where values end; errors inside a part are left to its parser. Values may be one per line or
+ * simply concatenated. Read next: samples.ts.
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
@@ -17,12 +17,12 @@ export interface JsonPart {
 
 export type Fail = (why: string) => never;
 
-// The longest conversations have some megabytes.
+// The longest conversations are a few megabytes.
 const PART_MIB_MAX = 64;
-// Exports nest a dozen deep, and what tools have answered a little more.
+// Exports nest a dozen deep, and tool results a little more.
 const DEPTH_MAX = 100;
 
-// What a byte outside of texts can mean.
+// What a byte outside of strings can mean.
 const [INSIDE, BLANK, LINE, TEXT, OPEN, CLOSE, COMMA] = [0, 1, 2, 3, 4, 5, 6];
 const meanings = new Uint8Array(256);
 const code = (character: string): number => character.charCodeAt(0);
@@ -36,11 +36,11 @@ for (const [characters, meaning] of [
 ] as const) {
   for (const character of characters) meanings[code(character)] = meaning;
 }
-// A byte order mark stands at the beginning, and where files were joined.
+// A byte order mark can appear at the start, and where files were concatenated.
 for (const byte of [0xef, 0xbb, 0xbf]) meanings[byte] = BLANK;
 
 const [quote, backslash, lineFeed] = [code('"'), code('\\'), code('\n')];
-// Open WebUI writes pictures into its exports, some megabytes each. They are not kept.
+// Open WebUI embeds images of several megabytes in its exports. They are dropped.
 const PICTURE = [...'data:image/'].map(code);
 
 export class JsonParts {
@@ -58,7 +58,7 @@ export class JsonParts {
   #isPicture = false;
   /** Where the part continues in the present block. */
   #from = 0;
-  /** What earlier blocks have of the part. */
+  /** The bytes of this part from earlier blocks. */
   #held: Uint8Array[] = [];
   #heldBytes = 0;
 
@@ -118,7 +118,7 @@ export class JsonParts {
     if (this.#isPicture) this.#hold(block.slice(this.#from, at + 1));
   }
 
-  /** The place of the quote at its end, or the end of the block. */
+  /** The index of the closing quote, or the end of the block. */
   #endOfText(block: Uint8Array, start: number): number {
     let isEscaped = this.#isEscaped;
     let at = start;
@@ -127,7 +127,7 @@ export class JsonParts {
       if (isEscaped) isEscaped = false;
       else if (byte === backslash) isEscaped = true;
       else if (byte === quote) break;
-      else if (byte === lineFeed) this.#fail('a text does not end on its line');
+      else if (byte === lineFeed) this.#fail('unterminated string');
     }
     this.#isEscaped = isEscaped;
     if (at < block.length) {
@@ -177,7 +177,7 @@ export class JsonParts {
 
   #refuseBetween(): never {
     this.#start = this.#line;
-    return this.#fail('a value must begin with { or [');
+    return this.#fail('a value must start with { or [');
   }
 
   #place(): string {

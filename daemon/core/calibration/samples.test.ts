@@ -59,11 +59,11 @@ test.each([
   ['[{"role":"user","content":["x"]}]', 'message 1 has no text'],
   ['{"messages":[{"content":"x"}]}', 'message 1 has no role'],
   ['[{"role":"user","content":"x"}', 'line 1: the file ends before'],
-  ['{"text":"a"}\n{"text":"b\n{"text":"c"}', 'line 2: a text does not end'],
-  ['{"text":"a"}\n{"text":b}', 'line 2: a value must stand here'],
-  ['{"text":"a"}\nb', 'line 2: a value must begin with'],
-  ['{"text":"a"}}', 'line 1: a value must begin with'],
-  ['[{"text":"a"},]', 'sample 2: a value'],
+  ['{"text":"a"}\n{"text":"b\n{"text":"c"}', 'line 2: unterminated string'],
+  ['{"text":"a"}\n{"text":b}', 'line 2: expected a value'],
+  ['{"text":"a"}\nb', 'line 2: a value must start with'],
+  ['{"text":"a"}}', 'line 1: a value must start with'],
+  ['[{"text":"a"},]', 'sample 2: expected a value'],
   ['['.repeat(101), 'more than 100 deep'],
 ])('%s is refused', (text, why) => {
   expect(() => readSamples('f', text)).toThrow('QD-8409');
@@ -126,5 +126,5 @@ test('an input belongs to its instruction, and calls of tools go to the template
 
 test('a picture is named, since only text is measured', () => {
   const seen = [{ role: 'user', content: [{ type: 'image' }] }];
-  expect(() => readSamples('f', JSON.stringify(seen))).toThrow('no text: image');
+  expect(() => readSamples('f', JSON.stringify(seen))).toThrow('not text: image');
 });

@@ -3,8 +3,8 @@
  *
  *   blocks of bytes ──▶ SampleReader ──▶ Sample[] ──▶ a chat template (adapters/text/chat-template.ts)
  *
- * The beginning of a file tells JSON, CSV and Parquet apart. Any other file is plain text, in which each
- * paragraph is one question of a user. Read next: conversation.ts.
+ * JSON, CSV and Parquet are detected from the first bytes. Any other file is plain text, in which each
+ * paragraph is one user message. Read next: conversation.ts.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -28,8 +28,8 @@ export type TableFormat =
 export type SampleFormat = TableFormat | { readonly name: 'JSON' };
 
 /**
- * The format of a file that begins with these bytes; undefined for plain text. The file's name does not
- * count, so that a release can be reproduced with a renamed copy.
+ * The format of a file that begins with these bytes; undefined for plain text. The file name is ignored, so
+ * that a release can be reproduced with a renamed copy.
  */
 export function sampleFormatOf(head: Uint8Array): SampleFormat | undefined {
   const text = new TextDecoder().decode(head);
@@ -51,7 +51,7 @@ export function samplesOfRow(file: string, row: JsonObject, number: number): Sam
   return conversationsOf(row, fail).map((content) => ({ place, content }));
 }
 
-/** Reads a file of JSON while it arrives, and keeps nothing of what it has read. */
+/** A streaming reader of JSON samples that retains nothing it has read. */
 export class SampleReader {
   readonly #file: string;
   readonly #parts: JsonParts;
@@ -89,7 +89,7 @@ export class SampleReader {
   }
 }
 
-/** JSON.parse is six times faster than parseJson, which knows what is wrong without quoting the text. */
+/** JSON.parse is six times faster than parseJson, which can explain an error without quoting the text. */
 function parse(text: string, fail: (why: string) => Json): Json {
   try {
     return JSON.parse(text);
@@ -101,7 +101,7 @@ function parse(text: string, fail: (why: string) => Json): Json {
   }
 }
 
-/** A question for each paragraph, without the line break at its end. @throws FaultError QD-8410 */
+/** A user message for each paragraph, without the line break at its end. @throws FaultError QD-8410 */
 export function* paragraphsOf(file: string, text: string): Generator<Sample> {
   let lines: string[] = [];
   let hasSamples = false;

@@ -1,4 +1,4 @@
-/** Mix: the order in which the kinds of a mixed text give their chunks. docs/calibration.md has the rules. */
+/** Defines how a blended calibration text interleaves chunks of each kind. docs/calibration.md has the rules. */
 
 import { type TextKind, textKinds } from '../../../proto/events/score.ts';
 import { isJsonObject } from '../checkpoint/config.ts';
@@ -19,7 +19,7 @@ export const MIX: readonly TextKind[] = [
   'technical',
 ];
 
-/** What a sample of a mixed text has beside its content. */
+/** The metadata of a sample in a blended text. */
 export interface Label {
   readonly kind: TextKind;
   /** The tools that its assistant may call. */
@@ -33,8 +33,8 @@ export function labelOf(sample: Json): Label | undefined {
 }
 
 /**
- * The conversation in turns of user and assistant alone, which every template takes: tools and their calls
- * become JSON in the text, and the user says what the system and the tools have said.
+ * The conversation with only user and assistant turns, which every template accepts: tools and tool calls
+ * become JSON in the text, and system and tool messages become user messages.
  */
 export function plainTurns(messages: readonly ChatMessage[], tools?: Json): ChatMessage[] {
   const turns = tools === undefined ? [] : [{ role: 'user', content: JSON.stringify(tools) }];

@@ -1,10 +1,10 @@
 /**
- * Text rules: names the ways in which vocabularies cut a text before merging.
+ * Names the pre-tokenizer rules, which split a text before BPE merging.
  *
  *   `tokenizer.ggml.pre` ──▶ byteRules ──▶ TextRule  (read next: vocabulary.ts)
  */
 
-/** Kinds of vocabularies; byte-level ones have a rule for each way that differs. */
+/** Kinds of vocabularies; byte-level ones have one rule per distinct pre-tokenizer. */
 export type TextRule =
   | 'gemma4'
   | 'llama'

@@ -3,8 +3,8 @@
  *
  *   bytes ──▶ calibrationText ──▶ string
  *
- * Nothing is repaired, since a guessed character would be measured. Line ends stay as they are,
- * CR LF too, because llama-imatrix measures them so; only a byte order mark at the beginning is removed.
+ * Nothing is repaired, since a guessed character would affect the imatrix. Line endings are kept, including CR
+ * LF, as in llama-imatrix; only a leading byte order mark is removed.
  */
 
 import { shellWord } from '../../../proto/encoding/escape.ts';
@@ -12,34 +12,34 @@ import { FaultError } from '../../../proto/fault.ts';
 import { decodeUtf8 } from '../checkpoint/config.ts';
 import { calibrationFaults as faults } from './faults.ts';
 
-// At four bytes a token these are 16 million tokens: a hundred times as many as published matrices
-// have, and days of work for a large model.
+// At four bytes per token this is 16 million tokens: a hundred times as many as published matrices have, and
+// days of work for a large model.
 export const CALIBRATION_BYTES_MAX = 64 * 1024 * 1024;
 
 const BYTE_ORDER_MARK = '\ufeff';
 
-/** What people download in place of a text: its first bytes, and the command that unpacks it. */
+/** Archives that people pass by mistake: their magic bytes, and the command that unpacks them. */
 const archives = [
   { mark: [0x50, 0x4b, 3, 4], name: 'a ZIP archive', command: "unzip FILE 'conversations*.json'" },
-  { mark: [0x1f, 0x8b], name: 'packed by gzip', command: 'gunzip --keep FILE' },
-  { mark: [0x28, 0xb5, 0x2f, 0xfd], name: 'packed by zstd', command: 'unzstd FILE' },
+  { mark: [0x1f, 0x8b], name: 'compressed with gzip', command: 'gunzip --keep FILE' },
+  { mark: [0x28, 0xb5, 0x2f, 0xfd], name: 'compressed with zstd', command: 'unzstd FILE' },
 ] as const;
 
 /**
  * @param head the first bytes of a file of any size
- * @throws FaultError QD-8405 with the command that makes it a text
+ * @throws FaultError QD-8405 with the command that converts it to text
  */
 export function checkHead(file: string, head: Uint8Array): void {
   const found = archives.find(({ mark }) => mark.every((byte, at) => head[at] === byte));
   if (found === undefined) return;
   const command = found.command.replace('FILE', () => shellWord(file));
-  const hint = `unpack it, and give the file that comes out: ${command}`;
+  const hint = `unpack it and pass the extracted file: ${command}`;
   throw new FaultError(faults.binary, { file, why: `it is ${found.name}`, hint });
 }
 
 /**
  * @param file as the user wrote it
- * @throws FaultError QD-8402, QD-8404, QD-8405, the latter two with the byte
+ * @throws FaultError QD-8402, QD-8404, QD-8405, the latter two with the byte offset
  */
 export function calibrationText(file: string, bytes: Uint8Array): string {
   if (bytes.length === 0) throw new FaultError(faults.fileEmpty, { file });
@@ -61,7 +61,7 @@ export function calibrationText(file: string, bytes: Uint8Array): string {
   return kept;
 }
 
-/** Windows begins files that it calls Unicode with one of these. */
+/** The byte order marks of files that Windows calls Unicode. */
 const WIDE_MARKS = [
   [0xff, 0xfe],
   [0xfe, 0xff],

@@ -1,10 +1,10 @@
 /**
- * Vocabulary: the keys of a GGUF that decide how text becomes tokens.
+ * Reads the GGUF keys that determine tokenization.
  *
  *   keys `tokenizer.*` of a Model ──▶ vocabularyOf ──▶ Vocabulary  (read next: chunks.ts)
  *
- * It reads the keys of the outputs and not tokenizer.json, so that a checkpoint and its
- * GGUF are measured with the same ids. docs/calibration.md has the rules.
+ * It reads the keys of the outputs and not tokenizer.json, so that a checkpoint and its GGUF tokenize to the
+ * same ids. docs/calibration.md has the rules.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -21,7 +21,7 @@ export interface Vocabulary {
   readonly merges: readonly string[];
   /** For `llama`, which has no merges: neighbours whose token has the highest score are joined first. */
   readonly scores: readonly number[];
-  /** Whether a space goes in front of a text and behind each special token. */
+  /** Whether a space goes in front of a text and after each special token. */
   readonly addsSpace: boolean;
   readonly specials: readonly SpecialToken[];
   /** The id in front of a text; undefined if the vocabulary adds none. */
@@ -51,7 +51,7 @@ export function vocabularyOf(model: Keyed): Vocabulary {
   };
 }
 
-/** The same of a vocabulary of any kind. @throws FaultError QD-8411 if it has no tokens */
+/** The same for a vocabulary of any kind. @throws FaultError QD-8411 if it has no tokens */
 export function templateOf(model: Keyed): Pick<Vocabulary, 'chatTemplate' | 'namedTexts'> {
   const read = keysOf(model);
   return {
@@ -94,7 +94,7 @@ function namedTexts(tokens: readonly string[], read: Keys): Record<string, strin
   );
 }
 
-/** Looks up values, and refuses those of another kind. */
+/** Looks up values, and rejects those of the wrong type. */
 class Keys {
   readonly #values: ReadonlyMap<string, MetadataValue>;
 
@@ -115,7 +115,7 @@ class Keys {
   texts(key: string): readonly string[] {
     const value = this.#values.get(key);
     if (value?.type === 'array' && value.of === 'string') return [...value.value];
-    throw unusable(key, 'it must be a list of texts');
+    throw unusable(key, 'it must be a list of strings');
   }
 
   numbers(key: string, of: 'f32' | 'i32', length: number): readonly number[] {
@@ -139,28 +139,28 @@ class Keys {
 }
 
 function unknown(key: string, value: string | undefined, known: readonly string[]): FaultError {
-  return unusable(key, `${JSON.stringify(value)} is none of ${known.join(', ')}`);
+  return unusable(key, `${JSON.stringify(value)} is not one of ${known.join(', ')}`);
 }
 
 function unusable(key: string, why: string): FaultError {
   return new FaultError(faults.vocabulary, { key, why });
 }
 
-// Token meanings: finds the tokens that are cut out of a text before merging.
-// To llama.cpp some texts have a fixed meaning, whatever type the file gives them. This was found by asking
-// it about 170 names of special tokens, in vocabularies that have them with each type.
+// Finds the special tokens, which are matched before merging. llama.cpp gives some token strings a fixed
+// meaning, whatever type the file gives them. The list comes from testing 170 special token names with each
+// token type.
 
 interface SpecialToken {
   readonly id: number;
   readonly text: string;
-  /** Whether it is cut out of any text, or only if special tokens are parsed. */
+  /** Whether it is matched in any text, or only if special tokens are parsed. */
   readonly always: boolean;
 }
 
 /** Special types of `tokenizer.ggml.token_type`. */
 const types = { unknown: 2, control: 3, userDefined: 4 } as const;
 
-/** Ends of answers and turns, and marks around text to be filled in. */
+/** End-of-generation, end-of-turn and fill-in-the-middle tokens. */
 const control = [
   ...['</s>', '<eos>', '<EOT>', '[EOS]', '[EOT]', '[PAD]', '<|eot_id|>', '<|eom_id|>', '<|end|>'],
   ...['<|end_of_text|>', '<|endoftext|>', '<end_of_turn>', '<|im_end|>', '<|return|>', '<|call|>'],
@@ -191,9 +191,9 @@ function meaningsIn(tokens: readonly string[]): ReadonlyMap<string, number | und
     ...control.map((text) => [text, types.control] as const),
     ...userDefined.map((text) => [text, types.userDefined] as const),
   ]);
-  // In Gemma 4 it is a tag of HTML.
+  // In Gemma 4 it is an HTML tag.
   if (tokens.includes('<|tool_response>')) meanings.set('</s>', undefined);
-  // In gpt-oss answers continue behind it.
+  // In gpt-oss answers continue after it.
   if (tokens.includes('<|return|>') && tokens.includes('<|call|>')) {
     meanings.set('<|end|>', types.userDefined);
   }

@@ -14,7 +14,7 @@ test('the file of its own wins, and a different older template is named', () => 
   expect(chooseTemplates(sources)).toEqual({
     templates: [{ name: 'default', text: 'new' }],
     notices: [
-      'tokenizer_config.json has another chat template than chat_template.jinja, which is the one used',
+      'tokenizer_config.json has a different chat template from chat_template.jinja, which is the one used',
     ],
   });
   const same = { ...sources, tokenizerConfig: { chat_template: 'new' } };
@@ -47,7 +47,7 @@ test('a list without a default says so', () => {
   });
   expect(templates).toEqual([{ name: 'chat', text: 'CHAT' }]);
   expect(notices).toEqual([
-    'tokenizer_config.json names no chat template default: programs must ask for one by its name',
+    'tokenizer_config.json has no default chat template: programs must select one by name',
   ]);
 });
 

@@ -1,5 +1,5 @@
 /**
- * Chat templates: finds those of a checkpoint, and decides which ones count.
+ * Finds the chat templates of a checkpoint, and decides which ones apply.
  *
  *   chat_template.jinja and additional_chat_templates/, chat_template.json, tokenizer_config.json
  *     ──▶ chooseTemplates ──▶ the templates of the first that has one
@@ -63,9 +63,9 @@ export function chooseTemplates({
   const notices = [
     ...(other === undefined
       ? []
-      : [`${other.file} has another chat template than ${used.file}, which is the one used`]),
+      : [`${other.file} has a different chat template from ${used.file}, which is the one used`]),
     ...(text === undefined
-      ? [`${used.file} names no chat template default: programs must ask for one by its name`]
+      ? [`${used.file} has no default chat template: programs must select one by name`]
       : []),
   ];
   return { templates: used.templates.toSorted((a, b) => (a.name < b.name ? -1 : 1)), notices };

@@ -1,5 +1,5 @@
 /**
- * Checkpoint: the content of a Hugging Face directory, with all headers checked.
+ * The contents of a Hugging Face model directory, with all headers validated.
  *
  *   config.json + tokenizer files + *.safetensors headers ──▶ Checkpoint ──▶ models/
  */
@@ -15,7 +15,7 @@ export function isSourceDtype(name: string): name is SourceDtype {
   return Object.hasOwn(sourceDtypes, name);
 }
 
-/** Neighbouring bytes of one source file. */
+/** A contiguous byte range of one source file. */
 export interface SourceRange {
   /** Path relative to SOURCE, with `/`; checked to stay inside it. */
   readonly file: string;
@@ -43,7 +43,7 @@ export interface SourceFile {
   readonly bytes: number;
 }
 
-/** A step of sentence-transformers, which runs the model and others behind it. */
+/** A module of a sentence-transformers pipeline: the model, or a step after it. */
 export interface SentenceModule {
   /** Its class, such as `Pooling`. */
   readonly type: string;
@@ -67,6 +67,6 @@ export interface Checkpoint {
   readonly files: readonly SourceFile[];
   /** By name, in the order of the files, and inside a file in the order of their bytes. */
   readonly tensors: ReadonlyMap<string, SourceTensor>;
-  /** The tensors of dtypes that are no plain numbers, in the same order; of a GGUF those in blocks. */
+  /** The tensors of dtypes that are not plain numbers, in the same order; for a GGUF, the quantized ones. */
   readonly unusable: ReadonlyMap<string, UnusableTensor>;
 }

@@ -1,7 +1,7 @@
 /**
- * Config: the values of a checkpoint's JSON files, each checked before anyone uses it.
+ * Reads and validates the values in a checkpoint's JSON files.
  *
- *   bytes ──▶ parseJsonFile ──▶ JsonObject ──▶ ConfigReader ──▶ numbers, texts, lists
+ *   bytes ──▶ parseJsonFile ──▶ JsonObject ──▶ ConfigReader ──▶ numbers, strings, lists
  *
  * Read next: json.ts, the parser; models/family.ts, which asks for the values.
  */
@@ -14,7 +14,7 @@ import { parseJson } from './json.ts';
 
 // The largest published config.json is below 100 kB; multimodal ones stay below 1 MB.
 export const CONFIG_BYTES_MAX = 10_000_000;
-// A vocabulary of 262144 tokens with its merges takes 33 MB; this leaves room for eight times that.
+// A vocabulary of 262144 tokens with its merges takes 33 MB; this allows eight times that.
 export const TOKENIZER_BYTES_MAX = 256_000_000;
 // Templates of published models stay below 100 kB.
 export const CHAT_TEMPLATE_BYTES_MAX = 4_000_000;
@@ -26,7 +26,7 @@ const LFS_POINTER_START = 'version https://git-lfs.github.com/spec/';
 
 /**
  * The text of a file, without a byte order mark.
- * @throws FaultError when it is no UTF-8, or only a Git LFS pointer
+ * @throws FaultError when it is not UTF-8, or only a Git LFS pointer
  */
 export function parseTextFile(file: string, bytes: Uint8Array): string {
   const text = decodeText(bytes);
@@ -59,7 +59,7 @@ export function parseJsonValue(file: string, bytes: Uint8Array): Json {
   });
 }
 
-/** undefined where the bytes are no UTF-8. A byte order mark is kept. */
+/** undefined where the bytes are not UTF-8. A byte order mark is kept. */
 export function decodeUtf8(bytes: Uint8Array): string | undefined {
   try {
     return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
@@ -72,7 +72,7 @@ export function isJsonObject(value: Json | undefined): value is JsonObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-/** Both ends belong to the range. */
+/** Inclusive. */
 interface IntegerRange {
   readonly min: number;
   readonly max: number;
@@ -83,7 +83,7 @@ interface NumberRange {
   readonly max?: number;
 }
 
-/** How many entries a list may have; both ends belong to the range. */
+/** How many entries a list may have; inclusive. */
 interface ListLength {
   readonly lengthMin?: number;
   readonly lengthMax: number;
@@ -137,7 +137,7 @@ export class ConfigReader {
 
   string(key: string, options: { readonly default?: string } = {}): string {
     const value = this.#find(key) ?? options.default ?? this.missing(key);
-    return typeof value === 'string' ? value : this.wrong(key, 'it must be text');
+    return typeof value === 'string' ? value : this.wrong(key, 'it must be a string');
   }
 
   /** A list of integers, each in the range. */
@@ -149,7 +149,7 @@ export class ConfigReader {
     return list.map((value, place) => this.#checkInteger(`${key}[${place}]`, value, options));
   }
 
-  /** So many, each in the range. */
+  /** A list of exactly this many numbers, each in the range. */
   numbers(key: string, { length, min, max }: { readonly length: number } & IntegerRange): number[] {
     const list = this.#list(key, { lengthMin: length, lengthMax: length });
     return list.map((value, place) => {
@@ -164,7 +164,7 @@ export class ConfigReader {
   ): readonly string[] {
     const list = this.#list(key, options);
     return list.map((value, place) =>
-      typeof value === 'string' ? value : this.wrong(`${key}[${place}]`, 'it must be text'),
+      typeof value === 'string' ? value : this.wrong(`${key}[${place}]`, 'it must be a string'),
     );
   }
 
@@ -197,7 +197,7 @@ export class ConfigReader {
 
   #checkInteger(key: string, value: Json, { min, max }: IntegerRange): number {
     if (typeof value !== 'number' || !Number.isSafeInteger(value)) {
-      return this.wrong(key, 'it must be a whole number');
+      return this.wrong(key, 'it must be an integer');
     }
     if (value < min || value > max) {
       return this.wrong(key, `${value} is not between ${min} and ${max}`);

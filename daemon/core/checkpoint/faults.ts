@@ -27,7 +27,7 @@ export const checkpointFaults = {
   duplicateHeaderKey: {
     code: 'QD-2104',
     exit,
-    what: 'the header of a safetensors file has a key twice',
+    what: 'the header of a safetensors file has a duplicate key',
     hint: 'do not use this file: programs would disagree about what is in it',
   },
   tooManyTensors: {
@@ -46,7 +46,7 @@ export const checkpointFaults = {
     code: 'QD-2107',
     exit,
     what: 'a safetensors file is shorter than its header says',
-    hint: 'the download is not complete: run it again with hf download REPO --local-dir SOURCE',
+    hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
   },
   tensorFileLonger: {
     code: 'QD-2108',
@@ -63,13 +63,13 @@ export const checkpointFaults = {
   shapeAndBytesDiffer: {
     code: 'QD-2110',
     exit,
-    what: "a tensor's shape does not fit its number of bytes",
+    what: "a tensor's shape does not match its size in bytes",
     hint: again,
   },
   dtypeUnknown: {
     code: 'QD-2111',
     exit,
-    what: 'a tensor has a dtype that the safetensors format does not know',
+    what: 'a tensor has a dtype that is not part of the safetensors format',
     hint: again,
   },
   dtypeUnsupported: {
@@ -81,33 +81,33 @@ export const checkpointFaults = {
   tensorNameWrong: {
     code: 'QD-2113',
     exit,
-    what: 'a tensor has an impossible name',
+    what: 'a tensor has an invalid name',
     hint: 'do not use this file: no known tool writes such names',
   },
   headerMetadataWrong: {
     code: 'QD-2114',
     exit,
-    what: 'the __metadata__ of a safetensors file is not a map from text to text',
+    what: 'the __metadata__ of a safetensors file is not a map of strings to strings',
     hint: again,
   },
   neverArrived: {
     code: 'QD-2115',
     exit,
     what: 'a part of a file is missing: it contains only zeros',
-    hint: 'the download is not complete: run it again with hf download REPO --local-dir SOURCE',
+    hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
   },
   headerTooLong: {
     code: 'QD-2116',
     exit,
     what: 'the header of a safetensors file is too long',
-    hint: "usually its __metadata__ is: load the file with Python's safetensors and save it again without",
+    hint: "the usual cause is its __metadata__: load the file with Python's safetensors and save it without metadata",
   },
 
   configMissing: {
     code: 'QD-2201',
     exit,
     what: 'SOURCE has no config.json',
-    hint: 'give the directory that hf download REPO --local-dir SOURCE filled',
+    hint: 'pass the directory created by hf download REPO --local-dir SOURCE',
   },
   fileTooLarge: {
     code: 'QD-2202',
@@ -154,8 +154,8 @@ export const checkpointFaults = {
   duplicateKey: {
     code: 'QD-2209',
     exit,
-    what: 'a JSON file gives the same key twice',
-    hint: 'remove one of the two: readers disagree about which one counts',
+    what: 'a JSON file has a duplicate key',
+    hint: 'remove one of the two: parsers disagree about which one applies',
   },
 
   indexWrong: {
@@ -174,18 +174,18 @@ export const checkpointFaults = {
     code: 'QD-2213',
     exit,
     what: 'a tensor file is missing',
-    hint: 'the download is not complete: run it again with hf download REPO --local-dir SOURCE',
+    hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
   },
   shardExtra: {
     code: 'QD-2214',
     exit,
-    what: 'SOURCE has the tensor files of several saves, each complete',
-    hint: 'name any file of the one that you mean: SOURCE/FILE.safetensors',
+    what: 'SOURCE contains several complete sets of tensor files',
+    hint: 'pass any file of the set you want: SOURCE/FILE.safetensors',
   },
   tensorNotIndexed: {
     code: 'QD-2215',
     exit,
-    what: 'a tensor file holds a tensor that the index does not name',
+    what: 'a tensor file contains a tensor that is not in the index',
     hint: 'SOURCE mixes two releases: download this one again into an empty directory',
   },
   duplicateTensor: {
@@ -197,7 +197,7 @@ export const checkpointFaults = {
   tensorElsewhere: {
     code: 'QD-2217',
     exit,
-    what: 'a tensor is in another file than the index says',
+    what: 'a tensor is not in the file that the index lists for it',
     hint: 'SOURCE mixes two releases: download this one again into an empty directory',
   },
   tensorMissing: {
@@ -211,7 +211,7 @@ export const checkpointFaults = {
     code: 'QD-2221',
     exit,
     what: 'SOURCE has no .safetensors files',
-    hint: 'give the directory that hf download REPO --local-dir SOURCE filled',
+    hint: 'pass the directory created by hf download REPO --local-dir SOURCE',
   },
   pickleOnly: {
     code: 'QD-2222',
@@ -229,7 +229,7 @@ export const checkpointFaults = {
     code: 'QD-2224',
     exit,
     what: 'SOURCE is a folder with a GGUF, not a checkpoint',
-    hint: 'name the GGUF itself, or better the Hugging Face directory that it was made from',
+    hint: 'pass the GGUF itself, or preferably the Hugging Face directory that it was made from',
   },
   tokenizerMissing: {
     code: 'QD-2225',
@@ -240,14 +240,14 @@ export const checkpointFaults = {
   quantized: {
     code: 'QD-2226',
     exit,
-    what: 'the checkpoint is quantized already',
-    hint: 'take the release that it was made from, in BF16, F16 or F32',
+    what: 'the checkpoint is already quantized',
+    hint: 'use the original model, in BF16, F16 or F32',
   },
   adapter: {
     code: 'QD-2227',
     exit,
     what: 'SOURCE is an adapter (LoRA), not a whole model',
-    hint: 'merge it into its base model first (merge_and_unload of peft), save that, and give the folder',
+    hint: 'merge it into its base model first (merge_and_unload of peft), save the result, and pass that folder',
   },
   notPieces: {
     code: 'QD-2228',
@@ -270,7 +270,7 @@ export const checkpointFaults = {
   ownForm: {
     code: 'QD-2231',
     exit,
-    what: "SOURCE has the weights only in the form of Mistral's own programs",
+    what: "SOURCE has the weights only in Mistral's native format",
     hint: "the same repository has them as model-*.safetensors: hf download REPO --include 'model*' --local-dir SOURCE",
   },
   fileOfHub: {

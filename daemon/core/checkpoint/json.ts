@@ -1,5 +1,5 @@
 /**
- * JSON, strictly: what RFC 8259 allows, except what two readers could understand differently.
+ * A strict JSON parser: accepts RFC 8259, except input that two parsers could read differently.
  *
  *   text ──▶ parseJson ──▶ Json
  *
@@ -21,7 +21,7 @@ export interface JsonFailure {
 }
 
 interface JsonRules {
-  /** How many objects and lists may stand inside each other. */
+  /** The maximum nesting depth. */
   readonly depthMax: number;
   /** How many entries one object or list may have. */
   readonly entriesMax?: number;
@@ -71,7 +71,7 @@ class JsonParser {
   parse(): Json {
     const value = this.#value(0);
     this.#skipSpace();
-    if (this.#at < this.#text.length) this.#fail('syntax', 'there is more after the value');
+    if (this.#at < this.#text.length) this.#fail('syntax', 'unexpected data after the value');
     return value;
   }
 
@@ -102,13 +102,13 @@ class JsonParser {
       this.#checkEntries(entries);
       this.#skipSpace();
       const start = this.#at;
-      if (this.#text[start] !== '"') this.#fail('syntax', 'a key must stand here');
+      if (this.#text[start] !== '"') this.#fail('syntax', 'expected a key');
       const key = this.#string();
-      if (key in object) this.#fail('key-twice', 'this key was given before', start);
-      if (!this.#take(':')) this.#fail('syntax', 'a colon must stand here');
+      if (key in object) this.#fail('key-twice', 'duplicate key', start);
+      if (!this.#take(':')) this.#fail('syntax', 'expected a colon');
       object[key] = this.#value(depth + 1);
       if (this.#take('}')) return object;
-      if (!this.#take(',')) this.#fail('syntax', 'a comma or } must stand here');
+      if (!this.#take(',')) this.#fail('syntax', 'expected a comma or }');
     }
   }
 
@@ -119,7 +119,7 @@ class JsonParser {
       this.#checkEntries(list.length + 1);
       list.push(this.#value(depth + 1));
       if (this.#take(']')) return list;
-      if (!this.#take(',')) this.#fail('syntax', 'a comma or ] must stand here');
+      if (!this.#take(',')) this.#fail('syntax', 'expected a comma or ]');
     }
   }
 
@@ -132,7 +132,7 @@ class JsonParser {
     }
     // Two characters after each backslash: \u's digits are plain text for this walk.
     while (this.#text[end] === '\\') end = this.#endOf(plainText, end + 2);
-    if (this.#text[end] !== '"') this.#fail('syntax', 'a text does not end', start);
+    if (this.#text[end] !== '"') this.#fail('syntax', 'unterminated string', start);
     this.#at = end + 1;
     return this.#unescape(start, end + 1);
   }
@@ -142,10 +142,10 @@ class JsonParser {
     try {
       value = JSON.parse(this.#text.slice(start, end));
     } catch {
-      this.#fail('syntax', 'a text has a wrong escape', start);
+      this.#fail('syntax', 'invalid escape in a string', start);
     }
     if (typeof value !== 'string' || loneSurrogate.test(value)) {
-      return this.#fail('text', 'a text holds half of a surrogate pair', start);
+      return this.#fail('text', 'unpaired surrogate in a string', start);
     }
     return value;
   }
@@ -153,7 +153,7 @@ class JsonParser {
   #number(): number {
     const start = this.#at;
     const end = this.#endOf(numberText, start);
-    if (end === start) this.#fail('syntax', 'a number must stand here');
+    if (end === start) this.#fail('syntax', 'expected a number');
     this.#at = end;
     const value = this.#toNumber(this.#text.slice(start, end));
     return value ?? this.#fail('number', 'this number is not allowed here', start);
@@ -166,7 +166,7 @@ class JsonParser {
         return value;
       }
     }
-    return this.#fail('syntax', 'a value must stand here');
+    return this.#fail('syntax', 'expected a value');
   }
 
   #take(character: string): boolean {

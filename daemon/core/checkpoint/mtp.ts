@@ -1,6 +1,6 @@
 /**
- * The MTP layer of a checkpoint only drafts tokens, and the model is whole without it. So a fault in it costs
- * the layer, not the run.
+ * The MTP layer of a checkpoint only drafts tokens, and the model works without it. So a fault in it drops the
+ * layer instead of failing the run.
  */
 
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
@@ -20,14 +20,14 @@ export function withoutMtp<Parts extends Tensors>(parts: Parts): Parts {
   return { ...parts, tensors: others(parts.tensors), unusable: others(parts.unusable) };
 }
 
-/** What is wrong with the input. @throws any other error, such as one of the network */
+/** What is wrong with the input. @throws any other error, such as a network error */
 export function inputProblem(error: unknown): string {
   if (!(error instanceof FaultError) || error.kind.exit !== exitCodes.input) throw error;
   const { tensor, file, why } = error.detail;
   return [error.kind.what, tensor ?? file, why].filter((part) => part !== undefined).join(': ');
 }
 
-/** Of the most significant 16 bits of a number; all set means NaN or infinity. */
+/** Within the top 16 bits of a number; all set means NaN or infinity. */
 const EXPONENT_BITS: Readonly<Record<string, number>> = { BF16: 0x7f80, F16: 0x7c00, F32: 0x7f80 };
 
 export function hasNonFinite({ dtype }: SourceTensor, bytes: Uint8Array): boolean {

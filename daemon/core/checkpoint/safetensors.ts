@@ -1,5 +1,5 @@
 /**
- * Safetensors: from the first bytes of a file to the place of every tensor in it.
+ * Parses a safetensors header into the offset of every tensor.
  *
  *   first 8 bytes ──▶ readHeaderLength ──▶ header bytes ──▶ parseSafetensorsHeader ──▶ tensors
  *
@@ -16,11 +16,11 @@ import { checkpointFaults as faults } from './faults.ts';
 import type { Json, JsonObject } from './json.ts';
 import { type JsonFailure, parseJson } from './json.ts';
 
-/** Bytes of the length that stands before the header. */
+/** The size of the length prefix. */
 export const HEADER_LENGTH_BYTES = 8;
 // Headers of models with 60000 tensors take 8 MB; the Hugging Face Hub stops at 25 MB, too.
 export const HEADER_BYTES_MAX = 25_000_000;
-// The limit of the format, which other programs keep.
+// The limit of the format, which other programs enforce.
 const HEADER_BYTES_POSSIBLE = 100_000_000;
 // The largest published files hold 60000 tensors.
 export const TENSORS_PER_FILE_MAX = 100_000;
@@ -29,7 +29,7 @@ export const TENSOR_NAME_BYTES_MAX = 512;
 const METADATA_KEY = '__metadata__';
 // GGUF has 4; convolutions and stacked experts stay below 8.
 const DIMENSIONS_MAX = 8;
-// Its entry, dtype, shape with all sizes, and two offsets in their list are 14.
+// Its entry, dtype, shape with all dimensions, and list of two offsets add up to 14.
 const VALUES_PER_TENSOR_MAX = 16;
 // 2^47 elements of 64 bits are 2^53 bits: below it every size is exact in a number.
 const ELEMENTS_MAX = 2 ** 47;
@@ -52,7 +52,7 @@ const dtypeBits: ReadonlyMap<string, number> = new Map(
 );
 
 const UTF8_BYTES_PER_UNIT_MAX = 3;
-// Control and format characters and half pairs: they can hide a name or turn a terminal's text.
+// Control and format characters and unpaired surrogates: they can hide a name or reverse text in a terminal.
 const unprintable = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u;
 // "version " of a Git LFS pointer, read as the header's length.
 const LFS_POINTER_START = 'version ';
@@ -90,10 +90,10 @@ export function isUsable(tensor: SourceTensor | UnusableTensor): tensor is Sourc
 }
 
 /**
- * Every tensor of a file of `fileBytes` bytes, in the order of their bytes; offsets are those in
- * the file. Tensors of no elements come before the one that begins at the same place.
+ * Every tensor of a file of `fileBytes` bytes, in the order of their bytes; offsets are those in the file.
+ * Empty tensors come before the one that starts at the same offset.
  * @param header the bytes that follow the length, all of them
- * @throws FaultError when the header is not strictly as the format asks
+ * @throws FaultError when the header does not strictly follow the format
  */
 export function parseSafetensorsHeader(
   file: string,
@@ -114,7 +114,7 @@ export function parseSafetensorsHeader(
 
 /** Whether a text can be shown and stored as a name of at most `bytesMax` bytes. */
 export function isPlainName(name: string, bytesMax: number): boolean {
-  // The length spares encoding a name of many MB, and the usual short one.
+  // Checking the length first avoids encoding a name of many MB, or a typical short one.
   if (name === '' || name.length > bytesMax || unprintable.test(name)) return false;
   return (
     name.length * UTF8_BYTES_PER_UNIT_MAX <= bytesMax ||
@@ -137,7 +137,7 @@ function parseHeaderJson(file: string, header: Uint8Array): JsonObject {
     fail,
   });
   if (!isJsonObject(value) || !text.startsWith('{')) {
-    return fail({ reason: 'syntax', why: 'it does not begin with {', byte: 0 });
+    return fail({ reason: 'syntax', why: 'it does not start with {', byte: 0 });
   }
   return value;
 }
@@ -180,7 +180,7 @@ function parseTensor(place: Place, entry: Json | undefined, dataStart: number): 
   const [begin, end, ...more] = numbers(place, offsets);
   if (begin === undefined || end === undefined || more.length > 0) return wrongEntry(place);
   if (begin > end) {
-    const why = `it begins at ${begin} and ends at ${end} of the data`;
+    const why = `it starts at ${begin} and ends at ${end} of the data`;
     throw new FaultError(faults.offsetsWrong, { ...place, why });
   }
   const dimensions = numbers(place, shape);
@@ -207,8 +207,8 @@ function numbers(place: Place, list: Json | undefined): number[] {
 function tensorBytes(place: Place, dtype: string, shape: readonly number[]): number {
   const bitsPerElement = dtypeBits.get(dtype);
   if (bitsPerElement === undefined) {
-    // A dtype comes from the file: only a plain short one is repeated to the user.
-    const why = isPlainName(dtype, 32) ? `its dtype is ${dtype}` : 'its dtype is no name';
+    // A dtype comes from the file: only a plain short one is shown to the user.
+    const why = isPlainName(dtype, 32) ? `its dtype is ${dtype}` : 'its dtype is not a valid name';
     throw new FaultError(faults.dtypeUnknown, { ...place, why });
   }
   let elements = 1;
@@ -232,7 +232,7 @@ function checkCoverage(
   let end = dataStart;
   for (const { name, offset, bytes } of tensors) {
     if (offset !== end) {
-      const why = `it begins at byte ${offset}, the one before it ends at byte ${end}`;
+      const why = `it starts at byte ${offset}, the one before it ends at byte ${end}`;
       throw new FaultError(faults.offsetsWrong, { file, tensor: name, why });
     }
     end = offset + bytes;

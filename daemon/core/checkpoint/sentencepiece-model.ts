@@ -104,6 +104,6 @@ function* fieldsOf(bytes: Uint8Array, fail: Fail): Generator<Field> {
       const length = Number(varint());
       const start = take(length);
       yield { field, value: bytes.subarray(start, start + length) };
-    } else fail(`byte ${at} begins no field`);
+    } else fail(`byte ${at} does not start a field`);
   }
 }

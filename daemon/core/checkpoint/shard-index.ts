@@ -1,12 +1,12 @@
 /**
- * Shard index: finds the files with a checkpoint's tensors, and checks that they have exactly those.
+ * Finds a checkpoint's tensor files, and checks them against the shard index.
  *
  *   file names + [model.safetensors.index.json ──▶ parseShardIndex] ──▶ chooseTensorFiles
  *   tensors of each file + index ──▶ mergeShards ──▶ Checkpoint.tensors
  *
- * The index is a JSON object {metadata: {total_size}, weight_map: {tensor name: file name}} beside
- * the files. Its names come from a stranger and become paths, so only plain ones are accepted. It may
- * be left from an earlier save into the same folder.
+ * The index is a JSON object {metadata: {total_size}, weight_map: {tensor name: file name}} beside the files.
+ * Its names are untrusted and become paths, so only plain ones are accepted. It may be left from an earlier
+ * save into the same folder.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -26,7 +26,8 @@ const INDEX_TENSORS_MAX = 250_000;
 // Every file system can store names of this length.
 const FILE_NAME_BYTES_MAX = 255;
 
-// Letters, digits and three signs: no path, drive, stream, control or direction can hide in it.
+// Letters, digits and three punctuation marks: no path, drive, stream, control or bidi character can hide in
+// it.
 const plainShardName = /^[A-Za-z0-9_][A-Za-z0-9_.-]*\.safetensors$/;
 // model-00001-of-00002.safetensors; some tools write more or fewer digits.
 const numberedShardName = /^(.*-)([0-9]{1,6})(-of-([0-9]{1,6})\.safetensors)$/;
@@ -89,7 +90,7 @@ function filesByName(present: readonly string[]): readonly string[] {
   if (missing !== undefined) {
     throw new FaultError(faults.shardMissing, {
       file: shown(missing),
-      why: 'others of its set are there',
+      why: 'other files of its set are present',
     });
   }
   const models = present.filter((name) => !name.startsWith('adapter'));
@@ -132,7 +133,7 @@ function refuseWithoutTensors(names: readonly string[]): never {
   throw new FaultError(faults.noTensorFiles);
 }
 
-// More names than that say nothing more.
+// Listing more names would not help.
 const NAMES_SHOWN_MAX = 3;
 
 function notRead(present: readonly string[], files: readonly string[]): string[] {
@@ -161,7 +162,7 @@ export function parseShardIndex(bytes: Uint8Array): ShardIndex {
     if (!isPlainName(tensor, TENSOR_NAME_BYTES_MAX)) {
       throw new FaultError(faults.tensorNameWrong, { file: INDEX_FILE });
     }
-    if (typeof file !== 'string') return wrongIndex('a file name must be text', tensor);
+    if (typeof file !== 'string') return wrongIndex('a file name must be a string', tensor);
     checkShardName(tensor, file);
     fileOf.set(tensor, file);
   }
@@ -255,12 +256,14 @@ function compareWithIndex(all: Tensors, index: ShardIndex): string[] {
     const [set, ...others] = numberedSets(index.files);
     const isComplete = set?.size === index.files.length && missingIn(set) === undefined;
     const missing = [...index.fileOf.keys()].filter((tensor) => !all.has(tensor)).length;
-    // A later save has files of the same names, and they say themselves that none is missing. If only some of
-    // the index's tensors are gone, they are lost.
+    // A later save reuses the file names, and those show that no file is missing. If only some of the index's
+    // tensors are gone, they really are missing.
     const isPart = missing > 0 && missing < index.fileOf.size;
     if (!isComplete || others.length > 0 || isPart) throw mismatch;
     const { kind, detail } = mismatch;
-    return [`${INDEX_FILE} is not of these files, which count: ${kind.what}, ${detail.tensor}`];
+    return [
+      `${INDEX_FILE} does not match these files and is ignored: ${kind.what}, ${detail.tensor}`,
+    ];
   }
   const absent = [...index.fileOf.keys()].find((tensor) => !all.has(tensor));
   if (absent !== undefined)

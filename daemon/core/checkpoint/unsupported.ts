@@ -1,9 +1,9 @@
 /**
- * Unusual: refuses quantized checkpoints, adapters and others that are not whole models.
+ * Rejects quantized checkpoints, adapters and other incomplete models.
  *
  *   config.json, tensors, adapter_config.json ──▶ refuseQuantized, refuseAdapter ──▶ a fault
  *
- * Otherwise the user would hear that tensors are missing, and download them again.
+ * Otherwise the user would be told that tensors are missing, and download them again.
  */
 
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
@@ -27,8 +27,8 @@ const READABLE: readonly unknown[] = ['mxfp4'];
 type Tensors = Pick<Checkpoint, 'tensors' | 'unusable'>;
 
 /**
- * The weights decide: whoever merges an adapter into them may leave an older word in config.json.
- * @returns what to tell the user
+ * The weights decide: merging an adapter can leave a stale quantization entry in config.json.
+ * @returns notices for the user
  * @throws FaultError QD-2226 with the method, and the original release if config.json names it
  */
 export function refuseQuantized(
@@ -55,7 +55,7 @@ export function refuseQuantized(
   throw new FaultError(faults.quantized, {
     file: 'config.json',
     why: method,
-    ...(isNamed ? { hint: `take the release that it was made from: ${origin}` } : {}),
+    ...(isNamed ? { hint: `use the original model: ${origin}` } : {}),
   });
 }
 
@@ -76,12 +76,12 @@ function methodOf({ quantization_config: own, quantization: mlx }: JsonObject): 
 function methodByNames(names: Iterable<string>): string | undefined {
   for (const name of names) {
     const found = packed.find(([, pattern]) => pattern.test(name));
-    if (found !== undefined) return `by ${found[0]}, as ${name} tells`;
+    if (found !== undefined) return `by ${found[0]}, judging by ${name}`;
   }
   return undefined;
 }
 
-/** Tensors that only a checkpoint has that was saved in the wrong way, or for another program. */
+/** Tensors found only in checkpoints that were saved incorrectly, or for another program. */
 const unfinished: readonly (readonly [name: RegExp, kind: FaultKind])[] = [
   [/\.(?:base_layer|original_module|lora_\w+|lokr_\w+|hada_\w+)(?:\.|$)/, faults.notMerged],
   [/(?:^|\.)(?:tok_embeddings|attention\.w[qkvo])\.weight$/, faults.ownForm],
@@ -112,6 +112,6 @@ export function refuseAdapter(adapter: JsonObject): never {
   const name = /^[\w./-]{1,200}$/.test(base) ? base : 'its base model';
   throw new FaultError(faults.adapter, {
     file: ADAPTER_FILE,
-    hint: `merge it into ${name} first (merge_and_unload of peft), save that, and give the folder`,
+    hint: `merge it into ${name} first (merge_and_unload of peft), save the result, and pass that folder`,
   });
 }

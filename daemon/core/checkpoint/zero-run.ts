@@ -1,14 +1,14 @@
 /**
- * Zero run: decides what zeros in a file of weights mean.
+ * Decides whether a run of zeros in a weights file is a hole in a download.
  *
  *   beginning and end of the zeros, tensors ──▶ a hole in a download, or matrices of zeros
  *
- * A download that reserves room gives a file its full size, with zeros for everything that is missing. Zeros
- * that a program has written begin and end with a row: an unused expert, rows of tokens that do not exist, a
- * new layer. Those of a download begin and end anywhere.
+ * A downloader that preallocates gives a file its full size, with zeros for everything that is missing.
+ * Legitimate zeros start and end on a row boundary: an unused expert, rows of nonexistent tokens, a new layer.
+ * Holes start and end anywhere.
  */
 
-/** A tensor, by its place in the file. */
+/** A tensor, by its offset in the file. */
 export interface StoredTensor {
   readonly name: string;
   readonly file: string;

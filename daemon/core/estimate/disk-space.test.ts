@@ -23,7 +23,7 @@ test('each part alone may fit where all of them do not', () => {
       { ...source, disk: one },
     ]),
   ).toBe(
-    '6.00 GiB of outputs and 5.00 GiB of SOURCE are to be written to one disk, 10.0 GiB are free there',
+    '6.00 GiB of outputs and 5.00 GiB of SOURCE must be written to one disk, which has 10.0 GiB free',
   );
 });
 

@@ -1,5 +1,5 @@
 /**
- * Room: checks that all files of a run have room, on however many disks.
+ * Checks that there is space for all files of a run, which may be on several disks.
  *
  *   parts to write ──▶ missingSpace ──▶ a sentence about the full disk, or undefined
  *
@@ -30,7 +30,7 @@ export function missingSpace(parts: readonly WrittenPart[]): string | undefined 
     const needed = here.reduce((sum, { bytes }) => sum + bytes, 0);
     if (needed === 0 || needed + RESERVE_BYTES <= freeBytes) continue;
     const each = here.map(({ name, bytes }) => `${sizeText(bytes)} of ${name}`).join(' and ');
-    return `${each} are to be written to one disk, ${sizeText(freeBytes)} are free there`;
+    return `${each} must be written to one disk, which has ${sizeText(freeBytes)} free`;
   }
   return undefined;
 }

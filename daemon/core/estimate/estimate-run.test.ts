@@ -362,7 +362,7 @@ test('too little memory is told with the size that is enough, and a weak machine
   expect(weak).toEqual([
     {
       name: 'box 1',
-      why: 'it offers 10.0 MiB of RAM, the smallest piece of the work needs 14.5 MiB',
+      why: 'it offers 10.0 MiB of RAM, the smallest task needs 14.5 MiB',
     },
   ]);
   expect(peers.map(({ name }) => name)).toEqual(['box 0', 'box 2']);
@@ -395,7 +395,7 @@ test('a machine that gives all work away needs others', () => {
   expect(nobody.faults[0]?.remedies.map(({ kind }) => kind)).toEqual(['machine', 'compute-here']);
   const full = estimateRun(requestOf({ ...one, offers: [away, { ...nas, diskBytes: 8 * MIB }] }));
   expect(full.faults).toMatchObject([
-    { code: 'QD-6402', why: 'there is room for all but 16.0 MiB' },
+    { code: 'QD-6402', why: 'there is space for all but 16.0 MiB' },
   ]);
   expect(full.faults[0]?.remedies).toContainEqual({ kind: 'disk', name: 'box 1', bytes: 16 * MIB });
 });

@@ -46,12 +46,12 @@ export function estimateRun(request: EstimateRequest): RunEstimate {
         .map(({ offer }) => {
           return {
             name: offer.name,
-            why: 'it measures nothing, since the others would wait for its internet connection',
+            why: 'it is not used for calibration, since the others would wait for its internet connection',
           };
         }),
     ],
     stages,
-    // The disks may have enough room together, but none for some row group.
+    // The disks may have enough space in total, yet some row group may fit on none of them.
     seconds: placed.unassignedBytes > 0 ? null : wholeSeconds(stages),
     scoreSeconds: request.scoring && scoreSeconds(request, request.scoring),
     faults: faultsOf(request, placed).map((fault) => told(request, fault)),
@@ -104,7 +104,7 @@ function wholeSeconds(stages: StageTimes): number | null {
   }, 0);
 }
 
-/** Whether a machine in another home could measure layers, but gets none. */
+/** Whether a machine across the internet could calibrate layers, but gets none. */
 function isHoldingUp({ measuring }: EstimateRequest, { offer, stage }: PeerWork): boolean {
   const { link, multiplicationsPerSecond } = offer;
   return (
@@ -116,7 +116,7 @@ function isHoldingUp({ measuring }: EstimateRequest, { offer, stage }: PeerWork)
 }
 
 function whyWeak({ offer, for: part, neededBytes }: WeakPeer): string {
-  const what = part === 'task' ? 'the smallest piece of the work' : 'a layer to be measured';
+  const what = part === 'task' ? 'the smallest task' : 'calibrating one layer';
   return `it offers ${sizeText(offer.memoryBytes)} of RAM, ${what} needs ${sizeText(neededBytes)}`;
 }
 

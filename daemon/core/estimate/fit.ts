@@ -1,9 +1,9 @@
 /**
- * Fit: finds what does not fit into the offers of machines, and what would make it fit.
+ * Finds what does not fit the resources that machines offer, and what would make it fit.
  *
  *   EstimateRequest + PlacedWork ──▶ faultsOf ──▶ faults, each with tested remedies
  *
- * A remedy counts only if the work, placed again with it, has no fault of the same kind.
+ * A remedy is suggested only if placing the work again with it gives no fault of the same kind.
  */
 
 import type { Remedy } from '../../../proto/events/estimate.ts';
@@ -33,8 +33,8 @@ export interface FitFault {
   readonly remedies: readonly FitRemedy[];
 }
 
-// Room that outputs leave free, for journals and the system. A run that would need it
-// is refused. adapters/hub/hub-store.ts reserves as much.
+// Space that outputs leave free, for journals and the system. A run that would need it is refused.
+// adapters/hub/hub-store.ts reserves the same amount.
 export const RESERVE_BYTES: number = 64 * 1024 * 1024;
 
 type Found = Omit<FitFault, 'remedies'> & { readonly candidates: () => readonly FitRemedy[][] };
@@ -69,7 +69,7 @@ function outputsFault(request: EstimateRequest): Found[] {
   const missing = needed + otherBytes + RESERVE_BYTES - space.freeBytes;
   if (needed === 0 || missing <= 0) return [];
   const beside = otherBytes === 0 ? '' : ` beside ${sizeText(otherBytes)} of SOURCE`;
-  const why = `${sizeText(needed)} are to be written${beside}, ${sizeText(space.freeBytes)} are free`;
+  const why = `${sizeText(needed)} must be written${beside}, ${sizeText(space.freeBytes)} are free`;
   const candidates = (): FitRemedy[][] => [
     [{ kind: 'room', bytes: roundUp(missing) }],
     fewerTypes(request),
@@ -81,7 +81,7 @@ function spreadFault(request: EstimateRequest, placed: PlacedWork): Found[] {
   const { unassignedBytes } = spreadOutputs(request, placed, RESERVE_BYTES);
   if (request.space === undefined || unassignedBytes === 0) return [];
   const why = `${sizeText(unassignedBytes)} of them do not fit on any machine`;
-  // As much as is missing; that and the reserve; or room for everything.
+  // The shortfall; the shortfall plus the reserve; or space for everything.
   const sizes = [
     unassignedBytes,
     unassignedBytes + RESERVE_BYTES,
@@ -120,8 +120,8 @@ function sourceFault(request: EstimateRequest, placed: PlacedWork): Found[] {
   }
   const why =
     unplaced === undefined
-      ? `there is room for all but ${sizeText(missing)}`
-      : `there is none for layers ${unplaced.from} to ${unplaced.to - 1}, ${sizeText(unplaced.sourceBytes)}`;
+      ? `there is space for all but ${sizeText(missing)}`
+      : `there is no space for layers ${unplaced.from} to ${unplaced.to - 1}, ${sizeText(unplaced.sourceBytes)}`;
   const candidates = (): FitRemedy[][] => [
     ...peers.map(({ offer }) => moreDisk(request, offer, missing)),
     ...placed.weak.map(({ offer, neededBytes }) => [moreMemory(offer, neededBytes)]),
@@ -131,7 +131,7 @@ function sourceFault(request: EstimateRequest, placed: PlacedWork): Found[] {
   return [{ kind: estimateFaults.source, why, candidates }];
 }
 
-/** As much as is missing; enough that each row group or layer fits on one machine; or everything. */
+/** The shortfall; enough that each row group or layer fits on one machine; or everything. */
 function sizesFor(request: EstimateRequest, missing: number): number[] {
   const { plan, measuring, peers } = request;
   const largest = Math.max(
@@ -184,7 +184,7 @@ function roundUp(bytes: number): number {
   return Math.ceil(bytes / unit) * unit;
 }
 
-// Threads of a machine that is added or begins to compute, as small machines have them.
+// Threads assumed for a machine that is added or starts computing: typical of a small one.
 const ADDED_THREADS = 4;
 
 /** The same run after a remedy has been followed. */
@@ -244,7 +244,7 @@ export const estimateFaults = {
     code: 'QD-6401',
     areas: ['disk'],
     exit: exitCodes.environment,
-    what: 'the outputs do not fit on the disk that they go to',
+    what: 'not enough disk space for the outputs',
     hint: 'free some space, choose an --out on another disk, or name fewer types in --type',
   },
   source: {

@@ -1,11 +1,10 @@
 /**
- * Layer memory: what the forward pass of a layer takes, before its weights are anywhere near.
+ * Estimates the memory for the forward pass of a layer, before its weights are available.
  *
  *   Layer + tokens + threads ──▶ scratchBytesMost ──▶ bytes that are enough
  *
- * The executor says exactly what it takes once it has the weights (kernels/executor/executor.cpp, WaveMemory).
- * This follows its parts, each with the most that any instruction set asks for, so that what is
- * promised with it is kept.
+ * The executor reports the exact amount once it has the weights (kernels/executor/executor.cpp). This mirrors
+ * its buffers, each at the maximum over all instruction sets, so the result is an upper bound.
  */
 
 import { planRegisters } from '../models/forward/registers.ts';
@@ -14,7 +13,7 @@ import type { Layer, Operation, Weight } from '../models/forward.ts';
 
 interface UbatchSize {
   readonly chunks: number;
-  /** Tokens a chunk. */
+  /** Tokens per chunk. */
   readonly positions: number;
   readonly threads: number;
 }
@@ -24,21 +23,21 @@ const POINTER_BYTES = 8;
 // Tokens that are packed together, and those of the widest panel.
 const SPAN_TOKENS = 256;
 const PANEL_TOKENS_MAX = 32;
-// Queries of a block of attention, the tiles beside them, and the numbers behind each of its rows.
+// Queries of a block of attention, the tiles beside them, and the numbers after each of its rows.
 const QUERIES = 64;
 const SCORE_STRIDE = 80;
 const ATTENTION_TILES = 65_536;
-// Keys behind the last token that a tile of scores may reach: more than any has.
+// An upper bound on the keys past the last token that a tile of scores may reach.
 const SPARE_KEYS = 512;
 // Rows of a batch of experts, and the experts of a batch whose last panel is a short one.
 const BATCH_ROWS = 1024;
 const SHORT_PANELS = 64;
 // Logits of a token at a time.
 const LOGIT_BLOCK = 256;
-// Every part begins at a cache line, and kernels write whole lines behind what they leave.
+// Every buffer starts on a cache line, and kernels write whole lines past the end of their output.
 const ALIGNMENT_BYTES = 65_536;
 
-/** At least what `scratchBytes` of the prepared layer says, and not half as much again. */
+/** At least the prepared layer's `scratchBytes`, and less than 1.5 times that. */
 export function scratchBytesMost(layer: Layer, size: UbatchSize): number {
   const { chunks, positions, threads } = size;
   const tokens = chunks * positions;

@@ -1,5 +1,5 @@
 /**
- * Pipeline share: how much of a measurement's time has passed.
+ * Computes the elapsed fraction of a pipelined measurement.
  *
  * Counting steps would mislead: the head is as much work as many layers, and machines are idle while the first chunks
  * are on their way to them, and after their last. As in times.ts, each stage takes the same time for a chunk.
@@ -24,7 +24,7 @@ export function pipelineShare({ chunks, waveChunks, layers, starts }: Pipeline):
       work += multiplications;
       left += multiplications * (chunks - passed);
     }
-    // Its last wave has all later stages before it.
+    // Its last micro-batch still has to pass all later stages.
     return left > 0 ? left / work + ubatch * (starts.length - 1 - stage) : 0;
   });
   return 1 - Math.max(...lefts) / (chunks + ubatch * (starts.length - 1));

@@ -1,10 +1,10 @@
 /**
- * Place work: asks the run's schedules which machine would do what.
+ * Asks the run's schedulers which machine would do what.
  *
  *   EstimateRequest ──▶ placeWork ──▶ tasks and layers of each machine, and work without a machine
  *
- * core/schedule/ decides, as in the run itself. Machines that are too weak for the smallest piece of
- * the work are left out before.
+ * core/schedule/ decides, as in the run itself. Machines that are too weak for the smallest task are excluded
+ * first.
  */
 
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
@@ -36,7 +36,7 @@ export interface PlacedWork {
   /** Every machine that has a part, in the order of the request. */
   readonly peers: readonly PeerWork[];
   readonly stages: readonly Stage[];
-  /** Machines in other homes that run whole groups, each as a stage with all layers. */
+  /** Machines across the internet that run whole groups, each as a stage with all layers. */
   readonly whole: readonly Stage[];
   readonly weak: readonly WeakPeer[];
   /** Source bytes of tasks for which no machine has room. */
@@ -45,7 +45,7 @@ export interface PlacedWork {
 }
 
 export function placeWork(request: EstimateRequest): PlacedWork {
-  // The machine with SOURCE always takes part: it makes tasks without source bytes, and writes the outputs.
+  // The machine with SOURCE always takes part: it runs the tasks without source bytes, and writes the outputs.
   const computing = request.peers.filter((offer) => offer.isLocal || isComputing(offer));
   const weak: WeakPeer[] = [];
   // If the machine with SOURCE has too little memory, the run fails, so it is not left out.

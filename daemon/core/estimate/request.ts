@@ -19,7 +19,7 @@ export interface EstimateOffer extends PeerOffer {
   readonly called?: string;
   /** As Hello.multiplicationsPerSecond. */
   readonly multiplicationsPerSecond: number;
-  /** Set for a machine in another home. */
+  /** Set for a machine across the internet. */
   readonly link?: LinkSpeed;
 }
 
@@ -28,7 +28,7 @@ export interface Making {
   readonly element: BlockTypeName;
   readonly type: BlockTypeName;
   readonly isWeighted: boolean;
-  /** Set if the blocks are refined: the moments of each column. */
+  /** Set if the blocks are refined: the Gram matrix entries per column. */
   readonly moments?: number;
 }
 
@@ -36,9 +36,9 @@ export interface Making {
 export interface QuantizeCosts {
   /** Its speed, in the unit of the offers. */
   readonly speed: number;
-  /** Seconds to read one element of this type, whatever is made of it. */
+  /** Seconds to read one element of this type, whatever the target type. */
   readonly reading: (element: BlockTypeName) => number;
-  /** Further seconds to make one element of the other type. */
+  /** Additional seconds to quantize one element to the target type. */
   readonly making: (way: Making) => number;
 }
 
@@ -46,10 +46,10 @@ export interface MeasuringWork {
   readonly layers: readonly LayerCost[];
   readonly mayCut: (boundary: number) => boolean;
   readonly replicas: number;
-  /** Chunks that pass a stage together; a group unless told. */
+  /** Chunks that pass a stage together; a group by default. */
   readonly waveChunks?: number;
   readonly chunks: number;
-  /** Tokens of a chunk. */
+  /** Tokens per chunk. */
   readonly positions: number;
   /** The least memory with which a machine can run the layers [from, to). */
   readonly stageRam: (from: number, to: number, threads: number) => number;
@@ -85,7 +85,7 @@ export interface EstimateRequest {
   };
   /** Bytes of the source that a hub still has to send. */
   readonly downloadBytes: number;
-  /** Whether each machine downloads its own part, so that nothing is sent on. */
+  /** Whether each machine downloads its own part, so that nothing is forwarded. */
   readonly isFetchedApart?: boolean;
   /** Whether the outputs go to the disks of all machines, and stay there. */
   readonly isSpread?: boolean;
@@ -103,7 +103,7 @@ export interface EstimateRequest {
 /** Whether a peer takes part. */
 export const isComputing = ({ speed }: PeerOffer): boolean => speed > 0;
 
-/** Whether a task has source bytes. Others are made by the machine with SOURCE, in next to no time. */
+/** Whether a task has source bytes. The others are run by the machine with SOURCE, in next to no time. */
 export const hasSource = ({ group }: Task): boolean => group.ranges.length > 0;
 
 /** The size of all outputs, headers included. */

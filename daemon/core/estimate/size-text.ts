@@ -1,8 +1,8 @@
-/** Size text: bytes in the sentences of an estimate, which people read. */
+/** Formats byte counts for the messages of an estimate. */
 
 const units = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 
-/** `1.43 GiB`: three digits, rounded up, so that what is needed is never told too small. */
+/** `1.43 GiB`: three digits, rounded up, so that a requirement is never understated. */
 export function sizeText(bytes: number): string {
   let value = bytes;
   let unit = 0;

@@ -1,9 +1,9 @@
 /**
- * Spread outputs: how much of each machine's disk outputs would take, where they go to all of them.
+ * Estimates each machine's disk usage when outputs are spread over all machines.
  *
- *   sizes + room beside the source ──▶ plan/output-placement.ts ──▶ bytes by machine
+ *   sizes + space left after the source ──▶ plan/output-placement.ts ──▶ bytes by machine
  *
- * As roles/outputs/open-assemblers.ts does it, but for machines that refuse when they are asked.
+ * Mirrors roles/outputs/open-assemblers.ts, except that no machine refuses.
  */
 
 import { placeOutputs } from '../plan/output-placement.ts';
@@ -13,7 +13,7 @@ import type { EstimateRequest } from './request.ts';
 interface SpreadOutputs {
   /** By machine; those that get none are absent. */
   readonly bytes: ReadonlyMap<string, number>;
-  /** Of outputs for which no machine has room. */
+  /** Bytes of outputs for which no machine has room. */
   readonly unassignedBytes: number;
 }
 

@@ -1,10 +1,11 @@
 /**
- * Time left: how long a whole run still takes.
+ * Estimates the time remaining in a run.
  *
  *   the stages of its estimate + its progress ──▶ TimeLeft.after ──▶ seconds
  *
- * A stage that runs shows how much slower or faster than its estimate the machines are. Long stages that have not
- * begun are expected to differ as the earlier long ones have, and reading back as hashing has. docs/plan.md compares it with real runs.
+ * The running stage shows how much slower or faster than its estimate the machines are. Long stages that have
+ * not begun are expected to differ as the earlier long ones have, and reading back as hashing has. docs/plan.md
+ * compares it with real runs.
  */
 
 export interface ExpectedStage {
@@ -14,16 +15,16 @@ export interface ExpectedStage {
 }
 
 export interface Moment {
-  /** Of a clock that never jumps. */
+  /** From a monotonic clock. */
   readonly seconds: number;
   readonly stage: string;
-  /** Of the stage's work, 0 to 1. */
+  /** The completed fraction of the stage, 0 to 1. */
   readonly share: number;
   /** The stage's own time left; undefined while it prepares, or counts what an earlier run has done. */
   readonly stageSecondsLeft: number | undefined;
-  /** The speed of the machines that are here now, over that of those in the estimate. */
+  /** The speed of the machines now connected, relative to those in the estimate. */
   readonly power: number;
-  /** Of what the outputs hold, the share that is read back already. */
+  /** The fraction of the outputs that has already been read back. */
   readonly shareRead?: number;
 }
 
@@ -36,25 +37,26 @@ interface Stage extends ExpectedStage {
   share: number;
   /** Seconds that the machines of the estimate would have spent in it. */
   worked: number;
-  /** When its share has grown. */
+  /** The times at which it made progress. */
   marks: Mark[];
-  /** Whether a machine has come or gone, and the pause in which its work moves is still to come. */
+  /** Whether a machine has joined or left, and the pause for moving its work is still to come. */
   mayPause: boolean;
 }
 
 // One machine reads files for these, however many there are.
 const HASHING = new Set(['fingerprint', 'verify', 'digest']);
-// After so many seconds, what a stage has shown counts as much as what was expected of it.
+// After this many seconds, a stage's observed speed weighs as much as its estimate.
 const TRUSTED_SECONDS = 5;
 // Other programs come and go, so older speeds no longer count.
 const WINDOW_SECONDS = 600;
-// Nor does the start of a stage: machines get their first chunks one after the other, or find blocks that were made ahead.
+// The start of a stage is ignored too: machines get their first chunks one after the other, or find blocks that
+// were computed in advance.
 const START_SHARE = 0.3;
 // With more work lost than this, the speed is measured anew.
 const SETBACK_SHARE = 0.1;
-// Hashing that is so much slower than the processors explain waits for its disk.
+// Hashing that is this much slower than the CPU explains is disk-bound.
 const DISK_SLOWNESS = 2;
-// A step that takes as long as so many others is a pause.
+// A step that takes as long as this many others is a pause.
 const PAUSE_STEPS = 4;
 
 const isLong = ({ stage }: ExpectedStage): boolean => stage !== 'fetch' && !HASHING.has(stage);
@@ -106,7 +108,7 @@ export class TimeLeft {
     }
     const at = this.#stages.findIndex(({ stage }) => stage === moment.stage);
     const present = this.#stages[at];
-    // What a run has passed over was not needed, or has happened meanwhile.
+    // A stage that the run skipped was not needed, or has happened meanwhile.
     if (present && isLong(present)) for (const stage of this.#stages.slice(0, at)) stage.share = 1;
     if (present && (present.share !== moment.share || present.marks.length === 0))
       mark(present, moment);
@@ -136,7 +138,7 @@ function mark(stage: Stage, { share, stageSecondsLeft }: Moment): void {
   while (marks.length > 2 && (marks[1]?.worked ?? 0) < from) marks.shift();
 }
 
-/** How much longer ago its last step is than so many of its usual steps take. */
+/** How far the time since its last step exceeds this many typical steps. */
 function lateSeconds({ marks, worked }: Stage, steps: number): number {
   const [first, last] = [marks[0], marks.at(-1)];
   if (!first || !last || first === last) return 0;
@@ -149,7 +151,7 @@ function pauseSecondsMax({ marks, mayPause }: Stage): number {
   return mayPause ? (marks.at(-1)?.worked ?? 0) : 0;
 }
 
-/** Each stage with its real seconds for an estimated one. */
+/** Each stage with its ratio of real to estimated time. */
 function slownesses(stages: readonly Stage[], crowding: number): (readonly [Stage, number])[] {
   let [computing, hashing, seen, diskSeconds] = [crowding, crowding, 0, 0];
   return stages.map((stage) => {
@@ -163,7 +165,7 @@ function slownesses(stages: readonly Stage[], crowding: number): (readonly [Stag
     // Quantizing reads the source again.
     const least = stage.stage === 'quantize' && seconds > 0 ? diskSeconds / seconds : 0;
     const own = slownessOf(stage, Math.max(computing, least));
-    // Each counts by the time that it has taken.
+    // Each is weighted by the time it took.
     seen += stage.worked;
     if (stage.worked > 0) computing *= (own / computing) ** (stage.worked / seen);
     return [stage, own];

@@ -3,8 +3,8 @@
  *
  *   EstimateRequest + PlacedWork ──▶ stageTimes, peerSeconds ──▶ seconds
  *
- * Quantizing is shared out evenly: machines that finish early take over work, so that all end
- * together. Measuring is not: each machine keeps its layers, and the slowest one counts.
+ * Quantization is load-balanced: machines that finish early take over work, so all end together. Calibration is
+ * not: each machine keeps its layers, and the slowest one sets the time.
  */
 
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
@@ -24,10 +24,10 @@ import {
 
 export type StageTimes = RunEstimate['stages'];
 
-// The usable part of 1 Gbit/s, the most usual network, which nobody measures. One machine sends
-// everything that the others get, and receives what they make.
+// The usable part of 1 Gbit/s, the most common network speed; it is assumed, not measured. One machine sends
+// everything that the others get, and receives their results.
 const LINK_BYTES_PER_SECOND = 110e6;
-// From a hub at 100 Mbit/s, the least that a home with large downloads has.
+// From a hub at 100 Mbit/s, a lower bound for anyone who downloads large models.
 const HUB_BYTES_PER_SECOND = 11e6;
 // Hashed bytes come from the page cache, and a verification computes two digests at once:
 // shares of the speed of a single digest in memory, docs/bench.md.
@@ -99,7 +99,7 @@ function downloadShare({ plan, isFetchedApart }: EstimateRequest, { peers }: Pla
   return Math.max(...peers.map(({ heldBytes }) => heldBytes)) / sourceBytes;
 }
 
-/** Files are hashed side by side, each on one thread. */
+/** Files are hashed in parallel, each on one thread. */
 function hashSeconds(
   { threads }: EstimateRequest['hashing'],
   files: readonly number[],
@@ -176,7 +176,7 @@ function aloneSeconds(
   return Math.max(computing, travelling);
 }
 
-/** The time until a machine in another home has the weights of its stage. */
+/** The time until a machine across the internet has the weights of its stage. */
 function fetchSeconds(measuring: MeasuringWork, stage: Stage, { offer }: PeerWork): number {
   if (offer.link === undefined || !stage.peers.includes(offer.peer)) return 0;
   return stageSum(measuring, stage, 'sourceBytes') / offer.link.toBytesPerSecond;

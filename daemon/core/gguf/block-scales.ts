@@ -14,7 +14,7 @@ type Bits = readonly [byte: number, mask: number];
 /** A scale that is not finite has all of these bits set. */
 type Scale = readonly Bits[];
 
-// A half is infinite or NaN if all bits of its exponent are set, whatever its sign.
+// An f16 is infinite or NaN if all bits of its exponent are set, whatever its sign.
 const half = (at: number): Scale => [[at + 1, 0x7c]];
 
 const scales: Readonly<Partial<Record<BlockTypeName, readonly Scale[]>>> = {
@@ -34,7 +34,7 @@ const scales: Readonly<Partial<Record<BlockTypeName, readonly Scale[]>>> = {
   IQ3_XXS: [half(0)],
   IQ3_S: [half(0)],
   IQ1_S: [half(0)],
-  // The bits of its half are in the upper nibbles of four words: the exponent in the last two.
+  // The bits of its f16 are in the upper nibbles of four words: the exponent in the last two.
   IQ1_M: [
     [
       [53, 0xc0],

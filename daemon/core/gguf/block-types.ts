@@ -1,5 +1,5 @@
 /**
- * Block types: one row for each format that a tensor's elements can have in a GGUF.
+ * The table of ggml types that a tensor in a GGUF can have.
  *
  * The ids, block sizes and byte counts are those of the GGUF format (`ggml_type`); the layouts
  * are in docs/formats/quantization.md. A new type needs its kernels too: ARCHITECTURE.md, "Where do I change it?".
@@ -16,7 +16,7 @@ interface BlockType {
   readonly blockBytes: number;
   /** Whether elements are packed in blocks with a scale, rather than plain numbers. */
   readonly quantized: boolean;
-  /** Whether there are kernels that make it; some do so only with an importance matrix. */
+  /** Whether quantd can quantize to it; some types need an importance matrix. */
   readonly makeable: boolean;
 }
 

@@ -1,5 +1,5 @@
 /**
- * Copy plan: a GGUF made of tensors from other GGUFs, and which of their bytes go where.
+ * Plans a GGUF made of tensors from other GGUFs: which bytes are copied where.
  *
  *   metadata + tensors with their files ──▶ planCopy ──▶ CopiedFile  (read next: roles/runs/copy-gguf.ts)
  *
@@ -17,7 +17,7 @@ export interface FoundTensor {
   readonly tensor: PlacedTensor;
 }
 
-/** Bytes of a source file, and their place in the output. */
+/** Bytes of a source file, and their offset in the output. */
 interface CopyExtent {
   readonly file: string;
   readonly from: number;
@@ -28,7 +28,7 @@ interface CopyExtent {
 export interface CopiedFile {
   readonly file: string;
   readonly layout: GgufLayout;
-  /** In ascending order of their place; together they are all tensors. */
+  /** In ascending order of offset; together they are all tensors. */
   readonly extents: readonly CopyExtent[];
 }
 

@@ -32,7 +32,7 @@ const splitKeyNames: readonly string[] = ['split.no', 'split.tensors.count', 'sp
 
 /**
  * The parts of a whole GGUF.
- * @param stem the beginning of each file's name
+ * @param stem the prefix of each file name
  * @param emptyFirst put only the metadata into the first part
  * @throws FaultError QD-3402 if it is a part already, QD-3404 for more than PARTS_MAX
  */
@@ -62,8 +62,8 @@ export function planSplit(
 }
 
 /**
- * Groups of neighbouring tensors, each as large as the limit allows; at least one, which may be empty.
- * Bytes are counted with the padding that follows each tensor, and without the header.
+ * Groups of consecutive tensors, each as large as the limit allows; at least one, which may be empty. Bytes are
+ * counted with the padding that follows each tensor, and without the header.
  */
 export function cutTensors(
   tensors: readonly PlacedTensor[],

@@ -1,10 +1,10 @@
 /**
  * Retouch: sets and removes metadata keys of a GGUF; its tensors stay as they are.
  *
- *   GgufFile + wishes ──▶ planMetadataEdit ──▶ CopiedFile + what changes
+ *   GgufFile + options ──▶ planMetadataEdit ──▶ CopiedFile + what changes
  *
- * A key that is set moves to the end. Keys that describe the tensors are protected
- * against mistakes: a file whose keys contradict its tensors still opens, but the model answers nonsense.
+ * A key that is set moves to the end. Keys that describe the tensors are protected against mistakes: a file
+ * whose keys contradict its tensors still opens, but the model produces garbage.
  */
 
 import type { KeyChange } from '../../../proto/events/events.ts';
@@ -36,7 +36,7 @@ interface MetadataEdit {
 // Keys about the layout of the file: only a program that writes files sets them.
 const layoutKeys = /^(general\.alignment|split\..*)$/s;
 
-// Readers use these to allocate and address tensors.
+// llama.cpp uses these to allocate and address tensors.
 const guardedKeys: readonly RegExp[] = [
   /^general\.(architecture|type|quantization_version)$/,
   /^.+\.(block|expert|expert_used)_count$/s,

@@ -1,5 +1,5 @@
 /**
- * Encode metadata: the key–value part of a GGUF header, in two passes.
+ * Encodes the key–value part of a GGUF header, in two passes.
  *
  *   KeyValue[] ──▶ metadataBytes (checks and measures) ──▶ writeMetadata (into the header)
  *
@@ -28,7 +28,7 @@ export interface ByteWriter {
 
 /**
  * Bytes of the key–value part.
- * @throws FaultError for keys and values that the format does not allow or readers refuse
+ * @throws FaultError for keys and values that the format does not allow or llama.cpp rejects
  */
 export function metadataBytes(metadata: readonly KeyValue[]): number {
   if (metadata.length > KEYS_MAX) {
@@ -41,7 +41,7 @@ export function metadataBytes(metadata: readonly KeyValue[]): number {
     const keyBytes = encoded === undefined ? checkKey(key) : utf8Bytes(key);
     assert(keyBytes !== undefined, 'a key that was read is whole UTF-8');
     if (seen.has(key)) {
-      throw new FaultError(ggufFaults.unwritableKey, { key, why: 'it stands twice' });
+      throw new FaultError(ggufFaults.unwritableKey, { key, why: 'it appears twice' });
     }
     seen.add(key);
     bytes += 8 + keyBytes + 4 + (encoded?.length ?? measure(key, value));
@@ -104,18 +104,21 @@ function measureString(key: string, text: string): number {
   if (bytes === undefined) {
     throw new FaultError(ggufFaults.unwritableValue, {
       key,
-      why: `a text with half a surrogate pair: ${JSON.stringify(text.slice(0, 40))}`,
+      why: `a string with an unpaired surrogate: ${JSON.stringify(text.slice(0, 40))}`,
     });
   }
   if (bytes > STRING_BYTES_MAX) {
-    throw new FaultError(ggufFaults.unwritableSize, { key, why: `a text of ${bytes} bytes` });
+    throw new FaultError(ggufFaults.unwritableSize, { key, why: `a string of ${bytes} bytes` });
   }
   return 8 + bytes;
 }
 
 function checkNumber(key: string, type: NumberType, number: number): void {
   if (fits(type, number)) return;
-  throw new FaultError(ggufFaults.unwritableValue, { key, why: `${number} is no ${type}` });
+  throw new FaultError(ggufFaults.unwritableValue, {
+    key,
+    why: `${number} is not a valid ${type}`,
+  });
 }
 
 function fits(type: NumberType, number: number): boolean {
@@ -129,7 +132,10 @@ function fits(type: NumberType, number: number): boolean {
 function checkWide(key: string, type: WideType, number: bigint): void {
   const [least, most] = wideRanges[type];
   if (number >= least && number <= most) return;
-  throw new FaultError(ggufFaults.unwritableValue, { key, why: `${number} is no ${type}` });
+  throw new FaultError(ggufFaults.unwritableValue, {
+    key,
+    why: `${number} is not a valid ${type}`,
+  });
 }
 
 /** Writes the metadata that `metadataBytes` has checked. */

@@ -3,8 +3,8 @@
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 
 const { input } = exitCodes;
-const again = 'get the file again from where it was made, and compare its SHA-256';
-const report = 'this file was not made by a correct writer: convert the model again';
+const again = 'download or copy the file again, and compare its SHA-256';
+const report = 'the program that wrote this file is faulty: convert the model again';
 
 export const ggufFaults = {
   notGguf: {
@@ -29,7 +29,7 @@ export const ggufFaults = {
     code: 'QD-3104',
     exit: input,
     what: 'the header of the GGUF exceeds a limit',
-    hint: 'no known model comes near the limits of docs/formats/gguf.md: mistrust the file',
+    hint: 'no known model comes near the limits of docs/formats/gguf.md: do not trust this file',
   },
   impossibleCount: {
     code: 'QD-3105',
@@ -71,7 +71,7 @@ export const ggufFaults = {
   badArchitecture: {
     code: 'QD-3112',
     exit: input,
-    what: 'general.architecture is missing or not text',
+    what: 'general.architecture is missing or not a string',
     hint: report,
   },
   badTensorName: {
@@ -101,13 +101,13 @@ export const ggufFaults = {
   badOffset: {
     code: 'QD-3117',
     exit: input,
-    what: 'a tensor does not begin where the one before it ends',
+    what: 'a tensor does not start where the one before it ends',
     hint: report,
   },
   outsideFile: {
     code: 'QD-3118',
     exit: input,
-    what: 'a tensor reaches past the end of the file',
+    what: 'a tensor extends past the end of the file',
     hint: again,
   },
   trailingBytes: {
@@ -138,7 +138,7 @@ export const ggufFaults = {
     code: 'QD-3123',
     exit: input,
     what: 'the parts of a split GGUF were joined with cat, which does not make a valid GGUF',
-    hint: 'take the parts as they were: any of them as SOURCE, or quantd merge PART --out FILE.gguf',
+    hint: 'use the original parts: any of them as SOURCE, or quantd merge PART --out FILE.gguf',
   },
   unwritableKey: {
     code: 'QD-3201',

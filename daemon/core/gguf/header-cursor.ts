@@ -1,9 +1,8 @@
 /**
- * Header cursor: reads numbers and texts of a GGUF header, never past its bounds.
+ * Reads numbers and strings from a GGUF header, with bounds checks.
  *
- * It knows two ends: that of the file, where reading on is a fault, and that of the prefix that
- * has been read, where it asks for more. So the same file gives the same fault, however
- * short the prefixes are that its reader gets.
+ * There are two bounds: reading past the end of the file is a fault, and reading past the loaded prefix asks
+ * for more. So a file gives the same fault whatever the prefix lengths.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -144,7 +143,7 @@ export class HeaderCursor {
     const length = this.at;
     const bytes = this.length(STRING_BYTES_MAX);
     if (bytes === undefined) {
-      const why = `a text of ${this.u64At(length)} bytes; the most is ${STRING_BYTES_MAX}`;
+      const why = `a string of ${this.u64At(length)} bytes; the limit is ${STRING_BYTES_MAX}`;
       throw new FaultError(ggufFaults.overLimit, { file: this.file, key, byte: length, why });
     }
     const start = this.take(bytes);

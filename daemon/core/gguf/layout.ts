@@ -1,10 +1,10 @@
 /**
- * Layout: computes a GGUF's header and the place of every tensor before any tensor exists.
+ * Layout: computes a GGUF's header and the offset of every tensor before any tensor exists.
  *
  *   metadata + names, shapes, types ──▶ layoutGguf ──▶ header bytes + offsets + file size
  *
- * Sizes follow from shapes and types alone, so blocks can be written straight to their final
- * place, in any order and by any machine. The reader is reader.ts; the format is docs/formats/gguf.md.
+ * Sizes follow from shapes and types alone, so blocks can be written straight to their final offset, in any
+ * order and by any machine. The reader is reader.ts; the format is docs/formats/gguf.md.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -44,7 +44,7 @@ export interface LayoutTensor {
   readonly type: BlockTypeName;
 }
 
-/** A tensor and its place in the file. */
+/** A tensor and its offset in the file. */
 export interface PlacedTensor extends LayoutTensor {
   /** From the start of the file. */
   readonly offset: number;
@@ -127,7 +127,7 @@ function checkName(name: string, seen: Set<string>): number {
     throw new FaultError(ggufFaults.unwritableName, { tensor });
   }
   if (seen.has(name)) {
-    throw new FaultError(ggufFaults.unwritableName, { tensor, why: 'it stands twice' });
+    throw new FaultError(ggufFaults.unwritableName, { tensor, why: 'it appears twice' });
   }
   seen.add(name);
   return bytes;
@@ -176,7 +176,7 @@ export function mergeMetadata(
 ): KeyValue[] {
   const merged = new Map(metadata.map((entry) => [entry.key, entry]));
   for (const change of changes) {
-    // A Map keeps the place of a key that is set again, so the key is deleted first.
+    // A Map keeps the position of a key that is set again, so the key is deleted first.
     merged.delete(change.key);
     merged.set(change.key, change);
   }

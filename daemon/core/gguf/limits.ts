@@ -1,8 +1,7 @@
 /**
  * Limits of a GGUF's header, for the reader and the writer.
  *
- * Every number here limits how much memory or time a stranger's file can cost.
- * Format: docs/formats/gguf.md.
+ * Every number here limits how much memory or time an untrusted file can cost. Format: docs/formats/gguf.md.
  */
 
 // The header's fixed part: magic, version, number of tensors, number of keys.
@@ -17,7 +16,7 @@ export const ALIGNMENT_MAX = 2 ** 20;
 // Twelve times the largest header in use: 262 144 tokens with 514 906 merges make about 20 MB.
 export const HEADER_BYTES_MAX = 256 * 2 ** 20;
 
-// A model writes some 40 keys, a vision tower or a merge recipe a few hundred.
+// A model writes about 40 keys, a vision encoder or a merge recipe a few hundred.
 export const KEYS_MAX = 2 ** 16;
 
 // The largest models in use have about 100 000 tensors when experts are not stacked.
@@ -26,7 +25,7 @@ export const TENSORS_MAX = 2 ** 17;
 // For all arrays together. A tokenizer of 262 144 tokens has 1.3 million; each costs 8 bytes or more.
 export const ARRAY_ELEMENTS_MAX = 2 ** 23;
 
-// A chat template has some 20 kB; this leaves room for a whole licence or a model card.
+// A chat template is about 20 kB; this allows a whole licence or a model card.
 export const STRING_BYTES_MAX = 64 * 2 ** 20;
 
 // The format's own limit for a key.
@@ -38,7 +37,7 @@ export const NAME_BYTES_MAX = 63;
 // ggml's tensors have four dimensions.
 export const DIMENSIONS_MAX = 4;
 
-// Above this, a JavaScript number does not have every integer, so sizes end here.
+// Above this, a JavaScript number cannot represent every integer, so this is the largest size.
 export const SIZE_MAX = Number.MAX_SAFE_INTEGER;
 
 // The smallest possible records, to check a count against the bytes that are left.

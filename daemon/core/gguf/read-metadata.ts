@@ -1,5 +1,5 @@
 /**
- * Read metadata: the key–value part of a GGUF header.
+ * Reads the key–value part of a GGUF header.
  *
  *   cursor + number of keys ──▶ readMetadata ──▶ KeyValue[] + notices
  *
@@ -43,7 +43,7 @@ export function readMetadata(cursor: HeaderCursor, count: number): MetadataPart 
     metadata.push({ key, value: readValue(cursor, key, budget) });
     encoded.push(cursor.since(typeStart + TYPE_BYTES));
     if (cursor.repaired) {
-      notices.push(`${key} holds bytes that are no UTF-8; they are shown as U+FFFD`);
+      notices.push(`${key} contains bytes that are not UTF-8; they are shown as U+FFFD`);
     }
   }
   return { metadata, encoded, notices };
@@ -62,9 +62,9 @@ export function readName(cursor: HeaderCursor, bytesMax: number, kind: FaultKind
     fail(cursor, kind, { byte, why });
   }
   const name = readUtf8(cursor.raw(bytes));
-  if (name === undefined) fail(cursor, kind, { byte, why: 'it is no UTF-8' });
+  if (name === undefined) fail(cursor, kind, { byte, why: 'it is not UTF-8' });
   if (hasControl(name)) {
-    fail(cursor, kind, { byte, why: 'it holds a control character' });
+    fail(cursor, kind, { byte, why: 'it contains a control character' });
   }
   return name;
 }
@@ -162,7 +162,7 @@ function readPlain<Element>(
   });
 }
 
-/** Texts: checked once, and decoded when they are used. */
+/** Strings are validated once, and decoded when they are used. */
 function readTexts(cursor: HeaderCursor, key: string, count: number): Elements<string> {
   const start = cursor.at;
   for (let i = 0; i < count; i++) cursor.skipText(key);

@@ -121,7 +121,7 @@ test('a text that is no UTF-8 is shown repaired, with a notice', () => {
   const entry = listed(gguf.metadata).find(({ key }) => key === 'test.texts');
   expect(entry?.value.value).toEqual(['a', '\ufffdc', '▁d']);
   expect(gguf.notices).toEqual([
-    'test.texts holds bytes that are no UTF-8; they are shown as U+FFFD',
+    'test.texts contains bytes that are not UTF-8; they are shown as U+FFFD',
   ]);
 });
 

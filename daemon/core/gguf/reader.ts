@@ -1,7 +1,7 @@
 /**
  * Reader: parses and checks a GGUF's header, so that the code after it can rely on every value.
  *
- *   first bytes of a file + its size ──▶ parseGguf ──▶ metadata, tensors with their places
+ *   first bytes of a file + its size ──▶ parseGguf ──▶ metadata, tensors with their offsets
  *
  * Pure: the caller reads the file and passes a longer prefix when asked to. Strict: anything that a
  * correct writer would not write is a fault with a code, the byte and the reason. The
@@ -139,7 +139,7 @@ function checkMagic(cursor: HeaderCursor): void {
     const more = cursor.raw(Math.min(BEGINNING_BYTES, cursor.fileBytes) - found.length);
     refuseOther(cursor.file, found + String.fromCharCode(...more));
   }
-  // Takes the fixed part at once, so that a very short file is reported as cut, not as a wrong count.
+  // Takes the fixed part at once, so that a very short file is reported as truncated, not as a wrong count.
   if (cursor.fileBytes < FIXED_BYTES) cursor.take(FIXED_BYTES - found.length);
 }
 
@@ -236,7 +236,7 @@ function readTensorInfo(
     const why = offsetComplaint(offset, BigInt(expected), BigInt(alignment));
     fail(cursor, ggufFaults.badOffset, { tensor: name, byte, why });
   }
-  // The place of the data is not known yet, but a file is never shorter than its data.
+  // The offset of the data is not known yet, but a file is never shorter than its data.
   if (expected + size.bytes > cursor.fileBytes) {
     const why = `${size.bytes} bytes at ${expected} of the data, the file has ${cursor.fileBytes}`;
     fail(cursor, ggufFaults.outsideFile, { tensor: name, byte, why });
@@ -246,8 +246,8 @@ function readTensorInfo(
 
 function offsetComplaint(offset: bigint, expected: bigint, alignment: bigint): string {
   const place = `offset ${offset} instead of ${expected}`;
-  if (offset % alignment !== 0n) return `${place}, no multiple of the alignment ${alignment}`;
-  return offset < expected ? `${place}, inside the tensor before` : `${place}, after a gap`;
+  if (offset % alignment !== 0n) return `${place}, not a multiple of the alignment ${alignment}`;
+  return offset < expected ? `${place}, inside the previous tensor` : `${place}, after a gap`;
 }
 
 function readTensorName(cursor: HeaderCursor, seen: Set<string>): string {
@@ -326,7 +326,7 @@ function checkEnd(cursor: HeaderCursor, { tensors, fileBytes: wanted, split }: G
   }
 }
 
-// Leftovers: recognizes files that contain a GGUF or a piece of one, but are not valid GGUFs.
+// Recognizes files that contain a GGUF or a piece of one, but are not valid GGUFs.
 
 const LFS_POINTER = 'version https://git-lfs.github.com/spec/';
 const BEGINNING_BYTES = LFS_POINTER.length;
@@ -351,12 +351,12 @@ function refuseOther(file: string, beginning: string): never {
   }
   const magic = beginning.slice(0, 4);
   if (LEGACY_MAGICS.includes(magic)) {
-    return fail('it is a GGML file of before 2023; only its maker can convert it');
+    return fail('it is in the old GGML format; ask its publisher for a GGUF');
   }
-  return fail(`it begins with ${JSON.stringify(magic)} instead of "GGUF"`);
+  return fail(`it starts with ${JSON.stringify(magic)} instead of "GGUF"`);
 }
 
-// Publishers' names for pieces that they cut for the hub's limit of 50 GB a file.
+// The names that publishers give to pieces of a file split for the hub's 50 GB limit.
 const PIECE = /^(.+?)([.-](?:part|split-?))(\d+of\d+|[a-z]|\d+)$/i;
 
 /** The fault for an unreadable file with the name of a piece; undefined for other names. */

@@ -1,4 +1,4 @@
-/** What can be wrong with splitting, merging and retouching a GGUF. */
+/** Faults of splitting and merging a GGUF, and of editing its metadata. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 
@@ -14,32 +14,32 @@ export const rewriteFaults = {
   alreadySplit: {
     code: 'QD-3402',
     exit: usage,
-    what: 'the GGUF is a part of a split one already',
-    hint: 'make it whole first: quantd merge FIRST-PART --out FILE',
+    what: 'the GGUF is already split',
+    hint: 'merge it first: quantd merge FIRST-PART --out FILE',
   },
   notSplit: {
     code: 'QD-3403',
     exit: usage,
-    what: 'the GGUF is whole: there is nothing to merge',
+    what: 'the GGUF is not split: there is nothing to merge',
     hint: 'name a part of a split GGUF, such as model-00001-of-00003.gguf',
   },
   tooManyParts: {
     code: 'QD-3404',
     exit: usage,
-    what: 'the GGUF would be cut into too many parts',
+    what: 'the GGUF would be split into too many parts',
     hint: 'raise --split-max-tensors or --split-max-size',
   },
   badPrefix: {
     code: 'QD-3405',
     exit: usage,
-    what: 'this cannot be the beginning of a file name',
+    what: 'invalid file name prefix',
     hint: 'name the parts without their numbers: --out DIR/model',
   },
   ownSource: {
     code: 'QD-3406',
     exit: usage,
-    what: 'an output would be written over SOURCE',
-    hint: 'choose another --out; metadata alone is changed with: quantd retouch FILE --in-place',
+    what: 'an output would overwrite SOURCE',
+    hint: 'choose another --out; to change only metadata, run quantd retouch FILE --in-place',
   },
   badSetting: {
     code: 'QD-3407',
@@ -51,13 +51,13 @@ export const rewriteFaults = {
     code: 'QD-3408',
     exit: usage,
     what: 'this key decides how the tensors are read',
-    hint: 'leave it as it is: it follows from the model; --force changes it nevertheless',
+    hint: 'leave it as it is: it follows from the model; --force changes it anyway',
   },
   layoutKey: {
     code: 'QD-3409',
     exit: usage,
     what: 'this key describes the layout of the file',
-    hint: 'parts are made by quantd split and put together by quantd merge',
+    hint: 'use quantd split or quantd merge instead',
   },
   noSuchKey: {
     code: 'QD-3410',
@@ -69,12 +69,12 @@ export const rewriteFaults = {
     code: 'QD-3411',
     exit: usage,
     what: 'a setting would change the type of a key',
-    hint: 'give the type that it has, which readers expect; --force changes it nevertheless',
+    hint: 'keep its current type, which llama.cpp expects; --force changes it anyway',
   },
   nothingAsked: {
     code: 'QD-3412',
     exit: usage,
-    what: 'no change is given',
+    what: 'no changes were given',
     hint: 'give at least one of --set, --remove, --name or --chat-template',
   },
   duplicateKey: {

@@ -1,10 +1,10 @@
 /**
- * Settings: metadata that a user sets by hand, `KEY=TYPE:VALUE`.
+ * Parses metadata that a user sets by hand, `KEY=TYPE:VALUE`.
  *
  *   "general.tags=str[]:[\"a\"]" + the value before ──▶ parseSetting ──▶ key, MetadataValue
  *
- * `int` and `float` mean the type that the key has already, so that readers find what they expect.
- * Read next: edit-metadata.ts.
+ * `int` and `float` mean the type that the key has already, so that llama.cpp finds what it expects. Read next:
+ * edit-metadata.ts.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -72,7 +72,7 @@ function readArray(
   before: MetadataValue | undefined,
 ): ArrayValue | string {
   const elements = readJson(json);
-  if (elements === undefined) return 'its value is no array in JSON, such as ["a","b"] or [1,2]';
+  if (elements === undefined) return 'its value is not a JSON array, such as ["a","b"] or [1,2]';
   const texts = elements.map(String);
   const of = typeOf(type, before?.type === 'array' ? before.of : undefined, texts);
   if (of === undefined) return unknownType(type);
@@ -80,7 +80,7 @@ function readArray(
     const value = elements.filter((element) => typeof element === 'string');
     return value.length === elements.length
       ? { type: 'array', of, value }
-      : 'an element is no text';
+      : 'an element is not a string';
   }
   if (of === 'bool') {
     const value = elements.filter((element) => typeof element === 'boolean');
@@ -88,7 +88,7 @@ function readArray(
       ? { type: 'array', of, value }
       : 'an element is not true or false';
   }
-  if (isWide(of) && elements.some(isRounded)) return 'numbers above 2^53 are given as texts';
+  if (isWide(of) && elements.some(isRounded)) return 'numbers above 2^53 must be given as strings';
   if (isWide(of)) return numbers(texts, of, (value) => ({ type: 'array', of, value }), readWide);
   return numbers(texts, of, (value) => ({ type: 'array', of, value }), readNumber);
 }
@@ -130,7 +130,7 @@ function isPlain(element: unknown): element is string | number | boolean {
   return ['string', 'number', 'boolean'].includes(typeof element);
 }
 
-/** The type for a word; `int` and `float` depend on the present type, and on the value. */
+/** The type for a type name; `int` and `float` depend on the present type, and on the value. */
 function typeOf(
   given: string,
   before: string | undefined,
@@ -176,7 +176,7 @@ function unknownType(type: string): string {
 }
 
 function noNumber(text: string, type: string): string {
-  return `${JSON.stringify(text.slice(0, 40))} is no ${type}`;
+  return `${JSON.stringify(text.slice(0, 40))} is not a valid ${type}`;
 }
 
 // Long enough to recognize a text.

@@ -39,7 +39,7 @@ test('only all the parts of one model belong together', () => {
       expect(why(() => checkParts(without))).toContain('is missing');
       expect(why(() => checkParts([...parts, part]))).toContain('the same part');
       const foreign = { ...part, split: { ...part.split, tensors: part.split.tensors + 1 } };
-      expect(why(() => checkParts([...without, foreign]))).toContain('speaks of');
+      expect(why(() => checkParts([...without, foreign]))).toContain('it declares');
       const longer = { ...part, tensors: [...part.tensors, { name: 'extra' }] };
       expect(why(() => checkParts([...without, longer]))).toContain('instead of');
     }),

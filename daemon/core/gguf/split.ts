@@ -1,5 +1,5 @@
 /**
- * Split: a GGUF in several files, each of which is a GGUF by itself.
+ * Validates a split GGUF: several files, each a valid GGUF by itself.
  *
  * Only the first part has the model's metadata; in every part, three keys say which one it
  * is and how many tensors there are in all. Format: docs/formats/gguf.md.
@@ -40,7 +40,7 @@ export function readSplit(
   const part = integerOf(file, metadata, 'split.no');
   const total = integerOf(file, metadata, 'split.tensors.count');
   if (part === undefined || total === undefined) {
-    const why = 'split.count stands without split.no or split.tensors.count';
+    const why = 'split.count is set without split.no or split.tensors.count';
     throw new FaultError(ggufFaults.badSplit, { file, why });
   }
   if (part < 0 || part >= parts) {
@@ -98,8 +98,8 @@ export function checkParts(files: readonly PartFile[]): void {
 function checkSibling(file: string, split: SplitPart, first: SplitPart): void {
   if (split.parts === first.parts && split.tensors === first.tensors) return;
   const why =
-    `it speaks of ${split.parts} parts and ${split.tensors} tensors, ` +
-    `another of ${first.parts} and ${first.tensors}`;
+    `it declares ${split.parts} parts and ${split.tensors} tensors, ` +
+    `another part declares ${first.parts} and ${first.tensors}`;
   throw new FaultError(ggufFaults.badSplit, { file, why });
 }
 
@@ -133,11 +133,11 @@ function renamed(
   const stem = file
     .replace(/\.gguf$/i, '')
     .replace(/[-._ ]*(?:part)?[-._ ]*\d+(?:[-._ ]*of[-._ ]*\d+)?$/i, '');
-  const hint = `parts are found by their names; call this one ${stem || 'model'}${ending}, and the others alike`;
+  const hint = `parts are found by their names; rename this one to ${stem || 'model'}${ending}, and the others likewise`;
   return { file, hint };
 }
 
-/** The metadata by key. A stranger chooses the keys, so this is a Map, not a plain object. */
+/** The metadata by key. The keys are untrusted, so this is a Map, not a plain object. */
 export function byKey(metadata: readonly KeyValue[]): ReadonlyMap<string, MetadataValue> {
   return new Map(metadata.map(({ key, value }) => [key, value]));
 }

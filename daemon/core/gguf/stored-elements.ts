@@ -1,5 +1,5 @@
 /**
- * Stored elements: an array of a GGUF's metadata whose elements stay in the bytes of the file.
+ * A GGUF metadata array whose elements are decoded lazily from the bytes of the file.
  *
  * A list of small numbers or short texts takes up to ten times as many bytes in memory, and most
  * arrays are only copied. `[...elements]` makes a list where one is needed.

@@ -1,5 +1,5 @@
 /**
- * Tensor size: from a shape and a block type to elements and bytes, every step checked.
+ * Computes a tensor's elements and bytes from its shape and type, with overflow checks.
  *
  * Reader and writer share it. Public attacks on GGUF readers used products of dimensions, row
  * sizes and paddings that overflow; here a size that is not exact is refused.
@@ -28,7 +28,7 @@ export function tensorSize(shape: readonly number[], type: BlockTypeName): Tenso
     if (elements === undefined) return { ok: false, why: '2^53 or more elements' };
   }
   if (columns % blockElements !== 0) {
-    const why = `rows of ${columns} elements are no whole ${type} blocks of ${blockElements}`;
+    const why = `rows of ${columns} elements do not divide into ${type} blocks of ${blockElements}`;
     return { ok: false, why };
   }
   const bytes = times(elements / blockElements, blockBytes);
@@ -37,7 +37,7 @@ export function tensorSize(shape: readonly number[], type: BlockTypeName): Tenso
     : { ok: true, elements, bytes };
 }
 
-/** The dimensions as llama.cpp writes them: without 1s at the end, except for a single number. */
+/** The dimensions as llama.cpp writes them: without trailing 1s, except for a single number. */
 export function withoutLastOnes(shape: readonly number[]): readonly number[] {
   return shape.slice(0, Math.max(1, shape.findLastIndex((elements) => elements !== 1) + 1));
 }

@@ -23,7 +23,7 @@ export function utf8Bytes(text: string): number | undefined {
       bytes += 2;
     } else {
       if (!isHigh(unit) || !isLow(text.charCodeAt(i + 1))) return undefined;
-      // Two units become four bytes.
+      // Two code units become four bytes.
       bytes += 2;
       i++;
     }
@@ -71,7 +71,7 @@ export function readUtf8Leniently(bytes: Uint8Array): string {
   return lenient.decode(bytes);
 }
 
-/** Whether a text has a control character: C ends a name at NUL, a terminal obeys the others. */
+/** Whether a text has a control character: C ends a name at NUL, a terminal interprets the others. */
 export function hasControl(text: string): boolean {
   for (let i = 0; i < text.length; i++) {
     const unit = text.charCodeAt(i);
@@ -99,7 +99,7 @@ const seconds: ReadonlyMap<number, readonly [least: number, most: number]> = new
   [0xf4, [0x80, 0x8f]],
 ]);
 
-/** The length of the multi-byte character that begins at a place; 0 if none does. */
+/** The length of the multi-byte character that starts at an index; 0 if none does. */
 function characterBytes(bytes: Uint8Array, at: number, end: number): number {
   const lead = bytes[at] ?? 0;
   const length = lead < 0xe0 ? 2 : lead < 0xf0 ? 3 : 4;

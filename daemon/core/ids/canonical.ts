@@ -1,5 +1,5 @@
 /**
- * JSON in the one form in which equal values are equal texts.
+ * Canonical JSON: equal values give equal strings.
  *
  *   value ──▶ canonicalJson ──▶ text; keys in ascending order of their UTF-16 units, no spaces
  *

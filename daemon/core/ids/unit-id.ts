@@ -1,5 +1,5 @@
 /**
- * Unit ids: the name of a piece of work, known before the work is done.
+ * Computes unit ids, which name a piece of work before it is done.
  *
  *   contract + kind + parameters + inputs ──▶ unitId ──▶ plan.ts
  *
@@ -10,15 +10,15 @@
 import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
 import type { RunId } from '../../../proto/peer/peer-messages.ts';
 
-// As which ids and digests are written.
+// The encoding of ids and digests.
 export { hex };
 
-/** The number contract every kernel of this version keeps; a part of each id. */
+/** The numerical contract that every kernel of this version follows; part of each id. */
 export const CONTRACT = 'det-1';
 
 export type UnitId = string & { readonly unitId: true };
 
-/** The core hashes only what it is given to hash with: lengths of some hundred bytes. */
+/** The hash function is injected; the core hashes only inputs of a few hundred bytes. */
 export type Sha256 = (bytes: Uint8Array) => Uint8Array;
 
 export type Field = string | number | Uint8Array;
@@ -58,10 +58,10 @@ export function unitId(sha256: Sha256, kind: string, fields: readonly Field[]): 
   return hex(digestFields(sha256, [CONTRACT, kind, ...fields])) as UnitId;
 }
 
-// Sixteen bytes tell all the runs apart that a cluster will ever see.
+// Sixteen bytes are enough to distinguish all runs of a cluster.
 const RUN_ID_DIGITS = 32;
 
-/** The id of a run among machines, the same whenever it is begun again. */
+/** The cluster-wide id of a run, stable across restarts. */
 export function runId(sha256: Sha256, fields: readonly Field[]): RunId {
   return hex(digestFields(sha256, fields)).slice(0, RUN_ID_DIGITS);
 }

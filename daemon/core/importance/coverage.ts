@@ -1,12 +1,12 @@
 /**
- * Coverage: how many tokens of the calibration each expert has seen, and whether that is enough.
+ * Counts the calibration tokens that each expert has seen, and decides whether that is enough.
  *
  *   complete counts of all layers after some groups ──▶ coverageOf ──▶ what to report
  *                                                   ──▶ decideCoverage ──▶ one group more, or not
  *
- * An expert that few tokens reach has importance that says little, and one that none reaches has
- * none. Groups are added one at a time and only from complete counts at the border of a group, so
- * every cluster, whatever its speed, stops after the same one.
+ * An expert with few tokens has unreliable importance, and one with no tokens has none. Groups are added one at
+ * a time, based only on complete counts at a group boundary, so every cluster stops after the same group
+ * whatever its speed.
  */
 
 import { assert } from '../../util/assert.ts';
@@ -32,7 +32,7 @@ export function expertCounts(layers: readonly MeasuredLayer[]): ExpertCounts[] {
       others.every(({ length }) => length === first.length),
       `all statistics of the experts of layer ${layer} have as many`,
     );
-    // The inputs of one expert have the same rows, so the least is what each of them has.
+    // The inputs of one expert have the same rows, so the minimum is what each of them has.
     const least = (expert: number): number =>
       Math.min(...ofExperts.map((counts) => counts[expert] ?? 0));
     return [{ layer, counts: first.map((_, expert) => least(expert)) }];

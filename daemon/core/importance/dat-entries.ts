@@ -1,11 +1,11 @@
 /**
- * Dat entries: the index of an importance matrix in the older form, `imatrix.dat`.
+ * Indexes an imatrix in the legacy `imatrix.dat` format.
  *
  *   4 bytes ──▶ readEntryCount;  bytes at an entry ──▶ readEntryHead;  the rest ──▶ readTail
  *
- * The form has no magic and no table: entry follows entry, each with its length in front. So the
- * caller walks through the file with short reads, and no length is believed before it is known to
- * fit into what is left of the file. The format is in docs/imatrix.md.
+ * The format has no magic and no table: entries follow each other, each with a length prefix. So the caller
+ * walks through the file with short reads, and no length is trusted before it is known to fit into what is left
+ * of the file. The format is in docs/imatrix.md.
  */
 
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
@@ -74,7 +74,7 @@ export function readEntryHead(
   }
   need(4 + nameBytes + 8);
   const name = readUtf8(head.subarray(4, 4 + nameBytes));
-  if (name === undefined) fail(importanceFaults.badEntryName, file, offset + 4, 'it is no UTF-8');
+  if (name === undefined) fail(importanceFaults.badEntryName, file, offset + 4, 'it is not UTF-8');
   const calls = view.getInt32(4 + nameBytes, true);
   const count = view.getInt32(8 + nameBytes, true);
   const start = offset + 12 + nameBytes;
@@ -99,7 +99,7 @@ export function readEntryHead(
 }
 
 /**
- * Reads the end of the file: nothing in the oldest files, else chunks and the name of the text.
+ * Reads the end of the file: nothing in the oldest files, else chunks and the dataset name.
  * @param tail the file's bytes from `offset` on: TAIL_BYTES_MAX of them, or all that are left
  */
 export function readTail(
@@ -108,13 +108,13 @@ export function readTail(
   tail: Uint8Array,
 ): Omit<ImportanceIndex, 'entries'> {
   if (offset === fileBytes) return { datasets: [], chunks: 0, chunkSize: undefined };
-  const cut = 'the file ends inside the name of the text';
+  const cut = 'the file ends inside the dataset name';
   if (tail.length < 8) fail(importanceFaults.truncated, file, offset, cut);
   const view = viewOf(tail);
   const chunks = view.getInt32(0, true);
   const bytes = view.getInt32(4, true);
   if (bytes < 0 || bytes > DATASET_BYTES_MAX) {
-    const why = `the name of the text has ${bytes} bytes instead of 0 to ${DATASET_BYTES_MAX}`;
+    const why = `the dataset name has ${bytes} bytes instead of 0 to ${DATASET_BYTES_MAX}`;
     fail(importanceFaults.impossibleCount, file, offset + 4, why);
   }
   const end = offset + 8 + bytes;
@@ -124,7 +124,7 @@ export function readTail(
   }
   const dataset = readUtf8(tail.subarray(8, 8 + bytes));
   if (dataset === undefined) {
-    fail(importanceFaults.badMetadata, file, offset + 8, 'the name of the text is no UTF-8');
+    fail(importanceFaults.badMetadata, file, offset + 8, 'the dataset name is not UTF-8');
   }
   return { datasets: [dataset], chunks: Math.max(0, chunks), chunkSize: undefined };
 }

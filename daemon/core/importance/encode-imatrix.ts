@@ -1,10 +1,10 @@
 /**
- * Encode imatrix: an importance matrix as the bytes of a file, in either form.
+ * Encodes an imatrix as GGUF or in the legacy .dat format.
  *
  *   ImportanceMatrix ──▶ encodeGguf, encodeDat ──▶ bytes  (read by gguf-entries.ts, dat-entries.ts)
  *
- * Keys, names and order are those of llama-imatrix; docs/imatrix.md tells the formats. No folder of
- * a machine stands in a file: of the texts' paths the last part is kept.
+ * Keys, names and order are those of llama-imatrix; docs/imatrix.md describes the formats. Local paths are
+ * never written, only the base names of the texts.
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
@@ -23,7 +23,7 @@ import {
 } from './importance-matrix.ts';
 import { numberBytes } from './weights.ts';
 
-/** The newer form, sums and counts as they are; a matrix with signed sums also gets its stats. */
+/** The GGUF format: sums and counts as they are; a matrix with signed sums also gets its stats. */
 export function encodeGguf(matrix: ImportanceMatrix): Uint8Array {
   return joinBytes([...ggufPieces(matrix)]);
 }
@@ -70,12 +70,12 @@ function metadataOf({ datasets, chunkCount, chunkSize }: ImportanceMatrix): KeyV
   ];
 }
 
-// The largest number of the older form.
+// The largest number of the .dat format.
 const INT_MAX = 2 ** 31 - 1;
 
 /**
- * The older form: means, multiplied with a number of calls that stands beside them. Entries that no
- * row has reached are left out, and so are all texts but the first.
+ * The .dat format: means multiplied by a call count, which is stored with them. Entries that no row has reached
+ * are left out, and so are all texts but the first.
  * @throws FaultError datTooLarge
  */
 export function encodeDat(matrix: ImportanceMatrix): Uint8Array {
@@ -105,13 +105,13 @@ function tooLarge(tensor: string | undefined, why: string): FaultError {
   return new FaultError(importanceFaults.datTooLarge, { tensor, why });
 }
 
-/** Mean × calls, in binary32; what was not reached weighs 1. */
+/** Mean × calls, in binary32; unreached slices get weight 1. */
 function datValues({ columns, sums, counts }: MatrixEntry, calls: number): Uint8Array {
   const bytes = new Uint8Array(4 * sums.length);
   const view = new DataView(bytes.buffer);
   for (let i = 0; i < sums.length; i++) {
     const count = Math.fround(counts[Math.floor(i / columns)] ?? 0);
-    // Each operation of two binary32 in binary64 rounds as if it were done in binary32.
+    // Each operation on two binary32 values in binary64 rounds as if it were done in binary32.
     const mean = count > 0 ? Math.fround((sums[i] ?? 0) / count) : 1;
     view.setFloat32(4 * i, mean * Math.fround(calls), true);
   }

@@ -1,10 +1,10 @@
 /**
- * Entries: what an importance matrix says it holds, before its numbers are read.
+ * The index of an imatrix: its entries, before their values are read.
  *
  *   gguf-entries.ts or dat-entries.ts ──▶ ImportanceIndex ──▶ chooseEntries ──▶ weights.ts
  *
- * Both forms of the file come down to the same list: for every tensor a run of sums, and how often
- * each of its slices was seen. docs/imatrix.md tells the formats.
+ * Both file formats reduce to the same list: for every tensor a run of sums, and how often each of its slices
+ * was seen. docs/imatrix.md describes the formats.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -36,22 +36,22 @@ export interface ImportanceIndex {
   readonly entries: readonly ImportanceEntry[];
   /** The texts that the sums were made of, as the file has them. */
   readonly datasets: readonly string[];
-  /** Chunks of calibration text; 0 where the file does not tell. */
+  /** Chunks of calibration text; 0 if the file does not say. */
   readonly chunks: number;
-  /** Tokens a chunk; undefined where the file does not tell. */
+  /** Tokens per chunk; undefined if the file does not say. */
   readonly chunkSize: number | undefined;
 }
 
-// The most columns of all experts together in use are some 3 million (384 experts of 7168 columns).
+// The largest models have about 3 million columns over all experts (384 experts of 7168 columns).
 export const ENTRY_VALUES_MAX = 2 ** 26;
 
 // The number of tensors that a GGUF may have.
 export const ENTRIES_MAX = 2 ** 17;
 
 export interface EntryFilters {
-  /** Parts of names, one of which an entry's name must contain; all entries where it is empty. */
+  /** Substrings, one of which an entry's name must contain; all entries where it is empty. */
   readonly include: readonly string[];
-  /** Parts of names, none of which an entry's name may contain. */
+  /** Substrings, none of which an entry's name may contain. */
   readonly exclude: readonly string[];
 }
 

@@ -1,9 +1,9 @@
 /**
- * Entry stats: the twelve numbers that llama-imatrix stores with each entry, as `NAME.stats`.
+ * Computes the twelve numbers that llama-imatrix stores with each entry, as `NAME.stats`.
  *
  *   MatrixEntry[] ──▶ statsOf ──▶ EntryStats ──▶ encode-imatrix.ts, show-statistics.ts
  *
- * They become bytes of a release, so they take only the four operations and roots, in binary64 and in the
+ * They become bytes of a release, so they use only basic arithmetic and square roots, in binary64 and in the
  * order of the columns. docs/imatrix.md has the formulas.
  */
 
@@ -84,7 +84,7 @@ function spreadOf(entry: MatrixEntry): EntryStats {
 
 const SHARE_LEAST = 1e-10;
 
-/** Nothing where the two have other shapes. */
+/** Undefined if their shapes differ. */
 function between(entry: MatrixEntry, before: MatrixEntry): Partial<EntryStats> {
   if (entry.columns !== before.columns || entry.matrices !== before.matrices) return {};
   const a = meansOf(entry, (before.signed && entry.signed) ?? entry.sums, before);
@@ -119,7 +119,10 @@ function ratio(over: number, under: number): number {
   return under > 0 ? over / under : 0;
 }
 
-/** Of a positive number, to some 14 digits. That of forward/rope-angles.ts is too slow for millions. */
+/**
+ * The logarithm of a positive number, to about 14 digits. The one in forward/rope-angles.ts is too slow for
+ * millions.
+ */
 function ln(x: number): number {
   let [rest, doublings] = [x, 0];
   for (; rest >= Math.SQRT2; doublings++) rest /= 2;

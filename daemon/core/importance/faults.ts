@@ -3,7 +3,7 @@
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 
 const { input, network, usage } = exitCodes;
-const again = 'make it again with llama-imatrix, or get it again and compare its SHA-256';
+const again = 'recompute it with llama-imatrix, or download it again and compare its SHA-256';
 
 export const importanceFaults = {
   fileMissing: {
@@ -22,12 +22,12 @@ export const importanceFaults = {
     code: 'QD-4303',
     exit: input,
     what: 'the file is a GGUF, but not an importance matrix',
-    hint: 'give the imatrix.gguf or .dat that llama-imatrix has made, not a model',
+    hint: 'give the imatrix.gguf or .dat written by llama-imatrix, not a model',
   },
   badMetadata: {
     code: 'QD-4304',
     exit: input,
-    what: 'a metadata key of the importance matrix is missing or of another type',
+    what: 'a metadata key of the importance matrix is missing or has the wrong type',
     hint: again,
   },
   unpaired: {
@@ -82,7 +82,7 @@ export const importanceFaults = {
     code: 'QD-4313',
     exit: input,
     what: 'the importance matrix has a value that is negative or not finite',
-    hint: 'the calibration overflowed or the file is damaged: make it again with llama-imatrix',
+    hint: 'the calibration overflowed or the file is damaged: recompute it with llama-imatrix',
   },
   badCount: {
     code: 'QD-4314',
@@ -93,8 +93,8 @@ export const importanceFaults = {
   sizeDiffers: {
     code: 'QD-4315',
     exit: input,
-    what: 'an entry of the importance matrix does not fit the size of its tensor',
-    hint: 'it was made with another model; or leave the entry out: --exclude-weights NAME',
+    what: 'an entry of the importance matrix does not match the size of its tensor',
+    hint: 'use an imatrix computed for this model, or skip the entry: --exclude-weights NAME',
   },
   bothFilters: {
     code: 'QD-4316',
@@ -112,7 +112,7 @@ export const importanceFaults = {
     code: 'QD-4318',
     exit: usage,
     what: 'the filters leave no entry of the importance matrix',
-    hint: 'the filters are plain parts of names, such as ffn_down; quantd inspect FILE lists them',
+    hint: 'filters are substrings of entry names, such as ffn_down; quantd inspect FILE lists them',
   },
   unknownCompat: {
     code: 'QD-4319',
@@ -142,7 +142,7 @@ export const importanceFaults = {
     code: 'QD-4323',
     exit: network,
     what: 'a peer sent impossible sums for a layer',
-    hint: 'a peer is of another version or broken: compare quantd --version on all machines',
+    hint: 'a peer is faulty or runs a different version: compare quantd --version on all machines',
   },
   entriesDiffer: {
     code: 'QD-4324',

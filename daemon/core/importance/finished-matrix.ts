@@ -1,11 +1,10 @@
 /**
- * Finished matrix: a measured importance matrix as one file, for the next run of the same inputs.
+ * Caches a computed imatrix in one file, for the next run with the same inputs.
  *
  *   ImportanceMatrix + events about it ──▶ encodeFinished ──▶ bytes ──▶ decodeFinished
  *
- * Its numbers are those of the measurement, 4 bytes each where the sums that they come from have 16. Texts
- * are not named: the same ones may be called otherwise by the next run. Read next:
- * roles/measure/finished-matrices.ts.
+ * Its numbers are those of the measurement, 4 bytes each where the sums that they come from have 16. Texts are
+ * not named: the same ones may have other names in the next run. Read next: roles/measure/finished-matrices.ts.
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
@@ -20,7 +19,7 @@ export type MatrixEvent = Extract<RunEvent, { type: 'coverage' | 'perplexity' }>
 export interface FinishedMatrix {
   readonly matrix: Omit<ImportanceMatrix, 'datasets'>;
   readonly told: readonly MatrixEvent[];
-  /** What guests have signed of its sums: one of them may be put out later. */
+  /** Guests' attestations of its sums, kept because a guest may be banned later. */
   readonly offloaded?: readonly Comparison[] | undefined;
 }
 

@@ -1,11 +1,11 @@
 /**
- * Fit tensors: which entries of an importance matrix the tensors of a model can use.
+ * Matches the entries of an imatrix to the tensors of a model.
  *
  *   entries, one by one ──▶ TensorFit.fit ──▶ weights of a tensor
  *                       ──▶ TensorFit.findings ──▶ what fits nothing, and the notices
  *
- * A matrix that was read from a file and one that was measured a moment ago go through here, so
- * both mean the same. docs/imatrix.md lists what is not as it should be.
+ * Loaded and freshly computed matrices both go through here, so they behave the same. docs/imatrix.md lists the
+ * possible mismatches.
  */
 
 import { layerOf, outputTensor, tokenEmbedding } from '../models/categories.ts';
@@ -69,8 +69,8 @@ export class TensorFit {
   }
 
   /**
-   * The weights of the tensor that an entry is for; undefined where it fits none. Every entry is
-   * checked, the unknown too: llama-quantize refuses the file as a whole.
+   * The weights of the tensor that an entry is for; undefined where it fits none. Every entry is checked,
+   * including unknown ones: llama-quantize refuses the file as a whole.
    * @param divisor as `weightsOf` takes it
    * @throws FaultError badCount, badWeight
    */
@@ -95,11 +95,11 @@ export class TensorFit {
     return {
       misfits: this.#misfits,
       notices: [
-        ...sentence('the importance matrix has entries that are no tensors here:', this.#unknown),
+        ...sentence('the importance matrix has entries that match no tensor:', this.#unknown),
         ...sentence(
           'no token of the calibration text reached some experts of',
           this.#unmeasured,
-          'all their columns weigh 1',
+          'all their columns get weight 1',
         ),
       ],
     };

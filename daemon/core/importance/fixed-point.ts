@@ -1,12 +1,12 @@
 /**
- * Fixed point: sums of squares as 128-bit integers with 64 fractional bits.
+ * Represents sums of squares as 128-bit fixed-point integers with 64 fractional bits.
  *
  *   binary64 sum of a chunk ──▶ writeFixed ──▶ integers, added and subtracted in any order
  *                           ──▶ toBinary32: rounded once, at the very end
  *
- * Integers add up to the same bytes in whatever order and grouping they come, which no floating
- * point does; that is why partial sums of any peers can be merged. Conversion in and out rounds to
- * the nearest, ties to even. An integer is 16 bytes, little endian, two's complement.
+ * Integer addition gives the same bytes in any order and grouping, unlike floating point; that is why partial
+ * sums of any peers can be merged. Conversion in and out rounds to the nearest, ties to even. An integer is 16
+ * bytes, little endian, two's complement.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -21,8 +21,8 @@ const FRACTION_BITS = 64n;
 export const SUM_END: number = 2 ** 62;
 
 /**
- * A binary64 as fixed point, nearest even: the plain form that faster ones are compared with.
- * @param sum finite, and below SUM_END in size
+ * A binary64 as fixed point, nearest even: the reference implementation that faster ones are compared with.
+ * @param sum finite, and below SUM_END in magnitude
  */
 export function fixedOf(sum: number): bigint {
   assert(Math.abs(sum) < SUM_END, `a sum of ${sum} is refused before it is converted`);
@@ -93,15 +93,15 @@ export function signedToBinary32(sums: Uint8Array): Float32Array {
       size.setUint32(word, negated, true);
       carry = negated >= 2 ** 32 ? 1 : 0;
     }
-    // The least number has no opposite; only a hostile machine sends it.
+    // The most negative value cannot be negated; only a hostile machine sends it.
     return size.getInt32(12, true) < 0 ? -(2 ** 63) : -sumAt(size, 0);
   });
 }
 
-// The worth of the lowest bit of each 32-bit word, from the lowest word up.
+// The value of the lowest bit of each 32-bit word, from the lowest word up.
 const WORD_WORTH = [2 ** -64, 2 ** -32, 1, 2 ** 32] as const;
 
-/** The sum at a byte, with at least 33 correct bits and in the last a trace of those left out. */
+/** The sum at a byte, with at least 33 correct bits and a sticky bit for the rest. */
 function sumAt(view: DataView, at: number): number {
   const w0 = view.getUint32(at, true);
   const w1 = view.getUint32(at + 4, true);

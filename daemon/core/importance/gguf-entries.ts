@@ -1,10 +1,10 @@
 /**
- * GGUF entries: the index of an importance matrix that is a GGUF.
+ * Indexes an imatrix in GGUF format.
  *
  *   GgufFile (gguf/reader.ts) ──▶ indexGguf ──▶ ImportanceIndex
  *
- * Of each tensor NAME there are `NAME.in_sum2`, the sums of squares, and `NAME.counts`, the tokens
- * seen by each slice. Newer files have `NAME.in_sum`, the sums with signs; other endings are passed over.
+ * For each tensor NAME there are `NAME.in_sum2`, the sums of squares, and `NAME.counts`, the tokens seen by
+ * each slice. Newer files have `NAME.in_sum`, the signed sums; other suffixes are ignored.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -42,7 +42,7 @@ export function indexGguf(file: string, gguf: GgufFile): ImportanceIndex {
 
 function datasetsOf(file: string, value: MetadataValue | undefined): readonly string[] {
   if (value?.type === 'array' && value.of === 'string') return [...value.value];
-  throw badKey(file, 'imatrix.datasets', value, 'an array of texts');
+  throw badKey(file, 'imatrix.datasets', value, 'an array of strings');
 }
 
 function countOf(file: string, key: string, metadata: ReadonlyMap<string, MetadataValue>): number {
@@ -114,7 +114,7 @@ function rangeOf(file: string, tensor: string, { type, offset, bytes }: PlacedTe
 
 function checkSizes(file: string, { name, sums, signed, divisor }: ImportanceEntry): void {
   if (signed !== undefined && signed.count !== sums.count) {
-    const why = `${signed.count} sums with signs for ${sums.count} sums of squares`;
+    const why = `${signed.count} signed sums for ${sums.count} sums of squares`;
     throw new FaultError(importanceFaults.badEntrySize, { file, tensor: name, why });
   }
   if (divisor.kind !== 'counts' || sums.count % divisor.range.count === 0) return;

@@ -1,9 +1,9 @@
 /**
- * Moments: Σ x xᵀ of the inputs of a layer, from the sums of groups to what refining reads.
+ * Accumulates the Gram matrices Σ x xᵀ of a layer's inputs, and finalizes them for refining.
  *
  *   triangles of binary32, group after group ──▶ addGram ──▶ finishGram ──▶ squares of bfloat16
  *
- * They are not whole numbers, which would take four times the room: so groups are added in their order.
+ * Fixed point would take four times the space, so they are floats, and groups must be added in order.
  * docs/formats/refine.md defines the numbers.
  */
 
@@ -29,14 +29,14 @@ export function isRefinable(type: BlockTypeName): boolean {
 const NUMBER_BYTES = 4;
 const DAMPING_MIN = 0.3;
 
-/** Bytes of the finished moments of one input. */
+/** Bytes of the finished Gram matrix of one input. */
 export function squareBytes(columns: number): number {
   return spansOf(columns).reduce((sum, span) => sum + 2 * span * span, 0);
 }
 
 const matrixBytes = (columns: number): number => NUMBER_BYTES * (1 + triangleNumbers(columns));
 
-/** Bytes that end the sums of a layer: for each matrix with moments its tokens, then its triangles. */
+/** Bytes that end the sums of a layer: for each matrix with a Gram matrix its tokens, then its triangles. */
 export function gramBytes(statistics: readonly Statistic[]): number {
   return statistics.reduce((sum, { moments, columns }) => {
     return moments === undefined ? sum : sum + moments.matrices * matrixBytes(columns);
@@ -46,7 +46,7 @@ export function gramBytes(statistics: readonly Statistic[]): number {
 const viewOf = ({ buffer, byteOffset, byteLength }: Uint8Array): DataView =>
   new DataView(buffer, byteOffset, byteLength);
 
-/** Both have only moments; `added` are those of the next group. */
+/** Both contain only Gram matrices; `added` are those of the next group. */
 export function addGram(into: Uint8Array, added: Uint8Array): void {
   const [a, b] = [viewOf(into), viewOf(added)];
   for (let at = 0; at < into.length; at += NUMBER_BYTES) {
@@ -116,7 +116,7 @@ function writeSquare(lower: DataView, span: number, tokens: number, square: Uint
 const single = new Float32Array(1);
 const bits = new Uint32Array(single.buffer);
 
-/** Nearest even; +0 for what the products do not take (kernels/DET-1.md §6). */
+/** Nearest even; +0 for values that matmul does not accept (kernels/DET-1.md §6). */
 function bfloat16Of(value: number): number {
   const size = Math.abs(value);
   if (!(size >= 2 ** -55 && size < 2 ** 32)) return 0;
@@ -125,7 +125,7 @@ function bfloat16Of(value: number): number {
   return (word + 0x7fff + ((word >>> 16) & 1)) >>> 16;
 }
 
-/** Finds the digest of the moments of a tensor's matrix, in hex. */
+/** Finds the digest of a tensor's Gram matrix, in hex. */
 export type GramOf = (tensor: string, columns: number, matrix: number) => string | undefined;
 
 export function gramOf(entries: readonly LockedGram[]): GramOf {

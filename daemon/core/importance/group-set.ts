@@ -1,5 +1,5 @@
 /**
- * Group set: which groups of chunks a partial sum contains.
+ * The set of chunk groups that a partial sum covers.
  *
  *   group indexes ──▶ GroupSet (ranges) ──▶ encodeGroups ──▶ whole numbers, for digests
  *
@@ -45,7 +45,6 @@ export function groupCount(set: GroupSet): number {
   return set.reduce((count, { first, end }) => count + end - first, 0);
 }
 
-/** The groups of both. */
 export function unionOf(a: GroupSet, b: GroupSet): GroupSet {
   const union: { first: number; end: number }[] = [];
   for (const { first, end } of [...a, ...b].sort((one, two) => one.first - two.first)) {

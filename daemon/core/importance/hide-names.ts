@@ -1,5 +1,5 @@
 /**
- * Hide names: an importance matrix without the names of its texts, and otherwise the same bytes.
+ * Removes the dataset names from an imatrix file, and keeps all other bytes.
  *
  *   file ──▶ withoutNames ──▶ file with imatrix.datasets of hideNames (text-names.ts)
  */
@@ -11,7 +11,7 @@ import { parseGguf } from '../gguf/reader.ts';
 import { COUNT_BYTES, readEntryCount, readEntryHead, readTail } from './dat-entries.ts';
 import { hideNames } from './text-names.ts';
 
-/** @throws FaultError QD-31xx, QD-43xx if the file is no matrix */
+/** @throws FaultError QD-31xx, QD-43xx if the file is not an imatrix */
 export function withoutNames(file: string, bytes: Uint8Array): Uint8Array {
   const isGguf = String.fromCharCode(...bytes.subarray(0, COUNT_BYTES)) === 'GGUF';
   return isGguf ? hideInGguf(file, bytes) : hideInDat(file, bytes);

@@ -1,5 +1,5 @@
 /**
- * Importance keys: the metadata of a quantized file about its importance matrix.
+ * Builds the metadata keys that describe the imatrix of a quantized file.
  *
  *   Importance + compat ──▶ importanceKeys ──▶ `quantize.imatrix.*`, the last keys of the file
  */
@@ -12,8 +12,8 @@ import type { Importance } from './importance.ts';
 import { baseNameOf } from './importance-matrix.ts';
 
 /**
- * `llama-quantize`: the header too is what that tool writes. `none`: no path of a machine stands
- * in it, so that the same inputs give the same bytes wherever they lie.
+ * `llama-quantize`: the header too is what that tool writes. `none`: it contains no local path, so that the
+ * same inputs give the same bytes wherever they are.
  */
 export type Compat = 'none' | 'llama-quantize';
 
@@ -24,7 +24,7 @@ export function parseCompat(text: string | undefined): Compat {
   throw new FaultError(importanceFaults.unknownCompat, { why: JSON.stringify(text.slice(0, 64)) });
 }
 
-// llama-quantize keeps so much of a text: 128 bytes with the terminator.
+// llama-quantize truncates strings to 128 bytes with the terminator.
 const TEXT_BYTES_MAX = 127;
 
 /**
@@ -53,7 +53,7 @@ export function importanceKeys(
   ];
 }
 
-/** The longest beginning of whole characters that fits. */
+/** The longest prefix of whole characters that fits. */
 function cut(text: string): string {
   let kept = '';
   let bytes = 0;

@@ -1,5 +1,5 @@
 /**
- * Importance matrix: everything that a file of the kind holds, with its numbers.
+ * The full contents of an imatrix file, in memory.
  *
  *   measured.ts, merge-files.ts ──▶ ImportanceMatrix ──▶ encode-imatrix.ts, show-statistics.ts
  *
@@ -7,10 +7,10 @@
  */
 
 export interface MatrixEntry {
-  /** The tensor's. */
+  /** The name of the tensor. */
   readonly name: string;
   readonly columns: number;
-  /** The experts, else 1. */
+  /** The number of experts, or 1. */
   readonly matrices: number;
   /** (matrices, columns) sums of squares. */
   readonly sums: Float32Array;
@@ -26,7 +26,7 @@ export interface ImportanceMatrix {
   /** The texts it was made of, without folders. */
   readonly datasets: readonly string[];
   readonly chunkCount: number;
-  /** Tokens a chunk. */
+  /** Tokens per chunk. */
   readonly chunkSize: number;
 }
 
@@ -52,7 +52,7 @@ function comparePoints(a: readonly string[], b: readonly string[]): number {
   return (a[at]?.codePointAt(0) ?? -1) - (b[at]?.codePointAt(0) ?? -1);
 }
 
-/** A file's name without folders, of whichever system the path is. */
+/** The base name of a POSIX or Windows path. */
 export function baseNameOf(path: string): string {
   const name = path.split(/[/\\]/).findLast((part) => part !== '');
   return name ?? '';

@@ -1,10 +1,10 @@
 /**
- * Importance: the weights of a model's tensors, and what of an importance matrix is not used.
+ * The importance weights of a model's tensors, and the imatrix entries that go unused.
  *
  *   entries' weights + tensors ──▶ Importance ──▶ plan/outputs.ts (types, keys), plan/plan.ts (ids)
  *
- * What an entry is good for is decided here as llama-quantize decides it; docs/imatrix.md lists
- * the cases. Reading the file: roles/inputs/open-imatrix.ts.
+ * Entries are used exactly as in llama-quantize; docs/imatrix.md lists the cases. Reading the file:
+ * roles/inputs/open-imatrix.ts.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -22,7 +22,7 @@ export interface TensorImportance {
   readonly weights: Float32Array;
   /** SHA-256 of the binary32 bytes, little endian, of each slice. */
   readonly digests: readonly Uint8Array[];
-  /** Of the slice that has seen fewest, if the matrix tells. */
+  /** The lowest token count of any slice, if the imatrix records it. */
   readonly tokensMin?: number;
 }
 
@@ -31,7 +31,7 @@ export interface Importance {
   readonly file: string;
   /** The path as the user wrote it. */
   readonly given: string;
-  /** What messages call it, if outputs state another name than `given`. */
+  /** What messages call it, if outputs state a name other than `given`. */
   readonly typed?: string;
   /** How many entries the filters have left. */
   readonly entries: number;
@@ -41,14 +41,14 @@ export interface Importance {
   readonly tensors: ReadonlyMap<string, TensorImportance>;
   /** The entry of the output matrix in a model whose embeddings are that matrix too. */
   readonly tied?: TensorImportance;
-  /** By tensor name: entries with another size than their tensor. */
+  /** By tensor name: entries whose size differs from their tensor. */
   readonly misfits: ReadonlyMap<string, { readonly values: number; readonly wanted: number }>;
   /** Sentences for the user about the file. */
   readonly notices: readonly string[];
 }
 
-// Plain numbers have nothing to choose. Of the packed types these store a scale and round to it;
-// the others fit scales, where weights matter. The lists of llama.cpp.
+// Unquantized types involve no choice. These quantized types just store a scale and round to it; the others fit
+// scales, where weights matter. The lists match llama.cpp.
 const ignoring: ReadonlySet<BlockTypeName> = new Set([
   'Q8_0',
   'Q8_1',
@@ -66,7 +66,7 @@ export function usesImportance(type: BlockTypeName): boolean {
   return blockTypes[type].quantized && !ignoring.has(type);
 }
 
-/** How many weights a tensor of this shape needs: one a column, for every slice. */
+/** How many weights a tensor of this shape needs: one per column, for every slice. */
 export function weightsWanted(shape: readonly number[]): number {
   const [columns = 1, , ...slices] = shape;
   return slices.reduce((product, size) => product * size, columns);
@@ -125,7 +125,7 @@ export function coverageNotices(
   for (const [name, type] of outputs.flatMap(({ types }) => [...types])) {
     if (usesImportance(type) && stored.get(name) !== type) weighted.add(name);
   }
-  // Embeddings are looked up, not multiplied: no matrix has them.
+  // Embeddings are looked up, not multiplied: no imatrix has them.
   const missing = [...weighted].filter((name) => {
     return !covered.has(name) && !misfits.has(name) && categoryOf(name) !== 'embedding';
   });
@@ -133,12 +133,12 @@ export function coverageNotices(
     .filter(([name]) => weighted.has(name) && categoryOf(name) === 'embedding')
     .map(([name, { values, wanted }]) => `${name} (${values} weights instead of ${wanted})`);
   return [
-    ...sentence('the importance matrix has no entry for', missing, 'made without importance'),
-    ...sentence('an entry of another size is not used for', unused, 'made without importance'),
+    ...sentence('the importance matrix has no entry for', missing, 'quantized without an imatrix'),
+    ...sentence('ignoring an entry of the wrong size for', unused, 'quantized without an imatrix'),
   ];
 }
 
-// A notice is read by a person; a thousand names say no more than the first few.
+// Notices are for people, so they list only the first few names.
 const NAMED_MAX = 8;
 
 /** `what: a, b and 3 more; then`, or nothing where there are no names. */

@@ -1,11 +1,11 @@
 /**
- * Measured: finished sums of layers as entries of an importance matrix.
+ * Converts the finished sums of layers into imatrix entries.
  *
  *   a layer's sums ──▶ layerEntries ──▶ MatrixEntry[] (roles/inputs/open-imatrix.ts uses them,
  *                                       encode-imatrix.ts writes them)
  *
- * Sums are rounded to binary32 here, once. From then on they go the way of numbers that were read
- * from a file, so that what is quantized with the one is byte for byte what is with the other.
+ * Sums are rounded to binary32 here, once. From then on they take the same path as values read from a file, so
+ * both quantize to the same bytes.
  */
 
 import type { Statistic } from '../models/forward.ts';

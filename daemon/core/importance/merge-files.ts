@@ -1,11 +1,11 @@
 /**
- * Merge files: several importance matrices of one model as one.
+ * Merges several importance matrices of one model.
  *
  *   MatrixFile[] (roles/inputs/read-imatrix.ts) + a fresh measurement ──▶ mergeMatrices ──▶ ImportanceMatrix
  *
- * Sums and counts add up, in binary32 and in the order given, the fresh measurement last: its exact
- * sums have been rounded once before. One file alone is converted: what was read in one form can be
- * written in the other. docs/imatrix.md tells the rules.
+ * Sums and counts add up, in binary32 and in the order given, the fresh measurement last: its exact sums have
+ * been rounded once before. One file alone is converted: what was read in one format can be written in the
+ * other. docs/imatrix.md has the rules.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -14,7 +14,7 @@ import { importanceFaults } from './faults.ts';
 import { type ImportanceMatrix, type MatrixEntry, sortedByName } from './importance-matrix.ts';
 import { COUNT_MAX } from './statistics.ts';
 
-/** A file of either form with all its numbers. */
+/** A file of either format with all its numbers. */
 export interface MatrixFile {
   /** For faults. */
   readonly file: string;
@@ -22,11 +22,11 @@ export interface MatrixFile {
     readonly name: string;
     readonly sums: Float32Array;
     readonly signed?: Float32Array;
-    /** One a slice; or a number of calls, where 0 and less mean that the sums are weights already. */
+    /** One per slice; or a number of calls, where 0 and less mean that the sums are weights already. */
     readonly divisor: Float32Array | number;
   }[];
   readonly datasets: readonly string[];
-  /** 0 where the file does not tell. */
+  /** 0 if the file does not say. */
   readonly chunks: number;
   readonly chunkSize: number | undefined;
 }
@@ -36,7 +36,7 @@ const CHUNK_SIZE_DEFAULT = 512;
 // The largest number that the file can contain.
 const CHUNKS_MAX = 2 ** 32 - 1;
 
-/** An entry that grows; its numbers are its own. */
+/** An entry being accumulated; it owns its arrays. */
 interface Growing {
   readonly sums: Float32Array;
   /** Lost if one of its parts has none. */
@@ -45,8 +45,8 @@ interface Growing {
 }
 
 /**
- * The sum of all of them. The size of a chunk is the measurement's, else that of the first file that
- * tells one, else 512.
+ * The sum of all of them. The size of a chunk is the measurement's, else that of the first file that states
+ * one, else 512.
  * @param measured on this run, if it was
  * @throws FaultError entriesDiffer, badCount, badWeight, mergedCount, badMetadata
  */

@@ -63,7 +63,7 @@ export function readAddress(reader: ByteReader): string {
   if (kind !== IP4 && kind !== IP6) throw reader.fail(`an address of kind ${kind} is not known`);
   const host = kind === IP4 ? reader.fixed(4).join('.') : reader.text(IP6_TEXT_BYTES_MAX);
   const text = addressText({ kind, host, port: reader.u16() });
-  if (parseAddress(text) === undefined) throw reader.fail('an address is not of one machine');
+  if (parseAddress(text) === undefined) throw reader.fail('an address is not a unicast address');
   return text;
 }
 
@@ -72,7 +72,7 @@ function readPlace(reader: ByteReader, kind: typeof PLACE | typeof OWN_PLACE): s
   if (kind === PLACE) return placeText({ key, node: undefined });
   const node = { kind: IP4, host: reader.fixed(4).join('.'), port: reader.u16() } as const;
   const text = placeText({ key, node });
-  if (parsePlace(text) === undefined) throw reader.fail('a directory is not of one machine');
+  if (parsePlace(text) === undefined) throw reader.fail('a DHT address is not a unicast address');
   return text;
 }
 

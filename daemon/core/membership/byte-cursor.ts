@@ -113,7 +113,7 @@ export class ByteReader {
     try {
       return decoder.decode(bytes);
     } catch {
-      throw this.fail('a text is not UTF-8');
+      throw this.fail('a string is not UTF-8');
     }
   }
 
@@ -132,7 +132,8 @@ export class ByteReader {
     const field = this.fixed(bytes);
     let value = 0n;
     for (let at = bytes - 1; at >= 0; at--) value = value * 256n + BigInt(field[at] ?? 0);
-    if (value > BigInt(Number.MAX_SAFE_INTEGER)) throw this.fail(`${value} is beyond any count`);
+    if (value > BigInt(Number.MAX_SAFE_INTEGER))
+      throw this.fail(`${value} is too large for a count`);
     return Number(value);
   }
 }

@@ -56,7 +56,7 @@ export function stateFromFile(value: unknown): ClusterState {
   const parsed = clusterFile.safeParse(value);
   if (!parsed.success) throw damaged(parsed.error.message.slice(0, 500));
   const { cluster, networkKeys, records, invites, addresses } = parsed.data;
-  if (publicKeyOf(cluster) === undefined) throw damaged('the name of the cluster is no peer id');
+  if (publicKeyOf(cluster) === undefined) throw damaged('the name of the cluster is not a peer id');
   return {
     cluster,
     networkKeys: networkKeys.map(({ epoch, key }) => ({ epoch, key: fromHex(key) })),

@@ -8,7 +8,7 @@ export const tokenFaults = inArea('cluster', {
     code: 'QD-8201',
     exit: exitCodes.usage,
     what: 'this text does not contain an invite',
-    hint: 'an invite begins with qd1; quantd invite on the coordinator prints one',
+    hint: 'an invite starts with qd1; run quantd invite on the coordinator to get one',
   },
   otherVersion: {
     code: 'QD-8202',
@@ -26,7 +26,7 @@ export const tokenFaults = inArea('cluster', {
     code: 'QD-8204',
     exit: exitCodes.usage,
     what: 'the invite is incomplete',
-    hint: 'copy all of it; line breaks and blanks inside do no harm',
+    hint: 'copy all of it; line breaks and spaces are ignored',
   },
   badChecksum: {
     code: 'QD-8205',
@@ -38,13 +38,13 @@ export const tokenFaults = inArea('cluster', {
     code: 'QD-8206',
     exit: exitCodes.usage,
     what: 'the invite is invalid',
-    hint: 'make a new one on the coordinator: quantd invite',
+    hint: 'create a new one on the coordinator: quantd invite',
   },
   tokenExpired: {
     code: 'QD-8207',
     exit: exitCodes.usage,
     what: 'the invite has expired',
-    hint: 'make a new one on the coordinator: quantd invite --ttl 24h; compare the clocks of both machines',
+    hint: 'create a new one on the coordinator: quantd invite --ttl 24h; compare the clocks of both machines',
   },
 });
 
@@ -54,31 +54,31 @@ export const joinFaults = inArea('cluster', {
     code: 'QD-8211',
     exit: exitCodes.network,
     what: 'the coordinator does not know this invite',
-    hint: 'make a new one on the coordinator: quantd invite',
+    hint: 'create a new one on the coordinator: quantd invite',
   },
   inviteExpired: {
     code: 'QD-8212',
     exit: exitCodes.network,
     what: 'the invite has expired',
-    hint: 'make a new one on the coordinator: quantd invite --ttl 24h',
+    hint: 'create a new one on the coordinator: quantd invite --ttl 24h',
   },
   inviteSpent: {
     code: 'QD-8213',
     exit: exitCodes.network,
     what: 'the invite has no uses left',
-    hint: 'make a new one on the coordinator: quantd invite --uses 4',
+    hint: 'create a new one on the coordinator: quantd invite --uses 4',
   },
   inviteRevoked: {
     code: 'QD-8214',
     exit: exitCodes.network,
     what: 'the invite has been revoked',
-    hint: 'make a new one on the coordinator: quantd invite',
+    hint: 'create a new one on the coordinator: quantd invite',
   },
   inviteOutdated: {
     code: 'QD-8215',
     exit: exitCodes.network,
     what: 'the network key has changed since the invite was made',
-    hint: 'make a new one on the coordinator: quantd invite',
+    hint: 'create a new one on the coordinator: quantd invite',
   },
   unreachable: {
     code: 'QD-8216',
@@ -95,7 +95,7 @@ export const joinFaults = inArea('cluster', {
   tooManyAttempts: {
     code: 'QD-8218',
     exit: exitCodes.network,
-    what: 'too many attempts to join came from this machine',
+    what: 'too many join attempts from this machine',
     hint: 'wait a minute, then: quantd join TOKEN',
   },
   otherRelease: {
@@ -116,7 +116,7 @@ export const recordFaults = inArea('cluster', {
   badClusterFile: {
     code: 'QD-8222',
     exit: exitCodes.environment,
-    what: 'the file with the cluster state is damaged',
+    what: 'the cluster state file is damaged',
     hint: 'restore it from a copy, or move it away and join again: quantd join TOKEN',
   },
 });
@@ -138,13 +138,13 @@ export const clusterFaults = inArea('cluster', {
     code: 'QD-8233',
     exit: exitCodes.usage,
     what: 'this machine made the invite itself',
-    hint: 'run the line on another machine',
+    hint: 'run the join command on another machine',
   },
   otherCluster: {
     code: 'QD-8234',
     exit: exitCodes.usage,
-    what: 'this machine is a member of a cluster already',
-    hint: 'quantd join resumes that. For another cluster: quantd leave, then join again; or give it a second data directory with --data',
+    what: 'this machine is already a member of a cluster',
+    hint: 'run quantd join to reconnect. For another cluster: quantd leave, then join again; or give it a second data directory with --data',
   },
   nothingFound: {
     code: 'QD-8235',
@@ -167,8 +167,8 @@ export const clusterFaults = inArea('cluster', {
   nobodyWaits: {
     code: 'QD-8238',
     exit: exitCodes.usage,
-    what: 'no machine of that name waits to join',
-    hint: 'quantd peers shows who waits. Start quantd join --nearby there, in the same local network, and open the port that it prints in its firewall; in another home, join --word',
+    what: 'no machine of that name is waiting to join',
+    hint: 'quantd peers shows who is waiting. Start quantd join --nearby there, in the same local network, and open the port that it prints in its firewall; on another network, use join --word',
   },
   invitesMax: {
     code: 'QD-8239',
@@ -179,7 +179,7 @@ export const clusterFaults = inArea('cluster', {
   badOption: {
     code: 'QD-8240',
     exit: exitCodes.usage,
-    what: 'an option of the command is not understood',
+    what: 'invalid option',
     hint: 'quantd invite --help lists the options',
   },
   nothingToResume: {
@@ -197,14 +197,14 @@ export const clusterFaults = inArea('cluster', {
   notApproved: {
     code: 'QD-8243',
     exit: exitCodes.network,
-    what: 'the approved coordinator sent the invite of another one',
+    what: 'the approved coordinator sent an invite from a different coordinator',
     hint: 'somebody may be interfering: join with a token instead, quantd join TOKEN',
   },
   stillComing: {
     code: 'QD-8245',
     exit: exitCodes.usage,
-    what: 'this daemon has just begun, and members may still be on their way back',
-    hint: 'run the same command again in a minute; quantd peers shows who is away',
+    what: 'this daemon has just started, and members may still be reconnecting',
+    hint: 'run the same command again in a minute; quantd peers shows who is offline',
   },
   nobodyAway: {
     code: 'QD-8246',
@@ -225,18 +225,18 @@ export const guestFaults = {
     code: 'QD-8502',
     exit: exitCodes.usage,
     what: 'guests cannot help with this model: they download it themselves, without a token',
-    hint: 'invite people whom you trust, and who have access: quantd invite --role worker',
+    hint: 'invite people you trust who have access: quantd invite --role worker',
   },
   noGuest: {
     code: 'QD-8503',
     exit: exitCodes.usage,
-    what: 'the options of a guest are given, but this invite or membership is not that of a guest',
-    hint: 'ask for an invite of quantd invite --role guest; a worker has no such limits, and uses your hub token',
+    what: 'guest options were given, but this is not a guest invite or membership',
+    hint: 'ask for an invite from quantd invite --role guest; a worker has no such limits, and uses your hub token',
   },
   isMember: {
     code: 'QD-8504',
     exit: exitCodes.usage,
-    what: 'a machine of the home cannot become a guest',
+    what: 'a trusted member cannot become a guest',
     hint: 'leave first: quantd leave',
   },
 } as const satisfies Record<string, FaultKind>;

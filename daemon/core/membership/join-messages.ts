@@ -74,7 +74,7 @@ export function encodeJoinRequest(request: JoinRequest): Uint8Array {
 /** @throws FaultError `badAnswer` if it is not a request */
 export function decodeJoinRequest(bytes: Uint8Array): JoinRequest {
   const reader = new ByteReader(bytes, badMessage);
-  if (reader.u8() !== VERSION) throw reader.fail('it is of another version');
+  if (reader.u8() !== VERSION) throw reader.fail('it has a different version');
   const invite = hex(reader.fixed(INVITE_ID_BYTES));
   const nonce = reader.fixed(NONCE_BYTES);
   const proof = reader.fixed(PROOF_BYTES);
@@ -98,7 +98,7 @@ export function encodeJoinAnswer(answer: JoinAnswer): Uint8Array {
 /** @throws FaultError `badAnswer` */
 export function decodeJoinAnswer(bytes: Uint8Array): JoinAnswer {
   const reader = new ByteReader(bytes, badMessage);
-  if (reader.u8() !== VERSION) throw reader.fail('it is of another version');
+  if (reader.u8() !== VERSION) throw reader.fail('it has a different version');
   if (reader.u8() === 0) {
     const code = reader.text(CODE_BYTES_MAX);
     const why = cleanName(reader.text(WHY_BYTES_MAX));

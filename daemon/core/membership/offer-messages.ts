@@ -50,7 +50,7 @@ export function encodeOfferRequest(request: OfferRequest): Uint8Array {
 export function decodeOfferRequest(bytes: Uint8Array): OfferRequest {
   const reader = begin(bytes);
   const kind = requestKinds[reader.u8()];
-  if (kind === undefined) throw reader.fail('its kind is not known');
+  if (kind === undefined) throw reader.fail('its kind is unknown');
   const request = requestOf(kind, reader);
   reader.end();
   return request;
@@ -80,7 +80,7 @@ export function encodeOfferAnswer(answer: OfferAnswer): Uint8Array {
 export function decodeOfferAnswer(bytes: Uint8Array): OfferAnswer {
   const reader = begin(bytes);
   const kind = answerKinds[reader.u8()];
-  if (kind === undefined) throw reader.fail('its kind is not known');
+  if (kind === undefined) throw reader.fail('its kind is unknown');
   const answer = answerOf(kind, reader);
   reader.end();
   return answer;
@@ -93,6 +93,6 @@ function answerOf(kind: OfferAnswer['kind'], reader: ByteReader): OfferAnswer {
 
 function begin(bytes: Uint8Array): ByteReader {
   const reader = new ByteReader(bytes, (why) => new FaultError(joinFaults.badAnswer, { why }));
-  if (reader.u8() !== VERSION) throw reader.fail('it is of another version');
+  if (reader.u8() !== VERSION) throw reader.fail('it has a different version');
   return reader;
 }

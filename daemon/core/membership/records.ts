@@ -76,9 +76,9 @@ export function openRecord(bytes: Uint8Array, cluster: PeerId, verify: Verify): 
   assert(owner !== undefined, 'a cluster is named by an Ed25519 key');
   if (!verify(owner, joinBytes([DOMAIN, body]), signature)) throw fail('its signature is wrong');
   const record = decodeRecord(new ByteReader(body, fail));
-  if (record.cluster !== cluster) throw fail('it is of another cluster');
+  if (record.cluster !== cluster) throw fail('it belongs to another cluster');
   // A record has one encoding, so that equal records are equal bytes.
-  if (Buffer.compare(encodeRecord(record), body) !== 0) throw fail('it is written in another way');
+  if (Buffer.compare(encodeRecord(record), body) !== 0) throw fail('its encoding is not canonical');
   return record;
 }
 
@@ -102,7 +102,7 @@ function decodeRecord(reader: ByteReader): MemberRecord {
   const kind = kinds[reader.u8()];
   const cluster = peerIdOf(reader.fixed(PUBLIC_KEY_BYTES));
   const sequence = reader.u64();
-  if (kind === undefined) throw reader.fail('its kind is not known');
+  if (kind === undefined) throw reader.fail('its kind is unknown');
   if (kind === 'revoke-invite') {
     const invite = hex(reader.fixed(INVITE_ID_BYTES));
     reader.end();
@@ -116,7 +116,7 @@ function decodeRecord(reader: ByteReader): MemberRecord {
   const role = readRole(reader);
   const invite = hex(reader.fixed(INVITE_ID_BYTES));
   const name = reader.text(NAME_BYTES_MAX);
-  if (name !== cleanName(name)) throw reader.fail('its name is not one that can be shown');
+  if (name !== cleanName(name)) throw reader.fail('its name is not printable');
   reader.end();
   return { kind, cluster, sequence, peer, role, invite, name };
 }

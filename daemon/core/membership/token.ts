@@ -85,7 +85,7 @@ export function decodeToken(text: string, sha256: Sha256, nowMs: number): Invite
   const token = parseFields(bodyOf(digitsIn(text), sha256));
   if (token.expiresMs > nowMs) return token;
   throw new FaultError(tokenFaults.tokenExpired, {
-    why: `it was good until ${Math.ceil((nowMs - token.expiresMs) / 60_000)} min ago`,
+    why: `it expired ${Math.ceil((nowMs - token.expiresMs) / 60_000)} min ago`,
   });
 }
 
@@ -111,7 +111,7 @@ function bodyOf(digits: string, sha256: Sha256): Uint8Array {
 }
 
 function show(character: string): string {
-  return /\p{C}/u.test(character) ? 'a character that cannot be shown' : `"${character}"`;
+  return /\p{C}/u.test(character) ? 'an unprintable character' : `"${character}"`;
 }
 
 function parseFields(fields: Uint8Array): InviteToken {
@@ -171,7 +171,7 @@ function digitsIn(text: string): string {
   if (first === undefined) throw new FaultError(tokenFaults.notAToken);
   const ours = found.filter(([, version = '']) => /[1il]/i.test(version));
   if (ours.length === 0 && !/[1il]/i.test(first[1] ?? '')) {
-    throw new FaultError(tokenFaults.otherVersion, { why: `it begins with qd${first[1]}` });
+    throw new FaultError(tokenFaults.otherVersion, { why: `it starts with qd${first[1]}` });
   }
   const pieces = ours.map(({ index }) => pieceOf(text.slice(index + 3)));
   const whole = new Set(pieces.filter(({ isWhole }) => isWhole).map(({ digits }) => digits));

@@ -6,20 +6,20 @@ export const mixFaults = {
   tooSmall: {
     code: 'QD-5601',
     exit: exitCodes.input,
-    what: 'no mix of this model is so small',
+    what: 'no mix of this model is that small',
     hint: 'give a larger --size or --fits, or a shorter --fits-ctx; quantd choose SOURCE lists what each type needs',
   },
   tooLarge: {
     code: 'QD-5602',
     exit: exitCodes.input,
-    what: 'no mix of this model is so large',
-    hint: 'give a smaller --size, or take --type Q8_0',
+    what: 'no mix of this model is that large',
+    hint: 'give a smaller --size, or use --type Q8_0',
   },
   unmixable: {
     code: 'QD-5603',
     exit: exitCodes.input,
-    what: 'no mix can be searched for',
-    hint: 'take --type; quantd choose SOURCE --fits SIZE says which one fits',
+    what: 'cannot search for a mix',
+    hint: 'use --type; quantd choose SOURCE --fits SIZE says which one fits',
   },
   sameName: {
     code: 'QD-5604',

@@ -35,5 +35,5 @@ function rowNotices(
   if (texts.length === 0) return [];
   const names = texts.slice(0, NAMES_MAX).map(quoted).join(', ');
   const more = texts.length > NAMES_MAX ? ` and ${texts.length - NAMES_MAX} more` : '';
-  return [`tokens left out, because the embedding has no row for them: ${names}${more}`];
+  return [`tokens dropped because the embedding has no row for them: ${names}${more}`];
 }

@@ -85,8 +85,8 @@ export function describeEncoders(
     return withGeneral(described, checkpoint, name, options);
   }
   const why = hasEncoders(checkpoint)
-    ? `this version does not know these towers of ${family.architecture}`
-    : 'the checkpoint has no towers for pictures or sound';
+    ? `this version does not support these encoders of ${family.architecture}`
+    : 'the checkpoint has no vision or audio encoder';
   throw new FaultError(modelFaults.noEncoders, { why });
 }
 
@@ -149,7 +149,7 @@ function familyOf({ config }: Checkpoint): ModelFamily {
     key: 'architectures',
     why:
       typeof architecture === 'string'
-        ? `${quoted(architecture)}; known are ${known}`
-        : `it names none; known are ${known}`,
+        ? `${quoted(architecture)}; supported: ${known}`
+        : `it names none; supported: ${known}`,
   });
 }

@@ -35,7 +35,7 @@ export const modelFaults = {
   tensorShape: {
     code: 'QD-2304',
     exit: exitCodes.input,
-    what: 'a tensor has another shape than config.json says',
+    what: "a tensor's shape does not match config.json",
     hint: 'config.json and the weights must come from the same checkpoint',
   },
   repeatedTensor: {
@@ -54,7 +54,7 @@ export const modelFaults = {
     code: 'QD-2308',
     exit: exitCodes.network,
     what: 'another machine sent an invalid description of a model',
-    hint: 'all machines of a cluster run one version of quantd: quantd peers',
+    hint: 'run the same version of quantd on all machines; check with quantd peers',
   },
   metadataKey: {
     code: 'QD-2309',
@@ -65,19 +65,19 @@ export const modelFaults = {
   noEncoders: {
     code: 'QD-2310',
     exit: exitCodes.input,
-    what: 'no such mmproj file can be made',
+    what: 'cannot create this mmproj file',
     hint: "leave it out with --mmproj none, or make it with llama.cpp's convert_hf_to_gguf.py --mmproj",
   },
   headAlone: {
     code: 'QD-2311',
     exit: exitCodes.input,
-    what: 'an MTP head computes nothing without its model, so it cannot be measured or scored',
+    what: 'an MTP head cannot run without its model, so it cannot be calibrated or scored',
     hint: 'quantize it without --calibration, or give it to the release of its model: --mtp HEAD',
   },
   otherHead: {
     code: 'QD-2312',
     exit: exitCodes.input,
-    what: '--mtp names no MTP head of this model',
+    what: '--mtp is not an MTP head of this model',
     hint: 'the head of google/NAME is google/NAME-assistant',
   },
   unsupportedConfig: {

@@ -13,7 +13,7 @@ export const ggufModelFaults = {
     code: 'QD-3302',
     exit: exitCodes.input,
     what: 'a metadata key that describes the model has an impossible value',
-    hint: 'this file was not made by a correct writer: convert the model again',
+    hint: 'the program that wrote this file is faulty: convert the model again',
   },
   alreadyQuantized: {
     code: 'QD-3303',

@@ -66,7 +66,9 @@ export function correctConfig(
     },
     notices: [
       ...(isResized
-        ? [`the embedding has ${rows} rows, and config.json says ${stated} tokens: the rows count`]
+        ? [
+            `the embedding has ${rows} rows, and config.json says ${stated} tokens: using the number of rows`,
+          ]
         : []),
       ...(isTied === undefined || (isTied && !hasAnswers)
         ? []

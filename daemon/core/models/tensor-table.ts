@@ -79,7 +79,7 @@ export function plainName(name: string): string {
 
 export const otherEncoders: LeaveOut = {
   pattern: /vision_|vision\.|visual\.|audio_|audio\.|projector\.|patch_embed/,
-  reason: 'image and sound towers belong in a separate mmproj file',
+  reason: 'vision and audio encoders belong in a separate mmproj file',
 };
 
 /** Of a model that was trained with PPO. */
@@ -95,7 +95,7 @@ export const foreignMtp: LeaveOut = {
 
 const inputScales: LeaveOut = {
   pattern: /^blk\..*\.input_scale$/,
-  reason: 'readers multiply without scales of activations',
+  reason: 'llama.cpp does not use activation scales',
 };
 
 export const tiedHead: LeaveOut = {

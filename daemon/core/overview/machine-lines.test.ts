@@ -37,7 +37,7 @@ test('a worker without word of its coordinator does not claim that there is no r
   const members = [member('nas', { isConnected: false }), member('pi', { isSelf: true })];
   expect(lines({ state: 'member', members })).toEqual([
     'nas away: has not connected yet',
-    'pi waits: its coordinator does not answer',
+    'pi waits: its coordinator is not responding',
   ]);
 });
 

@@ -40,7 +40,7 @@ export function machineLines(facts: MachineFacts): UntimedLine[] {
   return [
     ...members.map((member) => memberLine(member, facts)),
     ...guests.flatMap(({ machines }) => machines.flatMap(guestLine)),
-    ...nearby.map((machine) => askingLine(machine, 'asks to be let in')),
+    ...nearby.map((machine) => askingLine(machine, 'is asking to join')),
     ...offers.map((machine) => askingLine(machine, 'invites this machine into its cluster')),
   ];
 }
@@ -89,7 +89,7 @@ function memberLine(member: MemberView, facts: MachineFacts): UntimedLine {
 }
 
 function absenceOf({ why, lastSeen }: MemberView): Standing {
-  const known = lastSeen === undefined ? 'has not connected yet' : 'its connection has ended';
+  const known = lastSeen === undefined ? 'has not connected yet' : 'has disconnected';
   const reason = why === undefined ? known : `${known}: ${why}`;
   return { state: 'away', why: reason, since: lastSeen };
 }
@@ -118,7 +118,7 @@ function standingOf(
 }
 
 const OUTSIDE: Partial<Record<ClusterView['state'], string>> = {
-  nearby: 'waits for a coordinator to let it in',
+  nearby: 'is waiting for a coordinator to admit it',
   revoked: 'was removed from its cluster',
 };
 
@@ -132,7 +132,7 @@ function idleStanding(
     return { state: 'waits', why: 'is connected; only the coordinator knows more' };
   // Otherwise a worker shows what its coordinator says.
   const outside =
-    OUTSIDE[state] ?? (role === 'worker' ? 'its coordinator does not answer' : undefined);
+    OUTSIDE[state] ?? (role === 'worker' ? 'its coordinator is not responding' : undefined);
   if (isSelf && outside !== undefined) return { state: 'waits', why: outside };
   // A member may make runs of its own.
   if (!isSelf && computing !== undefined && computing >= BUSY_SHARE)

@@ -120,7 +120,8 @@ test('a header lies inside the file, also where it has no extents', () => {
     const output = { file: 'a.gguf', layout, extents: outputExtents([]), id };
     const map = assemblyMap(output);
     const read = (): unknown => readAssemblyMap(claimOf(output, map), map, sha256);
-    if (fileBytes < header.length) expect(read).toThrow('the header ends behind the file');
+    if (fileBytes < header.length)
+      expect(read).toThrow('the header extends past the end of the file');
     else expect(read()).toMatchObject({ id });
   }
 });

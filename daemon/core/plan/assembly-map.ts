@@ -63,8 +63,8 @@ export class BadAssembly extends Error {
  */
 export function readAssemblyMap(claim: Assemble, bytes: Uint8Array, sha256: Sha256): MappedOutput {
   const { fileBytes, headerBytes, extentCount, arithmetic } = claim;
-  demand(headerBytes <= fileBytes, 'the header ends behind the file');
-  demand(bytes.length === assemblyMapBytes(headerBytes, extentCount), 'a map of another length');
+  demand(headerBytes <= fileBytes, 'the header extends past the end of the file');
+  demand(bytes.length === assemblyMapBytes(headerBytes, extentCount), 'a map of the wrong length');
   const header = bytes.slice(0, headerBytes);
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   let end = headerBytes;
@@ -72,8 +72,8 @@ export function readAssemblyMap(claim: Assemble, bytes: Uint8Array, sha256: Sha2
     const at = headerBytes + index * RUN_BYTES;
     const offset = size(view.getBigUint64(at, true));
     const length = size(view.getBigUint64(at + 8, true));
-    demand(offset >= end && length >= 1, `extent ${index} lies over what is before it`);
-    demand(length <= fileBytes - offset, `extent ${index} ends behind the file`);
+    demand(offset >= end && length >= 1, `extent ${index} overlaps the preceding data`);
+    demand(length <= fileBytes - offset, `extent ${index} extends past the end of the file`);
     end = offset + length;
     const unit = hex(bytes.subarray(at + 16, at + RUN_BYTES)) as UnitId;
     return { unit, offset, bytes: length };
@@ -86,10 +86,10 @@ export function readAssemblyMap(claim: Assemble, bytes: Uint8Array, sha256: Sha2
 }
 
 function size(value: bigint): number {
-  demand(value <= BigInt(Number.MAX_SAFE_INTEGER), 'a place beyond every file');
+  demand(value <= BigInt(Number.MAX_SAFE_INTEGER), 'an offset that is out of range');
   return Number(value);
 }
 
 function demand(isTrue: boolean, why: string): void {
-  if (!isTrue) throw new BadAssembly(`the output makes no sense: ${why}`);
+  if (!isTrue) throw new BadAssembly(`invalid output: ${why}`);
 }

@@ -12,14 +12,14 @@ export const planFaults = {
   notPlain: {
     code: 'QD-1102',
     exit: exitCodes.usage,
-    what: 'quantd convert cannot make quantized types',
+    what: 'quantd convert cannot write quantized types',
     hint: 'convert to BF16, F16 or F32, or use: quantd quantize SOURCE --type …',
   },
   nothingSplit: {
     code: 'QD-1103',
     exit: exitCodes.usage,
     what: '--keep-split needs a split GGUF as SOURCE, not a checkpoint',
-    hint: 'leave --keep-split out',
+    hint: 'remove --keep-split',
   },
   badKeyOverride: {
     code: 'QD-4341',

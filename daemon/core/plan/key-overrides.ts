@@ -45,13 +45,13 @@ function readValue(text: string, type: string, value: string): MetadataValue {
   switch (type) {
     case 'int': {
       const number = /^[+-]?\d{1,15}$/.test(value) ? Math.abs(Number(value)) : Number.NaN;
-      if (!(number <= U32_MAX)) throw bad(text, `its value is no integer up to ${U32_MAX}`);
+      if (!(number <= U32_MAX)) throw bad(text, `its value is not an integer up to ${U32_MAX}`);
       return { type: 'u32', value: number };
     }
     case 'float': {
       const isNumber = /^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(value);
       const number = isNumber ? Math.fround(Number(value)) : Number.NaN;
-      if (!Number.isFinite(number)) throw bad(text, 'its value is no binary32 number');
+      if (!Number.isFinite(number)) throw bad(text, 'its value is not a 32-bit float');
       return { type: 'f32', value: number };
     }
     case 'bool':

@@ -187,7 +187,7 @@ test.each<[string, Partial<Lease>]>([
   ['no shape', { shape: [] }],
   ['no rows', { rows: 0 }],
   ['a type that is none', { element: 'toString' }],
-  ['rows that are no whole blocks', { element: 'Q4_K', shape: [100, 4, 2] }],
+  ['rows that are not whole blocks', { element: 'Q4_K', shape: [100, 4, 2] }],
   ['fewer source bytes than the rows have', { pieces: [] }],
   ['a fragment too few', changed(() => ({ fragments: [] }))],
   [

@@ -136,7 +136,7 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
   const slice = Math.floor(lease.rowStart / rowsPerSlice);
   const last = lease.rowStart + lease.rows - 1;
   demand(slice < slices && Math.floor(last / rowsPerSlice) === slice, 'rows beyond their slice');
-  demand(columns % blockTypes[element].blockElements === 0, 'rows that are no whole blocks');
+  demand(columns % blockTypes[element].blockElements === 0, 'rows that are not whole blocks');
   const { headRows } = lease;
   const tensor: ModelTensor = {
     name: lease.tensor,
@@ -153,7 +153,7 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
   const sourceBytes =
     lease.rows * (sourceRowBytes(tensor, columns) + scaleBytes(tensor, columns)) + factors;
   demand(sourceBytes <= SOURCE_BYTES_MAX, 'too many source bytes');
-  demand(headRows === undefined || hasWholeHeads(lease, headRows), 'rows that are no whole heads');
+  demand(headRows === undefined || hasWholeHeads(lease, headRows), 'rows that are not whole heads');
   for (const { offset, bytes, fragments } of lease.pieces) {
     demand(offset <= Number.MAX_SAFE_INTEGER - bytes, 'a piece that ends above 2^53');
     // A lease with an origin has no fragments for pieces that the worker downloads.
@@ -164,7 +164,7 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
     );
   }
   const found = lease.pieces.reduce((sum, { bytes }) => sum + bytes, 0);
-  demand(found === sourceBytes, 'pieces of another length than the rows');
+  demand(found === sourceBytes, 'pieces whose length does not match the rows');
   const group: RowGroup = {
     rowStart: lease.rowStart,
     rows: lease.rows,
@@ -195,7 +195,7 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
   const { moments, headRows } = lease;
   const { columns } = tensorRows(lease.shape, headRows);
   const element = sourceType(tensor);
-  demand(!moments || squareBytes(columns) <= GRAM_BYTES_MAX, 'too many bytes of moments');
+  demand(!moments || squareBytes(columns) <= GRAM_BYTES_MAX, 'too many bytes of Gram matrices');
   return lease.extents.map((extent) => {
     const { isRefined } = extent;
     const type = blockTypeOf(extent.type);
@@ -224,7 +224,7 @@ function sourceOf(element: BlockTypeName, { scaling, form: said }: Lease): Model
   const form = said as StoredForm | undefined;
   if (scaling === undefined) return { kind: 'checkpoint', dtype: element, parts: [], form };
   const type = blockTypeOf(scaling.type);
-  demand(element === 'BF16' && isSourceDtype(type), 'numbers of eight bits that are no BF16');
+  demand(element === 'BF16' && isSourceDtype(type), 'FP8 values that are not read as BF16');
   return {
     kind: 'checkpoint',
     dtype: element,
@@ -265,9 +265,9 @@ function checkExtent(
   columns: number,
   type: BlockTypeName,
 ): void {
-  demand(columns % blockTypes[type].blockElements === 0, 'rows that are no whole blocks');
-  demand(extent.bytes === bytes, 'an extent of another length than its rows');
-  demand(extent.unit === unit, 'a unit id that is not that of its parameters');
+  demand(columns % blockTypes[type].blockElements === 0, 'rows that are not whole blocks');
+  demand(extent.bytes === bytes, 'an extent whose length does not match its rows');
+  demand(extent.unit === unit, 'a unit id that does not match its parameters');
 }
 
 function blockTypeOf(name: string): BlockTypeName {

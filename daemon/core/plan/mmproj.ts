@@ -37,7 +37,7 @@ export function isCompanion(file: string, model: string): boolean {
 export function planMmproj(encoders: Model, file: string, typeName: string): OutputPlan {
   const ftype = parseFtype(typeName);
   if (!MMPROJ_TYPES.some((type) => type === ftype.name)) {
-    const why = `${ftype.name} is none of ${MMPROJ_TYPES.join(', ')}`;
+    const why = `${ftype.name} is not one of ${MMPROJ_TYPES.join(', ')}`;
     throw new FaultError(modelFaults.noEncoders, { why, hint: 'take F16' });
   }
   const tensors = encoders.tensors.map((tensor) => ({

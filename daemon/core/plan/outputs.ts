@@ -161,7 +161,7 @@ export function planOutputs(
 }
 
 function needsOf(missing: ReturnType<typeof missingImportance>): string[] {
-  return missing === undefined ? [] : [`${missing.why}, which need importance`];
+  return missing === undefined ? [] : [`${missing.why}, which need an importance matrix`];
 }
 
 /** Only the recipe of a mix has `weighsEmbeddings`. */

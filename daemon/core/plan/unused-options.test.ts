@@ -28,18 +28,18 @@ test.each<[object, string[]]>([
   [{ tensorTypes: ['no such=q8_0'] }, ['pattern "no such" matches no tensor']],
   [
     { tensorTypes: ['attn_v=q8_0'], types: ['F16', 'Q8_0'] },
-    ['F16: patterns do nothing in a file of F16'],
+    ['F16: patterns have no effect on F16'],
   ],
-  [{ pure: true, types: ['F16'] }, ['--pure does nothing in a file of F16']],
+  [{ pure: true, types: ['F16'] }, ['--pure has no effect on F16']],
   [
     { leaveOutputTensor: true, types: ['Q8_0', 'Q4_0'] },
-    ['--leave-output-tensor does nothing: the model has no output.weight'],
+    ['--leave-output-tensor has no effect: the model has no output.weight'],
   ],
-  [{ includeWeights: ['attn'] }, ['--include-weights does nothing without an importance matrix']],
+  [{ includeWeights: ['attn'] }, ['--include-weights has no effect without an importance matrix']],
   [{ imatrix, includeWeights: ['atn', 'attn'] }, ['no tensor has "atn" in its name']],
   [
     { calibration: { default: true }, types: ['Q8_0', 'BF16'] },
-    ['an importance matrix changes nothing in outputs of these types'],
+    ['an importance matrix has no effect on these types'],
   ],
 ])('%o', (options, texts) => {
   expect(told(options)).toEqual(texts);

@@ -42,9 +42,9 @@ function idleFlags({ tensors }: Model, { ftype, options }: RecipeOutput): string
   const isPacked = blockTypes[ftype.type].quantized;
   const hasOutput = tensors.some(({ name }) => name === outputTensor);
   return [
-    ...(options.pure && !isPacked ? [`--pure does nothing in a file of ${ftype.name}`] : []),
+    ...(options.pure && !isPacked ? [`--pure has no effect on ${ftype.name}`] : []),
     ...(options.leaveOutputTensor && !hasOutput
-      ? [`--leave-output-tensor does nothing: the model has no ${outputTensor}`]
+      ? [`--leave-output-tensor has no effect: the model has no ${outputTensor}`]
       : []),
   ];
 }
@@ -57,7 +57,7 @@ function idleMatrix(
   const parts = [...includeWeights, ...excludeWeights];
   if (imatrix === undefined && calibration === undefined) {
     const option = includeWeights.length > 0 ? '--include-weights' : '--exclude-weights';
-    return parts.length > 0 ? [`${option} does nothing without an importance matrix`] : [];
+    return parts.length > 0 ? [`${option} has no effect without an importance matrix`] : [];
   }
   const types = outputs.flatMap(({ ftype, options }) => [
     ftype.type,
@@ -68,7 +68,7 @@ function idleMatrix(
   return [
     ...(sizes !== undefined || types.some(usesImportance)
       ? []
-      : ['an importance matrix changes nothing in outputs of these types']),
+      : ['an importance matrix has no effect on these types']),
     ...unknown.map((part) => `no tensor has ${JSON.stringify(part)} in its name`),
   ];
 }

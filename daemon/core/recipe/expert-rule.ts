@@ -26,7 +26,7 @@ export function expertRule(
   if (experts === undefined) return undefined;
   const layers = tensors.flatMap(({ name }) => (isOfExperts(name) ? (layerOf(name) ?? []) : []));
   if (layers.length === 0) {
-    const hint = `take ${mix.replace(/_MOE$/, '')}`;
+    const hint = `use ${mix.replace(/_MOE$/, '')}`;
     throw new FaultError(recipeFaults.noExperts, { why: mix, hint });
   }
   const finer = layers.reduce((least, layer) => Math.min(least, layer));

@@ -7,13 +7,13 @@ export const recipeFaults = {
     code: 'QD-4101',
     exit: exitCodes.usage,
     what: 'no ftype has this name or number',
-    hint: 'take one of the names listed above, or its number',
+    hint: 'use one of the names listed above, or its number',
   },
   unknownBlockType: {
     code: 'QD-4102',
     exit: exitCodes.usage,
     what: 'no block type has this name',
-    hint: 'take one of the names listed above',
+    hint: 'use one of the names listed above',
   },
   badTensorTypeOption: {
     code: 'QD-4103',
@@ -24,7 +24,7 @@ export const recipeFaults = {
   badPattern: {
     code: 'QD-4104',
     exit: exitCodes.usage,
-    what: 'a tensor pattern is not a regular expression that can be used',
+    what: 'a tensor pattern is not a supported regular expression',
     hint: 'write an ECMAScript pattern of plain characters, such as "blk\\.[0-3]\\.ffn_down"',
   },
   rowDoesNotFit: {
@@ -43,13 +43,13 @@ export const recipeFaults = {
     code: 'QD-4107',
     exit: exitCodes.usage,
     what: 'a type needs an importance matrix, and there is none',
-    hint: 'add --calibration default, which measures one first; or give one that covers these tensors: --imatrix FILE',
+    hint: 'add --calibration default, which computes one first; or give one that covers these tensors: --imatrix FILE',
   },
   noExperts: {
     code: 'QD-4109',
     exit: exitCodes.usage,
     what: 'this mix lowers only experts, and the model has none',
-    hint: 'take the type without _MOE',
+    hint: 'use the type without _MOE',
   },
   noGguf: {
     code: 'QD-4110',

@@ -285,7 +285,7 @@ function layerWithin(name: string, layers: number): number {
   const layer = layerOf(name);
   if (layer === undefined || layer >= layers) {
     const why =
-      layer === undefined ? 'it does not begin with blk.N.' : `there are ${layers} layers`;
+      layer === undefined ? 'it does not start with blk.N.' : `there are ${layers} layers`;
     throw new FaultError(recipeFaults.layerUnknown, { tensor: name, why });
   }
   return layer;

@@ -32,7 +32,7 @@ export function explainUnknown(text: string, names: readonly string[]): string {
   const typed = quoted(text.slice(0, TEXT_LENGTH_MAX));
   const near = nearestNames(text, names);
   const question = near.length > 0 ? `; did you mean ${near.join(' or ')}?` : ';';
-  return `${typed}${question} known are ${names.join(', ')}`;
+  return `${typed}${question} valid names: ${names.join(', ')}`;
 }
 
 /** Levenshtein's distance, one row of the table at a time. */

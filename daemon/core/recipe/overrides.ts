@@ -104,10 +104,10 @@ export function lowerCase(pattern: string): string {
 // Forms that JavaScript reads and C++, with which llama-quantize searches, refuses or reads
 // otherwise: a pattern must not mean one thing there and another here.
 const foreignForms: readonly (readonly [form: RegExp, reason: string])[] = [
-  [/[^\x20-\x7e]/, 'it holds a character outside printable ASCII'],
+  [/[^\x20-\x7e]/, 'it contains a character outside printable ASCII'],
   [/\(\?(?![:=!])/, 'of the (? forms only (?:, (?= and (?! can be used'],
   [/\[[^\]]*\[[:.=]/, 'classes such as [:digit:] cannot be used; write \\d or [0-9]'],
-  [/\[\^?\]/, 'an empty set [] can never be found'],
+  [/\[\^?\]/, 'an empty set [] never matches'],
   [/\\(?:c|p|u\{)/, 'the escapes \\c, \\p and \\u{} cannot be used'],
 ];
 

@@ -85,7 +85,7 @@ class Parser {
       return { kind: 'look', isThere: open === '(?=', node };
     }
     const atom = this.#take(atoms)?.[0] ?? '';
-    if (/^\\[1-9]/.test(atom)) throw new RangeError('references to groups cannot be used');
+    if (/^\\[1-9]/.test(atom)) throw new RangeError('backreferences are not supported');
     return { kind: 'atom', matches: new CharacterSet(atom) };
   }
 

@@ -92,5 +92,5 @@ test.each([
 test('it refuses patterns that repeat too much, and references to groups', () => {
   expect(() => new PatternSearch('(?:(?:a{99}){99}){99}')).toThrow(/repeats too much/);
   expect(() => new PatternSearch('a{999999999999}')).toThrow(/repeats too much/);
-  expect(() => new PatternSearch('(a)\\1')).toThrow(/references to groups/);
+  expect(() => new PatternSearch('(a)\\1')).toThrow(/backreferences/);
 });

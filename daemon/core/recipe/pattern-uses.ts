@@ -26,7 +26,7 @@ export function idlePatterns(
 ): string[] {
   const overrides = compileOverrides(options.tensorTypes, tensors);
   if (overrides.length > 0 && !blockTypes[ftype.type].quantized) {
-    return [`patterns do nothing in a file of ${ftype.name}`];
+    return [`patterns have no effect on ${ftype.name}`];
   }
   const free = tensors.filter(
     ({ name, shape }) => mayBeQuantized(name, shape, architecture) && !isForced(name, options),
@@ -37,7 +37,9 @@ export function idlePatterns(
     if (own.some((override) => deciding.has(override))) return [];
     const quoted = `pattern ${JSON.stringify(pattern)}`;
     if (tensors.some((tensor) => firstMatches(own, tensor).length > 0)) {
-      return [`${quoted} decides nothing: what it matches is kept, or named before it`];
+      return [
+        `${quoted} has no effect: the tensors it matches are never quantized, or match an earlier pattern`,
+      ];
     }
     const [near] = nearestNames(pattern, partsOf(tensors));
     const question = near === undefined ? '' : `; did you mean ${near}?`;

@@ -7,19 +7,19 @@ export const recipeFileFaults = {
     code: 'QD-5403',
     exit: exitCodes.usage,
     what: 'a recipe has an unknown key',
-    hint: 'correct or delete it; quantd recipe show Q4_K_M prints a recipe that is right',
+    hint: 'correct or delete it; quantd recipe show Q4_K_M prints a valid recipe',
   },
   badValue: {
     code: 'QD-5404',
     exit: exitCodes.usage,
     what: 'a recipe has an invalid value',
-    hint: 'correct it; quantd recipe show Q4_K_M prints a recipe that is right',
+    hint: 'correct it; quantd recipe show Q4_K_M prints a valid recipe',
   },
   keyMissing: {
     code: 'QD-5405',
     exit: exitCodes.usage,
-    what: 'a recipe lacks a key that it needs',
-    hint: 'add it; quantd recipe show Q4_K_M prints a recipe that is right',
+    what: 'a recipe is missing a required key',
+    hint: 'add it; quantd recipe show Q4_K_M prints a valid recipe',
   },
   otherSchema: {
     code: 'QD-5406',
@@ -36,7 +36,7 @@ export const recipeFileFaults = {
   tooManyPatterns: {
     code: 'QD-5408',
     exit: exitCodes.usage,
-    what: 'an output has more tensor patterns than it may, with those of its mixes',
+    what: 'an output has too many tensor patterns, including those of its mixes',
     hint: 'put several names into one pattern: "ffn_(up|gate)_exps"',
   },
   reservedName: {
@@ -66,20 +66,20 @@ export const recipeFileFaults = {
   calibrationTwice: {
     code: 'QD-5413',
     exit: exitCodes.usage,
-    what: 'the recipe and an option disagree about measuring',
+    what: 'the recipe and an option disagree about calibration',
     hint: 'leave the option out, or change the recipe',
   },
   textMissing: {
     code: 'QD-5414',
     exit: exitCodes.usage,
-    what: 'a recipe measures importance, but no calibration text is given',
-    hint: 'add --calibration FILE, or --imatrix FILE for a matrix that was measured before',
+    what: 'a recipe computes an importance matrix, but no calibration text is given',
+    hint: 'add --calibration FILE, or --imatrix FILE for an existing matrix',
   },
   fileMissing: {
     code: 'QD-5415',
     exit: exitCodes.input,
     what: 'a recipe cannot be opened',
-    hint: 'check the path; quantd recipe show Q4_K_M > recipe.toml makes one to begin with',
+    hint: 'check the path; quantd recipe show Q4_K_M > recipe.toml creates one to start from',
   },
   fileTooLarge: {
     code: 'QD-5416',
@@ -91,12 +91,12 @@ export const recipeFileFaults = {
     code: 'QD-5421',
     exit: exitCodes.usage,
     what: 'none of these types can be refined',
-    hint: 'leave out --refine, or add a type from Q2_K to Q6_K, Q4_0 to Q5_1, IQ3 or IQ4',
+    hint: 'remove --refine, or add a type from Q2_K to Q6_K, Q4_0 to Q5_1, IQ3 or IQ4',
   },
   gramMissing: {
     code: 'QD-5422',
     exit: exitCodes.usage,
-    what: 'refining needs the moments of the inputs, which an importance matrix does not contain',
-    hint: 'leave out --imatrix: quantd then measures both on its default text, or on --calibration FILE',
+    what: 'refining needs the Gram matrices of the inputs, which an importance matrix does not contain',
+    hint: 'remove --imatrix: quantd then computes both on its default text, or on --calibration FILE',
   },
 } as const satisfies Record<string, FaultKind>;

@@ -70,7 +70,7 @@ export function withKept(
     },
   );
   throw new FaultError(makeFaults.otherOptions, {
-    why: `${option} is not as it was for ${kept.join(', ')}`,
+    why: `${option} differs from what was used for ${kept.join(', ')}`,
     hint: `${makeFaults.otherOptions.hint}: ${command}`,
   });
 }

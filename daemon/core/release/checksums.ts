@@ -25,15 +25,15 @@ export function readSums(bytes: Uint8Array): ReadonlyMap<string, string> {
     throw fail(`${bytes.length} bytes, where ${SUMS_BYTES_MAX} are allowed`);
   }
   const text = decodeUtf8(bytes);
-  if (text === undefined) throw fail('it is no UTF-8');
-  if (!text.endsWith('\n')) throw fail('its last line does not end');
+  if (text === undefined) throw fail('it is not UTF-8');
+  if (!text.endsWith('\n')) throw fail('its last line has no newline');
   const sums = new Map<string, string>();
   for (const [index, line] of text.slice(0, -1).split('\n').entries()) {
     const [, sha256, file] = LINE.exec(line) ?? [];
     if (sha256 === undefined || file === undefined) {
-      throw fail(`line ${index + 1} is no SHA-256 and name`);
+      throw fail(`line ${index + 1} is not a SHA-256 and a file name`);
     }
-    if (sums.has(file)) throw fail(`line ${index + 1}: ${file} stands in it twice`);
+    if (sums.has(file)) throw fail(`line ${index + 1}: ${file} is listed twice`);
     sums.set(file, sha256);
   }
   return sums;
@@ -51,10 +51,10 @@ export function compareSums(
     ...files.flatMap(({ file, sha256 }) => {
       const found = sums.get(file);
       if (found === sha256) return [];
-      return [differs(file, found === undefined ? 'it is not in it' : `${found}, not ${sha256}`)];
+      return [differs(file, found === undefined ? 'it is not listed' : `${found}, not ${sha256}`)];
     }),
     ...[...sums.keys()]
       .filter((file) => !known.has(file))
-      .map((file) => differs(file, 'the lockfile does not know it')),
+      .map((file) => differs(file, 'it is not in the lockfile')),
   ];
 }

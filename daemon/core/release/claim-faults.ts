@@ -6,14 +6,14 @@ export const claimFaults = {
   badClaim: {
     code: 'QD-6561',
     exit: exitCodes.mismatch,
-    what: 'a line about a rebuilt release cannot be checked',
-    hint: 'take the line out, or ask its sender for the file that quantd reproduce --attest wrote',
+    what: 'a rebuild attestation cannot be verified',
+    hint: 'remove the line, or ask its sender for the file that quantd reproduce --attest wrote',
   },
   otherClaim: {
     code: 'QD-6562',
     exit: exitCodes.mismatch,
     what: 'a line is about another release',
-    hint: 'it may be of an earlier state of the release: whoever signed it can reproduce it again',
+    hint: 'it may refer to an earlier version of the release: whoever signed it can reproduce it again',
   },
   fileMissing: {
     code: 'QD-6563',

@@ -83,8 +83,8 @@ export function openClaim(line: string, verify: Verify, place: string): ReadClai
   const [{ keyid, sig }] = envelope.signatures;
   const payload = decodeBase64(envelope.payload, undefined);
   const key = publicKeyOf(keyid);
-  if (payload === undefined) throw bad('its payload is no base64');
-  if (key === undefined) throw bad(`${JSON.stringify(keyid)} is no peer id`);
+  if (payload === undefined) throw bad('its payload is not base64');
+  if (key === undefined) throw bad(`${JSON.stringify(keyid)} is not a peer id`);
   const signature = decodeBase64(sig, SIGNATURE_BYTES);
   if (signature === undefined || !verify(key, signedBytes(payload), signature)) {
     throw bad(`${keyid} has not signed it`);

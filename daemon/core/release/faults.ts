@@ -9,20 +9,20 @@ import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 
 const { mismatch } = exitCodes;
 const again = 'get the file again from where the release is published';
-const remake = 'make it again: quantd reproduce quantd.lock.json --source SOURCE';
+const remake = 'rebuild it: quantd reproduce quantd.lock.json --source SOURCE';
 
 export const releaseFaults = {
   mismatch: {
     code: 'QD-6501',
     exit: mismatch,
     what: 'the release failed verification',
-    hint: 'get the files that are named above again, or make the release again with quantd reproduce',
+    hint: 'download the files listed above again, or rebuild the release with quantd reproduce',
   },
   noLock: {
     code: 'QD-6502',
     exit: mismatch,
-    what: 'the folder holds no quantd.lock.json',
-    hint: 'name a folder that quantd release has made, or one GGUF: quantd verify FILE.gguf',
+    what: 'the folder has no quantd.lock.json',
+    hint: 'pass a folder created by quantd release, or one GGUF: quantd verify FILE.gguf',
   },
   badLock: {
     code: 'QD-6503',
@@ -57,8 +57,8 @@ export const releaseFaults = {
   otherSigner: {
     code: 'QD-6507',
     exit: mismatch,
-    what: 'the lockfile is signed by another machine than requested',
-    hint: 'ask its publisher for the peer id; quantd verify DIR tells which one has signed',
+    what: 'the lockfile is not signed by the expected machine',
+    hint: 'ask its publisher for the peer id; quantd verify DIR shows who signed it',
   },
   wrongSize: {
     code: 'QD-6511',
@@ -118,7 +118,7 @@ export const releaseFaults = {
     code: 'QD-6528',
     exit: exitCodes.mismatch,
     what: 'the signed section of the model card differs from the lockfile',
-    hint: 'write your own words above or below it; the same quantd release command restores it',
+    hint: 'write your own text above or below it; the same quantd release command restores it',
   },
   unlisted: {
     code: 'QD-6520',
@@ -147,13 +147,13 @@ export const releaseFaults = {
   otherPlan: {
     code: 'QD-6524',
     exit: mismatch,
-    what: 'an output differs from what its recipe makes of SOURCE',
+    what: 'an output differs from what its recipe produces from SOURCE',
     hint: remake,
   },
   otherBlocks: {
     code: 'QD-6525',
     exit: mismatch,
-    what: 'blocks that were computed again from SOURCE differ from the release',
+    what: 'blocks recomputed from SOURCE differ from the release',
     hint: remake,
   },
   badAttestation: {
@@ -166,19 +166,19 @@ export const releaseFaults = {
     code: 'QD-6527',
     exit: mismatch,
     what: 'a machine has signed blocks that differ from those of SOURCE',
-    hint: 'SOURCE is another one, or that machine computes wrong bytes: quantd reproduce tells which',
+    hint: 'either SOURCE differs or that machine computed wrong bytes: run quantd reproduce to find out which',
   },
   otherContract: {
     code: 'QD-6530',
     exit: mismatch,
-    what: 'this version computes other bytes than the one that made the release',
+    what: 'this version computes different bytes from the one that made the release',
     hint: 'build the version of quantd that made it: npm run setup, in a checkout of it',
   },
   otherInput: {
     code: 'QD-6531',
     exit: mismatch,
     what: 'an input differs from the one that the release was made from',
-    hint: 'get the one that quantd.lock.json names; what is made from another is another release',
+    hint: 'get the one that quantd.lock.json names; a different input gives a different release',
   },
   noSource: {
     code: 'QD-6532',
@@ -189,14 +189,14 @@ export const releaseFaults = {
   otherTexts: {
     code: 'QD-6533',
     exit: exitCodes.usage,
-    what: 'the release was measured with another number of texts',
-    hint: 'name all of them in their order, or leave --calibration out to take those of the release',
+    what: 'the release was calibrated on a different number of texts',
+    hint: 'name all of them in their order, or leave --calibration out to use those of the release',
   },
   privateTexts: {
     code: 'QD-6536',
     exit: exitCodes.usage,
-    what: 'the release was measured with a text that its publisher keeps private',
-    hint: 'name it with --calibration FILE; who does not have it compares the blocks: quantd verify DIR --source SOURCE',
+    what: 'the release was calibrated on a text that its publisher keeps private',
+    hint: 'pass it with --calibration FILE; if you do not have it, compare the blocks: quantd verify DIR --source SOURCE',
   },
   badLeft: {
     code: 'QD-6534',
@@ -220,13 +220,13 @@ export const releaseFaults = {
     code: 'QD-6543',
     exit: mismatch,
     what: 'this version writes the headers of the outputs differently',
-    hint: 'the tensors are compared all the same; compare the metadata yourself',
+    hint: 'the tensors are still compared; compare the metadata yourself',
   },
   noGram: {
     code: 'QD-6549',
     exit: mismatch,
-    what: 'no refined blocks were made again, because their moments are not on this machine',
-    hint: 'quantd reproduce measures the moments and compares every byte',
+    what: 'refined blocks were not recomputed, because their Gram matrices are not on this machine',
+    hint: 'quantd reproduce computes the Gram matrices and compares every byte',
   },
   notReproduced: {
     code: 'QD-6540',

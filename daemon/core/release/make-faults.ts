@@ -25,13 +25,13 @@ export const makeFaults = {
     code: 'QD-6606',
     exit: exitCodes.input,
     what: 'the file of --card cannot be read',
-    hint: 'give a Markdown file with your own words about the model',
+    hint: 'give a Markdown file with your own description of the model',
   },
   cardTooLarge: {
     code: 'QD-6607',
     exit: exitCodes.input,
     what: 'a model card is larger than 4 MiB',
-    hint: 'put its pictures into files of their own',
+    hint: 'move its images into separate files',
   },
   cardEncoding: {
     code: 'QD-6608',
@@ -43,7 +43,7 @@ export const makeFaults = {
     code: 'QD-6609',
     exit: exitCodes.usage,
     what: 'the folder has a release with other options',
-    hint: '--overwrite makes all its types again with your options, --replace-types drops them; to add types, repeat its own',
+    hint: '--overwrite rebuilds all its types with your options, --replace-types drops them; to add types, repeat its own',
   },
   keptHead: {
     code: 'QD-6610',
@@ -54,7 +54,7 @@ export const makeFaults = {
   badCard: {
     code: 'QD-6604',
     exit: exitCodes.input,
-    what: "the head of the source's README.md cannot be read",
-    hint: 'it is YAML between two lines of three dashes: mend it, or move the file away',
+    what: "the front matter of the source's README.md cannot be read",
+    hint: 'it is YAML between two lines of three dashes: fix it, or move the file away',
   },
 } as const satisfies Record<string, FaultKind>;

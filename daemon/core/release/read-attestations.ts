@@ -30,7 +30,7 @@ export function readAttestation(line: string, number: number, verify: Verify): A
   const attested = parseStrictly(new TextEncoder().encode(line), attestationLine, bad);
   const { peer, units, signature } = attested;
   const key = publicKeyOf(peer);
-  if (key === undefined) throw bad(`${JSON.stringify(peer)} is no peer id`);
+  if (key === undefined) throw bad(`${JSON.stringify(peer)} is not a peer id`);
   const signed = decodeBase64(signature, SIGNATURE_BYTES);
   const made = units.map(([unit, digest]) => ({ unit, digest: fromHex(digest) }));
   if (signed !== undefined && verify(key, attestedBytes(made), signed)) return attested;

@@ -70,7 +70,7 @@ type Fail = (why: string, byte?: number) => Error;
 
 function parseText(bytes: Uint8Array, fail: Fail): Json {
   const text = decodeUtf8(bytes);
-  if (text === undefined) throw fail('it is no UTF-8');
+  if (text === undefined) throw fail('it is not UTF-8');
   return parseJson(text, {
     depthMax: DEPTH_MAX,
     fail: ({ why, byte }) => {
@@ -127,16 +127,16 @@ function checkNames(lock: LockFile): void {
   const known = new Map<string, ReleaseFile>();
   for (const found of [...outputs, ...files, ...(lock.run.files ?? [])]) {
     const key = found.file.toLowerCase();
-    if (known.has(key)) throw badLock(`${found.file} stands in it twice`);
+    if (known.has(key)) throw badLock(`${found.file} is listed twice`);
     known.set(key, found);
   }
   for (const own of [LOCK_FILE, SIGNATURE_FILE]) {
-    if (known.has(own)) throw badLock(`${own} cannot tell of itself`);
+    if (known.has(own)) throw badLock(`${own} cannot be listed in the lockfile`);
   }
   checkRepeated(lock, known);
   for (const { file, tensors } of outputs) {
     const names = new Set(tensors.map(([name]) => name));
-    if (names.size < tensors.length) throw badLock(`a tensor of ${file} stands in it twice`);
+    if (names.size < tensors.length) throw badLock(`a tensor of ${file} is listed twice`);
   }
 }
 
@@ -150,7 +150,7 @@ function checkRepeated({ lock }: LockFile, known: ReadonlyMap<string, ReleaseFil
     const listed = known.get(found.file.toLowerCase());
     const { file, sha256, bytes } = listed ?? found;
     if (file !== found.file || sha256 !== found.sha256 || bytes !== found.bytes) {
-      throw badLock(`it says two things of ${found.file}`);
+      throw badLock(`it has conflicting entries for ${found.file}`);
     }
   }
 }

@@ -71,6 +71,6 @@ export const PLAIN_NAME: RegExp = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 export function folderName({ wishes: options }: PureLock): string {
   // It becomes part of a path before the source has been asked.
   if (PLAIN_NAME.test(options.name)) return `${options.name}-GGUF`;
-  const why = `wishes.name: ${JSON.stringify(options.name)} is no name of a file`;
+  const why = `wishes.name: ${JSON.stringify(options.name)} is not a valid file name`;
   throw new FaultError(releaseFaults.badLock, { file: LOCK_FILE, why });
 }

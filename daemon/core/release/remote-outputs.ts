@@ -35,16 +35,18 @@ export function parseRemoteOutputs(
   if (bytes.length > REMOTE_OUTPUTS_BYTES_MAX)
     throw fail(`more than ${REMOTE_OUTPUTS_BYTES_MAX} bytes`);
   const record = parseStrictly(bytes, remoteOutputsRecord, fail);
-  if (lock === undefined) throw fail('without a lockfile nobody knows what they should be');
+  if (lock === undefined) throw fail('they cannot be verified without a lockfile');
   const locked = new Map(lock.lock.outputs.map((output) => [output.file, output]));
   const seen = new Set<string>();
   for (const { file, bytes: size, sha256 } of record.outputs) {
-    if (seen.has(file)) throw fail(`${file} stands in it twice`);
+    if (seen.has(file)) throw fail(`${file} is listed twice`);
     seen.add(file);
     const output = locked.get(file);
     if (output === undefined) throw fail(`the lockfile has no output ${file}`);
     if (output.bytes === size && output.sha256 === sha256) continue;
-    throw fail(`of ${file} the lockfile tells ${output.bytes} bytes with SHA-256 ${output.sha256}`);
+    throw fail(
+      `for ${file} the lockfile lists ${output.bytes} bytes with SHA-256 ${output.sha256}`,
+    );
   }
   return record;
 }

@@ -52,7 +52,7 @@ export function checkSignature(
       return { findings: [faulty(releaseFaults.wrongSignature, { file })] };
     }
     if (wanted === undefined || wanted === peer) return { signer: peer, findings: [] };
-    const why = `${peer} has, not ${wanted}`;
+    const why = `signed by ${peer}, not ${wanted}`;
     return { signer: peer, findings: [faulty(releaseFaults.otherSigner, { file, why })] };
   } catch (error) {
     if (!(error instanceof FaultError)) throw error;
@@ -61,11 +61,12 @@ export function checkSignature(
 }
 
 function parse(bytes: Uint8Array): { peer: string; publicKey: Uint8Array; signed: Uint8Array } {
-  if (bytes.length > SIGNATURE_BYTES_MAX) throw bad(`${bytes.length} bytes are none`);
+  if (bytes.length > SIGNATURE_BYTES_MAX)
+    throw bad(`${bytes.length} bytes is too large for a signature`);
   const { peer, publicKey, signature } = parseStrictly(bytes, lockSignature, bad);
   const key = fieldBytes(publicKey, PUBLIC_KEY_BYTES, 'publicKey');
   // The key is in the name: one that is not would be a key that nobody knows by it.
-  if (peerIdOf(key) !== peer) throw bad('peer is not the name of publicKey');
+  if (peerIdOf(key) !== peer) throw bad('peer does not match publicKey');
   return { peer, publicKey: key, signed: fieldBytes(signature, SIGNATURE_BYTES, 'signature') };
 }
 

@@ -14,7 +14,7 @@ const OTHER_TOKENS_SHARE_MAX = 0.1;
 /** Undefined if the model can be scored. */
 export function whyNotScored(model: Model): string | undefined {
   const { architecture } = model.shape;
-  if (familyNamed(architecture) === undefined) return `no family is called ${architecture}`;
+  if (familyNamed(architecture) === undefined) return `unsupported architecture ${architecture}`;
   const pools = Boolean(metadataOf(model, `${architecture}.pooling_type`)?.value);
   return pools ? 'it embeds or ranks texts, and predicts no tokens' : undefined;
 }

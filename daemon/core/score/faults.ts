@@ -12,8 +12,8 @@ export const scoreFaults = {
   otherModel: {
     code: 'QD-5312',
     exit: exitCodes.input,
-    what: 'the file is of another model than SOURCE',
-    hint: 'give the model that it was made of: quantd inspect FILE shows its name',
+    what: 'the file and SOURCE are different models',
+    hint: 'pass the model it was made from: quantd inspect FILE shows its name',
   },
   notFinite: {
     code: 'QD-5313',
@@ -25,6 +25,6 @@ export const scoreFaults = {
     code: 'QD-5314',
     exit: exitCodes.input,
     what: 'the repository got a new commit during the run',
-    hint: 'the same command goes on with that commit',
+    hint: 'run the same command again to continue with that commit',
   },
 } as const satisfies Record<string, FaultKind>;

@@ -247,7 +247,7 @@ test('folders that are not as they should be', async () => {
   expect(await faultOf()).toMatch(/QD-6304/);
   put({ 'README.md': '# no head\n', SHA256SUMS: '' });
   rmSync(join(folder, 'SHA256SUMS'));
-  expect(await faultOf()).toMatch(/QD-6303.*no head/);
+  expect(await faultOf()).toMatch(/QD-6303.*no front matter/);
   put({ 'README.md': '---\na: [\n---\n', SHA256SUMS: '' });
   rmSync(join(folder, 'SHA256SUMS'));
   expect(await faultOf()).toMatch(/QD-6303.*not valid YAML/);

@@ -180,7 +180,9 @@ test('calibration gives the same types as an importance matrix', async () => {
   expect(await typesIn(`recipe = 1\n${output}`, 'ffn_down_exps.weight')).toEqual(['Q3_K']);
   expect(await typesIn(measured, 'ffn_down_exps.weight')).toEqual(['IQ3_XXS']);
   const coarse = await checked('recipe = 1\n[[output]]\nftype = "IQ2_XS"', 'tiny-gemma4-k');
-  expect(coarse.warnings.join()).toMatch(/output IQ2_XS: .*IQ2_XS .*which need importance/);
+  expect(coarse.warnings.join()).toMatch(
+    /output IQ2_XS: .*IQ2_XS .*which need an importance matrix/,
+  );
   const covered = await checked(`${measured}[[output]]\nftype = "IQ2_XS"`, 'tiny-gemma4-k');
   expect(covered.warnings).toEqual([]);
 });

@@ -91,10 +91,10 @@ export function readDecoderConfig(
   const heads = file.integer('num_attention_heads', { min: 1, max: HEADS_MAX });
   const kvHeads = file.integer('num_key_value_heads', { min: 1, max: heads, default: heads });
   if (heads % kvHeads !== 0) {
-    file.wrong('num_key_value_heads', `${heads} query heads do not divide by ${kvHeads}`);
+    file.wrong('num_key_value_heads', `${heads} query heads are not divisible by ${kvHeads}`);
   }
   if (!file.has('head_dim') && usualHeadDim === undefined && hidden % heads !== 0) {
-    file.wrong('hidden_size', `${hidden} does not divide by ${heads} heads`);
+    file.wrong('hidden_size', `${hidden} is not divisible by ${heads} heads`);
   }
   const headDim = file.integer('head_dim', {
     min: 2,
@@ -102,7 +102,7 @@ export function readDecoderConfig(
     default: usualHeadDim ?? hidden / heads,
   });
   if (headDim % 2 !== 0) {
-    file.wrong('head_dim', `${headDim} is odd, but rotation takes dimensions in pairs`);
+    file.wrong('head_dim', `${headDim} is odd, but RoPE rotates pairs of dimensions`);
   }
   const context = file.integer('max_position_embeddings', { min: 1, max: CONTEXT_TOKENS_MAX });
   const layers = file.integer('num_hidden_layers', { min: 1, max: LAYERS_MAX });
@@ -125,7 +125,7 @@ export function readDecoderConfig(
   };
 }
 
-/** Whatever a GGUF says, readers rotate all layers but every fourth. */
+/** Whatever a GGUF says, llama.cpp applies RoPE to all layers except every fourth. */
 function readRotating(file: ConfigReader, layers: number): boolean[] {
   const withoutEvery = (interval: number): number[] =>
     Array.from({ length: layers }, (_, n) => Number((n + 1) % interval !== 0));
@@ -141,7 +141,7 @@ function readRotating(file: ConfigReader, layers: number): boolean[] {
     default: withoutEvery(interval),
   });
   if (usual.some((rotates, n) => rotates !== stated[n])) {
-    refuse(file, key, 'readers rotate all layers but every fourth');
+    refuse(file, key, 'llama.cpp applies RoPE to all layers except every fourth');
   }
   return usual.map(Boolean);
 }
@@ -161,7 +161,7 @@ function readMoeConfig(file: ConfigReader): MoeConfig {
     refuse(file, 'mlp_only_layers', 'every layer must have experts');
   }
   if (!file.boolean('norm_topk_prob', { default: false })) {
-    refuse(file, 'norm_topk_prob', 'readers divide the weights of the chosen experts by their sum');
+    refuse(file, 'norm_topk_prob', 'llama.cpp normalizes the weights of the selected experts');
   }
   // The names of transformers 5 and 4.
   const count = file.has('num_local_experts') ? 'num_local_experts' : 'num_experts';
@@ -182,7 +182,7 @@ function rejectUnsupported(file: ConfigReader): void {
   if (activation !== 'silu') refuse(file, 'hidden_act', `it must be silu, not ${activation}`);
   const key = 'use_sliding_window';
   if (file.boolean(key, { default: false }))
-    refuse(file, key, 'readers would let every layer see it all');
+    refuse(file, key, 'llama.cpp would use full attention in every layer');
 }
 
 function scalingKeys(architecture: string, { scaling }: Rope): KeyValue[] {

@@ -88,11 +88,7 @@ export function customDecoder<Config extends DecoderConfig>(
     // Readers get the factors from keys, or from rope_freqs.weight, which not all families have.
     const isSaid = rope.scaling !== undefined || tensors[0]?.source.kind === 'generated';
     if (rope.factors !== undefined && !isSaid) {
-      refuse(
-        { file: 'config.json' },
-        'rope_type',
-        'known for this family are default, linear and yarn',
-      );
+      refuse({ file: 'config.json' }, 'rope_type', 'this family supports default, linear and yarn');
     }
     return {
       shape: { architecture, layers, heads, kvHeads, experts: moe?.experts ?? 0 },

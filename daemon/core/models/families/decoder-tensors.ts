@@ -76,8 +76,8 @@ export function withExpertsApart({ tensors, ...others }: Sources): Sources {
 
 export const needless = [
   // Old exports contain tensors that follow from the config.
-  { pattern: /\.rotary_emb\.inv_freq$/, reason: 'rotation follows from config.json' },
-  { pattern: /_proj\.activation_scale$/, reason: 'readers multiply without scales of activations' },
+  { pattern: /\.rotary_emb\.inv_freq$/, reason: 'RoPE frequencies are derived from config.json' },
+  { pattern: /_proj\.activation_scale$/, reason: 'llama.cpp does not use activation scales' },
 ] as const;
 
 export type Row = TensorRow<DecoderConfig>;

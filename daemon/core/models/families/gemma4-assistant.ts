@@ -94,7 +94,7 @@ export function checkHead(head: Model, model: Model): void {
     throw new FaultError(modelFaults.otherHead, { why });
   };
   if (head.shape.architecture !== ARCHITECTURE) {
-    refuse(`it is a model of the architecture ${head.shape.architecture}`);
+    refuse(`its architecture is ${head.shape.architecture}`);
   }
   if (model.shape.architecture !== 'gemma4') {
     refuse(`it is for Gemma 4, not for ${model.shape.architecture}`);

@@ -161,12 +161,12 @@ function readHeads(
       key,
       otherwise === undefined ? range : { ...range, default: otherwise },
     );
-    if (heads % count !== 0) text.wrong(key, `${heads} query heads do not divide by ${count}`);
+    if (heads % count !== 0) text.wrong(key, `${heads} query heads are not divisible by ${count}`);
     return count;
   };
   const readDim = (key: string, otherwise: number): number => {
     const dim = text.integer(key, { min: 2, max: HEAD_DIM_MAX, default: otherwise });
-    if (dim % 2 !== 0) text.wrong(key, `${dim} is odd, but rotation takes dimensions in pairs`);
+    if (dim % 2 !== 0) text.wrong(key, `${dim} is odd, but RoPE rotates pairs of dimensions`);
     return dim;
   };
   const kvSliding = readGroups('num_key_value_heads');
@@ -218,7 +218,7 @@ function readFullLayers(text: ConfigReader, sliding: readonly boolean[]): FullLa
 function readFullLayer(layer: ConfigReader): FullLayers {
   const known = ['head_dim', 'num_key_value_heads'];
   const strange = layer.keys().find((key) => !known.includes(key));
-  if (strange !== undefined) layer.wrong(strange, `known are ${known.join(', ')}`);
+  if (strange !== undefined) layer.wrong(strange, `supported: ${known.join(', ')}`);
   return {
     ...(layer.has('head_dim') && {
       headDim: layer.integer('head_dim', { min: 2, max: HEAD_DIM_MAX }),
@@ -280,7 +280,7 @@ function requireRope(rope: ConfigReader, type: string): void {
   throw new FaultError(modelFaults.unsupportedConfig, {
     file: rope.file,
     key: 'rope_parameters',
-    why: `rotation of another kind than ${type} without a factor`,
+    why: `a RoPE type other than ${type} without a factor`,
   });
 }
 

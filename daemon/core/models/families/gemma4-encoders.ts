@@ -138,7 +138,7 @@ function epsilonOf(config: ConfigReader): number {
 function demand(config: ConfigReader, fixed: Readonly<Record<string, Json>>): void {
   for (const [key, value] of Object.entries(fixed)) {
     if (!config.has(key) || config.values[key] === value) continue;
-    const why = `llama.cpp computes a tower with ${value} there`;
+    const why = `llama.cpp runs the encoder with this set to ${value}`;
     throw new FaultError(modelFaults.unsupportedConfig, { file: config.file, key, why });
   }
 }

@@ -78,11 +78,12 @@ function read({ config }: Checkpoint): GptOssConfig {
   const common = readDecoderConfig(values, { headDim: 64, hasExperts: true });
   const file = new ConfigReader('config.json', config);
   for (const [key, fixed] of Object.entries({ swiglu_limit: 7, swiglu_alpha: 1.702 })) {
-    if (file.number(key, { default: fixed }) !== fixed) refuse(file, key, `readers take ${fixed}`);
+    if (file.number(key, { default: fixed }) !== fixed)
+      refuse(file, key, `llama.cpp assumes ${fixed}`);
   }
   const kinds = file.strings('layer_types', { lengthMax: common.layers, default: [] });
   if (kinds.some((kind, n) => kind !== (slides(n) ? 'sliding_attention' : 'full_attention'))) {
-    refuse(file, 'layer_types', 'readers give a window to the even layers, and to no others');
+    refuse(file, 'layer_types', 'llama.cpp uses a sliding window in exactly the even layers');
   }
   const window = file.integer('sliding_window', { min: 1, max: WINDOW_MAX, default: 128 });
   return { ...common, window };

@@ -62,7 +62,7 @@ export function readQwen35(checkpoint: Checkpoint, hasExperts: boolean): Qwen35C
   );
   const file = new ConfigReader('config.json', textConfig(config));
   if (!file.boolean('attn_output_gate', { default: true })) {
-    refuse(file, 'attn_output_gate', 'readers put a gate behind every head');
+    refuse(file, 'attn_output_gate', 'llama.cpp gates the output of every head');
   }
   // transformers saves no MTP layer, but keeps mtp_num_hidden_layers.
   const hasMtp = countMtp(checkpoint) > 0;
@@ -90,7 +90,7 @@ function readKinds(file: ConfigReader, layers: number): boolean[] {
   }
   const kinds = file.strings('layer_types', { lengthMin: layers, lengthMax: layers });
   if (kinds.some((kind) => kind !== LINEAR && kind !== FULL)) {
-    refuse(file, 'layer_types', `known are ${LINEAR} and ${FULL}`);
+    refuse(file, 'layer_types', `supported: ${LINEAR} and ${FULL}`);
   }
   return kinds.map((kind) => kind === LINEAR);
 }
@@ -107,7 +107,7 @@ function readLinear(file: ConfigReader): LinearHeads {
     default: 32,
   });
   if (heads % keyHeads !== 0) {
-    file.wrong('linear_num_value_heads', `${heads} do not divide by ${keyHeads} key heads`);
+    file.wrong('linear_num_value_heads', `${heads} is not divisible by ${keyHeads} key heads`);
   }
   const widths = { min: 1, max: LINEAR_WIDTH_MAX, default: 128 };
   const width = file.integer('linear_key_head_dim', widths);

@@ -81,10 +81,10 @@ export function readRope(config: ConfigReader, headDim: number, usualShare?: num
   const key = 'partial_rotary_factor';
   const share = holderOf(config, key).number(key, { default: usualShare ?? 1 });
   if (share === 1) return readAngles(config, headDim);
-  if (usualShare === undefined) refuse(config, key, 'heads of which only a part rotates');
+  if (usualShare === undefined) refuse(config, key, 'partial RoPE');
   const width = Math.floor(Math.fround(share * headDim));
   if (width < 2 || width > headDim || width % 2 !== 0) {
-    config.wrong(key, `${width} of ${headDim} numbers cannot rotate in pairs`);
+    config.wrong(key, `${width} of ${headDim} dimensions cannot be rotated in pairs`);
   }
   return { ...readAngles(config, width), width };
 }
@@ -120,7 +120,7 @@ function readAngles(config: ConfigReader, width: number): Rope {
       return refuse(
         config,
         'rope_type',
-        `rotation of the kind ${JSON.stringify(type)}; known are default, linear, llama3 and yarn`,
+        `RoPE type ${JSON.stringify(type)}; supported: default, linear, llama3 and yarn`,
       );
   }
 }
@@ -170,10 +170,10 @@ export function ropeNotices(config: ConfigReader): readonly string[] {
   return [
     ...(other !== undefined && typeOf(other) !== type
       ? [
-          `config.json has rope_scaling (${type}) and rope_parameters (${typeOf(other)}): the first counts`,
+          `config.json has rope_scaling (${type}) and rope_parameters (${typeOf(other)}): using the former`,
         ]
       : []),
-    ...(ignored === '' ? [] : [`values of config.json that do not count for rotation: ${ignored}`]),
+    ...(ignored === '' ? [] : [`ignoring these RoPE settings in config.json: ${ignored}`]),
     ...(type === 'yarn' && scaling?.boolean('truncate', { default: true }) === false
       ? ['llama.cpp rounds the ranges of YaRN, though config.json says "truncate": false']
       : []),
@@ -236,7 +236,7 @@ function checkMagnitude(scaling: ConfigReader, magnitude: number): void {
     scaling.number('mscale', { default: 1 }) === 1 &&
     Math.abs(scaling.number('attention_factor', { default: magnitude }) - magnitude) < 1e-3;
   if (isSaid) return;
-  refuse(scaling, 'mscale', 'readers know no mscale and attention_factor but the usual ones');
+  refuse(scaling, 'mscale', 'llama.cpp supports only the default mscale and attention_factor');
 }
 
 /**

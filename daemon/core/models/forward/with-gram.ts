@@ -21,8 +21,8 @@ const NUMBERS_MAX = 7 * 2 ** 26;
 const tooLarge = {
   code: 'QD-5423',
   exit: exitCodes.input,
-  what: 'the moments of one layer of this model are too large to refine it',
-  hint: 'leave out --refine',
+  what: 'the Gram matrices of one layer of this model are too large to refine it',
+  hint: 'remove --refine',
 } as const satisfies FaultKind;
 
 /** The widths of the runs of columns that have moments with each other. */

@@ -27,7 +27,7 @@ export const ROPE_FACTORS = 'rope_freqs.weight';
 
 /** Why a GGUF cannot be measured; undefined where it can. */
 export function whyNotMeasured({ shape: { architecture }, tensors }: Model): string | undefined {
-  if (familyNamed(architecture) === undefined) return `no family is called ${architecture}`;
+  if (familyNamed(architecture) === undefined) return `unsupported architecture ${architecture}`;
   const packed = tensors.flatMap(storedTensor).find(
     // gpt-oss has no better numbers than these.
     ({ name, dtype }) => !isSourceDtype(dtype) && !(dtype === 'MXFP4' && isOfExperts(name)),
@@ -66,7 +66,7 @@ function checkForm({ tensors }: Model): void {
   const names = tensors.map(({ name }) => name);
   const ofOllama = names.find((name) => /^(?:v|a|mm)\.|\.ssm_dt$/.test(name));
   if (ofOllama !== undefined) {
-    const what = "the file is in Ollama's own form, which llama.cpp does not load either";
+    const what = "the file is in Ollama's own format, which llama.cpp does not load either";
     const hint = "use a GGUF that was made for llama.cpp, or the model's checkpoint";
     throw new FaultError({ ...ggufModelFaults.badFact, what, hint }, { tensor: ofOllama });
   }

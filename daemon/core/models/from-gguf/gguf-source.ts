@@ -43,7 +43,7 @@ export function leavePackedExperts(
     count++;
     return { type: 'MXFP4', reason: 'kept' };
   });
-  const told = `${count} tensors of experts are MXFP4 already and stay so: --allow-requantize changes them`;
+  const told = `${count} expert tensors are already MXFP4 and are kept; use --allow-requantize to change them`;
   return { assignments: left, kept: count === 0 ? [] : [told] };
 }
 
@@ -64,7 +64,7 @@ export function checkSources(
     assert(tensor !== undefined, 'every tensor has one assignment');
     const { name, sourceType } = tensor;
     if (assignment.type === sourceType) return { type: sourceType, reason: 'kept' };
-    const why = `it is ${sourceType}, ${assignment.type} is wanted`;
+    const why = `it is ${sourceType}, and ${assignment.type} was requested`;
     if (!isReadable(sourceType)) {
       throw new FaultError(ggufModelFaults.noNumbers, { tensor: name, why });
     }

@@ -154,7 +154,9 @@ export function purposeNotices(
   const pooling = parameters.find(({ key }) => key.endsWith('.pooling_type'))?.value.value;
   if (pooling === undefined) {
     return modules.some(({ type }) => type === 'LogitScore')
-      ? ['the model is a reranker, but of another family than Qwen3: its GGUF answers in words']
+      ? [
+          'the model is a reranker, but not of the Qwen3 family: its GGUF generates text instead of scores',
+        ]
       : [];
   }
   return pooling === RANK

@@ -31,7 +31,7 @@ export function readFrame(tokenizer: ConfigReader): Frame | undefined {
   const steps = all.filter(isJsonObject);
   const stranger = steps.find((step) => !frameKinds.includes(step['type'] ?? null));
   if (stranger !== undefined) {
-    const why = `${JSON.stringify(stranger['type'])} is none of ${frameKinds.join(', ')}`;
+    const why = `${JSON.stringify(stranger['type'])} is not one of ${frameKinds.join(', ')}`;
     return tokenizer.wrong('post_processor', why);
   }
   const template = steps.find((step) => step['type'] === 'TemplateProcessing');

@@ -100,6 +100,6 @@ function ruleOf({ config, tokenizerConfig }: OlderFiles): string {
   if (rule !== undefined) return rule;
   throw new FaultError(checkpointFaults.tokenizerMissing, {
     file: 'tokenizer.json',
-    why: `vocab.json and merges.txt do not say how a tokenizer ${JSON.stringify(name)} cuts text into words`,
+    why: `vocab.json and merges.txt do not say how a tokenizer ${JSON.stringify(name)} splits text into words`,
   });
 }

@@ -104,7 +104,7 @@ export function preTokenizerOf(tokenizer: ConfigReader, stated: string | undefin
   throw new FaultError(tokenizerFaults.preTokenizer, {
     file: tokenizer.file,
     key: 'pre_tokenizer',
-    why: `known are those of ${preTokenizers.join(', ')}`,
+    why: `supported: ${preTokenizers.join(', ')}`,
   });
 }
 
@@ -113,7 +113,7 @@ export function ruleNotices(tokenizer: ConfigReader): readonly string[] {
   const { own, written } = typesOf(tokenizer);
   if (own === undefined || own === written) return [];
   return [
-    `${tokenizer.file} cuts words by the rule ${written}, which another program has written into it; the vocabulary's own is used, ${own}`,
+    `${tokenizer.file} has the pre-tokenizer ${written}, which another program wrote into it; the vocabulary's own is used, ${own}`,
   ];
 }
 

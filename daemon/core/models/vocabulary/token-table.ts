@@ -151,7 +151,7 @@ function checkId(
   rows: number,
 ): number {
   if (typeof id !== 'number' || !Number.isSafeInteger(id) || id < 0) {
-    return tokenizer.wrong('model.vocab', `the id of ${quoted(text)} is no whole number`);
+    return tokenizer.wrong('model.vocab', `the id of ${quoted(text)} is not an integer`);
   }
   if (id >= rows) {
     throw new FaultError(tokenizerFaults.vocabularySize, {
@@ -172,7 +172,7 @@ export function readMerges(tokenizer: ConfigReader, base: ReadonlyMap<string, nu
     const [left, right] = mergeParts(tokenizer, merge, place);
     if (!base.has(left) || !base.has(right) || !base.has(left + right)) {
       const stranger = [left, right, left + right].find((text) => !base.has(text)) ?? '';
-      throw brokenMerge(tokenizer, place, `${quoted(stranger)} is no token`);
+      throw brokenMerge(tokenizer, place, `${quoted(stranger)} is not a token`);
     }
     return typeof merge === 'string' ? merge : `${withoutSpaces(left)} ${withoutSpaces(right)}`;
   });

@@ -19,10 +19,10 @@ test('a head with all that the hub reads', () => {
 });
 
 test.each([
-  [undefined, 'it has no head'],
-  [null, 'it has no head'],
-  ['text', 'no list of keys'],
-  [[1], 'no list of keys'],
+  [undefined, 'it has no front matter'],
+  [null, 'it has no front matter'],
+  ['text', 'not a YAML mapping'],
+  [[1], 'not a YAML mapping'],
   [{ ...right, license: 'Apache 2.0' }, 'license'],
   [{ ...right, base_model: 'gemma' }, 'base_model'],
   [{ ...right, base_model: [] }, 'base_model'],

@@ -30,20 +30,20 @@ const oneOrMore =
   (value) => {
     const all: unknown[] = Array.isArray(value) ? value : [value];
     const isSound = all.every((each) => typeof each === 'string' && isRight(each));
-    return all.length > 0 && isSound ? undefined : `must be ${wanted}, or a list of such`;
+    return all.length > 0 && isSound ? undefined : `must be ${wanted}, or a list of those`;
   };
 
 const checks: Readonly<Record<string, Check>> = {
   license: oneOf((text) => LICENSE.test(text), 'the name of a licence as the hub writes it'),
-  license_name: oneOf((text) => text !== '', 'a text'),
+  license_name: oneOf((text) => text !== '', 'a string'),
   license_link: oneOf((text) => text !== '', 'a link, or a file of the repository'),
   base_model: oneOrMore((text) => REPOSITORY.test(text), 'org/name'),
   base_model_relation: oneOf((text) => RELATIONS.has(text), [...RELATIONS].join(', ')),
   language: oneOrMore((text) => LANGUAGE.test(text), 'a code such as en'),
   pipeline_tag: oneOf((text) => TAG.test(text), 'a task such as text-generation'),
-  library_name: oneOf((text) => text !== '', 'a text'),
-  tags: oneOrMore((text) => text !== '', 'a text'),
-  quantized_by: oneOf((text) => text !== '', 'a text'),
+  library_name: oneOf((text) => text !== '', 'a string'),
+  tags: oneOrMore((text) => text !== '', 'a string'),
+  quantized_by: oneOf((text) => text !== '', 'a string'),
 };
 
 // Without them a model is not found by those who look for it, or not used by those who must know.
@@ -64,10 +64,10 @@ const CONTROL = /(?![\t\n\r\u0085])\p{Cc}/u;
  */
 export function lintCard(head: unknown, text: string = ''): CardFinding[] {
   if (head === undefined || head === null) {
-    return [fault(undefined, 'it has no head: YAML between two lines of ---')];
+    return [fault(undefined, 'it has no front matter: YAML between two lines of ---')];
   }
   if (typeof head !== 'object' || Array.isArray(head)) {
-    return [fault(undefined, 'its head is no list of keys')];
+    return [fault(undefined, 'its front matter is not a YAML mapping')];
   }
   const values = new Map<string, unknown>(Object.entries(head));
   const [control] = CONTROL.exec(text) ?? [];
@@ -82,7 +82,7 @@ export function lintCard(head: unknown, text: string = ''): CardFinding[] {
   const license = values.get('license');
   const isNamed = values.has('license_name') || values.has('license_link');
   if (license === 'other' && !isNamed) {
-    const text = 'other tells little without license_name and license_link';
+    const text = 'other is uninformative without license_name and license_link';
     missing.push({ severity: 'warning', key: 'license', text });
   }
   return [...(control === undefined ? [] : [fault(undefined, raw)]), ...wrong, ...missing];
@@ -106,12 +106,12 @@ export function withHint(finding: CardFinding, lock: PureLock | undefined): Card
   const { severity, key = '', text } = finding;
   if (severity === 'fault') return finding;
   const [line, metadata] = examples[text === MISSING ? key : 'license_name'] ?? [];
-  const edit = `write "${line}" into the head of README.md`;
+  const edit = `write "${line}" into the front matter of README.md`;
   if (lock === undefined) return { ...finding, hint: edit };
   // A GGUF as source takes no --metadata.
   const option =
     metadata === undefined || lock.source.files.some(({ file }) => file.endsWith('.gguf'))
-      ? `--card FILE, with "${line}" in its head`
+      ? `--card FILE, with "${line}" in its front matter`
       : `--metadata ${shellWord(JSON.stringify({ ...lock.wishes.metadata, ...metadata }))}`;
   const other = lock.card === undefined ? '' : `${edit}, or `;
   return { ...finding, hint: `${other}repeat quantd release with ${option}` };

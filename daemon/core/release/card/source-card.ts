@@ -88,7 +88,7 @@ export function withoutPlaces(head: unknown): {
   readonly keys: readonly string[];
 } {
   if (head === undefined || head === null) return { head: undefined, keys: [] };
-  if (!isMap(head)) throw new FaultError(makeFaults.badCard, { why: 'it is no list of keys' });
+  if (!isMap(head)) throw new FaultError(makeFaults.badCard, { why: 'it is not a YAML mapping' });
   const keys = new Set<string>();
   const kept = Object.entries(head).map(([key, value]): [string, unknown] => {
     const isMeant = (Object.hasOwn(naming, key) && naming[key]) || isPublic;

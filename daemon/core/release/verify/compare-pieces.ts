@@ -81,7 +81,7 @@ export function compareTable(
     if (have !== undefined && have.name === name && have.type === type) continue;
     const tensor = name ?? have?.name ?? '';
     const is = have === undefined ? 'there is none' : `it is ${have.name} as ${have.type}`;
-    const should = name === undefined ? 'none is wanted' : `${name} as ${type} is wanted`;
+    const should = name === undefined ? 'expected none' : `expected ${name} as ${type}`;
     const why = `tensor ${index + 1} of ${length}: ${is}, ${should}`;
     return [faulty(releaseFaults.otherTensors, { file, tensor, why })];
   }

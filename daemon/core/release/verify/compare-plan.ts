@@ -25,7 +25,7 @@ export function comparePlan(
   return planned.flatMap(({ file, layout }) => {
     const { bytes, header } = locked.get(file) ?? {};
     if (bytes !== layout.fileBytes) {
-      return [differs(file, `${layout.fileBytes} bytes are wanted, it has ${bytes}`)];
+      return [differs(file, `expected ${layout.fileBytes} bytes, found ${bytes}`)];
     }
     const isSame = hex(sha256(layout.header)) === header;
     return isSame ? [] : [differs(file, 'its metadata or their order differ')];
@@ -57,7 +57,7 @@ function compareOutput(
     const type = types.get(name);
     const found = have.get(name);
     if (found === type) return [];
-    return [differs(file, `${type} is wanted, it is ${found ?? 'not there'}`, name)];
+    return [differs(file, `expected ${type}, found ${found ?? 'none'}`, name)];
   });
   const more = [...have.keys()].filter((name) => !types.has(name));
   return [...wanted, ...more.map((name) => differs(file, 'the recipe makes no such tensor', name))];
@@ -87,7 +87,7 @@ export function compareSource(
   return lock.source.files.flatMap(({ file, bytes }) => {
     const have = found.get(file);
     if (have === bytes) return [];
-    const why = have === undefined ? 'it is not there' : `${have} bytes, not ${bytes}`;
+    const why = have === undefined ? 'it is missing' : `${have} bytes, not ${bytes}`;
     return [faulty(releaseFaults.otherSource, { file, why })];
   });
 }
