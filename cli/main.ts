@@ -44,7 +44,7 @@ const program = new Command('quantd')
   .description('Turns Hugging Face checkpoints into GGUF files, byte for byte as llama.cpp does.')
   .version(buildText(QUANTD_BUILD), '-v, --version')
   // The option had this name in 0.1.0.
-  .option('-V', 'the same')
+  .option('-V', 'same as --version')
   .on('option:V', () => {
     print([buildText(QUANTD_BUILD)]);
     throw new CommanderError(0, 'commander.version', '');
@@ -81,7 +81,7 @@ addGgufCommands(program);
 const inspect = program
   .command('inspect')
   .description('show metadata, tensors and sizes of a GGUF or safetensors file')
-  .argument('<file>', 'path, or org/name/file of a hub');
+  .argument('<file>', 'path, or org/name/file on a hub');
 withShared(withHubOptions(inspect)).action(async (file, options) => {
   const { source, hub } = sourceFields(file, options);
   const { client } = await connect(options);

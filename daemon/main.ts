@@ -173,7 +173,7 @@ async function begin(
   notices: readonly string[],
 ): Promise<void> {
   for (const { path } of await dropAbandoned(openHeldData(settings.dataDirectory))) {
-    log.write('info', `${path} is removed: it was not continued for a month`);
+    log.write('info', `${path} was removed: it had not been resumed for a month`);
   }
   const { kernels, opened, working, service, overviews } = await openWork(settings, log);
   const page = new PageServer(settings.dataDirectory, QUANTD_PAGE);
@@ -209,7 +209,7 @@ async function begin(
     await closeServer(server);
     kernels.close();
     await rm(path, { force: true });
-    if (settings.peering !== undefined) log.write('info', 'the daemon stops');
+    if (settings.peering !== undefined) log.write('info', 'the daemon is stopping');
     await lock.release();
   });
   const end = (): void => leaveAfter(stop, log);

@@ -348,7 +348,7 @@ function notify(record: RunRecord, log: Log): void {
   });
   child.once('error', (error) => fail(error.message));
   child.once('exit', (code, signal) => {
-    if (code !== 0) fail(`it ended with ${signal ?? code}`);
+    if (code !== 0) fail(`it exited with ${signal ?? code}`);
   });
   child.unref();
 }

@@ -125,7 +125,7 @@ export function parseLog(wanted = ''): boolean {
   if (wanted === '' || wanted === 'peers') return wanted === 'peers';
   throw new FaultError(settingsFaults.badArgument, {
     why: `QUANTD_LOG is ${wanted}`,
-    hint: 'set it to peers, or to nothing',
+    hint: 'set it to peers, or unset it',
   });
 }
 
@@ -190,7 +190,7 @@ function parseThreads(text: string | undefined, threadsMin: number): number {
   if (text === undefined) return availableParallelism();
   const threads = /^\d{1,3}$/.test(text) ? Number(text) : -1;
   if (threads < threadsMin || threads > THREADS_MAX) {
-    throw bad('--threads', `is not ${threadsMin} to ${THREADS_MAX}`);
+    throw bad('--threads', `must be from ${threadsMin} to ${THREADS_MAX}`);
   }
   return threads;
 }
@@ -200,7 +200,7 @@ const REPEAT_PERCENT = '1';
 
 function parseShare(text: string = REPEAT_PERCENT): number {
   const percent = /^\d{1,3}(\.\d{1,3})?$/.test(text) ? Number(text) : Number.NaN;
-  if (!(percent <= 100)) throw bad('--repeat', 'is not 0 to 100');
+  if (!(percent <= 100)) throw bad('--repeat', 'must be from 0 to 100');
   return percent / 100;
 }
 
@@ -208,9 +208,9 @@ function parsePeering(values: Values, directory = ''): Peering | undefined {
   const { peering, lan = false, listen = [], announce = [], internet = false, dht = [] } = values;
   if (peering === undefined) return undefined;
   if (peering !== 'up' && peering !== 'join') throw bad('--peering', 'is neither up nor join');
-  if (listen.length > LISTEN_MAX) throw bad('--listen', `is there more than ${LISTEN_MAX} times`);
+  if (listen.length > LISTEN_MAX) throw bad('--listen', `is given more than ${LISTEN_MAX} times`);
   if (announce.length > ANNOUNCED_MAX) {
-    throw bad('--announce', `is there more than ${ANNOUNCED_MAX} times`);
+    throw bad('--announce', `is given more than ${ANNOUNCED_MAX} times`);
   }
   return {
     begins: peering,
@@ -240,7 +240,7 @@ function parseBytes(option: string, text: string): number {
   const match = /^(\d{1,15})\s*([KMGT]?)(i?B)?$/i.exec(text);
   const unit = units[(match?.[2] ?? '').toUpperCase()];
   const bytes = Number(match?.[1] ?? 'NaN') * (unit ?? Number.NaN);
-  if (!Number.isSafeInteger(bytes)) throw bad(option, 'is no size such as 8GiB');
+  if (!Number.isSafeInteger(bytes)) throw bad(option, 'is not a size such as 8GiB');
   return bytes;
 }
 

@@ -8,7 +8,7 @@ export const handledFaults = {
     areas: ['hub'],
     exit: exitCodes.network,
     what: 'the hub cannot be reached',
-    hint: 'check the connection, or name a mirror with --hub-url; the same command continues',
+    hint: 'check the connection, or choose a mirror with --hub-url; the same command continues',
   },
   hubOffline: {
     code: 'QD-2526',
@@ -20,7 +20,7 @@ export const handledFaults = {
     code: 'QD-8432',
     exit: exitCodes.input,
     what: 'the chat template of SOURCE cannot be parsed',
-    hint: 'leave --chat out, or repair chat_template in tokenizer_config.json',
+    hint: 'omit --chat, or fix chat_template in tokenizer_config.json',
   },
   refusedMessages: {
     code: 'QD-8433',
@@ -33,12 +33,12 @@ export const handledFaults = {
     areas: ['disk'],
     exit: exitCodes.environment,
     what: 'another run is using this directory',
-    hint: 'wait for it to end, or choose another directory',
+    hint: 'wait for it to finish, or choose another directory',
   },
   noSuchRun: {
     code: 'QD-7101',
     exit: exitCodes.usage,
-    what: 'no run with this number is under way',
-    hint: 'quantd runs lists them',
+    what: 'no run with this number is active',
+    hint: 'list them with quantd runs',
   },
 } as const satisfies Record<string, FaultKind>;

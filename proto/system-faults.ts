@@ -19,7 +19,7 @@ export const systemFaults = inArea('disk', {
     code: 'QD-6108',
     areas: ['machine', 'disk'],
     exit: exitCodes.environment,
-    what: 'this process may open no more files',
+    what: 'too many open files',
     hint: 'raise the limit where quantd is started: ulimit -n 4096; the same command continues',
   },
   readOnly: {
@@ -31,26 +31,26 @@ export const systemFaults = inArea('disk', {
   notAllowed: {
     code: 'QD-6110',
     exit: exitCodes.environment,
-    what: 'this user has no right to do that',
-    hint: 'choose a directory of your own, or ask its owner: ls -ld tells who that is',
+    what: 'permission denied',
+    hint: 'choose a directory of your own, or ask its owner: ls -ld shows who that is',
   },
   fileTooLarge: {
     code: 'QD-6111',
     exit: exitCodes.environment,
-    what: 'the disk takes no file of this size',
-    hint: 'FAT32 ends at 4 GiB: cut the outputs with --split-max-size 3G, or choose another disk',
+    what: 'the file is too large for this file system',
+    hint: 'FAT32 limits files to 4 GiB: split the outputs with --split-max-size 3G, or choose another disk',
   },
   gone: {
     code: 'QD-6112',
     exit: exitCodes.environment,
-    what: 'a file or folder that quantd works in is not there any more',
-    hint: 'it was deleted, or its disk is away; run the same command again',
+    what: 'a file or folder that quantd was using no longer exists',
+    hint: 'it was deleted, or its disk was unmounted; run the same command again',
   },
   failing: {
     code: 'QD-6113',
     exit: exitCodes.environment,
-    what: 'the disk fails',
-    hint: 'dmesg tells more; choose a directory on another disk',
+    what: 'the disk reported an I/O error',
+    hint: 'check dmesg, and choose a directory on another disk',
   },
 });
 

@@ -39,7 +39,8 @@ export async function timed(work) {
 function checkNode() {
   const [major, minor] = process.versions.node.split('.').map(Number);
   if (major > NODE_MIN[0] || (major === NODE_MIN[0] && minor >= NODE_MIN[1])) {
-    if (major < NODE_MAINTAINED) console.log(`Node ${major} is no longer maintained: take 24`);
+    if (major < NODE_MAINTAINED)
+      console.log(`Node ${major} is no longer maintained: upgrade to Node 24`);
     return;
   }
   console.error(

@@ -40,12 +40,12 @@ class LostDaemon extends ReportedFault {
       what:
         run === undefined
           ? 'the daemon was killed before it answered'
-          : `the daemon was killed while it carried out run ${run}; what is finished is kept`,
-      why: 'a signal, or the memory ran out; quantd logs has its last words',
+          : `the daemon was killed during run ${run}; finished work is kept`,
+      why: 'it received a signal or ran out of memory; see quantd logs',
       hint:
         run === undefined
-          ? 'the same command starts it again'
-          : `the same command continues, and so does quantd attach ${run}`,
+          ? 'run the same command to restart it'
+          : `to resume, run the same command again, or quantd attach ${run}`,
     });
   }
 }

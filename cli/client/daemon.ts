@@ -239,7 +239,7 @@ export async function readiness(child: ChildProcess): Promise<Status> {
   const exited = new Promise<never>((_, reject) => {
     child.once('error', reject);
     child.once('exit', (code, signal) => {
-      reject(new Error(`the daemon ended with ${signal ?? `code ${code}`}`));
+      reject(new Error(`the daemon exited with ${signal ?? `code ${code}`}`));
     });
   });
   exited.catch(() => undefined);

@@ -69,6 +69,6 @@ function entryOf(line: string): LogEntry {
     return JSON.parse(line) as LogEntry;
   } catch {
     // A crash or a full disk has cut the line.
-    return { time: '', level: 'warn', machine: '', text: `a damaged line: ${line}` };
+    return { time: '', level: 'warn', machine: '', text: `damaged line: ${line}` };
   }
 }

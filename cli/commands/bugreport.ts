@@ -42,11 +42,11 @@ interface Part {
 export function addBugreportCommand(program: Command): void {
   const command = program
     .command('bugreport')
-    .description("write the log and doctor's findings into a file, without secrets")
-    .option('-o, --out <file>', 'the file to make (default: quantd-report-TIME.txt)')
+    .description("write the log and doctor's findings to a file, without secrets")
+    .option('-o, --out <file>', 'output file (default: quantd-report-TIME.txt)')
     .option('--dry-run', 'print the whole report instead')
-    .option('--yes', 'do not ask')
-    .addHelpText('after', '\nIt sends the report nowhere.');
+    .option('--yes', 'do not ask for confirmation')
+    .addHelpText('after', '\nThe report is not sent anywhere.');
   withShared(withHubOptions(command)).action(async (options) => {
     const { json = false, dryRun = false, yes = false } = options;
     const parts = await collect(dataDirectory(options.data), hubOf(options));
@@ -74,10 +74,10 @@ export function addBugreportCommand(program: Command): void {
 function renderContents(parts: readonly Part[]): string[] {
   const rows = parts.map(({ title, lines }) => [`  ${title}`, countedText(lines.length, 'line')]);
   return [
-    'The report has:',
+    'The report contains:',
     ...tableText(rows, []),
     'It names models, folders, machines and their addresses; quantd bugreport --dry-run prints it.',
-    'It has no keys, invites, tokens, passwords or calibration texts.',
+    'It contains no keys, invites, tokens, passwords or calibration texts.',
   ];
 }
 

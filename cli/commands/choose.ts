@@ -21,8 +21,8 @@ const FREE_SHARE = 0.75;
 export function addChooseCommand(program: Command): void {
   const command = program
     .command('choose')
-    .description('find the best type that fits into a memory, before anything is made')
-    .argument('<source>', 'checkpoint directory, GGUF, or org/name[@revision] of a hub')
+    .description('find the best type that fits in a given amount of memory')
+    .argument('<source>', 'checkpoint directory, GGUF, or org/name[@revision] on a hub')
     .option(
       '--fits <size>',
       "free memory of the machine that will run it, such as 8GB (default: 3/4 of this machine's)",
@@ -30,7 +30,7 @@ export function addChooseCommand(program: Command): void {
     )
     .option(
       '--fits-ctx <tokens>',
-      'context that must fit too, such as 32k (default: 8k)',
+      'context length that must also fit, such as 32k (default: 8k)',
       contextTokens,
     )
     .addHelpText('after', '\nIt reads only headers, and exits with 3 if no type fits.');
@@ -56,14 +56,14 @@ function tableLines(report: ChoiceReport, fits: number | undefined): string[] {
     ...typical.map(({ divergences }) => divergences[type.ftype]?.toPrecision(2) ?? '–'),
     type.fits ? type.verdict : 'does not fit',
   ]);
-  const whose = fits === undefined ? " (3/4 of this machine's; --fits gives another)" : '';
+  const whose = fits === undefined ? " (3/4 of this machine's; change it with --fits)" : '';
   return [
     `model    ${model} · ${countText(elements)} weights`,
     `memory   ${bytesText(fitsBytes)} free${whose} · context of ${context} tokens`,
     '',
     ...tableText([['  type', 'size', 'memory', ...scores, ''], ...rows], [1, 2]),
     '',
-    'KLD is the typical distance from the original, with an importance matrix; less is better, – was not measured',
+    'KLD is the typical distance from the original, with an importance matrix; lower is better, – means not measured',
     ...typical.map(({ model, how }, index) => `  [${index + 1}] ${model}, ${how}`),
   ];
 }

@@ -17,13 +17,17 @@ export function addCleanCommand(program: Command): void {
   program
     .command('clean')
     .description('delete what interrupted runs have left in the data directory')
-    .option('--all', 'also what saves later runs time: kept sources, importance matrices')
-    .option('--older-than <time>', 'only what has not been used for this long, such as 7d', seconds)
-    .option('--dry-run', 'only say what would be freed')
-    .option('--yes', 'do not ask')
+    .option('--all', 'also delete caches: kept sources and importance matrices')
+    .option(
+      '--older-than <time>',
+      'only delete what has not been used for this long, such as 7d',
+      seconds,
+    )
+    .option('--dry-run', 'only show what would be freed')
+    .option('--yes', 'do not ask for confirmation')
     .addOption(dataOption())
     .addOption(jsonOption())
-    .addHelpText('after', '\nFiles of runs under way stay, and so does every finished output.')
+    .addHelpText('after', '\nFinished outputs and the files of active runs are never deleted.')
     .action(async (options) => {
       const { json = false, all = false, olderThan = 0, yes = false } = options;
       const { client } = await connect(options);

@@ -34,11 +34,11 @@ export function addClusterCommands(program: Command): void {
       .description('run a daemon until Ctrl-C, as the cluster’s coordinator')
       .option(
         '--repeat <percent>',
-        'tasks that a second machine makes too, which finds broken memory (default: 1)',
+        'percentage of tasks to cross-check on a second machine, to detect faulty memory (default: 1)',
       )
-      .option('--word', 'show three words too, by which a machine in another home finds this one'),
+      .option('--word', 'also show a three-word code for joining from another network'),
   )
-    .option('--no-invite', 'make and print no invite; quantd invite does')
+    .option('--no-invite', 'do not create an invite (use quantd invite later)')
     .action(async (options) => {
       process.exitCode = await runUp(options);
     });
@@ -48,10 +48,10 @@ export function addClusterCommands(program: Command): void {
       .description('work for a cluster until Ctrl-C; without a token, resume as its member')
       .argument('[token...]', 'the invite; - reads it from standard input')
       .option('--nearby', 'wait to be found on the local network and approved')
-      .option('--word <words>', 'join over the internet with the words that up --word shows')
+      .option('--word <words>', 'join over the internet with the three-word code from up --word')
       .option(
         '--new-identity',
-        'get a new identity, where this disk or data directory was copied from another machine',
+        'create a new identity, if this disk or data directory was copied from another machine',
       )
       .option(
         '--at <address>',
@@ -67,7 +67,7 @@ export function addClusterCommands(program: Command): void {
 }
 
 function addInviteCommands(program: Command): void {
-  withShared(program.command('invite').description('make an invite for other machines'))
+  withShared(program.command('invite').description('create an invite for other machines'))
     .option('--uses <n>', 'number of machines that may use it', wholeNumber(1, 1000), 1)
     .addOption(
       new Option('--ttl <time>', 'time until it expires, such as 12h')
@@ -75,14 +75,14 @@ function addInviteCommands(program: Command): void {
         .default(86_400, '24h'),
     )
     .addOption(
-      new Option('--role <role>', 'role of the machines that use it; a guest is a stranger')
+      new Option('--role <role>', 'role of the machines that use it; a guest is untrusted')
         .choices(['worker', 'coordinator', 'guest'])
         .default('worker'),
     )
     .option('--for <model>', 'for guests: check first that they can download ORG/NAME')
     .option(
       '--announce <address>',
-      'put this address into the invite too, such as that of a router or container: HOST:PORT (repeatable)',
+      'add an address to the invite, such as a router or container host: HOST:PORT (repeatable)',
       collect,
     )
     .action(async ({ uses, ttl, role, announce, for: model, ...options }) => {
@@ -104,7 +104,7 @@ function addInviteCommands(program: Command): void {
   });
   withShared(program.command('revoke').description('revoke an invite or a membership'))
     .argument('[which]', 'id of an invite; name or fingerprint of a member')
-    .option('--away', 'all members that are not connected, in place of one')
+    .option('--away', 'revoke all members that are offline')
     .action(async (which, { away, ...options }) => {
       const tell = (revoked: Revoked): void => {
         if (options.json === true) printJson({ type: 'revoked', ...revoked });
@@ -131,7 +131,9 @@ function addMemberCommands(program: Command): void {
       });
     },
   );
-  withShared(program.command('approve').description('approve a machine that waits nearby'))
+  withShared(
+    program.command('approve').description('approve a nearby machine that is waiting to join'),
+  )
     .argument('<machine>', 'its name or fingerprint')
     .action(async (which, options) => {
       await withRunning(options, async (cluster) => {
@@ -140,23 +142,21 @@ function addMemberCommands(program: Command): void {
         else print(renderApproved(approved));
       });
     });
-  withShared(
-    program.command('agree').description('as a guest: help with a model that is asked for'),
-  )
+  withShared(program.command('agree').description('as a guest: agree to work on a requested model'))
     .argument('<model>', 'ORG/NAME, as quantd join and quantd peers show it')
     .action(async (which, options) => {
       await withRunning(options, (cluster) => agree(cluster, which, options.json));
     });
   withShared(program.command('leave').description('leave the cluster'))
-    .option('--end', 'end the cluster that this machine created, for all its members')
-    .option('--after-task', 'first finish the tasks that this machine has, and take no others')
+    .option('--end', 'dissolve the cluster that this machine created, for all its members')
+    .option('--after-task', 'finish the current tasks first, without accepting new ones')
     .action(async ({ end = false, afterTask, ...options }) => {
-      if (afterTask && options.json !== true) print(['finishing the present tasks']);
+      if (afterTask && options.json !== true) print(['finishing the current tasks']);
       await withAny(options, async (_, client) => {
         const left = (await client.ask('POST', '/v1/cluster/leave', { end, afterTask })) as Left;
         const { freed } = left;
         if (options.json === true) return printJson({ type: 'left', ...left });
-        const away = 'the coordinator could not be reached: it shows this machine as away';
+        const away = 'the coordinator could not be reached: it will show this machine as offline';
         print(['this machine has left its cluster', ...(left.wasTold ? [] : [away])]);
         if (freed.length > 0) print([renderFreed({ freed })]);
       });

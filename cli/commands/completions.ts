@@ -44,7 +44,7 @@ export const TYPES: readonly string[] =
 export function addCompletionsCommand(program: Command): void {
   program
     .command('completions')
-    .description('print the script with which a shell completes commands')
+    .description('print a shell completion script')
     .addArgument(new Argument('<shell>', 'your shell').choices(['bash', 'zsh', 'fish']))
     .addHelpText(
       'after',

@@ -26,9 +26,11 @@ export function addDashboardCommand(program: Command): void {
       const { port: at } = new URL(url);
       print([
         url,
-        'Whoever has this address on this machine can see and cancel your runs.',
-        ...(opener ? [] : [`From another machine, first: ssh -N -L ${at}:127.0.0.1:${at} HOST`]),
-        ...(status.manner ? ['It ends after a minute without a run or an open page.'] : []),
+        'Anyone on this machine who has this address can see and cancel your runs.',
+        ...(opener
+          ? []
+          : [`From another machine, first run: ssh -N -L ${at}:127.0.0.1:${at} HOST`]),
+        ...(status.manner ? ['It stops after a minute without a run or an open page.'] : []),
       ]);
       // Without a browser the user still has the address.
       if (opener)

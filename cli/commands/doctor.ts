@@ -13,10 +13,10 @@ import { examine, renderFindings } from '../run/run-doctor.ts';
 export function addDoctorCommand(program: Command): void {
   const command = program
     .command('doctor')
-    .description('check this machine, and say how to mend what is wrong')
+    .description('check this machine for problems and suggest fixes')
     .addArgument(new Argument('[areas...]', 'check only these').choices(AREAS))
     .option('--out <dir>', 'also check this folder for outputs')
-    .addHelpText('after', '\nIt changes nothing, and exits with 3 if it finds a fault.');
+    .addHelpText('after', '\nIt changes nothing, and exits with 3 if it finds an error.');
   withShared(withHubOptions(command)).action(async (named, options) => {
     const areas = AREAS.filter((area) => named.length === 0 || named.includes(area));
     const findings = await examine(areas, {

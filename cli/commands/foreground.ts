@@ -38,11 +38,11 @@ export function withMachineOptions<A extends unknown[], O extends OptionValues>(
     )
     .option(
       '--announce <address>',
-      'another address that leads here, such as that of the host of a container: HOST:PORT (repeatable)',
+      'additional address to advertise, such as the host of a container: HOST:PORT (repeatable)',
       collect,
     )
-    .option('--internet', 'let machines in other homes find this one, through a public directory')
-    .option('--dht <node>', 'use your own directory instead: HOST:PORT (repeatable)', collect)
+    .option('--internet', 'let machines on other networks find this one through a public DHT')
+    .option('--dht <node>', 'use your own DHT node instead: HOST:PORT (repeatable)', collect)
     .option('--ram <size>', 'memory to offer, such as 8GiB')
     .option('--disk <size>', 'disk space to offer, such as 50GiB (default: half of the free space)')
     .option('--threads <n>', 'worker threads; with 0 it computes nothing for others')
@@ -144,8 +144,8 @@ export function machineWords(options: ForegroundOptions): string[] {
 }
 
 function killedBy(signal: NodeJS.Signals | null): string {
-  const memory = signal === 'SIGKILL' ? ', as the system does where the memory runs out' : '';
-  return `it ended by ${signal}${memory}`;
+  const memory = signal === 'SIGKILL' ? ', possibly because the system ran out of memory' : '';
+  return `it was killed by ${signal}${memory}`;
 }
 
 /**

@@ -56,7 +56,7 @@ function splitCommand(program: Command) {
   return program
     .command('split')
     .description('split a GGUF into parts, as llama-gguf-split does')
-    .argument('<file>', 'a whole GGUF')
+    .argument('<file>', 'an unsplit GGUF')
     .requiredOption('-o, --out <prefix>', 'name of the parts before -00001-of-00003.gguf')
     .addOption(
       new Option('--split-max-tensors <n>', 'tensors per part (default: 128)')
@@ -68,9 +68,9 @@ function splitCommand(program: Command) {
         partBytes,
       ),
     )
-    .option('--no-tensor-first-split', 'put only metadata into the first part')
+    .option('--no-tensor-first-split', 'put only metadata in the first part')
     .option('--dry-run', 'print the parts and their sizes; write nothing')
-    .option('--overwrite', 'replace files that have these names')
+    .option('--overwrite', 'overwrite existing files')
     .addHelpText(
       'after',
       '\nM is 10^6 and G is 10^9 bytes. A larger tensor gets a part of its own. With a prefix' +
@@ -83,30 +83,30 @@ function mergeCommand(program: Command) {
     .command('merge')
     .description('join the parts of a split GGUF')
     .argument('<part>', 'any of the parts; the others are in the same folder')
-    .requiredOption('-o, --out <file>', 'the file to make')
-    .option('--overwrite', 'replace the file')
-    .addHelpText('after', '\nThe parts stay, so the disk needs room for a second copy.');
+    .requiredOption('-o, --out <file>', 'output file')
+    .option('--overwrite', 'overwrite an existing file')
+    .addHelpText('after', '\nThe parts are kept, so you need disk space for a second copy.');
 }
 
 function editMetadataCommand(program: Command) {
   return program
     .command('retouch')
     .description('change metadata of a GGUF; its tensors are copied as they are')
-    .argument('<file>', 'a GGUF; of a split one the first part')
+    .argument('<file>', 'a GGUF, or the first part of a split one')
     .option('--set <key=type:value>', 'set a key (repeatable)', collect, [])
     .option('--remove <key>', 'remove a key (repeatable)', collect, [])
     .option('--name <text>', 'set general.name')
     .option('--chat-template <file>', 'set tokenizer.chat_template to the contents of this file')
     .option('--force', 'allow changing keys that describe the tensors, and the types of keys')
-    .addOption(new Option('-o, --out <file>', 'the file to make').conflicts('inPlace'))
-    .option('--in-place', 'replace the file itself, once the new one is whole')
-    .option('--overwrite', 'replace the file of --out')
+    .addOption(new Option('-o, --out <file>', 'output file').conflicts('inPlace'))
+    .option('--in-place', 'replace the input file once the new one is complete')
+    .option('--overwrite', 'overwrite the --out file')
     .addHelpText(
       'after',
-      '\nTypes: int, float, bool, str, or exactly u8 to i64, f32, f64; with [] an array in JSON:' +
+      '\nTypes: int, float, bool, str, or exactly u8 to i64, f32, f64; add [] for a JSON array:' +
         '\n  --set general.license=str:mit --set \'general.tags=str[]:["chat","de"]\'' +
         '\nquantd writes a new file and reads it back, so that a crash leaves either the old one or' +
-        '\nthe new one: also --in-place needs room for it once more.',
+        '\nthe new one. Even --in-place therefore needs disk space for a second copy.',
     );
 }
 

@@ -18,14 +18,14 @@ export function withGuestOptions<A extends unknown[], O extends OptionValues>(
   command: Command<A, O>,
 ) {
   return command
-    .option('--upload <speed>', 'as a guest: the most to send, such as 20Mbit')
-    .option('--download <speed>', 'as a guest: the most to fetch, such as 100Mbit')
+    .option('--upload <speed>', 'as a guest: upload rate limit, such as 20Mbit')
+    .option('--download <speed>', 'as a guest: download rate limit, such as 100Mbit')
     .option('--hours <hours>', 'as a guest: work only between these hours, such as 22-7')
     .option(
       '--busy <percent>',
-      'as a guest: pause while other programs use more of the processor (default: 50)',
+      'as a guest: pause while other programs use more than this percentage of the CPU (default: 50)',
     )
-    .option('--credit <name>', 'as a guest: let releases name who has lent this machine')
+    .option('--credit <name>', 'as a guest: the name under which releases may credit you')
     .option(
       '--agree <repository>',
       'as a guest: help with ORG/NAME without being asked (repeatable)',
@@ -40,8 +40,11 @@ export async function agree(cluster: ClusterClient, which: string, json = false)
     [repository, `${repository}@${commit}`].includes(which),
   );
   if (found === undefined) {
-    const why = `nobody asks this machine to help with ${which}`;
-    throw new FaultError(commandFaults.badUsage, { why, hint: 'quantd peers shows what is asked' });
+    const why = `this machine has not been asked to help with ${which}`;
+    throw new FaultError(commandFaults.badUsage, {
+      why,
+      hint: 'run quantd peers to see pending requests',
+    });
   }
   await cluster.agree(found);
   if (json) printJson({ type: 'agreed', ...found });

@@ -15,23 +15,23 @@ import { submit } from '../run/submit.ts';
 export function addImatrixCommand(program: Command): void {
   const command = program
     .command('imatrix')
-    .description('measure an importance matrix, or merge several')
+    .description('compute an importance matrix (imatrix), or merge several')
     .argument(
       '[source]',
-      'checkpoint directory, a GGUF of BF16, F16 or F32, or org/name[@revision] of a hub; to merge, none',
+      'checkpoint directory, a BF16, F16 or F32 GGUF, or org/name[@revision] on a hub; omit it to merge',
     )
-    .option('-o, --out <file>', 'the file to make; only --show-statistics of --in-file needs none')
+    .option('-o, --out <file>', 'output file; optional with --show-statistics and --in-file')
     .addOption(
-      new Option('--format <form>', 'form of the file').choices(['gguf', 'dat']).default('gguf'),
+      new Option('--format <form>', 'output format').choices(['gguf', 'dat']).default('gguf'),
     )
-    .option('--in-file <files>', 'matrices to add to it: a,b (repeatable)', paths, [])
-    .option('--show-statistics', 'print statistics of the importance of each tensor')
-    .option('--share-calibration', 'let the file name your texts')
-    .option('--overwrite', 'replace the file')
-    .option('--yes', 'do not ask anything, as for the other commands')
+    .option('--in-file <files>', 'imatrix files to merge in: a,b (repeatable)', paths, [])
+    .option('--show-statistics', 'print importance statistics for each tensor')
+    .option('--share-calibration', 'record the names of your texts in the file')
+    .option('--overwrite', 'overwrite an existing file')
+    .option('--yes', 'do not ask for confirmation')
     .addHelpText(
       'after',
-      '\nWithout --calibration and --in-file it measures with the text that comes with quantd.',
+      '\nWithout --calibration and --in-file it uses the built-in calibration text.',
     );
   withQueueOptions(withSourceOptions(withCalibrationOptions(command))).action((given, options) => {
     // Matrices that are only merged can get the older form too.

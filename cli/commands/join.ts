@@ -41,7 +41,7 @@ export async function runJoin(words: readonly string[], options: JoinOptions): P
   const token = words.join('') === '-' ? await readInvite() : words.join(' ');
   const mounted = mountedPath(token);
   if (mounted !== undefined) {
-    const why = `${token} is a path of Windows`;
+    const why = `${token} is a Windows path`;
     throw new FaultError(commandFaults.badUsage, {
       why,
       hint: `quantd join - < ${shellWord(mounted)}`,
@@ -51,15 +51,15 @@ export async function runJoin(words: readonly string[], options: JoinOptions): P
   if (options.newIdentity === true) {
     const hint = whyNoNewIdentity(running !== undefined, token.trim() !== '', options);
     if (hint !== undefined) {
-      const why = '--new-identity begins a new membership';
+      const why = '--new-identity starts a new membership';
       throw new FaultError(commandFaults.badUsage, { why, hint });
     }
   }
   if (running !== undefined) {
     if (GUEST_OPTIONS.some((option) => options[option] !== undefined)) {
       throw new FaultError(commandFaults.badUsage, {
-        why: 'a daemon is running, whose limits as a guest cannot be changed',
-        hint: 'end it first, with Ctrl-C where it runs; then run this command again',
+        why: 'cannot change the guest limits of a running daemon',
+        hint: 'stop it with Ctrl-C in its terminal, then run this command again',
       });
     }
     // The daemon keeps running where it was started.
@@ -94,7 +94,7 @@ function whyNoNewIdentity(
   hasToken: boolean,
   { nearby }: JoinOptions,
 ): string | undefined {
-  if (isRunning) return 'end the daemon that runs with the old one first: Ctrl-C there';
+  if (isRunning) return 'first stop the daemon that uses the old identity: Ctrl-C in its terminal';
   if (hasToken || nearby === true) return undefined;
   return 'give it an invite: quantd join TOKEN --new-identity';
 }
@@ -108,8 +108,8 @@ async function checkDirectory(
   const { listens } = await cluster.view();
   if (listens.some(isPlace)) return;
   throw new FaultError(commandFaults.badUsage, {
-    why: 'a daemon is running, started without --internet and --dht',
-    hint: 'end it first, with Ctrl-C where it runs; then run this command again',
+    why: 'the running daemon was started without --internet or --dht',
+    hint: 'stop it with Ctrl-C in its terminal, then run this command again',
   });
 }
 
@@ -120,7 +120,7 @@ function readInvite(): Promise<string> {
 /** Prints after a while that the daemon is still trying. @returns what cancels that */
 function reportWaiting({ json }: JoinOptions): () => void {
   const timer = setTimeout(() => {
-    const text = 'still calling the other machine; some routers let it through after a minute only';
+    const text = 'still connecting to the other machine; with some routers this takes a minute';
     if (json !== true) print([text]);
   }, TIMEOUT_MS);
   return () => clearTimeout(timer);
@@ -165,13 +165,13 @@ function waitingText(
 ): string[] {
   if (word !== undefined) {
     return [
-      `${name} (${fingerprint}) looks for the machine that has shown these words, which must still run.`,
-      `When it is found, both owners agree: there with quantd approve ${fingerprint}, here with what is printed then.`,
-      'If that takes more than half a minute, compare the words.',
+      `${name} (${fingerprint}) is looking for the machine that showed these words, which must still be running.`,
+      `Once it is found, both sides must approve: there with quantd approve ${fingerprint}, here with the command shown next.`,
+      'If that takes more than half a minute, check the words.',
     ];
   }
   return [
-    `${name} (${fingerprint}) waits for a coordinator on this network.`,
+    `${name} (${fingerprint}) is waiting for a coordinator on this network.`,
     `There: quantd up --lan, then quantd approve ${fingerprint}`,
     ...firewallLines(listens),
   ];
@@ -180,7 +180,7 @@ function waitingText(
 function joinedText({ coordinator, fingerprint, role, seconds, waitsFor }: Joined): string[] {
   if (waitsFor !== undefined) {
     return [
-      `waits for ${coordinator} (${fingerprint}): ${waitsFor}`,
+      `waiting for ${coordinator} (${fingerprint}): ${waitsFor}`,
       'It keeps trying. If that machine has moved: quantd join --at HOST:PORT',
     ];
   }

@@ -30,7 +30,7 @@ export function addLogsCommand(program: Command): void {
     .addOption(jsonOption())
     .addHelpText(
       'after',
-      '\nQUANTD_LOG=peers, set where a daemon starts, adds every message between machines.',
+      '\nQUANTD_LOG=peers, set when the daemon starts, also logs every message between machines.',
     )
     .action(async ({ data, json, follow = false, lines = Number.POSITIVE_INFINITY }) => {
       const show = (entries: readonly LogEntry[]): void => {
@@ -43,7 +43,7 @@ export function addLogsCommand(program: Command): void {
       if (first === undefined) {
         const hint = follow
           ? 'waiting for a daemon to start'
-          : 'quantd up writes one, and so does any run';
+          : 'start one with quantd up, or with any run';
         writeLines(process.stderr, [`there is no log in ${directory} yet`, `  hint: ${hint}`]);
         process.exitCode = follow ? 0 : exitCodes.environment;
       } else show(first.slice(Math.max(0, first.length - lines)));

@@ -20,21 +20,21 @@ import { submit } from '../run/submit.ts';
 export function addPublishCommand(program: Command): void {
   const command = program
     .command('publish')
-    .description('send a release to a hub, in one commit')
-    .argument('<folder>', 'folder of a release')
+    .description('upload a release to a hub in one commit')
+    .argument('<folder>', 'release folder')
     .requiredOption('--repo <org/name>', 'repository; it is created if it does not exist')
-    .option('--yes', 'send the files without asking')
-    .option('--prune', 'delete the files of the repository that the release does not have')
-    .option('--dry-run', 'list the files without sending them')
+    .option('--yes', 'upload without asking for confirmation')
+    .option('--prune', 'delete files in the repository that are not part of the release')
+    .option('--dry-run', 'list the files without uploading them')
     .option('--private', 'create the repository as private')
     .option(
       '--share-calibration',
-      'also send your calibration texts, and files that name them, if an earlier version has put them there',
+      'also upload your calibration texts, and files that name them, if an earlier version put them in the release',
     )
     .addHelpText(
       'after',
-      '\nFiles that are in the repository already are not sent again, also after an interruption.' +
-        '\nOutputs that quantd release --leave has left on other machines are sent from there.',
+      '\nFiles already in the repository are not uploaded again, even after an interruption.' +
+        '\nOutputs that quantd release --leave left on other machines are uploaded from there.',
     );
   withDaemonOptions(withHubOptions(command)).action((folder, options) => {
     const request: PublishRequest = {

@@ -40,16 +40,16 @@ type QuantizeOptions = OptionsOf<typeof withRecipeOptions> & { out: string; over
 export function addQuantizeCommand(program: Command): void {
   const command = program
     .command('quantize')
-    .description('make a GGUF of each type from a checkpoint or another GGUF');
+    .description('quantize a checkpoint or a GGUF to one or more types');
   const quantize = withRecipeOptions(command)
     .requiredOption(
       '-o, --out <dir>',
-      'directory of the outputs, or FILE.gguf for one type; what is unfinished is continued',
+      'output directory, or FILE.gguf for one type; unfinished outputs are resumed',
     )
-    .option('--overwrite', 'replace outputs of another run')
+    .option('--overwrite', 'overwrite the outputs of another run')
     .option('--yes', 'do not ask before a run of more than ten minutes')
     .option('--dry-run', 'print the plan and its estimate, as quantd plan does; write nothing')
-    .option('--plan', 'the same');
+    .option('--plan', 'same as --dry-run');
   withQueueOptions(quantize).action((source, options) => {
     const dryRun = options.dryRun ?? options.plan ?? false;
     return submit(options, { ...quantizeRequest(source, options, command), dryRun });
@@ -86,18 +86,18 @@ export function addConvertCommand(program: Command): void {
   addConversion(convert, undefined);
   const mmproj = program
     .command('mmproj')
-    .description("convert a checkpoint's towers for pictures and sound to a GGUF of their own")
+    .description("convert a checkpoint's vision and audio encoders to a separate GGUF")
     .option('--type <type>', MMPROJ_TYPES.join(', '), 'F16');
   addConversion(mmproj, true);
 }
 
 function addConversion(typed: Command<[], { type: string }>, mmproj: true | undefined): void {
   const command = typed
-    .argument('<source>', 'checkpoint directory, or org/name[@revision] of a hub')
-    .requiredOption('-o, --out <file>', 'the file to make')
+    .argument('<source>', 'checkpoint directory, or org/name[@revision] on a hub')
+    .requiredOption('-o, --out <file>', 'output file')
     .option('--name <model>', "the model's name in metadata")
-    .option('--metadata <file>', 'JSON with values of general.*, or its file', metadataFile)
-    .option('--overwrite', 'replace the file');
+    .option('--metadata <file>', 'general.* metadata, as JSON or a JSON file', metadataFile)
+    .option('--overwrite', 'overwrite an existing file');
   withQueueOptions(withSourceOptions(command)).action((source, options) =>
     submit(options, {
       kind: 'convert',
@@ -116,7 +116,7 @@ function addConversion(typed: Command<[], { type: string }>, mmproj: true | unde
 export function withRecipeOptions(command: Command) {
   const sourced = command.argument(
     '<source>',
-    'checkpoint directory, a GGUF (any part of a split one), or org/name[@revision] of a hub',
+    'checkpoint directory, a GGUF (any part of a split one), or org/name[@revision] on a hub',
   );
   const described = withGroup(withGroup(sourced, withOutputOptions), withSizeOptions);
   const measured = withGroup(
@@ -128,16 +128,16 @@ export function withRecipeOptions(command: Command) {
       '--pool-outputs',
       'write the outputs to the disks of all machines, then collect them here',
     )
-    .option('--leave', 'write them there and leave them there');
+    .option('--leave', 'write the outputs to the disks of all machines, and leave them there');
 }
 
 function withRefineOptions(command: Command) {
   return command
     .option(
       '--refine',
-      'also make each output with less error at the same size, as NAME-TYPE_R.gguf (docs/refine.md)',
+      'also write a refined output, with less error at the same size, as NAME-TYPE_R.gguf (docs/refine.md)',
     )
-    .option('--keep-moments', 'keep what refining has measured, for later runs');
+    .option('--keep-moments', 'keep the Gram matrices of --refine for later runs');
 }
 
 function withOutputOptions(command: Command) {
@@ -146,7 +146,7 @@ function withOutputOptions(command: Command) {
     .option('--recipe <file>', 'take the outputs from a recipe (docs/recipe.md); --type adds more')
     .option(
       '--name <model>',
-      "the model's name in metadata and file names (of a GGUF: in the latter)",
+      "the model's name in metadata and file names (for a GGUF source, only in file names)",
     )
     .option(
       '--tensor-type <pattern=type>',
@@ -156,14 +156,14 @@ function withOutputOptions(command: Command) {
     )
     .option(
       '--tensor-type-file <file>',
-      'the same from a file, one per line; these come first',
+      'read --tensor-type rules from a file, one per line; these take precedence',
       tensorTypeFile,
       [],
     )
     .option('--output-tensor-type <type>', 'type of output.weight')
     .option('--token-embedding-type <type>', 'type of token_embd.weight')
     .option('--leave-output-tensor', 'do not quantize output.weight')
-    .option('--pure', 'use one type for all tensors, no mixtures')
+    .option('--pure', 'use the same type for all tensors')
     .option('--allow-requantize', 'also quantize tensors that are already quantized')
     .option('--keep-split', 'split the outputs like SOURCE')
     .addOption(
@@ -180,15 +180,15 @@ function withOutputOptions(command: Command) {
     .addOption(
       new Option(
         '--imatrix <file>',
-        'importance matrix, .gguf or .dat: a path, or org/name/file of a hub',
+        'importance matrix, .gguf or .dat: a path, or org/name/file on a hub',
       ).conflicts('calibration'),
     )
     .option(
       '--share-calibration',
-      'let files name your texts and matrix; a release then contains the texts',
+      'record the names of your texts and imatrix in the outputs; a release then includes the texts',
     )
-    .option('--include-weights <part>', 'entries to use, by name part (repeatable)', collect, [])
-    .option('--exclude-weights <part>', 'entries to skip, by name part (repeatable)', collect, [])
+    .option('--include-weights <part>', 'use matching imatrix entries (repeatable)', collect, [])
+    .option('--exclude-weights <part>', 'skip matching imatrix entries (repeatable)', collect, [])
     .option(
       '--override-kv <key=type:value>',
       'set metadata; int, float, bool or str (repeatable)',
@@ -197,15 +197,15 @@ function withOutputOptions(command: Command) {
     )
     .option(
       '--metadata <file>',
-      'JSON with values of general.*, such as {"general.author": "…"}, or its file',
+      'general.* metadata, as JSON such as {"general.author": "…"} or a JSON file',
       metadataFile,
     )
     .option(
       '--mmproj <types>',
-      'files for pictures and sound: F16,BF16,F32,Q8_0 or none (default of release and plan: F16)',
+      'types for the vision and audio encoders: F16,BF16,F32,Q8_0 or none (release and plan default to F16)',
       mmprojTypes,
     )
-    .option('--compat <tool>', 'llama-quantize: write the same header as that tool, too');
+    .option('--compat <tool>', 'llama-quantize: also write the same header as that tool');
 }
 
 /** `--out` may name one output as a file; an existing directory is one whatever its name ends in. */

@@ -21,14 +21,14 @@ import { renderRecipe, renderRecipes } from '../views/recipe-view.ts';
 export function addRecipeCommands(program: Command): void {
   const recipe = program
     .command('recipe')
-    .description('check a recipe, or show the built-in ones and those of files');
+    .description('check a recipe, or show the recipe of a type or a GGUF');
   const checking = recipe
     .command('check')
-    .description('check a recipe and print what it makes')
+    .description('check a recipe and print its outputs')
     .argument('<file>')
     .option(
       '--source <source>',
-      'print the type of every tensor of this checkpoint, GGUF, or org/name[@revision] of a hub',
+      'print the type of every tensor of this checkpoint, GGUF, or org/name[@revision] on a hub',
     );
   withShared(withHubOptions(checking)).action(async (given, options) => {
     const request = {
@@ -48,7 +48,7 @@ export function addRecipeCommands(program: Command): void {
   withShared(
     recipe
       .command('show')
-      .description('print the recipe of a type, as a start for your own')
+      .description('print the recipe of a type, as a starting point for your own')
       .argument('<type>', 'Q4_K_M'),
   ).action(async (ftype, options) => {
     const { client } = await connect(options);
@@ -57,7 +57,7 @@ export function addRecipeCommands(program: Command): void {
   const from = recipe
     .command('from')
     .description('print the recipe of a GGUF, from its header')
-    .argument('<file>', 'path, or org/name/file.gguf of a hub');
+    .argument('<file>', 'path, or org/name/file.gguf on a hub');
   withShared(withHubOptions(from)).action(async (file, options) => {
     const { source, hub } = sourceFields(file, options);
     const { client } = await connect(options);

@@ -19,29 +19,32 @@ export function addReleaseCommand(program: Command): void {
   const command = program
     .command('release')
     .description(
-      'make a folder that is ready to upload: GGUFs, matrix, model card, lockfile, checksums',
+      'build a folder that is ready to upload: GGUFs, imatrix, model card, lockfile, checksums',
     );
   const release = withScoringOptions(withRecipeOptions(command))
     .requiredOption(
       '-o, --out <dir>',
-      'directory for the folder <Model>-GGUF; an unfinished one is continued, a finished one gets more types',
+      'parent directory of <Model>-GGUF; an unfinished release is resumed, a finished one is extended',
     )
-    .option('--overwrite', 'replace outputs of another run')
+    .option('--overwrite', 'overwrite the outputs of another run')
     .option('--replace-types', 'list only these types in the release, not those that it had before')
     .option('--mtp <source>', "add the model's MTP head, from its checkpoint or org/name")
-    .option('--card <file>', 'Markdown with your own words, for the top of the model card')
-    .option('--flat-parts', 'put the parts of a split output beside the others, not into a folder')
+    .option('--card <file>', 'your own Markdown for the top of the model card')
+    .option(
+      '--flat-parts',
+      'put the parts of a split output next to the other files, not in a subfolder',
+    )
     .option(
       '--add-rebuilt <files>',
-      'add what others have signed after making it again (quantd reproduce --attest)',
+      'add attestations from others who have reproduced it (quantd reproduce --attest)',
       list,
       [],
     )
     .option('--yes', 'do not ask before a run of more than ten minutes')
-    .option('--dry-run', 'print what it would make and need; write nothing')
+    .option('--dry-run', 'print the plan and its estimate; write nothing')
     .addHelpText(
       'after',
-      '\nquantd verify checks a release, quantd reproduce makes it again. quantd publish sends outputs' +
+      '\nquantd verify checks a release, quantd reproduce rebuilds it. quantd publish uploads outputs' +
         '\nthat --leave has left on other machines; the same command without --leave collects them.',
     );
   withQueueOptions(release).action((source, options) => {

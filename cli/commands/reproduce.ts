@@ -17,8 +17,8 @@ const ATTEST_FILE = 'rebuilt-here.ndjson';
 export function addReproduceCommand(program: Command): void {
   const command = program
     .command('reproduce')
-    .description('make a release again from its lockfile, and compare every byte')
-    .argument('<lockfile>', 'quantd.lock.json, in the folder of the release')
+    .description('rebuild a release from its lockfile and compare every byte')
+    .argument('<lockfile>', 'quantd.lock.json, in the release folder')
     .option('--source <source>', 'the source that it was made from')
     .option('--mtp <source>', 'the source that its MTP head was made from')
     .option(
@@ -27,13 +27,13 @@ export function addReproduceCommand(program: Command): void {
       list,
       [],
     )
-    .option('--out <dir>', 'directory for the result (default: beside the folder)')
+    .option('--out <dir>', 'directory for the result (default: next to the release folder)')
     .option('--keep', 'keep the result')
     .option(
       '--attest [file]',
-      `sign that the same files came out, for their publisher (default: ${ATTEST_FILE})`,
+      `write a signed attestation of the rebuild, for the publisher (default: ${ATTEST_FILE})`,
     )
-    .addHelpText('after', '\nExits with 0 only if every byte is the same, else with 6.');
+    .addHelpText('after', '\nExits with 0 only if every byte matches, otherwise with 6.');
   withQueueOptions(withSourceOptions(command)).action((lockfile, options) => {
     const { source, calibration, out, keep = false, attest } = options;
     return submit(options, {

@@ -26,7 +26,7 @@ export function addRunsCommands(program: Command): void {
     program
       .command('runs')
       .description('list runs: running, waiting, done and failed')
-      .option('--all', 'include those that ended long ago'),
+      .option('--all', 'include older runs'),
   ).action(async ({ data, json, all }) => {
     const directory = dataDirectory(data);
     const status = (await findDaemon(directory))?.status;
@@ -40,7 +40,7 @@ export function addRunsCommands(program: Command): void {
     );
     if (json === true) for (const line of lines) printJson({ type: 'run', ...line });
     else if (lines.length > 0) print(renderRuns(lines));
-    else print([`no run was begun in ${directory}`]);
+    else print([`no run has been started in ${directory}`]);
   });
   withShared(
     program
@@ -51,7 +51,7 @@ export function addRunsCommands(program: Command): void {
   withShared(
     program
       .command('cancel')
-      .description('stop a run; the same command continues it')
+      .description('stop a run; repeat its command to resume it')
       .argument('<run>', 'its number in quantd runs', runNumber),
   ).action(async (run, options) => {
     const { client } = await connect(options);
@@ -63,7 +63,7 @@ export function addRunsCommands(program: Command): void {
 
 function runNumber(text: string): number {
   if (/^[1-9]\d{0,14}$/.test(text)) return Number(text);
-  throw new InvalidArgumentError('It is a number of quantd runs.');
+  throw new InvalidArgumentError('It must be a run number from quantd runs.');
 }
 
 async function attach(wanted: number | undefined, options: Shared): Promise<void> {
@@ -73,7 +73,7 @@ async function attach(wanted: number | undefined, options: Shared): Promise<void
     wanted === undefined ? presentOf(records) : records.find(({ run }) => run === wanted);
   const screen = { out: process.stdout, err: process.stderr, json: options.json === true };
   if (record === undefined && wanted === undefined) {
-    print([`no run was begun in ${directory}`]);
+    print([`no run has been started in ${directory}`]);
   } else if (record !== undefined && !isOpen(record)) {
     const machine = (await findDaemon(directory))?.status.name ?? hostname();
     showEvents(readHistory(directory, record.run), { ...screen, machine });

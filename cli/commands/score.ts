@@ -17,20 +17,25 @@ const CHUNKS = 16;
 export function addScoreCommand(program: Command): void {
   const command = program
     .command('score')
-    .description('measure how far GGUFs are from their model: KL divergence, same top token')
-    .argument('<source>', 'checkpoint directory, unquantized GGUF, or org/name[@revision] of a hub')
+    .description('measure how far GGUFs diverge from their source: KL divergence, same top token')
+    .argument('<source>', 'checkpoint directory, unquantized GGUF, or org/name[@revision] on a hub')
     .argument(
       '<files...>',
-      'GGUFs of that model, by any maker: paths, org/name/file.gguf or org/name:TYPE',
+      'GGUFs of that model, from any publisher: paths, org/name/file.gguf or org/name:TYPE',
     )
     .option(
       '--text <files>',
-      'texts or conversations in place of those of quantd (repeatable)',
+      'texts or conversations to use instead of the built-in ones (repeatable)',
       list,
       [],
     )
-    .option('--chunks <n>', 'most chunks of each text', wholeNumber(2), CHUNKS)
-    .option('-c, --ctx <n>', 'tokens per chunk; the second half counts', wholeNumber(16, 8192), 512)
+    .option('--chunks <n>', 'maximum number of chunks per text', wholeNumber(2), CHUNKS)
+    .option(
+      '-c, --ctx <n>',
+      'tokens per chunk; only the second half is scored',
+      wholeNumber(16, 8192),
+      512,
+    )
     .addHelpText('after', '\ndocs/quality.md explains the figures.');
   withQueueOptions(withSourceOptions(command)).action((model, names, options) => {
     const { chunks, ctx } = options;
@@ -50,7 +55,7 @@ export function withScoringOptions<A extends unknown[], O extends OptionValues>(
   );
   return command
     .addOption(chunks.argParser(wholeNumber(0)).default(CHUNKS).env('QUANTD_SCORE_CHUNKS'))
-    .option('--no-score', 'do not measure how far the files of a release are from the source');
+    .option('--no-score', 'do not score the files of a release');
 }
 
 export function scoreChunksOf({ score, scoreChunks }: ScoringOptions): number | undefined {

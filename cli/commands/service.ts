@@ -15,23 +15,21 @@ import { lastingWords } from '../service/service-unit.ts';
 import { type ForegroundOptions, machineWords, withMachineOptions } from './foreground.ts';
 
 export function addServiceCommands(program: Command): void {
-  const service = program
-    .command('service')
-    .description('run quantd up whenever this machine runs');
+  const service = program.command('service').description('run quantd up as a background service');
   withMachineOptions(
     service.command('install').description('start quantd up now and after each restart'),
   )
     .addHelpText('after', '\nIt takes the options of quantd up. Repeat it to change them.')
     .action(async (options) => {
       if (options.hubTokenFile !== undefined) {
-        const hint = 'it takes the token that hf auth login has left';
+        const hint = 'it uses the token saved by hf auth login';
         throw new FaultError(commandFaults.badUsage, { why: '--hub-token-file', hint });
       }
       const directory = dataDirectory(options.data);
       const manager = managerOf(process.platform);
       const isOurs = existsSync(manager.path);
       if (!isOurs && (await makeWay(directory)) !== undefined) {
-        const hint = 'end it first: Ctrl-C where quantd up runs';
+        const hint = 'stop it first: Ctrl-C in the terminal of quantd up';
         throw new FaultError(commandFaults.alreadyRuns, { file: directory, hint });
       }
       const left = await manager
@@ -41,19 +39,19 @@ export function addServiceCommands(program: Command): void {
           throw error;
         });
       print([
-        `quantd up runs now, and after each restart: ${manager.path}`,
+        `quantd up is running, and will start after each restart: ${manager.path}`,
         ...left,
-        'quantd status shows it, quantd invite lets machines in, quantd service remove ends it',
+        'quantd status shows it, quantd invite lets machines in, quantd service remove stops it',
       ]);
     });
   service
     .command('remove')
-    .description('stop quantd up for good; data and runs stay')
+    .description('stop and remove the service; data and runs are kept')
     .action(async () => {
       const manager = managerOf(process.platform);
       if (!existsSync(manager.path)) return print([`there is no service: ${manager.path}`]);
       await manager.remove();
-      print(['the service has ended and does not come back']);
+      print(['the service has been stopped and removed']);
     });
 }
 

@@ -95,12 +95,12 @@ function renderUp(
 
 function placeText({ state, cluster }: ClusterView): string {
   if (state === 'coordinator') return 'shares its runs with the machines that join';
-  return cluster === undefined ? 'in no cluster' : `member of cluster ${cluster}`;
+  return cluster === undefined ? 'not in a cluster' : `member of cluster ${cluster}`;
 }
 
 function wordsText(words: string): string[] {
   return [
-    'Or tell the other owner three words, and approve the machine when it is named here:',
+    'Or give its owner these three words, and approve the machine when it appears here:',
     '',
     `  quantd join --word "${words}"`,
     '',
@@ -111,7 +111,7 @@ function closedText(view: ClusterView, options: ForegroundOptions): string[] {
   if (view.state !== 'coordinator') return [];
   if (isOpen(options)) return ['To let others in: quantd invite', ''];
   return [
-    'Other machines cannot connect. To let them in: quantd up --lan; from other homes: quantd up --internet',
+    'Other machines cannot connect. To let them in: quantd up --lan; from other networks: quantd up --internet',
     '',
   ];
 }

@@ -21,12 +21,12 @@ export function addVerifyCommand(program: Command): void {
   const command = program
     .command('verify')
     .description('check a release offline: signature, checksums, GGUFs, recipe')
-    .argument('<release>', 'folder of a release, or a file of it, or any GGUF')
-    .option('--source <source>', 'also recompute a part of the blocks from this source')
+    .argument('<release>', 'a release folder, a file in it, or any GGUF')
+    .option('--source <source>', 'also recompute a sample of the blocks from this source')
     .option('--spot <n>', 'number of row groups to recompute', wholeNumber(0), SPOT_DEFAULT)
     .option(
       '--seed <n>',
-      'choose the same ones as an earlier run, which printed this number',
+      'seed printed by an earlier run, to choose the same row groups',
       wholeNumber(0, SEED_MAX),
     )
     .option('--signer <peer>', 'require a signature by this peer id')

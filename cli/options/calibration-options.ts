@@ -23,7 +23,7 @@ export function withCalibrationOptions<A extends unknown[], O extends OptionValu
 ) {
   const calibration = new Option(
     '--calibration <files>',
-    'texts to measure an importance matrix with, which can halve the error below 6 bits: files (repeatable), default, or default-1 (that of 0.2.0)',
+    'texts for computing an importance matrix, which can halve the error below 6 bits: files (repeatable), default, or default-1 (the default of 0.2.0)',
   );
   return command
     .addOption(calibration.argParser(list).default<string[]>([], 'none'))
@@ -31,23 +31,23 @@ export function withCalibrationOptions<A extends unknown[], O extends OptionValu
       '--chat',
       "format paragraphs with the model's chat template, as is done with conversations",
     )
-    .option('--no-chat', 'measure a file of conversations as plain text')
+    .option('--no-chat', 'treat a file of conversations as plain text')
     .option(
       '-c, --ctx <n>',
       'tokens per chunk (default: 512)',
       wholeNumber(CHUNK_TOKENS_MIN, CHUNK_TOKENS_MAX),
     )
-    .option('--chunks <n>', 'measure at most this many chunks', wholeNumber(1))
+    .option('--chunks <n>', 'process at most this many chunks', wholeNumber(1))
     .option('--from-chunk <n>', 'skip this many chunks at the beginning', wholeNumber(0))
     .addOption(
-      new Option('--chunk <n>', 'another name of --from-chunk')
+      new Option('--chunk <n>', 'alias for --from-chunk')
         .argParser(wholeNumber(0))
         .conflicts('fromChunk'),
     )
-    .option('--parse-special', 'read the names of special tokens in a text as special tokens')
-    .option('--process-output', 'measure output.weight too')
-    .option('--tied-output', 'measure the input of tied embeddings, for mixes alone')
-    .option('--old-imatrix', 'write the matrix as 0.2.0 did, without .in_sum and .stats')
+    .option('--parse-special', 'parse special tokens in the text')
+    .option('--process-output', 'also collect data for output.weight')
+    .option('--tied-output', 'also collect data for tied embeddings (used only by mixes)')
+    .option('--old-imatrix', 'write the imatrix as 0.2.0 did, without .in_sum and .stats')
     .option('--ppl', 'print the perplexity of the text')
     .option(
       '--min-expert-tokens <n>',
@@ -59,7 +59,7 @@ export function withCalibrationOptions<A extends unknown[], O extends OptionValu
       'machines that process the same layers, each for a part of the chunks (default: 1)',
       wholeNumber(1, REPLICAS_MAX),
     )
-    .option('--wave <n>', 'most chunks that a layer processes at a time', wholeNumber(1));
+    .option('--wave <n>', 'maximum number of chunks in a micro-batch', wholeNumber(1));
 }
 
 /**

@@ -27,7 +27,7 @@ export function list(text: string, before: readonly string[]): string[] {
 export function layers(text: string, before: readonly number[]): number[] {
   const numbers = list(text, []).map((part) => {
     if (/^\d{1,6}$/.test(part)) return Number(part);
-    throw new InvalidArgumentError(`${JSON.stringify(part)} is not the number of a layer.`);
+    throw new InvalidArgumentError(`${JSON.stringify(part)} is not a layer number.`);
   });
   return [...before, ...numbers];
 }
@@ -52,7 +52,7 @@ export function metadataFile(given: string): GivenMetadata {
     ]);
     return Object.fromEntries(entries) as GivenMetadata;
   }
-  throw new InvalidArgumentError('It must hold an object, such as {"general.author": "…"}.');
+  throw new InvalidArgumentError('It must contain an object, such as {"general.author": "…"}.');
 }
 
 /** Adds one value to those of earlier uses of the option. */
@@ -79,7 +79,7 @@ export function paths(text: string, before: readonly string[]): string[] {
 export function tensorTypeFile(path: string, before: readonly string[]): string[] {
   const text = textOf(path).replace(/^#.*$/gm, '').trim();
   if (text === '')
-    throw new InvalidArgumentError('It must hold PATTERN=TYPE, such as ffn_down=q6_k.');
+    throw new InvalidArgumentError('It must contain PATTERN=TYPE, such as ffn_down=q6_k.');
   return text.split(/\s+/).reduce((all, part) => tensorTypes(part, all), [...before]);
 }
 
@@ -117,7 +117,7 @@ export function wholeNumber(least: number, most = NUMBER_MAX): (text: string) =>
     const number = /^\d{1,10}$/.test(text) ? Number(text) : Number.NaN;
     if (number >= least && number <= most) return number;
     const range = most === NUMBER_MAX ? `of at least ${least}` : `from ${least} to ${most}`;
-    throw new InvalidArgumentError(`It must be a whole number ${range}.`);
+    throw new InvalidArgumentError(`It must be an integer ${range}.`);
   };
 }
 
@@ -128,7 +128,7 @@ export function partBytes(text: string): number {
   const [, digits, unit = ''] = /^(\d{1,6})([MG])$/.exec(text) ?? [];
   const bytes = Number(digits) * (UNIT_BYTES[unit] ?? 0);
   if (bytes > 0) return bytes;
-  throw new InvalidArgumentError('It must be a number with M or G behind it, such as 500M or 20G.');
+  throw new InvalidArgumentError('It must be a number followed by M or G, such as 500M or 20G.');
 }
 
 const SECONDS: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600, d: 86_400 };

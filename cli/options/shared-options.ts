@@ -35,8 +35,8 @@ export function withDaemonOptions<A extends unknown[], O extends OptionValues>(
     .option('--solo', 'start a daemon for this command alone, even if one is running')
     .addOption(dataOption())
     .option('--threads <n>', 'threads of a daemon started for this command')
-    .option('--ram <size>', 'memory for its work, such as 2GiB')
-    .addOption(new Option('--max-buffer-size <size>', 'another name of --ram').conflicts('ram'))
+    .option('--ram <size>', 'memory limit for that daemon, such as 2GiB')
+    .addOption(new Option('--max-buffer-size <size>', 'alias for --ram').conflicts('ram'))
     .addOption(jsonOption());
 }
 
@@ -47,10 +47,10 @@ export function withQueueOptions<A extends unknown[], O extends OptionValues>(
   const queued = command
     .option('--now', 'do not wait for other runs')
     .addOption(
-      new Option('--detach', 'return at once; quantd attach follows the run').conflicts('solo'),
+      new Option('--detach', 'return immediately; quantd attach follows the run').conflicts('solo'),
     )
     .addOption(
-      new Option('--notify <command>', 'run this when the run ends (docs/runs.md)').conflicts(
+      new Option('--notify <command>', 'command to run when the run ends (docs/runs.md)').conflicts(
         'solo',
       ),
     );

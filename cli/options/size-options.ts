@@ -21,7 +21,7 @@ export function withSizeOptions(command: Command) {
     )
     .option(
       '--fits-ctx <tokens>',
-      'context that must fit too, such as 32k (default: 8k)',
+      'context length that must also fit, such as 32k (default: 8k)',
       contextTokens,
     );
 }

@@ -32,7 +32,7 @@ export function withHubOptions<A extends unknown[], O extends OptionValues>(
     )
     .option(
       '--hub-token-file <file>',
-      'file with the token for it (default: HF_TOKEN, or that of hf auth login)',
+      'file containing the hub token (default: HF_TOKEN, or the token from hf auth login)',
       readToken,
     );
 }
@@ -52,7 +52,7 @@ export function sourceOf(given: string): string {
   const path = resolve(text);
   const mounted = mountedPath(text);
   if (mounted !== undefined && !existsSync(path)) {
-    const what = 'SOURCE is a Windows path, which WSL does not know';
+    const what = 'SOURCE is a Windows path, which does not work in WSL';
     throw new ReportedFault({
       code: 'QD-6201',
       exit: exitCodes.input,
@@ -136,7 +136,7 @@ const TOKEN_FILE_LENGTH_MAX = 512;
 function readToken(path: string): string {
   const text = textOf(path).trim();
   if (text.length > 0 && text.length <= TOKEN_FILE_LENGTH_MAX) return text;
-  throw new InvalidArgumentError('It must hold a token and nothing else.');
+  throw new InvalidArgumentError('It must contain a token and nothing else.');
 }
 
 /** The source of an MTP head. It may be on the hub when the model is not. */

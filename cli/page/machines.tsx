@@ -8,7 +8,7 @@ import { sinceText, spaceText, whyText } from '../views/overview-view.ts';
 import { Action } from './action.tsx';
 
 const LEAVING =
-  'This machine will finish its tasks, leave the cluster, and delete what it stores for others. Coming back takes a new invite.';
+  'This machine will finish its tasks, leave the cluster, and delete what it stores for others. Rejoining needs a new invite.';
 
 export function Machines({ overview }: { overview: Overview }) {
   const { machines, fingerprint, role } = overview;
@@ -100,9 +100,9 @@ function NextMachine({ overview: { mayInvite, invites, role, from } }: { overvie
       {invite && (
         <div key={invite.id}>
           <Copy what="Type this on the next machine" line={join} />
-          {invite.needsInternet && <Copy what="In another home" line={`${join} --internet`} />}
+          {invite.needsInternet && <Copy what="On another network" line={`${join} --internet`} />}
           {invite.package && (
-            <Copy what="If it has no quantd" line={installLine(invite.package, join)} />
+            <Copy what="If quantd is not installed" line={installLine(invite.package, join)} />
           )}
           <p class="quiet">The invite is for one machine, until {sinceText(invite.expires)}.</p>
         </div>

@@ -88,7 +88,7 @@ function Lost() {
     <section class="run trouble" role="alert">
       <p class="headline">The daemon does not answer</p>
       <p>
-        It is too busy or has ended, or this machine has left its cluster. If this page does not
+        It is too busy or has stopped, or this machine has left its cluster. If this page does not
         come back by itself, <code>quantd dashboard</code> opens a new one.
       </p>
     </section>

@@ -53,9 +53,9 @@ export function NoRun({ overview: { from, role } }: { overview: Overview }) {
   if (role === 'member' && from === undefined) {
     return (
       <section class="run still" aria-label="Run">
-        <p class="headline">No word from the coordinator</p>
+        <p class="headline">No response from the coordinator</p>
         <p>
-          This machine keeps calling it. <code>quantd doctor</code> checks the way there.
+          This machine keeps trying to reconnect. <code>quantd doctor</code> checks the connection.
         </p>
       </section>
     );
@@ -63,7 +63,7 @@ export function NoRun({ overview: { from, role } }: { overview: Overview }) {
   return (
     <section class="run idle" aria-label="Run">
       <p class="headline">No run yet</p>
-      <p>{from === undefined ? 'This begins one:' : `This begins one, on ${from}:`}</p>
+      <p>{from === undefined ? 'To start one:' : `To start one, on ${from}:`}</p>
       <pre>quantd quantize SOURCE --type Q4_K_M --out DIR</pre>
     </section>
   );

@@ -18,7 +18,7 @@ import type { Client } from '../client/client.ts';
 import { bytesText, secondsText, writeLines } from '../format.ts';
 import { type Screen, showEvents, showRun } from './show-run.ts';
 
-const RELEASE_HAS = 'the files below and the matrix, model card, checksums, signed lockfile';
+const RELEASE_HAS = 'the files below and the imatrix, model card, checksums, signed lockfile';
 
 /** Resolves with the exit code, which is `environment` if the run does not fit. */
 export async function showPlan(

@@ -67,8 +67,8 @@ async function check(script: string, area: Area, request: DoctorRequest): Promis
     child.unref();
   }
   const hint =
-    'see whether the machine is overloaded or a disk hangs (top, sudo dmesg); if not, report it: quantd bugreport';
-  return [...findings, found('check-failed', `the checks did not end: ${why}`, { hint })];
+    'check whether the machine is overloaded or a disk is hanging (top, sudo dmesg); if not, report it: quantd bugreport';
+  return [...findings, found('check-failed', `the checks did not finish: ${why}`, { hint })];
 }
 
 /** One line for an area without problems; else each problem with its remedy. */
@@ -104,5 +104,5 @@ export async function explainFault(
       finding.problem && finding.problem !== 'unfinished-outputs' && finding.code !== code,
   );
   if (news.length > 0)
-    writeLines(process.stderr, ['quantd doctor finds:', ...renderFindings(news)]);
+    writeLines(process.stderr, ['quantd doctor found:', ...renderFindings(news)]);
 }

@@ -83,7 +83,7 @@ export async function showRun(
   const onSignal = (signal: NodeJS.Signals): void => {
     signals++;
     if (signals > 1 || run === undefined) process.exit(exitCodes.interrupted);
-    writeLines(screen.err, ['', 'the run is stopping; Ctrl-C again does not wait for it']);
+    writeLines(screen.err, ['', 'the run is stopping; press Ctrl-C again to exit without waiting']);
     const ending = signal === 'SIGTERM' ? client.pause(run) : client.stop(run);
     ending.catch(() => process.exit(exitCodes.interrupted));
   };
@@ -103,7 +103,7 @@ export async function detachRun(
   for await (const event of client.run(request, options)) {
     if (event.type !== 'accepted') continue;
     const { run } = event;
-    const text = `run ${run} goes on by itself: quantd runs, quantd attach ${run}, quantd cancel ${run}`;
+    const text = `run ${run} continues in the background: quantd runs, quantd attach ${run}, quantd cancel ${run}`;
     if (json) out.write(`${JSON.stringify(event)}\n`);
     else writeLines(out, [text]);
     break;
@@ -118,7 +118,10 @@ export async function followRun(
   screen: Screen,
 ): Promise<number> {
   const onSignal = (): void => {
-    writeLines(screen.err, ['', `run ${run} goes on: quantd attach ${run}, quantd cancel ${run}`]);
+    writeLines(screen.err, [
+      '',
+      `run ${run} continues: quantd attach ${run}, quantd cancel ${run}`,
+    ]);
     process.exit(0);
   };
   return await showAll(events, screen, { note: () => undefined, onSignal });
@@ -286,12 +289,12 @@ class TextView implements View {
 
   #ending(event: EventOf<'done'>): string[] {
     if (this.#hasVerdict) return [renderSeconds(event)];
-    if (this.#isCopy && event.outputs === 0) return ['nothing was made'];
+    if (this.#isCopy && event.outputs === 0) return ['nothing was written'];
     if (this.#isCopy) return ['', ...renderCopied(this.#copied), '', renderSeconds(event)];
     const scores = renderScores(this.#scores);
     if (event.outputs === 0 && scores.length > 0) return [...scores, '', renderSeconds(event)];
     if (event.outputs === 0 && !this.#hasMatrix)
-      return [...this.#advice.slice(1), 'dry run: nothing was made'];
+      return [...this.#advice.slice(1), 'dry run: nothing was written'];
     if (event.outputs === 0) return ['', renderSeconds(event)];
     const ending = [...renderWork(event), renderDone(event)];
     const release = this.#release === undefined ? [] : renderRelease(this.#release);
@@ -333,11 +336,11 @@ class TextView implements View {
 function toldLines(event: RunEvent, width: number): readonly string[] {
   switch (event.type) {
     case 'accepted':
-      return event.since === undefined ? [] : [`run      ${event.run} of this command goes on`];
+      return event.since === undefined ? [] : [`run      resuming run ${event.run}`];
     case 'waits':
       return [`waits    behind run ${event.behind.join(', ')} (quantd runs)`];
     case 'moves':
-      return ['another daemon takes the run over'];
+      return ['another daemon is taking over the run'];
     case 'repository':
       return [renderRepository(event)];
     case 'mix':

@@ -49,7 +49,7 @@ export async function submit(
       const present = options.detach === true ? detachRun : show;
       process.exitCode = await present(client, submission, terminal);
     } else {
-      writeLines(process.stderr, ['nothing was made']);
+      writeLines(process.stderr, ['nothing was written']);
       process.exitCode = exitCodes.interrupted;
     }
   } finally {
@@ -64,7 +64,7 @@ async function whichDaemon({ client, status, isNew }: Connection): Promise<strin
     const [other] = otherCoordinators(status.dataDirectory);
     if (other === undefined) return [];
     return [
-      `quantd up runs with another data directory; to use its machines: --data ${shellWord(other)}`,
+      `quantd up is running with another data directory; to use its machines: --data ${shellWord(other)}`,
     ];
   }
   if (status.manner !== undefined) return [];

@@ -73,7 +73,7 @@ function systemd(): Manager {
       const linger = ['enable-linger', userInfo().username];
       if (spawnSync('loginctl', linger).status === 0) return [];
       const command = `sudo loginctl ${linger.join(' ')}`;
-      return [`it ends when you log out, unless an administrator has run: ${command}`];
+      return [`it stops when you log out, unless an administrator runs: ${command}`];
     },
     remove: async () => {
       systemctl('disable', '--now', UNIT_NAME);

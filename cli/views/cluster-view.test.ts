@@ -40,8 +40,8 @@ test('peers are a table, with what waits for the owner below it', () => {
   expect(lines[3]).toMatch(
     /^tower +ab12-cd34 +worker +connected +avx2 +8 +8\.00 GiB +512 MiB\/s +10\.0\.0\.2:7421$/,
   );
-  expect(lines[4]).toMatch(/^old +xxxx-2222 +worker +away$/);
-  expect(lines[5]).toBe('laptop (yyyy-1111) waits to join: quantd approve laptop');
+  expect(lines[4]).toMatch(/^old +xxxx-2222 +worker +offline$/);
+  expect(lines[5]).toBe('laptop (yyyy-1111) is waiting to join: quantd approve laptop');
 });
 
 test('a firewall is opened by one line, where others can come at all', () => {
@@ -65,7 +65,7 @@ test('each change is printed once', () => {
     'tower (ab12-cd34) is connected · avx2 · 8 threads · 512 MiB/s',
   ]);
   expect(renderChange(view(there), view(there))).toEqual([]);
-  expect(renderChange(view(there), view(away))).toEqual(['tower (ab12-cd34) is away']);
+  expect(renderChange(view(there), view(away))).toEqual(['tower (ab12-cd34) is offline']);
   expect(renderChange(view(there), view())).toEqual(['tower (ab12-cd34) left the cluster']);
   const offer = { name: 'nas', fingerprint: 'ab12-cd34', isApproved: false };
   expect(renderChange(view(), { ...view(), offers: [offer] })).toEqual([

@@ -19,8 +19,8 @@ import { bytesText, secondsText, tableText } from '../format.ts';
 import { guestChanges, guestLines, visitLines } from './guest-view.ts';
 
 const states = {
-  none: 'in no cluster',
-  nearby: 'waits for a coordinator nearby',
+  none: 'not in a cluster',
+  nearby: 'waiting for a nearby coordinator',
   coordinator: 'coordinator',
   member: 'member',
   revoked: 'removed from its cluster',
@@ -57,7 +57,7 @@ function memberRow(member: MemberView): string[] {
     member.name,
     member.fingerprint,
     member.role,
-    member.isSelf ? 'here' : member.isConnected ? 'connected' : 'away',
+    member.isSelf ? 'here' : member.isConnected ? 'connected' : 'offline',
     member.isa ?? '',
     threads === undefined ? '' : String(threads),
     ramBytes === undefined ? '' : bytesText(ramBytes),
@@ -84,7 +84,7 @@ export function addressText(address: string): string {
 function absenceLine({ name, why, lastSeen, isConnected }: MemberView): string {
   if (isConnected) return `${name}: ${why}`;
   const seen = lastSeen === undefined ? '' : `; last seen ${new Date(lastSeen).toLocaleString()}`;
-  return `${name} is away: ${why}${seen}`;
+  return `${name} is offline: ${why}${seen}`;
 }
 
 function upgradeLines({ members, package: served }: ClusterView): string[] {
@@ -103,11 +103,11 @@ function renderNearby(view: ClusterView): string[] {
 export function nearbyLine(machine: NearbyView): string {
   const who = `${machine.name} (${machine.fingerprint})`;
   if (machine.why !== undefined) {
-    return `${who} waits to join and cannot be asked: ${machine.why}. Check that its firewall allows this port.`;
+    return `${who} is waiting to join but cannot be reached: ${machine.why}. Check that its firewall allows this port.`;
   }
   return machine.isApproved
     ? `${who} was invited; its owner must approve this there`
-    : `${who} waits to join: quantd approve ${argument(machine)}`;
+    : `${who} is waiting to join: quantd approve ${argument(machine)}`;
 }
 
 function offerLine(machine: NearbyView): string {
@@ -140,7 +140,7 @@ export function renderInvites(invites: readonly InviteView[], nowMs: number): st
 }
 
 export function renderRevoked({ kind, which, invitesEnded }: Revoked): string[] {
-  const invites = `${invitesEnded} open invites ended with it; quantd invite makes new ones`;
+  const invites = `${invitesEnded} open invites were revoked with it; create new ones with quantd invite`;
   return [
     `revoked: ${which}`,
     ...(kind === 'member' ? ['the network key has changed for all others'] : []),
@@ -155,12 +155,12 @@ function expiryText({ expires }: InviteView, nowMs: number): string {
 
 const invited = {
   worker: 'other machine',
-  coordinator: 'machine that may start runs, too',
-  guest: 'machine that somebody lends you',
+  coordinator: 'machine that may also start runs',
+  guest: 'guest machine',
 } as const satisfies Record<InviteMade['role'], string>;
 
 const GUEST_LINES = [
-  'Guests of one invite never confirm each other and are put out together: give each person their own.',
+  'Guests of one invite never cross-check each other and are banned together: give each person their own invite.',
   'They download the model themselves, without a token: they cannot help with a gated, private or local one.',
 ];
 
@@ -172,7 +172,9 @@ export function renderInvite(invite: InviteMade, nowMs: number): string[] {
     `Run this on each ${which}, and paste the invite below when it asks for it:`,
     '',
     '  quantd join -',
-    ...(invite.needsInternet === true ? ['  quantd join - --internet      in another home'] : []),
+    ...(invite.needsInternet === true
+      ? ['  quantd join - --internet      from another network']
+      : []),
     '',
     `The invite (good for ${uses}, expires ${expiryText(invite, nowMs)}):`,
     '',
@@ -185,7 +187,7 @@ export function renderInvite(invite: InviteMade, nowMs: number): string[] {
 
 function fetchLines(served: PackageView): string[] {
   return [
-    'Where quantd is not installed, this fetches it from here, checks it, and then asks for the invite qd1…:',
+    'If quantd is not installed, this fetches it from here, checks it, and then asks for the invite qd1…:',
     '',
     `  ${installLine(served, 'quantd join -')}`,
     '',
@@ -227,7 +229,7 @@ export function renderChange(before: ClusterView | undefined, after: ClusterView
 function connection(member: MemberView): string {
   return member.isConnected
     ? `connected · ${member.isa} · ${member.threads} threads · ${bytesText(member.bytesPerSecond ?? 0)}/s`
-    : 'away';
+    : 'offline';
 }
 
 // Install line: the command that installs this quantd on a machine with none or another version.

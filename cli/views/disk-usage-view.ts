@@ -9,18 +9,18 @@ import { bytesText, countedText, tableText } from '../format.ts';
 
 const texts: Readonly<Record<HeldItem['kind'], string>> = {
   source: 'source',
-  sums: 'sums of a measurement',
+  sums: 'partial imatrix sums',
   matrix: 'importance matrix or score',
-  moments: 'moments for refining',
-  pieces: 'weights and states for another machine',
+  moments: 'Gram matrices for refining',
+  pieces: 'weights and activations for another machine',
   output: 'output of another machine',
 };
 
 const reasons: Readonly<Record<HeldItem['state'], string>> = {
   'in-use': 'in use',
-  abandoned: 'of a run that was interrupted',
-  kept: 'saves later runs time: --all frees it',
-  finished: 'finished, and nowhere else',
+  abandoned: 'from an interrupted run',
+  kept: 'speeds up later runs: --all frees it',
+  finished: 'finished, and the only copy',
 };
 
 /** What would be deleted, then what stays and why. */

@@ -52,7 +52,7 @@ const estimate: RunEstimate = {
 test('machines, times and what does not fit, within 80 columns', () => {
   const lines = renderEstimate(estimate);
   expect(lines).toEqual([
-    'needs    47.0 GiB to read, 30.0 GiB sent on · 93.4 GiB to write',
+    'needs    47.0 GiB to read, 30.0 GiB forwarded · 93.4 GiB to write',
     '  machine       share  layers       disk/offered        RAM/offered      time',
     '  nas            36 %    0-11  93.4 GiB/90.0 GiB   307 MiB/1.00 GiB  2 h 00 m',
     '  tower-in-th…   64 %   12-29   30.0 GiB/999 GiB  2.00 GiB/1.00 GiB  1 h 58 m',
@@ -89,7 +89,7 @@ test('the estimate says which figures are unknown', () => {
     ...{ ...estimate, stages: unknown, seconds: null, downloadBytes: 40 * GIB },
   });
   expect(lines[0]).toBe(
-    'needs    47.0 GiB to read, 40.0 GiB to download, 30.0 GiB sent on · 93.4 GiB to write',
+    'needs    47.0 GiB to read, 40.0 GiB to download, 30.0 GiB forwarded · 93.4 GiB to write',
   );
   expect(lines).toContain('time     not known');
   expect(lines).toContain('  measuring            not known');
@@ -108,7 +108,7 @@ test('each remedy is a thing that a person can do', () => {
   ).toEqual([
     '--ram 310MiB on nas',
     '600 GiB more on nas (its --disk)',
-    '12.0 GiB more where the outputs go',
+    '12.0 GiB more in the output directory',
     'fewer types: leave out Q8_0, Q6_K',
     'another machine with 20.0 GiB (--disk) and --ram 1GiB',
     'worker threads on this machine: quantd up --threads 4',

@@ -20,7 +20,7 @@ export function renderEstimate(estimate: RunEstimate): string[] {
   const { peers, weak, faults, outputBytes, sourceBytes, seconds } = estimate;
   const { downloadBytes, fetchBytes, scoreSeconds } = estimate;
   const downloaded = downloadBytes > 0 ? `, ${bytesText(downloadBytes)} to download` : '';
-  const fetched = fetchBytes > 0 ? `, ${bytesText(fetchBytes)} sent on` : '';
+  const fetched = fetchBytes > 0 ? `, ${bytesText(fetchBytes)} forwarded` : '';
   return [
     `needs    ${bytesText(sourceBytes)} to read${downloaded}${fetched} · ${bytesText(outputBytes)} to write`,
     ...renderPeers(peers),
@@ -99,7 +99,7 @@ export function remedyText(remedy: Remedy): string {
     case 'disk':
       return `${bytesText(remedy.bytes)} more on ${remedy.name} (its --disk)`;
     case 'room':
-      return `${bytesText(remedy.bytes)} more where the outputs go`;
+      return `${bytesText(remedy.bytes)} more in the output directory`;
     case 'fewer-types':
       return `fewer types: leave out ${remedy.names.join(', ')}`;
     case 'machine': {

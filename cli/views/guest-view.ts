@@ -12,7 +12,7 @@ export function visitLines({ visit }: ClusterView): string[] {
       `from ${hubUrl}, without your token, and gets the inputs of its work from the coordinator. ` +
       `To agree, type yes where quantd join runs, or: quantd agree ${repository}`,
   );
-  return [...new Set(asked), ...(visit?.pause === undefined ? [] : [`pauses ${visit.pause}`])];
+  return [...new Set(asked), ...(visit?.pause === undefined ? [] : [`paused ${visit.pause}`])];
 }
 
 export function guestLines(guests: readonly GuestsView[] = []): string[] {
@@ -27,7 +27,7 @@ export function guestLines(guests: readonly GuestsView[] = []): string[] {
   return [
     '',
     ...tableText([header, ...rows], [4, 5, 6]),
-    ...guests.flatMap(({ invite, out }) => (out ? `${invite} was put out: ${out.why}` : [])),
+    ...guests.flatMap(({ invite, out }) => (out ? `${invite} was banned: ${out.why}` : [])),
   ];
 }
 

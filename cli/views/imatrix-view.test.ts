@@ -58,7 +58,7 @@ test('experts below the floor are named, the worst layers first', () => {
   const bad = { ...layer, least: 0, belowFloor: 2, below: [3, 7] };
   const worse = { ...bad, layer: 4, experts: 128, belowFloor: 20, below: [...Array(20).keys()] };
   expect(renderCoverage({ type: 'coverage', floor: 16, layers: [layer, bad, worse] })).toEqual([
-    'experts  144 in 3 layers · 22 have seen fewer than 16 tokens, so little is known of them',
+    'experts  144 in 3 layers · 22 have seen fewer than 16 tokens, so their statistics are unreliable',
     '  layer 4  least 0  median 900  too few: 0 1 2 3 4 5 6 7 8 9 10 11 and 8 more',
     '  layer 0  least 0  median 900  too few: 3 7',
   ]);

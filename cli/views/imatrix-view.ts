@@ -55,7 +55,7 @@ export function renderCoverage({ floor, layers }: EventOf<'coverage'>): string[]
   const shown = worst.slice(0, LAYERS_SHOWN_MAX);
   const more = worst.length - shown.length;
   return [
-    `${reached} · ${below} have seen fewer than ${floor} tokens, so little is known of them`,
+    `${reached} · ${below} have seen fewer than ${floor} tokens, so their statistics are unreliable`,
     ...tableText(shown.map(coverageRow), [1, 2]),
     ...(more > 0 ? [`  and ${more} more ${more === 1 ? 'layer' : 'layers'}`] : []),
   ];
@@ -74,7 +74,7 @@ export function renderPerplexity({ value, error, tokens }: EventOf<'perplexity'>
 
 export function renderImatrix(event: EventOf<'imatrix'>): string[] {
   const { path, sha256, entries, chunks, bytes, measuredAt } = event;
-  const reused = `reused   what was measured ${measuredAt?.slice(0, 16).replace('T', ' ')} UTC of the same inputs`;
+  const reused = `reused   the imatrix computed ${measuredAt?.slice(0, 16).replace('T', ' ')} UTC from the same inputs`;
   return [
     ...(measuredAt === undefined ? [] : [reused]),
     `imatrix  ${path} · ${bytesText(bytes)} · ${entries} tensors · ${chunks} chunks`,

@@ -9,7 +9,7 @@ import type { MachineLine, OutputLine, Overview, RunView } from '../../proto/rep
 import { bytesText, countedText, secondsText, tableText } from '../format.ts';
 
 const standings = {
-  waits: 'waits for its turn',
+  waits: 'queued',
   paused: 'paused',
   stopped: 'cancelled',
   failed: 'failed',
@@ -20,7 +20,7 @@ const standings = {
 export function headline({ state, stage, seconds, secondsLeft, limit }: RunView): string {
   if (state === 'done') return `done in ${secondsText(seconds)}`;
   if (state !== 'runs') return standings[state];
-  if (limit?.kind === 'stuck') return 'waits for a worker';
+  if (limit?.kind === 'stuck') return 'waiting for a worker';
   return secondsLeft === null ? stageLabels(stage) : `${secondsText(secondsLeft)} left`;
 }
 
@@ -35,7 +35,7 @@ export function leftText({ stage, left, total }: RunView): string | undefined {
 
 export function limitText({ limit, why }: RunView): string | undefined {
   if (limit?.kind === 'stuck') return `${limit.why}: quantd invite adds one`;
-  return limit ? `held up by ${limit.why}` : (why ?? undefined);
+  return limit ? `limited by ${limit.why}` : (why ?? undefined);
 }
 
 export function whyText({ why, isLeaving }: MachineLine): string {

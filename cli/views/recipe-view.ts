@@ -15,11 +15,11 @@ import { bytesText, countedText, tableText } from '../format.ts';
 /** Everything but the faults, which have a view of their own. */
 export function renderRecipe(report: RecipeReport): string[] {
   const { file, name, digest, calibration, outputs, warnings, faults } = report;
-  const state = faults.length === 0 ? 'is right' : countedText(faults.length, 'fault');
+  const state = faults.length === 0 ? 'is valid' : countedText(faults.length, 'error');
   return [
     `${file}${name === undefined ? '' : ` (${name})`}: ${state}`,
     ...(digest === undefined ? [] : [`SHA-256 of the recipe ${digest}`]),
-    ...(calibration === undefined ? [] : [`importance is measured: ${waysText(calibration)}`]),
+    ...(calibration === undefined ? [] : [`imatrix calibration: ${waysText(calibration)}`]),
     ...outputs.flatMap((output) => ['', ...outputLines(output)]),
     ...(warnings.length === 0 ? [] : ['']),
     ...warnings.map((warning) => `warning: ${warning}`),
@@ -47,7 +47,7 @@ function waysText(calibration: NonNullable<RecipeReport['calibration']>): string
   const ways = Object.entries(calibration).map(([key, value]) =>
     value === true ? key : `${key} ${value}`,
   );
-  return ways.length === 0 ? 'as it is by default' : ways.join(', ');
+  return ways.length === 0 ? 'default settings' : ways.join(', ');
 }
 
 function outputLines(output: RecipeOutputReport): string[] {
@@ -79,11 +79,11 @@ function sizeTexts({ bytes, bitsPerWeight, fallbacks }: PlannedOutput): string[]
 function choiceLines(output: RecipeOutputReport): string[] {
   const { tensors, pure, leaveOutputTensor, outputTensor, tokenEmbedding } = output;
   const rows = [
-    ...(leaveOutputTensor ? [['output.weight', 'as it is']] : []),
+    ...(leaveOutputTensor ? [['output.weight', 'unchanged']] : []),
     ...(tokenEmbedding === undefined ? [] : [['token_embd.weight', tokenEmbedding]]),
     ...(outputTensor === undefined ? [] : [['output.weight', outputTensor]]),
     ...tensors.map(({ pattern, type }) => [`"${pattern}"`, type]),
-    ...(pure ? [['everything else', 'one type: no mixture']] : []),
+    ...(pure ? [['everything else', 'one type for all tensors']] : []),
   ];
   return tableText(rows, []).map((row) => `  ${row}`);
 }

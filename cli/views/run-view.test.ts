@@ -19,7 +19,7 @@ test('the plan says what is read and made, and why a file is larger than its typ
     'model    Ishmael-135M (named after its folder) · llama · 272 tensors · 135 M weights',
     'plan     257 MiB to read · 2 threads · avx2',
     '  Ishmael-135M-Q4_K_M.gguf  101 MiB  6.17 bits per weight',
-    '  Ishmael-135M-Q8_0.gguf    101 MiB  6.17 bits per weight  50.5 MiB already made',
+    '  Ishmael-135M-Q8_0.gguf    101 MiB  6.17 bits per weight  50.5 MiB already done',
     'note     180 of 272 tensors are too narrow for Q4_K_M, and get a larger type',
   ]);
 });

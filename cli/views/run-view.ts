@@ -19,7 +19,7 @@ export function renderPlan(plan: EventOf<'plan'>): string[] {
     `  ${output.file}`,
     bytesText(output.bytes),
     `${output.bitsPerWeight.toFixed(2)} bits per weight`,
-    output.bytesDone > 0 ? `${bytesText(output.bytesDone)} already made` : '',
+    output.bytesDone > 0 ? `${bytesText(output.bytesDone)} already done` : '',
   ]);
   return [
     `model    ${plan.model}${fromText(plan.modelFrom)} · ${plan.architecture} · ${plan.tensors} tensors · ${countText(plan.elements)} weights`,
@@ -77,11 +77,11 @@ export function renderLayers({ stages }: EventOf<'layers'>): string[] {
 export function renderMismatch(event: EventOf<'mismatch'>): string[] {
   const { name, peer, tensor, digest, expected } = event;
   return [
-    `warning  ${name} made wrong blocks of ${tensor}: its memory may be damaged`,
+    `warning  ${name} computed wrong blocks of ${tensor}: its memory may be faulty`,
     `         it signed SHA-256 ${digest} as ${peer};`,
-    `         ${expected} comes out on this machine, twice`,
-    '         It gets nothing more of this run, and what it made since this command began is made again.',
-    '         Outputs that it helped with before may have such blocks, too: make them again with --overwrite.',
+    `         this machine computed ${expected}, twice`,
+    '         It gets no more work in this run, and its results since this command started are recomputed.',
+    '         Earlier outputs that it worked on may also be affected: rebuild them with --overwrite.',
   ];
 }
 
@@ -90,7 +90,7 @@ export function renderTakenOver(taken: EventOf<'taken-over'>): string {
   const { file, from, bytes, isWhole, fromStays } = taken;
   const what = isWhole ? 'all of its blocks' : `${bytesText(bytes)} of its blocks`;
   if (file === from) return `kept     ${file}: ${what}, under a new header`;
-  return `kept     ${file}: ${what}, from ${from}${fromStays ? ', which stays' : ''}`;
+  return `kept     ${file}: ${what}, from ${from}${fromStays ? ', which is kept' : ''}`;
 }
 
 /** The machine that writes each output. */
@@ -116,7 +116,7 @@ export function renderWork({ peers }: EventOf<'done'>): string[] {
 }
 
 function hereText({ threads, isa }: EventOf<'plan'>): string {
-  if (threads === 0) return 'made by other machines';
+  if (threads === 0) return 'computed by other machines';
   return `${countedText(threads, 'thread')} · ${isa}`;
 }
 
@@ -217,7 +217,7 @@ export function renderCopied(files: readonly EventOf<'copied'>[]): string[] {
 
 // Publish view: what is sent to a hub, as text.
 
-const states = { new: '', changed: 'replaces another', same: 'there already' } as const;
+const states = { new: '', changed: 'replaces existing', same: 'already uploaded' } as const;
 
 export function renderPublish(plan: EventOf<'publish'>): string[] {
   const rows = plan.files.map(({ file, bytes, isLarge, state, machine }) => [
@@ -242,7 +242,7 @@ export function renderPublish(plan: EventOf<'publish'>): string[] {
 
 function staleLines({ stale }: EventOf<'publish'>): string[] {
   if (stale === undefined || stale.files.length === 0) return [];
-  const which = `${countedText(stale.files.length, 'file')} of the repository that the release does not have`;
+  const which = `${countedText(stale.files.length, 'file')} in the repository but not in the release`;
   return [
     stale.prune
       ? `delete   ${which}; its history keeps them`
@@ -258,7 +258,7 @@ function existenceText({ exists, private: isPrivate }: EventOf<'publish'>): stri
 
 export function renderPublished(event: EventOf<'published'>): string[] {
   const { files, bytes, commit, url, deleted = 0 } = event;
-  if (files + deleted === 0) return [`all of it is there already, at commit ${commit}`];
+  if (files + deleted === 0) return [`everything is already uploaded, at commit ${commit}`];
   const pruned = deleted === 0 ? '' : `, and deleted ${deleted}`;
   return [
     `sent     ${countedText(files, 'file')}, ${bytesText(bytes)}${pruned}, as commit ${commit}`,

@@ -35,7 +35,7 @@ export function renderScores(scores: readonly EventOf<'score'>[]): string[] {
   return [
     '',
     ...tableText([['file', 'size', 'KL divergence', 'same top token'], ...rows], [1, 2, 3]),
-    'Less divergence is better: 0 is the source itself. ± is one standard error.',
+    'Lower divergence is better: 0 is the source itself. ± is one standard error.',
   ];
 }
 

@@ -39,7 +39,7 @@ const statistics: ImportanceStatistics = {
 
 test('statistics read like this', () => {
   expect(renderStatistics(statistics, 160)).toEqual([
-    'imatrix.gguf · 125 chunks of 512 tokens · made of calibration.txt, second.txt',
+    'imatrix.gguf · 125 chunks of 512 tokens · computed from calibration.txt, second.txt',
     '',
     'Layer  Σ(Act²)     Min      Max       μ       σ  % Active     N  Entropy  E (norm)     ZD  CosSim  Tensor',
     '    1  1234.57  0.0001  87.5000  0.4384  2.2500    99.96%  2816   9.8760    86.20%  3.13%  0.9877  blk.1.attn_q.weight',

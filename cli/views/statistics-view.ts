@@ -43,9 +43,9 @@ const DISTANCE_HEADINGS = ['Gain', 'L2 Dist', 'CosSim', 'PCC', 'Cov'];
 /** The lines: what file it is, then its tensors and its layers by the older columns and by today's. */
 export function renderStatistics(statistics: ImportanceStatistics, width: number): string[] {
   const { file, datasets, chunks, chunkSize, tensors, layers } = statistics;
-  const of = datasets.length === 0 ? 'texts that it does not name' : datasets.join(', ');
+  const of = datasets.length === 0 ? 'unnamed texts' : datasets.join(', ');
   const lines = [
-    `${file} · ${chunks} chunks of ${chunkSize} tokens · made of ${of}`,
+    `${file} · ${chunks} chunks of ${chunkSize} tokens · computed from ${of}`,
     '',
     ...tableOf(HEADINGS, tensors.map(tensorRow)),
     '',

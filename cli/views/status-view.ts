@@ -23,7 +23,7 @@ export function renderStatus(
   held?: CleanReport,
 ): string[] {
   if (status === undefined) {
-    return [`no daemon answers in ${directory}`, '  hint: quantd up'];
+    return [`no daemon is running in ${directory}`, '  hint: quantd up'];
   }
   const runs = status.runs.map((run) => {
     const share = run.bytesTotal > 0 ? (100 * run.bytesDone) / run.bytesTotal : 0;

@@ -27,18 +27,18 @@ function renderVerified(report: EventOf<'verified'>): string[] {
   const { rebuilt } = report;
   const rows = [
     ...(model === undefined ? [] : [`release  ${model} · made by quantd ${madeBy}`]),
-    ...(signer === undefined ? [] : [`signed   by ${signer}, if that is who you trust`]),
+    ...(signer === undefined ? [] : [`signed   by ${signer}, if you trust that key`]),
     `read     ${countedText(files, 'file')} · ${bytesText(bytes)} · ${tensors} tensors`,
     ...(attestedUnits === 0
       ? []
-      : [`attested ${attestedUnits} units, signed by those who made them`]),
+      : [`attested ${attestedUnits} units, signed by the workers that computed them`]),
     ...(rebuilt === undefined ? [] : [`rebuilt  ${rebuiltText(rebuilt)}`]),
     ...(sha256 === undefined ? [] : [`SHA-256  ${sha256}`]),
     `types    ${typeTexts[types]}`,
     ...(spot === undefined
       ? []
       : [
-          `spot     ${spot.groups} row groups (${bytesText(spot.bytes)}) made again · --seed ${spot.seed}`,
+          `spot     ${spot.groups} row groups (${bytesText(spot.bytes)}) recomputed · --seed ${spot.seed}`,
         ]),
   ];
   return [...rows, '', verdict(report)];
@@ -46,7 +46,7 @@ function renderVerified(report: EventOf<'verified'>): string[] {
 
 function rebuiltText(keys: number): string {
   const who = keys === 1 ? 'by one other key' : `by ${keys} other keys`;
-  return `${who}, to the same bytes; one person can have many`;
+  return `${who}, to the same bytes; one person can have many keys`;
 }
 
 const typeTexts = {
@@ -68,7 +68,7 @@ function renderReproduced(report: EventOf<'reproduced'>): string[] {
   const headers =
     headersBy === undefined
       ? ''
-      : `, but for headers, which quantd ${headersBy} wrote by other rules`;
+      : `, except for headers, which quantd ${headersBy} wrote differently`;
   const signed =
     attested === undefined
       ? []
@@ -83,9 +83,10 @@ function renderReproduced(report: EventOf<'reproduced'>): string[] {
 
 function verdict({ faults, warnings, types, left: away }: EventOf<'verified'>): string {
   const left = warnings === 0 ? '' : `, ${countedText(warnings, 'warning')}`;
-  if (faults > 0) return `not verified: ${countedText(faults, 'fault')}${left}`;
-  if (types === 'nothing') return `nothing is wrong, as far as it shows without a lockfile${left}`;
+  if (faults > 0) return `not verified: ${countedText(faults, 'error')}${left}`;
+  if (types === 'nothing')
+    return `no problems found, as far as can be checked without a lockfile${left}`;
   if (away === undefined) return `verified: every byte is what it should be${left}`;
-  const outputs = away === 1 ? 'an output that lies' : `${away} outputs that lie`;
-  return `verified but for ${outputs} on other machines: every byte here is what it should be`;
+  const outputs = away === 1 ? 'an output' : `${away} outputs`;
+  return `verified except for ${outputs} on other machines: every byte here is what it should be`;
 }

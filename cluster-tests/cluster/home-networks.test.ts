@@ -248,7 +248,7 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     const copy = await startDaemon(['join', '--threads', '1'], { data, prefix: cellar.prefix });
     expect(copy.first).toMatchObject({
       ...{ type: 'waiting', coordinator: 'desk' },
-      waitsFor: expect.stringContaining(`the identity of the one at ${attic.address}`),
+      waitsFor: expect.stringContaining(`the same identity as the one at ${attic.address}`),
     });
     const { members } = await coordinator.view();
     expect(members.find(({ name }) => name === 'attic')).toMatchObject({

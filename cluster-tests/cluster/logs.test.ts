@@ -69,7 +69,7 @@ describe('two machines that log their messages', () => {
     const texts = log.filter(({ level }) => level !== 'debug').map(({ text }) => text);
     const expected = [
       /^quantd .* started/,
-      /^tower is a member now/,
+      /^tower is now a member/,
       /^tower is connected/,
       /^quantize .*tiny-gemma4 begins$/,
       /^shares a run with tower$/,

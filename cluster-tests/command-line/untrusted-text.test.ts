@@ -109,7 +109,7 @@ test('a type for each tensor of a large model, and the limit beyond', async () =
     const { stdout, stderr } = await runQuantd(words, { data: at('data') });
     return stdout + stderr;
   };
-  expect(await run(1500)).toContain('dry run: nothing was made');
+  expect(await run(1500)).toContain('dry run: nothing was written');
   expect(await run(5000)).toMatch(/QD-7004.*key tensorTypes\n {2}cause: at most 4096 entries/s);
 });
 

@@ -58,19 +58,19 @@ test.skipIf(isLeftOut)('two machines, and one thing after the other between them
     attic.write('clock.cjs', clock),
   ]);
   expect((await desk.type('quantd doctor cluster')).stdout).toMatch(
-    /^ok .*attic is reached both ways\n$/,
+    /^ok .*attic is reachable in both directions\n$/,
   );
 
   drop(atticHost, 'tcp dport 7421 tcp flags == syn', 'udp dport 5353');
   process.kill(worker.pid, 'SIGUSR2');
   await Promise.all([
     desk.finds('cluster', {
-      'one-way': /cannot call it; an administrator of attic .*ufw allow 7421\/tcp/,
+      'one-way': /cannot connect to it; an administrator of attic .*ufw allow 7421\/tcp/,
       'no-multicast': /attic.*5353\/udp/,
       clock: /60 minutes behind that of attic/,
     }),
     attic.finds('cluster', {
-      'one-way': /cannot call this machine; an administrator of this machine/,
+      'one-way': /cannot connect to this machine; an administrator of this machine/,
       'no-multicast': /desk/,
       clock: /60 minutes ahead of that of desk/,
     }),
@@ -95,7 +95,7 @@ test.skipIf(isLeftOut)('two machines, and one thing after the other between them
   await once(squatter.stdout ?? squatter, 'data');
   await desk.finds('cluster', {
     'not-started': /quantd up --lan --data/,
-    'port-taken': new RegExp(`process ${squatter.pid}.*7421.*end that program`),
+    'port-taken': new RegExp(`process ${squatter.pid}.*7421.*stop that program`),
   });
   squatter.kill();
   coordinator = await start(desk, 'up');

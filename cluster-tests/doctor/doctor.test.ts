@@ -75,7 +75,7 @@ test('a run that fails says what the checks find, and its report has no secret',
   patient.profile += ` HF_TOKEN=${token}`;
   const make = `--type Q4_K_M --out out --notify 'true ${hook}'`;
   const refused = await patient.type(`quantd quantize org/model ${make}`);
-  expect(refused.stderr).toMatch(/^error\[QD-2506.*quantd doctor finds:\nfault +hub .*token/s);
+  expect(refused.stderr).toMatch(/^error\[QD-2506.*quantd doctor found:\nfault +hub .*token/s);
   expect(hub.asked.at(-1)?.url).toContain('whoami');
   patient.write(`${text}.txt`, 'Dear diary');
   const source = join(root, 'fixtures/tiny-gemma4-k');
@@ -96,7 +96,7 @@ test('a run that fails says what the checks find, and its report has no secret',
   patient.write("it's data/daemon.err", crash);
 
   const { stdout } = await patient.type('quantd bugreport --out report.txt');
-  expect(stdout).toMatch(/^The report has:.*the end of the log +\d+ lines.*\nwrote /s);
+  expect(stdout).toMatch(/^The report contains:.*the end of the log +\d+ lines.*\nwrote /s);
   const report = readFileSync(join(patient.home, 'report.txt'), 'utf8');
   expect(report).toMatch(/fault +hub.*Q4_K_M failed QD-2506.*has ended: QD-84.*crash .* ~\/a/s);
   for (const secret of [...secrets, patient.home, '\u001b']) expect(report).not.toContain(secret);

@@ -65,7 +65,7 @@ test('a daemon that is suspended, of another version, and offers too much memory
   await patient.upgrade();
   const { status, close } = await connectQuantd(patient.data, ['--ram', '900T']);
   onTestFinished(close);
-  const wrong = { 'daemon-other-version': /end it/, 'ram-too-large': /without --ram/ };
+  const wrong = { 'daemon-other-version': /stop it/, 'ram-too-large': /without --ram/ };
   process.kill(status.pid, 'SIGSTOP');
   await patient
     .mends('machine', { 'daemon-silent': /suspended/ }, wrong)
@@ -129,7 +129,7 @@ test.skipIf(requireOrSkip('small disks', whyNoRoot()))('small and read-only disk
     disk.fill();
     await patient.finds('disk --out small', { ...inMemory, 'disk-full': /delete files/ });
     const run = `quantd quantize ${root}/fixtures/tiny-gemma4-k --type Q8_0 --out small --solo`;
-    expect((await patient.type(run)).stderr).toMatch(/^error.*doctor finds:.*\nfault +disk +only/s);
+    expect((await patient.type(run)).stderr).toMatch(/^error.*doctor found:.*\nfault +disk +only/s);
     disk.closeForWriting();
     await patient.finds('disk --out small', { 'not-writable': /read-only.*--out/ });
   });

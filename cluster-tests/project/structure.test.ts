@@ -176,7 +176,8 @@ describe('rooms', () => {
   const head = (module: string): string => `${module}/README.md`;
   /** The files that a room's head names as doors; undefined where every file is one. */
   const entryPointsOf = (module: string): string[] | undefined => {
-    const [, entryPoints = ''] = /^(?:Doors|Entry points):(.*?)^\S/ms.exec(read(head(module))) ?? [];
+    const [, entryPoints = ''] =
+      /^(?:Doors|Entry points):(.*?)^\S/ms.exec(read(head(module))) ?? [];
     if (entryPoints.startsWith(' every file')) return undefined;
     return [...entryPoints.matchAll(/^ {4}(\S+\.ts) /gm)].map(([, file]) => `${module}/${file}`);
   };

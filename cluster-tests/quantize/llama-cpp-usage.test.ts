@@ -44,7 +44,7 @@ test('outputs, a log and notes in SOURCE disturb nothing', async () => {
   const log = createWriteStream(at('quantize.log'));
   const writing = setInterval(() => log.write('a line\n'), 5);
   await symlink('/nowhere/notes', at('notes.md'));
-  await writeFile(at('other-Q6_K.gguf.part'), 'of a run that was interrupted');
+  await writeFile(at('other-Q6_K.gguf.part'), 'from an interrupted run');
   await quantd('quantize', '.', '--type', 'Q4_K_M', '--name', 'm', '--out', '.');
   await quantd('quantize', '.', '--type', 'Q8_0,Q4_K_M', '--name', 'm', '--out', '.');
   clearInterval(writing);

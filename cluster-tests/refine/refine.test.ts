@@ -116,7 +116,7 @@ test('kept moments spare the next run its measurement, unless they are damaged',
   );
   expect(await measures('damaged')).toBe(true);
   const { stdout } = await mustRunQuantd(['clean', '--dry-run'], { data });
-  expect(stdout).toMatch(/moments for refining.*--all frees it/);
+  expect(stdout).toMatch(/Gram matrices for refining.*--all frees it/);
 });
 
 test('what cannot be refined is refused with the way out', async () => {

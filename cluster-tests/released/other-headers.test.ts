@@ -64,9 +64,7 @@ test('if the header rules differ, every tensor is compared, and differences of t
   const report = parseEvents(reproduced).find(({ type }) => type === 'reproduced');
   expect(report).toMatchObject({ isSame: true, headersBy: expect.stringMatching(/^\d/) });
   const told = await runQuantd(['reproduce', copy, '--source', SOURCE], { data });
-  expect(told.stdout).toMatch(
-    /reproduced: Tiny is the same .* which quantd .* wrote by other rules/,
-  );
+  expect(told.stdout).toMatch(/reproduced: Tiny is the same .* which quantd .* wrote differently/);
 });
 
 test('if the header rules are the same, a different header is a fault', async () => {

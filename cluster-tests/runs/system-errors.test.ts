@@ -109,10 +109,10 @@ describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limit
     };
     const wanted = ['quantize', at('source'), '--type', 'Q8_0', '--out', at('theirs')];
     const refused = run(wanted, at('own/data'));
-    expect(refused.stderr).toContain('error[QD-6110]: this user has no right to do that');
+    expect(refused.stderr).toContain('error[QD-6110]: permission denied');
     expect(refused.status).toBe(3);
     const unassigned = run(['status']);
-    expect(unassigned.stderr).toMatch(/^error\[QD-1005\].*\n {2}hint: name one: --data DIR/m);
+    expect(unassigned.stderr).toMatch(/^error\[QD-1005\].*\n {2}hint: specify one: --data DIR/m);
     expect(unassigned.status).toBe(3);
   });
 });

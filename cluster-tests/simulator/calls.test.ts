@@ -109,11 +109,9 @@ test('a failure, too much work and a caller that is no coordinator are refused',
   for (const name of [1, 2, 3]) call(name);
   await world.pass(1000);
   expect(ended).toEqual(
-    [
-      'the disk is full',
-      'it does no such work for this machine',
-      'it has as much work as it can take',
-    ].map((why) => new RefusedError(why)),
+    ['the disk is full', 'it does not accept such work from this machine', 'it is at capacity'].map(
+      (why) => new RefusedError(why),
+    ),
   );
 });
 

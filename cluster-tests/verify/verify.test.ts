@@ -100,7 +100,7 @@ test('a new release is verified, and all of its blocks are made again from the s
 
 test('the command tells of it, and of the seed that it drew', async () => {
   const run = await mustRunQuantd(['verify', folder, '--source', SOURCE], { data });
-  expect(run.stdout).toMatch(/16 row groups .* made again · --seed \d+/);
+  expect(run.stdout).toMatch(/16 row groups .* recomputed · --seed \d+/);
   expect(run.stdout).toContain('verified: every byte is what it should be');
 });
 
@@ -152,7 +152,7 @@ test('a link out of the folder is not followed, one inside is', async () => {
   const { findings, last } = await verify(copy);
   expect(last?.type).toBe('done');
   expect(findings).toMatchObject([
-    { code: 'QD-6520', file: 'extra.md', why: 'a link that leads out of the folder' },
+    { code: 'QD-6520', file: 'extra.md', why: 'a link that points outside the folder' },
     { code: 'QD-6520', file: 'more.md' },
   ]);
   const replaced = copyWith('replaced', (path) => {

@@ -117,7 +117,7 @@ export class Cluster implements LocalCluster {
       openPort: reach.open,
       onRefused: (peer, why, version) => {
         const isNews = this.#absences.refused(peer, why, version);
-        if (isNews) complain(`${this.#nameOf(peer)} is away: ${why}`);
+        if (isNews) complain(`${this.#nameOf(peer)} is offline: ${why}`);
       },
       onTwin: (peer, host) => {
         const isNews = this.#absences.twin(peer, host);
@@ -478,7 +478,7 @@ function logMembers(membership: Membership, log: Log): void {
   membership.onChange(() => {
     const after = membersOf(membership);
     for (const [peer, { name, role }] of after) {
-      if (!before.has(peer)) log.write('info', `${name} is a member now (${role})`, { peer: name });
+      if (!before.has(peer)) log.write('info', `${name} is now a member (${role})`, { peer: name });
     }
     for (const [peer, { name }] of before) {
       if (!after.has(peer)) log.write('info', `${name} left the cluster`, { peer: name });

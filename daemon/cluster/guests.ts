@@ -112,7 +112,7 @@ export class Guests {
     if (model === undefined) return;
     const name = parseHubName(model);
     if (name !== undefined && (await isPublic(name, this.#parts.hub))) return;
-    const why = name === undefined ? 'is no repository of a hub' : 'is gated, private or missing';
+    const why = name === undefined ? 'is not a hub repository' : 'is gated, private or missing';
     throw new FaultError(guestFaults.cannotHelp, { why: `${model} ${why}` });
   }
 

@@ -106,11 +106,11 @@ function unreachable(error: unknown, { addresses }: InviteToken): FaultError {
     return new FaultError(joinFaults.unreachable, { why: cause.message, hint }, { cause });
   }
   const here = obstacles.has('shut')
-    ? 'the invite is used up, revoked or older than the network key; make a new one there: quantd invite'
+    ? 'the invite is used up, revoked or older than the network key; create a new one there: quantd invite'
     : obstacles.has('closed')
-      ? 'start quantd up --lan there; if it runs, its port has changed: quantd invite makes a new line'
-      : `is it on, in this network, and does its firewall let TCP port ${portOf(addresses)} in? Of a container or WSL give the address of the machine around it: quantd join TOKEN --at HOST:PORT`;
-  const elsewhere = 'if it is in another home: quantd join TOKEN --internet. If not: ';
+      ? 'start quantd up --lan there; if it is running, its port has changed: create a new invite with quantd invite'
+      : `is it running, on this network, and does its firewall allow TCP port ${portOf(addresses)}? For a container or WSL, use the address of its host: quantd join TOKEN --at HOST:PORT`;
+  const elsewhere = 'if it is on another network: quantd join TOKEN --internet. If not: ';
   const hint = obstacles.has('unasked') ? elsewhere + here : here;
   return new FaultError(joinFaults.unreachable, { why: cause.message, hint }, { cause });
 }

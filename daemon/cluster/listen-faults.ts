@@ -6,31 +6,31 @@ export const listenFaults = inArea('cluster', {
   noLan: {
     code: 'QD-8261',
     exit: exitCodes.environment,
-    what: 'this machine has no address of a private network',
-    hint: 'name the address to listen on: quantd up --listen 203.0.113.5:7421',
+    what: 'this machine has no private network address',
+    hint: 'specify the address to listen on: quantd up --listen 203.0.113.5:7421',
   },
   badListen: {
     code: 'QD-8262',
     exit: exitCodes.usage,
-    what: 'an address to listen on is not understood',
+    what: 'invalid listen address',
     hint: 'write it as 192.168.1.10:7421, [fd00::1]:7421 or /ip4/192.168.1.10/tcp/7421',
   },
   badAsked: {
     code: 'QD-8263',
     exit: exitCodes.usage,
-    what: 'the address of the coordinator is not understood',
+    what: 'invalid coordinator address',
     hint: 'write it as 192.168.1.10:7421 or nas.local:7421: quantd join TOKEN --at HOST:PORT',
   },
   unknownName: {
     code: 'QD-8264',
     exit: exitCodes.network,
     what: 'the host name cannot be resolved',
-    hint: 'give the address in numbers: quantd join TOKEN --at 192.168.1.10:7421',
+    hint: 'use an IP address: quantd join TOKEN --at 192.168.1.10:7421',
   },
   notOpen: {
     code: 'QD-8265',
     exit: exitCodes.usage,
-    what: 'the running daemon is closed to other machines, so none can find it',
-    hint: 'end it with Ctrl-C, then: quantd join --nearby',
+    what: 'the running daemon does not accept connections, so no other machine can find it',
+    hint: 'stop it with Ctrl-C, then: quantd join --nearby',
   },
 });

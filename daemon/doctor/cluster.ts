@@ -49,15 +49,19 @@ async function* checkStored({ dataDirectory, dataOption }: DoctorRequest): Async
     return;
   }
   const start = `quantd ${membership.isOwner ? 'up --lan' : 'join'}${dataOption}`;
-  yield found('not-started', 'this machine belongs to a cluster, but no daemon answers for it', {
-    hint: `start one in a terminal of its own, with the options that it had: ${start}`,
+  yield found('not-started', 'this machine belongs to a cluster, but its daemon is not running', {
+    hint: `start one in a separate terminal, with the same options as before: ${start}`,
   });
   const port = await readPeerPort(dataDirectory);
   const holder = await portHolder(port);
   if (holder === undefined) return;
-  yield found('port-taken', `${holder} has port ${port}, at which members call this machine`, {
-    hint: 'end that program first; otherwise quantd takes another port, which firewalls must allow',
-  });
+  yield found(
+    'port-taken',
+    `${holder} is using port ${port}, on which members connect to this machine`,
+    {
+      hint: 'stop that program first; otherwise quantd uses another port, which firewalls must allow',
+    },
+  );
 }
 
 function* checkRunning({ view, links }: Checkup): Iterable<Finding> {
@@ -65,7 +69,9 @@ function* checkRunning({ view, links }: Checkup): Iterable<Finding> {
   const isClosed = view.listens.every(
     (address) => isLoopback(address) && !address.includes('/hole/'),
   );
-  yield fine(`${view.name} ${isClosed ? 'takes no calls from other machines' : 'takes calls'}`);
+  yield fine(
+    `${view.name} ${isClosed ? 'does not accept connections from other machines' : 'accepts connections'}`,
+  );
   for (const member of view.members) {
     const link = links.find(({ peer }) => peer === member.peer);
     if (link === undefined) continue;
@@ -94,15 +100,15 @@ function checkAbsence(
   const { name, why, version, role } = member;
   if (version !== undefined) return refusal(member);
   if (isClosed && !addresses.some(isLoopback)) {
-    return found('closed-to-others', `${name} cannot call this machine`, {
-      hint: 'end quantd up, and start it with --lan or --internet',
+    return found('closed-to-others', `${name} cannot connect to this machine`, {
+      hint: 'stop quantd up, and start it with --lan or --internet',
     });
   }
   const start = `its user must start quantd ${role === 'coordinator' ? 'up --lan' : 'join'} there`;
-  const text = `${name} is away${why === undefined ? '' : `: ${why}`}`;
+  const text = `${name} is offline${why === undefined ? '' : `: ${why}`}`;
   const otherwise =
-    there === 'blocked' ? openPort(name, portOf(addresses)) : 'quantd doctor there says more';
-  return found('member-away', text, { hint: `${start}; if that runs, ${otherwise}` });
+    there === 'blocked' ? openPort(name, portOf(addresses)) : 'run quantd doctor there for details';
+  return found('member-away', text, { hint: `${start}; if that is running, ${otherwise}` });
 }
 
 /** The daemon's reason includes the fix. */
@@ -115,7 +121,7 @@ function* checkLink(member: MemberView, link: LinkCheck, ownPort: number): Itera
   if (member.why !== undefined) yield refusal(member);
   if (link.passes === 'nothing') {
     yield found('member-silent', `${name} is connected, but does not answer`, {
-      hint: 'a run may fill a slow link, or the link loses jumbo frames; otherwise its user must run quantd doctor there',
+      hint: 'a run may be saturating a slow link, or the link drops jumbo frames; otherwise its user must run quantd doctor there',
     });
     return;
   }
@@ -126,15 +132,15 @@ function* checkLink(member: MemberView, link: LinkCheck, ownPort: number): Itera
   }
   if (link.there === 'blocked') {
     const hint = openPort(name, portOf(link.addresses));
-    yield found('one-way', `${name} is connected, but this machine cannot call it`, { hint });
+    yield found('one-way', `${name} is connected, but this machine cannot connect to it`, { hint });
   }
   if (link.back === 'blocked') {
     const hint = openPort('this machine', ownPort);
-    yield found('one-way', `${name} is connected, but cannot call this machine`, { hint });
+    yield found('one-way', `${name} is connected, but cannot connect to this machine`, { hint });
   }
   yield* checkClock(name, link.aheadSeconds ?? 0);
   const isMutual = link.there === 'open' && link.back === 'open';
-  yield fine(`${name} ${isMutual ? 'is reached both ways' : 'answers'}`);
+  yield fine(`${name} ${isMutual ? 'is reachable in both directions' : 'answers'}`);
 }
 
 function openPort(machine: string, port: number): string {

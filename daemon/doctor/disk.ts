@@ -68,15 +68,15 @@ async function* checkPlace(path: string, option: '--data' | '--out'): AsyncItera
     yield found('disk-in-memory', text, { hint: other });
   }
   if (option === '--out' && type === FAT) {
-    yield found('small-files', `${path} is on FAT, whose files end at 4 GiB`, {
-      hint: `give runs --split-max-size 3G, or ${other}`,
+    yield found('small-files', `${path} is on FAT, which limits files to 4 GiB`, {
+      hint: `use --split-max-size 3G, or ${other}`,
     });
   }
   const system = WITHOUT_SOCKETS.get(type);
   // Only writing would tell for certain.
   if (option === '--data' && system !== undefined && !existsSync(join(path, 'api.sock'))) {
-    const text = `${path} is on ${system}, which may not take the socket that the daemon needs`;
-    yield found('no-sockets', text, { hint: `if commands end with QD-7003, ${other}` });
+    const text = `${path} is on ${system}, which may not support the socket that the daemon needs`;
+    yield found('no-sockets', text, { hint: `if commands fail with QD-7003, ${other}` });
   }
 }
 
@@ -89,8 +89,8 @@ async function* checkData(request: DoctorRequest): AsyncIterable<Finding> {
     return;
   }
   if (existsSync(join(path, 'identity')) && isOpenToOthers((await stat(path)).mode)) {
-    yield found('data-open', `other users may open ${path}, where this machine's key lies`, {
-      hint: 'close it',
+    yield found('data-open', `other users can read ${path}, which holds this machine's key`, {
+      hint: 'restrict its permissions',
       command: `chmod 700 ${shellWord(path)}`,
     });
   }
@@ -126,7 +126,7 @@ async function* checkOutputs(folder: string, request: DoctorRequest): AsyncItera
   if (holder !== undefined) {
     const own = await lockHolder(request.dataDirectory);
     const isOwn = own !== undefined && nameOf(own) === nameOf(holder);
-    yield isOwn ? fine(`a run writes to ${folder}`) : heldBy(nameOf(holder), folder, '--out');
+    yield isOwn ? fine(`a run is writing to ${folder}`) : heldBy(nameOf(holder), folder, '--out');
     return;
   }
   // Parts without a journal are those of other programs.
@@ -143,6 +143,6 @@ async function* checkOutputs(folder: string, request: DoctorRequest): AsyncItera
 
 function heldBy(holder: string, folder: string, option: string): Finding {
   return found('folder-held', `${holder} has locked ${folder}`, {
-    hint: `if it still runs, wait for it, end it there, or choose another folder with ${option}`,
+    hint: `if it is still running, wait for it, stop it there, or choose another folder with ${option}`,
   });
 }

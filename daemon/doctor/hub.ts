@@ -7,7 +7,7 @@ import { checkClock, ofFault } from './findings.ts';
 
 export async function* checkHub({ hub }: DoctorRequest): AsyncIterable<Finding> {
   if (hub.offline === true) {
-    yield fine('not asked: HF_HUB_OFFLINE is set');
+    yield fine('not checked: HF_HUB_OFFLINE is set');
     return;
   }
   try {
@@ -15,8 +15,8 @@ export async function* checkHub({ hub }: DoctorRequest): AsyncIterable<Finding> 
     if ('why' in greeting) {
       yield found('hub-unreachable', `${greeting.url} cannot be reached: ${greeting.why}`, {
         hint: /certificate/i.test(greeting.why)
-          ? "check this machine's date; if a proxy opens connections, name its certificate in NODE_EXTRA_CA_CERTS"
-          : 'check the connection and HTTPS_PROXY, or name a mirror in HF_ENDPOINT; to work without a hub, set HF_HUB_OFFLINE=1',
+          ? "check this machine's date; if a proxy intercepts TLS, set NODE_EXTRA_CA_CERTS to its certificate"
+          : 'check the connection and HTTPS_PROXY, or set HF_ENDPOINT to a mirror; to work without a hub, set HF_HUB_OFFLINE=1',
       });
       return;
     }
@@ -37,7 +37,7 @@ function checkToken({ token, login }: HubAccess, { status }: Greeting): Finding 
       hint: 'for gated and private models, log in again: hf auth login',
     });
   }
-  return found('token-refused', 'the hub rejects the token, and with it even public models', {
-    hint: 'create a new token in your account settings, or leave out HF_TOKEN and --hub-token-file',
+  return found('token-refused', 'the hub rejects the token, even for public models', {
+    hint: 'create a new token in your account settings, or omit HF_TOKEN and --hub-token-file',
   });
 }

@@ -83,7 +83,7 @@ async function checkCompiler({ dataOption }: DoctorRequest): Promise<Finding> {
     return found('no-compiler', `${text}, and there is no C++ compiler`, { hint });
   }
   return found('kernels-missing', text, {
-    hint: 'the first command that starts a daemon compiles them, in some minutes',
+    hint: 'the first command that starts a daemon compiles them, which takes a few minutes',
     command: `quantd recipe list${dataOption}`,
   });
 }
@@ -93,8 +93,8 @@ function checkMemory(): Finding {
   // Only Linux counts the cache of files as free.
   const free = process.platform === 'linux' ? Math.min(freemem(), total) : total;
   if (free >= MEMORY_BYTES_MIN) return fine(`${sizeText(total)} of memory`);
-  return found('little-memory', `quantd can have only ${sizeText(free)} of memory`, {
-    hint: "end other programs or raise the container's limit; until then give runs --ram 64MiB --threads 1",
+  return found('little-memory', `quantd can use only ${sizeText(free)} of memory`, {
+    hint: "stop other programs or raise the container's limit; until then use --ram 64MiB --threads 1",
   });
 }
 
@@ -106,8 +106,8 @@ async function* checkDaemon({ dataDirectory }: DoctorRequest): AsyncIterable<Fin
     const { pid, isSuspended } = holder;
     yield found('daemon-silent', `the daemon (process ${pid}) does not answer`, {
       hint: isSuspended
-        ? 'it is suspended: let it go on'
-        : 'unless it is just starting or stopping, end it: the next one continues its runs',
+        ? 'it is suspended: resume it'
+        : 'unless it is just starting or stopping, kill it: the next one continues its runs',
       command: `kill -${isSuspended ? 'CONT' : 'KILL'} ${pid}`,
     });
     return;
@@ -115,12 +115,12 @@ async function* checkDaemon({ dataDirectory }: DoctorRequest): AsyncIterable<Fin
   const command = `kill ${status.pid}`;
   if (buildText(status) !== buildText(QUANTD_BUILD)) {
     yield found('daemon-other-version', `the running daemon is quantd ${buildText(status)}`, {
-      hint: 'end it, and start it as before: it continues its runs',
+      hint: 'stop it, and start it as before: it continues its runs',
       command,
     });
   }
   if (status.ramBytes > memoryBytes()) {
-    const text = `the daemon may use ${sizeText(status.ramBytes)} of memory, more than there is`;
-    yield found('ram-too-large', text, { hint: 'end it, and start it without --ram', command });
+    const text = `the daemon may use ${sizeText(status.ramBytes)} of memory, more than is available`;
+    yield found('ram-too-large', text, { hint: 'stop it, and start it without --ram', command });
   }
 }

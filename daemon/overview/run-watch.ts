@@ -190,7 +190,7 @@ const isDone = ({ cells }: RunView['tensors'][number]): boolean => !/[ow]/.test(
 
 function noticesOf(event: RunEvent): string[] {
   if (event.type === 'mismatch')
-    return [`${event.name} made wrong blocks of ${event.tensor}: its memory may be damaged`];
+    return [`${event.name} computed wrong blocks of ${event.tensor}: its memory may be faulty`];
   // The limit says that, and only while it is true.
   return event.type === 'notice' && event.kind !== 'waiting' ? [event.text] : [];
 }

@@ -12,9 +12,9 @@ const words: Readonly<Record<StageName, string>> = {
   verify: 'reading back',
   collect: 'collecting outputs',
   publish: 'sending',
-  digest: 'digesting tensors',
+  digest: 'hashing tensors',
   score: 'scoring',
-  spot: 'making again',
+  spot: 'recomputing',
   stopping: 'stopping',
 };
 

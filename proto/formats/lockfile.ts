@@ -23,7 +23,7 @@ export const LOCK_SCHEMA = 2;
 /** More than the tensors of forty outputs of the largest models take. */
 export const LOCK_BYTES_MAX: number = 256 * 1024 * 1024;
 
-const sha256 = z.string().regex(/^[0-9a-f]{64}$/, 'is no SHA-256 in lower-case hex');
+const sha256 = z.string().regex(/^[0-9a-f]{64}$/, 'is not a SHA-256 in lower-case hex');
 const bytes = z.number().int().min(0);
 const count = z.number().int().min(0);
 const text = z.string().min(1).max(4096);
@@ -33,7 +33,7 @@ const inside = z
   .max(255)
   .regex(
     /^(\.gitattributes|[A-Za-z0-9][A-Za-z0-9._-]*(\/[A-Za-z0-9][A-Za-z0-9._-]*)?)$/,
-    'is no name in a release',
+    'is not a valid file name in a release',
   );
 
 /** By the names in proto/self-tests.ts. */

@@ -29,7 +29,7 @@ const line = z
   .min(1)
   .regex(
     /^(?:[^\p{Cc}\p{Cf}\p{Cs}\u2028\u2029]|\u200c|\u200d)*$/u,
-    'holds a character that cannot be printed',
+    'contains an unprintable character',
   );
 const type = z.string().min(1).max(TYPE_CHARACTERS_MAX);
 const note = line.max(NOTE_CHARACTERS_MAX).optional();
@@ -42,7 +42,7 @@ const tensors = z
 const mixName = z
   .string()
   .max(NAME_CHARACTERS_MAX)
-  .regex(/^[A-Za-z0-9_-]+$/, 'is made of letters, digits, - and _');
+  .regex(/^[A-Za-z0-9_-]+$/, 'may contain only letters, digits, - and _');
 
 /** A list of types that several outputs can use. */
 export const recipeMix = z.strictObject({ tensors });
@@ -52,7 +52,7 @@ export const recipeFileOutput = z.strictObject({
   name: z
     .string()
     .max(NAME_CHARACTERS_MAX)
-    .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*$/, 'is made of letters, digits, - and _ and .')
+    .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*$/, 'may contain only letters, digits, -, _ and .')
     .optional(),
   ftype: type,
   /** The rules for tensors that no pattern matches. */

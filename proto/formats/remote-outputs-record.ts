@@ -16,21 +16,18 @@ export const REMOTE_OUTPUTS_SCHEMA = 1;
 const text = z
   .string()
   .max(1024)
-  .regex(/^\P{Cc}+$/u, 'is no line of text');
+  .regex(/^\P{Cc}+$/u, 'is not a line of text');
 
 const leftOutput = z.strictObject({
   /** Its path in the release. */
   file: z
     .string()
     .max(255)
-    .regex(
-      /^[A-Za-z0-9][A-Za-z0-9._-]*(\/[A-Za-z0-9][A-Za-z0-9._-]*)?$/,
-      'is no name of an output',
-    ),
+    .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*(\/[A-Za-z0-9][A-Za-z0-9._-]*)?$/, 'is not an output name'),
   bytes: z.number().int().min(1),
-  sha256: z.string().regex(/^[0-9a-f]{64}$/, 'is no SHA-256 in lower-case hex'),
+  sha256: z.string().regex(/^[0-9a-f]{64}$/, 'is not a SHA-256 in lower-case hex'),
   /** The id in the plan, by which the machine knows the file. */
-  id: z.string().regex(/^[0-9a-f]{64}$/, 'is no id of an output'),
+  id: z.string().regex(/^[0-9a-f]{64}$/, 'is not an output id'),
   /** The machine's name, for the user. */
   machine: text,
   /** Its peer id. */
@@ -42,7 +39,7 @@ const leftOutput = z.strictObject({
 export const remoteOutputsRecord = z.strictObject({
   schema: z.literal(REMOTE_OUTPUTS_SCHEMA),
   /** The folder of the outputs on their machines. */
-  release: z.string().regex(/^[0-9a-f]{32}$/, 'is no name of a release'),
+  release: z.string().regex(/^[0-9a-f]{32}$/, 'is not a release name'),
   outputs: z.array(leftOutput).min(1),
 });
 

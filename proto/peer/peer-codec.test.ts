@@ -275,7 +275,7 @@ describe('hostile frames', () => {
       const empty = new Array<number[]>(32_000).fill(field(list, [])).flat();
       const bomb = frameOf(within(message, empty));
       expect(bomb.length).toBeLessThan(FRAME_BYTES_MAX);
-      expect(() => decodePeerMessage(bomb)).toThrow(/entries|bytes where|it is empty|is missing/);
+      expect(() => decodePeerMessage(bomb)).toThrow(/entries|bytes, but|it is empty|is missing/);
     });
   }
 });

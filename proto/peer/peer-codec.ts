@@ -91,7 +91,7 @@ export function encodeBlockRequest(request: BlockRequest): Uint8Array {
 export function decodeBlockRequest(frame: Uint8Array): BlockRequest {
   const request = decode('BlockRequest', frame, BLOCK_REQUEST_BYTES_MAX) as BlockRequest;
   const { blob, offset, bytes } = request;
-  if (offset + bytes > blob.bytes) throw outOfLimits('offset', 'the block ends behind its blob');
+  if (offset + bytes > blob.bytes) throw outOfLimits('offset', 'the block extends past its blob');
   if (endOf(blob) > Number.MAX_SAFE_INTEGER) {
     throw outOfLimits('blob.offset', 'the blob ends above 2^53');
   }
@@ -212,7 +212,7 @@ function readMessage(reading: Reading, table: MessageTable, end: number, path: s
     if (field === undefined) reader.skipType(wireType);
     else readField(reading, field, wireType, found, pathTo(field, path));
   }
-  if (reader.pos !== end) throw new RangeError('a field ends behind its message');
+  if (reader.pos !== end) throw new RangeError('a field extends past its message');
   return table.isUnion === undefined ? complete(found, table, path) : oneOf(found, path);
 }
 
@@ -222,7 +222,7 @@ function readTag(reading: Reading): { id: number; wireType: number } {
   const tag = reading.reader.uint32();
   const [id, wireType] = [tag >>> 3, tag & 7];
   // Groups, which are of another time, could lie in each other without end.
-  if (id === 0 || wireType === 3 || wireType === 4) throw new RangeError('it is no field');
+  if (id === 0 || wireType === 3 || wireType === 4) throw new RangeError('it is not a field');
   return { id, wireType };
 }
 
@@ -263,7 +263,7 @@ function readField(
 ): void {
   const isPacked = field.isList !== undefined && isNumber(field) && wireType === 2;
   if (!isPacked && wireType !== wireTypeOf(field.type)) {
-    throw outOfLimits(path, 'it has another type');
+    throw outOfLimits(path, 'it has the wrong type');
   }
   if (field.isList !== undefined) {
     const list = (found[field.key] ?? []) as Value[];
@@ -293,12 +293,12 @@ function readList(
     }
     list.push(value);
   }
-  if (isPacked && reader.pos !== end) throw new RangeError('a number ends behind its list');
+  if (isPacked && reader.pos !== end) throw new RangeError('a number extends past its list');
 }
 
 function endOfBytes(reader: protobuf.Reader): number {
   const length = reader.uint32();
-  if (length > reader.len - reader.pos) throw new RangeError('a length leads out of the frame');
+  if (length > reader.len - reader.pos) throw new RangeError('a length extends past the frame');
   return reader.pos + length;
 }
 
@@ -336,7 +336,7 @@ function checkNumber({ min = 0, max = 0 }: FieldTable, value: number, path: stri
 /** A measured speed: a number that a schedule can divide by and compare. */
 function checkSpeed(value: number, path: string): number {
   if (value >= 0 && value < Number.MAX_SAFE_INTEGER) return value + 0;
-  throw outOfLimits(path, 'it is no speed');
+  throw outOfLimits(path, 'it is not a speed');
 }
 
 function checkText(field: FieldTable, text: string, path: string): string {
@@ -347,10 +347,10 @@ function checkText(field: FieldTable, text: string, path: string): string {
   }
   // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
   if (!sentence && /[\u0000-\u001f\u007f-\u009f]/.test(text)) {
-    throw outOfLimits(path, 'it holds control characters');
+    throw outOfLimits(path, 'it contains control characters');
   }
   if (like !== undefined && !formOf(like).test(text))
-    throw outOfLimits(path, `it is not like ${like}`);
+    throw outOfLimits(path, `it does not look like ${like}`);
   return text;
 }
 
@@ -367,13 +367,13 @@ function checkBytes(
 ): Value {
   if (type === 'digests') {
     const count = value.length / DIGEST_BYTES;
-    if (!Number.isInteger(count)) throw outOfLimits(path, 'it is cut inside a digest');
+    if (!Number.isInteger(count)) throw outOfLimits(path, 'it ends inside a digest');
     if (count > (most ?? 0)) throw outOfLimits(path, `at most ${most} digests are allowed`);
     const at = (index: number): number => index * DIGEST_BYTES;
     return Array.from({ length: count }, (_, index) => value.slice(at(index), at(index + 1)));
   }
   if (value.length < min || value.length > max) {
-    throw outOfLimits(path, `${value.length} bytes where ${min} to ${max} are allowed`);
+    throw outOfLimits(path, `${value.length} bytes, but ${min} to ${max} are allowed`);
   }
   return type === 'hex' ? hex(value) : value;
 }

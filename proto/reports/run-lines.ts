@@ -99,7 +99,7 @@ function whyOf(
     case 'cut off':
       return `the daemon was killed, or the machine was off: ${continues}`;
     case 'paused':
-      return `the daemon or the command was asked to end: ${continues}`;
+      return `the daemon or the command was asked to stop: ${continues}`;
     case 'stopped':
       return 'it was cancelled: the same command continues it';
     case 'waits':
@@ -113,5 +113,5 @@ function whyOf(
 }
 
 function placeText(ahead: readonly RunRecord[]): string {
-  return `place ${ahead.length} in the queue, behind run ${ahead.map(({ run }) => run).join(', ')}`;
+  return `position ${ahead.length} in the queue, behind run ${ahead.map(({ run }) => run).join(', ')}`;
 }

@@ -40,16 +40,16 @@ export function parseGuestOptions(
       /^(\d{1,6}(?:\.\d{1,3})?) ?([MG])bit(?:\/s)?$/i.exec(options[option]) ?? [];
     const bits = Number(number) * (unit?.toUpperCase() === 'G' ? 1e9 : 1e6);
     if (bits >= BITS_PER_SECOND_MIN) return bits / 8;
-    throw bad(`--${option}`, 'is no speed of 1Mbit or more, such as 20Mbit');
+    throw bad(`--${option}`, 'is not a speed of 1Mbit or more, such as 20Mbit');
   };
   const [, from = Number.NaN, to = 0] = (/^(\d\d?)-(\d\d?)$/.exec(hours ?? '0-24') ?? []).map(
     Number,
   );
   if (!(from < 24 && to <= 24 && from !== to))
-    throw bad('--hours', 'is not two hours, such as 22-7');
-  if (!/^(\d\d?|100)$/.test(busy)) throw bad('--busy', 'is not 0 to 100');
+    throw bad('--hours', 'is not a range of hours, such as 22-7');
+  if (!/^(\d\d?|100)$/.test(busy)) throw bad('--busy', 'must be from 0 to 100');
   if (credit !== undefined && !/^(?! )[^\p{C}\p{Zl}\p{Zp}]{1,64}$/u.test(credit)) {
-    throw bad('--credit', 'is no name of 1 to 64 characters');
+    throw bad('--credit', 'is not a name of 1 to 64 characters');
   }
   const agreed = agree.map((text) => {
     const name = parseHubName(nameOfAddress(text) ?? text);

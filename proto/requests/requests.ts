@@ -35,7 +35,7 @@ const REPLICAS_MAX = 256;
 const flat = z
   .unknown()
   .refine((value) => [value].flat().every((one) => typeof one !== 'object' || one === null), {
-    error: 'holds lists or objects inside each other',
+    error: 'contains nested lists or objects',
   });
 
 /** The model's name, and where it comes from. */
@@ -248,7 +248,7 @@ const makeImatrixRequest = z
   })
   .refine(
     ({ out, calibration }) => out !== undefined || calibration === undefined,
-    'what is measured needs a file: out',
+    'computing an imatrix needs an output file: out',
   );
 
 // The reference of a group is in memory at once: 2 GiB for the widest models.

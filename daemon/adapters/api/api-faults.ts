@@ -9,25 +9,25 @@ export const apiFaults = {
     code: 'QD-7001',
     exit: exitCodes.usage,
     what: 'the daemon does not understand the request',
-    hint: 'the command and the daemon may be of different versions: stop the daemon and try again',
+    hint: 'the command and the daemon may be different versions: stop the daemon and try again',
   },
   overLimit: {
     code: 'QD-7004',
     exit: exitCodes.usage,
-    what: 'the command asks for more than one request may hold',
-    hint: 'say it in fewer or shorter values',
+    what: 'the request is too large',
+    hint: 'use fewer or shorter values',
   },
   noSocket: {
     code: 'QD-7003',
     exit: exitCodes.environment,
-    what: 'the data directory is on a drive without sockets, which commands need to reach the daemon',
-    hint: 'choose one on a disk of this machine: --data DIR, or QUANTD_DATA',
+    what: 'the data directory is on a drive that does not support sockets, which commands need to reach the daemon',
+    hint: 'choose one on a local disk: --data DIR, or QUANTD_DATA',
   },
   noPagePort: {
     code: 'QD-7005',
     exit: exitCodes.environment,
-    what: 'the page cannot be served at this port',
-    hint: 'without --port, quantd dashboard takes a free one',
+    what: 'the dashboard cannot listen on this port',
+    hint: 'omit --port to use a free one',
   },
   withoutCluster: {
     code: 'QD-8271',
@@ -39,8 +39,8 @@ export const apiFaults = {
   unexpected: {
     code: 'QD-7002',
     exit: exitCodes.failed,
-    what: 'the daemon met an unexpected error',
-    hint: 'this is a bug of quantd; report it with the file that quantd bugreport writes',
+    what: 'the daemon hit an unexpected error',
+    hint: 'this is a bug in quantd; report it with the file that quantd bugreport writes',
   },
 } as const satisfies Record<string, FaultKind>;
 

@@ -45,7 +45,7 @@ const HEADERS = {
   'cross-origin-opener-policy': 'same-origin',
   'cache-control': 'no-store',
 };
-const REFUSAL = 'This is not the address of the page. quantd dashboard prints it.\n';
+const REFUSAL = 'This is not the address of the dashboard. Run quantd dashboard to print it.\n';
 
 const newToken = (): string => randomBytes(TOKEN_BYTES).toString('base64url');
 

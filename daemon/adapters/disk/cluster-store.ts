@@ -121,19 +121,19 @@ const clusterStoreFaults = inArea('cluster', {
   badIdentity: {
     code: 'QD-8251',
     exit: exitCodes.environment,
-    what: 'the file with the key of this machine is damaged',
+    what: 'the key file of this machine is damaged',
     hint: 'restore it from a copy, or move it away and join again: quantd join TOKEN',
   },
   cannotKeep: {
     code: 'QD-8252',
     exit: exitCodes.environment,
     what: 'the cluster state cannot be written to the data directory',
-    hint: 'free some space and check who owns the directory: quantd status names it',
+    hint: 'free some space and check who owns the directory: quantd status shows its path',
   },
   notReadable: {
     code: 'QD-8253',
     exit: exitCodes.environment,
-    what: 'the file with the cluster state cannot be read',
+    what: 'the cluster state file cannot be read',
     hint: 'restore it from a copy, or move it away and join again: quantd join TOKEN',
   },
 });

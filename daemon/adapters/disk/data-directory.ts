@@ -118,7 +118,7 @@ async function demandOwn(path: string, names: readonly string[]): Promise<void> 
   const owners = found.flatMap((file) => (file === undefined ? [] : [file.uid]));
   const [other] = owners;
   if (self === undefined || other === undefined || owners.includes(self)) return;
-  const why = `its files are those of user ${other}, this is user ${self}`;
+  const why = `its files belong to user ${other}, but this is user ${self}`;
   throw new FaultError(dataFaults.otherUser, { file: path, why });
 }
 
@@ -129,7 +129,7 @@ async function closeToOthers(path: string, names: readonly string[]): Promise<st
   // A directory with other files too is more than a data directory, and keeps its permissions.
   if (names.every(isOurs)) await chmod(path, 0o700).catch(() => undefined);
   if (!isOpenToOthers(await mode())) return undefined;
-  return `other users of this machine may open ${path}, where its key lies: chmod 700 ${path}; where the file system knows no permissions, choose another --data`;
+  return `other users of this machine can read ${path}, which holds its key: chmod 700 ${path}; if the file system has no permissions, choose another --data`;
 }
 
 /** The root of a mounted disk counts as empty. */
@@ -161,6 +161,6 @@ async function hasFormat(path: string): Promise<boolean> {
   const text = await ifThere(readFile(join(path, 'version'), 'latin1'));
   if (text === undefined) return false;
   if (text.trim() === String(FORMAT)) return true;
-  const why = `it is of format ${JSON.stringify(text.trim().slice(0, 20))}, this one knows ${FORMAT}`;
+  const why = `it has format ${JSON.stringify(text.trim().slice(0, 20))}, this version supports ${FORMAT}`;
   throw new FaultError(dataFaults.otherFormat, { file: path, why });
 }

@@ -20,7 +20,7 @@ const fragmentStoreFaults = {
     code: 'QD-8302',
     areas: ['cluster'],
     exit: exitCodes.environment,
-    what: 'the disk that this machine offers to others is full',
+    what: 'the disk space that this machine offers to others is full',
     hint: 'free some space, or offer more disk: quantd up --disk 200GiB',
   },
 } as const satisfies Record<string, FaultKind>;
@@ -143,7 +143,7 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   async #requireSpace(run: string, bytes: number): Promise<void> {
     if (await this.makeSpace(run, bytes)) return;
     throw new FaultError(fragmentStoreFaults.full, {
-      why: `${this.#bytesMax} bytes are offered and ${this.bytes + this.#reservedBytes} of them taken`,
+      why: `${this.#bytesMax} bytes are offered and ${this.bytes + this.#reservedBytes} of them are in use`,
     });
   }
 

@@ -126,7 +126,7 @@ export class LogFile implements Log {
       this.#file = this.#openLast();
     }
     const written = writeSync(this.#file.descriptor, bytes);
-    if (written < bytes.length) throw new Error('the disk took a part of a line');
+    if (written < bytes.length) throw new Error('a line was only partly written');
   }
 
   #openLast(): { descriptor: number; number: number } {

@@ -16,14 +16,14 @@ export const diskFaults = inArea('disk', {
   takenOver: {
     code: 'QD-6105',
     exit: exitCodes.environment,
-    what: 'another process writes to this directory',
-    hint: 'wait until it has ended; then the same command continues this run',
+    what: 'another process is writing to this directory',
+    hint: 'wait for it to finish, then run the same command again',
   },
   endsEarly: {
     code: 'QD-6104',
     exit: exitCodes.mismatch,
     what: 'an output file was truncated',
-    hint: 'another program changed it: make it again with --overwrite',
+    hint: 'another program changed it: rebuild it with --overwrite',
   },
 });
 

@@ -270,7 +270,7 @@ class DiskOutput implements OutputFile {
       await part.sync();
       await this.#lock.check();
       if (!(await isAt(this.#path, part))) {
-        const why = 'the file that this run wrote is not there any more';
+        const why = 'the file that this run wrote no longer exists';
         throw new FaultError(diskFaults.takenOver, { file: this.#path, why });
       }
       await rename(this.#path, this.#final);

@@ -75,15 +75,15 @@ async function inside(
   try {
     path = await realpath(join(root, file));
   } catch (error) {
-    if (codeOf(error) === 'ELOOP') return { refused: 'a link that leads in a circle' };
+    if (codeOf(error) === 'ELOOP') return { refused: 'a symbolic link loop' };
     // A broken link is an entry of the folder; a missing file is left to the caller.
     if (codeOf(error) !== 'ENOENT') throw error;
     return { refused: 'missing' };
   }
   if (!mayLead && !path.startsWith(root + sep))
-    return { refused: 'a link that leads out of the folder' };
+    return { refused: 'a link that points outside the folder' };
   const found = await stat(path);
-  return found.isFile() ? { path, bytes: found.size } : { refused: 'no regular file' };
+  return found.isFile() ? { path, bytes: found.size } : { refused: 'not a regular file' };
 }
 
 async function openInside(
@@ -130,20 +130,20 @@ async function faultsOf<Result>(file: string, action: () => Promise<Result>): Pr
 }
 
 const { mismatch, input } = exitCodes;
-const again = 'get the file again from where the release is published';
+const again = 'download the file again from where the release is published';
 
 export const folderFaults = {
   notFolder: {
     code: 'QD-6550',
     exit: input,
     what: 'the path to verify is neither a folder nor a file',
-    hint: 'name the folder that holds quantd.lock.json, or a file of it',
+    hint: 'specify the folder that contains quantd.lock.json, or a file in it',
   },
   tooMany: {
     code: 'QD-6551',
     exit: input,
     what: 'the folder has too many files to be a release',
-    hint: 'name the folder that holds quantd.lock.json, or a file of it',
+    hint: 'specify the folder that contains quantd.lock.json, or a file in it',
   },
   missing: {
     code: 'QD-6552',
@@ -172,7 +172,7 @@ export const folderFaults = {
   inTheWay: {
     code: 'QD-6556',
     exit: exitCodes.usage,
-    what: 'the folder for the reproduced release exists already',
+    what: 'the folder for the reproduced release already exists',
     hint: 'choose another --out, or remove the folder',
   },
 } as const satisfies Record<string, FaultKind>;

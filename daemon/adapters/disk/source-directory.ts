@@ -238,7 +238,7 @@ async function listFiles(root: string): Promise<ReadonlyMap<string, FileIdentity
     entries += found.length;
     if (entries > FILES_MAX) throw tooMany();
     if (depth > DEPTH_MAX) {
-      const why = `folders are more than ${DEPTH_MAX} deep`;
+      const why = `folders are nested more than ${DEPTH_MAX} deep`;
       throw new FaultError(sourceFaults.tooManyFiles, { file: folder, why });
     }
     // .git, .cache and .gitattributes belong to the tools that fetch a checkpoint.
@@ -252,7 +252,7 @@ async function listFiles(root: string): Promise<ReadonlyMap<string, FileIdentity
 }
 
 function tooMany(): FaultError {
-  return new FaultError(sourceFaults.tooManyFiles, { why: `more than ${FILES_MAX} are there` });
+  return new FaultError(sourceFaults.tooManyFiles, { why: `it has more than ${FILES_MAX}` });
 }
 
 const WEIGHTS = '.safetensors';
@@ -321,7 +321,7 @@ async function readFully(
 }
 
 function shorter(file: string, wanted: number, bytes: number): FaultError {
-  const why = `it ends at byte ${bytes}, bytes up to ${wanted} were wanted`;
+  const why = `it ends at byte ${bytes}, expected at least ${wanted}`;
   return new FaultError(sourceFaults.fileShorter, { file, why });
 }
 

@@ -7,13 +7,13 @@ export const sourceFaults = {
     code: 'QD-6201',
     exit: exitCodes.input,
     what: 'no such file or directory',
-    hint: 'check the path; a model of a hub is read by its name, org/name',
+    hint: 'check the path; for a model on a hub, use org/name',
   },
   sourceNotDirectory: {
     code: 'QD-6202',
     exit: exitCodes.input,
     what: 'SOURCE is not a directory',
-    hint: 'give the directory that holds config.json and the .safetensors files, or a GGUF',
+    hint: 'specify the directory that contains config.json and the .safetensors files, or a GGUF',
   },
   notRegular: {
     code: 'QD-6204',
@@ -49,7 +49,7 @@ export const sourceFaults = {
     code: 'QD-6209',
     exit: exitCodes.input,
     what: 'SOURCE has too many files to be a checkpoint',
-    hint: 'give the directory of one model, not one that is above it',
+    hint: 'specify the directory of one model, not a parent directory',
   },
   fileMissing: {
     code: 'QD-6210',
@@ -61,7 +61,7 @@ export const sourceFaults = {
     code: 'QD-6211',
     exit: exitCodes.input,
     what: 'this is not a file',
-    hint: 'give the path of one file',
+    hint: 'specify the path of a file',
   },
   unfinished: {
     code: 'QD-6212',

@@ -96,7 +96,7 @@ describe('what may not', () => {
     ],
     ['an-org/gated', 'hf_other', 'QD-2505', /accept its licence at http:.*an-org\/gated/],
     ['an-org/open', 'hf_nobody', 'QD-2506', /token/],
-    ['an-org/open/none.gguf', undefined, 'QD-2515', /list of files/],
+    ['an-org/open/none.gguf', undefined, 'QD-2515', /its file list/],
     ['no name', undefined, 'QD-2501', /org\/name/],
   ])('%s with the token %s: %s', async (source, token, code, hint) => {
     const fault = await faultOf(readAll(source, token));

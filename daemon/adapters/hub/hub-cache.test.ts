@@ -150,7 +150,7 @@ test('without a connection quantd uses the cache, and says so', async () => {
   const { url } = hub;
   await hub.close();
   const source = await open({ url });
-  expect(source.remote?.notices).toEqual([expect.stringContaining('last downloaded state')]);
+  expect(source.remote?.notices).toEqual([expect.stringContaining('last downloaded revision')]);
   expect(await readAll(source)).toEqual(contents);
   hub = await startHub();
 });

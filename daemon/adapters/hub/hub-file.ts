@@ -35,14 +35,17 @@ const SHA256 = /^[0-9a-f]{64}$/;
 export function fileOfEntry({ path, size, oid, lfs }: TreeEntry): HubFile {
   const segments = typeof path === 'string' ? path.split('/') : [''];
   if (!segments.every((segment) => SEGMENT.test(segment) && segment !== '..')) {
-    throw badListing(String(JSON.stringify(path)).slice(0, 200), 'no path inside the repository');
+    throw badListing(
+      String(JSON.stringify(path)).slice(0, 200),
+      'not a path inside the repository',
+    );
   }
   if (!Number.isSafeInteger(size) || size < 0 || (lfs !== undefined && lfs.size !== size)) {
-    throw badListing(path, `size ${size}, by LFS ${lfs?.size}`);
+    throw badListing(path, `size ${size}, but LFS says ${lfs?.size}`);
   }
   if (lfs !== undefined) {
     if (SHA256.test(lfs.oid)) return { file: path, bytes: size, sha256: lfs.oid };
-    throw badListing(path, 'its LFS entry names no SHA-256');
+    throw badListing(path, 'its LFS entry has no SHA-256');
   }
   if (oid !== undefined && COMMIT.test(oid)) return { file: path, bytes: size, blob: oid };
   throw badListing(path, 'it has no digest');

@@ -60,7 +60,7 @@ export async function openHubOrigin(
 export function transportFor(origin: SourceOrigin, access: HubAccess): HubTransport {
   const transport = transportOf(origin.repository, access);
   if (transport.hubUrl === origin.hubUrl) return transport;
-  const why = `${origin.hubUrl}, where this machine fetches from ${transport.hubUrl}`;
+  const why = `${origin.hubUrl}, but this machine downloads from ${transport.hubUrl}`;
   throw new FaultError(hubOriginFaults.otherHub, { why });
 }
 
@@ -97,7 +97,7 @@ function wantedFile(
   const isOther = found.sha256 !== undefined && found.sha256 !== fileDigest;
   if (isOther || end > found.bytes) {
     const why = isOther
-      ? `SHA-256 ${found.sha256}, asked for ${fileDigest}`
+      ? `SHA-256 ${found.sha256}, expected ${fileDigest}`
       : `${found.bytes} bytes`;
     throw new FaultError(hubOriginFaults.otherFile, { file, why });
   }

@@ -56,7 +56,7 @@ test('a proxy that refuses is named, and its password is not', async () => {
   const reading = read('https://hub.example', { HTTPS_PROXY: named }, 'config.json');
   const { host } = new URL(proxy.url);
   await expect(reading).rejects.toThrow(
-    `QD-2507 the hub cannot be reached: by way of the proxy ${host}`,
+    `QD-2507 the hub cannot be reached: through the proxy ${host}`,
   );
   await expect(reading).rejects.not.toThrow(/word/);
   expect(proxy.asked).toContain('CONNECT hub.example:443');

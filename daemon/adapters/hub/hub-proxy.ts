@@ -43,7 +43,7 @@ async function sendBy(
     const { cause } = error;
     const why = reasonOf(cause);
     throw new TypeError(error.message, {
-      cause: new Error(`by way of the proxy ${proxy.host}: ${why}`, { cause }),
+      cause: new Error(`through the proxy ${proxy.host}: ${why}`, { cause }),
     });
   }
 }
@@ -66,5 +66,5 @@ function addressOf(text: string, variable: string): URL {
   const address = text.includes('://') ? text.replace(/^socks5h:/, 'socks5:') : `http://${text}`;
   const url = URL.canParse(address) ? new URL(address) : undefined;
   if (url !== undefined && url.hostname !== '' && PROTOCOLS.has(url.protocol)) return url;
-  throw new FaultError(hubFaults.badProxy, { why: `${variable} is no address of one` });
+  throw new FaultError(hubFaults.badProxy, { why: `${variable} is not a proxy URL` });
 }

@@ -61,7 +61,7 @@ export function faultOfReply(response: Response, text: string, asked: Asked): Er
   }
   if (!asked.isHub) {
     // A signed address has expired; the hub gives a new one.
-    const why = `the storage of the hub answers with status ${status}`;
+    const why = `the hub's storage returned status ${status}`;
     return new Passing(new FaultError(hubFaults.unexpectedReply, { file, why }));
   }
   const kind = statedKind(response, asked) ?? kindOf(response, asked);

@@ -162,12 +162,12 @@ export class HubRepository {
   #checkVersion(file: HubFile, { headers }: HubReply): void {
     const commit = firstHeader(headers, 'x-repo-commit');
     if (commit !== undefined && commit !== this.commit) {
-      const why = `commit ${commit}, where ${this.commit} was asked for`;
+      const why = `commit ${commit}, expected ${this.commit}`;
       throw new FaultError(hubFaults.changed, { file: file.file, why });
     }
     const digest = bareEtag(firstHeader(headers, 'x-linked-etag'));
     if (digest !== undefined && file.sha256 !== undefined && digest !== file.sha256) {
-      const why = `SHA-256 ${digest}, where the list says ${file.sha256}`;
+      const why = `SHA-256 ${digest}, but the file list says ${file.sha256}`;
       throw new FaultError(hubFaults.changed, { file: file.file, why });
     }
   }
@@ -201,7 +201,7 @@ function checkRange(file: HubFile, range: HubRange, response: Response): void {
   const wanted = `bytes ${range.offset}-${last}/${file.bytes}`;
   const sent = response.headers.get('content-range') ?? 'no range';
   if (response.status !== 206 || sent !== wanted) {
-    const why = `${wanted} were wanted, status ${response.status} with ${sent.slice(0, 100)} came`;
+    const why = `requested ${wanted}, got status ${response.status} with ${sent.slice(0, 100)}`;
     throw new FaultError(hubFaults.wrongRange, { file: file.file, why });
   }
   const length = response.headers.get('content-length');
@@ -211,6 +211,6 @@ function checkRange(file: HubFile, range: HubRange, response: Response): void {
 }
 
 function wrongLength({ file }: HubFile, { offset, bytes }: HubRange, came: string): FaultError {
-  const why = `${bytes} bytes were wanted, ${came} came`;
+  const why = `expected ${bytes} bytes, got ${came}`;
   return new FaultError(hubFaults.wrongLength, { file, byte: offset, why });
 }

@@ -376,11 +376,11 @@ describe('trouble that ends in its code', () => {
   const cases: Record<string, TroubleCase & { says: RegExp; known?: boolean }> = {
     'other bytes than asked for': {
       trouble: { kind: 'wrong-range', by: 10 },
-      says: /QD-2510 .*00001-of-00002.*bytes 0-3145727\/3146505 were wanted.* bytes 10-3145737/,
+      says: /QD-2510 .*00001-of-00002.*requested bytes 0-3145727\/3146505, got.* bytes 10-3145737/,
     },
     'the whole file instead of a range': {
       trouble: { kind: 'no-range' },
-      says: /QD-2510.*status 200 with no range came/,
+      says: /QD-2510.*status 200 with no range/,
     },
     'a storage that is not there': {
       at: 'hub',
@@ -398,18 +398,18 @@ describe('trouble that ends in its code', () => {
       at: 'hub',
       known: false,
       trouble: { kind: 'etag', etag: 'other' },
-      says: /QD-2512.*SHA-256 other, where the list says/,
+      says: /QD-2512.*SHA-256 other, but the file list says/,
     },
     'another commit half-way': {
       at: 'hub',
       known: false,
       trouble: { kind: 'commit', commit: 'f'.repeat(40) },
-      says: /QD-2512.*commit f{40}, where/,
+      says: /QD-2512.*commit f{40}, expected/,
     },
     'a range in another encoding': { trouble: { kind: 'gzip' }, says: /QD-2513.*gzip/ },
     'a flipped bit': {
       trouble: { kind: 'flip' },
-      says: /QD-2514.*SHA-256 .*, where the repository says/,
+      says: /QD-2514.*SHA-256 .*, but the repository says/,
     },
     'a storage that stays busy': {
       trouble: { kind: 'status', status: 503 },

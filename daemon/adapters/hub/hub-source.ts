@@ -117,7 +117,7 @@ class HubSource implements Source {
   async read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void> {
     const entry = this.#file(file);
     if (offset + into.length > entry.bytes) {
-      const why = `it has ${entry.bytes} bytes, bytes up to ${offset + into.length} were wanted`;
+      const why = `it has ${entry.bytes} bytes, expected at least ${offset + into.length}`;
       throw new FaultError(hubFaults.wrongLength, { file, why });
     }
     // Headers are read before there is a plan; the plan's download compares the whole file.

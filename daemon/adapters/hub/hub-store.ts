@@ -157,7 +157,7 @@ export class HubStore {
     await this.remove(file);
     const kind = file.sha256 === undefined ? 'git object' : 'SHA-256';
     const wanted = file.sha256 ?? file.blob;
-    const why = `${kind} ${found}, where the repository says ${wanted}`;
+    const why = `${kind} ${found}, but the repository says ${wanted}`;
     return new FaultError(hubFaults.digestMismatch, { file: file.file, why });
   }
 
@@ -180,7 +180,7 @@ export class HubStore {
   async checkSpace(bytes: number): Promise<void> {
     const free = await freeBytes(this.#directory);
     if (bytes === 0 || bytes + RESERVE_BYTES <= free) return;
-    const why = `${bytes} bytes are still to be fetched, ${free} are free`;
+    const why = `${bytes} bytes remain to be downloaded, ${free} are free`;
     throw new FaultError(hubFaults.noSpace, { why });
   }
 

@@ -77,10 +77,12 @@ export function parseHubUrl(text: string, hasToken: boolean): URL {
   if (url === undefined || !/^https?:$/.test(url.protocol) || url.search !== '') {
     // A password may stand in it all the same.
     const shown = text.replace(/^(\w+:\/\/)?.*@/s, '$1…@').replace(/\?.*/s, '?…');
-    throw new FaultError(hubFaults.badUrl, { why: `${JSON.stringify(shown)} is no such address` });
+    throw new FaultError(hubFaults.badUrl, {
+      why: `${JSON.stringify(shown)} is not a valid hub URL`,
+    });
   }
   if (url.username !== '' || url.password !== '') {
-    throw new FaultError(hubFaults.badUrl, { why: 'it holds a name or a password' });
+    throw new FaultError(hubFaults.badUrl, { why: 'it contains a user name or a password' });
   }
   const isNear = /^(localhost|127\.\d+\.\d+\.\d+|\[::1\])$/.test(url.hostname);
   if (hasToken && url.protocol === 'http:' && !isNear) {
@@ -129,7 +131,7 @@ export class HubTransport {
     const url = urlOf(input);
     if (!this.#isHub(url)) {
       throw new FaultError(hubFaults.unexpectedReply, {
-        why: 'its list goes on at another address',
+        why: 'its file list continues at another address',
       });
     }
     return this.#whole(url, requestOf(init));
@@ -295,7 +297,9 @@ export class HubTransport {
   #next(from: string, response: Response): string {
     const location = response.headers.get('location') ?? '';
     if (location === '' || !URL.canParse(location, from)) {
-      throw new FaultError(hubFaults.unexpectedReply, { why: 'a redirect that leads nowhere' });
+      throw new FaultError(hubFaults.unexpectedReply, {
+        why: 'a redirect without a valid location',
+      });
     }
     const next = new URL(location, from);
     const isWorse = next.protocol !== 'https:' && new URL(from).protocol === 'https:';
@@ -347,7 +351,7 @@ export class Silence {
   }
 
   #begin(longestMs: number): NodeJS.Timeout {
-    const why = `not a byte for ${longestMs / 1000} s`;
+    const why = `no data for ${longestMs / 1000} s`;
     const fault = new FaultError(hubFaults.unreachable, { why });
     return setTimeout(() => this.#controller.abort(new Passing(fault)), longestMs);
   }

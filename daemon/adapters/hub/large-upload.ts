@@ -106,7 +106,7 @@ async function askBatch(
     const answers = new Map((await objectsOf(reply)).map((object) => [object.oid, object]));
     for (const { file, sha256 } of asked) {
       const answer = answers.get(sha256);
-      const why = answer === undefined ? 'the storage does not say' : answer.error?.message;
+      const why = answer === undefined ? 'no reason given' : answer.error?.message;
       if (why !== undefined) throw new FaultError(hubFaults.unexpectedReply, { file, why });
       const action = answer?.actions?.upload;
       if (action) wanted.set(sha256, action);
@@ -118,7 +118,7 @@ async function askBatch(
 async function objectsOf(reply: Response): Promise<z.infer<typeof batchReply>['objects']> {
   const parsed = batchReply.safeParse(await reply.json().catch(() => undefined));
   if (parsed.success) return parsed.data.objects;
-  const why = 'the answer to what is to be uploaded is malformed';
+  const why = 'the LFS batch response is malformed';
   throw new FaultError(hubFaults.unexpectedReply, { why });
 }
 
@@ -151,7 +151,7 @@ class FileUpload {
     const partBytes = Number(chunk);
     const parts = Object.keys(rest).filter((key) => /^\d{1,9}$/.test(key));
     if (!(partBytes >= 1) || parts.length !== Math.ceil(this.#file.bytes / partBytes)) {
-      throw this.#unexpected('another number of parts than the file has');
+      throw this.#unexpected('the number of parts does not match the file');
     }
     parts.sort((a, b) => Number(a) - Number(b));
     const done: { partNumber: number; etag: string }[] = [];
@@ -178,14 +178,14 @@ class FileUpload {
   ): Promise<Response> {
     const body = new DiskBlob((at, into) => this.#read(at, into, from), [from, to]);
     const reply = await this.#ask(url, { method: 'PUT', headers, body });
-    if (this.#sendingTo !== to) throw this.#unexpected('an answer before all was sent');
+    if (this.#sendingTo !== to) throw this.#unexpected('a response before the upload was complete');
     this.#sent = this.#sending;
     return reply;
   }
 
   #ask(url: string, init: RequestInit): Promise<Response> {
     const { transport, onBytes, signal } = this.#upload;
-    if (!URL.canParse(url)) throw this.#unexpected('an address that is none');
+    if (!URL.canParse(url)) throw this.#unexpected('an invalid URL');
     return transport.upload(url, { ...init, signal }, onBytes);
   }
 

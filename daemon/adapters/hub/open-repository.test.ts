@@ -95,7 +95,7 @@ describe('a proxy that passes on files and no API', () => {
 
   test.each([NAME, `${NAME}@${repository.commit}`])('%s: each file is asked', async (source) => {
     const found = await open(source);
-    expect(found.notices).toEqual([expect.stringContaining('no list')]);
+    expect(found.notices).toEqual([expect.stringContaining('does not list files')]);
     hub.calm();
     // With the same sizes and digests as in the list.
     const { files } = await open(source);

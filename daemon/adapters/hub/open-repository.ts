@@ -39,7 +39,7 @@ const WITHOUT_LIST: ReadonlySet<FaultKind> = new Set([
   ...[hubFaults.tokenWanted, hubFaults.tokenRefused, hubFaults.forbidden],
 ]);
 
-const UNLISTED = 'the hub sends no list of files, so files with the usual names are used';
+const UNLISTED = 'the hub does not list files, so files with the usual names are used';
 
 /**
  * Opens a repository for reading.
@@ -95,7 +95,7 @@ export async function openCachedRepository(
     const hint = `with a connection: hf download ${transport.repository}, or env -u HF_HUB_OFFLINE quantd …`;
     throw why ?? new FaultError(hubFaults.offline, { file: transport.repository, hint });
   }
-  const notice = `${why?.detail.why ?? ''}: the last downloaded state of the repository is used, from the hub's cache`;
+  const notice = `${why?.detail.why ?? ''}: using the last downloaded revision from the hub's cache`;
   const files = await cache.files(commit, hashFile);
   return new HubRepository(transport, commit, files, why === undefined ? [] : [notice]);
 }
@@ -131,7 +131,9 @@ async function commitByApi(
   const wanted = { name: repository, revision, additionalFields: ['sha' as const] };
   const { sha } = await understood(() => modelInfo({ ...wanted, hubUrl, fetch }));
   if (COMMIT.test(sha)) return sha;
-  throw new FaultError(hubFaults.unexpectedReply, { why: 'no commit stands behind the revision' });
+  throw new FaultError(hubFaults.unexpectedReply, {
+    why: 'the revision does not resolve to a commit',
+  });
 }
 
 function isOneOf(error: unknown, kinds: ReadonlySet<FaultKind>): boolean {

@@ -35,6 +35,6 @@ export function taggedFile(files: readonly string[], tag: string): string {
   const count = first === undefined ? 'no GGUF has' : 'several GGUFs have';
   throw new FaultError(hubFaults.fileMissing, {
     why: `${count} the tag ${tag}${listed.length > 0 ? `; choose from ${listed.join(', ')}` : ''}`,
-    hint: 'name the file: org/name/FILE.gguf',
+    hint: 'specify the file: org/name/FILE.gguf',
   });
 }

@@ -101,7 +101,7 @@ function preparedLayer(
     run: async ({ state, ...job }: LayerJob, signal) => {
       const rows = states.map((register) => {
         const numbers = state.get(register);
-        if (numbers === undefined) throw new TypeError(`no numbers for the register ${register}`);
+        if (numbers === undefined) throw new TypeError(`no data for the register ${register}`);
         return numbers;
       });
       try {

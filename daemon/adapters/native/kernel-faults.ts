@@ -8,7 +8,7 @@ export const kernelFaults = {
     areas: ['machine'],
     exit: exitCodes.environment,
     what: 'the native kernels cannot be loaded',
-    hint: 'remove the file: the next command builds them again',
+    hint: 'remove the file: the next command rebuilds them',
   },
   isaUnavailable: {
     code: 'QD-5103',

@@ -25,7 +25,7 @@ export function dialable(peer: PeerId, addresses: readonly string[]): Multiaddr[
     }
     throw new FaultError(networkFaults.badAddress, {
       key: text.slice(0, 100),
-      why: `it is the address of another peer than ${peer}`,
+      why: `the address belongs to a peer other than ${peer}`,
     });
   });
 }

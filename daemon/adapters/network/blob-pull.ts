@@ -185,7 +185,8 @@ class Pull {
     source.refused.add(block);
     source.refusalsInARow += 1;
     this.#waiting.push(block);
-    if (source.refusalsInARow >= REFUSALS_IN_A_ROW_MAX) this.#lose(source, 'it has not got it');
+    if (source.refusalsInARow >= REFUSALS_IN_A_ROW_MAX)
+      this.#lose(source, 'it does not have the data');
     this.#judge();
     this.#changed();
   }
@@ -206,7 +207,7 @@ class Pull {
       ({ peer, lost, refused }) => `${peer}: ${lost ?? `${refused.size} blocks missing or wrong`}`,
     );
     this.#fault = new FaultError(networkFaults.noSource, {
-      why: why.length > 0 ? why.join('; ') : 'there is nobody to ask',
+      why: why.length > 0 ? why.join('; ') : 'no peer has the data',
     });
     this.#end();
   }

@@ -74,7 +74,7 @@ export class BlobServer {
     const open = this.#streams.get(peer) ?? 0;
     // libp2p limits the streams of a connection, but a peer may have many connections.
     if (open >= BLOCK_STREAMS_MAX) {
-      stream.abort(new Error('too many streams for blocks'));
+      stream.abort(new Error('too many block streams'));
       return;
     }
     this.#streams.set(peer, open + 1);
@@ -98,7 +98,7 @@ export class BlobServer {
       for (const { provider } of this.#providers) {
         const found = await provider.read(to, blob, offset, bytes);
         if (found === undefined) continue;
-        if (found.length !== bytes) throw new Error('a provider gave another length than asked');
+        if (found.length !== bytes) throw new Error('a provider returned the wrong length');
         const sent = (): void => {
           this.#options.sent.add(peer, bytes);
           provider.sent?.(to, blob, bytes);
@@ -116,7 +116,7 @@ export class BlobServer {
   async #member(peer: PeerId): Promise<ConnectedPeer> {
     const { links } = this.#options;
     const to = await links.whenConnected(peer, HELLO_WAIT_MS);
-    if (to === undefined) throw new Error('blocks are for members that have said hello');
+    if (to === undefined) throw new Error('blocks are served only to members, after hello');
     return to;
   }
 
@@ -162,7 +162,7 @@ class Service {
       const request = decodeBlockRequest(frame.subarray());
       this.#asked += 1;
       if (this.#asked > BLOCKS_ASKED_MAX)
-        throw new Error('more blocks were asked for than allowed');
+        throw new Error('more blocks were requested than allowed');
       this.#server.heard(this.#peer);
       const block = this.#server.read(this.#peer, request);
       block.catch(() => undefined);
@@ -190,7 +190,7 @@ class Service {
   #moved(): void {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(
-      () => this.#stream.abort(new Error('nothing is taken from the stream')),
+      () => this.#stream.abort(new Error('the peer is not reading the stream')),
       STALL_MS_MAX,
     );
     this.#timer.unref();

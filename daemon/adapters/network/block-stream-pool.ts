@@ -83,7 +83,7 @@ export class BlockStreamPool {
 
   async #open(peer: PeerId, signal: AbortSignal): Promise<BlockStream> {
     const connection = this.#links.connectionTo(peer);
-    if (connection === undefined) throw new Error('it went away');
+    if (connection === undefined) throw new Error('it disconnected');
     return BlockStream.open(connection, signal, (bytes) => {
       this.#links.heard(peer);
       this.#received.add(peer, bytes);

@@ -105,7 +105,7 @@ export class BlockStream {
   #takeBytes(bytes: Uint8Array): void {
     for (let at = 0; at < bytes.length; ) {
       const [asked] = this.#asked;
-      if (asked === undefined) throw new Error('bytes came that nobody asked for');
+      if (asked === undefined) throw new Error('received data that was not requested');
       if (asked.reply === undefined) {
         this.#takeWord(asked, bytes[at] ?? 0);
         at += 1;
@@ -132,7 +132,7 @@ export class BlockStream {
       this.#asked.shift();
       asked.resolve('absent');
     } else if (reply.bytes !== asked.into.length) {
-      throw new Error('a reply is of another length than was asked for');
+      throw new Error('a reply has the wrong length');
     } else {
       asked.reply = { digest: reply.digest };
     }
@@ -147,7 +147,7 @@ export class BlockStream {
   #watch(): void {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => {
-      if (!this.idle) this.#fail(new Error('nothing came'));
+      if (!this.idle) this.#fail(new Error('no data received'));
     }, STALL_MS_MAX);
     this.#timer.unref();
   }

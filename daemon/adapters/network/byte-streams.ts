@@ -26,7 +26,7 @@ export async function* received(stream: Stream, queuedBytesMax: number): AsyncGe
   const onMessage = (event: StreamMessageEvent): void => {
     queue.push(event.data);
     queuedBytes += event.data.byteLength;
-    if (queuedBytes > queuedBytesMax) stream.abort(new Error('more was sent than is taken'));
+    if (queuedBytes > queuedBytesMax) stream.abort(new Error('the peer sent more than the limit'));
     wake();
   };
   const onEnd = (): void => wake();

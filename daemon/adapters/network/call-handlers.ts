@@ -89,9 +89,9 @@ export class CallHandlers {
     const ids = id === undefined ? [] : [id];
     const alike = [...this.#running.keys()].filter((work) => work.request.kind === request.kind);
     if (method === undefined || role !== 'coordinator') {
-      this.#reply(peer, ids, { refusal: 'it does no such work for this machine' });
+      this.#reply(peer, ids, { refusal: 'it does not accept such work from this machine' });
     } else if (known ? known.ids.size >= JOINED_MAX : alike.length >= method.most) {
-      this.#reply(peer, ids, { refusal: 'it has as much work as it can take' });
+      this.#reply(peer, ids, { refusal: 'it is at capacity' });
     } else if (known !== undefined) this.#join(known, request, ids);
     else if (id !== undefined)
       this.#begin(method, { caller: peer, request, name, ids: new Set(ids) });

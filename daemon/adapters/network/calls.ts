@@ -93,7 +93,7 @@ class Calls {
           if (leftMs > 0) stopWaiting = this.#clock.after(leftMs, giveUp);
           else giveUp();
         },
-        replied: ({ result, isPart, refusal = 'it answers something else', fault }) => {
+        replied: ({ result, isPart, refusal = 'it sent an unexpected reply', fault }) => {
           awaySinceMs = undefined;
           if (result?.kind !== resultKindOf(request)) fail(new RefusedError(refusal, fault));
           else if (isPart) onPart?.(result as ResultOf<Asked>);

@@ -100,7 +100,7 @@ describe('members of one network', () => {
       const unheard = ears(copy);
       copy.keep(one.peer, first.addresses());
       await until(() => why.length > 0 && twins.length > 0);
-      expect(why[0]).toContain('the identity of the one at 127.0.0.1');
+      expect(why[0]).toContain('the same identity as the one at 127.0.0.1');
       expect(twins).toEqual([member.peer]);
       await pause(700);
       expect([seen.came, seen.went]).toEqual([[member.peer], []]);
@@ -311,7 +311,7 @@ describe('another version', () => {
       { version: '0.2.0', commit: '3ed4e69' },
       'it runs quantd 0.2.0 (3ed4e69), this is 0.1.0; upgrade this machine: quantd up --lan on the newer one prints the line that installs it; in a checkout: git fetch && git checkout 3ed4e69 && npm run setup',
     ],
-    ['contract', { contract: 'det-2' }, 'its numbers follow det-2, ours det-1'],
+    ['contract', { contract: 'det-2' }, 'its numerics contract is det-2, ours is det-1'],
     [
       'arithmetic',
       { selfTests: 'ab'.repeat(32), commit: '4395d0c' },

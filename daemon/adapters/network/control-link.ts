@@ -91,7 +91,7 @@ export class ControlLink {
     }
     // A peer that never reads takes our memory, so it loses its connection, not only the stream.
     if (this.#stream.status === 'aborted' && !this.#closed) {
-      this.connection.abort(new Error('the peer does not read'));
+      this.connection.abort(new Error('the peer is not reading'));
     }
     return isSent;
   }
@@ -124,11 +124,11 @@ export class ControlLink {
 
   #take(message: PeerMessage): boolean {
     if (this.#hello === undefined) {
-      if (message.kind !== 'hello') throw new Error(`it said ${message.kind} before hello`);
+      if (message.kind !== 'hello') throw new Error(`it sent ${message.kind} before hello`);
       this.#hello = message;
       return this.#events.hello(this, message);
     }
-    if (message.kind === 'hello') throw new Error('it said hello twice');
+    if (message.kind === 'hello') throw new Error('it sent hello twice');
     this.#events.message(this, message);
     return true;
   }

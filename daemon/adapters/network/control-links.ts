@@ -133,7 +133,7 @@ export class ControlLinks {
   accept(stream: Stream, connection: Connection): void {
     const peer = connection.remotePeer.toString();
     if (this.#options.gate.roleOf(peer) === undefined || peer > this.#self) {
-      stream.abort(new Error('this stream is not for that peer to open'));
+      stream.abort(new Error('that peer may not open this stream'));
       return;
     }
     const present = this.#links.get(peer);
@@ -211,7 +211,7 @@ export class ControlLinks {
       heard: nothing,
       ended: nothing,
     });
-    setTimeout(() => connection.abort(new Error('a twin')), REFUSAL_MS).unref();
+    setTimeout(() => connection.abort(new Error('duplicate identity')), REFUSAL_MS).unref();
     this.#options.twin(present.peer, hostOf(connection));
   }
 
@@ -320,7 +320,7 @@ export class ControlLinks {
     const age = Date.now() - connection.timeline.open;
     const member = gate.roleOf(peer) !== undefined;
     const tooOld = member ? !this.#links.has(peer) && age > HELLO_MS_MAX : age > STRANGER_MS_MAX;
-    if (!gate.admits(peer) || tooOld) connection.abort(new Error('the peer has no business here'));
+    if (!gate.admits(peer) || tooOld) connection.abort(new Error('the peer is not authorized'));
     else this.#tryOpen(connection);
   }
 }
@@ -336,14 +336,14 @@ function whyNot(own: Hello, other: Hello): string | undefined {
   const version = whyOtherVersion(own, other);
   if (version !== undefined) return version;
   if (own.contract !== other.contract)
-    return `its numbers follow ${other.contract}, ours ${own.contract}`;
+    return `its numerics contract is ${other.contract}, ours is ${own.contract}`;
   return own.selfTests === other.selfTests ? undefined : whyOtherKernels(own, other);
 }
 
 function whyTwin(host: string): string {
   return (
-    `this machine has the identity of the one at ${host}, as a copy of its disk or data directory has; ` +
-    'with a new invite it gets its own: quantd join TOKEN --new-identity'
+    `this machine has the same identity as the one at ${host}, probably from a copied disk or data directory; ` +
+    'create its own with a new invite: quantd join TOKEN --new-identity'
   );
 }
 

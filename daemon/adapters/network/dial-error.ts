@@ -33,7 +33,7 @@ export class CallError extends Error {
     const parts = address.getComponents();
     const [host, port] = parts.map(({ value = '' }) => value);
     const key = parts.find(({ name }) => name === 'hole')?.value;
-    if (key !== undefined) this.address = `place ${key.slice(0, 8)}… of the directory`;
+    if (key !== undefined) this.address = `DHT address ${key.slice(0, 8)}…`;
     else this.address = host?.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
     const isTold = cause instanceof WayError;
     this.obstacle = isTold ? 'told' : isTimeout ? 'silent' : obstacleOf(cause, this.message);
@@ -59,9 +59,9 @@ export class DialError extends Error {
       ['shut', `${at('shut')} answers, but does not let this machine in`],
       ['closed', `nothing listens at ${at('closed')}`],
       ['silent', `no answer from ${at('silent')}`],
-      ['noWay', `no way from here to ${at('noWay')}`],
+      ['noWay', `no route to ${at('noWay')}`],
       ['told', calls.find(({ obstacle }) => obstacle === 'told')?.message ?? ''],
-      ['unasked', 'only with --internet does quantd look for it in other homes'],
+      ['unasked', 'quantd looks for it on other networks only with --internet'],
     ];
     const said = sentences.filter(([obstacle]) => at(obstacle) !== '').map(([, text]) => text);
     super(said.join('; ') || errors.map(String).join('; '));

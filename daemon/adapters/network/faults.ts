@@ -7,12 +7,12 @@ export const networkFaults = inArea('cluster', {
     code: 'QD-8120',
     exit: exitCodes.environment,
     what: 'the port for other machines cannot be opened',
-    hint: 'name another address with --listen, or stop the program that uses this one: `ss -ltnp` shows it',
+    hint: 'choose another address with --listen, or stop the program that uses this one: `ss -ltnp` shows it',
   },
   badAddress: {
     code: 'QD-8121',
     exit: exitCodes.usage,
-    what: 'an address of a peer cannot be read',
+    what: 'invalid peer address',
     hint: 'addresses look like /ip4/192.168.1.20/tcp/4001; `quantd status` on that machine shows its own',
   },
   unreachable: {
@@ -24,8 +24,8 @@ export const networkFaults = inArea('cluster', {
   noAnswer: {
     code: 'QD-8123',
     exit: exitCodes.network,
-    what: 'a peer gave no answer',
-    hint: 'look at the log of `quantd up` on that machine: it says why it refused',
+    what: 'a peer did not answer',
+    hint: 'check the log of `quantd up` on that machine: it says why it refused',
   },
   noSource: {
     code: 'QD-8124',

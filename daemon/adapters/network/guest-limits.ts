@@ -37,7 +37,7 @@ export function limitGuests(
     const isFull =
       owners.length > GUEST_CONNECTIONS_MAX ||
       owners.filter((each) => each === owner).length > most;
-    if (isFull) connection.abort(new Error('there is no place for another guest'));
+    if (isFull) connection.abort(new Error('the guest limit is reached'));
   });
 }
 

@@ -81,7 +81,7 @@ describe('on the control stream', () => {
   test('a message before hello', async () => {
     const met = await meeting();
     (await open(met, CONTROL)).send(frame({ kind: 'release', id: 0 }));
-    await cutOff(met, 'it said release before hello');
+    await cutOff(met, 'it sent release before hello');
   });
 
   test('hello twice', async () => {
@@ -89,7 +89,7 @@ describe('on the control stream', () => {
     const stream = await open(met, CONTROL);
     stream.send(frame(madeHello));
     stream.send(frame(madeHello));
-    await cutOff(met, 'it said hello twice');
+    await cutOff(met, 'it sent hello twice');
   });
 
   test('a frame longer than the limit, by its length alone', async () => {

@@ -234,7 +234,7 @@ function identityOf(identity: Uint8Array): PrivateKey {
   } catch (cause) {
     throw new FaultError(networkFaults.badIdentity, {}, { cause });
   }
-  throw new FaultError(networkFaults.badIdentity, { why: 'it is no Ed25519 key' });
+  throw new FaultError(networkFaults.badIdentity, { why: 'it is not an Ed25519 key' });
 }
 
 // Member registrar: lets a libp2p service reach members only.
@@ -255,7 +255,7 @@ function membersOnly(registrar: Registrar, gate: Gate): Registrar {
         (stream, connection) =>
           isMember(connection.remotePeer)
             ? handler(stream, connection)
-            : stream.abort(new Error('not a protocol for that peer')),
+            : stream.abort(new Error('that peer may not use this protocol')),
         options,
       ),
     register: (protocol, topology, options) =>

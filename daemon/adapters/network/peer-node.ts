@@ -292,5 +292,5 @@ function isLoopback(address: string): boolean {
 }
 
 function refuse(stream: Stream): void {
-  stream.abort(new Error('not a protocol for that peer'));
+  stream.abort(new Error('that peer may not use this protocol'));
 }

@@ -165,7 +165,7 @@ describe('a source that is wrong', () => {
   test('nobody to ask', async () => {
     const [first] = await star(1);
     const pull = first.network.pull([first.self], blobOf(1), new Uint8Array(1), { signal: never });
-    await expect(pull).rejects.toThrow('there is nobody to ask');
+    await expect(pull).rejects.toThrow('no peer has the data');
   });
 
   test('a provider that throws ends its stream, not the node', async () => {

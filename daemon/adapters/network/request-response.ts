@@ -68,7 +68,8 @@ export class Questions {
       const from = connection.remotePeer.toString();
       const timer = setTimeout(() => stream.abort(new Error('too slow')), REQUEST_MS_MAX);
       try {
-        if (!this.#gate.mayUse(from, access)) throw new Error('not a question for that peer');
+        if (!this.#gate.mayUse(from, access))
+          throw new Error('that peer may not send this request');
         const request = await oneFrame(stream);
         clearTimeout(timer);
         const answer = await answerer(from, request);
@@ -109,7 +110,7 @@ export class Questions {
     signal: AbortSignal,
   ): Promise<Uint8Array> {
     let stream: Stream | undefined;
-    const stop = (): void => stream?.abort(new Error('asked no more'));
+    const stop = (): void => stream?.abort(new Error('the request was cancelled'));
     signal.addEventListener('abort', stop);
     try {
       stream = await connection.newStream(protocol, { signal });
@@ -121,13 +122,13 @@ export class Questions {
       throw new FaultError(networkFaults.noAnswer, { key, why: reasonOf(cause) }, { cause });
     } finally {
       signal.removeEventListener('abort', stop);
-      if (stream?.status === 'open') stream.abort(new Error('the answer is here'));
+      if (stream?.status === 'open') stream.abort(new Error('the response was received'));
     }
   }
 
   #hangUp(peer: PeerId): void {
     for (const connection of connectionsTo(this.#libp2p, peer)) {
-      connection.abort(new Error('all is asked'));
+      connection.abort(new Error('the request is complete'));
     }
   }
 }
@@ -153,5 +154,5 @@ async function oneFrame(stream: Stream): Promise<Uint8Array> {
 
 async function firstOf(frames: AsyncIterable<Chunk>): Promise<Uint8Array> {
   for await (const frame of frames) return Uint8Array.from(frame.subarray());
-  throw new Error('nothing was said');
+  throw new Error('no message was received');
 }

@@ -63,10 +63,12 @@ export class PackageServer {
   #answer({ method, url, socket }: IncomingMessage, response: ServerResponse): void {
     const { name, bytes } = this.#package;
     if (!(method === 'GET' || method === 'HEAD') || url !== `/${name}`) {
-      response.writeHead(404, { 'content-type': 'text/plain' }).end(`Here is /${name} alone.\n`);
+      response
+        .writeHead(404, { 'content-type': 'text/plain' })
+        .end(`Only /${name} is served here.\n`);
       return;
     }
-    this.#log.write('info', `${socket.remoteAddress} fetches ${name}`);
+    this.#log.write('info', `${socket.remoteAddress} is downloading ${name}`);
     const headers = { 'content-type': 'application/gzip', 'content-length': bytes.length };
     response.writeHead(200, headers).end(method === 'GET' ? bytes : undefined);
   }

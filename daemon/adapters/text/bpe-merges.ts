@@ -46,7 +46,7 @@ export function openMerger(options: MergerOptions): Merge {
 /** @throws FaultError QD-8431 */
 export function refuseLongRun(run: string, most = RUN_CHARACTERS_MAX): void {
   if (run.length <= most) return;
-  const why = `it begins with ${JSON.stringify(run.slice(0, 20))} and has ${run.length} characters, where ${most} are allowed`;
+  const why = `it starts with ${JSON.stringify(run.slice(0, 20))} and has ${run.length} characters, but the limit is ${most}`;
   throw new FaultError(textFaults.longRun, { why });
 }
 

@@ -42,7 +42,7 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
       );
       if (typeof value !== 'string') throw new FaultError(textFaults.badTemplate);
       if (value.length > RENDERED_CHARACTERS_MAX) {
-        const why = `${value.length} characters, where ${RENDERED_CHARACTERS_MAX} are allowed`;
+        const why = `${value.length} characters, but the limit is ${RENDERED_CHARACTERS_MAX}`;
         throw new FaultError(textFaults.renderedTooLong, { why });
       }
       // Half a surrogate pair is not text, but slicing inside the template may leave one.

@@ -44,13 +44,13 @@ const tomlFaults = {
   notUtf8: {
     code: 'QD-5401',
     exit: exitCodes.usage,
-    what: 'a recipe is not text in UTF-8 or UTF-16',
+    what: 'a recipe is not UTF-8 or UTF-16 text',
     hint: 'save it as UTF-8',
   },
   notToml: {
     code: 'QD-5402',
     exit: exitCodes.usage,
     what: 'a recipe cannot be read as TOML',
-    hint: 'correct this line; quantd recipe show Q4_K_M prints a recipe that is right',
+    hint: 'correct this line; quantd recipe show Q4_K_M prints a valid recipe',
   },
 } as const satisfies Record<string, FaultKind>;

@@ -20,7 +20,7 @@ export function parseYaml(text: string): unknown {
       const keys = new Set<unknown>();
       for (const { key } of items) {
         const name = isScalar(key) ? key.value : key;
-        if (keys.has(name)) throw new Error(`the key ${String(name)} stands twice`);
+        if (keys.has(name)) throw new Error(`the key ${String(name)} appears twice`);
         keys.add(name);
       }
     },
@@ -34,7 +34,7 @@ function checkDepth(text: string): void {
   for (const word of new Lexer().lex(text)) {
     for (const _ of parser.next(word));
     if (parser.stack.length > DEPTH_MAX) {
-      throw new Error(`more than ${DEPTH_MAX} levels inside each other`);
+      throw new Error(`more than ${DEPTH_MAX} levels of nesting`);
     }
   }
 }

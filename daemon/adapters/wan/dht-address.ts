@@ -20,7 +20,7 @@ registry.addProtocol({
   valueToBytes: (text) => Uint8Array.from(Buffer.from(text, 'hex')),
   bytesToValue: (bytes) => Buffer.from(bytes).toString('hex'),
   validate: (text) => {
-    if (!/^[0-9a-f]{64}$/.test(text)) throw new Error('a place has 64 hex digits');
+    if (!/^[0-9a-f]{64}$/.test(text)) throw new Error('a DHT address has 64 hex digits');
   },
 });
 

@@ -254,16 +254,16 @@ class DhtConnection extends AbstractMultiaddrConnection {
 // DHT error: says why the directory led to no connection, and what the user can do.
 
 const FORWARD = 'forward a TCP port on one of them, and use --listen and --announce there';
-const BLOCKED = ['the two routers let no packets of the other through', FORWARD] as const;
+const BLOCKED = ['hole punching between the two routers failed', FORWARD] as const;
 
 const ways: Readonly<Record<string, readonly [why: string, hint: string]>> = {
   PEER_NOT_FOUND: [
-    'the directory does not know that machine',
-    'is it online, and does quantd up --internet run there?',
+    'that machine was not found in the DHT',
+    'is it online, and is quantd up --internet running there?',
   ],
   PEER_CONNECTION_FAILED: [
-    'that machine gives no answer, as to one without its network key',
-    'is it online? If it is, the key has changed: quantd invite makes a new invite there',
+    'that machine does not answer; the network key may be wrong',
+    'is it online? If it is, the key has changed: run quantd invite there for a new invite',
   ],
   HOLEPUNCH_ABORTED: BLOCKED,
   HOLEPUNCH_PROBE_TIMEOUT: BLOCKED,
@@ -271,11 +271,14 @@ const ways: Readonly<Record<string, readonly [why: string, hint: string]>> = {
   REMOTE_ABORTED: BLOCKED,
   REMOTE_NOT_HOLEPUNCHING: BLOCKED,
   REMOTE_NOT_HOLEPUNCHABLE: BLOCKED,
-  HOLEPUNCH_DOUBLE_RANDOMIZED_NATS: ['both routers give each call another port', FORWARD],
+  HOLEPUNCH_DOUBLE_RANDOMIZED_NATS: [
+    'both routers use a different port for each connection (symmetric NAT)',
+    FORWARD,
+  ],
 };
 const unanswered = [
-  'the directory does not answer',
-  'is this machine online? Where its network lets no UDP out, forward a TCP port on the other router, and use --listen and --announce there',
+  'the DHT does not answer',
+  'is this machine online? If its network blocks outgoing UDP, forward a TCP port on the other router, and use --listen and --announce there',
 ] as const;
 
 /**

@@ -12,19 +12,19 @@ export const wanFaults = inArea('cluster', {
   forbidden: {
     code: 'QD-8282',
     exit: exitCodes.usage,
-    what: 'QUANTD_DHT forbids the public directory on this machine',
-    hint: 'name a directory of your own: --dht HOST:PORT',
+    what: 'QUANTD_DHT forbids the public DHT on this machine',
+    hint: 'use your own DHT node: --dht HOST:PORT',
   },
   badDirectory: {
     code: 'QD-8283',
     exit: exitCodes.usage,
-    what: 'the directory cannot be found by its address',
-    hint: 'write it as 203.0.113.7:49737; it has IPv4 alone',
+    what: 'the address of the DHT node cannot be resolved',
+    hint: 'write it as 203.0.113.7:49737; only IPv4 is supported',
   },
   badWords: {
     code: 'QD-8284',
     exit: exitCodes.usage,
-    what: 'these are not the words that the other machine has shown',
+    what: 'these are not the words that the other machine showed',
     hint: 'type all three as quantd up --internet --word printed them: quantd join --word "…"',
   },
 });

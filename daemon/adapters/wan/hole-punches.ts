@@ -45,7 +45,7 @@ export class HolePunches {
       signal.addEventListener('abort', stop, { once: true });
       punch.then(resolve, reject).finally(() => signal.removeEventListener('abort', stop));
     });
-    if (this.#open.get(key) !== punch) throw new Error('another call has taken the connection');
+    if (this.#open.get(key) !== punch) throw new Error('another dial has taken the connection');
     this.#open.delete(key);
     return socket;
   }
@@ -102,7 +102,7 @@ export class HolePunches {
 
 function opened(socket: DhtSocket, milliseconds: number): Promise<DhtSocket> {
   return new Promise((resolve, reject) => {
-    const late = setTimeout(() => socket.destroy(new Error('no way was found')), milliseconds);
+    const late = setTimeout(() => socket.destroy(new Error('no route was found')), milliseconds);
     socket.once('open', () => {
       clearTimeout(late);
       resolve(socket);

@@ -91,10 +91,10 @@ test('a machine that begins before its directory is found soon after that', {
   const options = { identity: member.identity, networkKeys: [{ epoch: 1, key: madeKey(1) }] };
   const { listen, transports = [] } = internet.through({ ...options, listen: ['none'] });
   const node = await loopbackNode(member, [member], { listen: listen.slice(1), transports });
-  expect(said.at(-1)).toContain('the directory does not answer yet');
+  expect(said.at(-1)).toContain('the DHT does not answer yet');
   const late = await makeDirectory(port);
   try {
-    await vi.waitFor(() => expect(said.at(-1)).toContain('answers now'), { timeout: 60_000 });
+    await vi.waitFor(() => expect(said.at(-1)).toContain('is reachable now'), { timeout: 60_000 });
   } finally {
     await node.stop();
     await internet.close();
@@ -188,5 +188,5 @@ test('the public directory is not asked where it is forbidden, nor any where nob
   // Where no other address leads it is needed, and that is said.
   await expect(unwanted.openFor([place])).rejects.toMatchObject({ kind: { code: 'QD-8282' } });
   await unwanted.openFor([`/ip4/127.0.0.1/udp/${directory.node.split(':')[1]}${place}`]);
-  expect(said).toEqual([expect.stringContaining(`the directory at ${directory.node}`)]);
+  expect(said).toEqual([expect.stringContaining(`the DHT at ${directory.node}`)]);
 });

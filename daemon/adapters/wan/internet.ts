@@ -86,11 +86,8 @@ export class Internet {
     if (nodes.length === 0 && this.#options.isPublicForbidden) {
       throw new FaultError(wanFaults.forbidden);
     }
-    const where =
-      nodes.length > 0 ? `the directory at ${nodes.join(', ')}` : 'a public directory (hyperdht)';
-    this.#options.say(
-      `${where} helps the machines to find each other, and learns this one's IP address`,
-    );
+    const where = nodes.length > 0 ? `the DHT at ${nodes.join(', ')}` : 'a public DHT (hyperdht)';
+    this.#options.say(`${where} helps machines find each other, and learns this one's IP address`);
     const directory = openDirectory(packages.hyperdht, nodes);
     this.#open = { ...packages, nodes, directory, known: new Set() };
   }
@@ -139,8 +136,8 @@ export class Internet {
               onHeard: (isHeard) =>
                 this.#options.say(
                   isHeard
-                    ? 'the directory answers now, and machines elsewhere find this one'
-                    : 'the directory does not answer yet; machines elsewhere cannot find this one until it does',
+                    ? 'the DHT is reachable now, and machines elsewhere can find this one'
+                    : 'the DHT does not answer yet; machines elsewhere cannot find this one until it does',
                 ),
             },
             logger.forComponent('quantd:hole'),

@@ -27,8 +27,8 @@ export async function keyOfWords(text: string): Promise<Uint8Array> {
   const words = text.toLowerCase().match(/[a-z]+/g) ?? [];
   const unknown = words.find((word) => !wordlist.includes(word));
   if (unknown !== undefined || words.length !== WORDS) {
-    const count = `there are ${WORDS} words, not ${words.length}`;
-    const why = unknown === undefined ? count : `"${unknown.slice(0, 40)}" is none of them`;
+    const count = `expected ${WORDS} words, got ${words.length}`;
+    const why = unknown === undefined ? count : `"${unknown.slice(0, 40)}" is not in the word list`;
     throw new FaultError(wanFaults.badWords, { why });
   }
   return new Promise((resolve, reject) => {

@@ -271,14 +271,14 @@ test('a record that tells of other outputs than the lockfile is refused', async 
     ],
     [/twice/, encodeRemoteOutputs({ release: RELEASE, outputs: [first, first] })],
     [
-      /is no name/,
+      /is not an? \w+ name/,
       encodeRemoteOutputs({ release: RELEASE, outputs: [{ ...first, file: '../x' }] }),
     ],
     [
-      /no line/,
+      /not a line/,
       encodeRemoteOutputs({ release: RELEASE, outputs: [{ ...first, machine: '\u001b[2J' }] }),
     ],
-    [/is no name/, encodeRemoteOutputs({ release: '..', outputs: [first] })],
+    [/is not an? \w+ name/, encodeRemoteOutputs({ release: '..', outputs: [first] })],
     [/at least|>=1|small/i, encodeRemoteOutputs({ release: RELEASE, outputs: [] })],
   ];
   for (const [why, record] of records) {

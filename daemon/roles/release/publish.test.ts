@@ -262,7 +262,7 @@ test('folders that are not as they should be', async () => {
   expect(await faultOf()).toMatch(/QD-6302.*x.gguf.part/);
   rmSync(join(folder, 'x.gguf.part'));
   symlinkSync('/etc/hostname', join(folder, 'hostname'));
-  expect(await faultOf()).toMatch(/QD-6305.*leads out/);
+  expect(await faultOf()).toMatch(/QD-6305.*points outside/);
   expect(writes()).toEqual([]);
 });
 
