@@ -1,7 +1,7 @@
 // Picks the kernels. A new instruction set is one row below and one list of flags in the build.
 //
 // The CPU checks live here, not beside the kernels: this file is compiled for every CPU, so
-// asking "can you run AVX-512?" never needs AVX-512 to answer.
+// detecting AVX-512 never requires AVX-512.
 #include "dispatch.h"
 
 #include <string.h>
@@ -32,7 +32,7 @@ struct Features {
 
 bool Has(uint32_t bits, uint32_t wanted) { return (bits & wanted) == wanted; }
 
-// Linux keeps no room for tiles where a thread is put aside until a process asks for it.
+// Linux does not save AMX tile state on a context switch until the process requests it.
 bool AskForTiles() {
 #if defined(__linux__)
   constexpr int kRequestPermission = 0x1023;
@@ -100,7 +100,7 @@ bool HasCrcInstructions() {
 
 #endif
 
-// What FeignCpuWithout was told.
+// The argument of FeignCpuWithout.
 const char* feigned_lacks = "";
 
 bool IsFeignedLack(const char* set) {

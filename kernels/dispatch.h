@@ -1,4 +1,4 @@
-// Dispatch: which kernels this CPU runs, and which of them are used.
+// Detects which kernels this CPU supports, and chooses the ones to use.
 #ifndef QUANTD_DISPATCH_H_
 #define QUANTD_DISPATCH_H_
 
@@ -8,30 +8,31 @@
 
 namespace quantd {
 
-// The fastest table that was built and that this CPU runs, or the one called `forced`; null when
-// that one was not built or does not run here.
+// The fastest table that was built and that this CPU supports, or the one called `forced`; null
+// when that one was not built or does not run here.
 const Kernels* PickKernels(const char* forced);
 
-// Every table that was built and that this CPU runs, fastest first, ended by null.
+// Every table that was built and that this CPU supports, fastest first, null-terminated.
 const Kernels* const* RunnableKernels();
 
-// Every table that was built and that this CPU does not run, fastest first, ended by null.
+// Every table that was built and that this CPU does not support, fastest first, null-terminated.
 const Kernels* const* LackingKernels();
 
 // Whether this CPU runs code that was compiled for `set`, built or not.
 bool CpuRuns(const char* set);
 
-// Every SHA-256 code that this CPU runs, fastest first, `count` of them.
+// Every SHA-256 implementation that this CPU supports, fastest first, `count` of them.
 const Sha256Code* RunnableSha256(size_t* count);
 
-// The same of checksums.
+// The same for checksums.
 const ChecksumCode* RunnableChecksums(size_t* count);
 
-// The name of the SHA-256 code that was built and that this CPU does not run, or null.
+// The name of the SHA-256 implementation that was built and that this CPU does not support, or
+// null.
 const char* LackingSha256();
 
-// From here on the CPU lacks `sets`, names with commas between them (`avx512,sha-ni`), or nothing
-// if that is null. For the programs that check and measure, before they ask anything else.
+// Pretends from now on that the CPU lacks `sets`, a comma-separated list (`avx512,sha-ni`), or
+// nothing if null. For the check and bench programs, before any other call.
 void FeignCpuWithout(const char* sets);
 
 }  // namespace quantd

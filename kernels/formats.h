@@ -1,4 +1,5 @@
-// Formats: how the elements of a row lie in a GGUF, one row of a table per block type.
+// The table of GGUF block formats: one entry per type, describing how a row's elements are laid
+// out.
 //
 //   block type id ──▶ FindFormat ──▶ Format   (read next: kernels.h; layouts: docs/formats/quantization.md)
 //
@@ -11,7 +12,7 @@
 
 namespace quantd {
 
-// The order of kFormats and of every kernel table: by id, but BF16 beside its kin.
+// The order of kFormats and of every kernel table: by id, but BF16 next to F32 and F16.
 enum FormatIndex : uint32_t {
   kF32,
   kF16,
@@ -47,13 +48,13 @@ enum FormatIndex : uint32_t {
 // Whether the blocks depend on an importance matrix, and whether they can be made without one.
 enum class Importance : uint8_t { kIgnored, kUsed, kRequired };
 
-// Which fields make a block worthless when they say "infinite" or "no number".
+// Which fields make a block invalid when they are infinite or NaN.
 enum class Check : uint8_t {
   kNothing,      // Every bit pattern is a number.
   kElement,      // The one element is stored as a number.
   kHalves,       // Half-precision scales at check_at[0 .. checked).
   kFourNibbles,  // A half whose nibbles are the top ones of four words from check_at[0] on.
-  kPowerOfTwo,   // The byte at check_at[0] is an exponent; 255 is no number.
+  kPowerOfTwo,   // The byte at check_at[0] is an exponent; 255 is NaN.
 };
 
 struct Format {

@@ -9,7 +9,7 @@
 namespace quantd {
 namespace {
 
-// Whether the scale that is spread over the top nibbles of four words is infinite or no number.
+// Whether the scale that is spread over the top nibbles of four words is infinite or NaN.
 bool IsBadSpreadHalf(const uint8_t* words) {
   uint32_t bits = 0;
   for (int i = 0; i < 4; ++i) bits |= (LoadU16(words + 2 * i) >> 12 & 15u) << 4 * i;
@@ -47,8 +47,8 @@ StoredRows StoredOf(const QuantizeRequest& request) {
   return {coding, request.rows, request.source, scales, &request.grid, request.grid_row};
 }
 
-// Makes a span's blocks in every format, and finds the first element that one could not store.
-// Returns false when there is one.
+// Quantizes a span in every format, and finds the first element that one could not store. Returns
+// false when there is one.
 bool MakeSpan(const Kernels& kernels, const QuantizeRequest& request, const Span& span,
               const float* values, Failure& failure) {
   const size_t count = span.rows * span.columns;
@@ -135,7 +135,7 @@ void HashSpan(const Sha256Code& sha256, const QuantizeRequest& request, const Sp
 }
 
 // The next span from `start`: as many whole rows as fit, or a piece of a row that does not. With
-// importance or a form a row is never cut.
+// importance or a form a row is never split.
 Span NextSpan(const QuantizeRequest& request, size_t start) {
   const size_t left = request.rows * request.columns - start;
   if (request.columns > kSpanElements) {
@@ -162,7 +162,7 @@ void ReadEightBit(const QuantizeRequest& request, size_t element, size_t count, 
   }
 }
 
-// The elements of a span as they are wanted, whatever the order in which their rows lie.
+// The elements of a span as they are wanted, whatever the order in which their rows are stored.
 void ReadSpan(const Kernels& kernels, const QuantizeRequest& request, const Span& span,
               float* values) {
   if (!request.form.IsPlain()) {
@@ -186,7 +186,7 @@ void ReadSpan(const Kernels& kernels, const QuantizeRequest& request, const Span
   }
 }
 
-// Chooses the finished blocks of a target again, some rows at a time.
+// Refines the finished blocks of a target, a few rows at a time.
 void Refine(const Kernels& kernels, const QuantizeRequest& request, const Target& target,
             const std::function<bool()>& goes_on) {
   const Format& format = kFormats[target.format];
@@ -261,7 +261,8 @@ QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
     const size_t bad =
         kernels.find_non_finite[kF32](reinterpret_cast<const uint8_t*>(scratch.data()), size);
     if (bad < size) return fail(Outcome::kSourceNotFinite, start + bad, 0);
-    // What is no number is the better news, so the rest is looked at even when nothing is made.
+    // A non-finite input is the more useful error, so the rest is scanned even when nothing is
+    // quantized.
     if (!failed) {
       failed = !MakeSpan(kernels, request, span, scratch.data(), failure);
     }

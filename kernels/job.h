@@ -1,4 +1,4 @@
-// Job: rows of a source to blocks of every wanted format, with their digests.
+// A quantization job: converts source rows to blocks of every requested format, with their digests.
 //
 //   source bytes ──▶ finite? ──▶ span by span: float (and importance) ──▶ blocks ──▶ valid?
 //                                                                             ──▶ SHA-256
@@ -19,8 +19,8 @@
 
 namespace quantd {
 
-// The floats of one span: 128 KiB, which stays in a core's second-level cache while several
-// formats are made of it.
+// The floats of one span: 128 KiB, which stays in a core's L2 cache while several formats are made
+// of it.
 inline constexpr size_t kSpanElements = 32768;
 static_assert(kSpanElements % kBlockElementsMax == 0);
 
@@ -30,7 +30,7 @@ inline constexpr size_t kWeightedColumnsMax = 1 << 20;
 struct Target {
   uint32_t format;  // Index into kFormats.
   uint8_t* into;    // Exactly the bytes of the rows in this format.
-  bool is_refined = false;  // Only if the format IsRefinable and the request has moments.
+  bool is_refined = false;  // Only if the format IsRefinable and there is a Gram matrix.
 };
 
 struct QuantizeRequest {
@@ -38,20 +38,20 @@ struct QuantizeRequest {
   uint32_t format;  // Of the source: index into kFormats.
   size_t rows;
   size_t columns;  // A whole number of blocks of the source and of every target.
-  // Where it is not 0, the rows of each head of so many lie in two halves, which are taken in turn:
-  // 0, head_rows / 2, 1, head_rows / 2 + 1, … It is even and divides the rows.
+  // If not 0, each head of this many rows has two halves, which are interleaved: 0, head_rows / 2,
+  // 1, head_rows / 2 + 1, … It is even and divides the rows.
   size_t head_rows;
-  // (columns), or null. Where it is given, columns <= kWeightedColumnsMax.
+  // (columns), or null. If given, columns <= kWeightedColumnsMax.
   const float* importance;
   // Each has a kernel (FindQuantizer).
   std::vector<Target> targets;
-  // Where it has factors, the source is of eight bits and counts as `format`, BF16; the first row is
-  // `grid_row` of the matrix that they belong to.
+  // If it has factors, the source is FP8 and counts as `format`, BF16; the first row is `grid_row`
+  // of the matrix that they belong to.
   FactorGrid grid = {};
   size_t grid_row = 0;
-  // Not together with head_rows. Scales that lie apart follow the rows.
+  // Not together with head_rows. Scales that are apart follow the rows.
   StoredForm form = {};
-  // Of GramBytes, or null. Where they are given, columns <= kWeightedColumnsMax.
+  // Of GramBytes, or null. If given, columns <= kWeightedColumnsMax.
   const uint8_t* gram = nullptr;
 };
 
@@ -63,13 +63,13 @@ struct Sum {
   uint8_t bytes[kChecksumBytes];
 };
 
-// What bytes are digested with.
+// The hash implementations to use.
 struct DigestCodes {
   const Sha256Code& sha256;
   const ChecksumCode& checksum;
 };
 
-// What a thread does between two spans, some thousand times a second.
+// What a thread does between two spans, a few thousand times a second.
 struct Between {
   virtual ~Between() = default;
   virtual void Run() = 0;
@@ -95,15 +95,15 @@ struct QuantizeReply {
   double hash_share = 0;  // Of the time that the job took.
 };
 
-// The kernel for a format with or without importance at hand, null when there is none. Formats
+// The kernel for a format with or without importance available, null when there is none. Formats
 // that ignore importance have one kernel for both.
 QuantizeRows FindQuantizer(const Kernels& kernels, uint32_t format, bool weighted);
 
-// The index of the first block that is worthless: a scale, or the number itself, is infinite or no
-// number. `count` when there is none.
+// The index of the first block that is invalid: a scale, or the number itself, is infinite or NaN.
+// `count` when there is none.
 size_t FindBadBlock(const Kernels& kernels, uint32_t format, const uint8_t* blocks, size_t count);
 
-// scratch grows to the floats of one span. Looks at `stop` between spans.
+// scratch grows to the floats of one span. Checks `stop` between spans.
 QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
                           const QuantizeRequest& request, std::vector<float>& scratch,
                           const std::atomic<bool>& stop, Between* between = nullptr);

@@ -1,4 +1,4 @@
-// Kernels: the table that every instruction set fills, and the names of those tables.
+// The kernel table that every instruction set fills, and the names of those tables.
 //
 //   Kernels::make[format].plain(values, rows, columns, null, into)
 //   Kernels::make[format].weighted(values, rows, columns, importance, into)
@@ -12,14 +12,14 @@
 
 namespace quantd {
 
-// values (rows, columns), back to back; columns is a whole number of blocks; `into` receives the
-// rows' blocks back to back. importance (columns): how much each column counts, the same for
-// every row; finite and not negative; null where all count alike. With importance some formats
-// look at the whole row a block lies in; without it no block depends on another.
+// values (rows, columns), back to back; columns is a multiple of the block size; `into` receives
+// the rows' blocks back to back. importance (columns): how much each column counts, the same for
+// every row; finite and not negative; null where all count equally. With importance some formats
+// look at the whole row a block is in; without it no block depends on another.
 //
 // Returns rows * columns, or the index of the first element of the first block that cannot be
-// made (only codebook formats know such blocks, at magnitudes above about 1e12): the blocks
-// before it are made, those from it on are unspecified.
+// quantized (only codebook formats have such blocks, at magnitudes above about 1e12): the blocks
+// before it are valid, those from it on are unspecified.
 using QuantizeRows = size_t (*)(const float* values, size_t rows, size_t columns,
                                 const float* importance, uint8_t* into);
 
@@ -30,24 +30,24 @@ using DequantizeBlocks = void (*)(const uint8_t* blocks, size_t count, float* in
 // The index of the first element that is infinite or NaN; `count` when there is none.
 using FindNonFinite = size_t (*)(const uint8_t* source, size_t count);
 
-// Numbers from one row of a square of moments to the next: no power of two, for the caches.
+// Row stride of a Gram matrix: not a power of two, to avoid cache conflicts.
 inline constexpr size_t kRefinedStride = kBlockElementsMax + 16;
 
-// A run of at most kBlockElementsMax columns of some rows, whose blocks are chosen again (refine.h).
+// A run of at most kBlockElementsMax columns of some rows, whose blocks are refined (refine.h).
 struct DescentRequest {
   uint32_t format;
   size_t rows;
   size_t columns;
   const float* gram;  // (columns, kRefinedStride): of these columns with each other.
-  const float* slopes;   // (rows, kBlockElementsMax): the errors of whole rows times the moments.
+  const float* slopes;   // (rows, kBlockElementsMax): the errors of whole rows times G.
   float* errors;         // (rows, error_stride); they follow the blocks.
   size_t error_stride;
   uint8_t* blocks;
   size_t row_bytes;
 };
 
-// How the blocks of a format are made; often both are the same function. Null: there is no such
-// kernel. Formats that ignore importance have no weighted one, formats that require it no plain.
+// The quantizers of a format; often both are the same function. Null: there is no such kernel.
+// Formats that ignore importance have no weighted one, formats that require it no plain.
 struct Quantizer {
   QuantizeRows plain;
   QuantizeRows weighted;

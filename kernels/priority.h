@@ -1,4 +1,4 @@
-// Priority: threads that compute stand back behind everything that someone waits for.
+// Lowers the priority of compute threads below anything interactive.
 #ifndef QUANTD_PRIORITY_H_
 #define QUANTD_PRIORITY_H_
 
@@ -11,15 +11,15 @@
 namespace quantd {
 namespace {
 
-// Below the event loop and everything interactive, above what calls itself idle.
+// Below the event loop and everything interactive, above idle-priority work.
 [[maybe_unused]] constexpr int kNiceness = 10;
-// Of who works for moments between two waits, and whom all the others wait for in the end.
+// For a thread that works briefly between waits, and that all others ultimately wait for.
 [[maybe_unused]] constexpr int kNicenessOfReader = 5;
 
-// Of the calling thread.
+// Applies to the calling thread.
 [[maybe_unused]] void LowerPriority([[maybe_unused]] int niceness = kNiceness) {
 #if defined(__linux__)
-  // On Linux niceness belongs to a thread. Failing to be polite is no reason to fail.
+  // On Linux niceness belongs to a thread. Failure to set it is ignored.
   const auto thread = static_cast<id_t>(syscall(SYS_gettid));
   [[maybe_unused]] const int ignored = setpriority(PRIO_PROCESS, thread, niceness);
 #endif

@@ -93,13 +93,13 @@ const MakeImportance kImportanceGenerators[kImportanceKinds] = {
     [](Random& r, size_t i, size_t count) { return i < count / 2 ? 0.0f : Square(r.Bell()); },
     [](Random&, size_t, size_t) { return 0.0f; },
     [](Random& r, size_t, size_t) { return Square(r.Bell()) * 1e-30f; },
-    // Every second sub-block counts for nothing.
+    // Every second sub-block has zero importance.
     [](Random& r, size_t i, size_t) { return i / 16 % 2 == 0 ? 0.0f : Square(r.Bell()); },
     // A few columns outweigh all others.
     [](Random& r, size_t, size_t) { return Square(r.Bell()) * (r.Below(40) == 0 ? 1e6f : 1.0f); },
 };
 
-// Takes the highest bit of its exponent from a half.
+// Clears the highest exponent bit of a half.
 void MakeHalfFinite(uint8_t* half) {
   StoreU16(half, static_cast<uint16_t>(LoadU16(half) & ~0x4000u));
 }

@@ -1,4 +1,4 @@
-// Samples: rows that the self-test, the check program and the bench feed to the kernels.
+// Generates the rows that the self-test, the check program and the bench feed to the kernels.
 //
 // Made of integer arithmetic and exact float operations alone, so that every machine makes the
 // same rows and a stored hash can judge it.

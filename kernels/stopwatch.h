@@ -1,4 +1,4 @@
-// Stopwatch: seconds since it was made.
+// Stopwatches: seconds since construction.
 #ifndef QUANTD_STOPWATCH_H_
 #define QUANTD_STOPWATCH_H_
 
@@ -8,7 +8,7 @@
 
 namespace quantd {
 
-// As a clock on the wall shows them.
+// Wall-clock time.
 class Stopwatch {
  public:
   double Seconds() const {
@@ -19,8 +19,8 @@ class Stopwatch {
   const std::chrono::steady_clock::time_point start_ = std::chrono::steady_clock::now();
 };
 
-// Those in which this thread had a core: what other programs do is not in them. Asking is a system
-// call, too slow for anything shorter than a job.
+// CPU time of this thread, which excludes other programs. Reading it is a system call, too slow for
+// anything shorter than a job.
 class CpuStopwatch {
  public:
   double Seconds() const { return Now() - start_; }

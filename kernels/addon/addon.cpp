@@ -1,12 +1,12 @@
-// The Node-API border: with addon-*.h the only place that knows JavaScript.
+// The Node-API binding: this folder is the only code that knows about JavaScript.
 //
 //   new Kernels({threads, isa?}) ──▶ quantize(job), sha256(bytes), sha256File(path), …  ──▶ promises
-//   lockFile(descriptor) ──▶ the error's number; 0 where it is ours until it is closed
+//   lockFile(descriptor) ──▶ errno, or 0 if the lock is held until the file is closed
 //
-// Every argument is checked here, because a kernel checks nothing: what is wrong rejects the
-// promise with a TypeError. Buffers are referenced while a task uses them; their owner must
-// neither write nor transfer them until the promise settles. Read next:
-// promises.h, quantize-tasks.h, digests.h, forward-pass.h.
+// Every argument is checked here, because a kernel checks nothing: an invalid one rejects the
+// promise with a TypeError. Buffers are referenced while a task uses them; their owner must neither
+// write nor transfer them until the promise settles. Read next: promises.h, quantize-tasks.h,
+// digests.h, forward-pass.h.
 #include <napi.h>
 #include <sys/file.h>
 #include <sys/mman.h>
@@ -24,7 +24,7 @@
 namespace quantd {
 namespace {
 
-// One pool and the table it works with.
+// A thread pool and its kernel table.
 class Border : public Promising<Border> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -88,7 +88,7 @@ class Border : public Promising<Border> {
     return {*sha256_, RunnableChecksums(&count)[0]};
   }
 
-  // An ArrayBuffer of so many zeros that begins with a page, for a disk to read and write directly.
+  // A zeroed, page-aligned ArrayBuffer of the given size, for direct I/O.
   Napi::Value Memory(const Napi::CallbackInfo& call) {
     const Napi::Env env = call.Env();
     size_t size = 0;
@@ -103,14 +103,14 @@ class Border : public Promising<Border> {
       return env.Undefined();
     }
 #ifdef MADV_HUGEPAGE
-    // Fewer faults, and fewer parts in what a disk is asked for. Only a wish.
+    // Fewer page faults, and fewer segments per disk request. Only a hint.
     madvise(memory, size, MADV_HUGEPAGE);
 #endif
     return Napi::ArrayBuffer::New(env, memory, size,
                                   [size](Napi::Env, void* data) { munmap(data, size); });
   }
 
-  // How far behind the beginning of a page an array lies.
+  // The offset of an array from the start of its page.
   Napi::Value PageOffset(const Napi::CallbackInfo& call) {
     Bytes bytes = {};
     const std::string wrong = ReadBytes(call[0], bytes);
@@ -135,7 +135,7 @@ class Border : public Promising<Border> {
     return Napi::String::New(call.Env(), wrong);
   }
 
-  // [{type, plain, weighted}]: what can be made without importance, and what makes use of it.
+  // [{type, plain, weighted}]: which types can be quantized without an imatrix, and which use one.
   static Napi::Array ListQuantizers(Napi::Env env, const Kernels& kernels) {
     auto list = Napi::Array::New(env);
     for (uint32_t format = 0; format < kFormatCount; ++format) {
@@ -180,9 +180,9 @@ class Border : public Promising<Border> {
     return call.Env().Undefined();
   }
 
-  // More than a task ever needs; it keeps sizes far from what overflows.
+  // More than a task ever needs; keeps sizes far from overflow.
   static constexpr double kMemoryMax = 1099511627776.0;  // 2^40.
-  // Of the disk's blocks, which pages are a multiple of.
+  // The disk block size, of which the page size is a multiple.
   static constexpr uintptr_t kPageBytes = 4096;
 
   const Kernels* kernels_ = nullptr;
@@ -190,7 +190,7 @@ class Border : public Promising<Border> {
   uint32_t threads_ = 0;
 };
 
-// Node has no way to do this. The lock goes with the process, however that ends.
+// Node has no way to do this. The lock is released with the process, however that ends.
 Napi::Value LockFile(const Napi::CallbackInfo& call) {
   const Napi::Env env = call.Env();
   if (!call[0].IsNumber()) {

@@ -1,8 +1,8 @@
-// Addon digests: SHA-256 and checksums of bytes and files that JavaScript asks for.
+// Tasks that compute SHA-256 and checksums of bytes and files for JavaScript.
 //
 //   call argument ──▶ Read (main thread) ──▶ Run (pool thread) ──▶ Settle (main thread)
 //
-// A part of addon.cpp, in a file of its own for its length; nothing else includes it.
+// Part of addon.cpp, split out for length; nothing else includes it.
 #ifndef QUANTD_ADDON_DIGESTS_H_
 #define QUANTD_ADDON_DIGESTS_H_
 
@@ -52,7 +52,7 @@ class BytesHashTask : public Promised {
   }
 
  private:
-  // Between two looks at `stop`.
+  // Between two checks of `stop`.
   static constexpr size_t kStepBytes = 1 << 20;
   const Sha256Code& sha256_;
   Bytes bytes_ = {};
@@ -104,7 +104,7 @@ class FileHashTask : public Promised {
   FileHashReply reply_;
 };
 
-// The pieces that are wanted, and what becomes of them: of whatever reads neighbouring pieces.
+// Base of the tasks that read adjacent pieces: the requested pieces and their results.
 class PiecesTask : public Promised {
  public:
   PiecesTask(Napi::Env env, const DigestCodes& with) : Promised(env), codes(with) {
@@ -112,10 +112,11 @@ class PiecesTask : public Promised {
   }
 
  protected:
-  // What JavaScript counts exactly.
+  // The largest integer that JavaScript represents exactly.
   static constexpr double kFileBytesMax = 9007199254740991.0;
 
-  // {pieces: sizes, sums?: which of them want their checksum, chain?: SHA-256 of what stands before}
+  // {pieces: sizes, sums?: which of them want their checksum, chain?: SHA-256 of the preceding
+  // bytes}
   std::string ReadWanted(const Napi::Object& job, double offset) {
     std::string wrong = ReadPieces(job.Get("pieces"), offset);
     if (!wrong.empty()) return "pieces " + wrong;
@@ -184,13 +185,13 @@ class PiecesTask : public Promised {
   }
 };
 
-// Of a file.
+// Hashes pieces of a file.
 class PiecesHashTask : public PiecesTask {
  public:
   using PiecesTask::PiecesTask;
   bool WaitsForDisk() const override { return true; }
 
-  // {path, offset} and what is wanted; the first piece begins at the offset.
+  // {path, offset} and what is wanted; the first piece starts at the offset.
   std::string Read(const Napi::Value& argument) {
     if (!argument.IsObject()) return "job is no object";
     const auto job = argument.As<Napi::Object>();
@@ -212,7 +213,7 @@ class PiecesHashTask : public PiecesTask {
     spent.hash = running.Seconds();
   }
 
-  // What was found, or an error as of FileHashTask.
+  // The results, or an error as in FileHashTask.
   void Settle(Napi::Env env) override {
     const FileHashReply& whole = reply_.whole;
     if (whole.stopped || whole.error != 0) {
@@ -228,7 +229,7 @@ class PiecesHashTask : public PiecesTask {
   PiecesHashReply reply_;
 };
 
-// Of bytes that somebody else has read: one step of many, the last piece of which may go on.
+// Hashes bytes that the caller has read: one step of many, whose last piece may continue.
 class PiecesStepTask : public PiecesTask {
  public:
   using PiecesTask::PiecesTask;
@@ -268,7 +269,7 @@ class PiecesStepTask : public PiecesTask {
     other.Finish(seconds / 2);
   }
 
-  // What was found, and the progress for the next step.
+  // The results, and the progress for the next step.
   void Settle(Napi::Env env) override {
     Napi::Object found = Found(env, results_, digest_);
     auto state = Napi::Uint8Array::New(env, sizeof progress);
@@ -278,7 +279,7 @@ class PiecesStepTask : public PiecesTask {
   }
 
  private:
-  // Some milliseconds: another task waits for it.
+  // A few milliseconds: another task waits for it.
   static constexpr size_t kStepBytesMax = 16 << 20;
 
   void Finish(double seconds) {

@@ -1,9 +1,9 @@
-// Addon forward: layers that are prepared and run, and rows of embeddings, for JavaScript.
+// Exposes the forward pass to JavaScript: prepares and runs layers, and looks up embeddings.
 //
 //   new ForwardKernels({threads, isa?}) ──▶ prepare(layer), run(job), embed(job) ──▶ promises
 //
-// One task at a time, on a thread of its own that shares each loop with a team. A part of addon.cpp,
-// in a file of its own for its length. Read next: layer-spec.h, executor.h.
+// One task at a time, on a thread of its own that shares each loop with a team. Part of addon.cpp,
+// split out for length. Read next: layer-spec.h, executor.h.
 #ifndef QUANTD_ADDON_FORWARD_PASS_H_
 #define QUANTD_ADDON_FORWARD_PASS_H_
 
@@ -27,7 +27,8 @@ struct ForwardTools {
   Team* team;
 };
 
-// Layers by the number that JavaScript knows them by. A task under way holds on to its own.
+// Layers by the number that JavaScript knows them by. A task in progress keeps a reference to its
+// own.
 using PreparedLayers = std::map<size_t, std::shared_ptr<const PreparedLayer>>;
 
 class ForwardTask : public Promised {
@@ -35,11 +36,11 @@ class ForwardTask : public Promised {
   ForwardTask(Napi::Env env, const ForwardTools& tools) : Promised(env), tools_(tools) {}
 
  protected:
-  // Rejects with what a loading found: {errno, syscall, weight, piece} or {weight, element}. False
-  // where it found nothing.
+  // Rejects with a load error: {errno, syscall, weight, piece} or {weight, element}. Returns false
+  // if there is none.
   bool RejectLoad(Napi::Env env, const LoadReply& reply) {
     if (!reply.stopped && reply.file.error == 0 && !reply.not_finite) return false;
-    // Who did not cancel has closed.
+    // If the task was not cancelled, the object was closed.
     auto error = Napi::Error::New(env, reply.stopped ? kClosed : "cannot load a weight");
     if (reply.stopped) {
       deferred.Reject(error.Value());
@@ -116,7 +117,7 @@ class RunTask : public ForwardTask {
   // Indexes of bad chunks, or an error, with `shrunk` where a file is to blame.
   void Settle(Napi::Env env) override {
     if (reply_.stopped || reply_.file_shrunk) {
-      // Who did not cancel has closed.
+      // If the task was not cancelled, the object was closed.
       auto error = Napi::Error::New(env, reply_.stopped ? kClosed : "a file became shorter");
       if (reply_.file_shrunk) error.Set("shrunk", Napi::Boolean::New(env, true));
       deferred.Reject(error.Value());
@@ -180,7 +181,7 @@ class RunTask : public ForwardTask {
     return Take(wanted_sums, sums) ? "" : "sums overlaps another buffer of the job";
   }
 
-  // False where the memory belongs to another buffer of the job.
+  // False if the memory belongs to another buffer of the job.
   bool Take(const Napi::Value& array, const Bytes& bytes) {
     for (const Bytes& other : taken_) {
       if (Overlap(bytes, other)) return false;
@@ -247,7 +248,7 @@ class EmbedTask : public ForwardTask {
     request_.tokens.resize(count);
     if (count > 0) memcpy(request_.tokens.data(), bytes.data, bytes.size);
     for (const uint32_t token : request_.tokens) {
-      // A negative one is a large one.
+      // A negative value becomes a large one.
       if (token >= request_.table.rows) return "are not in the table";
     }
     return "";
@@ -310,7 +311,7 @@ class ForwardBorder : public Promising<ForwardBorder> {
     return Submit(std::make_unique<EmbedTask>(call.Env(), tools_), call[0]).promise;
   }
 
-  // (layer, chunks, positions); throws where they are none.
+  // (layer, chunks, positions); throws if they are invalid.
   Napi::Value ScratchBytesOf(const Napi::CallbackInfo& call) {
     const Napi::Env env = call.Env();
     size_t layer = 0;

@@ -1,9 +1,9 @@
-// Addon layer: what JavaScript says of a layer, as a LayerSpec that is sound.
+// Parses and validates JavaScript's description of a layer into a LayerSpec.
 //
 //   {registers, scratchWidth, leaves, weights, statistics, tables, operations} ──▶ ReadLayer ──▶ LayerSpec
 //
-// The form is that of daemon/adapters/native/forward.ts: names are indexes already. A part of addon.cpp,
-// in a file of its own for its length. Read next: forward-pass.h.
+// The form is that of daemon/adapters/native/forward.ts: names are indexes already. Part of
+// addon.cpp, split out for length. Read next: forward-pass.h.
 #ifndef QUANTD_ADDON_LAYER_SPEC_H_
 #define QUANTD_ADDON_LAYER_SPEC_H_
 
@@ -20,7 +20,7 @@ namespace {
 // Of any list of a layer: the longest, its operations, has tens of entries.
 constexpr uint32_t kEntriesMax = 1 << 16;
 
-// The fields of one object; `fits` falls at the first that is not what it should be.
+// The fields of one object; `fits` becomes false at the first invalid one.
 class Fields {
  public:
   explicit Fields(const Napi::Value& value) : fits(value.IsObject()) {
@@ -75,7 +75,7 @@ class Fields {
   Napi::Object object_;
 };
 
-// read(entry) for each entry of a list; false where it is none or an entry does not fit.
+// read(entry) for each entry of a list; false if it is not a list or an entry does not fit.
 template <typename Read>
 bool ReadList(const Napi::Value& value, const Read& read) {
   if (!value.IsArray()) return false;
@@ -292,7 +292,7 @@ bool ReadLeaf(const Napi::Value& value, Index& leaf) {
   return true;
 }
 
-// An empty string, or what is wrong with the layer.
+// An empty string, or an error message.
 std::string ReadLayer(const Napi::Value& value, LayerSpec& layer) {
   Fields fields(value);
   if (!fields.fits) return "layer is no object";

@@ -1,9 +1,9 @@
-// Addon promises: work that JavaScript waits for, from the argument of a call to the settled promise.
+// Runs tasks that JavaScript awaits, from the call's argument to the settled promise.
 //
 //   argument ──▶ Read (main thread) ──▶ Run (a thread of the pool) ──▶ Settle (main thread)
 //
-// A part of addon.cpp, in a file of its own for its length; only its other parts include it. Read
-// next: quantize-tasks.h, digests.h, forward-pass.h.
+// Part of addon.cpp, split out for length; only its other parts include it. Read next:
+// quantize-tasks.h, digests.h, forward-pass.h.
 #ifndef QUANTD_ADDON_PROMISES_H_
 #define QUANTD_ADDON_PROMISES_H_
 
@@ -20,9 +20,9 @@
 namespace quantd {
 namespace {
 
-// More threads than any machine has cores; a typing error must not start a million.
+// More threads than any machine has cores; a typo must not start a million.
 constexpr uint32_t kThreadsMax = 1024;
-// The greatest whole number up to which JavaScript knows each.
+// Number.MAX_SAFE_INTEGER.
 constexpr double kIntegerMax = 9007199254740991.0;
 constexpr char kClosed[] = "the kernels are closed";
 
@@ -32,7 +32,7 @@ struct Bytes {
   size_t size;
 };
 
-// Of the types of arrays that are taken.
+// For the accepted typed array types.
 size_t ElementBytes(napi_typedarray_type type) {
   return type == napi_uint8_array ? 1 : sizeof(float);
 }
@@ -62,7 +62,7 @@ class Promised : public Task {
     }
     return true;
   }
-  // The environment is going and takes its references along.
+  // The environment is shutting down and frees its references itself.
   void Abandon() {
     for (Kept& kept : kept_) kept.array.SuppressDestruct();
   }
@@ -112,7 +112,7 @@ std::string ReadBytes(const Napi::Value& value, Bytes& bytes) {
   return ReadMemory(value, napi_uint8_array, bytes);
 }
 
-// A whole number in [low, high].
+// An integer in [low, high].
 bool ReadInteger(const Napi::Value& value, double low, double high, size_t& whole) {
   if (!value.IsNumber()) return false;
   const double number = value.As<Napi::Number>().DoubleValue();
@@ -134,7 +134,7 @@ Napi::Value ToUint8Array(Napi::Env env, const Digested& digest) {
   return array;
 }
 
-// {threads, isa?}; false where an error has been thrown.
+// {threads, isa?}; false if an error has been thrown.
 bool ReadOptions(const Napi::Value& value, size_t& threads, std::string& isa) {
   bool fits = false;
   if (value.IsObject()) {
@@ -157,8 +157,8 @@ void ThrowUnavailable(Napi::Env env, const std::string& isa) {
   error.ThrowAsJavaScriptException();
 }
 
-// An object of JavaScript with threads of its own, whose methods return promises. JavaScript owns
-// it; it lives on while tasks run.
+// A JavaScript object with threads of its own, whose methods return promises. JavaScript owns it;
+// it lives on while tasks run.
 template <typename Derived>
 class Promising : public Napi::ObjectWrap<Derived> {
  public:
@@ -170,7 +170,7 @@ class Promising : public Napi::ObjectWrap<Derived> {
     uintptr_t ticket;
   };
 
-  // Starts the threads, which run one task each at a time. False where an error has been thrown.
+  // Starts the threads, which run one task each at a time. False if an error has been thrown.
   bool Open(Napi::Env env, const char* name, uint32_t threads) {
     // Its queue needs no limit: it holds one number for each task in flight.
     const napi_status made = napi_create_threadsafe_function(
@@ -189,7 +189,7 @@ class Promising : public Napi::ObjectWrap<Derived> {
 
   bool IsOpen() const { return pool_ != nullptr; }
 
-  // The threads of the pool have ended; others must end too.
+  // The pool's threads have stopped; any others must stop too.
   virtual void OnStopped() {}
 
   template <typename Kind>
@@ -246,7 +246,7 @@ class Promising : public Napi::ObjectWrap<Derived> {
   // Of the threads, over all tasks that have ended.
   const Spent& SpentSoFar() const { return spent_; }
 
-  // Waits for what runs (it stops at its next look), rejects what has not run.
+  // Waits for running tasks (they stop at their next check) and rejects the rest.
   void Shut(Napi::Env env) {
     if (pool_ == nullptr) return;
     StopPool();

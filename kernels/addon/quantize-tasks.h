@@ -1,8 +1,8 @@
-// Addon tasks: blocks that JavaScript asks for.
+// Quantization tasks requested by JavaScript.
 //
 //   call argument ──▶ Read (main thread) ──▶ Run (pool thread) ──▶ Settle (main thread)
 //
-// A part of addon.cpp, in a file of its own for its length; nothing else includes it.
+// Part of addon.cpp, split out for length; nothing else includes it.
 #ifndef QUANTD_ADDON_QUANTIZE_TASKS_H_
 #define QUANTD_ADDON_QUANTIZE_TASKS_H_
 
@@ -24,7 +24,7 @@ namespace {
 constexpr uint32_t kTargetsMax = 64;
 // Row groups have a few MiB; this only keeps every product of sizes far from 2^64.
 constexpr double kElementsMax = 1099511627776.0;  // 2^40.
-// Mean squares are neither negative nor infinite, and a kernel may take that for granted.
+// Mean squares are neither negative nor infinite, and a kernel may assume that.
 bool AreImportance(const float* values, size_t count) {
   for (size_t i = 0; i < count; ++i) {
     if (!(values[i] >= 0.0f && values[i] <= FLT_MAX)) return false;
@@ -134,7 +134,7 @@ class QuantizeTask : public Promised {
   }
 
  private:
-  // A job may last for a second; what reads files back waits for a thread meanwhile.
+  // A job may last for a second; file verification waits for a thread meanwhile.
   class ElseUrgent : public Between {
    public:
     explicit ElseUrgent(Worker& worker) : worker_(worker) {}
@@ -149,7 +149,7 @@ class QuantizeTask : public Promised {
     return outcome == Outcome::kNoGridPoint ? "no-grid-point" : "scale-overflow";
   }
 
-  // The factors of the blocks lie behind the numbers; without scaling there are none.
+  // The factors of the blocks follow the numbers; without scaling there are none.
   bool ReadScaling(const Napi::Value& value, const Bytes& source) {
     const size_t numbers = request_.rows * request_.columns;
     FactorGrid& grid = request_.grid;
@@ -191,7 +191,7 @@ class QuantizeTask : public Promised {
     return "";
   }
 
-  // Whatever their numbers are, blocks stay sound.
+  // Whatever their values, the blocks stay valid.
   std::string ReadGram(const Napi::Value& value, std::vector<Bytes>& taken) {
     if (value.IsUndefined()) return "";
     Bytes gram = {};

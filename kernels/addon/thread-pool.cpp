@@ -9,8 +9,8 @@
 namespace quantd {
 namespace {
 
-// Two urgent tasks together cost less than one after the other, so that the first waits for a second:
-// for so many looks, some milliseconds.
+// Two urgent tasks cost less together than one after the other, so the first waits for a second:
+// for this many polls, a few milliseconds.
 constexpr int kPassesMax = 8;
 
 }  // namespace
@@ -34,7 +34,7 @@ void Pool::BeginReading() {
   Begin(Role::kReads);
 }
 
-// Waking a thread costs whoever posts more than the rest: one is woken, of those that may take it.
+// Waking a thread is the most expensive part of posting, so only one eligible thread is woken.
 void Pool::Post(Task* task) {
   bool wakes_reader = false;
   {

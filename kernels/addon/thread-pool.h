@@ -1,10 +1,10 @@
-// Pool: the addon's own threads. One task runs on one thread; tasks run side by side.
+// The addon's own thread pool. Each task runs on one thread; tasks run in parallel.
 //
 //   Post(task) ──▶ a thread runs it ──▶ finished(context, task)   (read next: addon.cpp)
 //
-// Never libuv's pool: a handful of long kernels there would stop every file read of the process.
-// Beside the threads that compute there is one for files: no core is idle while that one waits for
-// a disk.
+// Never libuv's pool: a handful of long kernels there would block every file read of the process.
+// Besides the compute threads there is one for file I/O, so no core is idle while that one waits
+// for a disk.
 #ifndef QUANTD_ADDON_THREAD_POOL_H_
 #define QUANTD_ADDON_THREAD_POOL_H_
 
@@ -41,14 +41,14 @@ class Task {
   virtual ~Task() = default;
   // On a pool thread, under the controlled floating-point state.
   virtual void Run(Worker& worker) = 0;
-  // Of what is urgent: together with another, which then has run too.
+  // For urgent tasks: runs this one together with another.
   virtual void RunBeside(Task& other, Worker& worker) {
     Run(worker);
     other.Run(worker);
   }
-  // Any thread may set it; a running task looks at it every few milliseconds.
+  // Any thread may set it; a running task checks it every few milliseconds.
   std::atomic<bool> stop{false};
-  // Of a task that hashes a whole file; any thread may read it.
+  // Progress of a task that hashes a whole file; any thread may read it.
   std::atomic<uint64_t> bytes_done{0};
   // Whether it reads a file itself.
   virtual bool WaitsForDisk() const { return false; }
@@ -65,19 +65,19 @@ class Pool {
   // Called on a pool thread when a task has run.
   using Finished = void (*)(void* context, Task* task);
 
-  // So many threads that compute. The one for files begins with the first task for it.
+  // Starts this many compute threads. The I/O thread starts with its first task.
   Pool(uint32_t threads, Finished finished, void* context);
   ~Pool() { Stop(); }
   Pool(const Pool&) = delete;
   Pool& operator=(const Pool&) = delete;
 
-  // The pool borrows the task until `finished`, or until Stop has returned. What is urgent runs
-  // before all that waits, on a thread that is idle or has a long task which asks for such work now
-  // and then. Where there are more cores than threads that compute, that of files is one of them.
+  // The pool borrows the task until `finished`, or until Stop has returned. Urgent tasks run before
+  // all queued ones, on a thread that is idle or has a long task which polls for them. If there are
+  // more cores than compute threads, the I/O thread runs them too.
   void Post(Task* task);
-  // Called within a long task: runs what is urgent.
+  // Called within a long task: runs urgent tasks.
   void RunUrgent(Worker& worker);
-  // Forgets what has not begun, waits for what runs (set their `stop` first), ends the threads.
+  // Drops queued tasks, waits for running ones (set their `stop` first) and joins the threads.
   void Stop();
 
  private:
@@ -87,29 +87,29 @@ class Pool {
   void BeginReading();
   bool IsForReader(const Task& task) const;
   void Work(Role role);
-  // The first task for a thread of this role, and a second where two are run together; with the
-  // lock. Null when there is none.
+  // The first task for a thread of this role, and a second where two are run together; call with
+  // the lock held. Null when there is none.
   Task* Next(Role role, Task*& second);
   void RunOne(Task* task, Worker& worker);
   void RunUpToTwo(Task* first, Task* second, Worker& worker);
-  // With the lock; null when nothing is urgent.
+  // Call with the lock held; null when nothing is urgent.
   Task* NextUrgent();
 
   const Finished finished_;
   void* const context_;
   std::mutex mutex_;
-  // There is something to do, or nothing any more.
+  // Signalled when there is work, or on shutdown.
   std::condition_variable for_computing_;
   std::condition_variable for_reader_;
   std::deque<Task*> waiting_;
   std::deque<Task*> urgent_;
-  // How many are urgent, to be looked at without the lock.
+  // The number of urgent tasks, readable without the lock.
   std::atomic<size_t> urgent_count_{0};
   bool stopping_ = false;
-  // Fewer threads compute than there are cores.
+  // There are fewer compute threads than cores.
   const bool has_spare_core_;
   bool has_reader_ = false;
-  // There is a thread for files and it has nothing to do.
+  // The I/O thread exists and is idle.
   bool reader_is_idle_ = false;
   std::vector<std::thread> threads_;
 };

@@ -1,16 +1,16 @@
-// How far from memory speed, and how far ahead of llama.cpp? Each kernel of each instruction set
-// on one thread, beside a plain copy (the ceiling) and, where it is at hand, ggml_quantize_chunk.
+// Benchmarks each kernel of each instruction set on one thread, beside a plain copy (the ceiling)
+// and, if available, ggml_quantize_chunk.
 //
 //   bench                     full size, for numbers to quote (with CPU, compiler and commit)
-//   bench --oracle FILE       also llama.cpp's libggml-base.so, in turns with ours: the ratio
+//   bench --oracle FILE       also llama.cpp's libggml-base.so, alternating with ours: the ratio
 //   bench --types Q4_K,Q6_K   only these
 //   bench --smoke             small size, run by the tests so that the bench never rots
 //
-// A row whose instruction set this CPU lacks says so; QUANTD_CPU_WITHOUT=avx512,sha-ni makes it as
-// if the CPU had not these.
+// A row whose instruction set this CPU lacks says so; QUANTD_CPU_WITHOUT=avx512,sha-ni simulates a
+// CPU without these.
 //
-// Processor time of the thread, the best of several turns: what else the machine does not, or
-// hardly, counts. Rows are as a model has them: bell-shaped, rounded to bfloat16, 2816 long.
+// Reports the thread's CPU time, best of several rounds, so other load hardly matters. Rows
+// resemble a model's: bell-shaped, rounded to bfloat16, 2816 long.
 #include <dlfcn.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,10 +31,10 @@ namespace {
 
 // The columns of a common model; a multiple of 256.
 constexpr size_t kColumns = 2816;
-// As many rows as leave values and blocks in the second-level cache, where a job has them too.
+// As many rows as leave values and blocks in the L2 cache, where a job has them too.
 constexpr size_t kRows = 64;
 constexpr int kWorkItems = 7;
-// A turn repeats the call until it has lasted this long, so that the clock's steps do not show.
+// A round repeats the call for at least this long, so that clock resolution does not show.
 constexpr double kWorkItemSeconds = 2e-3;
 
 double ThreadSeconds() {
@@ -56,7 +56,7 @@ struct Options {
   Oracle oracle;
 };
 
-// One contender: its seconds per call, the least of all turns.
+// One contender: its seconds per call, the minimum over all rounds.
 struct Runner {
   const char* name;
   QuantizeRows make;  // Null: the oracle.
@@ -134,8 +134,8 @@ bool Wanted(const Options& options, const Format& format) {
          options.types.find("," + std::string(format.name) + ",") != std::string::npos;
 }
 
-// How long the tables take that codebook formats need once in a process. They are built at the
-// first question, so there is but one measurement.
+// Times building the tables that codebook formats need once per process. They are built on first
+// use, so there is only one measurement.
 void BenchCodebooks(const Options& options) {
   struct Row {
     FormatIndex format;

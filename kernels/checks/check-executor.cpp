@@ -1,10 +1,10 @@
-// Checks the executor: every table, team and cut into waves gives the same bits, and none touches a
-// byte beyond what ScratchBytes says.
+// Checks the executor: every table, team size and split into micro-batches gives the same bits, and
+// none touches a byte beyond what ScratchBytes says.
 //
 //   check-executor      exit 0, or a message and exit 1
 //
 // Built with sanitizers this is the test of the executor's memory: every buffer is exactly as long
-// as it must be. What the bits are is the matter of daemon/adapters/native/forward.test.ts.
+// as it must be. The bits themselves are tested in daemon/adapters/native/forward.test.ts.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -53,7 +53,7 @@ float Next(uint32_t& state) {
   return static_cast<float>(static_cast<int32_t>(state)) * 0x1p-31f;
 }
 
-// Adds a weight behind the others in the file, its rows in two pieces that meet.
+// Adds a weight after the others in the file, its rows in two adjacent pieces.
 void AddWeight(LayerSpec& layer, FILE* file, const std::string& path, WeightType type,
                size_t columns, size_t rows, size_t matrices = 1, const StoredForm& form = {}) {
   const size_t stored = form.alternating == Alternating::kNothing ? columns : 2 * columns;
@@ -61,7 +61,7 @@ void AddWeight(LayerSpec& layer, FILE* file, const std::string& path, WeightType
   uint32_t seed = static_cast<uint32_t>(layer.weights.size());
   const auto start = static_cast<uint64_t>(ftell(file));
   for (size_t i = 0; i < all * stored; ++i) {
-    // Some that mode B takes for zero.
+    // Some that mode B flushes to zero.
     const float value = i % 1013 == 7 ? 0x1p-70f : Next(seed);
     uint32_t bits;
     memcpy(&bits, &value, sizeof bits);

@@ -1,11 +1,11 @@
-// Check of the forward operations: every instruction set against the scalar kernels and against
-// the stored hashes. The products have check-forward.cpp.
+// Checks the forward operations: every instruction set against the scalar kernels and against the
+// stored hashes. For matmul see check-forward.cpp.
 //
-//   check-forward-ops               aborts at the first difference; prints what held
+//   check-forward-ops               aborts at the first difference; prints what passed
 //   check-forward-ops --self-test   the stored hashes alone
 //   check-forward-ops --hashes      prints forward-hashes.inc, made by the scalar kernels
 //
-// QUANTD_CPU_WITHOUT=avx512 makes it as if the CPU had not this.
+// QUANTD_CPU_WITHOUT=avx512 simulates a CPU without this.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -46,8 +46,8 @@ struct Shape {
   bool in_order;
 };
 
-// One head of attention; each buffer exactly as large as promised, so that a sanitizer sees a step
-// beyond.
+// One head of attention; each buffer exactly as large as promised, so that a sanitizer sees any
+// overrun.
 Floats Attend(const ForwardKernels& kernels, const Shape& shape, uint64_t seed,
               const Spread& spread) {
   constexpr size_t kQueries = 64;
@@ -93,7 +93,7 @@ void CheckAttention(const ForwardKernels& kernels) {
   }
 }
 
-// What a row operation makes must not depend on where it is cut, nor on the set.
+// What a row operation computes must not depend on how it is split or on the instruction set.
 void CheckRows(const ForwardKernels& kernels) {
   for (const Spread& spread : {kUsual, Spread{0, 3}, Spread{100, 100}, kFinite}) {
     for (size_t count = 1; count <= 70; ++count) {
@@ -152,7 +152,7 @@ void CheckRoute(const ForwardKernels& kernels) {
   }
 }
 
-// Halves of the last bit go to the even neighbour; what is no sum of squares adds nothing.
+// Ties round to even; a value that is not a sum of squares adds nothing.
 void CheckFixedPoint() {
   struct Case {
     double sum;

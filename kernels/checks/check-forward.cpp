@@ -1,15 +1,15 @@
-// Check of the forward pass: the products of every instruction set against plain loops that say
-// what DET-1.md §6 says, bit by bit.
+// Checks the matmul kernels of every instruction set, bit for bit, against plain loops that follow
+// DET-1.md §6.
 //
-//   check-forward               aborts at the first difference; prints what held
+//   check-forward               aborts at the first difference; prints what passed
 //   check-forward --quick       a quarter of the shapes, for emulators and sanitizers
 //   check-forward --self-test   the stored hashes alone
 //   check-forward --hashes      prints products-hashes.inc, made by the scalar kernels
 //
-// QUANTD_CPU_WITHOUT=avx512,avx512bf16 makes it as if the CPU had not these.
+// QUANTD_CPU_WITHOUT=avx512,avx512bf16 simulates a CPU without these.
 //
-// Rows, weights and packed panels are exactly as large as they must be, so that a sanitizer sees a
-// step beyond their ends.
+// Rows, weights and packed panels are exactly as large as they must be, so that a sanitizer sees
+// any overrun.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,7 +28,7 @@ namespace quantd {
 namespace {
 
 constexpr WeightType kTypes[] = {WeightType::kF32, WeightType::kF16, WeightType::kBF16};
-// What nobody may write over.
+// A canary that must not be overwritten.
 constexpr float kUntouched = 12345.0f;
 
 [[noreturn]] void Fail(const char* what, const char* set, WeightType type) {
@@ -42,7 +42,7 @@ struct Shape {
   size_t tokens;
 };
 
-// A product with all that it reads, and what it should give.
+// A matmul with its inputs and expected output.
 struct Sample {
   WeightType type;
   Shape shape;
@@ -65,7 +65,7 @@ float WeightAt(const Sample& sample, size_t row, size_t k) {
 
 float Flushed(float x) { return Magnitude(x) < 0x1p-55f ? 0.0f : x; }
 
-// §6, a chain as it stands there.
+// A chain exactly as §6 writes it.
 float Chain(const Sample& sample, size_t token, size_t row) {
   const std::vector<float>& x = sample.tokens[token];
   const size_t columns = sample.shape.columns;
@@ -90,7 +90,8 @@ float Chain(const Sample& sample, size_t token, size_t row) {
   return a;
 }
 
-// Kinds of rows by turns. Products of mode B stay below 2^127: beyond, one rounding and two differ.
+// Cycles through the kinds of rows. Products of mode B stay below 2^127: beyond, one rounding and
+// two differ.
 Sample MakeSample(WeightType type, Shape shape, size_t gap) {
   const size_t bytes = shape.columns * WeightBytes(type);
   Sample sample = {type, shape, bytes + gap, {}, {}, {}};
@@ -152,7 +153,7 @@ void CompareAll(const ForwardKernels& kernels, const Sample& sample, const std::
   }
 }
 
-// Whole, then cut in rows and tokens.
+// Whole, then split by rows and tokens.
 void CheckSample(const ForwardKernels& kernels, const Sample& sample) {
   const Shape& shape = sample.shape;
   const size_t stride = shape.rows + shape.columns % 3;
@@ -188,7 +189,7 @@ Sample Flush(const ForwardKernels& kernels, Sample sample) {
   return sample;
 }
 
-// A number that is not finite ends nothing, and shows.
+// A non-finite number aborts nothing, and shows in the output.
 void CheckNotFinite(const ForwardKernels& kernels, WeightType type) {
   for (const uint32_t bits : {0x7FC00001u, 0xFFFFFFFFu, 0x7F800001u, 0x7F800000u, 0xFF800000u}) {
     Sample sample = MakeSample(type, {35, 13, 33}, 0);
@@ -240,7 +241,7 @@ void CheckSelfTests() {
   }
 }
 
-// A table is chosen for each name, and each is to be had by its own.
+// A table is chosen for each name, and each table can be requested by its exact name.
 void CheckChoice() {
   for (const ForwardKernels* const* set = RunnableForward(); *set != nullptr; ++set) {
     const ForwardKernels* const found = FindForward((*set)->isa);

@@ -1,13 +1,13 @@
-// Check: every instruction set against the scalar kernels, and everything else that can be tried
+// Checks every instruction set against the scalar kernels, and everything else that can be tested
 // without JavaScript.
 //
-//   check                  aborts at the first difference; prints what held
+//   check                  aborts at the first difference; prints what passed
 //   check --quick          the same with a quarter of the rows, for emulators and sanitizers
 //   check --self-test      the stored hashes alone
 //   check --hashes         prints self-test-hashes.inc, made by the scalar kernels
 //   check --float-hashes   prints self-test-float-hashes.inc, made by them too
 //
-// QUANTD_CPU_WITHOUT=avx512,sha-ni makes it as if the CPU had not these.
+// QUANTD_CPU_WITHOUT=avx512,sha-ni simulates a CPU without these.
 //
 // Built with the address and undefined-behaviour sanitizers by `build.mjs --sanitize`; run by
 // scripts/kernel-checks.mjs.
@@ -27,7 +27,7 @@
 namespace quantd {
 namespace {
 
-// Between the lengths of the rows of one kind. Every kind begins elsewhere, so that all lengths
+// Between the lengths of the rows of one kind. Every kind starts elsewhere, so that all lengths
 // occur.
 constexpr size_t kFullStep = 3;
 constexpr size_t kQuickStep = 11;
@@ -48,8 +48,8 @@ struct Rows {
   std::vector<float> importance;  // Empty where there is none.
 };
 
-// What a kernel makes of rows, cut to the blocks that it could make; exactly as large as needed,
-// so that a sanitizer sees a step beyond the end.
+// A kernel's output for rows, truncated to the blocks that it could quantize; exactly as large as
+// needed, so that a sanitizer sees any overrun.
 std::vector<uint8_t> Make(QuantizeRows make, uint32_t format, const Rows& rows) {
   std::vector<uint8_t> blocks(BytesOf(format, rows.values.size()));
   const float* importance = rows.importance.empty() ? nullptr : rows.importance.data();
@@ -102,7 +102,7 @@ void CompareWithScalar(uint32_t format, bool weighted, size_t step) {
   }
 }
 
-// All 65536 halves and bfloat16s there and back; the non-finite ones are found.
+// All 65536 halves and bfloat16s round-trip; the non-finite ones are found.
 void CheckElements(const Kernels& kernels) {
   for (uint32_t bits = 0; bits < 0x10000; ++bits) {
     uint8_t source[2];
@@ -124,7 +124,7 @@ void CheckElements(const Kernels& kernels) {
   }
 }
 
-// Two states that do not begin at the same byte, and both go on where they were cut.
+// Two states that start at different offsets, both resuming where they were split.
 void CheckSha256Two(const Sha256Code& code, const std::vector<uint8_t>& message, size_t cut,
                     const uint8_t expected[kSha256Bytes]) {
   Sha256 whole;
@@ -146,8 +146,8 @@ void CheckSha256Two(const Sha256Code& code, const std::vector<uint8_t>& message,
   if (memcmp(digest, of_part, sizeof digest) != 0) Fail("SHA-256 of two differs", code.name);
 }
 
-// Any cut of a message gives the digest of the whole, also through an exported state, also when
-// the codes take turns.
+// Any split of a message gives the digest of the whole, also through an exported state, also when
+// the implementations alternate.
 void CheckSha256() {
   size_t count = 0;
   const Sha256Code* codes = RunnableSha256(&count);
@@ -181,8 +181,9 @@ void CheckSha256() {
   if (Sha256Import(broken, refused)) Fail("SHA-256 takes a broken state", "import");
 }
 
-// Any cut of the bytes gives what one lane after the other gives in one go, also when the codes take
-// turns; and a lane is CRC-32C: RFC 3720, appendix B.4, of 32 zeros and of the bytes 0 to 31.
+// Any split of the bytes gives what one lane after the other gives in one go, also when the
+// implementations alternate; and a lane is CRC-32C: RFC 3720, appendix B.4, of 32 zeros and of the
+// bytes 0 to 31.
 void CheckChecksum() {
   size_t count = 0;
   const ChecksumCode* codes = RunnableChecksums(&count);
@@ -247,11 +248,11 @@ void CheckJobs(const Kernels& kernels, bool weighted) {
                                              expected.data());
     if (expected != blocks[format]) Fail("the cut into spans changes bytes", kFormats[format].name);
   }
-  // No half holds it, but a float holds its square: the other blocks of its row stay good.
+  // Too large for a half, but its square fits a float: the row's other blocks stay valid.
   const float huge = 1e10f;
   memcpy(source.data() + 1 + (columns + 70) * 4, &huge, 4);
   QuantizeReply reply = RunQuantize(kernels, codes, request, scratch, stop);
-  // F16 cannot hold the very element; larger blocks that hold it begin earlier. A codebook may
+  // F16 cannot hold the element itself; larger blocks that hold it begin earlier. A codebook may
   // have no entry for it.
   const Format& culprit = kFormats[request.targets[reply.target].format];
   if ((reply.outcome != Outcome::kScaleOverflow && reply.outcome != Outcome::kNoGridPoint) ||

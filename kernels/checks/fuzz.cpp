@@ -1,11 +1,11 @@
-// Fuzz: any floats under any importance, through every kernel of every instruction set: equal to
-// the scalar kernel's blocks, without a step outside of a buffer.
+// Fuzzes every kernel of every instruction set with arbitrary floats and importance: the blocks
+// must equal the scalar kernel's, with no buffer overrun.
 //
 //   bytes of libFuzzer ──▶ format, rows, floats, importance ──▶ scalar = every other set
 //
 //   node kernels/build.mjs --fuzz && build/kernels/fuzz -max_total_time=20
 //
-// It begins with the self-test, so that the kernels of a second compiler have the stored hashes.
+// It starts with the self-test, so that the kernels of a second compiler have the stored hashes.
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -43,7 +43,7 @@ float Finite(uint32_t bits) {
   return FloatOf(bits);
 }
 
-// Fills values from the bytes, from the front again when they end, each time turned a little.
+// Fills values from the bytes, from the front again when they end, slightly rotated each time.
 void FillValues(const Bytes& bytes, Manner manner, std::vector<float>& values) {
   uint32_t work_item = 0;
   size_t at = 0;

@@ -1,4 +1,4 @@
-// Dequantize, small blocks: 32 to 128 elements with a scale each.
+// Dequantizes the small-block types: 32 to 128 elements with one scale each.
 #include "dequantize/dequantize.h"
 
 #include "quantize/level-tables.h"
@@ -119,7 +119,7 @@ void DequantizeNVFP4(const uint8_t* blocks, size_t count, float* into) {
 void DequantizeQ1_0(const uint8_t* blocks, size_t count, float* into) {
   for (size_t b = 0; b < count / 128; ++b) {
     const uint8_t* block = blocks + 18 * b;
-    // The sign as a bit: a branch would guess wrong half of the time.
+    // The sign as a bit: a branch would be mispredicted half of the time.
     const uint32_t minus = BitsOf(HalfAt(block)) ^ 0x80000000u;
     for (int i = 0; i < 128; ++i) {
       const uint32_t set = block[2 + i / 8] >> i % 8 & 1u;

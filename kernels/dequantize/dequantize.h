@@ -1,4 +1,4 @@
-// Dequantize: blocks of every quantized format to floats, the other way round from the families.
+// Dequantizes blocks of every quantized format to floats.
 //
 //   blocks of a GGUF source ──▶ DequantizeX ──▶ floats   (docs/formats/quantization.md: layouts, formulas)
 //

@@ -1,7 +1,7 @@
-// Eight bit: numbers of the type F8_E4M3, each times the factor of its block, in binary32 that is
-// then rounded to bfloat16 (nearest even): what a BF16 copy of the checkpoint has in their place.
+// FP8 (F8_E4M3) weights: each is multiplied by its block's factor in binary32 and then rounded to
+// bfloat16 (nearest even), which gives the value in a BF16 copy of the checkpoint.
 //
-// Constants and small functions, for the job that makes blocks and for the products of a layer.
+// Constants and small functions, for quantization jobs and for a layer's matmuls.
 #ifndef QUANTD_DEQUANTIZE_FP8_H_
 #define QUANTD_DEQUANTIZE_FP8_H_
 
@@ -23,7 +23,7 @@ struct FactorGrid {
 
 namespace {
 
-// One sign bit, four of exponent, three of fraction; no infinity, and 127 is no number.
+// One sign bit, four of exponent, three of fraction; no infinity, and 127 is NaN.
 [[maybe_unused]] inline uint16_t WidenEightBit(uint8_t number, float factor) {
   const uint32_t magnitude = number & 0x7Fu;
   const uint32_t sign = (number & 0x80u) << 24;

@@ -1,4 +1,4 @@
-// Dequantize, codebooks: groups of 4 or 8 elements are points of a grid, with signs or a shift.
+// Dequantizes the I-quants: groups of 4 or 8 elements are grid points, with signs or a shift.
 #include "dequantize/dequantize.h"
 
 #include "quantize/iq/codebook-grids.h"
@@ -52,7 +52,8 @@ inline uint32_t EightSigns(uint32_t seven) {
   return seven | (static_cast<uint32_t>(__builtin_popcount(seven)) & 1u) << 7;
 }
 
-// Bit i of `signs` negates element i: as a bit, because a branch would guess wrong half of the time.
+// Bit i of `signs` negates element i: as a bit, because a branch would be mispredicted half of the
+// time.
 template <int kGroup>
 inline void ScalePoint(const int8_t (&point)[kGroup], float scale, uint32_t signs, float* into) {
   for (int i = 0; i < kGroup; ++i) {
@@ -94,7 +95,7 @@ void DequantizeIQ2_XXS(const uint8_t* blocks, size_t count, float* into) {
   }
 }
 
-// 16 elements: two words of a 9-bit index and seven signs; the scales stand at the end.
+// 16 elements: two words of a 9-bit index and seven signs; the scales are at the end.
 void DequantizeIQ2_XS(const uint8_t* blocks, size_t count, float* into) {
   for (size_t run = 0; run < count / 16; ++run) {
     const uint8_t* block = blocks + 74 * (run / 16);
@@ -107,7 +108,7 @@ void DequantizeIQ2_XS(const uint8_t* blocks, size_t count, float* into) {
   }
 }
 
-// 16 elements: two 10-bit indices, whose high bits stand apart, and two bytes of signs.
+// 16 elements: two 10-bit indices, whose high bits are stored separately, and two bytes of signs.
 void DequantizeIQ2_S(const uint8_t* blocks, size_t count, float* into) {
   for (size_t run = 0; run < count / 16; ++run) {
     const uint8_t* block = blocks + 82 * (run / 16);

@@ -1,4 +1,4 @@
-// Dequantize, super-blocks: 256 elements in sub-blocks, whose own small scales a half scales.
+// Dequantizes the K-quants and ternary types: 256 elements per super-block, with an F16 scale.
 #include "dequantize/dequantize.h"
 
 #include "quantize/level-tables.h"
@@ -40,8 +40,7 @@ inline void UnpackBits(const uint8_t* from, int worth, uint8_t* levels) {
   }
 }
 
-// The eight 6-bit scales and minima of 12 bytes; PackSixBitWords in
-// q4_k-q5_k.h is the way there.
+// The eight 6-bit scales and minima of 12 bytes; PackSixBitWords in q4_k-q5_k.h is the inverse.
 inline void UnpackSixBitPairs(const uint8_t* from, uint8_t* scales, uint8_t* minima) {
   for (int j = 0; j < 4; ++j) {
     scales[j] = from[j] & 63;

@@ -11,7 +11,7 @@ constexpr size_t kCodeBytes = 16;
 
 size_t Shares(const StoredForm& form) { return form.alternating == Alternating::kNothing ? 1 : 2; }
 
-// In binary64 and rounded once, DET-1.md §14. What is not finite stays so.
+// In binary64 and rounded once, DET-1.md §14. Non-finite values are preserved.
 float NegativeExp(float x) {
   if (!(x < 89.0f && x > -__builtin_inff())) return -__builtin_inff();
   if (x < -104.0f) return -0.0f;
@@ -22,7 +22,7 @@ float NegativeExp(float x) {
   return static_cast<float>(-power);
 }
 
-// ln(1 + e^x), DET-1.md §14. What is not finite stays so.
+// ln(1 + e^x), DET-1.md §14. Non-finite values are preserved.
 float Softplus(float x) {
   if (!(x <= 20.0f && x > -__builtin_inff())) return x;
   double rest = -NegativeExp(x);

@@ -1,4 +1,4 @@
-// Stored rows: reads rows as a GGUF has them out of a source that stores them in another form.
+// Reads rows in GGUF layout from a source that stores them in another layout.
 //
 //   bytes + StoredForm ──▶ ReadRows ──▶ binary32       for job.cpp and for weights.cpp
 //
@@ -18,11 +18,11 @@ struct StoredForm {
   // The source has twice the rows or columns: the even ones count, or the odd ones.
   Alternating alternating = Alternating::kNothing;
   bool is_odd = false;
-  // Column after column.
+  // Column-major.
   bool is_transposed = false;
-  // MXFP4 whose bytes hold neighbouring elements, and whose scales lie elsewhere.
+  // MXFP4 whose bytes hold neighbouring elements, and whose scales are elsewhere.
   bool has_scales_apart = false;
-  // Unless 0: a row is so many groups of runs, and the groups give a run each in turn.
+  // If not 0: a row is this many groups of runs, and the groups give a run each in turn.
   size_t groups = 0;
   size_t run = 0;
   Change change = Change::kNone;
@@ -39,7 +39,7 @@ struct RowCoding {
   StoredForm form;
 
   bool IsValid() const;
-  // Source bytes for each row that is read, without scales that lie apart; and of those.
+  // Source bytes for each row that is read, without scales that are apart; and of those.
   size_t RowBytes() const;
   size_t ScaleBytes() const;
 };
@@ -58,7 +58,7 @@ struct StoredRows {
 void ReadRows(const Kernels& kernels, const StoredRows& stored, size_t first, size_t count,
               float* into);
 
-// The same rows as blocks of MXFP4, where their scales lie apart. Nothing is rounded.
+// The same rows as blocks of MXFP4, where their scales are apart. Nothing is rounded.
 void JoinBlocks(const StoredRows& stored, size_t first, size_t count, uint8_t* into);
 
 }  // namespace quantd

@@ -7,11 +7,11 @@
 namespace quantd {
 namespace {
 
-// Tokens of a turn, which goes through the whole vocabulary.
+// Tokens per round; each round goes through the whole vocabulary.
 constexpr size_t kWorkItemTokens = 128;
 constexpr size_t kLogitBlock = 256;
 
-// One model's logits of one token, as far as they have come.
+// One model's running softmax state for one token.
 struct Softmax {
   float largest = -__builtin_inff();
   float target = 0;
@@ -19,7 +19,7 @@ struct Softmax {
   double sum = 0;  // Of exp(logit - largest).
 };
 
-// One of the two models in a turn.
+// One of the two models in a round.
 class Side {
  public:
   Side(Arena& arena, const Ubatch& ubatch, const Logits& of)
@@ -40,7 +40,7 @@ class Side {
     MultiplyRows(matmuls_, weight_, row, count, packed_, tokens, logits_, kLogitBlock);
   }
 
-  // Caps the block of token t and adds it. Returns the factor of what was summed before.
+  // Softcaps the block of token t and adds it. Returns the factor of what was summed before.
   double Add(const ForwardKernels& forward, size_t t, size_t row, size_t count, float target) {
     float* const z = Block(t);
     Softmax& all = so_far[t];

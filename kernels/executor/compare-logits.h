@@ -1,4 +1,4 @@
-// Executor, compare: the logits of two models side by side, without storing either. DET-1.md, "Comparison".
+// Compares the logits of two models without storing either. DET-1.md, "Comparison".
 //
 //   two registers × two output matrices ──▶ blocks of logits ──▶ kCompareNumbers a token
 #ifndef QUANTD_EXECUTOR_COMPARE_LOGITS_H_

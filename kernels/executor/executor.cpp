@@ -14,11 +14,11 @@
 namespace quantd {
 namespace {
 
-// A multiple of what ForwardKernels::attention begins at.
+// A multiple of what ForwardKernels::attention starts at.
 constexpr size_t kQueryBlock = 64;
 constexpr size_t kSumBytes = 16;
 
-// The memory of a wave: the same lines say how much there is and where each part lies.
+// The memory of a micro-batch: the same code computes its size and where each part is.
 struct UbatchMemory {
   float* registers;
   CollectMemory collect;
@@ -47,12 +47,12 @@ struct UbatchMemory {
       const size_t numbers = ubatch.forward.attention_scratch(ubatch.positions, attention->width);
       if (numbers > most) most = numbers;
     }
-    // Whole cache lines, so that no two members share one.
+    // Whole cache lines, so that no two threads share one.
     return CeilDivide(most, 16) * 16;
   }
 };
 
-// Carries out one step after the other.
+// Executes the steps in order.
 class LayerRun {
  public:
   LayerRun(RunningUbatch& ubatch, UbatchMemory& memory) : ubatch_(ubatch), memory_(memory) {}
@@ -172,7 +172,7 @@ class LayerRun {
     ubatch_.ForEach(ubatch_.chunks * step.heads * blocks, [&](size_t index, size_t member) {
       const size_t head = index / blocks % step.heads;
       const size_t token = index / blocks / step.heads * ubatch_.positions;
-      // The last block has the most keys: begun first, it is not waited for at the end.
+      // The last block has the most keys: starting it first avoids waiting for it at the end.
       const size_t first = (blocks - 1 - index % blocks) * kQueryBlock;
       const size_t left = ubatch_.positions - first;
       ubatch_.forward.attention(HeadOf(step, head, token), first,
@@ -346,7 +346,7 @@ void PlaceRegisters(RunningUbatch& ubatch, const UbatchRequest& request, float* 
   }
 }
 
-// What leaves the layer with a number that is not finite must not be taken for a result.
+// A layer output with a non-finite number must not be treated as a result.
 void CheckLeaves(RunningUbatch& ubatch, const Kernels& kernels) {
   for (const Index leaf : ubatch.layer.spec.leaves) {
     const size_t numbers = ubatch.positions * ubatch.Width(leaf);
@@ -403,7 +403,7 @@ size_t ScratchBytes(const PreparedLayer& layer, const ForwardKernels& forward, s
                     size_t chunks, size_t positions) {
   Arena arena(nullptr);
   const UbatchMemory memory(arena, UbatchOf(layer, forward, threads, chunks, positions));
-  // Its beginning may lie anywhere.
+  // It may have any alignment.
   return arena.used() + 63;
 }
 

@@ -1,10 +1,10 @@
-// Executor: the operations of one layer over a wave, on a team of threads.
+// Runs the operations of one layer over a micro-batch, on a team of threads.
 //
-//   PreparedLayer + Wave ──▶ RunLayer ──▶ state in place, sums added to, bad chunks
+//   PreparedLayer + micro-batch ──▶ RunLayer ──▶ activations in place, sums, bad chunks
 //
-// Order, memory and threads are here; numbers are in the kernels (forward.h). A wave's memory is
-// all given by the caller; nothing that grows with the wave is allocated. Read next: micro-batch.h, which
-// the parts share, then executor.cpp, linear.h, moe.h.
+// Order, memory and threads are here; arithmetic is in the kernels (forward.h). A micro-batch's
+// memory is all provided by the caller; nothing that grows with the micro-batch is allocated. Read
+// next: micro-batch.h, which the parts share, then executor.cpp, linear.h, moe.h.
 #ifndef QUANTD_EXECUTOR_EXECUTOR_H_
 #define QUANTD_EXECUTOR_EXECUTOR_H_
 
@@ -22,13 +22,13 @@ struct PreparedLayer {
 struct UbatchRequest {
   size_t chunks;
   size_t positions;  // Of a chunk; chunks * positions <= kTokensMax.
-  // (tokens, width) of each register that is state, in the order of the registers.
+  // (tokens, width) of each register that holds activations, in the order of the registers.
   std::vector<float*> state;
   // Of ScratchBytes, at any alignment.
   uint8_t* scratch;
   // Of SumsBytes, at any alignment; null where nothing is collected.
   uint8_t* sums;
-  // Indexes of the weights that this wave multiplies by as Q4_0 would hold them.
+  // Indexes of the weights that this micro-batch multiplies by as Q4_0 would hold them.
   std::vector<size_t> rounded = {};
 };
 
@@ -42,7 +42,8 @@ struct UbatchReply {
 size_t ScratchBytes(const PreparedLayer& layer, const ForwardKernels& forward, size_t threads,
                     size_t chunks, size_t positions);
 
-// Looks at `stop` between turns of some milliseconds; state and sums are then worthless.
+// Checks `stop` between work items of a few milliseconds; after a stop, activations and sums are
+// invalid.
 UbatchReply RunLayer(const PreparedLayer& layer, const Kernels& kernels,
                    const ForwardKernels& forward, Team& team, const UbatchRequest& request,
                    const std::atomic<bool>& stop);

@@ -8,7 +8,7 @@
 namespace quantd {
 namespace {
 
-// Columns of the input that are packed together, and those that a turn multiplies them by.
+// Columns of the input that are packed together, and those that a work item multiplies them by.
 constexpr size_t kStrip = 128;
 constexpr size_t kWorkItemColumns = 960;
 // Keeps the weight of a hidden state of zeros finite.
@@ -55,7 +55,7 @@ void GramSteps::AddWeighted(RunningUbatch& ubatch, Index statistic, size_t matri
                             const float* rows, size_t count) {
   const LayerSpec& layer = ubatch.layer.spec;
   const StatisticSpec& spec = layer.statistics[statistic];
-  // Moments end the sums, in the order of their statistics.
+  // The Gram matrices follow the sums, in the order of their statistics.
   float* into = reinterpret_cast<float*>(ubatch.sums + SumsBytes(layer));
   for (Index i = statistic; i < layer.statistics.size(); ++i) {
     into -= GramNumbers(layer.statistics[i]);
@@ -80,7 +80,7 @@ void GramSteps::AddSpan(RunningUbatch& ubatch, const float* rows, size_t stride,
     float* const turned = own_ + member * numbers_;
     const float* lines[kStrip];
     for (size_t c = 0; c < columns; ++c) lines[c] = turned + c * count;
-    // Eight columns at a time: rows of both lie a power of two apart, and would evict each other.
+    // Eight columns at a time: rows of both are a power of two apart, and would evict each other.
     for (size_t some = 0; some < columns; some += 8) {
       for (size_t t = 0; t < count; ++t) {
         for (size_t c = some; c < std::min(some + 8, columns); ++c) {

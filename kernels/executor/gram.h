@@ -1,8 +1,9 @@
-// Executor, moments: Σ x xᵀ of an input, for refining. docs/formats/refine.md.
+// Accumulates the Gram matrix Σ x xᵀ of an input, for refining. docs/formats/refine.md.
 //
-//   rows of one chunk ──▶ weighted, turned: columns as tokens, and as weights ──▶ products ──▶ triangle
+//   rows of one chunk ──▶ weighted, transposed (as tokens and as weights) ──▶ matmul ──▶ triangle
 //
-// Chunks are added one by one in their order, so that neither waves nor threads change a bit.
+// Chunks are added one by one in their order, so that neither micro-batches nor threads change a
+// bit.
 #ifndef QUANTD_EXECUTOR_GRAM_H_
 #define QUANTD_EXECUTOR_GRAM_H_
 
@@ -12,12 +13,12 @@ namespace quantd {
 
 class GramSteps {
  public:
-  // Memory for all moments of the layer.
+  // Memory for all Gram matrices of the layer.
   GramSteps(Arena& arena, const Ubatch& ubatch);
 
   void Run(RunningUbatch& ubatch, const GramStep& step);
 
-  // Adds `count` rows of one chunk to the moments of a matrix. weigh(row) is Weight of its token.
+  // Adds `count` rows of one chunk to a Gram matrix. weigh(row) is Weight of its token.
   template <typename Weigh>
   void Add(RunningUbatch& ubatch, Index statistic, size_t matrix, const float* rows, size_t count,
            const Weigh& weigh) {

@@ -1,9 +1,10 @@
-// Layer: a list of operations over registers, as daemon/core/models/forward.ts says it, in numbers.
+// Describes a layer as a list of operations over registers, mirroring
+// daemon/core/models/forward.ts.
 //
 //   (forward-pass.h) ──▶ LayerSpec ──▶ CheckLayer ──▶ executor.h
 //
 // Registers, weights, statistics and tables are named by their index. What each operation computes
-// is DET-1.md.
+// is defined in DET-1.md.
 #ifndef QUANTD_EXECUTOR_LAYER_H_
 #define QUANTD_EXECUTOR_LAYER_H_
 
@@ -22,9 +23,9 @@ namespace quantd {
 // Of a register, a row of a weight, the experts and the chunks: no model comes near, and no product
 // of such sizes with the bytes of a number comes near 2^64.
 inline constexpr size_t kWidthMax = 1 << 20;
-// Of a wave. A token in a register of kWidthMax then still has an offset below 2^48.
+// Limit for a micro-batch. A token in a register of kWidthMax then still has an offset below 2^48.
 inline constexpr size_t kTokensMax = 1 << 24;
-// Numbers of a weight that is widened: 1 GiB. Larger ones are multiplied from where they lie.
+// Numbers of a weight that is widened: 1 GiB. Larger ones are multiplied in place.
 inline constexpr size_t kWidenedMax = 1 << 28;
 // Rows of all matrices of a weight.
 inline constexpr size_t kRowsMax = size_t{1} << 32;
@@ -36,7 +37,8 @@ inline constexpr Index kNone = UINT32_MAX;
 
 struct RegisterSpec {
   size_t width;  // Numbers a token.
-  // Its numbers are given with each wave; else they begin at `at` numbers a token in the scratch.
+  // Its numbers are given with each micro-batch; else they begin at `at` numbers a token in the
+  // scratch.
   bool is_state;
   size_t at;
 };
@@ -47,7 +49,8 @@ struct PieceSpec {
   size_t rows;
 };
 
-// Rows [first, first + rows) of a weight have blocks of their own, whose factors or scales lie there.
+// Rows [first, first + rows) of a weight have blocks of their own, whose factors or scales are at
+// this location.
 struct FactorsSpec {
   std::string path;
   uint64_t offset;
@@ -66,12 +69,12 @@ struct WeightSpec {
   size_t rows;  // Of one matrix.
   size_t matrices;
   std::vector<PieceSpec> pieces;
-  // With block_rows its numbers are of eight bits and count as bfloat16 (fp8.h).
+  // With block_rows its numbers are FP8 and count as bfloat16 (fp8.h).
   WeightType factor_type = WeightType::kF32;
   size_t block_rows = 0;
   size_t block_columns = 0;
   std::vector<FactorsSpec> factors = {};
-  // The format of its rows where they are blocks; `type` then says how they are multiplied.
+  // The format of its rows if they are quantized; `type` then says how they are multiplied.
   uint32_t blocks = kNone;
   StoredForm form = {};
   // The format of another tensor that is the second half of each matrix; of alternating rows it has
@@ -81,7 +84,7 @@ struct WeightSpec {
   bool IsEightBit() const { return block_rows != 0; }
   // Whether its rows must be decoded before they are multiplied.
   bool IsCoded() const { return IsEightBit() || blocks != kNone || !form.IsPlain(); }
-  // Of the piece that begins at this row.
+  // Of the piece that starts at this row.
   RowCoding Coding(size_t row = 0) const {
     RowCoding coding = {blocks != kNone ? blocks : FormatOf(type), IsEightBit(), columns, form};
     if (joined == kNone || !IsCoded() || 2 * (row % rows) < rows) return coding;
@@ -94,7 +97,7 @@ struct WeightSpec {
 struct StatisticSpec {
   size_t matrices;
   size_t columns;
-  size_t gram = 0;  // How many matrices have moments: none, one for all, or each.
+  size_t gram = 0;  // Number of Gram matrices: none, one for all, or each.
   bool is_signed = false;  // Whether as many sums of x follow those of its squares.
 
   size_t Sums() const { return (is_signed ? 2 : 1) * matrices * columns; }
@@ -147,7 +150,7 @@ struct RopeStep {
   size_t width;
   Index table;
 };
-// Of each head: numbers that stand in pairs, 0 and width/2, 1 and width/2 + 1, …, in their order.
+// Of each head: numbers that are interleaved, 0 and width/2, 1 and width/2 + 1, …, in their order.
 struct UnpairStep {
   Index into;
   Index from;
@@ -215,7 +218,8 @@ struct ExpertsStep {
   Index gate_bias = kNone;
   Index up_bias = kNone;
   Index down_bias = kNone;
-  // Set if what enters `down` has moments; as that of a GramStep, before the experts are added.
+  // Set if the input of `down` has a Gram matrix; as that of a GramStep, before the experts are
+  // added.
   Index hidden = kNone;
 };
 struct AddStep {
@@ -230,7 +234,7 @@ struct LossStep {
   Index targets;
   float softcap;
 };
-// A register times an output matrix, capped.
+// A register times an output matrix, softcapped.
 struct Logits {
   Index from;
   Index weight;
@@ -251,9 +255,9 @@ using Step = std::variant<NormStep, ScaleStep, MultiplyStep, BiasStep, MatmulSte
 
 struct LayerSpec {
   std::vector<RegisterSpec> registers;
-  // Numbers a token of all registers that lie in the scratch.
+  // Numbers a token of all registers that are in the scratch.
   size_t scratch_width;
-  // State that later layers read.
+  // Activations that later layers read.
   std::vector<Index> leaves;
   std::vector<WeightSpec> weights;
   std::vector<StatisticSpec> statistics;
@@ -265,13 +269,14 @@ struct LayerSpec {
 // here reaches memory that is not its own.
 std::string CheckLayer(const LayerSpec& layer);
 
-// The same for a wave of so many chunks and positions.
+// The same for a micro-batch of this many chunks and positions.
 std::string CheckUbatch(const LayerSpec& layer, size_t chunks, size_t positions);
 
-// Of the moments of a statistic: for each matrix its tokens, and the lower triangle of each span.
+// Size of a statistic's Gram matrices: for each matrix its tokens, and the lower triangle of each
+// span.
 size_t GramNumbers(const StatisticSpec& spec);
 
-// Only then its sums must be aligned, as binary32 numbers are.
+// Only then must its sums be aligned, as binary32 numbers are.
 inline bool HasGram(const LayerSpec& layer) {
   for (const StatisticSpec& spec : layer.statistics) {
     if (spec.gram > 0) return true;
@@ -279,7 +284,7 @@ inline bool HasGram(const LayerSpec& layer) {
   return false;
 }
 
-// Bytes of the sums, counts and moments of a layer.
+// Bytes of the sums, counts and Gram matrices of a layer.
 size_t SumsBytes(const LayerSpec& layer);
 
 // Whether a copy of the weight in binary32 is wanted: of what some step reads as a vector (a norm's,

@@ -3,16 +3,16 @@
 namespace quantd {
 namespace {
 
-// Multiplications of a turn: some milliseconds where instructions multiply many numbers at once.
+// Multiplications per work item: a few milliseconds with SIMD.
 constexpr size_t kWorkItemMultiplications = 1 << 27;
 constexpr size_t kSpanTokensMax = 256;
-// For each thread, so that none waits long for the last.
+// Work items per thread, so that none waits long for the last.
 constexpr size_t kWorkItemsWanted = 4;
-// Rows of a turn, even if it is the only one.
+// Rows of a work item, even if it is the only one.
 constexpr size_t kWorkItemRowsMin = 32;
 // DET-1.md §11.
 constexpr size_t kLogitBlock = 256;
-// Rows of a turn of the loss: all threads go through the vocabulary together, so that its rows come
+// Rows per round of the loss: all threads go through the vocabulary together, so that its rows come
 // from memory once for all.
 constexpr size_t kLossRows = 4 * kLogitBlock;
 
@@ -162,7 +162,7 @@ void MatmulSteps::LossOfSpan(RunningUbatch& ubatch, const LossStep& step, size_t
         so_far[0] = together;
         so_far[1] = sum;
       }
-      // A target that is no row leaves 0.
+      // A target that is not a row leaves 0.
       const float target = targets[t];
       const auto first_of_block = static_cast<float>(row);
       if (target >= first_of_block && target < first_of_block + static_cast<float>(count)) {

@@ -1,9 +1,9 @@
-// Executor, products: a register times the rows of a weight, and the loss that comes out of logits.
+// Runs matmul steps (a register times the rows of a weight), and computes the loss from the logits.
 //
 //   register ──Pack──▶ panels, kept while the register stays as it is ──Multiply──▶ register
 //
-// A turn is some rows of the weight times a span of tokens: the rows stay in the second-level cache
-// of the thread, the panels in a cache that threads share.
+// A work item is some rows of the weight times a span of tokens: the rows stay in the L2 cache of
+// the thread, the panels in a cache that threads share.
 #ifndef QUANTD_EXECUTOR_LINEAR_H_
 #define QUANTD_EXECUTOR_LINEAR_H_
 
@@ -12,11 +12,12 @@
 namespace quantd {
 
 // Tokens that are packed together, in whole panels: enough that what a kernel does to a row before
-// it multiplies by it counts for little.
+// it multiplies by it is amortized.
 size_t SpanTokens(const MatmulKernel& matmuls);
 
-// Rows of a turn, where `spans` spans of so many tokens wait for all `rows` of a weight: at most
-// those that the products ask for, fewer where turns would be too long or too few for the team.
+// Rows of a work item, where `spans` spans of this many tokens wait for all `rows` of a weight: at
+// most those that the matmul kernels ask for, fewer if work items would be too long or too few for
+// the team.
 size_t RowsOfWorkItem(const MatmulKernel& matmuls, size_t columns, size_t rows, size_t span,
                       size_t spans, size_t members);
 
@@ -27,7 +28,7 @@ void MultiplyRows(const MatmulKernel& matmuls, const LoadedWeight& weight, size_
 
 class MatmulSteps {
  public:
-  // Memory for every product and loss of the layer.
+  // Memory for every matmul and loss of the layer.
   MatmulSteps(Arena& arena, const Ubatch& ubatch);
 
   void Run(RunningUbatch& ubatch, const MatmulStep& step);
@@ -38,7 +39,7 @@ class MatmulSteps {
  private:
   struct Shape {
     size_t span;        // Tokens.
-    size_t spans;       // Of a wave.
+    size_t spans;       // Of a micro-batch.
     size_t span_bytes;  // Packed.
   };
   static Shape ShapeOf(const Ubatch& ubatch, const LoadedWeight& weight);
@@ -54,7 +55,7 @@ class MatmulSteps {
   const float** rows_ = nullptr;  // (members, span_max)
   uint8_t* packed_ = nullptr;
   float* logits_at_ = nullptr;  // (members, logits)
-  // What lies packed, and for which weights.
+  // What is currently packed, and for which weights.
   Index packed_of_ = kNone;
   WeightType packed_for_ = WeightType::kF32;
 };

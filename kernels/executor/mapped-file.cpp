@@ -40,7 +40,7 @@ FileError MappedFile::Open(const char* path, uint64_t begin, uint64_t end) {
 
 void MappedFile::Announce(uint64_t offset, uint64_t size) const {
   const uint64_t start = offset - offset % PageBytes();
-  // Not as sequential: pages read so are the first to go, and each wave wants them again.
+  // Not MADV_SEQUENTIAL: such pages are evicted first, and each micro-batch needs them again.
   madvise(memory_ + (start - begin_), static_cast<size_t>(offset + size - start), MADV_WILLNEED);
 }
 

@@ -1,11 +1,10 @@
-// Mapped file: bytes of a file as memory that is only read.
+// Maps a byte range of a file read-only (mmap).
 //
 //   path, range ──▶ Open ──▶ At(offset)
 //
-// The range is compared with the file's size first, because touching a page behind the end of a
-// file kills the process. A file that shrinks later still does: IsIntact asks again before each use,
-// which leaves the moment between asking and touching. Who shortens a checkpoint under a run has
-// broken it anyway.
+// The range is compared with the file's size first, because touching a page past the end of a file
+// kills the process. A file that shrinks later still does: IsIntact rechecks before each use, which
+// leaves a short race. Truncating a checkpoint during a run breaks it anyway.
 #ifndef QUANTD_EXECUTOR_MAPPED_FILE_H_
 #define QUANTD_EXECUTOR_MAPPED_FILE_H_
 
@@ -26,11 +25,11 @@ class MappedFile {
   MappedFile(const MappedFile&) = delete;
   MappedFile& operator=(const MappedFile&) = delete;
 
-  // Bytes [begin, end) of a regular file, begin < end. Once.
+  // Bytes [begin, end) of a regular file, begin < end. Call once.
   FileError Open(const char* path, uint64_t begin, uint64_t end);
-  // Where the byte at `offset` of the file lies; offset is in the range.
+  // Where the byte at `offset` of the file is; offset is in the range.
   const uint8_t* At(uint64_t offset) const { return memory_ + (offset - begin_); }
-  // Lets the system begin to read bytes [offset, offset + size) of the range. Only a hint.
+  // Asks the OS to prefetch bytes [offset, offset + size) of the range. Only a hint.
   void Announce(uint64_t offset, uint64_t size) const;
   // Whether the file still has the whole range.
   bool IsIntact() const;

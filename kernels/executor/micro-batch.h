@@ -1,4 +1,4 @@
-// Wave: what the parts of the executor share while a layer runs over one wave.
+// State shared by the parts of the executor while a layer runs over one micro-batch.
 //
 // A part of executor.h, in a file of its own because three sources include it.
 #ifndef QUANTD_EXECUTOR_MICRO_BATCH_H_
@@ -8,15 +8,16 @@
 
 namespace quantd {
 
-// Numbers that a turn of the simple operations takes: some hundred microseconds.
+// Numbers that a work item of the simple operations takes: a few hundred microseconds.
 inline constexpr size_t kWorkItemNumbers = 1 << 16;
-// Columns whose squares are summed together: a few lines of each row, and enough turns for a team.
+// Columns whose squares are summed together: a few lines of each row, and enough work items for a
+// team.
 inline constexpr size_t kCollectColumns = 128;
 
 constexpr size_t CeilDivide(size_t a, size_t b) { return (a + b - 1) / b; }
 
-// Hands out parts of one block of memory, each at a multiple of 64 from its beginning. Without a
-// block it only counts, so that a size is computed by the code that uses it.
+// Hands out parts of one block of memory, each at a multiple of 64 from its start. Without a block
+// it only counts, so that a size is computed by the code that uses it.
 class Arena {
  public:
   explicit Arena(uint8_t* block) : block_(block) {}
@@ -48,7 +49,7 @@ struct Ubatch {
   size_t Width(Index index) const { return layer.spec.registers[index].width; }
 };
 
-// A wave that is under way.
+// A micro-batch that is in progress.
 struct RunningUbatch : Ubatch {
   Team& team;
   const std::atomic<bool>& stop;
@@ -77,7 +78,7 @@ struct RunningUbatch : Ubatch {
   void ReportBad(size_t chunk) { __atomic_store_n(&is_bad[chunk], uint8_t{1}, __ATOMIC_RELAXED); }
 };
 
-// What a member needs for the sums of one chunk.
+// What a thread needs for the sums of one chunk.
 struct CollectMemory {
   const float** rows;  // (members, positions)
   double* sums;        // (members, kCollectColumns)
@@ -90,12 +91,12 @@ struct CollectMemory {
 size_t SumsOffset(const LayerSpec& layer, Index statistic, size_t matrix, size_t column);
 size_t CountOffset(const LayerSpec& layer, Index statistic, size_t matrix);
 
-// Adds to the sums of columns [column, column + count) what rows of one chunk say of them:
-// rows[t] is where the first of those columns lies. count <= kCollectColumns. DET-1.md §12.
+// Adds to the sums of columns [column, column + count) the contribution of one chunk's rows:
+// rows[t] is where the first of those columns is. count <= kCollectColumns. DET-1.md §12.
 void CollectSquares(RunningUbatch& ubatch, Index statistic, size_t chunk, const float* const* rows,
                     size_t tokens, size_t count, double* sums, uint8_t* into);
 
-// Not for two threads at once.
+// Not thread-safe.
 void AddCount(RunningUbatch& ubatch, Index statistic, size_t matrix, uint64_t rows);
 
 }  // namespace quantd

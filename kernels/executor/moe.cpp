@@ -7,7 +7,7 @@
 namespace quantd {
 namespace {
 
-// Rows of a batch: their numbers take some tens of MiB, and even 32 tokens an expert make turns for
+// Rows of a batch: their numbers take tens of MiB, and even 32 tokens an expert give work items for
 // many threads.
 constexpr size_t kBatchRows = 1024;
 // Experts of a batch whose last panel may be a short one.
@@ -31,7 +31,7 @@ ExpertSteps::Shape ExpertSteps::ShapeOf(const Ubatch& ubatch, const ExpertsStep&
   shape.experts = ubatch.layer.spec.weights[step.down].matrices;
   shape.hidden = up.columns;
   shape.inner = down.columns;
-  // A chunk's rows of one expert are never cut: their squares are one sum.
+  // A chunk's rows of one expert are never split: their squares are one sum.
   const size_t wanted = kBatchRows < ubatch.positions ? ubatch.positions : kBatchRows;
   shape.batch_rows = Least(wanted, ubatch.tokens * step.used);
   shape.up = &ubatch.MatmulFor(up);
@@ -106,7 +106,7 @@ void ExpertSteps::Run(RunningUbatch& ubatch, const ExpertsStep& step, GramSteps&
   }
 }
 
-// Counts, then places: the tokens of a cell stay in ascending order.
+// Counting sort: the tokens of a cell stay in ascending order.
 void ExpertSteps::SortRows(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape) {
   const float* const routing = ubatch.Rows(step.routing);
   const size_t cells = shape.experts * ubatch.chunks;
@@ -117,7 +117,7 @@ void ExpertSteps::SortRows(RunningUbatch& ubatch, const ExpertsStep& step, const
     for (size_t place = 0; place < step.used; ++place) {
       const size_t at = token * step.used + place;
       const float number = routing[2 * at];
-      // Ascending, each once; what is not so comes from no router.
+      // Ascending and distinct; anything else did not come from a router.
       const bool fits = number >= static_cast<float>(least) &&
                         number < static_cast<float>(shape.experts);
       row_of_[at] = fits ? static_cast<uint32_t>(number) : kNone;
@@ -252,7 +252,7 @@ void ExpertSteps::GateAndPack(RunningUbatch& ubatch, const ExpertsStep& step, co
   });
 }
 
-// Turns in the order of the weight's rows, so that those of one expert follow each other.
+// Work items in the order of the weight's rows, so that those of one expert follow each other.
 void ExpertSteps::Multiply(RunningUbatch& ubatch, const LoadedWeight& weight, size_t rows,
                            uint8_t* Span::* packed, float* into) {
   const MatmulKernel& matmuls = ubatch.MatmulFor(weight);
@@ -292,7 +292,7 @@ void ExpertSteps::Collect(RunningUbatch& ubatch, Index statistic, size_t columns
   }
 }
 
-// An expert can make a giant of a token, so its own share counts with the hidden state.
+// An expert can make a token's activations huge, so its own share counts with the hidden state.
 void ExpertSteps::AddGram(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape,
                              GramSteps& gram) {
   const Segment& last = segments_[segment_count_ - 1];
@@ -316,7 +316,7 @@ void ExpertSteps::Combine(RunningUbatch& ubatch, const ExpertsStep& step, const 
   float* const into = ubatch.Rows(step.into);
   ubatch.ForTokens(shape.hidden, [&](size_t first, size_t count) {
     for (size_t at = first * step.used; at < (first + count) * step.used; ++at) {
-      // kNone is behind every row.
+      // kNone sorts after every row.
       if (row_of_[at] < first_row_ || row_of_[at] - first_row_ >= row_count_) continue;
       const float* const row = out_ + (row_of_[at] - first_row_) * shape.hidden;
       ubatch.forward.add_weighted(row, routing[2 * at + 1], shape.hidden,

@@ -1,10 +1,10 @@
-// Executor, experts: each token through the few that the router chose for it. DET-1.md §10.
+// Runs MoE layers: each token goes through the experts that the router chose. DET-1.md §10.
 //
 //   routing ──▶ rows sorted by expert, chunk, token ──▶ batches ──▶ gate, up, down ──▶ sums of tokens
 //
 // A batch is as many whole (expert, chunk) pairs as its memory holds: many experts where each has
-// few tokens, so that there are turns for every thread, or part of one. Each of its phases is one
-// loop of the team. Batches come in ascending order of experts, and so do a token's sums.
+// few tokens, so that there are work items for every thread, or part of one. Each of its phases is
+// one loop of the team. Batches come in ascending order of experts, and so do a token's sums.
 #ifndef QUANTD_EXECUTOR_MOE_H_
 #define QUANTD_EXECUTOR_MOE_H_
 
@@ -45,7 +45,7 @@ class ExpertSteps {
     uint8_t* up;
     uint8_t* down;
   };
-  // The greatest of what the steps need.
+  // The maximum over all steps.
   struct Sizes {
     size_t assignments = 0;  // (token, expert) pairs.
     size_t cells = 0;        // (expert, chunk).
@@ -76,10 +76,10 @@ class ExpertSteps {
   static Shape ShapeOf(const Ubatch& ubatch, const ExpertsStep& step);
   void Reserve(const Ubatch& ubatch, const ExpertsStep& step);
   void SortRows(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape);
-  // Segments and spans of the pairs from `pair` on that fit; returns the pair behind them.
+  // Segments and spans of the pairs from `pair` on that fit; returns the pair after them.
   size_t PlanBatch(const Shape& shape, size_t pair);
   void CutSpans(const Shape& shape);
-  // Bytes of so many rows of one expert, packed span by span.
+  // Bytes of this many rows of one expert, packed span by span.
   static size_t PackedBytes(const MatmulKernel& matmuls, size_t span, size_t rows, size_t columns);
   void RunBatch(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape);
   void PackInputs(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape);

@@ -30,7 +30,7 @@ void Team::TakeWorkItems(Loop& loop, size_t member) {
 }
 
 void Team::Run(Loop& loop) {
-  // Waking somebody takes longer than most single turns.
+  // Waking a thread takes longer than most single work items.
   if (loop.count < 2 || others_.empty()) {
     TakeWorkItems(loop, 0);
     return;
@@ -42,8 +42,8 @@ void Team::Run(Loop& loop) {
   }
   begun_.notify_all();
   TakeWorkItems(loop, 0);
-  // Waits for those who joined, not for those who have not woken yet: on a busy machine that can
-  // take longer than the loop.
+  // Waits for the threads that joined, not for those that have not woken yet: on a busy machine
+  // that can take longer than the loop.
   std::unique_lock<std::mutex> lock(mutex_);
   loop_ = nullptr;
   left_.wait(lock, [this] { return inside_ == 0; });

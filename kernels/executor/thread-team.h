@@ -1,6 +1,6 @@
-// Team: threads that share one loop whose turns may come in any order.
+// A team of threads that share one parallel loop, whose work items may run in any order.
 //
-//   ForEach(count, stop, turn) ──▶ turn(index, member), each index once, on whoever is free
+//   ForEach(count, stop, turn) ──▶ turn(index, member), each index once, on any free thread
 //
 // The pool of thread-pool.h runs many small tasks side by side; a layer is one task that wants every core,
 // and must leave that pool free for hashing. Read next: executor.cpp.
@@ -30,7 +30,7 @@ class Team {
   uint32_t size() const { return static_cast<uint32_t>(others_.size()) + 1; }
 
   // turn(index, member) for each index below `count`, member below size(); returns when all have
-  // ended. When `stop` is set, no further turn begins. One caller at a time.
+  // ended. When `stop` is set, no further work item starts. One caller at a time.
   template <typename WorkItem>
   void ForEach(size_t count, const std::atomic<bool>& stop, const WorkItem& work_item) {
     const auto call = [](const void* context, size_t index, size_t member) {
@@ -58,9 +58,9 @@ class Team {
   std::condition_variable left_;
   // The loop that may be joined, or null.
   Loop* loop_ = nullptr;
-  // Its number, so that nobody joins twice.
+  // Its number, so that no thread joins twice.
   uint64_t loops_ = 0;
-  // Who has joined it, besides the caller.
+  // Threads that have joined it, besides the caller.
   size_t inside_ = 0;
   bool ending_ = false;
   std::vector<std::thread> others_;

@@ -9,8 +9,8 @@
 namespace quantd {
 namespace {
 
-// Bytes of whole rows that one turn reads: long enough to be worth a turn, short enough that a stop
-// is seen soon.
+// Bytes of whole rows that one work item reads: long enough to be worth scheduling, short enough
+// that a stop is seen soon.
 constexpr size_t kWorkItemBytes = 1 << 20;
 
 size_t CeilDivide(size_t a, size_t b) { return (a + b - 1) / b; }
@@ -18,7 +18,7 @@ size_t CeilDivide(size_t a, size_t b) { return (a + b - 1) / b; }
 // A fixed count lets the compiler use vectors.
 constexpr size_t kNarrowed = 32;
 
-// To bfloat16 as mode B takes it: nearest even, and 0 below 2^-55. What is not finite stays so.
+// To bfloat16 as mode B takes it: nearest even, and 0 below 2^-55. Non-finite values are preserved.
 void Narrow(const float* __restrict from, uint16_t* __restrict into) {
   for (size_t i = 0; i < kNarrowed; ++i) {
     const uint32_t bits = BitsOf(from[i]);
@@ -29,7 +29,7 @@ void Narrow(const float* __restrict from, uint16_t* __restrict into) {
   }
 }
 
-// To Q4_0 and back, DET-1.md §11. Rows that are no whole blocks stay.
+// To Q4_0 and back, DET-1.md §11. Rows that are not whole blocks are unchanged.
 void Round(const Kernels& kernels, size_t rows, size_t columns, float* values) {
   const auto& format = kFormats[kQ4_0];
   if (columns % format.block_elements != 0) return;
@@ -57,7 +57,7 @@ struct WorkItem {
   StoredRows piece;
   size_t row;  // Of the piece.
 
-  // Unless it is coded.
+  // Unless it is encoded.
   const uint8_t* Bytes() const { return piece.bytes + row * piece.coding.RowBytes(); }
 };
 
@@ -166,8 +166,9 @@ class WeightLoader {
   }
 
  private:
-  // The first bfloat16 that is 2^96 or more, or not finite; `count` when there is none. A product with
-  // one could leave binary32, where multiplying before adding is not what a fused step does.
+  // The first bfloat16 that is 2^96 or more, or not finite; `count` when there is none. A product
+  // with one could overflow binary32, where multiplying before adding is not what a fused step
+  // does.
   static size_t FindTooLarge(const uint8_t* bytes, size_t count) {
     constexpr uint16_t kExponent = (127 + 96) << 7;
     constexpr size_t kBlock = 4096;
@@ -229,7 +230,7 @@ class WeightLoader {
     return grid;
   }
 
-  // The piece that begins at this row of the weight.
+  // The piece that starts at this row of the weight.
   StoredRows StoredOf(size_t index, const PieceSpec& piece, size_t row) const {
     const WeightSpec& spec = layer_.weights[index];
     const uint8_t* const bytes = files_.Of(piece.path).At(piece.offset);
@@ -252,7 +253,7 @@ class WeightLoader {
            into_.weights[work_item.weight].values_.empty();
   }
 
-  // The rows of a turn as they will be multiplied; a weight that is widened keeps them.
+  // The rows of a work item as they will be multiplied; a weight that is widened keeps them.
   const uint8_t* ReadWorkItem(const WorkItem& work_item) {
     LoadedWeight& loaded = into_.weights[work_item.weight];
     if (IsDecoded(work_item)) return loaded.Decode(work_item.piece, work_item.row, work_item.rows);
@@ -314,7 +315,7 @@ class WeightLoader {
   LoadedWeights& into_;
   Files files_;
   std::vector<WorkItem> work_items_;  // Weight after weight, row after row.
-  std::vector<std::unique_ptr<uint8_t[]>> flushed_;  // By turn.
+  std::vector<std::unique_ptr<uint8_t[]>> flushed_;  // By work item.
   std::mutex mutex_;
   LoadReply reply_;
 };
@@ -326,7 +327,7 @@ LoadReply LoadWeights(const LayerSpec& layer, const Kernels& kernels, const Forw
 
 LoadReply Embed(const EmbedRequest& request, const Kernels& kernels, const ForwardKernels& forward,
                 Team& team, const std::atomic<bool>& stop) {
-  // Tokens of one turn.
+  // Tokens of one work item.
   constexpr size_t kWorkItemTokens = 64;
   const WeightSpec& table = request.table;
   const size_t columns = table.columns;

@@ -1,11 +1,12 @@
-// Weights: those of one layer, multiplied from where they lie in the files.
+// Loads the weights of one layer, which are multiplied in place from the mapped files.
 //
 //   WeightSpec[] ──▶ LoadWeights (team) ──▶ LoadedWeight: runs of rows, or a vector   (read next: executor.h)
 //
-// Every weight is read once here, which finds those that are no numbers and brings the files into
-// the page cache. Copied are only vectors, weights that are multiplied in another type than they
-// are stored in, and rows of bfloat16 with numbers that mode B takes as zero (DET-1.md §6), which
-// are few. Coded rows (blocks, eight bits, stored-rows.h) are decoded whenever they are multiplied.
+// Every weight is read once here, which finds those that are not finite and brings the files into
+// the page cache. The only copies are vectors, weights that are multiplied in a different type than
+// they are stored in, and rows of bfloat16 with numbers that mode B takes as zero (DET-1.md §6),
+// which are few. Encoded rows (blocks, FP8, stored-rows.h) are decoded whenever they are
+// multiplied.
 #ifndef QUANTD_EXECUTOR_WEIGHTS_H_
 #define QUANTD_EXECUTOR_WEIGHTS_H_
 
@@ -21,20 +22,20 @@
 
 namespace quantd {
 
-// A matrix whose rows lie in few runs of memory; or a vector.
+// A matrix whose rows are in few runs of memory; or a vector.
 class LoadedWeight {
  public:
-  // How VisitRows gives its rows, and so which products multiply by them.
+  // How VisitRows gives its rows, and so which matmul kernels are used.
   WeightType type = WeightType::kF32;
   size_t columns = 0;
   size_t row_bytes = 0;
-  // Whether rows are given as Q4_0 would hold them. Each wave sets it before it runs.
+  // Whether rows are given as Q4_0 would hold them. Each micro-batch sets it before it runs.
   mutable bool is_rounded = false;
 
   // The numbers of a vector, aligned.
   const float* Values() const { return values_.data(); }
 
-  // visit(rows, first, count) for each run of rows [first, first + count) that lie together.
+  // visit(rows, first, count) for each run of rows [first, first + count) that are together.
   template <typename Visit>
   void VisitRows(size_t first, size_t count, const Visit& visit) const {
     const bool decodes = runs_.empty() || is_rounded;
@@ -56,11 +57,11 @@ class LoadedWeight {
     size_t first;
     const uint8_t* rows;
   };
-  // As many as a product takes through the tokens together; they stay in the cache until then.
+  // As many as a matmul takes through the tokens together; they stay in the cache until then.
   static constexpr size_t kDecodedRows = 120;
 
   static size_t FindRun(const std::vector<Run>& runs, size_t row);
-  // In memory of the thread, until its next call.
+  // In thread-local memory, valid until the next call.
   const uint8_t* Decode(const StoredRows& stored, size_t first, size_t count) const;
 
   std::vector<Run> runs_;      // In ascending order, the first at row 0; none of coded rows.
@@ -95,8 +96,8 @@ struct LoadedWeights {
   }
 };
 
-// `layer` has passed CheckLayer. Of several mistakes the one of the first weight is told, in it the
-// first element, whoever found it.
+// `layer` has passed CheckLayer. Of several errors, that of the first weight and its first element
+// is reported, whichever thread found it.
 LoadReply LoadWeights(const LayerSpec& layer, const Kernels& kernels, const ForwardKernels& forward,
                       Team& team, const std::atomic<bool>& stop, LoadedWeights& into);
 

@@ -1,4 +1,5 @@
-// Forward gates: operations with an exponential, DET-1.md §3, §9 and the perplexity of §11.
+// Activation functions and other operations with an exponential: DET-1.md §3, §9 and the perplexity
+// of §11.
 #include "forward/forward-lanes.h"
 #include "forward/ops.h"
 
@@ -32,8 +33,8 @@ QUANTD_LANE float ExpSum(float* values, size_t count, float largest) {
   });
 }
 
-// The expert that follows `last` when all stand in order, the largest first and the lower index
-// first among equals; `experts` if there is none, as there is not among NaN.
+// The expert that follows `last` when all are sorted, the largest first and the lower index first
+// among equals; `experts` if there is none, as with NaN.
 QUANTD_LANE size_t NextChoice(const float* probabilities, size_t experts, size_t last) {
   size_t best = experts;
   for (size_t i = 0; i < experts; ++i) {

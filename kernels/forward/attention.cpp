@@ -1,11 +1,11 @@
-// Forward attention: one head of one chunk, DET-1.md §8.
+// Attention for one head of one chunk, DET-1.md §8.
 //
 //   queries ──▶ panels (column, query) ──▶ scores (key, query) ──▶ e, S ──▶ values ──▶ into
 //
 // Up to 64 queries at a time, side by side in lanes: each has its own chain over the columns of a
 // key, and later its own softmax down the keys. For the values lanes are columns, and e is what is
-// broadcast. Keys that no query of a tile sees are stepped over; where some do and others do not,
-// e is 0, which the page says is the same.
+// broadcast. Keys that no query of a tile sees are skipped; where some do and others do not, e is
+// 0, which DET-1.md shows to be equivalent.
 #include "forward/forward-lanes.h"
 #include "forward/ops.h"
 #include "forward/matmul-tile.h"
@@ -14,21 +14,21 @@ namespace quantd::QUANTD_ISA {
 namespace {
 
 constexpr int W = kWidth;
-// A block of queries, which a job of attention begins at a multiple of.
+// A block of queries, which a job of attention starts at a multiple of.
 constexpr size_t kQueries = 64;
-// Tiles of scores: vectors of queries by keys. Tiles of values: queries by vectors of columns.
-// Both leave a CPU of as many registers as each set has enough for the operands.
+// Tiles of scores: vectors of queries by keys. Tiles of values: queries by vectors of columns. Both
+// leave enough registers for the operands in every instruction set.
 constexpr int kScoreVectors = W == 16 || W == 8 ? 2 : 4;
 constexpr int kScoreKeys = W == 16 ? 12 : W == 1 ? 2 : 6;
 constexpr int kValueQueries = W == 16 ? 8 : W == 1 ? 2 : 4;
 constexpr int kValueVectors = W == 4 ? 4 : 2;
 constexpr size_t kGroup = static_cast<size_t>(kScoreVectors) * W;
 constexpr size_t kTileColumns = static_cast<size_t>(kValueVectors) * W;
-// Columns of keys at a time: a tile of them and a panel stay in the nearest cache.
+// Columns of keys at a time: a tile of them and a panel stay in the L1 cache.
 constexpr size_t kColumns = 128;
 // Keys whose values are added at a time, for the same reason.
 constexpr size_t kValueKeys = 128;
-// A tile of values may end behind the block; what it makes there is not stored.
+// A tile of values may end after the block; what it computes there is not stored.
 constexpr size_t kScoreStride = kQueries + 16;
 constexpr size_t kOutputFloats = kScoreStride * kTileColumns;
 
@@ -81,8 +81,8 @@ QUANTD_LANE void PackQueries(const Block& block) {
   }
 }
 
-// Keys of a tile, side by side: where they lie, rows may be a power of two apart, which caches bear
-// badly. Rows behind the last key repeat it; nobody reads their scores.
+// Keys of a tile, packed together: in place, rows may be a power of two apart, which causes cache
+// conflicts. Rows after the last key repeat it; their scores are never read.
 QUANTD_LANE void PackKeys(const Block& block, size_t key, size_t column, size_t count) {
   const AttentionHead& head = block.head;
   for (int k = 0; k < kScoreKeys; ++k) {
@@ -93,7 +93,7 @@ QUANTD_LANE void PackKeys(const Block& block, size_t key, size_t column, size_t 
   }
 }
 
-// Goes on with the chains of kScoreKeys keys and a group of queries by `count` columns.
+// Continues the chains of kScoreKeys keys and a group of queries by `count` columns.
 QUANTD_LANE void ScoreTile(const float* panel, const float* keys, size_t count, bool begins,
                            float* scores) {
   Float<W> sums[kScoreKeys][kScoreVectors];
@@ -205,7 +205,7 @@ QUANTD_LANE void SoftmaxLanes(const Block& block, size_t start, float* sums) {
   (lanes[0] + Exp(sink - most)).Store(sums + start);
 }
 
-// The columns [column, column + count) of the values of some keys; what is behind them is not read.
+// The columns [column, column + count) of the values of some keys; anything past them is not read.
 QUANTD_LANE void PackValues(const Block& block, Range keys, size_t column, size_t count) {
   float* into = block.values;
   for (size_t key = keys.start; key < keys.end; ++key, into += kTileColumns) {
@@ -214,7 +214,7 @@ QUANTD_LANE void PackValues(const Block& block, Range keys, size_t column, size_
   }
 }
 
-// Goes on with the chains of kValueQueries queries and kTileColumns columns by `count` keys.
+// Continues the chains of kValueQueries queries and kTileColumns columns by `count` keys.
 QUANTD_LANE void ValueTile(const float* e, const float* values, size_t count, float* outputs) {
   Float<W> sums[kValueQueries][kValueVectors];
 #pragma GCC unroll 16
@@ -259,7 +259,7 @@ QUANTD_LANE void AddKeys(const Block& block, Range packed) {
   }
 }
 
-// The columns [column, column + count) of what the block puts out.
+// The columns [column, column + count) of the block's output.
 QUANTD_LANE void StoreOutputs(const Block& block, const float* sums, size_t column, size_t count) {
   for (size_t q = 0; q < block.count; ++q) {
     const float* const from = block.outputs + q * kTileColumns;

@@ -61,8 +61,8 @@ struct Aligned {
   void operator()(uint8_t* bytes) const { operator delete[](bytes, std::align_val_t{64}); }
 };
 
-// Seconds that the products of each of two tables take for the same small matrix of mode B: the
-// least of turns in which they alternate. A few milliseconds, whatever else the machine does.
+// Seconds that each of two tables takes for the same small mode B matmul: the minimum over
+// alternating rounds. Takes a few milliseconds, whatever the load.
 struct Race {
   double first = 1e9;
   double second = 1e9;
@@ -99,8 +99,8 @@ Race RaceMatmuls(const ForwardKernels& first, const ForwardKernels& second) {
   return race;
 }
 
-// `better` if it is right and faster than `plain`. Some cores take one vdpbf16ps in the time of
-// four fused steps, and may share the unit for tiles, so that having the instruction says nothing.
+// `better` if it is correct and faster than `plain`. Some cores take one vdpbf16ps in the time of
+// four fused steps, and may share the AMX unit, so that having the instruction says nothing.
 const ForwardKernels* ChooseMatmuls(const ForwardKernels* plain, const ForwardKernels* better) {
   if (plain == nullptr || better == nullptr) return plain;
   if (RunMatmulSelfTest(*better) != nullptr) return plain;

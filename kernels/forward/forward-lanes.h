@@ -1,9 +1,9 @@
-// Forward lanes: what the operations of DET-1.md want of lanes beyond lanes.h.
+// SIMD helpers that the operations of DET-1.md need beyond lanes.h.
 //
-//   Fma, Exp (§2), SumColumns (§4), ForColumns ──▶ row-ops.cpp, -gates.cpp, -attention.cpp
+//   Fma, Exp (§2), SumColumns (§4), ForColumns ──▶ row-ops.cpp, activations.cpp, attention.cpp
 //
-// Written once over the width, so that every instruction set takes the same steps. Here, other than
-// in the kernels that make blocks, Fma is one rounding on purpose; it stands wherever it is meant.
+// Written once over the width, so that every instruction set takes the same steps. Unlike in the
+// quantizers, Fma is one rounding on purpose; it is always written explicitly.
 #ifndef QUANTD_FORWARD_FORWARD_LANES_H_
 #define QUANTD_FORWARD_FORWARD_LANES_H_
 
@@ -38,7 +38,7 @@ QUANTD_LANE Float<W> Exp(Float<W> x) {
   const F highest = F::Set(88.0f);
   const Mask<W> vanishes = x < F::Set(-87.0f);
   x = Select(x > highest, highest, x);
-  // Adding 1.5 * 2^23 leaves the nearest whole number in the lowest bits.
+  // Adding 1.5 * 2^23 leaves the nearest integer in the lowest bits.
   const F whole = F::Set(12582912.0f);
   const F shifted = Fma(x, F::Set(1.44269504f), whole);
   const F n = shifted - whole;

@@ -1,6 +1,6 @@
-// Forward self-test: every operation of the forward pass against a stored hash, as self-test.h does
-// for the kernels that make blocks. The hashes are those of cluster-tests/reference/, which carries out
-// the same operations on the same samples in another language.
+// Tests every operation of the forward pass against a stored hash, as self-test.h does for the
+// quantizers. The hashes are those of cluster-tests/reference/, which performs the same operations
+// on the same samples in another language.
 #ifndef QUANTD_FORWARD_FORWARD_SELF_TEST_H_
 #define QUANTD_FORWARD_FORWARD_SELF_TEST_H_
 
@@ -9,10 +9,10 @@
 
 namespace quantd {
 
-// The name of an operation; null behind the last.
+// The name of an operation; null after the last.
 const char* ForwardOperation(uint32_t operation);
 
-// SHA-256 of what an operation makes of its samples: hexadecimal with a final zero.
+// SHA-256 of an operation's output for its samples: a NUL-terminated hex string.
 void HashForward(const ForwardKernels& kernels, uint32_t operation,
                  char hash[2 * kSha256Bytes + 1]);
 

@@ -1,10 +1,10 @@
-// Forward: the table of one instruction set for the operations of kernels/DET-1.md.
+// The kernel table of one instruction set for the operations of kernels/DET-1.md.
 //
-//   executor.cpp (order, memory, threads) ──▶ ForwardKernels ──▶ products-*.cpp, forward-*.cpp
+//   executor.cpp (order, memory, threads) ──▶ ForwardKernels ──▶ matmul.cpp, row-ops.cpp, …
 //
-// A kernel knows no threads: whoever calls it has split the work, and no output depends on how.
-// Rows are row-major binary32, one token after another, `stride` numbers apart. Nothing is checked
-// here; nothing allocates. Read next: DET-1.md, whose paragraphs are named below.
+// Kernels are single-threaded: the caller has split the work, and no output depends on how. Rows
+// are row-major binary32, one token after another, `stride` numbers apart. Nothing is checked here;
+// nothing allocates. Read next: DET-1.md, whose sections are cited below.
 #ifndef QUANTD_FORWARD_FORWARD_H_
 #define QUANTD_FORWARD_FORWARD_H_
 
@@ -13,22 +13,22 @@
 
 namespace quantd {
 
-// How weights lie in memory, at any alignment.
+// How weights are in memory, at any alignment.
 enum class WeightType : uint32_t { kF32, kF16, kBF16 };
 constexpr uint32_t kWeightTypes = 3;
 
-// Products of one mode, §6: tokens in lanes, weights broadcast from where they lie.
+// The matmul of one mode, §6: tokens in lanes, weights broadcast in place.
 struct MatmulKernel {
-  // Tokens of a full panel: a caller that cuts tokens at multiples of this wastes no lane.
+  // Tokens of a full panel: a caller that splits tokens at multiples of this wastes no lane.
   size_t panel_tokens;
-  // Rows that a caller should take at a time, so that they stay in the second-level cache.
+  // Rows that a caller should take at a time, so that they stay in the L2 cache.
   size_t rows_at_a_time;
   // Bytes of `tokens` rows of `columns` numbers in packed form; a multiple of 64.
   size_t (*packed_bytes)(size_t tokens, size_t columns);
-  // rows[t] is where token t's numbers lie: gathered for the experts. `into` is aligned to 64.
+  // rows[t] is where token t's numbers are: gathered for the experts. `into` is aligned to 64.
   void (*pack)(const float* const* rows, size_t tokens, size_t columns, uint8_t* into);
-  // into[t * stride + n] for n < count: weights (count, columns), back to back at `row_bytes`.
-  // Mode B takes it that no weight is below 2^-55 except 0: see FlushRows.
+  // into[t * stride + n] for n < count: weights (count, columns), back to back at `row_bytes`. Mode
+  // B assumes that no weight is below 2^-55 except 0: see FlushRows.
   void (*multiply)(const uint8_t* packed, size_t tokens, size_t columns, const uint8_t* weights,
                    size_t row_bytes, size_t count, float* into, size_t stride);
 };
@@ -73,8 +73,8 @@ struct DeltaHead {
 
 struct ForwardKernels {
   const char* isa;
-  // By WeightType; mode B for kBF16, mode A for the others. Pointers, so that the table is a
-  // constant: code that fills it would run on CPUs without the instruction set.
+  // Indexed by WeightType; mode B for kBF16, mode A for the others. Pointers, so that the table is
+  // a constant: code that fills it would run on CPUs without the instruction set.
   const MatmulKernel* matmuls[kWeightTypes];
   const MatmulKernel& MatmulFor(WeightType type) const {
     return *matmuls[static_cast<uint32_t>(type)];
@@ -86,12 +86,13 @@ struct ForwardKernels {
   // The index of the first weight that is infinite or NaN; `count` when there is none.
   // (find_non_finite of kernels.h does it.)
 
-  // §5, over `rows` runs of `width` numbers; from and into may be the same.
+  // RMSNorm, §5, over `rows` runs of `width` numbers; from and into may be the same.
   void (*norm)(const float* from, size_t from_stride, size_t rows, size_t width,
                const float* weight, float epsilon, float* into, size_t into_stride);
-  // §7, one token: `heads` heads of `width` numbers; cosine and sine of its position, width / 2.
+  // RoPE, §7, one token: `heads` heads of `width` numbers; cosine and sine of its position, width /
+  // 2.
   void (*rope)(float* row, size_t heads, size_t width, const float* cosine, const float* sine);
-  // Floats of scratch that attention over so many positions wants.
+  // Floats of scratch that attention over this many positions wants.
   size_t (*attention_scratch)(size_t positions, size_t width);
   // §8, queries [first, first + count) of one head; first is a multiple of 64.
   void (*attention)(const AttentionHead& head, size_t first, size_t count, float* scratch);
@@ -117,12 +118,12 @@ struct ForwardKernels {
   // §11, softcap of logits (0: none) and one block of at most 256 of them: its largest and the sum
   // of exp(z - largest).
   void (*log_sum_block)(float* logits, size_t count, float softcap, float* largest, float* sum);
-  // exp of §2, for those who need one.
+  // exp of §2, for callers that need one.
   float (*exp)(float x);
 };
 
-// One namespace per instruction set. avx512bf16 and amx differ from avx512 in the products of mode B
-// alone.
+// One namespace per instruction set. avx512bf16 and amx differ from avx512 only in the mode B
+// matmul.
 namespace scalar {
 extern const ForwardKernels kForward;
 }

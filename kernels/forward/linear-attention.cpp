@@ -1,4 +1,4 @@
-// Forward recurrence: what a layer of linear attention does along a chunk, DET-1.md §13.
+// Linear attention: the convolution and recurrence along a chunk, DET-1.md §13.
 //
 // Lanes are columns in both operations, and no column sees another.
 #include "forward/forward-lanes.h"
@@ -7,8 +7,8 @@
 namespace quantd::QUANTD_ISA {
 namespace {
 
-// Vectors of columns whose state goes through a chunk together: it stays in the nearest cache, and
-// their chains hide each other's latency.
+// Vectors of columns whose state goes through a chunk together: it stays in the L1 cache, and their
+// chains hide each other's latency.
 constexpr int kTileVectors = 4;
 constexpr size_t kLineFloats = 16;
 
@@ -55,14 +55,14 @@ QUANTD_LANE void StepTile(const DeltaHead& head, size_t position, Float<W>* stat
   for (int v = 0; v < kVectors; ++v) sums[v].Store(values + v * W);
 }
 
-// As many whole tiles as there are from `column` on; returns the column behind them.
+// As many whole tiles as there are from `column` on; returns the column after them.
 template <int W, int kVectors>
 size_t RunTiles(const DeltaHead& head, size_t column) {
   Float<W> state[kDeltaWidthMax * kVectors];
   for (; column + W * kVectors <= head.width; column += W * kVectors) {
     for (size_t i = 0; i < head.width * kVectors; ++i) state[i] = Float<W>::Set(0.0f);
     for (size_t p = 0; p < head.positions; ++p) {
-      // Positions lie pages apart, where no CPU looks ahead by itself.
+      // Positions are pages apart, where hardware prefetchers do not follow.
       const size_t next = p + 1 < head.positions ? p + 1 : p;
       for (size_t i = 0; i < head.width; i += kLineFloats) {
         __builtin_prefetch(head.keys + next * head.key_stride + i);

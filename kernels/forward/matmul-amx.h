@@ -1,5 +1,5 @@
-// Blocks: the products of mode B by the tiles of AMX, whose one instruction is a block of DET-1.md §6
-// for 16 rows by 16 tokens.
+// Mode B matmul on AMX tiles, where one instruction is a block of DET-1.md §6 for 16 rows by 16
+// tokens.
 //
 //   rows of weights ──LayOut──▶ [block][16 rows][32 columns];  panels [pair][tokens] ──▶ sums ──▶ rows
 //
@@ -30,8 +30,8 @@ constexpr size_t kSharingTokens = 256;
 // Laid out together, of two tiles each.
 constexpr size_t kLaidBlocks = 48;
 
-// What ldtilecfg reads: all eight tiles are whole ones. A constant, for GCC's own header tells the
-// compiler of the first eight bytes alone, and it leaves out the others of a variable.
+// What ldtilecfg reads: all eight tiles are whole ones. A constant, because GCC's header declares
+// only the first eight bytes as read, so the rest of a variable would be optimized away.
 struct TileShapes {
   uint8_t palette;
   uint8_t reserved[15];
@@ -53,7 +53,7 @@ class TileRegisters {
   TileRegisters& operator=(const TileRegisters&) = delete;
 };
 
-// Lines that are fetched into the second-level cache while blocks are multiplied: the rows that are
+// Cache lines that are prefetched into the L2 cache while blocks are multiplied: the rows that are
 // laid out next.
 class FetchedRows {
  public:
@@ -106,7 +106,7 @@ QUANTD_LANE void StoreTile(const float* sums, size_t rows, size_t tokens, float*
   }
 }
 
-// 32 rows by 32 or 16 tokens: sums, four tiles or two, go on over `blocks` blocks.
+// 32 rows by 32 or 16 tokens: sums, four tiles or two, continue over `blocks` blocks.
 template <bool kBothTokens>
 void MultiplyTiles(const uint8_t* laid, const float* panel, size_t blocks, bool begins, float* sums,
                    FetchedRows& fetched, size_t lines) {

@@ -1,10 +1,10 @@
-// Words: how tokens are packed into panels, and rows of weights are laid out for a tile.
+// Packs tokens into panels, and lays out rows of weights for a matmul tile.
 //
 //   rows of binary32 ──PackPanel──▶ [k][lanes];  rows of weights ──Layout::Fill──▶ [row][k]
 //
 // A layout says what a word is (matmul-tile.h) and in which order the words of k come: for mode B
 // block by block, the even columns before the odd ones, and zeros up to the end of the last block.
-// Nothing is read behind the end of a row.
+// Nothing is read after the end of a row.
 #ifndef QUANTD_FORWARD_MATMUL_PACKING_H_
 #define QUANTD_FORWARD_MATMUL_PACKING_H_
 
@@ -17,7 +17,7 @@ namespace quantd {
 namespace {
 
 // 2^-55: every product of two numbers not below it is a normal number, and so is every sum of such
-// products, for these are multiples of 2^-124.
+// products, because these are multiples of 2^-124.
 constexpr float kFlushBelow = 0x1p-55f;
 
 // DET-1.md §6, mode B.
@@ -152,7 +152,7 @@ alignas(64) constexpr uint16_t kPairsFrom[kBlockColumns] = {
     3, 1, 7, 5, 11, 9, 15, 13, 19, 17, 23, 21, 27, 25, 31, 29,
 };
 
-// A word is a pair of columns as they lie in a row of weights: what AMX takes.
+// A word is a pair of columns as they are in a row of weights: what AMX takes.
 struct BlockTokens {
   static constexpr size_t kColumns = 2;
   static constexpr size_t kBlock = kBlockColumns;
@@ -205,8 +205,7 @@ constexpr size_t WordsIn(size_t columns) {
   return (columns + kBlock - 1) / kBlock * (kBlock / Tokens::kColumns);
 }
 
-// One vector of at most W tokens into a panel that is `lanes` wide; tokens that there are not are
-// zeros.
+// One vector of at most W tokens into a panel that is `lanes` wide; missing tokens are zeros.
 template <typename Tokens, int W>
 void PackVector(const float* const* rows, size_t tokens, size_t columns, size_t lanes,
                 float* into) {

@@ -1,5 +1,5 @@
-// Products self-test: every kind of product against a stored hash, before its bits are believed.
-// vdpbf16ps and tdpbf16ps above all: what a CPU does inside them is nowhere promised in full.
+// Tests every kind of matmul against a stored hash before it is trusted, above all vdpbf16ps and
+// tdpbf16ps, whose internal behaviour is not fully specified.
 #ifndef QUANTD_FORWARD_MATMUL_SELF_TEST_H_
 #define QUANTD_FORWARD_MATMUL_SELF_TEST_H_
 
@@ -17,12 +17,12 @@ void StoreWeights(WeightType type, const float* values, size_t count, uint8_t* i
 size_t WeightBytes(WeightType type);
 const char* WeightName(WeightType type);
 
-// SHA-256 of what the table makes of the samples: hexadecimal with a final zero.
+// SHA-256 of the table's output for the samples: a NUL-terminated hex string.
 void HashMatmuls(const ForwardKernels& kernels, WeightType type,
                   char hash[2 * kSha256Bytes + 1]);
 
-// Null when all products of the table give what is stored; otherwise the name of the type of
-// weights whose products are the first that do not. Takes a few milliseconds.
+// Null when all matmuls of the table give what is stored; otherwise the name of the first weight
+// type that fails. Takes a few milliseconds.
 const char* RunMatmulSelfTest(const ForwardKernels& kernels);
 
 }  // namespace quantd

@@ -1,11 +1,12 @@
-// Tiles: the innermost loop of the products, and what it needs of lanes beyond lanes.h.
+// The matmul micro-kernel, and the SIMD helpers that it needs beyond lanes.h.
 //
 //   words of weights [row][k] × words of tokens [k][lanes] ──▶ R × V vectors of chains ──▶ rows
 //
 // A word is what one step takes of one row or token: a binary32 number, or for vdpbf16ps a pair of
 // bfloat16 numbers; nothing here looks into it. A tile keeps R rows × V vectors of tokens in
-// registers while k ascends. What is cut in k goes on from the number it left, so that a cut changes
-// no bit; in mode B, whose chains are short, that number is a sum which lies in memory anyway.
+// registers while k ascends. A chain that is split in k resumes from its partial value, so a split
+// changes no bit; in mode B, whose chains are short, that number is a sum which is in memory
+// anyway.
 #ifndef QUANTD_FORWARD_MATMUL_TILE_H_
 #define QUANTD_FORWARD_MATMUL_TILE_H_
 
@@ -21,8 +22,8 @@ namespace quantd {
 namespace {
 
 // How many rows and vectors make a tile, so that all chains stay in registers, and enough of them
-// run side by side to hide how long a step takes. `kGroup` rows by one vector serve few tokens.
-// `kDepth` words of k at a time: of a panel and of a group of rows together they stay in the nearest
+// run side by side to hide the latency of a step. `kGroup` rows by one vector serve few tokens.
+// `kDepth` words of k at a time: of a panel and of a group of rows together they stay in the L1
 // cache.
 template <int W>
 struct TileShape;
@@ -94,7 +95,7 @@ struct PairBlockStep {
 };
 #endif
 
-// ---- squares of W × W numbers, turned over ----
+// ---- W × W transposes ----
 
 QUANTD_LANE void Transpose(Float<1> (&)[1]) {}
 
@@ -180,10 +181,10 @@ QUANTD_LANE void StoreFirst(Float<W> vector, float* into) {
 
 // ---- tiles ----
 
-// Memory that is wanted soon, fetched while the multipliers are busy: at every eighth word some lines
-// from `at` on, which moves by `step`. Little by little, for much at once fills the queues to memory
-// and stops the tile; and without a branch, for one that is guessed wrong costs as much as the words
-// between.
+// Memory that is needed soon, prefetched while the multipliers are busy: at every eighth word some
+// lines from `at` on, which moves by `step`. Little by little, because too much at once fills the
+// queues to memory and stalls the tile; and without a branch, because a misprediction costs as much
+// as the words between.
 struct Ahead {
   uintptr_t at;
   size_t step;
@@ -206,7 +207,7 @@ struct Place {
   size_t tokens;  // Of those in the vectors; the others are nobody's.
   float* sums;  // R × V vectors: what a cut leaves for the next one.
   bool begins;  // They begin here at +0,
-  bool ends;    // and end here: they go to their place, row by row turned to token by token.
+  bool ends;    // and end here: they go to their place, transposed to token order.
 };
 
 // How many of the rows from `first` on a square of W takes.
@@ -300,7 +301,7 @@ QUANTD_LANE void RunWords(const float* weights, const float* tokens, size_t k, s
   }
 }
 
-// `depth` words, more than none: for mode B those of whole blocks.
+// `depth` words, at least one: for mode B those of whole blocks.
 template <typename Step, int W, int R, int V, bool kFetches>
 void RunTile(const float* weights, const float* tokens, size_t depth, const Place& place,
              Ahead ahead) {

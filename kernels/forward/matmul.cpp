@@ -15,14 +15,14 @@ constexpr int W = kWidth;
 using Shape = TileShape<W>;
 constexpr size_t kDepth = Shape::kDepth;
 constexpr size_t kPanel = static_cast<size_t>(W) * Shape::kVectors;
-// Of the second-level cache for tokens; the rest is for weights, sums and what comes ahead.
+// The share of the L2 cache for tokens; the rest is for weights, sums and prefetched data.
 constexpr size_t kCachedBytes = 768 << 10;
 // Tokens that share the words of a row.
 constexpr size_t kTokensMax = 256;
 static_assert(kTokensMax % kPanel == 0);
-// Rows whose sums are kept from cut to cut.
+// Rows whose sums are kept from one slice of k to the next.
 constexpr size_t kRowsTogether = 120 / Shape::kGroup * Shape::kGroup;
-// Many, so that tokens come from farther away but seldom; and of whole groups.
+// Many, so that tokens are rarely reloaded from slower memory; a multiple of the group size.
 constexpr size_t kRowsAtATime = 480;
 static_assert(kRowsAtATime % Shape::kGroup == 0);
 
@@ -54,7 +54,7 @@ void Pack(const float* const* rows, size_t tokens, size_t columns, uint8_t* into
   }
 }
 
-// One product, as it was asked for.
+// The arguments of one matmul.
 struct Request {
   const float* panels;
   size_t tokens;
@@ -72,15 +72,15 @@ struct Block {
   size_t count;
 };
 
-// What is fetched while a block is multiplied: a part by each tile. That goes beyond the last row
-// too: there lie the rows that are wanted after these.
+// What is prefetched while a block is multiplied: a part by each tile. That goes beyond the last
+// row too: the rows needed next are there.
 struct Fetched {
-  // Of each panel, which lie `panel_bytes` apart, a run, of which each tile takes so many bytes;
+  // Of each panel, which are `panel_bytes` apart, a run, of which each tile takes this many bytes;
   // 0: none.
   uintptr_t run;
   size_t panel_bytes;
   size_t tile_bytes;
-  // And `row_count` runs of `bytes`, before the tile begins.
+  // And `row_count` runs of `bytes`, before the tile starts.
   uintptr_t rows;
   size_t row_bytes;
   size_t row_count;
@@ -139,9 +139,9 @@ void MultiplyBlock(const Request& request, const Block& block, const float* word
   }
 }
 
-// Where the second-level cache holds the tokens for whole rows, one group after the other goes
-// through; otherwise as many groups as there is room for go through every cut together, so that a
-// cut's tokens come from farther away but once for them all.
+// Where the L2 cache holds the tokens for whole rows, one group after the other goes through;
+// otherwise as many groups as there is space for go through every slice of k together, so that a
+// slice's tokens are loaded only once for them all.
 size_t RowsTogether(size_t rows, size_t words, size_t tokens) {
   if (LanesFor(tokens) * words * sizeof(float) <= kCachedBytes) return Shape::kGroup;
   const size_t parts = (rows + kRowsTogether - 1) / kRowsTogether;
@@ -156,7 +156,7 @@ size_t CutLength(size_t words) {
   return ((words + cuts - 1) / cuts + kStep - 1) / kStep * kStep;
 }
 
-// The order in which products go through memory, and what they keep there.
+// The order in which a matmul goes through memory, and its scratch buffers.
 template <typename Step, typename Tokens, typename Weights>
 class Matmul {
  public:
@@ -210,7 +210,7 @@ class Matmul {
                                                          : At(block.row, next_cut));
   }
 
-  // Where they do not: their next cut, a share of it by each of these rows, and the next block.
+  // Where they do not: their next slice, a share of it by each of these rows, and the next block.
   Fetched FetchedOf(const Block& block, size_t begin, size_t end) const {
     const size_t next = block.first + block.count;
     const size_t next_cut = next < request_.words ? next : 0;
@@ -292,7 +292,7 @@ constinit const MatmulKernel kBf16Matmuls = {kPanel, kRowsAtATime, PackedBytes<M
                                           Pack<ModeBTokens>, kMultiplyModeB};
 
 bool NeedsFlush(const uint8_t* weights, size_t count) {
-  // In pieces, so that the first find ends it and the loop over each stays one of vectors.
+  // In pieces, so that the first hit ends the search and the inner loop stays vectorized.
   constexpr size_t kPiece = 4096;
   for (size_t begin = 0; begin < count; begin += kPiece) {
     const size_t end = count - begin < kPiece ? count : begin + kPiece;

@@ -1,10 +1,10 @@
-// Products: the matrix products of the forward pass, DET-1.md §6, for one instruction set.
+// The matmul kernels of the forward pass, DET-1.md §6, for one instruction set.
 //
 //   gathered rows ──pack──▶ panels: tokens side by side ──multiply──▶ one chain per (token, row)
 //
-// Tokens are the lanes; a weight is broadcast to all of them from where it lies. No two chains
-// meet, so that neither the width of the lanes nor any cut changes a bit. Read next: forward.h for
-// what each function promises, matmul-tile.h for the innermost loop.
+// Tokens are the lanes; a weight is broadcast to all of them in place. Chains are independent, so
+// neither the width of the lanes nor any split changes a bit. Read next: forward.h for what each
+// function promises, matmul-tile.h for the innermost loop.
 #ifndef QUANTD_FORWARD_MATMUL_H_
 #define QUANTD_FORWARD_MATMUL_H_
 

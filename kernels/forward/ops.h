@@ -1,5 +1,5 @@
-// Forward operations: what forward-table.cpp puts into the table of each instruction set, besides
-// the products. What each one does stands in forward.h.
+// The operations, other than matmul, that forward-table.cpp puts into each instruction set's table.
+// forward.h documents each one.
 #ifndef QUANTD_FORWARD_OPS_H_
 #define QUANTD_FORWARD_OPS_H_
 

@@ -1,4 +1,4 @@
-// Forward rows: operations that go once over rows of numbers, DET-1.md §5, §7, §10 to §12.
+// Single-pass row operations (RMSNorm, RoPE, …), DET-1.md §5, §7, §10 to §12.
 #include "forward/forward-lanes.h"
 #include "forward/ops.h"
 
@@ -7,7 +7,7 @@ namespace {
 
 // Tokens whose squares are added in one pass over the sums, which then are read and written less.
 constexpr size_t kSquaredTokens = 4;
-// Columns whose sums stay in the nearest cache from one pass to the next.
+// Columns whose sums stay in the L1 cache from one pass to the next.
 constexpr size_t kSquaredColumns = 512;
 
 // The product of two binary32 numbers is exact in binary64: one rounding, fused or not.

@@ -1,4 +1,4 @@
-// Checksum with the CRC instructions of Armv8 (compiled with +crc; chosen in dispatch.cpp).
+// CRC-32C with the CRC instructions of Armv8 (compiled with +crc; chosen in dispatch.cpp).
 #include <arm_acle.h>
 #include <string.h>
 

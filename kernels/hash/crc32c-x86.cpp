@@ -1,5 +1,5 @@
-// Checksum with the instruction of SSE 4.2 (compiled with -msse4.2; chosen in dispatch.cpp). It gives
-// a result every cycle and each after three, so that four lanes keep it busy.
+// CRC-32C with the instruction of SSE 4.2 (compiled with -msse4.2; chosen in dispatch.cpp). It has
+// a throughput of one per cycle and a latency of three, so four lanes keep it busy.
 #include <nmmintrin.h>
 #include <string.h>
 

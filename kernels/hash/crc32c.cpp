@@ -1,4 +1,4 @@
-// Checksum: state, end and the portable code. Polynomial: RFC 3720, section 12.1.
+// CRC-32C checksum: state, finalization and the portable code. Polynomial: RFC 3720, section 12.1.
 #include "hash/crc32c.h"
 
 #include <string.h>
@@ -10,7 +10,7 @@ namespace {
 constexpr uint32_t kPolynomial = 0x82F63B78;
 constexpr int kWordBytes = 8;
 
-// What a byte does to the remainder when so many bytes follow it in its word.
+// What a byte does to the remainder when this many bytes follow it in its word.
 struct Tables {
   uint32_t after[kWordBytes][256];
 };

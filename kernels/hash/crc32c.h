@@ -1,10 +1,10 @@
-// Checksum: whether a disk gives back what was written to it.
+// A CRC-32C checksum that tells whether a disk returns what was written to it.
 //
 //   ChecksumStart ──▶ ChecksumUpdate … ──▶ ChecksumFinish ──▶ 16 bytes   (read next: crc32c.cpp)
 //
 // Four CRC-32C (RFC 3720) side by side: of every 32 bytes each takes eight, so that none waits for
-// itself. It costs a tenth of SHA-256 and finds what goes wrong by accident; it says nothing of
-// bytes that somebody has chosen.
+// its own latency. It costs a tenth of SHA-256 and detects accidental corruption, but not
+// deliberate tampering.
 #ifndef QUANTD_HASH_CRC32C_H_
 #define QUANTD_HASH_CRC32C_H_
 
@@ -32,8 +32,8 @@ struct Checksum {
 
 void ChecksumStart(Checksum& state);
 void ChecksumUpdate(const ChecksumCode& code, Checksum& state, const uint8_t* data, size_t size);
-// The lanes in their order, little endian. An end that fills no block goes on as blocks do, its last
-// bytes one by one into the lane whose turn it is.
+// The lanes in their order, little endian. A partial last block is processed like the others, its
+// last bytes one by one into the lane whose turn it is.
 void ChecksumFinish(const Checksum& state, uint8_t checksum[kChecksumBytes]);
 
 void ChecksumBlocksScalar(uint32_t lanes[4], const uint8_t* blocks, size_t count);

@@ -11,7 +11,7 @@
 namespace quantd {
 namespace {
 
-// An open file, closed at the end; not open where `reply` has an error.
+// An open file, closed at the end; not open if `reply` has an error.
 class RegularFile {
  public:
   RegularFile(const char* path, FileHashReply& reply) {

@@ -1,4 +1,4 @@
-// File hash: SHA-256 of a regular file, whole or in pieces, while the next bytes are being read.
+// Computes the SHA-256 of a regular file, whole or in pieces, while the next bytes are being read.
 //
 //   path ──▶ ReadAhead ──▶ HashFile, HashPieces ──▶ digests
 #ifndef QUANTD_HASH_FILE_HASH_H_
@@ -19,7 +19,7 @@ struct FileHashReply {
   double wait_seconds = 0;  // For bytes that had not been read yet.
 };
 
-// buffer grows to the size of two reads. Looks at `stop` between reads.
+// buffer grows to the size of two reads. Checks `stop` between reads.
 FileHashReply HashFile(const Sha256Code& sha256, const char* path, std::vector<uint8_t>& buffer,
                        const std::atomic<bool>& stop, std::atomic<uint64_t>* bytes_done = nullptr);
 
@@ -30,8 +30,8 @@ struct PiecesHashReply {
   std::vector<PieceResult> pieces;
 };
 
-// Digests of neighbouring pieces, the first of which begins at `offset`, and of all of them, from
-// one reading.
+// Digests of neighbouring pieces, the first of which starts at `offset`, and of all of them, from
+// one pass.
 PiecesHashReply HashPieces(const DigestCodes& codes, const char* path, uint64_t offset,
                            const std::vector<WantedPiece>& pieces, PieceProgress& progress,
                            std::vector<uint8_t>& buffer, const std::atomic<bool>& stop);

@@ -3,7 +3,7 @@
 namespace quantd {
 namespace {
 
-// What is digested twice is still in the first-level cache the second time.
+// What is digested twice is still in the L1 cache the second time.
 constexpr size_t kStepBytes = 1 << 14;
 
 void OpenPiece(PieceProgress& progress) {
@@ -35,7 +35,7 @@ void PieceHasher::TakeTwo(PieceHasher& first, const uint8_t* first_bytes, size_t
   for (size_t at = 0; at < both; at += kStepBytes) {
     const size_t left = both - at;
     const size_t step = left < kStepBytes ? left : kStepBytes;
-    // A piece that wants its digest has a partner for it: all that was read.
+    // A piece that needs a digest is hashed in parallel with the running digest of all bytes.
     if (first.IsDigesting() || second.IsDigesting()) {
       first.Take(first_bytes + at, step);
       second.Take(second_bytes + at, step);

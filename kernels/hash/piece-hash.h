@@ -1,4 +1,4 @@
-// Piece hash: neighbouring pieces of a file as they come, each digested by itself, and all together.
+// Hashes adjacent pieces of a file as they arrive, each by itself and all together.
 //
 //   steps of any size ──▶ PieceHasher::Take ──▶ SHA-256 or checksum of each piece, SHA-256 of all
 #ifndef QUANTD_HASH_PIECE_HASH_H_
@@ -15,7 +15,7 @@ struct WantedPiece {
   bool checksum;  // Instead of its SHA-256.
 };
 
-// Where a reading stands; plain bytes, so that another call can go on.
+// The progress of a pass; plain bytes, so that another call can resume it.
 struct PieceProgress {
   Sha256 all;
   Sha256 piece;
@@ -41,7 +41,7 @@ class PieceHasher {
   // No more bytes than the pieces have left.
   void Take(const uint8_t* bytes, size_t size);
 
-  // The same of two readings, where SHA-256 of the one beside that of the other costs less.
+  // The same for two passes at once, where interleaving their SHA-256 is faster.
   static void TakeTwo(PieceHasher& first, const uint8_t* first_bytes, size_t first_size,
                       PieceHasher& second, const uint8_t* second_bytes, size_t second_size);
 

@@ -7,9 +7,9 @@
 namespace quantd {
 namespace {
 
-// Large enough that the calls cost nothing, small enough that it stays in the second-level cache.
+// Large enough that the calls cost nothing, small enough that it stays in the L2 cache.
 constexpr size_t kReadBytes = 1 << 18;
-// A disk of some GB/s has so much under way; announced in halves, so that it never runs dry.
+// A disk of a few GB/s has this much in flight; requested in halves, so that it never runs dry.
 constexpr uint64_t kAheadBytes = 16 << 20;
 
 uint8_t* GrowTo(std::vector<uint8_t>& buffer, size_t size) {
@@ -31,7 +31,7 @@ void ReadAhead::Announce() {
   if (announced_ >= end_ || announced_ > offset_ + kAheadBytes / 2) return;
   const uint64_t left = end_ - announced_;
   const uint64_t bytes = left < kAheadBytes ? left : kAheadBytes;
-  // Only a hint: where it is refused, reading waits as it would have without it.
+  // Only a hint: if it is refused, reading waits as it would have without it.
   posix_fadvise(file_, static_cast<off_t>(announced_), static_cast<off_t>(bytes),
                 POSIX_FADV_WILLNEED);
   announced_ += bytes;

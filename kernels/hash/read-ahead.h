@@ -1,6 +1,6 @@
-// Read ahead: a file's bytes in order, the disk some steps ahead of the thread that uses them.
+// Reads a file sequentially, keeping the disk a few steps ahead of the consuming thread.
 //
-//   file ──▶ Next() ──▶ up to 256 KiB at a time, and the system told what will be wanted
+//   file ──▶ Next() ──▶ up to 256 KiB at a time, with read-ahead hints to the OS
 //
 // The thread that uses the bytes copies them itself: they are then in its own cache, which saves
 // more than a second thread that copies for it.
@@ -31,14 +31,14 @@ class ReadAhead {
   ReadStep Next();
 
  private:
-  // Lets the system begin to read what comes after the next step.
+  // Asks the OS to prefetch what comes after the next step.
   void Announce();
 
   const int file_;
   uint64_t offset_;
   const uint64_t end_;
   uint8_t* const step_;
-  // Up to where the system has been told.
+  // The end of the range that has been prefetched.
   uint64_t announced_;
 };
 

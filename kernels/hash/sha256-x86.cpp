@@ -10,8 +10,8 @@
 namespace quantd {
 namespace {
 
-// What a message that is not in a cache needs so as not to be waited for: the CPU itself looks no
-// further than the end of a page. Beyond the end of the memory it does nothing.
+// Prefetch distance for uncached messages: hardware prefetchers stop at page boundaries.
+// Prefetching past the end of the buffer is harmless.
 constexpr size_t kAheadBytes = 2048;
 
 struct Lanes {

@@ -33,7 +33,7 @@ inline void StoreBigEndian64(uint8_t* into, uint64_t value) {
   StoreBigEndian32(into + 4, static_cast<uint32_t>(value));
 }
 
-// Fills the block that has begun, if any; returns how many bytes it took.
+// Fills the partial block, if any; returns how many bytes it took.
 size_t TopUp(const Sha256Code& code, Sha256& state, const uint8_t* data, size_t size) {
   const size_t waiting = state.bytes % kSha256BlockBytes;
   if (waiting == 0 || size == 0) return 0;

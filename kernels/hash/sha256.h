@@ -1,4 +1,4 @@
-// SHA-256 (FIPS 180-4) as a plain struct, so that one peer can go on where another stopped.
+// SHA-256 (FIPS 180-4) as a plain struct, so that one peer can continue where another stopped.
 //
 //   Sha256Start ──▶ Sha256Update … ──▶ Sha256Finish ──▶ 32 bytes   (read next: sha256.cpp)
 #ifndef QUANTD_HASH_SHA256_H_
@@ -44,7 +44,7 @@ void Sha256Finish(const Sha256Code& code, Sha256& state, uint8_t digest[kSha256B
 // The state as bytes: eight words and the byte count big endian, then the buffer with its unused
 // end zeroed, so that equal states are equal bytes.
 void Sha256Export(const Sha256& state, uint8_t into[kSha256StateBytes]);
-// False when the bytes are no state: the unused end of the buffer is not zero.
+// False when the bytes are not a valid state: the unused end of the buffer is not zero.
 bool Sha256Import(const uint8_t from[kSha256StateBytes], Sha256& state);
 
 void Sha256CompressScalar(uint32_t words[8], const uint8_t* blocks, size_t count);
@@ -53,7 +53,7 @@ void Sha256CompressTwoX86(uint32_t first[8], const uint8_t* first_blocks, uint32
                           const uint8_t* second_blocks, size_t count);
 void Sha256CompressArm(uint32_t words[8], const uint8_t* blocks, size_t count);
 
-// The round constants, shared by the three. Aligned for vector loads.
+// The round constants, shared by the three implementations. Aligned for vector loads.
 extern const uint32_t kSha256Rounds[64];
 
 }  // namespace quantd

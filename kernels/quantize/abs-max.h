@@ -1,4 +1,4 @@
-// Magnitude: the largest one of a block. Internal linkage for the reason given in rounding.h.
+// Finds the largest magnitude in a block. Internal linkage for the reason given in rounding.h.
 #ifndef QUANTD_QUANTIZE_ABS_MAX_H_
 #define QUANTD_QUANTIZE_ABS_MAX_H_
 
@@ -7,8 +7,8 @@
 namespace quantd {
 namespace {
 
-// The bits of the largest magnitude among x (kCount): bits are in the order of the numbers, and
-// the largest of them is the same in any order, so the compiler may make vectors of the loop.
+// The bits of the largest magnitude among x (kCount): bits are in the order of the numbers, and the
+// largest of them is the same in any order, so the compiler can vectorize the loop.
 template <int kCount>
 inline uint32_t LargestMagnitude(const float* x) {
   uint32_t most = 0;

@@ -1,11 +1,12 @@
-// Affine fit: scale and minimum of sub-blocks by weighted least squares, and the search for them.
+// Q2_K, Q4_K, Q5_K, Q4_1, Q5_1: searches for each sub-block's scale and minimum by weighted least
+// squares.
 //
-//   values of kSide sub-blocks in every lane, how they weigh ──▶ FitAffine ──▶ AffineFit[kSide]
+//   values of kSide sub-blocks in every lane, their weights ──▶ FitAffine ──▶ AffineFit[kSide]
 //
 // An accepted candidate moves the minimum that the later candidates start from, so the search is
-// sequential; what runs beside it are other lanes and, to fill the pipes, kSide sub-blocks of
-// each lane. Levels are not kept: the few who need them make them again (AffineLevel). The order
-// of the operations is the promise (docs/formats/quantization.md).
+// sequential; what runs beside it are other lanes and, to fill the pipelines, kSide sub-blocks of
+// each lane. Levels are not kept: the few callers that need them recompute them (AffineLevel). The
+// order of the operations is part of the contract (docs/formats/quantization.md).
 #ifndef QUANTD_QUANTIZE_AFFINE_FIT_H_
 #define QUANTD_QUANTIZE_AFFINE_FIT_H_
 
@@ -34,15 +35,15 @@ struct AffineFit {
 
 constexpr float kRoundingBias = 12582912.0f;  // 1.5 * 2^23
 
-// Which values a level is made of, and so how: none below -1/2 (kBare) or above kLevels + 1/2
-// (kFloored, kBare), any in reach (kClamped), any that LevelTable holds (kLooked), or any in reach
-// up to kLevels + 1 (kPicked).
+// The range of input values, which decides how a level is computed: none below -1/2 (kBare) or
+// above kLevels + 1/2 (kFloored, kBare), any in range (kClamped), any that LevelTable holds
+// (kLooked), or any in range up to kLevels + 1 (kPicked).
 enum class Rounding { kClamped, kFloored, kBare, kLooked, kPicked };
 
 #if defined(__AVX512F__)
 // The level of biased bits by their lowest five: what is a little too large or too small finds the
-// nearest level there, so one look takes the place of two clamps and more. From -8 to 23; where
-// there are 31 levels, from -1 to 30.
+// nearest level there, so one lookup replaces two clamps and more. From -8 to 23; where there are
+// 31 levels, from -1 to 30.
 template <class Number, int kLevels>
 struct LevelTable {
   alignas(64) Number level[32] = {};
@@ -100,8 +101,8 @@ QUANTD_LANE Int<1> AnyLevel(Float<1> inverse, Float<1> distance) {
   return Nearest(Min(least, Float<1>::Set(static_cast<float>(kLevels))));
 }
 
-// The same as a float. Several lanes must be in reach (InReach): the sum with the bias then counts
-// in ones or lies below the bias, so clamping the sum is clamping its rounding, in one type.
+// The same as a float. Several lanes must be in range (InReach): the sum with the bias then counts
+// in ones or is below the bias, so clamping the sum is clamping its rounding, in one type.
 template <int kLevels, Rounding kRounding, int W>
 QUANTD_LANE Float<W> AffineLevel(Float<W> inverse, Float<W> distance) {
   if constexpr (W == 1) {
@@ -119,7 +120,7 @@ QUANTD_LANE Float<W> AffineLevel(Float<W> inverse, Float<W> distance) {
   }
 }
 
-// The level 0..kLevels of biased bits, of values in reach.
+// The level 0..kLevels of biased bits, of values in range.
 template <int kLevels, int W>
 QUANTD_LANE Int<W> ClampedLevel(Float<W> biased) {
   const Float<W> bottom = Float<W>::Set(kRoundingBias);
@@ -127,7 +128,7 @@ QUANTD_LANE Int<W> ClampedLevel(Float<W> biased) {
   return Bits(Max(Min(biased, top), bottom)) & Int<W>::Set(63);
 }
 
-// The same, of values between -8 and 23 where there is a look.
+// The same, of values between -8 and 23 if a lookup table is used.
 template <int kLevels, int W>
 QUANTD_LANE Int<W> LevelOfBiased(Float<W> biased) {
   if constexpr (kHasLook<kLevels, W>) return LookUpWholeLevel<kLevels>(biased);
@@ -235,7 +236,7 @@ QUANTD_LANE void GuessScale(const Float<W>* x, const Weigh& weigh, int at, Float
   my.sum_w = sum_w;
   my.sum_x = sum_x;
   my.scale = scale;
-  // Nothing betters what is not searched.
+  // A sub-block that is not searched can never be improved on.
   my.error = Select(my.live, error, Float<W>::Set(-__builtin_inff()));
   my.best_inverse = Select(my.live, inverse, Float<W>::Set(0.0f));
   my.best_origin = low;
@@ -277,8 +278,8 @@ QUANTD_LANE void TryLevels(const Float<W>* x, const Float<W>* w, AffineState<W>*
   }
 }
 
-// Changes the lanes of `better`. A store with a mask (kStore) spares the arithmetic pipes, which
-// pays with 31 levels; with fewer the other way is the quicker one.
+// Changes the lanes of `better`. A store with a mask (kStore) spares the arithmetic pipelines,
+// which pays with 31 levels; with fewer the other way is the quicker one.
 template <bool kStore, int W>
 QUANTD_LANE void Keep(Mask<W> better, Float<W> value, Float<W>& into) {
   if constexpr (kStore) {
@@ -288,7 +289,7 @@ QUANTD_LANE void Keep(Mask<W> better, Float<W> value, Float<W>& into) {
   }
 }
 
-// The candidate's error; where it is lower, the candidate is taken. Then the next one is begun.
+// The candidate's error; where it is lower, the candidate is taken. Then the next one is started.
 template <int kCount, int kLevels, bool kAbsolute, int kSide, int W>
 QUANTD_LANE void TryError(const Float<W>* x, const Float<W>* w, const Float<W>* levels,
                           float next_numerator, AffineState<W>* states) {
@@ -354,8 +355,8 @@ QUANTD_LANE void TrySideBySide(const Float<W>* x, const Float<W>* w, float numer
 }
 
 // x (kSide, kCount), fits (kSide); weigh(i, x + i, into) gives the weights of elements i to i + 3.
-// Bit l of the answer: lane l holds a value out of reach (subnormal ranges), its fits are
-// worthless and a single lane has to make them.
+// Bit l of the result: lane l holds a value out of range (subnormal ranges), its fits are invalid
+// and must be recomputed in scalar form.
 template <int kCount, int kLevels, bool kAbsolute, int kSide, class Weigh, int W>
 [[maybe_unused]] __attribute__((noinline)) uint32_t FitAffine(const Float<W>* x,
                                                               const Weigh& weigh,
@@ -371,7 +372,7 @@ template <int kCount, int kLevels, bool kAbsolute, int kSide, class Weigh, int W
     InverseScale(Numerator<kLevels>(search, 0), states[s]);
   }
   for (int k = 0; k <= search.steps; ++k) {
-    // After the last candidate it is begun once more, which changes nothing that is kept.
+    // After the last candidate it is started once more, which changes nothing that is kept.
     const float next = Numerator<kLevels>(search, k < search.steps ? k + 1 : k);
     TrySideBySide<kCount, kLevels, kSide>(x, w, Numerator<kLevels>(search, k), states, levels);
     TryError<kCount, kLevels, kAbsolute, kSide>(x, w, levels, next, states);

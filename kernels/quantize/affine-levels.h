@@ -1,4 +1,4 @@
-// Affine refine: what the affine types share around the fit itself: weights before, levels after.
+// Q2_K, Q4_K, Q5_K, Q4_1, Q5_1: the steps around the fit: weights before it, levels after it.
 //
 //   block-lanes.h, affine-fit.h ──▶ this ──▶ q4_k-q5_k.h, q2_k.h, q4_1-q5_1.h
 //
@@ -12,15 +12,15 @@
 namespace quantd {
 namespace {
 
-// Sub-blocks that are fitted together in each lane: four independent sums hide the latency of
-// an addition and fill the pipes while divisions run; eight no longer fit the nearest cache.
+// Sub-blocks that are fitted together in each lane: four independent sums hide the latency of an
+// addition and fill the pipelines while divisions run; eight no longer fit the L1 cache.
 template <int W>
 constexpr int kSideOf = W == 1 ? 1 : 4;
 
 constexpr AffineSearch kSearchImportance = {-0.9f, 0.05f, 36};
 
-// The blocks of one call of a kernel that lie in lanes; unused lanes repeat the last block,
-// and write its bytes once more.
+// The blocks of one call of a kernel that are in lanes; unused lanes repeat the last block, and
+// write its bytes once more.
 template <int W>
 struct Lanes {
   const float* values[W];
@@ -41,7 +41,7 @@ QUANTD_LANE Float<W> Largest(const Float<W>* values, int count) {
   return largest;
 }
 
-// The level that a fit gives a value; several lanes must be in reach, as for AffineLevel.
+// The level that a fit gives a value; several lanes must be in range, as for AffineLevel.
 template <int kLevels, int W>
 QUANTD_LANE Int<W> LevelOfFit(Float<W> x, const AffineFit<W>& fit) {
   const Float<W> distance = x - fit.origin;
@@ -49,8 +49,8 @@ QUANTD_LANE Int<W> LevelOfFit(Float<W> x, const AffineFit<W>& fit) {
   return ClampedLevel<kLevels>(fit.inverse * distance + Float<W>::Set(kRoundingBias));
 }
 
-// Levels again, from scale and minimum as they are stored; a sub-block whose scale is 0 keeps
-// the levels of its fit. x, levels (kCount).
+// Recomputes the levels from scale and minimum as they are stored; a sub-block whose scale is 0
+// keeps the levels of its fit. x, levels (kCount).
 template <int kCount, int kLevels, int W>
 QUANTD_LANE void RefineByDivision(const Float<W>* x, Float<W> scale, Float<W> minimum,
                                   const AffineFit<W>& fit, Int<W>* levels) {
@@ -64,10 +64,10 @@ QUANTD_LANE void RefineByDivision(const Float<W>* x, Float<W> scale, Float<W> mi
   }
 }
 
-// The same by one reciprocal instead of kCount divisions. A quotient below 64 is then off by
-// less than 64 * 4 * 2^-24 < 0.00002, so the level is the same unless the quotient lies that
-// near to a half: whoever does sends the sub-block through the divisions, and so does a scale
-// whose reciprocal is not an ordinary number.
+// The same by one reciprocal instead of kCount divisions. A quotient below 64 is then off by less
+// than 64 * 4 * 2^-24 < 0.00002, so the level is the same unless the quotient is that close to a
+// half: such a quotient sends the sub-block through the divisions, and so does a scale whose
+// reciprocal is not a normal number.
 template <int kCount, int kLevels, int W>
 QUANTD_LANE void Refine(const Float<W>* x, Float<W> scale, Float<W> minimum,
                         const AffineFit<W>& fit, Int<W>* levels) {

@@ -1,10 +1,10 @@
-// Affine: blocks with a scale and a minimum. Levels run from 0 to N.
+// Q2_K, Q4_K, Q5_K, Q4_1, Q5_1: blocks with a scale and a minimum. Levels run from 0 to N.
 //
 //   rows, importance ──▶ W blocks in lanes ──▶ affine-fit.h ──▶ words of the blocks
 //
-// Lanes are different super-blocks (the 256 types) or blocks (Q4_1, Q5_1). A lane whose values
-// are too small for the quick rounding is made again in the one-lane form of the same source.
-// The order of the float operations is the promise (docs/formats/quantization.md).
+// Lanes are different super-blocks (the 256 types) or blocks (Q4_1, Q5_1). A lane whose values are
+// too small for the quick rounding is recomputed in the one-lane form of the same source. The order
+// of the float operations is part of the contract (docs/formats/quantization.md).
 #include "quantize/q4_1-q5_1.h"
 #include "quantize/q4_k-q5_k.h"
 #include "quantize/q2_k.h"

@@ -1,4 +1,4 @@
-// Affine: blocks with a scale and a minimum (affine.cpp).
+// Q2_K, Q4_K, Q5_K, Q4_1, Q5_1: blocks with a scale and a minimum (affine.cpp).
 #ifndef QUANTD_QUANTIZE_AFFINE_H_
 #define QUANTD_QUANTIZE_AFFINE_H_
 

@@ -1,4 +1,4 @@
-// Block lanes: blocks in and out of lanes, four elements at a time, and the roundings of lanes.
+// Moves blocks in and out of SIMD lanes, four elements at a time, and rounds in lanes.
 //
 //   rows of values ──▶ LoadFour ──▶ Float<W> per element ──▶ fit ──▶ words ──▶ StoreWords
 //
@@ -125,7 +125,7 @@ QUANTD_LANE void StoreWords(const Int<W>* words, uint8_t* const* into) {
   constexpr int kFours = kCount / 4 * 4;
   for (int at = 0; at < kFours; at += 4) StoreFour<W>(words + at, at, into);
   if constexpr (kFours > 0 && kFours < kCount) {
-    // What is left over goes with words before it, once more.
+    // The remainder is stored with the preceding words, overlapping them.
     StoreFour<W>(words + kCount - 4, kCount - 4, into);
   } else {
     for (int at = kFours; at < kCount; ++at) {
@@ -146,7 +146,7 @@ QUANTD_LANE void StoreHalves(Int<W> halves, int offset, uint8_t* const* into) {
 
 // ---- numbers ----
 
-// The nearest whole number, ties to even, of |value| <= 2^22.
+// The nearest integer, ties to even, of |value| <= 2^22.
 template <int W>
 QUANTD_LANE Float<W> NearestInteger(Float<W> value) {
   const Float<W> magic = Float<W>::Set(12582912.0f);

@@ -1,4 +1,4 @@
-// Plain: elements that are stored as numbers, and the way from a source's elements to float.
+// F32, F16, BF16: unquantized elements, and conversion of a source's elements to float.
 #include "quantize/quantizers.h"
 #include "simd/rounding.h"
 

@@ -1,4 +1,4 @@
-// Plain: elements that are stored as numbers (f32-f16-bf16.cpp).
+// F32, F16, BF16: unquantized elements (f32-f16-bf16.cpp).
 #ifndef QUANTD_QUANTIZE_F32_F16_BF16_H_
 #define QUANTD_QUANTIZE_F32_F16_BF16_H_
 

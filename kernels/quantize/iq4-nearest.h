@@ -1,10 +1,10 @@
-// Nonlinear levels: the nearest of the 16 levels of IQ4_NL and IQ4_XS.
+// IQ4_NL, IQ4_XS: finds the nearest of the 16 non-linear levels.
 //
 //   a float ──▶ NearestIndex ──▶ 0..15;   |float| <= 136 ──▶ NearestLevel ──▶ the level itself
 //
-// Halfway between two levels the upper one is taken. The promise compares two differences,
-// v - lower < upper - v. Near a midpoint both are exact, and rounding keeps their order farther
-// away, so a comparison with the midpoint says the same (tested with every float there is).
+// Halfway between two levels the upper one is taken. The specification compares two differences, v
+// - lower < upper - v. Near a midpoint both are exact, and rounding keeps their order farther away,
+// so a comparison with the midpoint says the same (tested with every float).
 //
 // Internal linkage for the reason given in lanes.h. Read next: iq4.cpp.
 #ifndef QUANTD_QUANTIZE_IQ4_NEAREST_H_
@@ -46,7 +46,7 @@ QUANTD_LANE Float<W> NearestLevel(Float<W> value) {
 
 #if defined(__AVX512F__)
 
-// Cell c is what rounds to 8 c, c = -17 .. 14: no two midpoints lie in one cell. kEdges holds the
+// Cell c is what rounds to 8 c, c = -17 .. 14: no two midpoints are in one cell. kEdges holds the
 // cell's midpoint or infinity, kBelow the level below it, each at c modulo 32.
 struct NonlinearCells {
   alignas(64) float edges[32];
@@ -70,7 +70,7 @@ constexpr NonlinearCells kNonlinearCells = MakeNonlinearCells();
 
 template <>
 QUANTD_LANE Float<16> NearestLevel<16>(Float<16> value) {
-  // The sum's last bit is worth 8, so its low five bits are the cell modulo 32. There is room for
+  // The sum's last bit is worth 8, so its low five bits are the cell modulo 32. There is space for
   // 32 cells and the range has more: what is above the last level joins its cell.
   const __m512 within = _mm512_min_ps(value.v, _mm512_set1_ps(113.0f));
   const __m512i cell = _mm512_castps_si512(_mm512_add_ps(within, _mm512_set1_ps(100663296.0f)));
@@ -78,7 +78,7 @@ QUANTD_LANE Float<16> NearestLevel<16>(Float<16> value) {
       _mm512_permutex2var_ps(_mm512_load_ps(kNonlinearCells.edges), cell,
                              _mm512_load_ps(kNonlinearCells.edges + 16));
   const __mmask16 above = _mm512_cmp_ps_mask(within, edge, _CMP_GE_OQ);
-  // Above a cell's midpoint is what lies below the next cell's.
+  // Above a cell's midpoint is what is below the next cell's.
   const __m512i at = _mm512_mask_add_epi32(cell, above, cell, _mm512_set1_epi32(1));
   return {_mm512_permutex2var_ps(_mm512_load_ps(kNonlinearCells.below), at,
                                  _mm512_load_ps(kNonlinearCells.below + 16))};
@@ -86,7 +86,7 @@ QUANTD_LANE Float<16> NearestLevel<16>(Float<16> value) {
 
 #elif defined(__AVX2__)
 
-// A search in four halvings. After n of them `at` is minus what has been decided, and a
+// A binary search in four steps. After n of them `at` is minus what has been decided, and a
 // permutation reads the low three bits of it: entry -at & 7 of each table.
 struct NonlinearHalvings {
   alignas(32) float second[8];

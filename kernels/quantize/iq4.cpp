@@ -1,8 +1,8 @@
-// Nonlinear: IQ4_NL and IQ4_XS, whose 16 levels lie closer together near 0.
+// IQ4_NL, IQ4_XS: 16 non-linear levels that are closer together near 0.
 //
-// The order of the float operations is the promise (docs/formats/quantization.md): one binary32 rounding
-// per written operation, sums from +0 in ascending order. Every lane is another block; which level
-// is nearest is in iq4-nearest.h.
+// The order of the float operations is part of the contract (docs/formats/quantization.md): one
+// binary32 rounding per written operation, sums from +0 in ascending order. Every lane is another
+// block; which level is nearest is in iq4-nearest.h.
 #include "quantize/quantizers.h"
 #include "quantize/iq4.h"
 #include "quantize/symmetric-fit.h"
@@ -14,7 +14,7 @@ namespace {
 // The search tries 127 + t, t = -7 .. 7, for the extreme.
 constexpr int kSpread = 7;
 
-// The scale, possibly negative, that explains 32 values best; w are their weights.
+// The scale, possibly negative, that fits 32 values best; w are their weights.
 template <int W>
 QUANTD_LANE Float<W> FitNonlinear(const Float<W>* x, const Float<W>* w) {
   const Float<W> nought = Float<W>::Set(0.0f);
@@ -29,11 +29,11 @@ QUANTD_LANE Float<W> FitNonlinear(const Float<W>* x, const Float<W>* w) {
       with_levels = with_levels + weighted * level;
     }
   };
-  // -extreme / -127, and below -extreme / 32: a sign moved is not a rounding.
+  // -extreme / -127, and below -extreme / 32: moving a sign does not round.
   const Float<W> first = extreme.value / Float<W>::Set(127.0f);
   Float<W> with_values;
   Float<W> with_levels;
-  // A division takes long: that of the next candidate starts before this one is tried.
+  // Division is slow: that of the next candidate starts before this one is tried.
   Float<W> next = Float<W>::Set(-127.0f - kSpread) / extreme.value;
   project(Float<W>::Set(1.0f) / first, with_values, with_levels);
   Float<W> scale = Select(with_levels > nought, with_values / with_levels, nought);

@@ -1,4 +1,4 @@
-// Nonlinear: IQ4_NL and IQ4_XS (iq4.cpp).
+// IQ4_NL, IQ4_XS (iq4.cpp).
 #ifndef QUANTD_QUANTIZE_IQ4_H_
 #define QUANTD_QUANTIZE_IQ4_H_
 

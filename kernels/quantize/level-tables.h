@@ -1,5 +1,5 @@
-// Levels: the values that the levels of the non-linear 4-bit formats stand for. Facts of the GGUF
-// format (docs/formats/quantization.md).
+// IQ4_NL, IQ4_XS, MXFP4, NVFP4: the values that their levels stand for. Facts of the GGUF format
+// (docs/formats/quantization.md).
 #ifndef QUANTD_QUANTIZE_LEVEL_TABLES_H_
 #define QUANTD_QUANTIZE_LEVEL_TABLES_H_
 
@@ -20,13 +20,13 @@ inline constexpr int8_t kE2M1Levels[16] = {0, 1,  2,  3,  4,  6,  8,  12,
 namespace {
 
 // 2^(exponent - 128), half the number that E8M0 means because the levels are doubled. The two
-// smallest are subnormal; 255, which E8M0 calls no number, is 2^127.
+// smallest are subnormal; 255, which E8M0 defines as NaN, is 2^127.
 [[maybe_unused]] inline float FloatFromE8M0Half(uint32_t exponent) {
   return FloatOf(exponent < 2 ? 0x00200000u << exponent : (exponent - 1) << 23);
 }
 
-// Half the number that UE4M3 (no sign, four bits of exponent, three of mantissa) means. 127, no
-// number there, is 0 here; bit 7 counts for nothing otherwise.
+// Half the number that UE4M3 (no sign, four bits of exponent, three of mantissa) means. 127, NaN
+// there, is 0 here; bit 7 is otherwise ignored.
 [[maybe_unused]] inline float FloatFromUE4M3Half(uint8_t byte) {
   if (byte == 0x7F) return 0.0f;
   const uint32_t exponent = (byte >> 3) & 15u;

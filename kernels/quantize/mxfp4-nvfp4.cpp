@@ -1,8 +1,8 @@
-// Microscale: MXFP4 (32 elements under a power of two) and NVFP4 (16 elements under a float of
-// eight bits). Neither looks at importance.
+// MXFP4 (32 elements with a power-of-two scale) and NVFP4 (16 elements with an FP8 scale). Neither
+// uses importance.
 //
-// Elements meet only in their largest magnitude, which no order changes, so the loops run along a
-// block and the compiler makes vectors of them.
+// Elements interact only through their largest magnitude, which no order changes, so the loops run
+// along a block and the compiler can vectorize them.
 #include "quantize/mxfp4-nvfp4.h"
 
 #include "quantize/level-tables.h"

@@ -1,4 +1,4 @@
-// Microscale: four-bit floats under a scale of eight bits (mxfp4-nvfp4.cpp).
+// MXFP4, NVFP4: 4-bit floats with an 8-bit scale (mxfp4-nvfp4.cpp).
 #ifndef QUANTD_QUANTIZE_MXFP4_NVFP4_H_
 #define QUANTD_QUANTIZE_MXFP4_NVFP4_H_
 

@@ -1,10 +1,10 @@
-// Positive: the fit of levels 0..N times one scale to values that are not negative.
+// Fits levels 0..N times one scale to non-negative values.
 //
 //   kCount values and weights in every lane ──▶ FitPositive ──▶ levels, scale
 //
 // Two users: the scales and minima of a super-block are coded with it (affine.cpp), and the
-// magnitudes of the codebook types. The order of the operations is the promise
-// (docs/formats/quantization.md); lanes never meet (lanes.h).
+// magnitudes of the codebook types. The order of the operations is part of the contract
+// (docs/formats/quantization.md); lanes never interact (lanes.h).
 #ifndef QUANTD_QUANTIZE_NONNEGATIVE_FIT_H_
 #define QUANTD_QUANTIZE_NONNEGATIVE_FIT_H_
 
@@ -27,9 +27,9 @@ QUANTD_LANE Float<W> PositiveError(const Float<W>* x, const Float<W>* w, Float<W
   return error;
 }
 
-// Moves one level at a time while that betters sum_xl^2 / sum_l2, for at most five sweeps. A
-// lane that a sweep leaves alone would be left alone by every further one, so lanes need no end
-// of their own.
+// Moves one level at a time while that improves sum_xl^2 / sum_l2, for at most five sweeps. A lane
+// that a sweep leaves alone would be left alone by every further one, so lanes need no separate
+// exit.
 template <int kCount, int kLevels, int W>
 QUANTD_LANE void SweepPositive(const Float<W>* x, const Float<W>* w, Float<W>& sum_xl,
                                Float<W>& sum_l2, Int<W>* levels) {

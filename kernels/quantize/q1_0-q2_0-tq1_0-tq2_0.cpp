@@ -1,8 +1,9 @@
-// Few bits: TQ1_0 and TQ2_0 (three levels, 256 elements), Q2_0 (three of four levels, 64 elements)
-// and Q1_0 (two levels, 128 elements). None of them looks at importance.
+// TQ1_0 and TQ2_0 (three levels, 256 elements), Q2_0 (three of four levels, 64 elements) and Q1_0
+// (two levels, 128 elements). None of them uses importance.
 //
-// Elements meet only in their largest magnitude, which no order changes, so the loops run along a
-// block and the compiler makes vectors of them. The mean of Q1_0 is a sum: there lanes are blocks.
+// Elements interact only through their largest magnitude, which no order changes, so the loops run
+// along a block and the compiler can vectorize them. The mean of Q1_0 is a sum: there lanes are
+// blocks.
 #include "quantize/q1_0-q2_0-tq1_0-tq2_0.h"
 
 #include <string.h>
@@ -44,8 +45,8 @@ inline void PackPairs(const uint8_t* levels, uint8_t* into) {
   }
 }
 
-// kTrits digits of base 3, the first the highest, as a fraction of 256, rounded up: a reader takes
-// the digits out by multiplying. Byte m holds elements m, m + kWide, m + 2 * kWide and so on.
+// kTrits digits of base 3, the first the highest, as a fraction of 256, rounded up: the dequantizer
+// takes the digits out by multiplying. Byte m holds elements m, m + kWide, m + 2 * kWide and so on.
 template <int kWide, int kTrits>
 inline void PackTrits(const uint8_t* levels, uint8_t* into) {
   uint16_t digits[kWide];

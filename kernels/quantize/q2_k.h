@@ -1,4 +1,4 @@
-// Affine, two bits: Q2_K, sixteen sub-blocks of 16 with 4-bit scales and minima.
+// Q2_K: sixteen sub-blocks of 16 with 4-bit scales and minima.
 //
 //   W super-blocks in lanes ──▶ TwoBitType::Make ──▶ their blocks   (read next: affine-fit.h)
 //
@@ -91,7 +91,7 @@ struct TwoBitType {
       words[word] = Int<W>::Set(0);
       for (int byte = 3; byte >= 0; --byte) {
         const int j = 4 * word + byte;
-        // What a reader sees: a code above 15 runs into its neighbour's bits.
+        // What the dequantizer sees: a code above 15 overflows into its neighbour's bits.
         const Int<W> both =
             (scale_codes[j] | ShiftLeft<4>(minimum_codes[j])) & Int<W>::Set(255);
         words[word] = ShiftLeft<8>(words[word]) | both;
@@ -107,7 +107,7 @@ struct TwoBitType {
     for (int half = 0; half < 2; ++half) {
       Int<W>* packed = words + 4 + 8 * half;
       for (int word = 0; word < 8; ++word) packed[word] = Int<W>::Set(0);
-      // The last of the four runs of 32 lies in the highest bits.
+      // The last of the four runs of 32 is in the highest bits.
       for (int j = 8 * half + 7; j >= 8 * half; --j) {
         Int<W> levels[16];
         Refine<16, 3>(x + 16 * j, scale * ToFloat(scale_codes[j]),

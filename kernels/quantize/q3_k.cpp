@@ -1,8 +1,9 @@
-// Descent: Q3_K. Without importance its levels are found by coordinate descent, one element after
-// the other; with importance by the search of symmetric-fit.h, and the scales by another one.
+// Q3_K: without importance its levels are found by coordinate descent, one element after the other;
+// with importance by the search of symmetric-fit.h, and the scales by another one.
 //
-// The order of the float operations is the promise (docs/formats/quantization.md): one binary32 rounding
-// per written operation, sums from +0 in ascending order. Every lane is another super-block.
+// The order of the float operations is part of the contract (docs/formats/quantization.md): one
+// binary32 rounding per written operation, sums from +0 in ascending order. Every lane is another
+// super-block.
 #include "quantize/quantizers.h"
 #include "quantize/symmetric-fit.h"
 
@@ -41,7 +42,7 @@ struct Descent {
     }
   }
 
-  // Gives element i its best level while the others stand still; returns where it moved.
+  // Gives element i its best level while the others are held fixed; returns where it moved.
   QUANTD_LANE Mask<W> Step(int i) {
     const Float<W> nought = Float<W>::Set(0.0f);
     Float<W> xl = with_values - wx[i] * levels[i];
@@ -180,8 +181,8 @@ QUANTD_LANE void PackThreeBitLevels(const Int<W>* levels, Int<W>* third, Int<W>*
   }
 }
 
-// Sixteen 6-bit codes to 3 words: the low nibbles of j and j + 8 share byte j; the high two bits
-// of code j lie at bit 2 * (j / 4) of byte 8 + j % 4.
+// Sixteen 6-bit codes to 3 words: the low nibbles of j and j + 8 share byte j; the high two bits of
+// code j are at bit 2 * (j / 4) of byte 8 + j % 4.
 template <int W>
 QUANTD_LANE void PackCodes(const Int<W>* codes, Int<W>* into) {
   Int<W> words[4];

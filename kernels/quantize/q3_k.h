@@ -1,4 +1,4 @@
-// Descent: Q3_K (q3_k.cpp).
+// Q3_K (q3_k.cpp).
 #ifndef QUANTD_QUANTIZE_Q3_K_H_
 #define QUANTD_QUANTIZE_Q3_K_H_
 

@@ -1,8 +1,8 @@
-// Symmetric: blocks with a scale and no minimum. Levels run from -N to N - 1.
+// Q4_0, Q5_0, Q8_0, Q6_K: blocks with a scale and no minimum. Levels run from -N to N - 1.
 //
-// The order of the float operations is the promise (docs/formats/quantization.md): one binary32 rounding
-// per written operation, sums from +0 in ascending order. Every lane is another block; the search
-// for a scale is in symmetric-fit.h.
+// The order of the float operations is part of the contract (docs/formats/quantization.md): one
+// binary32 rounding per written operation, sums from +0 in ascending order. Every lane is another
+// block; the search for a scale is in symmetric-fit.h.
 #include "quantize/quantizers.h"
 #include "quantize/symmetric-fit.h"
 
@@ -128,8 +128,8 @@ QUANTD_LANE void SymmetricRows(const float* values, size_t rows, size_t columns,
   }
 }
 
-// The nearest integer, halves away from zero: just less than a half away, then cut. The sum is
-// rounded too, and that is what makes exactly a half go up (tested with every float there is).
+// The nearest integer, halves away from zero: just less than a half away, then truncated. The sum
+// is rounded too, and that is what makes exactly a half go up (tested with every float).
 template <int W>
 QUANTD_LANE Int<W> RoundAway(Float<W> value) {
   const Int<W> sign = Bits(value) & Int<W>::Set(INT32_MIN);

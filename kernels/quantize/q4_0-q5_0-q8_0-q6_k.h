@@ -1,4 +1,4 @@
-// Symmetric: blocks with a scale and no minimum (q4_0-q5_0-q8_0-q6_k.cpp).
+// Q4_0, Q5_0, Q8_0, Q6_K: blocks with a scale and no minimum.
 #ifndef QUANTD_QUANTIZE_Q4_0_Q5_0_Q8_0_Q6_K_H_
 #define QUANTD_QUANTIZE_Q4_0_Q5_0_Q8_0_Q6_K_H_
 

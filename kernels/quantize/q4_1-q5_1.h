@@ -1,4 +1,4 @@
-// Affine blocks: Q4_1 and Q5_1, 32 values with a scale and a minimum of their own.
+// Q4_1, Q5_1: 32 values with a scale and a minimum of their own.
 //
 //   rows ──▶ QuantizeAffineBlocks ──▶ blocks   (read next: affine-fit.h)
 //
@@ -60,11 +60,11 @@ __attribute__((noinline)) uint32_t FitBlocks(const float* const* values,
   return out_of_reach;
 }
 
-// Rows whose sums of squares stand on the stack at once.
+// Rows whose sums of squares are on the stack at once.
 constexpr size_t kRowsAtOnce = 64;
 
-// The mean square of each row, in sequence along the row: sigma2 (rows, at most kRowsAtOnce).
-// Two groups of lanes beside one another, for the additions of one wait for each other.
+// The mean square of each row, in sequence along the row: sigma2 (rows, at most kRowsAtOnce). Two
+// groups of lanes beside one another, because the additions of one wait for each other.
 template <int W>
 __attribute__((noinline)) void MeanSquares(const float* values, size_t rows, size_t columns,
                                            float* sigma2) {

@@ -1,4 +1,4 @@
-// Affine, six bits: Q4_K and Q5_K, eight sub-blocks of 32 with 6-bit scales and minima.
+// Q4_K, Q5_K: eight sub-blocks of 32 with 6-bit scales and minima.
 //
 //   W super-blocks in lanes ──▶ SixBitType<N>::Make ──▶ their blocks   (read next: affine-fit.h)
 //
@@ -46,10 +46,10 @@ QUANTD_LANE Float<W> EncodeSixBits(const Float<W>* fits, Int<W>* codes) {
   return largest / most;
 }
 
-// 6-bit codes of eight scales and eight minima to three words: the first four of each stand whole
-// in the low bits of the bytes of words 0 (scales) and 1 (minima); the others' low nibbles share
-// the bytes of word 2, and their high bits top up words 0 and 1.
-// Codes above 63 run into their neighbours' bits, as they do in the reference.
+// 6-bit codes of eight scales and eight minima to three words: the first four of each are stored
+// whole in the low bits of the bytes of words 0 (scales) and 1 (minima); the others' low nibbles
+// share the bytes of word 2, and their high bits top up words 0 and 1. Codes above 63 overflow into
+// their neighbours' bits, as they do in the reference.
 template <int W>
 QUANTD_LANE void PackSixBitWords(const Int<W>* scales, const Int<W>* minima, Int<W>* words) {
   const Int<W> byte = Int<W>::Set(255);
@@ -65,7 +65,7 @@ QUANTD_LANE void PackSixBitWords(const Int<W>* scales, const Int<W>* minima, Int
   }
 }
 
-// The way back: what a reader of the block sees.
+// The inverse: what the dequantizer sees.
 template <int W>
 QUANTD_LANE void UnpackSixBitWords(Int<W> words[3], Int<W>* scales, Int<W>* minima) {
   for (int j = 0; j < 4; ++j) {
@@ -139,7 +139,7 @@ QUANTD_LANE uint32_t FitSixBit(const Lanes<W>& lanes, Float<W>* x, AffineFit<W>*
   return out_of_reach;
 }
 
-// Bit l of the answer: lane l has to be made alone.
+// Bit l of the result: lane l must be recomputed in scalar form.
 template <int kLevels>
 struct SixBitType {
   static constexpr int kFifths = kLevels == 31 ? 8 : 0;

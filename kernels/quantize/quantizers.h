@@ -1,5 +1,5 @@
-// Families: what the kernel sources define for the instruction set being compiled.
-// The build sets QUANTD_ISA to scalar, avx2, avx512 or neon.
+// Declares the kernels for the instruction set being compiled. The build sets QUANTD_ISA to scalar,
+// avx2, avx512 or neon.
 //
 // Each family has a header of its own, which declares its functions in this namespace by the
 // types below: `QuantizeFunction QuantizeQ4_K;`

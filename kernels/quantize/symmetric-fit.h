@@ -1,4 +1,4 @@
-// Fit of symmetric levels: a scale for a few values, by trying 19 of them (Q3_K, Q4_0, Q5_0, Q6_K).
+// Q3_K, Q4_0, Q5_0, Q6_K: fits a scale for symmetric levels by trying 19 candidates.
 //
 //   x, weights (kCount lanes) ──▶ FitSymmetric ──▶ scale, and the reciprocal that made the levels
 //
@@ -61,7 +61,7 @@ QUANTD_LANE ExtremeOf<W> ExtremeFinite(const Float<W>* x) {
 template <int W>
 struct SymmetricFit {
   Float<W> scale;    // May be negative.
-  Float<W> inverse;  // Levels are the nearest whole numbers of inverse * x, within -N..N-1.
+  Float<W> inverse;  // Levels are the nearest integers to inverse * x, within -N..N-1.
   Mask<W> zero;      // The values count as zero: all stored levels are 0, not N.
 };
 
@@ -146,7 +146,7 @@ QUANTD_LANE SymmetricFit<W> FitSymmetric(const Float<W>* x, const Float<W>* w,
       kFinite ? ExtremeFinite<W, kCount>(x) : Extreme<W>(x, kCount);
   SymmetricSearch<W, kCount, kLevels> search = {x,      w,      wx,    extreme.value,
                                                 nought, nought, nought};
-  // A division takes long: those of the next candidates start before these are tried.
+  // Division is slow: those of the next candidates start before these are tried.
   Float<W> now[3];
   Float<W> next[3];
   search.template Inverses<1>(0, now);
@@ -188,8 +188,8 @@ QUANTD_LANE void StoredLevels(const Float<W>* x, const SymmetricFit<W>& fit, Int
   }
 }
 
-// Levels of 16 finite x again, from the scale as it is stored; where that is 0 those that stand
-// in `levels` (4 words) stay.
+// Recomputes the levels of 16 finite x from the scale as it is stored; where that is 0 `levels` (4
+// words) is unchanged.
 template <int W, int kLevels>
 QUANTD_LANE void RefineLevels(const Float<W>* x, Float<W> scale, Int<W>* levels) {
   const Mask<W> stale = scale == Float<W>::Set(0.0f);

@@ -1,8 +1,8 @@
-// Refine, fields: blocks taken apart into whole numbers, and put together again.
+// Unpacks blocks into integer fields and packs them again, for refining.
 //
-//   block ◀──▶ Fields       each layout is written once, for both ways (docs/formats/quantization.md)
+//   block ◀──▶ Fields   one definition for both directions (docs/formats/quantization.md)
 //
-// A part of coordinate-descent.cpp, in a file of its own for its length.
+// Part of coordinate-descent.cpp, split out for length.
 #ifndef QUANTD_REFINE_BLOCK_FIELDS_H_
 #define QUANTD_REFINE_BLOCK_FIELDS_H_
 
@@ -11,7 +11,7 @@
 namespace quantd {
 namespace {
 
-// Without the halves, which lie at Format::check_at.
+// Without the halves, which are at Format::check_at.
 struct Fields {
   uint8_t codes[256];  // Of IQ3 the low eight bits of 64 indexes.
   uint8_t scales[16];

@@ -1,9 +1,10 @@
-// Refine, descent: the steps in one run of columns, each of which lowers e G eᵀ of its row.
+// Coordinate descent for refining: the steps in one run of columns, each of which lowers e G eᵀ of
+// its row.
 //
 //   Parts, slopes g = e G ──▶ scales and codes of each sub-block ──▶ d and m ──▶ each sub-block again
 //
-// A lane is a row. Lanes never meet, so that their number changes no bit. docs/formats/refine.md
-// defines the steps.
+// A lane is a row. Lanes never interact, so that their number changes no bit.
+// docs/formats/refine.md defines the steps.
 #include <initializer_list>
 
 #include "quantize/quantizers.h"
@@ -22,7 +23,7 @@ constexpr int kTile = W == 16 ? 16 : 8;
 
 QUANTD_LANE F Zero() { return F::Set(0.0f); }
 
-// The nearest of low, low + 1, … high; `low` for what is no number.
+// The nearest of low, low + 1, … high; `low` for NaN.
 QUANTD_LANE F NearestStep(F value, float low, float high) {
   const F steps = Min(Max(value - F::Set(low), Zero()), F::Set(high - low));
   return (steps + F::Set(12582912.0f)) - F::Set(12582912.0f) + F::Set(low);
@@ -42,7 +43,7 @@ F NearestHalf(F value) {
   return value;
 }
 
-// sums[c] += u[k] · moments[k][c], k ascending.
+// sums[c] += u[k] · G[k][c], k ascending.
 void AddProduct(const float* gram, const F* u, int count, int columns, F* sums) {
   for (int first = 0; first < columns; first += kTile) {
     F tile[kTile];
@@ -100,7 +101,7 @@ class Descent {
   }
 
  private:
-  // Columns in front of `needed` will not be looked at again.
+  // Columns before `needed` will not be looked at again.
   void StepSubBlock(int at, int needed) {
     const Ranges& r = p_.ranges;
     const int count = r.sub_block;
@@ -134,7 +135,7 @@ class Descent {
     for (int j = 0; j < count; ++j) added_[at + j] = added_[at + j] + added[j];
   }
 
-  // Of the block that begins at `at`.
+  // Of the block that starts at `at`.
   void StepHalves(const Stretch& block, int at) {
     const int sub = p_.ranges.sub_block;
     for (int j = 0; j < block.count; ++j) u_[j] = p_.scale[(at + j) / sub] * p_.level[at + j];
@@ -220,7 +221,7 @@ class Descent {
     }
   }
 
-  // Eight signs of IQ3_XXS have an even number of minuses: where one would turn alone, the cheapest
+  // Eight signs of IQ3_XXS have an even number of minuses: where one would flip alone, the cheapest
   // of the four goes to its other side.
   static void KeepParity(const Stretch& s, int j, const F* levels, F* wanted) {
     Mask<W> is_odd = Zero() < Zero();

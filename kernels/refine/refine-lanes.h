@@ -1,8 +1,8 @@
-// Refine, lanes: a run of columns of W rows as the numbers that the descent changes.
+// Holds a run of columns of W rows, one row per lane, as the numbers that the descent changes.
 //
 //   blocks of a row ◀──▶ Fields ◀──▶ one lane of Parts        a weight is d · scale · level + m · minimum
 //
-// A part of coordinate-descent.cpp, in a file of its own for its length.
+// Part of coordinate-descent.cpp, split out for length.
 #ifndef QUANTD_REFINE_REFINE_LANES_H_
 #define QUANTD_REFINE_REFINE_LANES_H_
 

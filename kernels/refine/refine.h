@@ -1,6 +1,7 @@
-// Refine: finished blocks chosen again, so that the outputs of their rows change least.
+// Refines finished blocks (--refine), so that the outputs of their rows change as little as
+// possible.
 //
-//   errors e of rows, moments G ──▶ for each run of 256 columns: g = e G ──▶ descent ──▶ blocks, errors
+//   row errors e, Gram matrix G ──▶ per 256 columns: g = e G ──▶ descent ──▶ blocks, errors
 //
 // docs/formats/refine.md defines every step. Read next: coordinate-descent.cpp, the descent in one run.
 #ifndef QUANTD_REFINE_REFINE_H_
@@ -13,7 +14,7 @@
 
 namespace quantd {
 
-// Inputs that are wider have moments for each span of their columns, and none between spans.
+// Inputs that are wider have a Gram matrix for each span of their columns, and none between spans.
 inline constexpr size_t kGramSpanMax = 8192;
 
 // Columns of each span but the last.
@@ -25,7 +26,7 @@ constexpr size_t GramSpan(size_t columns) {
 
 constexpr size_t Triangle(size_t rows) { return rows * (rows + 1) / 2; }
 
-// Bytes of the finished moments of an input: a square of bfloat16 for each span.
+// Bytes of the finished Gram matrices of an input: a square of bfloat16 for each span.
 constexpr size_t GramBytes(size_t columns) {
   const size_t span = GramSpan(columns);
   return 2 * (columns / span * span * span + columns % span * (columns % span));
@@ -36,7 +37,7 @@ constexpr bool IsRefinable(uint32_t format) {
   return format == kIQ3_XXS || format == kIQ3_S || format == kIQ4_NL || format == kIQ4_XS;
 }
 
-// Rows that a caller should take at a time: the moments come from memory once for them all.
+// Rows that a caller should take at a time: the Gram matrices come from memory once for them all.
 inline constexpr size_t kRefinedRows = 256;
 
 struct RefinedRows {
@@ -48,7 +49,7 @@ struct RefinedRows {
   uint8_t* blocks;         // Of the same rows, none of them bad.
 };
 
-// `goes_on` is asked every few milliseconds; once it says no, the blocks are worthless.
+// `goes_on` is called every few milliseconds; once it returns false, the blocks are invalid.
 void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& rows,
                 const std::function<bool()>& goes_on);
 

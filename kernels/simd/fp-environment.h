@@ -1,8 +1,8 @@
-// Float state: the rounding and flushing modes that a job runs under, whatever the thread had.
+// Sets the floating-point rounding and flush modes for a job, whatever the thread had.
 //
 // A library linked with fast-math options may set flush-to-zero in the process that loads it, and
-// new threads inherit it. The guard sets nearest-even with subnormals kept, and puts back what
-// was there.
+// new threads inherit it. The guard sets nearest-even with subnormals kept, and restores the
+// previous modes.
 #ifndef QUANTD_SIMD_FP_ENVIRONMENT_H_
 #define QUANTD_SIMD_FP_ENVIRONMENT_H_
 

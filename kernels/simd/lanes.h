@@ -1,10 +1,10 @@
-// Lanes: W numbers side by side, each the number of another block.
+// Portable SIMD types: W lanes, each holding a number from a different block.
 //
 //   Float<W>, Int<W>, Mask<W> ──▶ the families of fits, written once over W
 //
-// A sum runs down one lane in the order docs/formats/quantization.md writes; lanes never meet. Float<1> is
-// the scalar form of the same source, for the blocks that are left over and for CPUs without
-// more. kWidth is the width of the instruction set being compiled.
+// A sum runs down one lane in the order docs/formats/quantization.md writes; lanes never interact.
+// Float<1> is the scalar form of the same source, for the blocks that are left over and for CPUs
+// without more. kWidth is the width of the instruction set being compiled.
 //
 // Everything has internal linkage: code compiled for AVX-512 must never be what a baseline file
 // links to. Comparisons with NaN are false, and a select takes either side whole, so that branches
@@ -162,7 +162,7 @@ QUANTD_LANE void LoadLanes(const float* const* lanes, int count, Float<W>* into)
   if constexpr (W == 1) {
     for (int i = 0; i < count; ++i) into[i] = Float<1>::Load(lanes[0] + i);
   } else {
-    // Small squares keep both sides in the nearest cache; the compiler has no better idea of it.
+    // Small squares keep both sides in the L1 cache; the compiler does no better by itself.
     alignas(64) float square[W];
     for (int i = 0; i < count; ++i) {
       for (int l = 0; l < W; ++l) square[l] = lanes[l][i];

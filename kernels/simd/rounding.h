@@ -1,4 +1,4 @@
-// Numbers: the conversions and roundings that the bytes of a block depend on.
+// The conversions and roundings that the bytes of a block depend on.
 //
 // Everything here has internal linkage: the same function compiled for AVX-512 must never be the
 // one a baseline file links to. No libm, no fused multiply-add, and every out-of-range case is
@@ -84,7 +84,7 @@ static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__);
   return value;
 }
 
-// Stores a scale and returns what a reader of the block will see.
+// Stores a scale and returns what the dequantizer will see.
 [[maybe_unused]] inline float StoreHalf(uint8_t* into, float value) {
   const uint16_t half = HalfFromFloat(value);
   StoreU16(into, half);

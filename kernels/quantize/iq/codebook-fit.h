@@ -1,11 +1,11 @@
-// Codebook-fit: what the types of IQ2 and IQ3 share, from the floats of a super-block to the scale
-// and the codebook points of its blocks. IQ1 shares how rows go through panels (QuantizePanels).
+// IQ2 and IQ3: the shared fit, from the floats of a super-block to the scale and the codebook
+// points of its blocks. IQ1 shares how rows go through panels (QuantizePanels).
 //
 //   super-blocks ──▶ Prepare ──▶ Magnitudes ──▶ FitPanel ──▶ Fit[]
 //   (read next: iq1.cpp, iq2.cpp, iq3.cpp)
 //
 // A type is a struct of constants, named below as kWhat; lanes are blocks of kElements elements.
-// The order of the float operations is the promise (docs/formats/codebooks.md).
+// The order of the float operations is part of the contract (docs/formats/codebooks.md).
 #ifndef QUANTD_QUANTIZE_IQ_CODEBOOK_FIT_H_
 #define QUANTD_QUANTIZE_IQ_CODEBOOK_FIT_H_
 
@@ -41,7 +41,7 @@ enum class Again {
 struct Fit {
   float scale;
   bool zero;      // The block was skipped: no points, no signs.
-  bool inverted;  // The scale came out negative: all signs turn around.
+  bool inverted;  // The scale came out negative: all signs flip.
   uint16_t codes[8];
 };
 
@@ -296,7 +296,7 @@ inline void FitPanel(const Codebook& book, Panel<Type>& panel, Fit* fits) {
   }
 }
 
-// The largest scale of a super-block, from 0.
+// The largest scale of a super-block, starting from 0.
 [[maybe_unused]] inline float LargestScale(const Fit* fits, int count) {
   float most = 0.0f;
   for (int i = 0; i < count; ++i) most = fits[i].scale > most ? fits[i].scale : most;

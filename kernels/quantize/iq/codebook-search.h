@@ -1,11 +1,11 @@
-// Codebook-search: the point of a codebook nearest to a group of elements, among the neighbours of
-// the point that rounding gave.
+// IQ1, IQ2, IQ3: finds the codebook point nearest to a group of elements, among the neighbours of
+// the rounded point.
 //
 //   values, weights, scale, list of neighbours ──▶ NearestNeighbour ──▶ code
 //
 // Here the lanes are candidates, not blocks: each candidate's distance is a sum of its own, in
-// ascending order of the elements, and the first of equals in the list wins. An element has few
-// levels, so its term of the sum is computed once for each level and looked up by the candidates.
+// ascending order of the elements, and ties go to the first in the list. An element has few levels,
+// so its term of the sum is computed once for each level and looked up by the candidates.
 #ifndef QUANTD_QUANTIZE_IQ_CODEBOOK_SEARCH_H_
 #define QUANTD_QUANTIZE_IQ_CODEBOOK_SEARCH_H_
 
@@ -17,7 +17,7 @@
 namespace quantd {
 namespace {
 
-// Codes have 16 bits, so this is none.
+// Codes have 16 bits, so this is not a valid code.
 [[maybe_unused]] constexpr uint32_t kNoCode = 0xFFFFFFFFu;
 
 // What a level stands for: 2 * level + 1 in IQ2 and IQ3, shifted thirds in IQ1. Level 3 of a
@@ -75,7 +75,7 @@ struct TermTables {
   template <int i>
   QUANTD_LANE __m512 Look(__m512i codes) const {
     const __m512i levels = i == 0 ? codes : _mm512_srli_epi32(codes, kLevelBits * i);
-    // Neither lookup heeds the bits above those of a place in its table.
+    // Neither lookup uses the bits above those of an index in its table.
     if constexpr (kLevelBits == 2) return _mm512_permutevar_ps(table[i], levels);
     return _mm512_permutexvar_ps(levels, table[i]);
   }
@@ -147,7 +147,7 @@ struct TermTables {
   template <int i>
   QUANTD_LANE __m256 Look(__m256i codes) const {
     const __m256i levels = i == 0 ? codes : _mm256_srli_epi32(codes, kLevelBits * i);
-    // Neither lookup heeds the bits above those of a place in its table.
+    // Neither lookup uses the bits above those of an index in its table.
     if constexpr (kLevelBits == 2) return _mm256_permutevar_ps(table[i], levels);
     return _mm256_permutevar8x32_ps(table[i], levels);
   }
@@ -202,7 +202,7 @@ inline uint32_t NearestNeighbour(const Codebook& book, uint32_t point, const flo
   }
   const float minimum = LeastOf(least);
   if (!(minimum < FLT_MAX)) return kNoCode;
-  // Of the lanes with the minimum the one whose candidate stands first.
+  // Of the lanes with the minimum the one whose candidate comes first.
   const __m256 others = _mm256_cmp_ps(least, _mm256_set1_ps(minimum), _CMP_NEQ_UQ);
   const __m256i far = _mm256_srli_epi32(_mm256_castps_si256(others), 1);
   return list[FirstOf(_mm256_or_si256(least_place, far))];

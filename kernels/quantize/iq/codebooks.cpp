@@ -104,8 +104,8 @@ class CodebookTables {
     points_[code] = static_cast<uint32_t>(start << kBatchCountBits | size / kNeighbourBatch);
   }
 
-  // Writes the nearest points to `into`, in the order of the grid, and puts them out of reach;
-  // returns how many there are.
+  // Writes the nearest points to `into`, in the order of the grid, and excludes them from later
+  // searches; returns how many there are.
   uint32_t TakeShell(Distances& all, uint16_t* into) const {
     uint8_t least = kFarthest;
     for (uint32_t i = 0; i < kCount; ++i) least = all.to[i] < least ? all.to[i] : least;

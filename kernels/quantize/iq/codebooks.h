@@ -1,9 +1,9 @@
-// Codebooks: which points IQ1, IQ2 and IQ3 may store, and what stands near every other point.
+// IQ1, IQ2, IQ3: the codebooks, and the nearest neighbours of every point that they lack.
 //
 //   codebook-grids.h ──▶ ReadyCodebook ──▶ Codebook   (read next: codebook-search.h)
 //
 // A code is a point as a number: the level of element i at bits 2i (eight elements, levels 0..2) or
-// 3i (four elements, levels 0..7). docs/formats/codebooks.md tells how the lists come about.
+// 3i (four elements, levels 0..7). docs/formats/codebooks.md explains how the lists are built.
 #ifndef QUANTD_QUANTIZE_IQ_CODEBOOKS_H_
 #define QUANTD_QUANTIZE_IQ_CODEBOOKS_H_
 
@@ -11,7 +11,7 @@
 
 namespace quantd {
 
-// Lists of neighbours are filled up to a multiple of this by repeating their last code: that many
+// Lists of neighbours are padded to a multiple of this by repeating their last code: that many
 // candidates are measured side by side.
 inline constexpr uint32_t kNeighbourBatch = 16;
 

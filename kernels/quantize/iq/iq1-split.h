@@ -1,9 +1,9 @@
-// Codebook-split: where IQ1 cuts the sorted elements of a block into its three levels.
+// IQ1_S, IQ1_M: finds where to split a block's sorted elements into the three levels.
 //
 //   elements in sorted order ──▶ SplitShared, SplitHalves ──▶ Split   (read next: iq1.cpp)
 //
-// Every pair of cuts is tried with every way to shift the levels, by sums of prefixes. The order
-// of the loops decides between equals; lanes are blocks.
+// Every pair of split points is tried with every way to shift the levels, using prefix sums. The
+// order of the loops breaks ties; lanes are blocks.
 #ifndef QUANTD_QUANTIZE_IQ_IQ1_SPLIT_H_
 #define QUANTD_QUANTIZE_IQ_IQ1_SPLIT_H_
 
@@ -70,7 +70,7 @@ struct Prefixes {
 template <int W, int kCount>
 inline Split<W> SplitShared(const Prefixes<W, kCount>& sums) {
   using F = Float<W>;
-  // What the elements below a cut, and those from it on, add to the sums of either shift.
+  // What the elements below a split point, and those from it on, add to the sums of either shift.
   F low_x[2][kCount + 1];
   F low_q[2][kCount + 1];
   F high_x[2][kCount + 1];

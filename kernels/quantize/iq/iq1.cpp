@@ -1,5 +1,5 @@
-// Codebook-iq1: IQ1_S and IQ1_M, eight elements to a point of the levels -1, 0 and 1, which are
-// shifted up or down by an eighth.
+// IQ1_S, IQ1_M: eight elements to a point of the levels -1, 0 and 1, which are shifted up or down
+// by an eighth.
 //
 //   rows, importance ──▶ iq1-split.h ──▶ points ──▶ blocks
 //   (layouts and arithmetic: docs/formats/codebooks.md)
@@ -70,7 +70,7 @@ struct SplitPanel {
     return most;
   }
 
-  // The place of each element in ascending order; of equals the first stays first.
+  // The rank of each element in a stable ascending sort.
   inline void Rank() {
     const I one = I::Set(1);
     for (int i = 0; i < kElements; ++i) ranks[i] = I::Set(0);
@@ -109,7 +109,7 @@ struct SplitPanel {
     }
   }
 
-  // Levels by rank, and the shift of each group. Where the scale is below zero, all turns around.
+  // Levels by rank, and the shift of each group. A negative scale flips everything.
   inline void Place(const Split<W>& split) {
     const Mask<W> negative = split.scale < F::Set(0.0f);
     scale = Select(negative, F::Set(0.0f) - split.scale, split.scale);
@@ -240,7 +240,7 @@ struct TypeS {
     const float most = LargestOf(fits, 8);
     const float scale = most / 15.0f;
     const float inverse = 1.0f / scale;
-    // What is stored is a little more than what the codes of the scales are made with.
+    // The stored scale is slightly larger than the one used to compute the scale codes.
     if (most != 0.0f) StoreHalf(into, scale * 1.125f);
     for (int b = 0; b < 8; ++b) {
       uint32_t high = 0;

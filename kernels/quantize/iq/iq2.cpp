@@ -1,4 +1,4 @@
-// Codebook-iq2: IQ2_XXS, IQ2_XS and IQ2_S, eight elements to a point of three levels.
+// IQ2_XXS, IQ2_XS, IQ2_S: eight elements to a point of three levels.
 //
 //   rows, importance ──▶ codebook-fit.h ──▶ blocks   (layouts and arithmetic: docs/formats/codebooks.md)
 #include "quantize/iq/quantizers.h"
@@ -141,7 +141,7 @@ struct TypeS : Blocks16 {
     const float most = LargestScale(fits, 16);
     if (most == 0.0f) return;
     const float scale = most / 31.0f;
-    // What is stored is a little less than what the codes of the scales are made with.
+    // The stored scale is slightly smaller than the one used to compute the scale codes.
     StoreHalf(into, scale * 0.9875f);
     StoreScales(1.0f / scale, fits, into + 74);
   }

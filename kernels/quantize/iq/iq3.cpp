@@ -1,4 +1,4 @@
-// Codebook-iq3: IQ3_XXS and IQ3_S, four elements to a point of eight levels.
+// IQ3_XXS, IQ3_S: four elements to a point of eight levels.
 //
 //   rows, importance ──▶ codebook-fit.h ──▶ blocks   (layouts and arithmetic: docs/formats/codebooks.md)
 #include "quantize/iq/quantizers.h"
@@ -38,7 +38,7 @@ struct TypeXxs : Iq3 {
     const float most = LargestScale(fits, 8);
     if (most == 0.0f) return;
     const float scale = most / 31.0f;
-    // What is stored is a little more than what the codes of the scales are made with.
+    // The stored scale is slightly larger than the one used to compute the scale codes.
     StoreHalf(into, scale * 1.0125f);
     const float inverse = 1.0f / scale;
     for (int b = 0; b < 8; ++b) {
@@ -72,8 +72,9 @@ struct TypeS : Iq3 {
   static void Store(const Codebook& book, const Magnitudes& block, const Fit* fits,
                     uint8_t* into) {
     memset(into, 0, kBytes);
-    // The reference does not count zero blocks when it places indices and signs, though it does
-    // for the ninth bits and the scales. Its readers do not know; the bytes are what we promise.
+    // The reference does not count zero blocks when it places indices and signs, though it does for
+    // the ninth bits and the scales. Its dequantizer does not account for that, but we promise the
+    // same bytes.
     int place = 0;
     for (int b = 0; b < 8; ++b) {
       if (fits[b].zero) continue;
@@ -88,7 +89,7 @@ struct TypeS : Iq3 {
     const float most = LargestScale(fits, 8);
     if (most == 0.0f) return;
     const float scale = most / 31.0f;
-    // What is stored is a little more than what the codes of the scales are made with.
+    // The stored scale is slightly larger than the one used to compute the scale codes.
     StoreHalf(into, scale * 1.033f);
     const float inverse = 1.0f / scale;
     for (int b = 0; b < 8; b += 2) {

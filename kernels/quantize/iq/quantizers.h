@@ -1,4 +1,4 @@
-// Codebook-families: the quantizers of the codebook types.
+// IQ1, IQ2, IQ3: the quantizers of the codebook types.
 //
 // Their results are below rows * columns where a super-block has weights so large that no distance
 // is finite. IQ2_XXS, IQ2_XS and IQ1_S are not defined without importance.
