@@ -79,7 +79,8 @@ export async function playLiars(
       pull(async (_, from) => {
         if (liars.fail === 'no bytes' && Number(from) < liars.count) throw new Error('absent');
       }),
-    toHome: async () => void clock.after(100, () => twice.homeMade(index, madeOf(index, 0))),
+    toMembers: async () =>
+      void clock.after(100, () => twice.onMemberResult(index, madeOf(index, 0))),
   });
   const next = () => (waiting.length > 0 ? jobOf(waiting.pop() ?? 0) : undefined);
   const kind = { run: '', ask, atOnce: 1, freeSpaceOf: () => 4, next, stop: new AbortController() };

@@ -1,4 +1,4 @@
-/** Start run: gives each request to the role that carries it out. */
+/** Dispatches each request to the role that executes it. */
 
 import type { Report } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
@@ -18,12 +18,12 @@ import { Progress } from './shared/progress.ts';
 
 export type StartPorts = ReleasePorts & VerifyPorts & ReproducePorts & PublishPorts & GuestPorts;
 
-// Others take none; in particular `reproduce` must not depend on anybody's word.
+// Other kinds take no guests; in particular `reproduce` must not depend on anyone's attestation.
 const WITH_GUESTS: readonly RunRequest['kind'][] = ['quantize', 'imatrix', 'release'];
 
 /**
  * Resolves when the run has made everything.
- * @throws FaultError if the run cannot end; the same request continues it
+ * @throws FaultError if the run cannot finish; the same request resumes it
  */
 export async function startRun(
   asked: RunRequest,
@@ -44,7 +44,7 @@ export async function startRun(
       await offloading.carry(() => start({ ...ports, offloading }));
     } else await start(ports);
   } catch (error) {
-    // A read from a disk or hub that was called off throws the signal's own reason.
+    // A read from a disk or hub that was cancelled throws the signal's own reason.
     if (!drain.aborted || error instanceof FaultError) throw error;
     throw new FaultError(runFaults.interrupted, {}, { cause: error });
   }

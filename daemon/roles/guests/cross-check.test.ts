@@ -53,7 +53,7 @@ test('the rest of a guest is short again after a confirmed result', async () => 
     ...{ index: 0, what: '', request: { kind: 'lease' } as Lease, seconds: () => 1 },
     ...{ claimOf: (answer) => answer, read: async () => undefined, take: async () => undefined },
     units: made.map(({ unit }) => unit),
-    toHome: async () => void clock.after(1, () => crossCheck.homeMade(0, made)),
+    toMembers: async () => void clock.after(1, () => crossCheck.onMemberResult(0, made)),
   };
   const crossCheck: CrossCheck<Lease> = new CrossCheck<Lease>(
     {

@@ -1,12 +1,13 @@
 /**
- * Twice: has each job of a guest made by a second maker, and takes the result only if both sign the same.
+ * Runs each guest job on a second machine, and accepts the result only if both sign the same digests.
  *
- *   job ──▶ a guest signs ──▶ drawn: another owner ──▶ the same digests ──▶ pulled from the first, stored
- *                                    the home ◀── they differ
- *                                       └──▶ its own result counts; who has signed another is out
+ *   job ──▶ a guest signs ──▶ drawn: second invite ──▶ the same digests ──▶ pulled from the first, stored
+ *                                    a member ◀── they differ
+ *                                       └──▶ its result counts; any guest that signed a different one is banned
  *
- * The second is drawn among all owners, busy or not: otherwise a gang could choose itself by being idle.
- * The home goes on meanwhile, and makes whatever guests have not delivered. Read next: docs/trust.md.
+ * The second machine is drawn from all invites, busy or not: otherwise colluding guests could select each other
+ * by staying idle. Trusted members keep working and compute whatever guests have not delivered. Read next:
+ * docs/trust.md.
  */
 
 import { base64, hex } from '../../../proto/encoding/bytes.ts';
@@ -41,18 +42,18 @@ export type Pull = <Bytes>(
 export interface Job<Asked extends Lease | StageLease> extends Pick<Comparison, 'what' | 'sums'> {
   readonly index: number;
   readonly request: Asked;
-  /** The ids that a whole answer has digests for. */
+  /** The ids that a complete answer has digests for. */
   readonly units: readonly string[];
-  /** What an answer says that the guest has made. */
+  /** What the guest claims to have computed, according to its answer. */
   claimOf(answer: ResultOf<Asked>): Omit<Attestation, 'peer'>;
   /** How long the guest should take to answer, and to send the result. */
   seconds(session: Session): number;
-  /** The bytes that a guest needs for it, and no others. */
+  /** Serves only the bytes that a guest needs for this job. */
   readonly read: BlobProvider['read'];
-  /** Stores the confirmed result. `pull` rejects if its work does, which must compare the bytes. */
-  take(pull: Pull, word: Attestation): Promise<void>;
-  /** Has the home make it, which ends in `homeMade`. */
-  toHome(): Promise<void>;
+  /** Stores the confirmed result. `pull` rejects if its callback does; the callback must verify the bytes. */
+  take(pull: Pull, attestation: Attestation): Promise<void>;
+  /** Hands the job to the trusted members, which ends in a call to `onMemberResult`. */
+  toMembers(): Promise<void>;
 }
 
 export interface JobKind<Asked extends Lease | StageLease> {
@@ -60,49 +61,49 @@ export interface JobKind<Asked extends Lease | StageLease> {
   readonly ask: () => Promise<Ask | undefined>;
   /** Leases that a guest computes at a time. */
   readonly atOnce: number;
-  /** The guests that are worth a job. */
+  /** Selects the guests that are worth giving a job. */
   fitting(sessions: readonly Session[]): readonly Session[];
-  /** Results that a guest has room for. */
+  /** How many results a guest has space for. */
   freeSpaceOf(session: Session): number;
   /** A job that is not open. */
   next(isOpen: (index: number) => boolean): Job<Asked> | undefined;
-  /** Called with the jobs that the home should leave to guests, whenever they change. */
+  /** Called with the jobs that trusted members should leave to guests, whenever they change. */
   onOffloaded?(indexes: readonly number[]): void;
-  /** Called when stored results may rest on the word of an owner that is out. */
+  /** Called when stored results may depend on an attestation from a banned invite. */
   onWithdrawn?(): Promise<void>;
   /** Ends the run with a failure of this machine. */
   readonly stop: AbortController;
 }
 
-interface Word extends Attestation {
+interface GuestAttestation extends Attestation {
   readonly session: Session;
 }
 
 interface Open<Asked extends Lease | StageLease> {
   readonly job: Job<Asked>;
-  readonly words: Word[];
+  readonly words: GuestAttestation[];
   readonly over: AbortController;
   /** Aborted when the guests need not keep their results. */
   readonly released: AbortController;
   /** The guest that computes it now. */
   at?: Session | undefined;
-  /** The owner that is to make it again. */
+  /** The invite drawn to recompute it. */
   drawn?: string | undefined;
   phase: 'lent' | 'home' | 'taken';
 }
 
 const TICK_MS = 1000;
-// A guest has so many times as long as it should take, within these limits, whatever speed it claims.
+// A guest gets this multiple of its expected time, within these limits, whatever speed it claims.
 const TIMEOUT = 10;
 const TIMEOUT_MS_MIN = 120_000;
 const TIMEOUT_MS_MAX = 12 * 3_600_000;
-// Jobs that wait for a slow second maker must not become all jobs.
+// Limits the jobs that can pile up waiting for a slow cross-check.
 const OPEN_PER_LEASE = 3;
-// Each takes memory for one extent or one layer's sums, and leaves the other streams to the home.
+// Each takes memory for one extent or one layer's sums, and leaves the other streams to trusted members.
 const PULLS_MAX = 8;
 const MISSED = 'accepted three tasks in a row without returning a result';
 
-/** A guest has not sent what it has signed. */
+/** A guest did not send the result that it signed. */
 class NotSent extends Error {}
 
 export class CrossCheck<Asked extends Lease | StageLease> {
@@ -111,7 +112,7 @@ export class CrossCheck<Asked extends Lease | StageLease> {
   readonly #guestNetwork: GuestNetwork;
   readonly #sessions: Sessions;
   readonly #open = new Map<number, Open<Asked>>();
-  /** Work that changes results or the book; leases of guests are not waited for. */
+  /** Work that changes results or the ledger; guests' leases are not awaited. */
   readonly #busy = new TaskGroup((error) => this.#kind.stop.abort(error));
   readonly #pulls = new Semaphore(PULLS_MAX);
   #stops: (() => void)[] = [];
@@ -153,7 +154,7 @@ export class CrossCheck<Asked extends Lease | StageLease> {
     await this.settled();
   }
 
-  /** Resolves when nothing is being stored, and every known lie has put its owner out. */
+  /** Resolves when nothing is being stored, and every invite known to have signed a wrong result is banned. */
   settled(): Promise<void> {
     return this.#busy.ended();
   }
@@ -162,31 +163,32 @@ export class CrossCheck<Asked extends Lease | StageLease> {
     return this.#open.has(index);
   }
 
-  /** Ends a job without a judgement. */
+  /** Drops a job without a verdict. */
   drop(index: number): void {
     const open = this.#open.get(index);
     if (open !== undefined) this.#close(open);
   }
 
-  /** The home has made a job, because it was asked to or came first: that decides about all words on it. */
-  homeMade(index: number, made: readonly MadeUnit[]): void {
+  /** A trusted member computed the job, on request or by finishing first: its result settles all attestations. */
+  onMemberResult(index: number, made: readonly MadeUnit[]): void {
     const open = this.#open.get(index);
     if (open === undefined) return;
     const { job, words, phase } = open;
     const { network, sign } = this.#guestNetwork;
     const home = { peer: network.self, made, signature: sign(attestedBytes(made)) };
-    const confirmed = words.filter((word) => {
-      const isSame = isWhole(job, word) && agree(word.made, made);
-      const compared = comparisonOf(job, isSame, word, home);
+    const confirmed = words.filter((attestation) => {
+      const isSame = isWhole(job, attestation) && agree(attestation.made, made);
+      const compared = comparisonOf(job, isSame, attestation, home);
       if (phase !== 'taken' || !isSame) this.#busy.add(this.#offloading.keep(compared));
-      if (!isSame) this.#ban(word.session, `signed a wrong result for ${job.what}`, compared);
+      if (!isSame)
+        this.#ban(attestation.session, `signed a wrong result for ${job.what}`, compared);
       return isSame;
     });
     this.#close(open, confirmed);
     this.#give();
   }
 
-  /** Second makings first, since results wait for them. */
+  /** Cross-checks first, since results are waiting for them. */
   #give(): void {
     if (this.#stops.length === 0) return;
     const kind = this.#kind;
@@ -202,7 +204,7 @@ export class CrossCheck<Asked extends Lease | StageLease> {
       const session = sessions.find((each) => each.owner === open.drawn && isFree(each));
       if (session !== undefined) this.#lease(open, session);
     }
-    // Each has room for one more, so that what it keeps never blocks its second makings.
+    // Each keeps space for one more result, so that the results it holds never block its cross-checks.
     const mayBegin = (session: Session): boolean =>
       isFree(session) &&
       session.computing + session.keeping + 1 < kind.freeSpaceOf(session) &&
@@ -227,20 +229,20 @@ export class CrossCheck<Asked extends Lease | StageLease> {
     this.#kind.onOffloaded?.(offloaded);
   }
 
-  /** The home has the chance of one owner. */
+  /** The trusted members together are as likely to be drawn as one invite. */
   #draw(open: Open<Asked>, sessions: readonly Session[]): void {
     const first = open.words[0]?.session.owner;
     const others = [...new Set(sessions.map(({ owner }) => owner))].filter(
       (owner) => owner !== first,
     );
     open.drawn = others[Math.floor(this.#guestNetwork.draw() * (others.length + 1))];
-    if (open.drawn === undefined) this.#toHome(open);
+    if (open.drawn === undefined) this.#toMembers(open);
   }
 
-  #toHome(open: Open<Asked>): void {
+  #toMembers(open: Open<Asked>): void {
     open.phase = 'home';
     open.released.abort();
-    this.#busy.add(open.job.toHome());
+    this.#busy.add(open.job.toMembers());
   }
 
   #lease(open: Open<Asked>, session: Session): void {
@@ -261,14 +263,20 @@ export class CrossCheck<Asked extends Lease | StageLease> {
       guestAccess.ledger.leased(session, -1);
     };
     const use = async (answer: ResultOf<Asked>): Promise<void> => {
-      const word = { ...open.job.claimOf(answer), peer: session.peer, session };
-      if (!this.#guestNetwork.isSigned(session.peer, attestedBytes(word.made), word.signature)) {
+      const attestation = { ...open.job.claimOf(answer), peer: session.peer, session };
+      if (
+        !this.#guestNetwork.isSigned(
+          session.peer,
+          attestedBytes(attestation.made),
+          attestation.signature,
+        )
+      ) {
         throw new NotSent();
       }
       ended();
       session.hasAnswered = true;
       session.keeping++;
-      this.#signed(open, word);
+      this.#signed(open, attestation);
       const kept = new Deferred<void>(AbortSignal.any([signal, open.released.signal]));
       await kept.promise.catch(() => undefined);
       session.keeping--;
@@ -285,7 +293,7 @@ export class CrossCheck<Asked extends Lease | StageLease> {
       .catch((error: unknown) => this.#kind.stop.abort(error));
   }
 
-  /** Takes the seat of a guest that needs too long. @returns what calls that off */
+  /** Ends the session of a guest that takes too long. @returns a function that cancels the timeout */
   #late(job: Job<Asked>, session: Session): () => void {
     const timeoutMs = Math.max(TIMEOUT_MS_MIN, TIMEOUT * 1000 * job.seconds(session));
     const { clock } = this.#offloading.ports;
@@ -294,7 +302,7 @@ export class CrossCheck<Asked extends Lease | StageLease> {
     );
   }
 
-  /** Who says that it cannot, as in a pause, only rests. Nothing that a guest says ends a run. */
+  /** A guest that declines, e.g. while paused, only backs off. Nothing a guest says can end a run. */
   #failed(session: Session, error: unknown, givenMs: number): void {
     const { clock, guestAccess } = this.#offloading.ports;
     session.leave.abort(error);
@@ -302,27 +310,27 @@ export class CrossCheck<Asked extends Lease | StageLease> {
     if (guestAccess.ledger.missed(session, givenMs, clock.now())) this.#ban(session, MISSED);
   }
 
-  #signed(open: Open<Asked>, word: Word): void {
+  #signed(open: Open<Asked>, attestation: GuestAttestation): void {
     const { ledger } = this.#offloading.ports.guestAccess;
     if (open.over.signal.aborted) return;
-    ledger.signed(word.session);
-    const [first = word] = open.words;
-    open.words.push(word);
-    const isSame = agree(first.made, word.made);
+    ledger.signed(attestation.session);
+    const [first = attestation] = open.words;
+    open.words.push(attestation);
+    const isSame = agree(first.made, attestation.made);
     const isBelieved = open.words.every(({ session }) => !ledger.isOut(session.owner));
-    if (!isWhole(open.job, word) || !isSame || !isBelieved) this.#toHome(open);
-    else if (first !== word) this.#busy.add(this.#take(open, first, word));
+    if (!isWhole(open.job, attestation) || !isSame || !isBelieved) this.#toMembers(open);
+    else if (first !== attestation) this.#busy.add(this.#take(open, first, attestation));
     this.#give();
   }
 
-  async #take(open: Open<Asked>, first: Word, second: Word): Promise<void> {
+  async #take(open: Open<Asked>, first: GuestAttestation, second: GuestAttestation): Promise<void> {
     const { job, over } = open;
     const { clock, guestAccess } = this.#offloading.ports;
     open.phase = 'taken';
     const givenMs = clock.now();
     // The second sends its result only if the first has gone.
-    const word = first.session.leave.signal.aborted ? second : first;
-    const { session } = word;
+    const attestation = first.session.leave.signal.aborted ? second : first;
+    const { session } = attestation;
     const signal = AbortSignal.any([over.signal, session.leave.signal]);
     const pull: Pull = (work) =>
       session.pulls.run(async () => {
@@ -340,9 +348,9 @@ export class CrossCheck<Asked extends Lease | StageLease> {
       });
     try {
       await this.#offloading.keep(comparisonOf(job, true, first, second));
-      await job.take(pull, word);
+      await job.take(pull, attestation);
       guestAccess.ledger.delivered(session);
-      // One of the two may have been put out meanwhile.
+      // One of the two may have been banned meanwhile.
       if (open.words.some((each) => guestAccess.ledger.isOut(each.session.owner))) {
         await this.#kind.onWithdrawn?.();
       }
@@ -355,12 +363,13 @@ export class CrossCheck<Asked extends Lease | StageLease> {
     this.#give();
   }
 
-  #close(open: Open<Asked>, confirmed: readonly Word[] = []): void {
+  #close(open: Open<Asked>, confirmed: readonly GuestAttestation[] = []): void {
     const { ledger } = this.#offloading.ports.guestAccess;
     if (open.over.signal.aborted) return;
     open.over.abort();
     this.#open.delete(open.job.index);
-    for (const word of open.words) ledger.settled(word.session, confirmed.includes(word));
+    for (const attestation of open.words)
+      ledger.settled(attestation.session, confirmed.includes(attestation));
     for (const { session } of confirmed) this.#sessions.confirmed(session);
     if (open.phase !== 'taken') for (const { session } of confirmed) ledger.delivered(session);
   }
@@ -372,16 +381,19 @@ export class CrossCheck<Asked extends Lease | StageLease> {
     const written = guestAccess.ledger.ban(session, why, evidence);
     for (const each of this.#sessions.all.values())
       if (each.owner === session.owner) each.leave.abort();
-    const told = written.then(async () => {
+    const reported = written.then(async () => {
       await Promise.all([this.#guestNetwork.ban(session.owner), this.#kind.onWithdrawn?.()]);
       onNotice(`the guest ${why}: all guests of invite ${session.owner} are banned (quantd peers)`);
     });
-    this.#busy.add(told);
+    this.#busy.add(reported);
   }
 }
 
-/** A guest that reports a bad chunk has not all digests: the home finds out whether it is right. */
-function isWhole({ units }: { readonly units: readonly string[] }, { made }: Word): boolean {
+/** A guest that reports a bad chunk lacks some digests: a trusted member checks whether it is right. */
+function isWhole(
+  { units }: { readonly units: readonly string[] },
+  { made }: GuestAttestation,
+): boolean {
   return (
     made.length === units.length && units.every((unit) => made.some((each) => each.unit === unit))
   );
@@ -396,13 +408,18 @@ function agree(made: readonly MadeUnit[], other: readonly MadeUnit[]): boolean {
 function comparisonOf(
   { what, sums }: Pick<Comparison, 'what' | 'sums'>,
   isSame: boolean,
-  first: Word,
-  second: Attestation | Word,
+  first: GuestAttestation,
+  second: Attestation | GuestAttestation,
 ): Comparison {
   return { what, sums, isSame, first: lineOf(first), second: lineOf(second) };
 }
 
-function lineOf({ peer, made, signature, session }: Attestation & Partial<Word>): Signed {
+function lineOf({
+  peer,
+  made,
+  signature,
+  session,
+}: Attestation & Partial<GuestAttestation>): Signed {
   const units = made.map(({ unit, digest }): [string, string] => [unit, hex(digest)]);
   return {
     peer,

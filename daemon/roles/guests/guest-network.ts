@@ -1,8 +1,8 @@
 /**
- * Hall: a coordinator's guests, as its runs reach them.
+ * The interface through which a coordinator's runs reach its guests.
  *
- * Guests are not in the network of runs. So no role gives them work, bytes or addresses, unless it goes
- * through this room. Read next: offloading.ts.
+ * Guests are not in the network that runs use, so a role can give them work, bytes or addresses only through
+ * this module. Read next: offloading.ts.
  */
 
 import type { PeerId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
@@ -11,20 +11,20 @@ import type { GuestLedger } from './ledger.ts';
 
 export interface GuestAccess {
   readonly ledger: GuestLedger;
-  /** Undefined for a daemon that belongs to no cluster. */
+  /** Undefined for a daemon that is not in a cluster. */
   readonly guestNetwork?: GuestNetwork;
 }
 
 export interface GuestNetwork {
-  /** Has the guests, and nobody else. */
+  /** Contains only the guests. */
   readonly network: Network;
-  /** The invite that a guest came with; undefined if the peer is no guest any more. */
+  /** The invite that a guest joined with; undefined if the peer is no longer a guest. */
   readonly ownerOf: (peer: PeerId) => string | undefined;
-  /** Ends an invite, and the membership of all that came with it. */
+  /** Revokes an invite and removes every guest that joined with it. */
   readonly ban: (owner: string) => Promise<void>;
-  /** Whether the hub gives the file to somebody without a token. */
+  /** Whether the hub serves the file without a token. */
   readonly isPublic: (origin: SourceOrigin, file: string) => Promise<boolean>;
-  /** From 0 to below 1; no guest can predict it. */
+  /** A random number in [0, 1) that no guest can predict. */
   readonly draw: () => number;
   /** Signs as this machine. */
   readonly sign: (message: Uint8Array) => Uint8Array;

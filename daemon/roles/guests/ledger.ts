@@ -1,7 +1,7 @@
 /**
- * Guest book: what each owner has done for this coordinator, over all its runs, and who is out.
+ * Records what each invite's guests have done for this coordinator across runs, and which invites are banned.
  *
- * Everything is counted by owner, since keys cost nothing. Read next: cross-check.ts, which writes into it.
+ * Everything is counted per invite, since keys cost nothing. Read next: cross-check.ts, which writes to it.
  */
 
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
@@ -15,7 +15,7 @@ import type { DurableFiles } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
 
 const FILE = 'guests';
-// Until so many results of an owner are confirmed it has few leases, so that a liar wastes little.
+// An invite gets few leases until this many of its results are confirmed, so that a cheater wastes little.
 const PROVEN_RESULTS = 10;
 const NEW_LEASES_MAX = 2;
 const LEASES_MAX = 16;
@@ -36,17 +36,17 @@ export interface Guest {
   readonly name: string;
 }
 
-/** What counts only while the daemon runs. */
+/** In-memory state, lost when the daemon stops. */
 interface GuestStatus {
   leases: number;
-  /** Times in a row that it took work and did not deliver, and when that was last. */
+  /** Consecutive times that it accepted work without delivering, and the time of the last. */
   misses: number;
   missedMs: number;
 }
 
 export class GuestLedger {
   readonly entries: GuestLedgerFile;
-  /** By peer: signed results that wait for a second maker. */
+  /** By peer: signed results that wait for a cross-check. */
   readonly waiting = new Map<PeerId, number>();
   readonly #files: Pick<DurableFiles, 'write'>;
   readonly #status = new Map<string, GuestStatus>();
@@ -57,7 +57,7 @@ export class GuestLedger {
     this.entries = entries;
   }
 
-  /** @throws FaultError if the file is damaged: it alone says whose word no longer counts */
+  /** @throws FaultError if the file is damaged: it is the only record of who is banned */
   static async open(files: Pick<DurableFiles, 'read' | 'write'>): Promise<GuestLedger> {
     const bytes = await files.read(FILE);
     try {
@@ -75,7 +75,7 @@ export class GuestLedger {
     return owner !== undefined && this.entries[owner]?.out !== undefined;
   }
 
-  /** Whether the owner may have one more lease. */
+  /** Whether the invite may have one more lease. */
   hasSpace(owner: string): boolean {
     const machines = Object.values(this.entries[owner]?.machines ?? {});
     const confirmed = machines.reduce((sum, machine) => sum + machine.confirmed, 0);
@@ -91,7 +91,7 @@ export class GuestLedger {
     this.waiting.set(guest.peer, (this.waiting.get(guest.peer) ?? 0) + 1);
   }
 
-  /** A signed result waits no longer. */
+  /** A signed result is no longer waiting. */
   settled(guest: Guest, isConfirmed: boolean): void {
     if (isConfirmed) this.#machine(guest).confirmed++;
     this.waiting.set(guest.peer, (this.waiting.get(guest.peer) ?? 1) - 1);
@@ -102,7 +102,7 @@ export class GuestLedger {
   }
 
   /**
-   * Work that the guest got at `givenMs` has not come. All that one broken link costs counts once.
+   * Work given to the guest at `givenMs` was not delivered. All losses from one broken link count as one.
    * @returns whether that was once too often
    */
   missed(guest: Guest, givenMs: number, nowMs: number): boolean {
@@ -112,7 +112,7 @@ export class GuestLedger {
     return ++status.misses >= MISSES_MAX;
   }
 
-  /** Counts at once; resolves when it is on disk. */
+  /** Takes effect immediately; resolves when it is on disk. */
   ban(guest: Guest, why: string, evidence?: Comparison): Promise<void> {
     this.#machine(guest);
     const entry = this.#entry(guest.owner);

@@ -1,10 +1,10 @@
 /**
- * Lending: one run's dealings with guests, and the signed words that its results rest on.
+ * Manages the work that one run offloads to guests, and the attestations that its results depend on.
  *
- *   comparison ──▶ a file ──▶ only then the result is stored        owner out ──▶ withdrawn ──▶ made again
+ *   comparison ──▶ a file ──▶ only then the result is stored        invite banned ──▶ withdrawn ──▶ recomputed
  *
- * Their folder is named by the size of the model, so that they count for every run that continues these
- * results, also from a local copy. Read next: cross-check.ts.
+ * Their folder is named after the size of the model, so that they apply to every run that resumes from these
+ * results, even from a local copy. Read next: cross-check.ts.
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
@@ -22,10 +22,10 @@ export interface GuestPorts {
   readonly offloading?: Offloading;
 }
 
-/** What a stage of a run needs to have guests. */
+/** What a stage of a run needs to use guests. */
 export interface Guests {
   readonly offloading: Offloading;
-  /** Called when the first guest is here; undefined if guests cannot help. */
+  /** Called when the first guest connects; undefined if guests cannot help. */
   readonly ask: () => Promise<Ask | undefined>;
 }
 
@@ -37,24 +37,24 @@ interface OffloadingPorts {
   readonly onNotice: (text: string) => void;
 }
 
-/** Sums of this run rest on the word of a guest that is out now: it has to begin again from what is right. */
+/** Sums of this run depend on a guest that is now banned: the run must restart from the valid ones. */
 export class Withdrawn extends Error {}
 
 export class Offloading {
   readonly ports: OffloadingPorts;
-  /** The digests of the matrix's file, which each beginning of this run writes. */
+  /** The digests of the imatrix file, which is written each time this run starts. */
   readonly matrices: Set<string> = new Set();
   /** The ids of this run's measurements and units. */
   readonly #own = new Set<string>();
   readonly #kept = new Map<string, Comparison>();
-  readonly #told = new Set<string>();
+  readonly #reported = new Set<string>();
   #files: DurableFiles | undefined;
 
   constructor(ports: OffloadingPorts) {
     this.ports = ports;
   }
 
-  /** Runs `work` until none of its sums rests on a withdrawn word; afterwards nothing needs the words. */
+  /** Runs `work` until none of its sums depends on a withdrawn attestation, then discards the attestations. */
   async carry(work: () => Promise<void>): Promise<void> {
     const { ledger } = this.ports.guestAccess;
     for (let isDone = false; !isDone; ) {
@@ -74,7 +74,7 @@ export class Offloading {
   }
 
   /**
-   * Reads the words about a model.
+   * Loads the attestations for a model.
    * @param ids of the measurement or the units that this run makes of it
    */
   async open(
@@ -113,24 +113,24 @@ export class Offloading {
     return { offloading: this, ask };
   }
 
-  /** Tells the user once why the guests that are here get nothing. */
+  /** Explains to the user, once, why the connected guests get no work. */
   refuse(why: string): Guests {
     const ask = async (): Promise<undefined> => {
-      if (!this.#told.has(why)) this.ports.onNotice(why);
-      this.#told.add(why);
+      if (!this.#reported.has(why)) this.ports.onNotice(why);
+      this.#reported.add(why);
       return undefined;
     };
     return { offloading: this, ask };
   }
 
-  /** Those about this run's results, also of an earlier process. */
+  /** The comparisons for this run's results, including those of an earlier process. */
   get comparisons(): Comparison[] {
     return [...this.#kept.values()].filter(({ sums, second }) =>
       sums ? this.#own.has(sums.id) : second.units.some(([unit]) => this.#own.has(unit)),
     );
   }
 
-  /** Those that only guests have signed, of whom one is out now. */
+  /** Those signed only by guests, one of which is now banned. */
   get withdrawn(): Comparison[] {
     return this.comparisons.filter(this.#isWithdrawn, this);
   }
@@ -142,8 +142,8 @@ export class Offloading {
   }
 
   /**
-   * Takes up the words behind a stored matrix, which has them itself.
-   * @returns false if one is withdrawn: then the matrix does not count
+   * Adopts the attestations that a stored imatrix carries.
+   * @returns false if one is withdrawn: the imatrix is then invalid
    */
   restsOn(comparisons: readonly Comparison[]): boolean {
     if (comparisons.some(this.#isWithdrawn, this)) return false;
@@ -151,7 +151,7 @@ export class Offloading {
     return true;
   }
 
-  /** Deletes the groups of a measurement whose words are withdrawn. @returns whether there were any */
+  /** Deletes the groups of a measurement whose attestations are withdrawn. @returns whether there were any */
   async dropSums(id: string, drop: (group: number) => Promise<void>): Promise<boolean> {
     const withdrawn = this.withdrawn.filter(({ sums }) => sums?.id === id);
     for (const { sums } of withdrawn) if (sums) await drop(sums.group);

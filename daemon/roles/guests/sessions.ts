@@ -1,7 +1,7 @@
 /**
- * Seats: the guests whose users have agreed to help with a run, and who take work now.
+ * Tracks the guests whose users have agreed to help with a run and that currently accept work.
  *
- *   connected ──▶ asked ──▶ agrees, and does not pause ──▶ a seat ──▶ refuses or fails ──▶ rests ──▶ asked
+ *   connected ──▶ asked ──▶ agrees, not paused ──▶ session ──▶ refuses or fails ──▶ backs off ──▶ asked
  */
 
 import { reasonOf } from '../../../proto/fault.ts';
@@ -17,9 +17,9 @@ import type { Guest } from './ledger.ts';
 export interface Session extends Guest {
   readonly hello: Hello;
   readonly credit: string | undefined;
-  /** Its line to the internet. */
+  /** Its internet bandwidth. */
   readonly line: () => LinkSpeed;
-  /** Aborted with the reason when it loses the seat. */
+  /** Aborted with the reason when its session ends. */
   readonly leave: AbortController;
   readonly pulls: Mutex;
   /** Leases that it computes, and those whose results it keeps. */
@@ -33,7 +33,7 @@ interface SessionsParts {
   readonly guestNetwork: GuestNetwork;
   readonly clock: Clock;
   readonly run: RunId;
-  /** Called when the first guest is here; undefined if guests cannot help. */
+  /** Called when the first guest connects; undefined if guests cannot help. */
   readonly ask: () => Promise<Ask | undefined>;
   readonly onChange: () => void;
   readonly onNotice: (text: string) => void;
@@ -43,7 +43,7 @@ interface SessionsParts {
 const REST_MS = 10_000;
 const REST_MS_MAX = 600_000;
 // 100 Mbit/s down and 40 up, unless the link is measured or the guest's user has set less.
-const HOME_LINE: LinkSpeed = { toBytesPerSecond: 12e6, fromBytesPerSecond: 5e6 };
+const DEFAULT_BANDWIDTH: LinkSpeed = { toBytesPerSecond: 12e6, fromBytesPerSecond: 5e6 };
 const WHY_CHARACTERS_MAX = 200;
 
 export class Sessions {
@@ -51,7 +51,7 @@ export class Sessions {
   readonly #parts: SessionsParts;
   readonly #visits = new Map<PeerId, AbortController>();
   readonly #restsMs = new Map<PeerId, number>();
-  readonly #told = new Set<string>();
+  readonly #reported = new Set<string>();
   #stopListening = (): void => undefined;
 
   constructor(parts: SessionsParts) {
@@ -80,7 +80,7 @@ export class Sessions {
     for (const visit of this.#visits.values()) visit.abort();
   }
 
-  /** Its next rest is the shortest again. */
+  /** Resets its backoff. */
   confirmed({ peer }: Session): void {
     this.#restsMs.delete(peer);
   }
@@ -94,24 +94,24 @@ export class Sessions {
     while (ask !== undefined && owner !== undefined) {
       const rested = new Deferred<void>(signal);
       await rested.promise.finally(clock.after(this.#restsMs.get(peer) ?? 0, rested.resolve));
-      const why = await this.#sit(guest, { peer, owner, name }, ask, signal).catch(
+      const why = await this.#join(guest, { peer, owner, name }, ask, signal).catch(
         (error) => error,
       );
       signal.throwIfAborted();
       const restMs = 2 * (this.#restsMs.get(peer) ?? REST_MS / 2);
       this.#restsMs.set(peer, Math.min(REST_MS_MAX, restMs));
-      if (!(why instanceof RefusedError) || this.#told.has(peer)) continue;
-      this.#told.add(peer);
+      if (!(why instanceof RefusedError) || this.#reported.has(peer)) continue;
+      this.#reported.add(peer);
       onNotice(
         `the guest ${name} is not accepting work: ${cleanName(reasonOf(why), WHY_CHARACTERS_MAX)}`,
       );
     }
   }
 
-  /** Rejects with the reason for which the guest has no seat, or no longer. */
-  async #sit(connected: ConnectedPeer, guest: Guest, ask: Ask, visit: AbortSignal): Promise<void> {
+  /** Rejects with the reason why the guest got no session, or lost it. */
+  async #join(connected: ConnectedPeer, guest: Guest, ask: Ask, visit: AbortSignal): Promise<void> {
     const { guestNetwork, run, onChange } = this.#parts;
-    const { peer, hello, link = () => HOME_LINE } = connected;
+    const { peer, hello, link = () => DEFAULT_BANDWIDTH } = connected;
     const { credit, upload, download } = await guestNetwork.network.call(peer, ask, {
       signal: visit,
     });
@@ -120,7 +120,10 @@ export class Sessions {
     const onAway = (): void => leave.abort(visit.reason);
     visit.addEventListener('abort', onAway);
     const line = (): LinkSpeed => ({
-      toBytesPerSecond: Math.min(HOME_LINE.toBytesPerSecond, download ?? Number.POSITIVE_INFINITY),
+      toBytesPerSecond: Math.min(
+        DEFAULT_BANDWIDTH.toBytesPerSecond,
+        download ?? Number.POSITIVE_INFINITY,
+      ),
       fromBytesPerSecond: Math.min(link().fromBytesPerSecond, upload ?? Number.POSITIVE_INFINITY),
     });
     const idle = { computing: 0, keeping: 0, hasAnswered: false, pulls: new Mutex() };

@@ -1,5 +1,5 @@
 /**
- * Mixed text: cuts each kind of samples into chunks of its own, and takes them in turns.
+ * Builds a blended text: splits each kind of sample into its own chunks and interleaves them.
  *
  *   samples with kinds ──▶ ids of each kind, as far as needed ──▶ chunks in the order of MIX
  */
@@ -18,7 +18,7 @@ interface Mixing {
   readonly encode: (sample: Sample) => Promise<Int32Array>;
   readonly chunkTokens: number;
   readonly chunksMax: number;
-  /** Whether the other kinds go on when one is used up. */
+  /** Whether the other kinds continue when one is used up. */
   readonly goesOn: boolean;
 }
 
@@ -27,7 +27,7 @@ export interface Mixed {
   readonly ids: Int32Array;
   /** Of each chunk. */
   readonly kinds: readonly TextKind[];
-  /** The number of chunks in front of the first that a kind could not give. */
+  /** The number of chunks before the first one that a kind could not supply. */
   readonly inProportion: number;
 }
 
@@ -68,8 +68,8 @@ async function* chunksOf(
 }
 
 /**
- * The conversation in the model's template: in plain turns if that refuses it or prints no calls of tools,
- * undefined if it refuses those too.
+ * The conversation rendered with the model's template. Falls back to plain turns if the template rejects it or
+ * omits tool calls; undefined if it rejects those too.
  */
 export function framed(
   template: ChatTemplate,
@@ -80,7 +80,7 @@ export function framed(
     try {
       return template.render(...given);
     } catch (error) {
-      // A template that is too slow stays a fault: the chunks must not depend on the machine.
+      // A template that is too slow is still an error: the chunks must not depend on the machine.
       if (error instanceof FaultError && error.kind === handledFaults.refusedMessages)
         return undefined;
       throw error;

@@ -1,5 +1,5 @@
 /**
- * Check arrived: whether a local source has its weights, or zeros where a download has not written them.
+ * Detects zero-filled holes that an incomplete download left in a local source.
  *
  *   tensors ──▶ some bytes of each matrix ──▶ all zeros? how many, around them? ──▶ QD-2115, or a notice
  *
@@ -13,12 +13,12 @@ import { matricesIn, type StoredTensor, tornAt } from '../../core/checkpoint/zer
 import type { GgufPart } from '../../core/gguf/reader.ts';
 import type { Source } from '../../ports/index.ts';
 
-// So many bytes of weights are never all zero by chance.
+// This many bytes of weights are never all zero by chance.
 const PROBE_BYTES = 4096;
-// Holes of downloads are larger, and reading so few places takes next to nothing.
+// Download holes are larger than this, and reading so few offsets costs almost nothing.
 const PROBE_EVERY_BYTES = 32 << 20;
 const STEP_BYTES = 1 << 20;
-// A disk answers several reads at a time faster.
+// Disks are faster with several reads in flight.
 const LANES = 8;
 const NAMES_MAX = 4;
 
@@ -41,7 +41,7 @@ export function storedInGguf(parts: readonly GgufPart[]): StoredTensor[] {
 }
 
 /**
- * @returns matrices that consist of zeros, which somebody has written so
+ * @returns matrices that were deliberately written as all zeros
  * @throws FaultError if a part of a file is missing
  */
 export async function checkArrived(
@@ -67,7 +67,7 @@ export async function checkArrived(
   return zero;
 }
 
-/** Tells the user about them. */
+/** The notice about those matrices. */
 export function zerosNotice(matrices: readonly string[]): string {
   const names = matrices.slice(0, NAMES_MAX).join(', ');
   const more = matrices.length > NAMES_MAX ? ` and ${matrices.length - NAMES_MAX} more` : '';
@@ -105,7 +105,7 @@ function checkTorn(file: string, byte: number, tensors: readonly StoredTensor[])
   if (tensor !== undefined) throw new FaultError(faults.neverArrived, { file, tensor, byte });
 }
 
-/** Where to look: at the beginning of each matrix, every so often in it, and at the end of the file. */
+/** The offsets to probe: the start of each matrix, regular intervals within it, and the end of the file. */
 function placesOf(tensors: readonly StoredTensor[], end: number): Place[] {
   const places = tensors
     .filter(({ isMatrix }) => isMatrix)
@@ -120,7 +120,7 @@ function placesOf(tensors: readonly StoredTensor[], end: number): Place[] {
   return [...places, { offset: end - bytes, bytes }];
 }
 
-/** The places that contain only zeros, in order. */
+/** The offsets that contain only zeros, in order. */
 async function zeroPlaces(places: readonly Place[], read: Read): Promise<number[]> {
   const queue = places.values();
   const found: number[] = [];
@@ -133,7 +133,7 @@ async function zeroPlaces(places: readonly Place[], read: Read): Promise<number[
   return found.sort((a, b) => a - b);
 }
 
-/** The beginning of the zeros around `offset`, at least `least`. */
+/** The start of the zeros around `offset`, at least `least`. */
 async function zerosFrom(offset: number, least: number, read: Read): Promise<number> {
   for (let from = offset; from > least; ) {
     const step = Math.min(STEP_BYTES, from - least);

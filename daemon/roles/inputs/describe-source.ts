@@ -1,5 +1,5 @@
 /**
- * Describe source: reads the model in a checkpoint or GGUF, and names its outputs.
+ * Reads the model in a checkpoint or GGUF, and names its outputs.
  *
  *   Source + ModelRequest ──▶ describeSource ──▶ DescribedSource  (read next: core/plan/outputs.ts)
  */
@@ -39,30 +39,30 @@ import { readSmall } from './read-file.ts';
 export interface DescribedSource {
   /** The model that the outputs contain. */
   readonly model: Model;
-  /** The same with the layers that the outputs leave out: measuring needs them. */
+  /** The same, including the layers that the outputs leave out: calibration needs them. */
   readonly whole: Model;
   /** Set if mmproj files of these types are made beside the outputs. */
   readonly encoders?: { readonly model: Model; readonly types: readonly MmprojType[] };
   /** Undefined if the source is a GGUF. */
   readonly checkpoint?: Checkpoint;
   /**
-   * The checkpoint for measuring; of a GGUF the one that its metadata describes. Called only to measure.
-   * Undefined if the source cannot be measured.
+   * The checkpoint to calibrate on; for a GGUF, the one that its metadata describes. Called only for
+   * calibration. Undefined if the source cannot be calibrated.
    */
   readonly measured?: () => Checkpoint;
-  /** The beginning of the outputs' names. */
+  /** The prefix of the outputs' names. */
   readonly name: string;
   /** The model's name and where it comes from; undefined if the source is a GGUF. */
   readonly called?: CalledModel;
-  /** The head of the source's model card, as far as it may be published. */
+  /** The front matter of the source's model card, as far as it may be published. */
   readonly card?: unknown;
   /** Every file with tensors. */
   readonly files: readonly SourceFile[];
-  /** Sentences for the user, who need not act on them. */
+  /** Informational notices for the user. */
   readonly notices: readonly string[];
 }
 
-/** The model with all tensors that its run reads: those of the towers have names of their own. */
+/** The model with all tensors that its run reads: those of the vision and audio encoders have names of their own. */
 export function modelRead({ model, encoders }: Pick<DescribedSource, 'model' | 'encoders'>): Model {
   return { ...model, tensors: [...model.tensors, ...(encoders?.model.tensors ?? [])] };
 }
@@ -71,7 +71,7 @@ type Found = Omit<DescribedSource, 'whole'> & { readonly stored: readonly Stored
 
 export interface DescribePorts {
   readonly parseYaml: (text: string) => Promise<unknown>;
-  /** Tells of a part of the weights that a hub must send for the description. */
+  /** Reports progress when a hub must send some weights for the description. */
   readonly progress?: Pick<Progress, 'begin' | 'add'>;
 }
 
@@ -90,7 +90,7 @@ export async function describeSource(
   const { model: pruned, perLayerKeys } = pruneLayers(found.model, layers);
   const isExact = request.kind === 'quantize' && request.exactNames;
   const model = isExact ? pruned : { ...pruned, tensors: withAliases(pruned.tensors) };
-  // Files of a hub are compared with their digests instead.
+  // Files on a hub are compared with their digests instead.
   const zero = source.remote === undefined ? await checkArrived(source, found.stored, signal) : [];
   const notices = [
     ...(source.notices ?? []),
@@ -129,7 +129,7 @@ async function describeDirectory(
   const found = source.remote?.notices ?? [];
   const guess = `the model has no name of its own: using ${id} (set one with --name)`;
   const unnamed = isGuess === true && request.kind !== 'imatrix' ? [guess] : [];
-  const told = [
+  const allNotices = [
     ...[...found, ...notices, ...card.notices, ...unnamed],
     ...[...purposeNotices(model, checkpoint), ...leftOut],
   ];
@@ -142,7 +142,7 @@ async function describeDirectory(
     called,
     card: card.head,
     files,
-    notices: told,
+    notices: allNotices,
     stored,
   };
 }
@@ -180,14 +180,14 @@ async function describeFile(
   return { model, ...(measured && { measured }), name, files, notices, stored };
 }
 
-/** Whether the publisher's or the quantizing program's own words have a path of their disk. */
+/** Whether metadata written by the publisher or the quantizing program contains a local path. */
 function hasPath({ key, value }: KeyValue): boolean {
   if (!/^(?:general|quantize)\./.test(key)) return false;
   const texts: readonly unknown[] = value.type === 'array' ? [...value.value] : [value.value];
   return texts.some((text) => typeof text === 'string' && !isPublic(text));
 }
 
-// Twice as many as the widest known heads have pairs.
+// Twice the number of RoPE pairs in the widest known heads.
 const FACTORS_MAX = 1024;
 
 /** @param model of a known family */
@@ -206,7 +206,7 @@ export async function checkpointOfGguf(
   return () => ggufCheckpoint(model, files, new Float32Array(bytes.buffer));
 }
 
-/** The user names the rule that cuts text into words, if this version does not know it. */
+/** The pre-tokenizer that the user names if this version does not recognize it. */
 function statedPreTokenizer(request: ModelRequest): string | undefined {
   if (request.kind !== 'quantize') return undefined;
   const stated = request.overrideKv
@@ -215,7 +215,7 @@ function statedPreTokenizer(request: ModelRequest): string | undefined {
   return stated?.value.type === 'string' ? stated.value.value : undefined;
 }
 
-/** A release that is made again keeps its name, wherever its source is now. */
+/** A release that is reproduced keeps its name, wherever its source is now. */
 function nameOf(
   source: Source,
   request: ModelRequest,
@@ -238,10 +238,10 @@ function stemOf(name: string): string {
 }
 
 const CARD = 'README.md';
-// Cards with pictures in them reach some hundred kilobytes.
+// Cards with embedded images reach a few hundred kilobytes.
 const CARD_BYTES_MAX = 4_000_000;
 
-/** The head of the model card. If it is broken, the run continues without it. */
+/** The model card's front matter. If it is broken, the run continues without it. */
 async function readCard(
   source: Source,
   { parseYaml }: DescribePorts,

@@ -1,5 +1,5 @@
 /**
- * Fetch matrices: downloads the importance matrices that a request names on a hub.
+ * Downloads the importance matrices that a request names on a hub.
  *
  *   request + ports ──▶ fetchMatrices ──▶ the same, with an `openFile` that finds them
  *
@@ -29,7 +29,7 @@ interface Named {
   readonly given: string;
 }
 
-// The largest published matrices have half of it.
+// The largest published matrices are half this size.
 const BYTES_MAX = 2 ** 31 - 1;
 
 /** @throws FaultError QD-25xx, QD-4301 */

@@ -1,4 +1,4 @@
-/** Fetch source: brings the tensor files of a repository to this machine, once a plan needs them. */
+/** Downloads the tensor files of a repository once a plan needs them. */
 
 import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';

@@ -1,4 +1,4 @@
-/** Fingerprint: the SHA-256 of the source's files, which every unit id contains. */
+/** Computes the SHA-256 of the source's files, which is part of every unit id. */
 
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import type { Model } from '../../core/models/family.ts';
@@ -17,7 +17,7 @@ export async function fingerprint(
   return digestFiles(source, wantedFiles(model, all), progress, drain);
 }
 
-/** The digest of each file, computed side by side. */
+/** The digest of each file, computed in parallel. */
 export async function digestFiles(
   source: Pick<Source, 'digest'>,
   files: readonly SourceFile[],

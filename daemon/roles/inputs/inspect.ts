@@ -1,5 +1,5 @@
 /**
- * Inspect: reads the header of a model file, never a tensor, and reports its content.
+ * Reads the header of a model file, never a tensor, and reports its content.
  *
  *   file ──▶ inspectFile ──▶ InspectReport (proto/reports/inspect.ts) ──▶ cli/views/inspect-view.ts
  */
@@ -25,11 +25,11 @@ import { type FileReader, fileIn, readBytes, readSafetensorsHeader } from './rea
 
 // As many as one line of a terminal shows.
 const ARRAY_SHOWN_MAX = 8;
-// Chat templates, the longest texts that people look at, have some 20 000 characters.
+// Chat templates, the longest texts that people look at, are about 20 000 characters.
 const TEXT_SHOWN_MAX = 65_536;
 // For texts in arrays: longer than any useful token.
 const ELEMENT_SHOWN_MAX = 256;
-// Holds every header without a tokenizer, and costs one read.
+// Large enough for any header without a tokenizer, and costs one read.
 const FIRST_READ_BYTES = 65_536;
 
 /**
@@ -115,7 +115,7 @@ async function inspectSafetensors(reader: FileReader, file: string): Promise<Ins
   return { kind: 'safetensors', file, bytes, metadata, tensors, totals, notices: [] };
 }
 
-/** The free texts of a header, which has been checked to contain only texts there. */
+/** The metadata strings of a header, which has been checked to contain only strings there. */
 function safetensorsMetadata(header: Uint8Array): InspectEntry[] {
   const json = JSON.parse(new TextDecoder().decode(header)) as {
     readonly __metadata__?: Readonly<Record<string, string>>;

@@ -1,9 +1,9 @@
 /**
- * Open calibration: reads the texts of a calibration and cuts them into chunks of token ids.
+ * Reads the calibration texts and splits them into chunks of token ids.
  *
  *   files ──▶ text ──▶ (samples ──▶ chat template) ──▶ ids ──▶ chunks (core/calibration/chunks.ts)
  *
- * Conversations are read block by block, and nothing is read behind the last chunk that is measured.
+ * Conversations are read block by block, and nothing is read past the last chunk that is used.
  */
 
 import { joinNumbers } from '../../../proto/encoding/bytes.ts';
@@ -61,7 +61,7 @@ export interface OpenedCalibration {
   readonly files: readonly CalibrationFile[];
   /** Of each chunk: its kind in a mixed text, else the name of its text. */
   readonly kinds: readonly string[];
-  /** What was done otherwise than the user may think. */
+  /** Notices about anything handled differently than the user may expect. */
   readonly notices: readonly string[];
 }
 
@@ -80,9 +80,9 @@ export async function openCalibration(
   const reading = new Reading(request, vocabulary, ports, signal);
   const read: ReadFile[] = [];
   const { ctx, minExpertTokens, chunks = Number.POSITIVE_INFINITY } = request;
-  // A reserve has all further chunks.
+  // A reserve holds all remaining chunks.
   let chunksLeft = minExpertTokens === undefined ? request.fromChunk + chunks : undefined;
-  // One after the other, since a text and its ids may take some hundred megabytes meanwhile.
+  // One at a time, since a text and its ids may take a few hundred megabytes meanwhile.
   for (const file of textsOf(request, ports)) {
     const { tokens = ctx * Math.max(CHUNKS_MIN, chunksLeft ?? Number.POSITIVE_INFINITY) } = file;
     const found = await (request.mixed ? reading.mix(file, tokens) : reading.read(file, tokens));
@@ -116,10 +116,10 @@ export async function openCalibration(
   return { calibration, files, kinds, notices };
 }
 
-// Published matrices have some 300.
+// Published matrices use about 300.
 const CHUNKS_PLENTY = 2000;
 
-/** Who gives all of a long text may not know that a part of it does. */
+/** A user who passes a whole long text may not know that part of it is enough. */
 function manyNotices({ chunks, files }: CalibrationRequest, calibration: Calibration): string[] {
   const count = calibration.chunks.length;
   const isAgain = files.some(({ tokens }) => tokens !== undefined);
@@ -161,11 +161,11 @@ interface ReadFile extends FileTokens, Pick<CalibrationFile, 'sha256' | 'bytes' 
   readonly notices: readonly string[];
 }
 
-// Enough for the first character that is no blank.
+// Enough to reach the first non-whitespace character.
 const HEAD_BYTES = 4096;
-// Some 4000 chunks, where published matrices have some 300.
+// About 4000 chunks, where published matrices use about 300.
 const CHARACTERS_PLENTY = 8 * 1024 * 1024;
-// Ids of so many samples become one list, since small lists take more memory than their ids.
+// The ids of this many samples are joined into one list, since small lists have a large overhead.
 const SAMPLES_JOINED = 4096;
 
 /** Reads all files of one calibration. */
@@ -222,7 +222,7 @@ class Reading {
     }
   }
 
-  /** The same for a text whose kinds take turns. */
+  /** The same for a text whose kinds are interleaved. */
   async mix({ path, given, name }: TextFile, idsMax: number): Promise<ReadFile> {
     const { ctx, chunks, fromChunk } = this.#request;
     const reader = await openGiven({ path, given, faults }, this.#ports.openFile);
@@ -256,7 +256,7 @@ class Reading {
     }
   }
 
-  /** A file that would be too large as a text is read as far as the user wants, or as makes sense. */
+  /** A file too large to read whole is read as far as the user asks, or up to a sensible default. */
   #charactersMax(bytes: number, { tokens }: TextFile): number {
     if (bytes <= CALIBRATION_BYTES_MAX || tokens !== undefined) return Number.POSITIVE_INFINITY;
     return this.#request.chunks === undefined ? CHARACTERS_PLENTY : CALIBRATION_BYTES_MAX;
@@ -339,11 +339,11 @@ interface Done extends FirstSample {
   readonly format: string | undefined;
   /** Whether it has more text than is measured of any file. */
   readonly isCut: boolean;
-  /** Whether no template formats its conversations. */
+  /** Whether its conversations are used without a chat template. */
   readonly isBare: boolean;
 }
 
-/** What the user is told of a file; nothing if it was read as it was asked for. */
+/** The notices for a file; none if it was read as requested. */
 function noticesOf(file: string, { sample, whyNot, format, isCut, isBare }: Done): string[] {
   const what = typeof sample?.content === 'string' ? `texts in ${format}` : 'conversations';
   return [
@@ -365,7 +365,7 @@ function faultsFor(given: string): { readonly fileMissing: FaultKind } {
   return { fileMissing: { ...faults.fileMissing, hint } };
 }
 
-/** Adds the file's name to a fault of the work. */
+/** Adds the file's name to any error from `work`. */
 async function inFile<Result>(
   file: string,
   place: string | undefined,

@@ -1,5 +1,5 @@
 /**
- * Opens a checkpoint: reads its small files and the headers of the large ones, and no tensor but an output
+ * Reads its small files and the headers of the large ones, and no tensor but an output
  * head that may repeat the embedding and samples of an MTP layer.
  *
  *   Source ──▶ openCheckpoint ──▶ Checkpoint + notices  (read next: core/models/family.ts)
@@ -55,7 +55,7 @@ import { type FileReader, fileIn, readBytes, readSafetensorsHeader } from './rea
 
 interface OpenedCheckpoint {
   readonly checkpoint: Checkpoint;
-  /** Sentences for the user, who need not act on them. */
+  /** Informational notices for the user. */
   readonly notices: readonly string[];
 }
 
@@ -148,7 +148,7 @@ async function readTensors(
   readonly notices: readonly string[];
 }> {
   const shards: (readonly (SourceTensor | UnusableTensor)[])[] = [];
-  // One after the other: a hostile header may take 25 MB, and ordinary ones take no time.
+  // One at a time: a hostile header may take 25 MB, and ordinary ones take no time.
   for (const file of names) shards.push(await files.header(file));
   const { tensors, unusable, notices } = mergeShards(shards, index);
   const sizes = names.map((file) => ({ file, bytes: files.size(file) }));
@@ -165,7 +165,7 @@ async function readTensors(
   return { parts, notices };
 }
 
-// A layer has some twenty tensors beside its experts.
+// A layer has about twenty tensors beside its experts.
 const MTP_SAMPLES_MAX = 32;
 
 /** The index, without the files of an MTP layer if one of them is missing or damaged. */
@@ -185,7 +185,7 @@ async function readIndex(files: TopFiles): Promise<{ index?: ShardIndex; notices
   }
 }
 
-/** @throws FaultError QD-2225 if a file is missing without which the others say too little */
+/** @throws FaultError QD-2225 if a required tokenizer file is missing */
 async function readVocabulary(
   files: TopFiles,
   config: JsonObject,
@@ -202,7 +202,7 @@ async function readVocabulary(
   const whole = await files.json(TOKENIZER, TOKENIZER_BYTES_MAX);
   const tokenizer = whole ?? (await readOlder(files, { config, tokenizerConfig, pieceModel }));
   if (tokenizer === undefined) throw new FaultError(faults.tokenizerMissing, { file: TOKENIZER });
-  // Who saved tokenizer.json saved this file too, and it may have the chat template.
+  // Whatever saved tokenizer.json saved this file too, and it may contain the chat template.
   if (own === undefined && whole !== undefined) {
     throw new FaultError(faults.tokenizerMissing, { file: TOKENIZER_CONFIG });
   }
@@ -328,22 +328,22 @@ class TopFiles {
   }
 }
 
-// Same bytes: whether two tensors of a source are the same, as an output head that repeats the embedding.
-// Most heads differ in their first rows. Of a hub's files the bytes stay here, and are not downloaded again.
+// Checks whether two tensors of a source are identical, such as an output head that repeats the embedding. Most
+// heads differ in their first rows. Bytes read from a hub are kept, not downloaded again.
 
 // Few requests to a hub, and little memory.
 const STEP_BYTES = 16 << 20;
-// In each of these places two numbers in three differ if one of the tensors was trained.
+// In each sample, two out of three numbers differ if one of the tensors was trained.
 const SAMPLES = 3;
 const SAMPLE_BYTES = 1 << 16;
 
 interface Comparison {
   readonly signal?: AbortSignal;
-  /** Whether some places are enough, as for a plan that nobody carries out. */
+  /** Whether sampling is enough, as in a dry run. */
   readonly isSampled: boolean;
-  /** Called before all of both is read, with its bytes. */
+  /** Called with the byte count before both tensors are read in full. */
   readonly onBegin?: (bytes: number) => void;
-  /** Called when so many of them have been read. */
+  /** Called with the number of bytes read. */
   readonly onBytes?: (bytes: number) => void;
 }
 

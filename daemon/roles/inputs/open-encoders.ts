@@ -1,5 +1,5 @@
 /**
- * Open towers: adds the parts for pictures and sound to a described source, if a request wants them.
+ * Adds the vision and audio encoders to a described source, if the request asks for them.
  *
  *   DescribedSource + request ──▶ withEncoders ──▶ DescribedSource ──▶ mmprojOutputs
  */
@@ -22,8 +22,8 @@ import { leftOutNotice } from './describe-source.ts';
 import { readSmall } from './read-file.ts';
 
 /**
- * For `quantd mmproj` the towers take the place of the model.
- * @throws FaultError if the request names towers that cannot be made; with `auto` that is a notice
+ * For `quantd mmproj` the encoders take the place of the model.
+ * @throws FaultError if the request names encoders that cannot be converted; with `auto` that is a notice
  */
 export async function withEncoders(
   described: DescribedSource,
@@ -56,7 +56,7 @@ export async function withEncoders(
   }
 }
 
-/** Faults of config and tensors: every machine finds the same, at any time. */
+/** Errors in the config or tensors: they are the same on every machine, every time. */
 const OF_THE_FILES = [checkpointFaults, modelFaults].flatMap(Object.values);
 
 async function readEncoders(

@@ -27,7 +27,7 @@ export async function openGguf(
   const first = await open(named);
   if (first.gguf.split === undefined) return [first];
   const parts = [first];
-  // One after the other: reading a hostile header may take much memory.
+  // One at a time: reading a hostile header may take much memory.
   for (const file of sizes.keys()) if (file !== named) parts.push(await open(file));
   return parts;
 }

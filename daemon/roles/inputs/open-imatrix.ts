@@ -1,5 +1,5 @@
 /**
- * Open imatrix: reads an importance matrix, of either form, for the tensors of one model.
+ * Reads an importance matrix, in either format, for the tensors of one model.
  *
  *   file ──▶ index and numbers (read-imatrix.ts), entry by entry ─┐
  *   measured or merged ImportanceMatrix ──────────────────────────┴▶ Importance
@@ -34,7 +34,7 @@ import { withMatrix } from './read-imatrix.ts';
 interface ImportanceRequest {
   /** An absolute path. */
   readonly path: string;
-  /** As the user wrote it. */
+  /** The path as the user typed it. */
   readonly given: string;
   readonly filters: EntryFilters;
 }

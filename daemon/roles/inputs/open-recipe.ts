@@ -1,5 +1,5 @@
 /**
- * Open recipe: completes a request with the recipe that it names.
+ * Completes a request with the recipe that it names.
  *
  *   QuantizeRequest ──▶ file ──▶ TOML ──▶ Recipe ──▶ CompleteRequest (core/recipe)
  */
@@ -39,7 +39,7 @@ export async function openRecipe(
 }
 
 /**
- * The same for a release that is made again without the file: its lockfile contains the recipe.
+ * The same for a release that is reproduced without the file: its lockfile contains the recipe.
  * @throws FaultError as openRecipe
  */
 export async function inlineRecipe(

@@ -1,7 +1,7 @@
 /**
- * Output options: checks what a request wants of its outputs, before any source is read.
+ * Validates a request's output options before any source is read.
  *
- *   QuantizeRequest ──▶ optionsOf ──▶ Wishes  (read next: core/plan/outputs.ts)
+ *   QuantizeRequest ──▶ optionsOf ──▶ options  (read next: core/plan/outputs.ts)
  */
 
 import { FaultError } from '../../../proto/fault.ts';

@@ -1,5 +1,5 @@
 /**
- * Read file: reads parts of one file, wherever it is, or a small file whole.
+ * Reads parts of one file, wherever it is, or a small file whole.
  *
  *   Source, file ──▶ fileIn ──▶ FileReader ──▶ readBytes, readSafetensorsHeader
  */
@@ -7,7 +7,7 @@
 import { HEADER_LENGTH_BYTES, readHeaderLength } from '../../core/checkpoint/safetensors.ts';
 import type { Source } from '../../ports/index.ts';
 
-/** A file for reading. Reading past its end is a fault. */
+/** A file for reading. Reading past its end is an error. */
 export interface FileReader {
   readonly bytes: number;
   read(offset: number, into: Uint8Array): Promise<void>;
@@ -34,7 +34,7 @@ export async function readBytes(
   return into;
 }
 
-/** The header without the length in front of it. @throws FaultError if the length is impossible */
+/** The header without its length prefix. @throws FaultError if the length is impossible */
 export async function readSafetensorsHeader(reader: FileReader, file: string): Promise<Uint8Array> {
   const start = await readBytes(reader, 0, HEADER_LENGTH_BYTES);
   return await readBytes(reader, HEADER_LENGTH_BYTES, readHeaderLength(start, file, reader.bytes));

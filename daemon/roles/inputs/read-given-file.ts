@@ -1,4 +1,4 @@
-/** Read given file: reads a small file that the user has named. */
+/** Reads a small file named by the user. */
 
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { type FileReader, readBytes } from './read-file.ts';
@@ -8,7 +8,7 @@ export type OpenFile = (path: string) => Promise<FileReader & { close(): Promise
 interface NamedFile {
   /** An absolute path. */
   readonly path: string;
-  /** As the user wrote it, for faults. */
+  /** The path as the user typed it, for faults. */
   readonly given: string;
   readonly faults: { readonly fileMissing: FaultKind };
 }

@@ -1,4 +1,4 @@
-/** Read headers: the parts of a source's files that describe its tensors. */
+/** Reads the parts of a source's files that describe its tensors. */
 
 import type { Checkpoint, SourceFile, UnusableTensor } from '../../core/checkpoint/checkpoint.ts';
 import { CONFIG_BYTES_MAX, parseJsonFile } from '../../core/checkpoint/config.ts';

@@ -1,10 +1,10 @@
 /**
- * Read imatrix: reads the index and the numbers of an importance matrix's file, in either form.
+ * Reads the index and values of an imatrix file, in either format.
  *
  *   path ──▶ openMatrix ──▶ index (importance/gguf-entries.ts, dat-entries.ts) and numbers by range
  *        ──▶ readMatrix ──▶ all of it, to be merged (core/importance/merge-files.ts)
  *
- * Numbers are read by their place in the file, so that few entries take little memory.
+ * Values are read by offset, so reading a few entries takes little memory.
  */
 
 import {
@@ -85,7 +85,7 @@ export async function readMatrix(
 
 async function readIndex(reader: FileReader, file: string): Promise<ImportanceIndex> {
   const magic = await readBytes(reader, 0, COUNT_BYTES);
-  // Read as a number of entries, these letters would mean more than a billion.
+  // Read as an entry count, this magic would be more than a billion.
   if (String.fromCharCode(...magic) === 'GGUF')
     return indexGguf(file, await readGguf(reader, file));
   return await readDatIndex(reader, file);

@@ -16,7 +16,7 @@ import { type FileReader, readBytes } from './read-file.ts';
 export type ReadTable = (table: Table) => AsyncIterable<TableRow>;
 
 interface DataSet {
-  /** As the user wrote it. */
+  /** The path as the user typed it. */
   readonly file: string;
   readonly format: SampleFormat;
   readonly reader: FileReader;

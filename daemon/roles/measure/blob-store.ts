@@ -1,7 +1,7 @@
 /**
- * Kept blobs: stores the states and sums that this machine's leases leave, until nobody needs them.
+ * Stores the activations and sums that this machine's leases produce, until they are no longer needed.
  *
- *   keep ──▶ the store ──▶ read, by block, even by a reader who came first ──▶ release
+ *   keep ──▶ the store ──▶ read, by block, even by a reader that asked earlier ──▶ release
  */
 
 import type { StateBlob, SumsBlob } from '../../../proto/peer/peer-messages.ts';
@@ -17,7 +17,7 @@ const WAIT_MS = 4000;
 
 export class BlobStore {
   readonly #ports: { store: FragmentStore; clock: Clock; sha256: Sha256 };
-  /** How many leases have made each: it stays until all have released it. */
+  /** How many leases produced each blob: it stays until all have released it. */
   readonly #producers = new Map<string, number>();
   readonly #waiting = new Waiters();
   readonly #turns = new KeyedMutex();
@@ -36,7 +36,7 @@ export class BlobStore {
     });
   }
 
-  /** A part of a blob that is stored, or of a state that will be in a moment; otherwise undefined. */
+  /** A part of a blob that is stored, or of activations that are about to be; otherwise undefined. */
   async read(blob: KeptBlob, offset: number, bytes: number): Promise<Uint8Array | undefined> {
     const key = this.#key(blob);
     if (!this.#producers.has(key) && blob.kind === 'state') await this.#wait(key);
@@ -45,7 +45,7 @@ export class BlobStore {
     return (await this.#ports.store.readPart(blob.run, key, offset, into)) ? into : undefined;
   }
 
-  /** Once for each `keep`. Never rejects: a file that stays costs only room. */
+  /** Once for each `keep`. Never rejects: a leftover file only wastes space. */
   release(blob: KeptBlob): Promise<void> {
     const key = this.#key(blob);
     return this.#turns.take(key, async () => {

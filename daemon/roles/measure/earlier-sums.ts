@@ -1,7 +1,7 @@
 /**
- * Earlier sums: handles sums that another version of quantd has left of the same measurement.
+ * Handles sums that another version of quantd stored for the same measurement.
  *
- *   <inputs><arithmetic>/ of other arithmetic ──▶ deleted, and measured again with a notice
+ *   <inputs><arithmetic>/ of other arithmetic ──▶ deleted, and recomputed with a notice
  *   <inputs>/             of 0.1.0, which recorded none ──▶ reused if that version computed the same
  *
  * So one folder never has sums of two kinds, whichever version runs next.

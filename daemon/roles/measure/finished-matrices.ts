@@ -1,10 +1,10 @@
 /**
- * Finished matrices: stores each measured matrix for the next run with the same inputs.
+ * Caches each finished imatrix for the next run with the same inputs.
  *
  *   id of the measurement ──▶ findFinished ──▶ the matrix, or undefined
  *   a run that has ended  ──▶ keepFinished ──▶ the data directory, in place of the sums
  *
- * Until the run has ended its sums stay, since other machines know by them what they store.
+ * The sums are kept until the run ends, since other machines identify what they store by them.
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
@@ -28,7 +28,7 @@ interface Found extends FinishedMatrix {
   readonly measuredAt: Date;
 }
 
-// Raise it when the file gets another form.
+// Bump it when the file format changes.
 const FORMAT = 1;
 const DIGEST_BYTES = 32;
 
@@ -70,7 +70,7 @@ export async function findChecked(
   return isWhole ? { ...file, bytes: body } : undefined;
 }
 
-/** Without room on the disk it does nothing: the next run measures again. */
+/** Does nothing if the disk is full: the next run measures again. */
 export async function keepChecked(
   name: string,
   body: Uint8Array,

@@ -1,9 +1,9 @@
 /**
- * Kept moments: the finished moments of a measurement in the data directory, until its outputs are sealed.
+ * Keeps a measurement's finished Gram matrices in the data directory until its outputs are sealed.
  *
  *   sums of each layer ──▶ GramWriter ──▶ a file for each input, then the index ──▶ GramStore ──▶ tasks
  *
- * A file is named by its SHA-256, which is compared whenever a task of this machine reads it.
+ * A file is named by its SHA-256, which is checked whenever a task of this machine reads it.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -33,7 +33,7 @@ export interface GramStore {
   readonly forget: (isKept: boolean) => Promise<void>;
 }
 
-/** The folder of the moments that go with a finished matrix. */
+/** The folder of the Gram matrices that go with a finished matrix. */
 export function gramId(sha256: Sha256, matrix: string): string {
   return runId(sha256, ['moments', REFINING.version, matrix]);
 }
@@ -83,7 +83,7 @@ export async function findGram(id: string, ports: GramPorts): Promise<GramStore 
   }
 }
 
-/** The moments that a lockfile names, if some run has kept them here. */
+/** The Gram matrices that a lockfile names, if some run has kept them here. */
 export async function findLocked(
   entries: readonly LockedGram[],
   ports: GramPorts,

@@ -1,7 +1,7 @@
 /**
- * Begun groups: stores how far a group has come in this machine's layers, for the time after an interruption.
+ * Checkpoints a group's progress through this machine's layers, so that it can resume after an interruption.
  *
- *   between two layers, every half minute ──▶ the store ──▶ the next lease for the same chunks begins there
+ *   between two layers, every half minute ──▶ the store ──▶ the next lease for the same chunks starts there
  *
  * The sums of the layers before are stored already (stage-runner.ts).
  */
@@ -26,13 +26,14 @@ export interface GroupTask extends Omit<StageTask, 'isWhole'> {
 
 interface Reached {
   readonly boundary: number;
-  /** The state of each chunk there. */
+  /** The activations of each chunk at that point. */
   readonly states: Map<number, Uint8Array<ArrayBuffer>>;
 }
 
-// With so many stages or more, smaller waves let the next machine begin sooner. The leases are short then.
+// With this many stages or more, smaller micro-batches let the next machine start sooner. Leases are short
+// then.
 const STAGES_MANY = 4;
-// A machine has two leases at a time, and the states of two more may wait for the next machine.
+// A machine has two leases at a time, and the activations of two more may wait for the next machine.
 const GROUPS_MAX = 4;
 const BOUNDARY_BYTES = 4;
 const HEAD_BYTES = BOUNDARY_BYTES + DIGEST_BYTES;
@@ -48,7 +49,7 @@ export class BegunGroups {
     this.#ports = ports;
   }
 
-  /** Runs a lease from where an interrupted one for the same chunks was, if that is known. */
+  /** Runs a lease, resuming from the checkpoint of an interrupted lease for the same chunks if there is one. */
   async run(
     runner: StageRunner,
     given: GroupTask,
@@ -94,7 +95,7 @@ export class BegunGroups {
     const head = new Uint8Array(HEAD_BYTES);
     new DataView(head.buffer).setUint32(0, boundary, true);
     head.set(this.#digest(chunks, boundary, digests), BOUNDARY_BYTES);
-    // Without room on the disk an interruption costs more.
+    // If the disk is full, an interruption just costs more.
     await store.put(this.#run, this.#key(group), head, ...parts).catch(() => undefined);
   }
 
@@ -124,7 +125,7 @@ export class BegunGroups {
       digests.push(await kernels.sha256(state));
     }
     const digest = this.#digest(chunks, boundary, digests);
-    // Another one if it is of other chunks, or if a power cut has torn the file.
+    // Ignore a checkpoint for other chunks, or one torn by a power cut.
     return hex(digest) === hex(head.subarray(BOUNDARY_BYTES)) ? { boundary, states } : undefined;
   }
 

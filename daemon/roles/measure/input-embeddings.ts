@@ -1,7 +1,7 @@
 /**
- * Model front: computes the first layer's state, and the inputs that later layers take from tokens.
+ * Computes the input embeddings, and the inputs that later layers take from the tokens.
  *
- *   token ids ──▶ embedding rows ──▶ state in front of layer 0, per-layer inputs, targets
+ *   token ids ──▶ embedding rows ──▶ activations before layer 0, per-layer inputs, targets
  *
  * Only the coordinator has the tokens and the embeddings, whose rows it reads from the source.
  */
@@ -17,7 +17,7 @@ export interface InputEmbeddingsParts {
   readonly model: MeasuredModel;
   /** The token ids of a chunk. */
   readonly tokens: (chunk: number) => Int32Array;
-  /** Resolves when a weight is on this machine, with its place. */
+  /** Resolves when a weight is on this machine, with its location. */
   readonly place: (tensor: string) => Promise<PlacedWeight>;
   readonly kernels: ForwardKernels;
   /** If a file is scored: what the source's pass has listed for a chunk. */
@@ -45,7 +45,7 @@ export class InputEmbeddings {
     this.#parts = parts;
   }
 
-  /** The registers of the cut in front of layer 0, in its order. */
+  /** The registers of the boundary before layer 0, in its order. */
   async state(chunk: number): Promise<readonly Float32Array[]> {
     const registers = await this.#begin(chunk);
     const cut = this.#parts.model.boundaries[0] ?? [];
@@ -60,7 +60,7 @@ export class InputEmbeddings {
   async inputs(layer: number, chunk: number): Promise<readonly Float32Array[]> {
     const { model, forward } = this.#parts;
     const inputs = model.layers[layer]?.inputs ?? [];
-    // The head comes behind the model's own layers, and compares with the following tokens.
+    // The head comes after the model's own layers, and compares with the following tokens.
     if (layer >= forward.layers.length) {
       return await Promise.all(
         inputs.map(({ width }, at) =>

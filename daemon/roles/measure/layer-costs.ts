@@ -1,5 +1,5 @@
 /**
- * Layer costs: the size and work of each layer, by which machines get their layers.
+ * Computes the size and work of each layer, which decide how layers are assigned to machines.
  *
  *   MeasuredModel + bytes of its weights ──▶ layerCosts ──▶ core/schedule/stages.ts
  */

@@ -1,11 +1,11 @@
 /**
- * Layer fragments: serves the coordinator's source to workers, and records what they have downloaded.
+ * Serves the coordinator's source to workers, and records what they have downloaded.
  *
  *   layer-fragments and source blobs ◀── own source, or the asker's own digests, after they are recorded
  *
- * If the source is here, its digests count. If machines download weights themselves, a worker that asks for
- * a layer's fragments is first asked for its own: so it runs nothing on weights that are not recorded.
- * Read next: measure-blobs.ts; pulled-weights.ts and fetched-weights.ts are the other end.
+ * If the source is here, its digests are authoritative. If machines download weights themselves, a worker that
+ * asks for a layer's fragments is first asked for its own, so that it runs nothing on weights that are not
+ * recorded. Read next: measure-blobs.ts; pulled-weights.ts and fetched-weights.ts are the other end.
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
@@ -47,7 +47,7 @@ export class LayerFragments {
   /** The digests of a layer's fragments; undefined if the peer does not report what it has. */
   async of(peer: PeerId, layer: number): Promise<Uint8Array | undefined> {
     const { chains, fragments } = this.#parts;
-    if (chains !== undefined) return await this.#told(peer, layer, chains);
+    if (chains !== undefined) return await this.#reported(peer, layer, chains);
     const digests: Uint8Array[] = [];
     for (const piece of this.#allowed(layer)) digests.push(...(await fragments.of(piece)));
     return joinBytes(digests);
@@ -78,21 +78,25 @@ export class LayerFragments {
   }
 
   /** The digests that the peer reports, once they are recorded. */
-  async #told(peer: PeerId, layer: number, chains: FileChains): Promise<Uint8Array | undefined> {
-    const told = await this.#ask(peer, layer);
-    if (told === undefined) return undefined;
+  async #reported(
+    peer: PeerId,
+    layer: number,
+    chains: FileChains,
+  ): Promise<Uint8Array | undefined> {
+    const reported = await this.#ask(peer, layer);
+    if (reported === undefined) return undefined;
     try {
       let at = 0;
       for (const piece of this.#piecesOf(layer)) {
         const first = at;
         at += fragmentsOf(piece);
         const fragments = Array.from({ length: at - first }, (_, fragment) =>
-          digestAt(told, first + fragment),
+          digestAt(reported, first + fragment),
         );
         chains.note(peer, piece, fragments);
       }
       await chains.records.write();
-      return told;
+      return reported;
     } catch (error) {
       this.#parts.stop.abort(error);
       return undefined;
@@ -102,12 +106,12 @@ export class LayerFragments {
   async #ask(peer: PeerId, layer: number): Promise<Uint8Array | undefined> {
     const { network, run } = this.#parts;
     const count = this.#piecesOf(layer).reduce((sum, piece) => sum + fragmentsOf(piece), 0);
-    const told = new Uint8Array(count * DIGEST_BYTES);
-    if (told.length === 0) return told;
-    const blob = { kind: 'layer-fragments', run, layer, bytes: told.length } as const;
+    const reported = new Uint8Array(count * DIGEST_BYTES);
+    if (reported.length === 0) return reported;
+    const blob = { kind: 'layer-fragments', run, layer, bytes: reported.length } as const;
     try {
-      await network.pull([peer], blob, told, { signal: this.#parts.stop.signal });
-      return told;
+      await network.pull([peer], blob, reported, { signal: this.#parts.stop.signal });
+      return reported;
     } catch {
       // The peer asks again.
       return undefined;

@@ -1,10 +1,10 @@
 /**
- * Loss sums: adds up the losses for the perplexity, as exact integers like every other sum.
+ * Accumulates the losses for the perplexity, as exact integers like every other sum.
  *
  *   (largest, sum, target's logit) of each token ──▶ losses of the second half of each chunk ──▶ sums
  *
- * A token counts if at least half a chunk stands before it and one token behind it,
- * as in llama-perplexity. Numbers: kernels/DET-1.md, "Perplexity".
+ * A token counts if at least half a chunk precedes it and one token follows it, as in llama-perplexity.
+ * Numbers: kernels/DET-1.md, "Perplexity".
  */
 
 import { addFixed, writeFixed } from '../../core/importance/fixed-point.ts';

@@ -1,7 +1,7 @@
 /**
- * Measure blobs: serves what only the coordinator of a measurement has.
+ * Serves the blobs that only the coordinator of a measurement has.
  *
- *   pulls ◀── the description, digests and bytes of the source, embeddings, inputs of layers, states
+ *   pulls ◀── the description, digests and bytes of the source, embeddings, inputs of layers, activations
  */
 
 import type { BlobName, PeerId, StateBlob } from '../../../proto/peer/peer-messages.ts';
@@ -16,7 +16,7 @@ interface MeasureBlobsParts extends Omit<Measuring, 'front'>, Pick<OwnStage, 'fr
   readonly network: Network;
   /** Aborted when the measurement fails or is closed. */
   readonly stop: AbortController;
-  /** The machines that a lease of `peer` names for this state. */
+  /** The machines that a lease of `peer` names for these activations. */
   readonly sourcesFor: (peer: PeerId, state: StateBlob) => readonly PeerId[];
 }
 
@@ -51,15 +51,15 @@ export function measureBlobs(
   };
 }
 
-// State relay: passes states on between workers that cannot reach each other.
-// Workers behind different routers can all reach the coordinator, but not each other.
+// Relays activations between workers that cannot reach each other. Workers behind different NATs can all reach
+// the coordinator, but not each other.
 
 interface Relayed {
   readonly bytes: Uint8Array;
   readonly done: Promise<boolean>;
 }
 
-// The blocks of a blob are requested one after the other, so older blobs are not needed.
+// The blocks of a blob are requested one at a time, so older blobs are not needed.
 const CACHE_BYTES = 64 * 1024 * 1024;
 
 class ActivationRelay {

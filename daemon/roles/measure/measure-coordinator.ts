@@ -1,5 +1,5 @@
 /**
- * Measure coordinator: carries out one measurement: feeds events to Measurement, performs its effects.
+ * Feeds events to Measurement and performs its effects.
  *
  *   model + chunks ──▶ Measurement.step ──▶ calls to machines ──▶ stage.ts ──▶ sums-intake.ts ──▶ SumsStore
  *
@@ -55,7 +55,7 @@ interface Given {
   readonly machine: Machine<StageLease>;
   readonly request: { -readonly [Key in keyof StageLease]: StageLease[Key] };
   readonly signal: AbortSignal;
-  /** The schedule no longer needs the lease: ends it, or after its answer the wait for this. */
+  /** The schedule no longer needs the lease: cancels it, or releases it if it has already answered. */
   release: () => void;
   passed: number;
   /** The sums that were reported so far: each resolves when it and those before it are stored. */
@@ -83,7 +83,7 @@ export class MeasureCoordinator {
   readonly stop = new AbortController();
   /** Chunks that were left out, by number. */
   readonly leftOut = new Set<number>();
-  /** Bytes of states that leases have pulled from other machines. */
+  /** Bytes of activations that leases have pulled from other machines. */
   stateBytes = 0;
 
   constructor(of: Measuring, ports: MeasurePorts, context: MeasureContext, guests?: Guests) {
@@ -105,7 +105,7 @@ export class MeasureCoordinator {
       ...of,
       ports,
       leftOutOf: (group) => (group < this.#groups.length ? this.#leftOutOf(group) : undefined),
-      onMade: (...sums) => this.#offloaded?.homeMade(...sums),
+      onMade: (...sums) => this.#offloaded?.onMemberResult(...sums),
       onStored: (sums) => this.#stored(sums),
       onPulled: (peer, bytes) => {
         this.machines.share(peer).sumsBytes += bytes;
@@ -168,14 +168,14 @@ export class MeasureCoordinator {
 
   /** The sums of a complete layer. */
   sumsOf(layer: number): Promise<Uint8Array> {
-    // A group without any chunk left has no sums.
+    // A group with no chunks left has no sums.
     const measured = this.#groups.flatMap((chunks, group) =>
       this.#leftOutOf(group).length < chunks ? [group] : [],
     );
     return this.#of.store.sums(layer, groupSet(measured));
   }
 
-  /** Ends what runs: group-checkpoints.ts knows how far it was. @param isSealed as Machines.stop */
+  /** Stops running leases; group-checkpoints.ts has their progress. @param isSealed as Machines.stop */
   async close(isSealed: boolean | undefined): Promise<void> {
     this.#ports.watch?.show(undefined);
     this.stop.abort();
@@ -251,7 +251,7 @@ export class MeasureCoordinator {
       }
       case 'stuck': {
         const why = `layers ${effect.from} to ${effect.to - 1} have ${effect.sourceBytes} bytes of weights`;
-        // A machine with more room may come later; until then the measurement waits.
+        // A machine with more space may come later; until then the measurement waits.
         if (!this.#isStuck) this.#notice(`${measureFaults.noStage.what}: ${why}`);
         this.#isStuck = true;
         break;
@@ -321,7 +321,7 @@ export class MeasureCoordinator {
     };
   }
 
-  /** Lets a machine find those with its states. @returns their ids as it knows them */
+  /** Introduces a machine to those that hold its input activations. @returns their ids as it knows them */
   #introduce(to: PeerId, inputs: readonly ActivationInput[]): PeerId[] {
     const { network } = this.#ports;
     for (const { peer } of inputs) if (network) introduce(network, to, peer);
@@ -359,7 +359,7 @@ export class MeasureCoordinator {
     else if (machine.connected) this.machines.join(machine.connected);
   }
 
-  /** Resolves when the lease's sums are stored, and nobody needs its states. */
+  /** Resolves when the lease's sums are stored, and nobody needs its activations. */
   async #answered(lease: number, given: Given, report: StageReport): Promise<void> {
     const {
       machine: { peer, connected },
@@ -394,7 +394,7 @@ export class MeasureCoordinator {
     if (!this.stop.signal.aborted) this.#context.report({ type: 'notice', text });
   }
 
-  /** Leaves chunks out of every layer: their group is measured again without them. */
+  /** Leaves chunks out of every layer: their group is recomputed without them. */
   async #void(group: number, bad: readonly number[]): Promise<void> {
     const news = bad.filter(
       (at) => Math.floor(at / GROUP_CHUNKS) === group && !this.leftOut.has(at),
@@ -411,11 +411,11 @@ export class MeasureCoordinator {
   }
 }
 
-// Peer notices: sentences about machines that measure less than their user may expect.
+// Notices about machines that measure less than their user may expect.
 
 type OfPeer = Extract<MeasurementEffect, { kind: 'slow' | 'broken' | 'far' }>;
 
-/** The sentence behind the machine's name. */
+/** The text that follows the machine's name. */
 function noticeOf(effect: OfPeer): string {
   switch (effect.kind) {
     case 'slow':
@@ -439,30 +439,30 @@ function linkText({ toBytesPerSecond, fromBytesPerSecond }: LinkSpeed): string {
   return `${megabytes(toBytesPerSecond)} MB/s out, ${megabytes(fromBytesPerSecond)} back`;
 }
 
-// Far links: the connections to machines in other homes, as fast as a measurement assumes them.
+// Tracks the connections to machines on other networks, and the speeds that a measurement assumes for them.
 
-// Smaller changes are usual in a network, and moving layers costs time.
+// Smaller changes are normal on a network, and moving layers costs time.
 const OTHER_TIMES = 2;
 
 class FarLinks {
-  readonly #links = new Map<PeerId, { readonly now: () => LinkSpeed; told: LinkSpeed }>();
+  readonly #links = new Map<PeerId, { readonly now: () => LinkSpeed; reported: LinkSpeed }>();
 
-  /** @returns the speed; undefined for a machine in this home */
+  /** @returns the speed; undefined for a machine on the local network */
   joined({ peer, link }: ConnectedPeer): LinkSpeed | undefined {
-    // Before, the machine may have been in another home.
+    // The machine may have been on another network before.
     this.#links.delete(peer);
     if (link === undefined) return undefined;
-    const told = link();
-    this.#links.set(peer, { now: link, told });
-    return told;
+    const reported = link();
+    this.#links.set(peer, { now: link, reported });
+    return reported;
   }
 
-  /** Connections whose speed now differs much from the one that was reported last. */
+  /** Connections whose speed now differs substantially from the one last reported. */
   changed(): { readonly peer: PeerId; readonly link: LinkSpeed }[] {
     return [...this.#links].flatMap(([peer, known]) => {
       const link = known.now();
-      if (!isOther(link, known.told)) return [];
-      known.told = link;
+      if (!isOther(link, known.reported)) return [];
+      known.reported = link;
       return [{ peer, link }];
     });
   }

@@ -1,4 +1,4 @@
-/** Faults of measuring the importance matrix. */
+/** Faults of computing the importance matrix. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 

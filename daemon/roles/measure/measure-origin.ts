@@ -1,12 +1,11 @@
 /**
- * Measure origin: opens a measurement whose machines download weights from a repository themselves.
+ * Opens a measurement in which each machine downloads its weights from the repository itself.
  *
  *   pieces of the layers, and the others that the run reads ──▶ FileChains; undefined if all are here
  *
- * Each machine downloads the weights of its layers. This one downloads the embeddings, and the tensors
- * outside of layers if outputs need them. The run's id is drawn when its records begin, so every
- * message with that id is about bytes that these records know. Read next:
- * file-chains.ts, open-proof.ts.
+ * Each machine downloads the weights of its layers. This one downloads the embeddings, and the tensors outside
+ * of layers if outputs need them. The run's id is drawn when its records are created, so every message with
+ * that id refers to bytes that these records cover. Read next: file-chains.ts, open-proof.ts.
  */
 
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
@@ -23,7 +22,7 @@ import type { SumsStore } from './sums-store.ts';
 
 interface MeasureOriginPorts extends ProofPorts {
   readonly network: Network | undefined;
-  /** Draws another number below 2^31 each time. */
+  /** Returns a new random number below 2^31. */
   readonly drawNumber: () => number;
 }
 
@@ -109,7 +108,7 @@ function usedFor({ store, layers, front }: MeasuredPieces): FilePiece[] {
 
 interface Recorded {
   readonly records: PieceRecords;
-  /** Drawn when the records began. */
+  /** Drawn when the records were created. */
   readonly name: string;
 }
 

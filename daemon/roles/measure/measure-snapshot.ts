@@ -1,4 +1,4 @@
-/** Measure sight: tells what the machines of a measurement do, or wait for. */
+/** Reports what each machine in a measurement is doing or waiting for. */
 
 import type { PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
@@ -66,7 +66,7 @@ export function measureSnapshot(
   };
 }
 
-/** By the stored sums, and the steps of open calls as if each had one wave. */
+/** By the stored sums, and the steps of open calls as if each had one micro-batch. */
 function passedLayers(
   { model, store }: Measuring,
   groups: readonly number[],

@@ -1,5 +1,5 @@
 /**
- * Measure source: measures the importance matrix of a source, for every command that needs one.
+ * Computes the importance matrix of a source, for every command that needs one.
  *
  *   DescribedSource + CalibrationRequest ──▶ measure.ts ──▶ Measured, or Reused
  */
@@ -27,8 +27,8 @@ import { measureFaults } from './measure-faults.ts';
 import type { MeasureContext, MeasurePorts, MeasureRequest } from './prepare-measure.ts';
 
 /**
- * Measures a described and fingerprinted source, unless an earlier run has. The weights of a hub are
- * downloaded by this machine, or by each machine for its layers.
+ * Measures a described and fingerprinted source, unless an earlier run has. The weights on a hub are downloaded
+ * by this machine, or by each machine for its layers.
  * @throws FaultError QD-5305 if it is a GGUF that cannot be measured
  */
 export async function measureSource(
@@ -54,7 +54,7 @@ export async function measureSource(
   },
 ): Promise<Measured | Reused> {
   const checkpoint = measuredOf(described);
-  // The place of the source does not matter, but every option that changes the result does.
+  // The location of the source does not matter, but every option that changes the result does.
   const purpose = JSON.stringify({
     ...request,
     source: '',
@@ -97,7 +97,7 @@ export function checkRunnable(
   described: DescribedSource,
 ): void {
   if (described.measured !== undefined || !(sizes || calibration?.moments)) return;
-  // The search has a fault of its own for models that cannot be scored.
+  // The search has its own error for models that cannot be scored.
   if (imatrix !== undefined && whyNotScored(described.whole) !== undefined) return;
   const fault = {
     ...measureFaults.gguf,
@@ -124,7 +124,7 @@ export function unmeasuredMatrix(
   };
 }
 
-/** The same of its moments. */
+/** The same for its Gram matrices. */
 export function plannedGram(described: DescribedSource, request: CalibrationRequest): LockedGram[] {
   const forward = forwardOf(measuredOf(described));
   const { statistics } = measuredModel(forward, request.ctx, headOptionsOf(request, forward));

@@ -1,5 +1,5 @@
 /**
- * Measure: makes an importance matrix of a checkpoint and a calibration, on all connected machines.
+ * Computes an importance matrix from a checkpoint and calibration texts, on all connected machines.
  *
  *   texts ──▶ chunks ──▶ MeasureCoordinator (this machine and others) ──▶ sums ──▶ ImportanceMatrix
  *
@@ -74,13 +74,13 @@ export interface Measured {
   readonly forget: () => Promise<void>;
 }
 
-// More take some ten seconds, in which no progress shows.
-const GRAM_TOLD_BYTES = 2 ** 30;
+// Writing more takes tens of seconds with no visible progress.
+const GRAM_NOTICE_BYTES = 2 ** 30;
 
 // Without --min-expert-tokens, experts with fewer tokens than this are named.
 const FLOOR_TOKENS = 32;
 
-/** @throws FaultError if the measurement cannot end; the same request continues it */
+/** @throws FaultError if the measurement cannot finish; the same request resumes it */
 export async function measure(
   request: MeasureRequest,
   ports: MeasurePorts & GuestPorts,
@@ -109,9 +109,9 @@ export async function measure(
   const others = ports.network?.peers().length ?? 0;
   const space = measuringSpace(prepared.model, calibration.chunks.length, others);
   await request.onBegin?.({ calibration, ...space });
-  const told: MatrixEvent[] = [];
+  const reported: MatrixEvent[] = [];
   const noting = (event: RunEvent): void => {
-    if (isMatrixEvent(event)) told.push(event);
+    if (isMatrixEvent(event)) reported.push(event);
     report(event);
   };
   const fetching = await openFetching(request, prepared, ports, context);
@@ -130,7 +130,7 @@ export async function measure(
   );
   const forget = async (): Promise<void> => {
     const offloaded = offloading?.comparisons.filter(({ sums }) => sums?.id === prepared.id);
-    await keepFinished(name, { matrix: measured.matrix, told, offloaded }, ports);
+    await keepFinished(name, { matrix: measured.matrix, told: reported, offloaded }, ports);
     await prepared.files.drop();
   };
   return { ...measured, forget, moments: await writer?.end() };
@@ -141,10 +141,10 @@ async function guestsOf(
   id: string,
   { offloading }: GuestPorts,
 ): Promise<Guests | undefined> {
-  // Also where they get nothing now: sums of an earlier process may be theirs.
+  // Even if they get no work now: sums from an earlier process may be theirs.
   const guests = await offloading?.open(source, described.files, [id]);
   if (calibration.moments) return offloading?.refuse('guests do not measure for --refine');
-  // The states that a guest gets tell the tokens.
+  // The activations that a guest receives would reveal the tokens.
   if (calibration.files.length === 0 || isNamed) return guests;
   return offloading?.refuse(
     'guests do not measure, since they would see your text: allow it with --share-calibration',
@@ -169,7 +169,7 @@ export async function measureAll(
     const chunks = await cover(coordinator, of, context);
     const chains = await prove(of, drain);
     const large = gramBytes(model.statistics.flat());
-    if (large > GRAM_TOLD_BYTES) {
+    if (large > GRAM_NOTICE_BYTES) {
       report({
         type: 'notice',
         text: `writing ${sizeText(large)} of Gram matrices to the data directory`,
@@ -195,7 +195,7 @@ export async function measureAll(
     await coordinator.own.stage.begun.drop();
     return { matrix, run, shares, holds, fragments, chains };
   } finally {
-    // If the bytes are worthless, every machine deletes them.
+    // If the bytes are invalid, every machine deletes them.
     await coordinator.close(of.chains?.isWorthless || isSealed);
     if (isSealed !== undefined) await of.chains?.end(isSealed);
   }
@@ -303,9 +303,9 @@ async function finish(
   return { entries, experts, losses };
 }
 
-// Measuring room: the most disk that a measurement takes on the coordinator's machine.
+// The most disk space that a measurement takes on the coordinator's machine.
 
-/** @param others machines that also measure, and get states from here */
+/** @param others machines that also measure, and get activations from here */
 function measuringSpace(
   { statistics, boundaries, positions }: MeasuredModel,
   chunks: number,
@@ -314,7 +314,7 @@ function measuringSpace(
   const layers = statistics.reduce((sum, layer) => sum + gramOffset(layer), 0);
   // The groups of a layer, and the file that joins them.
   const files = 1 + Math.min(FILES_MAX, Math.ceil(chunks / GROUP_CHUNKS));
-  // The groups so far, those on their way through the machines, and the finished moments.
+  // The groups so far, those on their way through the machines, and the finished Gram matrices.
   const copies = 1 + Math.min(2 + others, Math.ceil(chunks / GROUP_CHUNKS));
   const moments = copies * gramBytes(statistics.flat());
   // A group on its way to each machine, and the one before it.
@@ -328,8 +328,8 @@ function measuringSpace(
   };
 }
 
-// Perplexity: computes the perplexity and its standard error from the losses.
-// It is exp of the mean loss; its error follows from that of the mean, as in llama-perplexity.
+// Computes the perplexity and its standard error from the losses. It is exp of the mean loss; its error follows
+// from that of the mean, as in llama-perplexity.
 
 /** Takes the sums of the head; undefined if they have no losses. Only shown, never stored. */
 function perplexityOf({

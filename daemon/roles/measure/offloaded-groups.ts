@@ -1,10 +1,10 @@
 /**
- * Lent groups: gives guests whole groups of chunks through all layers.
+ * Offloads whole groups of chunks, through all layers, to guests.
  *
- *   a group that nobody has begun ──▶ guests/cross-check.ts ──▶ confirmed sums ──▶ sums-intake.ts
+ *   a group that nobody has started ──▶ guests/cross-check.ts ──▶ confirmed sums ──▶ sums-intake.ts
  *
- * So no state of a stranger ever enters a layer of somebody else, which no digest could repair. What
- * guests say about the bytes of the source counts for nothing: wrong weights give other sums.
+ * This way untrusted activations never enter another machine's layer, which no digest could undo. What guests
+ * report about the source bytes is ignored: wrong weights give different sums.
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
@@ -45,7 +45,7 @@ interface OffloadedGroupsParts extends Guests {
   readonly stop: AbortController;
 }
 
-// Sums wait on the guest's disk: those of one group while it computes the next, and one second making.
+// Sums wait on the guest's disk: those of one group while it computes the next, and one cross-check.
 const GROUPS_KEPT = 3;
 
 export class OffloadedGroups {
@@ -54,8 +54,8 @@ export class OffloadedGroups {
   readonly #layers: number[];
   readonly #weightsBytes: number;
   readonly #sumsBytes: number;
-  /** By lent group and layer: the digests of what the home has measured. */
-  readonly #home = new Map<number, Map<number, Uint8Array>>();
+  /** By offloaded group and layer: the digests of the sums that trusted members computed. */
+  readonly #trustedDigests = new Map<number, Map<number, Uint8Array>>();
   #ask: Ask | undefined;
 
   constructor(parts: OffloadedGroupsParts) {
@@ -94,8 +94,8 @@ export class OffloadedGroups {
     await this.#crossCheck?.stop(isSealed);
   }
 
-  /** Called with all sums of the home, before they are stored. */
-  homeMade(of: SumsOf, bytes: Uint8Array): Promise<void> | undefined {
+  /** Called with all sums from trusted members, before they are stored. */
+  onMemberResult(of: SumsOf, bytes: Uint8Array): Promise<void> | undefined {
     // With a bad chunk there is nothing to compare.
     if (of.leftOut.length > 0) this.#crossCheck?.drop(of.group);
     return this.#crossCheck?.isOpen(of.group) ? this.#compare(of, bytes) : undefined;
@@ -103,17 +103,17 @@ export class OffloadedGroups {
 
   async #compare({ layer, group }: SumsOf, bytes: Uint8Array): Promise<void> {
     const digest = await this.#digest(layer, group, bytes);
-    const digests = this.#home.get(group) ?? new Map<number, Uint8Array>();
-    this.#home.set(group, digests.set(layer, digest));
+    const digests = this.#trustedDigests.get(group) ?? new Map<number, Uint8Array>();
+    this.#trustedDigests.set(group, digests.set(layer, digest));
     if (digests.size < this.#layers.length) return;
     const all = this.#layers.flatMap((each) => digests.get(each) ?? []);
-    this.#crossCheck?.homeMade(
+    this.#crossCheck?.onMemberResult(
       group,
       signedSums(this.#parts.ports.sha256, this.#request(group), all),
     );
   }
 
-  /** Called when all sums are stored. @throws Withdrawn after it has deleted those of guests that are out */
+  /** Called when all sums are stored. @throws Withdrawn after it has deleted those of banned guests */
   async check(): Promise<void> {
     const { of, offloading, groups } = this.#parts;
     for (const group of groups.keys()) this.#crossCheck?.drop(group);
@@ -153,8 +153,8 @@ export class OffloadedGroups {
         return isNeeded(request, blob) ? this.#parts.blobs?.read(to, blob, ...part) : undefined;
       },
       take: (pull, { made }) => this.#take(request, pull, made),
-      // The schedule takes it up once it is no longer lent.
-      toHome: async () => undefined,
+      // The schedule picks it up once it is no longer offloaded.
+      toMembers: async () => undefined,
     };
   }
 
@@ -173,7 +173,7 @@ export class OffloadedGroups {
     );
   }
 
-  /** A machine runs a layer once it hears its own fragments back (worker/fetched-weights.ts). */
+  /** A machine runs a layer once its own fragments are echoed back (worker/fetched-weights.ts). */
   async #echo(
     peer: PeerId,
     blob: Extract<BlobName, { kind: 'layer-fragments' }>,
@@ -182,15 +182,15 @@ export class OffloadedGroups {
     const pieces = of.weights[blob.layer]?.flatMap((weight) => weight.pieces) ?? [];
     const count = pieces.reduce((sum, piece) => sum + fragmentsOf(piece), 0);
     if (blob.bytes !== count * DIGEST_BYTES) return undefined;
-    const told = new Uint8Array(blob.bytes);
+    const reported = new Uint8Array(blob.bytes);
     const pulled = offloading.ports.guestAccess.guestNetwork?.network.pull(
       [peer],
       blob,
-      told,
+      reported,
       stop,
     );
     return await pulled?.then(
-      () => told,
+      () => reported,
       () => undefined,
     );
   }

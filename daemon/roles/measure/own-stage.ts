@@ -1,5 +1,5 @@
 /**
- * Own stage: what the coordinator's machine needs to run layers itself.
+ * Sets up the coordinator's machine to run layers itself.
  *
  *   source or fetched pieces ──▶ Stage;  tokens ──▶ InputEmbeddings
  */
@@ -56,7 +56,7 @@ export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
   return { front, stage, kept, close };
 }
 
-/** The places of each weight's pieces on this machine, once they are downloaded. */
+/** The locations of each weight's pieces on this machine, once they are downloaded. */
 async function fetchedPlaces(
   sources: readonly WeightSource[],
   chains: FileChains,

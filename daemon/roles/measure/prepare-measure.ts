@@ -1,7 +1,7 @@
 /**
- * Prepare measure: everything that comes before a measurement.
+ * Prepares everything that a measurement needs before it starts.
  *
- *   checkpoint + calibration ──▶ model, description, places of its weights ──▶ downloaded whole, or in parts
+ *   checkpoint + calibration ──▶ model, description, locations of its weights ──▶ downloaded whole, or in parts
  *
  * Read next: measure.ts, measure-origin.ts.
  */
@@ -57,11 +57,11 @@ export interface MeasureTools {
   readonly measurements: DurableFolders;
   /** Matrices of earlier runs. */
   readonly finished: FinishedFiles;
-  /** Stores states, for other machines and for this one after an interruption. */
+  /** Stores activations, for other machines and for this one after an interruption. */
   readonly store: FragmentStore;
   /** Bytes of weights that fit into memory, beside the memory for tasks. */
   readonly cacheBytes: number;
-  /** Draws another number below 2^31 each time. */
+  /** Returns a new random number below 2^31. */
   readonly drawNumber: () => number;
 }
 
@@ -86,13 +86,13 @@ export interface MeasureRequest {
   readonly purpose: string;
   /** Whether the matrix contains the names of the user's texts. */
   readonly isNamed: boolean;
-  /** Called before anything is downloaded or measured; an error ends the measurement. */
+  /** Called before anything is downloaded or measured; an error aborts the measurement. */
   readonly onBegin?: ((measurement: BeginningMeasurement) => Promise<void>) | undefined;
 }
 
 export interface BeginningMeasurement {
   readonly calibration: Calibration;
-  /** The most that it takes of the data directory's disk. */
+  /** The most disk space that it takes in the data directory. */
   readonly sumsBytes: number;
   /** The size of the matrix's file. */
   readonly matrixBytes: number;
@@ -119,7 +119,7 @@ export interface Prepared extends Pass {
   readonly files: DurableFiles;
 }
 
-/** The way in which weights reach the machines. */
+/** How weights reach the machines. */
 export interface Fetching {
   /** The run's id among machines. */
   readonly run: string;
@@ -131,15 +131,15 @@ export interface Fetching {
   readonly isRunOn: () => boolean;
 }
 
-/** One measurement, ready to begin. */
+/** One measurement, ready to start. */
 export interface Measuring extends Prepared, Fetching {
   readonly source: Pick<Source, 'read' | 'path'>;
-  /** The place of a piece on this machine, if the source has no paths. */
+  /** The location of a piece on this machine, if the source has no paths. */
   readonly place?: (piece: LayerPiece) => Promise<WeightPiece>;
   readonly calibration: Calibration;
   readonly options: Pick<CalibrationRequest, 'replicas' | 'waveChunks' | 'minExpertTokens'>;
   readonly fragments: FragmentDigests;
-  /** As that of a InputEmbeddings. */
+  /** Same as in InputEmbeddings. */
   readonly reference?: (chunk: number) => Promise<Float32Array>;
   /** Thrown for a chunk whose numbers are not finite, which is otherwise left out. */
   readonly badChunk?: FaultError;
@@ -179,7 +179,7 @@ export async function prepare(
     const name = finishedId(ports.sha256, id, request.calibration);
     return (await findChecked(name, ports)) !== undefined;
   };
-  // A stored matrix may have lost its moments, and would be measured again in the older form.
+  // A stored matrix may have lost its Gram matrices, and would be recomputed in the older format.
   if (older && !moments && (await isFinished(older)) && !(await isFinished(wanted))) {
     const text =
       'the cached imatrix has the older format; run quantd clean --all to recompute it in the current one';
@@ -203,7 +203,7 @@ function namesOf(
   };
 }
 
-/** What other machines get to know of the model. */
+/** The description of the model that is sent to other machines. */
 export async function describePass(
   {
     source,

@@ -1,14 +1,14 @@
 /**
- * Stage io: the registers of a cut as bytes, in the order that crosses the wire.
+ * Serializes the registers at a layer boundary in wire order.
  *
- *   registers of a cut, (positions × width) each ──▶ one blob a chunk ──▶ registers
+ *   registers of a boundary, (positions × width) each ──▶ one blob a chunk ──▶ registers
  *
- * binary32, little endian, register after register as the cut lists them.
+ * binary32, little endian, register after register as the boundary lists them.
  */
 
 import type { ActivationRegister } from '../../core/models/forward.ts';
 
-/** The size of a cut's blob for one chunk. */
+/** The size of a boundary's blob for one chunk. */
 export function stateBytes(registers: readonly ActivationRegister[], positions: number): number {
   const numbers = registers.reduce((sum, { width }) => sum + width * positions, 0);
   return numbers * Float32Array.BYTES_PER_ELEMENT;

@@ -1,10 +1,11 @@
 /**
- * Stage runner: runs the chunks of one lease through the layers of a stage, wave by wave.
+ * Runs the chunks of one lease through the layers of a stage, one micro-batch at a time.
  *
- *   states in front of `from` ──▶ layer after layer ──▶ states in front of `to`, sums of each layer
+ *   activations before `from` ──▶ layer after layer ──▶ activations before `to`, sums of each layer
  *
- * While one wave is computed, the next is fetched and the last one stored. Waves and slices change only
- * the time, not the result. Read next: ubatch-plan.ts; kernels/DET-1.md defines what a layer computes.
+ * While one micro-batch is computed, the next is fetched and the last one stored. Micro-batches and slices
+ * change only the time, not the result. Read next: ubatch-plan.ts; kernels/DET-1.md defines what a layer
+ * computes.
  */
 
 import { sumsBytes } from '../../core/importance/statistics.ts';
@@ -31,9 +32,9 @@ export interface StageTask {
   readonly chunks: readonly number[];
   /** Layers whose sums are needed. */
   readonly collect: ReadonlySet<number>;
-  /** The most chunks of a wave; 0 for no limit. */
+  /** The most chunks of a micro-batch; 0 for no limit. */
   readonly waveChunks: number;
-  /** Whether a wave should have all chunks, if the memory allows: only then `reached` is called. */
+  /** Whether a micro-batch should have all chunks, if the memory allows: only then `reached` is called. */
   readonly isWhole: boolean;
 }
 
@@ -43,11 +44,11 @@ export interface StageResult {
    * stored.
    */
   readonly bad: readonly number[];
-  /** Compute time, without waiting for states or weights. */
+  /** Compute time, without waiting for activations or weights. */
   readonly computeMs: number;
 }
 
-/** Reads and stores the states of a lease. Registers are those of the cut, in its order. */
+/** Reads and stores the activations of a lease. Registers are those of the boundary, in its order. */
 export interface StageIo {
   readState(
     boundary: number,
@@ -65,8 +66,8 @@ export interface StageIo {
   /** The registers are used again once this has resolved. */
   keepState(boundary: number, chunk: number, from: readonly Float32Array[]): Promise<void>;
   /**
-   * Called now and then between two layers with the registers of each chunk, if all have passed the
-   * layers before and their sums are stored: an interrupted lease can begin there again.
+   * Called periodically between two layers with the registers of each chunk, if all have passed the layers
+   * before and their sums are stored: an interrupted lease can resume there.
    */
   reached(boundary: number, states: readonly (readonly Float32Array[])[]): Promise<void>;
   /** Called with the number of chunks that have passed one more of the layers whose sums are needed. */
@@ -75,7 +76,7 @@ export interface StageIo {
   keepSums(layer: number, sums: Uint8Array): Promise<void>;
 }
 
-// What an interruption costs at most, together with one layer.
+// The most time that an interruption costs, plus one layer.
 const REACHED_MS = 30_000;
 // Several finished groups may wait for the next machine, and an interruption costs this much of each.
 const FINISHED_MS = 5000;
@@ -83,7 +84,7 @@ const FINISHED_MS = 5000;
 export interface StageRunnerParts {
   readonly model: MeasuredModel;
   readonly layer: (index: number) => Promise<PreparedLayer>;
-  /** Memory for waves, scratch and sums. */
+  /** Memory for micro-batches, scratch and sums. */
   readonly memoryBytes: number;
   /** Bytes of weights that memory holds besides. */
   readonly cacheBytes: number;
@@ -99,7 +100,7 @@ interface Stage extends StageTask {
   readonly signal: AbortSignal;
   readonly sums: Map<number, LayerAccount>;
   readonly bad: Set<number>;
-  /** Waves of this lease in memory. */
+  /** Micro-batches of this lease in memory. */
   ubatches: number;
   computeMs: number;
 }
@@ -121,13 +122,13 @@ interface Ubatch {
 export class StageRunner {
   readonly #parts: StageRunnerParts;
   readonly #computing = new Semaphore(1);
-  /** Waves in memory beyond the first of each lease. */
+  /** Micro-batches in memory beyond the first of each lease. */
   #secondUbatches = 0;
-  /** Leases that wait for room. */
+  /** Leases that wait for space. */
   readonly #waiting: (() => void)[] = [];
   #running = 0;
   #scratch = new Uint8Array(0);
-  /** Buffers of waves that have ended, by length, for the next wave. */
+  /** Buffers of micro-batches that have ended, by length, for the next micro-batch. */
   readonly #spare = new Map<number, Float32Array[]>();
 
   constructor(parts: StageRunnerParts) {
@@ -183,7 +184,7 @@ export class StageRunner {
     return { bad: [...stage.bad].sort((a, b) => a - b), computeMs: Math.round(stage.computeMs) };
   }
 
-  /** Every lease may always have one wave in memory; only one lease a second wave. */
+  /** Every lease may always have one micro-batch in memory; only one lease a second micro-batch. */
   async #enter(stage: Stage): Promise<void> {
     while (stage.ubatches > 0 && this.#secondUbatches >= UBATCHES_IN_MEMORY - LEASES_AT_A_TIME) {
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
@@ -204,7 +205,7 @@ export class StageRunner {
     const prepared: PreparedLayer[] = [];
     for (const index of indexes) {
       signal.throwIfAborted();
-      // The weights go on arriving for the next lease, but this one must be able to end.
+      // The weights keep arriving for the next lease, but this one must be able to stop.
       const ready = new Deferred<PreparedLayer>(signal);
       layer(index).then(ready.resolve, ready.reject);
       prepared.push(await ready.promise);
@@ -236,7 +237,7 @@ export class StageRunner {
       sumsBytesLargest: Math.max(0, ...sums),
       sumsBytes: sums.reduce((sum, bytes) => sum + bytes, 0),
       memoryBytes,
-      // Each wave reads the weights that memory does not hold.
+      // Each micro-batch reads the weights that memory does not hold.
       isWhole: task.isWhole || weights > cacheBytes,
       ubatchChunksMax: task.waveChunks === 0 ? task.chunks.length : task.waveChunks,
     });
@@ -268,7 +269,7 @@ export class StageRunner {
   #numbers(count: number): Float32Array {
     const spare = this.#spare.get(count)?.pop();
     if (spare !== undefined) return spare;
-    // Waves of another size are unlikely to come back soon.
+    // Micro-batches of another size are unlikely to come back soon.
     this.#spare.clear();
     return new Float32Array(count);
   }
@@ -281,7 +282,7 @@ export class StageRunner {
     }
   }
 
-  /** The numbers of one chunk of a wave (by its place in it), register by register. */
+  /** The numbers of one chunk of a micro-batch (by its index in it), register by register. */
   #views(
     ubatch: Ubatch,
     registers: readonly ActivationRegister[],
@@ -321,7 +322,7 @@ export class StageRunner {
     }
   }
 
-  /** Stores the states that the wave leaves, and frees its buffers for another. */
+  /** Stores the micro-batch's output activations, and frees its buffers for another. */
   async #keep({ bad, to, io }: Stage, ubatch: Ubatch): Promise<void> {
     const cut = this.#parts.model.boundaries[to] ?? [];
     if (bad.size === 0 && cut.length > 0) {
@@ -412,19 +413,19 @@ function inputName(layer: number, register: Register): Register {
   return `${layer}/${register}`;
 }
 
-/** The inputs of a layer under their names in a wave. */
+/** The inputs of a layer under their names in a micro-batch. */
 function inputsOf({ layers }: MeasuredModel, index: number): ActivationRegister[] {
   const inputs = layers[index]?.inputs ?? [];
   return inputs.map(({ register, width }) => ({ register: inputName(index, register), width }));
 }
 
-/** All registers that a wave has in memory on its way through these layers. */
+/** All registers that a micro-batch has in memory on its way through these layers. */
 export function stageRegisters(
   model: MeasuredModel,
   indexes: readonly number[],
 ): ActivationRegister[] {
   const widths = new Map<Register, number>();
-  // A state that only a later stage needs is read at one cut and left at the other.
+  // Activations that only a later stage needs are read at one boundary and passed on at the other.
   const [from = 0] = indexes;
   const to = (indexes.at(-1) ?? 0) + 1;
   for (const { register, width } of [

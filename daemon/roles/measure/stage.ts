@@ -1,10 +1,10 @@
 /**
- * Stage: runs leases of layers, on the coordinator's machine and on others alike.
+ * Runs leases of layers, on the coordinator's machine and on workers alike.
  *
- *   front, own states, a connected machine or the relay ──▶ stage-runner.ts ──▶ states and sums, kept until released
+ *   embeddings, own store, a peer or the relay ──▶ stage-runner.ts ──▶ activations and sums, kept until released
  *
- * If the previous stage has not made a state yet, this asks again; meanwhile the schedule may name other
- * machines for it.
+ * If the previous stage has not produced the activations yet, this retries; meanwhile the schedule may name
+ * other machines for them.
  */
 
 import type {
@@ -46,7 +46,7 @@ export interface StagePorts extends BegunPorts {
   readonly clock: Clock;
   readonly kept: BlobStore;
   readonly openForward: () => ForwardKernels;
-  /** Memory for waves, scratch and sums. */
+  /** Memory for micro-batches, scratch and sums. */
   readonly memoryBytes: number;
   /** Bytes of weights that memory holds besides. */
   readonly cacheBytes: number;
@@ -61,7 +61,7 @@ interface StageModel extends Pick<StageWeightsParts, 'tensors' | 'fileDigests'> 
   readonly onPassed?: (steps: number) => void;
 }
 
-/** What the coordinator's machine has at hand; other machines pull the one and offer the other. */
+/** What the coordinator's machine has locally; other machines pull the former and serve the latter. */
 export interface AtHand {
   readonly front: InputEmbeddings;
   readonly storeSums: (
@@ -70,7 +70,7 @@ export interface AtHand {
   ) => Promise<void>;
 }
 
-// The previous stage may need long for a chunk, or its machine may just have died.
+// The previous stage may take long over a chunk, or its machine may just have died.
 const ASK_AGAIN_MS = 200;
 
 export class Stage {
@@ -178,7 +178,7 @@ export class Stage {
     };
   }
 
-  /** Fills the registers; ends only with the blob or the signal. */
+  /** Fills the registers; returns only once the blob arrives or the signal aborts. */
   async #fill(
     work: Work<StageLease>,
     blob: StateBlob | LayerInputsBlob,
@@ -200,7 +200,7 @@ export class Stage {
     if (into.length > 1) scatter(bytes, into);
   }
 
-  /** False if the state is not made yet, or its maker is gone and the schedule will name another. */
+  /** False if the activations are not ready yet, or their worker is gone and the schedule will name another. */
   async #pull(
     sources: readonly PeerId[],
     coordinator: PeerId,
@@ -218,7 +218,7 @@ export class Stage {
   }
 }
 
-/** Checks the claims of a lease: layers that the model has, and cuts that it allows. */
+/** Validates a lease: the model must have these layers and allow these boundaries. */
 function checkLease(lease: StageLease, { layers, boundaries }: MeasuredModel): StageLease {
   const { from, to, chunks, collect } = lease;
   const isStage =
@@ -228,8 +228,7 @@ function checkLease(lease: StageLease, { layers, boundaries }: MeasuredModel): S
   throw new Error('the lease does not name a valid stage of the model');
 }
 
-// Stage weights: layers in memory, ready to run.
-// Weights stay mapped: the system drops pages that nobody needs.
+// Holds a stage's layers in memory, ready to run. Weights stay mapped: the OS evicts pages that are not needed.
 
 interface StageWeightsParts {
   /** Every measured layer, the head included if it is measured. */
@@ -238,7 +237,7 @@ interface StageWeightsParts {
   readonly fileDigests: ReadonlyMap<string, string>;
   readonly angles: readonly RopeAngles[];
   readonly kernels: ForwardKernels;
-  /** Resolves with the places of one layer's weights, once they are on this machine's disk. */
+  /** Resolves with the locations of one layer's weights, once they are on this machine's disk. */
   readonly locate: (
     layer: number,
     sources: readonly WeightSource[],

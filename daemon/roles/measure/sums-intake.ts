@@ -1,5 +1,5 @@
 /**
- * Sums intake: brings the sums of every machine into the store.
+ * Collects the sums of every machine into the store.
  *
  *   reported, or gossip ──▶ still needed? ──▶ pulled once, compared with the digest ──▶ stored ◀── computed here
  */
@@ -77,8 +77,8 @@ export class SumsIntake {
   }
 
   async store(of: SumsOf, bytes: Uint8Array): Promise<void> {
-    const told = this.#parts.onMade?.(of, bytes);
-    if (told !== undefined) await told;
+    const notified = this.#parts.onMade?.(of, bytes);
+    if (notified !== undefined) await notified;
     await this.put(of, bytes);
   }
 

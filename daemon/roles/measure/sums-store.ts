@@ -1,5 +1,5 @@
 /**
- * Sums store: the sums of every layer and group, on the coordinator's disk.
+ * Stores the sums of every layer and group on the coordinator's disk.
  *
  *   LayerSums ──▶ a file each ──▶ a few joined into one ──▶ the sums of a layer over all groups
  *
@@ -28,7 +28,7 @@ interface Stored {
   readonly leftOut: readonly number[];
 }
 
-// Joining reads and writes all of it: rarely enough to cost little, often enough to save room.
+// Joining reads and writes all of it: rarely enough to cost little, often enough to save space.
 export const FILES_MAX = 8;
 const LENGTH_BYTES = 4;
 
@@ -50,7 +50,7 @@ export class SumsStore {
     this.#sha256 = sha256;
   }
 
-  /** Opens the files of an earlier process; a file that a crash has torn does not count. */
+  /** Opens the files of an earlier process; a file that a crash has torn is ignored. */
   static async open(
     files: DurableFiles,
     statistics: readonly (readonly Statistic[])[],
@@ -86,7 +86,7 @@ export class SumsStore {
     );
   }
 
-  /** @param leftOut if given, sums of other chunks do not count: they are about to be deleted */
+  /** @param leftOut if given, sums of other chunks are ignored: they are about to be deleted */
   has(layer: number, group: number, leftOut?: readonly number[]): boolean {
     const stored = this.#stored.find((each) => each.layer === layer && each.groups.includes(group));
     return stored !== undefined && (!leftOut || isSame(leftOutOf(group, stored), leftOut));
@@ -129,7 +129,7 @@ export class SumsStore {
     return this.#turn.run(async () => {
       const statistics = this.#statistics[layer] ?? [];
       const all = this.#inOrder(layer).filter(({ groups }) => groups.every(complete));
-      // Moments are large, and only the groups from the first on may be added.
+      // Gram matrices are large, and groups must be added in order, starting from the first.
       const hasGram = statistics.some(({ moments }) => moments !== undefined);
       const groupsSoFar = all.flatMap(({ groups }) => groups);
       const joinable = all.filter(({ groups: [first = 0] }) => {

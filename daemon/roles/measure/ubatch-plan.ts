@@ -1,10 +1,10 @@
 /**
- * Wave plan: chooses how many chunks pass a stage together, and how many a layer takes at a time.
+ * Chooses how many chunks form a micro-batch, and how many of them a layer takes at a time.
  *
- *   sizes of the stage, offered memory ──▶ planUbatches ──▶ chunks of a wave, chunks of a slice
+ *   sizes of the stage, offered memory ──▶ planUbatches ──▶ chunks of a micro-batch, chunks of a slice
  *
- * A slice is the input of one call of the kernels, and needs scratch memory. A wave stays in memory
- * from the first layer of the stage to the last. Neither changes the result.
+ * A slice is the input of one call of the kernels, and needs scratch memory. A micro-batch stays in memory from
+ * the first layer of the stage to the last. Neither changes the result.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -17,16 +17,16 @@ export interface UbatchSizes {
   readonly positions: number;
   /** Bytes of the registers that pass from layer to layer, for one chunk. */
   readonly stateBytes: number;
-  /** Scratch memory of the layer that needs most, for so many chunks at a time. */
+  /** Scratch memory of the layer that needs most, for this many chunks at a time. */
   readonly scratchBytes: (chunks: number) => number;
   /** Bytes of the sums of the largest layer, and of all layers. */
   readonly sumsBytesLargest: number;
   readonly sumsBytes: number;
-  /** The limit for waves, scratch memory and sums together. */
+  /** The limit for micro-batches, scratch memory and sums together. */
   readonly memoryBytes: number;
-  /** Whether a wave should have all chunks, if the memory allows. */
+  /** Whether a micro-batch should have all chunks, if the memory allows. */
   readonly isWhole: boolean;
-  /** The most chunks of a wave. */
+  /** The most chunks of a micro-batch. */
   readonly ubatchChunksMax: number;
 }
 
@@ -36,7 +36,7 @@ export interface UbatchPlan {
   readonly scratchBytes: number;
 }
 
-// One wave is computed while the next is fetched, and another lease may wait for its first.
+// One micro-batch is computed while the next is fetched, and another lease may wait for its first.
 export const UBATCHES_IN_MEMORY = 3;
 // The number of leases that core/schedule/measuring-peer.ts gives to a peer.
 export const LEASES_AT_A_TIME = 2;
@@ -81,8 +81,8 @@ function largestUbatch(sizes: UbatchSizes, slice: number, most: number): number 
 
 function neededBytes(sizes: LeastSizes, ubatch: number, slice: number): number {
   const { chunks, stateBytes, scratchBytes, sumsBytesLargest, sumsBytes } = sizes;
-  // If all chunks pass one layer before the next begins, only one layer has open sums;
-  // otherwise waves of two leases may take turns.
+  // If all chunks pass one layer before the next starts, only one layer has open sums; otherwise micro-batches
+  // of two leases may alternate.
   const sums = ubatch >= chunks ? sumsBytesLargest : LEASES_AT_A_TIME * sumsBytes;
   return UBATCHES_IN_MEMORY * ubatch * stateBytes + scratchBytes(slice) + sums;
 }

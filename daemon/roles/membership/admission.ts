@@ -1,5 +1,5 @@
 /**
- * Admission: the cluster owner makes invites, admits machines and removes members.
+ * Lets the cluster owner create invites, admit machines and remove members.
  *
  *   join request ──▶ proof ──▶ ledger ──▶ disk ──▶ answer (record, network key)
  *
@@ -39,8 +39,8 @@ import { type Membership, newestKey, withKey } from './membership.ts';
 
 /** The purpose in the key that is derived from a token's secret; only that key is stored. */
 export const VERIFIER_PURPOSE = 'quantd-invite-1';
-// The cluster owner connects to every member, and all records must fit into the smallest machine.
-// Guests are counted apart, so that they never take the places of the home.
+// The cluster owner connects to every member, and all records must fit into the smallest machine. Guests are
+// counted separately, so that they never crowd out trusted members.
 const MEMBERS_MAX = 256;
 
 type RecordBody = MemberRecord extends infer R
@@ -77,7 +77,7 @@ export class Admission {
     this.#guestAttempts = new AttemptLimit(membership.ports.wallClock);
   }
 
-  /** Whether strangers may connect. */
+  /** Whether unknown peers may connect. */
   get isOpen(): boolean {
     const { state, isOwner } = this.#membership;
     if (state === undefined || !isOwner) return false;
@@ -136,7 +136,7 @@ export class Admission {
   /**
    * Answers a request to join by `joiner`, whose key the handshake has proven. Without a proof of the
    * invite it reveals nothing about it.
-   * @param hasGuestKey then attempts count by invite, and never against the home
+   * @param hasGuestKey then attempts count per invite, and never against trusted members
    */
   async answerJoin(joiner: PeerId, bytes: Uint8Array, hasGuestKey = false): Promise<Uint8Array> {
     try {
@@ -202,8 +202,7 @@ export class Admission {
   }
 
   /**
-   * Removes members and changes the network key, which also ends every invite with the
-   * old one.
+   * Removes members and changes the network key, which also invalidates every invite with the old one.
    * @throws FaultError `revokesItself`
    */
   async revokeMembers(peers: readonly PeerId[]): Promise<void> {
@@ -228,7 +227,7 @@ export class Admission {
     });
   }
 
-  /** Ends an invite for guests, and removes all that came with it. The keys stay. */
+  /** Revokes a guest invite and removes every guest that joined with it. The keys are unchanged. */
   async ban(invite: string): Promise<void> {
     await this.#change((state, roster) => {
       roster.merge(this.#sealed(roster, { kind: 'revoke-invite', invite }));
@@ -251,8 +250,7 @@ export class Admission {
   }
 
   /**
-   * Finds a member or an invite by name, fingerprint, peer id, or the beginning of
-   * an invite's id.
+   * Finds a member or an invite by name, fingerprint, peer id, or a prefix of an invite's id.
    * @throws FaultError `nothingFound`, `ambiguousName`
    */
   find(text: string): { member: Departed } | { invite: Invite } {
@@ -316,10 +314,10 @@ export const answerFaults: ReadonlyMap<string, FaultKind> = new Map(
   ]),
 );
 
-// Attempt limit: limits the attempts of strangers, of each and of all together.
+// Rate-limits join attempts by unknown peers, individually and in total.
 
 const INTERVAL_MS = 60_000;
-// Enough for typing errors, and for asking again after a lost answer.
+// Enough for typos, and for asking again after a lost answer.
 const ATTEMPTS_EACH_MAX = 20;
 // Peer ids cost nothing, so there is also a limit for all of them.
 const ATTEMPTS_ALL_MAX = 200;

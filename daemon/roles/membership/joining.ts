@@ -1,5 +1,5 @@
 /**
- * Joining: the joiner's side of an invite.
+ * Implements the joining machine's side of an invite.
  *
  *   token ──▶ joinRequest ──▶ coordinator ──▶ answer ──▶ adoptAnswer ──▶ disk
  *
@@ -26,8 +26,8 @@ import { answerFaults, VERIFIER_PURPOSE } from './admission.ts';
 import type { Membership } from './membership.ts';
 
 /**
- * Checks whether this machine may use the invite: it has not made it itself, and belongs to no other
- * cluster with members.
+ * Checks whether this machine may use the invite: it did not create it, and is not in another cluster that has
+ * members.
  * @throws FaultError `ownInvite`, `otherCluster`
  */
 export function checkInvite(membership: Membership, token: InviteToken): void {
@@ -64,7 +64,7 @@ export function joinRequest(
 }
 
 /**
- * Takes the coordinator's answer: from then on this machine is a member.
+ * Handles the coordinator's answer: from then on this machine is a member.
  * @throws FaultError of joinFaults
  */
 export async function adoptAnswer(

@@ -1,5 +1,5 @@
 /**
- * Lobby: lets this machine wait nearby for a coordinator, without an invite.
+ * Lets this machine wait nearby for a coordinator, without an invite.
  *
  *   offer from a peer ──▶ shown to the owner ──▶ approve ──▶ the peer's token ──▶ request to join
  *
@@ -17,7 +17,7 @@ import { fingerprintOf } from '../../core/membership/peer-id.ts';
 /** The protocol, and the service name in mDNS while this machine waits. */
 export const OFFER_PROTOCOL = '/quantd/offer/1';
 export const LOBBY_SERVICE = '_quantd._udp.local';
-/** Everybody knows this key: it protects nothing but this protocol. */
+/** This key is public: it protects nothing but this protocol. */
 export const LOBBY_PHRASE = 'quantd doorbell 1';
 
 // More coordinators than a local network has; a person reads the list.
@@ -39,13 +39,13 @@ interface LobbyPorts {
   readonly now: () => number;
   /** Makes the request to join with the approved coordinator's token; undefined if it refuses the token. */
   join(token: string, coordinator: PeerId): Uint8Array | undefined;
-  /** Takes the coordinator's answer to the request. */
+  /** Handles the coordinator's answer to the request. */
   answered(answer: Uint8Array): void;
 }
 
 export class Lobby {
   readonly #ports: LobbyPorts;
-  readonly #offers = new Map<PeerId, Offer & { readonly heardMs: number }>();
+  readonly #offers = new Map<PeerId, Offer & { readonly seenMs: number }>();
 
   constructor(ports: LobbyPorts) {
     this.#ports = ports;
@@ -54,17 +54,17 @@ export class Lobby {
   /** Recent offers, oldest first. */
   offers(): Offer[] {
     const nowMs = this.#ports.now();
-    for (const [peer, { heardMs, agreed }] of this.#offers) {
+    for (const [peer, { seenMs, agreed }] of this.#offers) {
       // An approved coordinator may be offline for a while; others are removed.
-      if (!agreed && nowMs - heardMs > SILENCE_MS_MAX) this.#offers.delete(peer);
+      if (!agreed && nowMs - seenMs > SILENCE_MS_MAX) this.#offers.delete(peer);
     }
-    return [...this.#offers.values()].map(({ heardMs: _, ...offer }) => offer);
+    return [...this.#offers.values()].map(({ seenMs: _, ...offer }) => offer);
   }
 
   /** @throws FaultError `nobodyWaits`, `ambiguousName` */
   approve(text: string): Offer {
     const offer = chooseByName(this.offers(), text);
-    this.#offers.set(offer.peer, { ...offer, agreed: true, heardMs: this.#ports.now() });
+    this.#offers.set(offer.peer, { ...offer, agreed: true, seenMs: this.#ports.now() });
     return { ...offer, agreed: true };
   }
 
@@ -89,7 +89,7 @@ export class Lobby {
   #note(peer: PeerId, name: string): void {
     const before = this.#offers.get(peer);
     if (before === undefined && this.offers().length >= OFFERS_MAX) return;
-    const heardMs = this.#ports.now();
+    const seenMs = this.#ports.now();
     const fingerprint = fingerprintOf(peer, this.#ports.sha256);
     // After the approval, the coordinator cannot change its name.
     const shown = before?.agreed === true ? before.name : name;
@@ -97,7 +97,7 @@ export class Lobby {
       peer,
       name: shown,
       fingerprint,
-      heardMs,
+      seenMs,
       agreed: before?.agreed ?? false,
     });
   }

@@ -1,5 +1,5 @@
 /**
- * Member exchange: members send each other the records, and the cluster owner sends new keys.
+ * Exchanges membership records between members, and distributes the cluster owner's new keys.
  *
  *   connected ──▶ all records ──▶ the other merges them
  *   a new record ──▶ all connected members, which send it on
@@ -30,8 +30,8 @@ export class MemberExchange {
   readonly #membership: Membership;
   readonly #ports: ExchangePorts;
   readonly #stops: readonly (() => void)[];
-  #toldRecords: readonly Uint8Array[] | undefined;
-  #toldEpoch = 0;
+  #reportedRecords: readonly Uint8Array[] | undefined;
+  #reportedEpoch = 0;
 
   constructor(membership: Membership, ports: ExchangePorts) {
     this.#membership = membership;
@@ -65,7 +65,7 @@ export class MemberExchange {
 
   #reportRecords(to: PeerId): void {
     const { roster } = this.#membership.require();
-    // The other machines of the home know no guests, and so let none in.
+    // The other trusted members do not know about guests, and so do not let them in.
     const guests = roster.members().filter(({ role }) => role === 'guest');
     const kept = new Set(guests.map(({ peer }) => roster.recordOf(peer)));
     for (const records of batches(roster.records().filter((record) => !kept.has(record)))) {
@@ -78,7 +78,7 @@ export class MemberExchange {
     this.#ports.network.send(to, { kind: 'key-change', epoch, networkKey: key });
   }
 
-  /** Tells a removed member, so that its owner may know. */
+  /** Notifies a removed member, so that its user finds out. */
   #reportDeparted(next: ClusterState): void {
     const { verify } = this.#membership.ports.cryptography;
     const roster = new Roster(next.cluster, verify, next.records);
@@ -95,9 +95,9 @@ export class MemberExchange {
     if (state === undefined) return;
     const { epoch } = newestKey(state);
     // Other changes, such as addresses, are not sent.
-    if (state.records === this.#toldRecords && epoch === this.#toldEpoch) return;
-    this.#toldRecords = state.records;
-    this.#toldEpoch = epoch;
+    if (state.records === this.#reportedRecords && epoch === this.#reportedEpoch) return;
+    this.#reportedRecords = state.records;
+    this.#reportedEpoch = epoch;
     for (const { peer } of this.#ports.network.peers()) {
       if (this.#membership.roleOf(peer) === undefined) continue;
       this.#reportRecords(peer);

@@ -1,5 +1,5 @@
 /**
- * Membership: this machine's state of its cluster; every change is on disk before it counts.
+ * Holds this machine's cluster state; every change is on disk before it takes effect.
  *
  *   cluster file ──▶ Membership ──▶ who is a member, the network keys
  *                        ▲
@@ -82,7 +82,7 @@ export class Membership {
     return role && peer === this.self ? 'guest' : undefined;
   }
 
-  /** By the token that the user gave: no later record or key of a stranger lifts the guards. */
+  /** Based on the token that the user gave: no later record or key from an untrusted peer lifts the guards. */
   get isGuest(): boolean {
     return this.#state !== undefined && newestKey(this.#state).epoch === GUEST_EPOCH;
   }
@@ -93,14 +93,14 @@ export class Membership {
     return member?.role === 'guest' ? member.invite : undefined;
   }
 
-  /** Derived from this machine's identity, so no other machine of the home can open it. */
+  /** Derived from this machine's identity, so no other trusted member can open it. */
   get guestKey(): NetworkKey {
     const { cryptography, identity } = this.ports;
     const key = cryptography.deriveKey(identity.privateKey, new Uint8Array(), 'quantd-guests-1');
     return { epoch: GUEST_EPOCH, key };
   }
 
-  /** What decides about invites now. */
+  /** The current state that invites are checked against. */
   inviteContext(): InviteContext {
     const { state, roster } = this.require();
     return { nowMs: this.ports.wallClock(), epoch: newestKey(state).epoch, roster };
@@ -127,13 +127,13 @@ export class Membership {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Calls the listener when a state is on disk but not in use yet: the last chance to tell those removed. */
+  /** Calls the listener when a state is on disk but not in use yet: the last chance to notify removed members. */
   onWritten(listener: (next: ClusterState) => void): () => void {
     this.#heralds.add(listener);
     return () => this.#heralds.delete(listener);
   }
 
-  /** Begins a cluster with this machine as its only member, and forgets an older one. */
+  /** Creates a cluster with this machine as its only member, and forgets an older one. */
   found(name: string): Promise<void> {
     const { identity, cryptography } = this.ports;
     const record = sealRecord(
@@ -172,7 +172,7 @@ export class Membership {
     return changed;
   }
 
-  /** Takes a newer network key of the cluster owner; older and equal ones change nothing. */
+  /** Adopts a newer network key of the cluster owner; older and equal ones change nothing. */
   takeKey(key: NetworkKey): Promise<void> {
     assert(key.key.length === NETWORK_KEY_BYTES, 'a network key has 32 bytes');
     return this.update((state) =>

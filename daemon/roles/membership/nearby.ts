@@ -1,5 +1,5 @@
 /**
- * Nearby: machines on the local network that wait for an invite, as a coordinator sees them.
+ * Tracks the machines on the local network that are waiting for an invite from this coordinator.
  *
  *   found by mDNS ──▶ who? ──▶ shown ──▶ approve ──▶ offer … agreed ──▶ token ──▶ it asks ──▶ admitted
  *
@@ -25,15 +25,15 @@ import { chooseByName } from './lobby.ts';
 const MACHINES_MAX = 64;
 const WHO_INTERVAL_MS = 3000;
 const OFFER_INTERVAL_MS = 1000;
-// Longer than calling all its addresses takes, so that the reason of a failure is known.
+// Longer than dialing all its addresses takes, so that the reason for a failure is known.
 const ANSWER_MS_MAX = 8000;
-// mDNS reports a machine once, so a silent one is called again at its last address.
+// mDNS reports a machine once, so a silent one is redialed at its last address.
 const SILENT_INTERVAL_MS = 15_000;
 // After three unanswered questions the machine is gone.
 const SILENCES_MAX = 3;
-// mDNS asks every ten seconds. A machine that answers mDNS is there, so something blocks the connection.
-const HEARD_MS_MAX = 25_000;
-/** An approval's token expires soon, since joining begins at once. */
+// mDNS queries every ten seconds. A machine that answers mDNS is there, so something blocks the connection.
+const SEEN_MS_MAX = 25_000;
+/** An approval's token expires soon, since joining starts at once. */
 export const APPROVAL_TTL_MS = 300_000;
 
 interface NearbyMachine {
@@ -70,7 +70,7 @@ interface Machine {
   offered: boolean;
   silences: number;
   why: string | undefined;
-  heardMs: number;
+  seenMs: number;
 }
 
 export class Nearby {
@@ -83,16 +83,16 @@ export class Nearby {
   }
 
   discovered(peer: PeerId, addresses: readonly string[]): void {
-    const heardMs = this.#ports.clock.now();
+    const seenMs = this.#ports.clock.now();
     const known = this.#machines.get(peer);
     if (known !== undefined) {
-      Object.assign(known, { addresses, heardMs });
+      Object.assign(known, { addresses, seenMs });
       return;
     }
     const isOurs = this.#ports.isMember(peer) || publicKeyOf(peer) === undefined;
     if (isOurs || this.#machines.size >= MACHINES_MAX) return;
     const unasked = { name: undefined, offered: false, silences: 0, why: undefined };
-    const machine = { peer, addresses, heardMs, ...unasked };
+    const machine = { peer, addresses, seenMs, ...unasked };
     this.#machines.set(peer, machine);
     // Never rejects: a machine that does not answer is asked again.
     void this.#visit(machine);
@@ -104,7 +104,7 @@ export class Nearby {
       const fingerprint = fingerprintOf(peer, this.#ports.sha256);
       const isSilent = silences >= (name === undefined ? 1 : SILENCES_MAX);
       if (!isSilent) return name === undefined ? [] : [{ peer, name, offered, fingerprint }];
-      const isThere = this.#ports.clock.now() - machine.heardMs < HEARD_MS_MAX;
+      const isThere = this.#ports.clock.now() - machine.seenMs < SEEN_MS_MAX;
       const host = name ?? addresses[0]?.split('/')[2];
       if (!isThere || host === undefined || why === undefined) return [];
       return [{ peer, name: host, offered, fingerprint, why }];

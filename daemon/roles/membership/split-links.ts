@@ -1,15 +1,16 @@
 /**
- * Part of links: divides the connected machines into the home and its guests.
+ * Splits the connected machines into trusted members and guests.
  *
- * Whoever has one part can neither see nor reach the other, so a role that is not written for guests has none.
+ * Code that holds one part can neither see nor reach the other, so a role that is unaware of guests never has
+ * any.
  */
 
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { ConnectedPeer, Links } from '../../ports/index.ts';
 
 export function partOfLinks(links: Links, part: 'home' | 'guests'): Links {
-  const isHome = part === 'home';
-  const has = ({ role }: ConnectedPeer): boolean => (role !== 'guest') === isHome;
+  const isTrusted = part === 'home';
+  const has = ({ role }: ConnectedPeer): boolean => (role !== 'guest') === isTrusted;
   const isOther = (id: PeerId): boolean =>
     links.peers().some((each) => each.peer === id && !has(each));
   return {
@@ -21,13 +22,13 @@ export function partOfLinks(links: Links, part: 'home' | 'guests'): Links {
         connected: (peer) => has(peer) && known.add(peer.peer) && listener.connected?.(peer),
         disconnected: (peer) => known.delete(peer) && listener.disconnected?.(peer),
         message: (from, message) => has(from) && listener.message?.(from, message),
-        hint: (from, message) => isHome && !isOther(from) && listener.hint?.(from, message),
+        hint: (from, message) => isTrusted && !isOther(from) && listener.hint?.(from, message),
       });
     },
     send: (to, message) => isOther(to) || links.send(to, message),
-    addressesOf: async (peer) => (isHome && !isOther(peer) ? links.addressesOf(peer) : []),
-    meet: (peer, addresses) => isHome && links.meet(peer, addresses),
-    hint: (message) => isHome && links.hint(message),
+    addressesOf: async (peer) => (isTrusted && !isOther(peer) ? links.addressesOf(peer) : []),
+    meet: (peer, addresses) => isTrusted && links.meet(peer, addresses),
+    hint: (message) => isTrusted && links.hint(message),
     pull: (sources, ...rest) =>
       links.pull(
         sources.filter((peer) => !isOther(peer)),

@@ -1,5 +1,5 @@
 /**
- * Stable network: one Links for the roles, whichever node is behind it.
+ * Gives the roles one stable Links object, whichever libp2p node is behind it.
  *
  *   node of the old key ──▶ disconnected … ──▶ node of the new key ──▶ connected …
  *

@@ -1,5 +1,5 @@
 /**
- * Assembler: writes extents to their place in one output, and seals it when every byte is right.
+ * Writes extents at their offsets in one output, and seals it once every byte is verified.
  *
  *   extents ──▶ <file>.part + journal ──▶ verified by their digests ──▶ <file>
  *
@@ -34,11 +34,11 @@ interface AssemblerPorts {
   readonly onNotice?: ((text: string) => void) | undefined;
 }
 
-// Written bytes that a crash may cost, for all outputs that a role has open or for each by itself: the
-// least that a disk writes at full speed.
+// The most written bytes that a crash may lose, for all of a role's open outputs or for each one: the smallest
+// batch that a disk writes at full speed.
 export const COMMIT_BYTES: number = 32 * 1024 * 1024;
 
-/** The notice if other kernels have made the blocks of a file. */
+/** The notice for a file whose blocks were computed by different kernels. */
 export function beginsAgain(file: string): string {
   return `restarting ${file}: it was started by a version of quantd that computes different blocks`;
 }
@@ -84,7 +84,7 @@ export class Assembler implements OutputAssembler {
     this.#sealed = file.state === 'sealed';
   }
 
-  /** Continues the unfinished file of an earlier run, or begins a new one. */
+  /** Resumes the unfinished file of an earlier run, or starts a new one. */
   static async open(
     output: AssembledOutput,
     overwrite: boolean,
@@ -166,7 +166,7 @@ export class Assembler implements OutputAssembler {
     return true;
   }
 
-  /** These extents have to be made again; until then their old bytes stay. */
+  /** These extents have to be recomputed; until then their old bytes stay. */
   forget(extents: readonly OutputExtentIndex[]): void {
     for (const extent of extents) this.#digests.delete(extent);
     this.#readBack = undefined;
@@ -184,7 +184,7 @@ export class Assembler implements OutputAssembler {
   }
 
   /**
-   * Writes one extent to its place; it counts as stored only after the next commit.
+   * Writes one extent at its offset; it counts as stored only after the next commit.
    * @param sum its checksum, which verification compares instead of the digest
    */
   async write(
@@ -280,7 +280,7 @@ export class Assembler implements OutputAssembler {
 
   /** Gives the file its name, unless it has it; returns its SHA-256. */
   async seal(): Promise<string> {
-    // In turn with `invalidate`: the journal of a sealed file lists all extents.
+    // Serialized with `invalidate`: the journal of a sealed file lists all extents.
     await this.#committing.run(async () => {
       if (!this.#sealed) await this.#file.seal();
       this.#sealed = true;
@@ -348,7 +348,7 @@ export class Assembler implements OutputAssembler {
   }
 }
 
-/** Whether there is an unfinished file of the same output, which continues even with `overwrite`. */
+/** Whether there is an unfinished file of the same output, which is resumed even with `overwrite`. */
 async function isBegun(
   { file: name, layout, id, extents }: AssembledOutput,
   { directory, sha256 }: AssemblerPorts,

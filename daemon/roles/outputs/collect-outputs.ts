@@ -1,10 +1,10 @@
 /**
- * Collect outputs: fetches sealed outputs from other machines into the coordinator's folder, or leaves them.
+ * Fetches sealed outputs from other machines into the coordinator's folder, or leaves them remote.
  *
  *   RemoteAssembler (sealed) ──▶ its bytes, extent by extent ──▶ <file>.part ──▶ verified ──▶ <file>
  *
- * One file after the other, so that only one takes room on two disks. A journal lists what has
- * arrived, so an interrupted run continues to collect.
+ * One file at a time, so that only one takes space on two disks. A journal lists what has arrived, so an
+ * interrupted run resumes collecting.
  */
 
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
@@ -136,7 +136,7 @@ interface FinishParts extends CollectParts {
 }
 
 interface FinishEvents {
-  /** Called when an output has reached its final place: this machine, or the named one. */
+  /** Called when an output has reached its final location: this machine, or the named one. */
   readonly onOutput: (index: number, sha256: string, machine?: string, path?: string) => void;
   readonly onNotice: (text: string) => void;
 }

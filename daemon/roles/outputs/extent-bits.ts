@@ -1,4 +1,4 @@
-/** Extent bits: a set of an output's extents, one bit each; the first is the lowest of the first byte. */
+/** Encodes a set of an output's extents as a bitmap; the first extent is the lowest bit of the first byte. */
 
 import type { OutputExtentIndex, OutputExtents } from '../../core/plan/extent-list.ts';
 

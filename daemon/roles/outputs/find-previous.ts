@@ -1,5 +1,5 @@
 /**
- * Find former: checks whether an existing file has the blocks of an output, under whatever header.
+ * Checks whether an existing file has the blocks of an output, under whatever header.
  *
  *   OutputDirectory, name ──▶ header and journal ──▶ core/plan/previous-output.ts ──▶ FoundPrevious
  */
@@ -28,7 +28,7 @@ export interface FoundPrevious extends PreviousOutput, PreviousFile {
   readonly isSealed: boolean;
 }
 
-// Holds every header without a tokenizer, and costs one read.
+// Large enough for any header without a tokenizer, and costs one read.
 const FIRST_READ_BYTES = 65_536;
 
 /**
@@ -55,7 +55,7 @@ export async function findPrevious(
   }
 }
 
-/** Whether an existing file surely has other tensors than an output, whatever their numbers. */
+/** Whether an existing file certainly has different tensors than an output, whatever their numbers. */
 export async function hasOtherTensors(
   there: OutputFile,
   output: Pick<MappedOutput, 'file' | 'layout'>,
@@ -74,7 +74,7 @@ async function readHeader(
     await file.read(0, prefix);
     try {
       const parsed = parseGrowingGguf(name, prefix);
-      // The padding behind the header belongs to it, and may need another read.
+      // The padding after the header belongs to it, and may need another read.
       const wanted = parsed.kind === 'need' ? parsed.bytes : parsed.gguf.dataStart;
       if (parsed.kind === 'gguf' && wanted <= prefix.length) {
         return { header: prefix.slice(0, wanted), gguf: parsed.gguf };

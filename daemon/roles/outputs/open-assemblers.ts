@@ -1,11 +1,11 @@
 /**
- * Open assemblers: chooses a machine for each output of a plan, and opens the output there.
+ * Chooses a machine for each output of a plan, and opens the output there.
  *
- *   plan, existing files, rooms ──▶ local or remote assemblers, those of an earlier run first
+ *   plan, existing files, free space ──▶ local or remote assemblers, those of an earlier run first
  *
- * An output that has begun somewhere continues there. New ones go to this machine's disk, or to all
- * disks if the user wants that; machines that refuse are left out. Read next:
- * core/plan/output-placement.ts, collect-outputs.ts (what happens to them in the end).
+ * An output that has started somewhere resumes there. New ones go to this machine's disk, or to all disks if
+ * the user wants that; machines that refuse are left out. Read next: core/plan/output-placement.ts,
+ * collect-outputs.ts (what happens to them in the end).
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -66,10 +66,10 @@ interface SpreadParts {
   readonly placedBefore: readonly PlacedBefore[];
   /** Whether new outputs go to all machines; otherwise to this one. */
   readonly isWanted: boolean;
-  /** Whether sealed outputs stay on their machines; then this one needs no room for them. */
+  /** Whether sealed outputs stay on their machines; then this one needs no space for them. */
   readonly isLeft: boolean;
   readonly offer: Offer;
-  /** A sentence for the user, who may act in time. */
+  /** A notice for the user, who may be able to act in time. */
   readonly onNotice: (text: string) => void;
 }
 
@@ -85,7 +85,7 @@ export interface OpenedAssemblers {
   close(): Promise<void>;
 }
 
-/** @throws FaultError if an output has no room, is in the way of another, or its machine is offline */
+/** @throws FaultError if an output has no space, is in the way of another, or its machine is offline */
 export async function openAssemblers(parts: OpenAssemblersParts): Promise<OpenedAssemblers> {
   const opening = new Opening(parts, await takeOverAll(parts));
   try {
@@ -99,7 +99,7 @@ export async function openAssemblers(parts: OpenAssemblersParts): Promise<Opened
 }
 
 /**
- * One after the other, so that only one output takes room twice.
+ * One at a time, so that only one output takes space twice.
  * @returns the SHA-256 of the files that are finished, by name
  */
 async function takeOverAll(parts: OpenAssemblersParts): Promise<ReadonlyMap<string, string>> {
@@ -107,22 +107,22 @@ async function takeOverAll(parts: OpenAssemblersParts): Promise<ReadonlyMap<stri
   const finished = new Map<string, string>();
   if (overwrite || takingOver === undefined) return finished;
   for (const output of plan.outputs) {
-    const formers = output.previousFiles.flatMap((file) => [
+    const previousPlaces = output.previousFiles.flatMap((file) => [
       { directory: own, file },
       ...takingOver.places.map(({ name, directory }) => {
         return { directory, file, name: `${name}/${file}` };
       }),
     ]);
-    const taken = await takeOver(output, formers, { ...parts, ...takingOver });
+    const taken = await takeOver(output, previousPlaces, { ...parts, ...takingOver });
     if (taken === undefined) continue;
-    const { sha256, ...told } = taken;
+    const { sha256, ...reused } = taken;
     if (sha256 !== undefined) finished.set(output.file, sha256);
-    if (told.extents > 0) takingOver.onTaken(told);
+    if (reused.extents > 0) takingOver.onTaken(reused);
   }
   return finished;
 }
 
-/** By network and plan: who writes its outputs on other machines, where a plan has one folder. */
+/** By network and plan: the run that is writing its outputs on other machines, where a plan has one folder. */
 const writers = new WeakMap<Network, Map<RunId, Opening>>();
 
 class Opening {
@@ -175,7 +175,7 @@ class Opening {
     if ((byPlan.get(spread.release) ?? this) !== this)
       throw new FaultError(assemblyFaults.underWay);
     writers.set(spread.network, byPlan.set(spread.release, this));
-    // One after the other: each move looks for places for all outputs without one.
+    // One at a time: each move looks for a machine for every unplaced output.
     const move = (fault: FaultError) => this.#moves.run(() => this.#move(index, output, on, fault));
     return new RemoteAssembler(output, on, { ...spread, sha256, move });
   }
@@ -208,7 +208,7 @@ class Opening {
     await Promise.all(this.#locals.map((assembler) => assembler.close()));
   }
 
-  /** Opens outputs that an earlier run has begun or finished, here or on other machines. */
+  /** Opens outputs that an earlier run has started or finished, here or on other machines. */
   async openKnown(): Promise<void> {
     const recorded: { index: number; output: PlannedOutput; on: PlacedOn }[] = [];
     const others: [number, PlannedOutput][] = [];
@@ -224,11 +224,11 @@ class Opening {
       } else recorded.push({ index, output, on });
     }
     if (!this.#parts.overwrite) await this.#openPreviousOutputs(others);
-    this.#noticeAway(recorded.map(({ on }) => on));
+    this.#noticeOffline(recorded.map(({ on }) => on));
     await Promise.all(
       recorded.map(async ({ index, output, on }) => {
-        const formers = this.#previousOutputsOn(on.peer, output);
-        await this.#openThere(index, output, on, { formers, whereBegun: false });
+        const previousPlaces = this.#previousOutputsOn(on.peer, output);
+        await this.#openThere(index, output, on, { formers: previousPlaces, whereBegun: false });
         const why = this.#refusals.get(on.peer);
         if (!this.#remotes.has(index) && why !== undefined) this.#giveUp(index, output, on, why);
       }),
@@ -259,15 +259,15 @@ class Opening {
     return placedBefore.filter(({ peer }) => here.has(peer));
   }
 
-  /** Continues an output of another plan with the same blocks. */
+  /** Resumes an output of another plan with the same blocks. */
   async #openPrevious(
     index: number,
     output: PlannedOutput,
     machines: readonly PlacedBefore[],
   ): Promise<void> {
     for (const on of machines) {
-      const formers = this.#previousOutputsOn(on.peer, output);
-      await this.#openThere(index, output, on, { formers, whereBegun: true });
+      const previousPlaces = this.#previousOutputsOn(on.peer, output);
+      await this.#openThere(index, output, on, { formers: previousPlaces, whereBegun: true });
       const remote = this.#remotes.get(index);
       if (remote !== undefined) {
         this.#reportTaken(remote);
@@ -296,11 +296,11 @@ class Opening {
     const bytes = stored.reduce((sum, extent) => sum + (extents[extent]?.bytes ?? 0), 0);
     const isWhole = stored.length === extents.length;
     const from = `${remote.name}: ${file}`;
-    const told = { file, from, extents: stored.length, bytes, isWhole, fromStays: false };
-    this.#parts.takingOver?.onTaken(told);
+    const reused = { file, from, extents: stored.length, bytes, isWhole, fromStays: false };
+    this.#parts.takingOver?.onTaken(reused);
   }
 
-  #noticeAway(recorded: readonly PlacedOn[]): void {
+  #noticeOffline(recorded: readonly PlacedOn[]): void {
     const { network, onNotice } = this.#parts.spread ?? {};
     const here = new Set(network?.peers().map(({ peer }) => peer));
     const away = recorded.filter(({ peer }) => !here.has(peer)).map(({ name }) => name);
@@ -339,7 +339,7 @@ class Opening {
     const { spread } = this.#parts;
     if (spread?.isWanted !== true) return waiting.map(() => LOCAL_PEER);
     const sizes = waiting.map(({ layout }) => ({ bytes: layout.fileBytes }));
-    const places = placeOutputs(sizes, await this.#rooms(spread));
+    const places = placeOutputs(sizes, await this.#spaces(spread));
     return places.map((peer, at) => {
       if (peer !== undefined) return peer;
       const refusals = [...this.#refusals].map(([each, why]) => `${this.#nameOf(each)}: ${why}`);
@@ -350,8 +350,8 @@ class Opening {
     });
   }
 
-  /** The room for outputs on each machine, without its share of the source; this machine first. */
-  async #rooms({ network, offer }: SpreadParts): Promise<{ peer: string; bytes: number }[]> {
+  /** The space for outputs on each machine, without its share of the source; this machine first. */
+  async #spaces({ network, offer }: SpreadParts): Promise<{ peer: string; bytes: number }[]> {
     const { plan, directory } = this.#parts;
     const shares = sourceShares(plan, offer, network);
     const others = network.peers().filter(({ peer }) => !this.#refusals.has(peer));
@@ -376,7 +376,7 @@ class Opening {
     }, 0);
   }
 
-  /** If outputs are collected, this machine needs room for all of them in the end. */
+  /** If outputs are collected, this machine needs space for all of them in the end. */
   async #checkSpace(isLeft: boolean): Promise<void> {
     const { directory } = this.#parts;
     const collected = [...this.#remotes.values()].reduce(
@@ -426,7 +426,7 @@ class Opening {
 
   /**
    * Opens the output on a machine, or notes why that fails.
-   * @param begun for an output that may have begun there
+   * @param begun for an output that may have started there
    */
   async #openThere(
     index: number,

@@ -1,5 +1,5 @@
 /**
- * Output assembler: one output as the coordinator of a run sees it, whichever machine writes it.
+ * Defines the coordinator's view of one output, whichever machine writes it.
  *
  *   extents ──▶ place ──▶ stored ──▶ verify ──▶ seal ──▶ SHA-256
  *
@@ -27,7 +27,7 @@ export interface MadeBlocks {
   readonly unit: string;
   /** SHA-256 of its bytes. */
   readonly digest: Uint8Array;
-  /** The machine that has the bytes, until it hears that they are stored. */
+  /** The machine that has the bytes, until it is notified that they are stored. */
   readonly from: PeerId;
   /** The bytes, if they are in this machine's memory; they stay there until `place` settles. */
   readonly content: Uint8Array | undefined;
@@ -35,12 +35,12 @@ export interface MadeBlocks {
   readonly sum?: Uint8Array;
 }
 
-/** Events of an output that nobody has asked for. */
+/** Unsolicited events of an output. */
 export interface AssemblyEvents {
   readonly stored: (extents: readonly OutputExtentIndex[]) => void;
   /** Extents are lost: their machine died before they were durable. */
   readonly lost: (extents: readonly OutputExtentIndex[]) => void;
-  /** Another assembler has taken the place of this one. */
+  /** Another assembler has replaced this one. */
   readonly moved: () => void;
   /** The output cannot continue. */
   readonly failed: (error: unknown) => void;
@@ -61,11 +61,11 @@ export interface OutputAssembler {
   holds(extent: OutputExtentIndex): boolean;
   /** Indexes of the extents that are durable. */
   storedExtents(): OutputExtentIndex[];
-  /** These extents have to be made again; until then their old bytes do not count. */
+  /** These extents have to be recomputed; until then their old bytes do not count. */
   forget(extents: readonly OutputExtentIndex[]): void;
-  /** Records that these extents are wrong, in case this run ends before it makes them again. */
+  /** Records that these extents are wrong, in case this run ends before recomputing them. */
   invalidate?(extents: readonly OutputExtentIndex[]): Promise<void>;
-  /** Begins to report events. */
+  /** Starts to report events. */
   follow?(events: AssemblyEvents): void;
   /** @returns whether the output has the extent now; false if its bytes could not be fetched */
   place(extent: OutputExtentIndex, made: MadeBlocks, signal: AbortSignal): Promise<boolean>;
@@ -76,7 +76,7 @@ export interface OutputAssembler {
    * `verify` stays the same.
    */
   readAhead?(signal: AbortSignal): Promise<void>;
-  /** How far that has come. */
+  /** How far that has got. */
   readonly bytesReadAhead?: number;
   /**
    * Reads the whole file back. Returns the extents whose bytes do not match their digest.

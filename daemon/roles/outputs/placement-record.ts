@@ -1,9 +1,9 @@
 /**
- * Placement record: the machine of each output of a plan, on the coordinator's disk.
+ * Records which machine has each output of a plan, on the coordinator's disk.
  *
  *   PlacementRecord.set ──▶ one small file for each output, by its id ──▶ found by a restarted run
  *
- * Written before the machine hears of the output, so that no output is ever forgotten.
+ * Written before the machine is told about the output, so that no output is ever forgotten.
  */
 
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';

@@ -1,17 +1,17 @@
 /**
- * Read back: verifies an output from its first byte to its last, once, while it grows.
+ * Verifies an output from its first byte to its last, once, while it grows.
  *
  *   pieces that are durable ──▶ advance ──▶ wrong pieces, SHA-256 of all
  *
- * Extents that this process has made have a checksum beside their digest. It finds errors of the disk in a
- * tenth of the time. Read next: assembler.ts.
+ * Extents that this process has made have a checksum as well as their digest. It finds disk errors in a tenth
+ * of the time. Read next: assembler.ts.
  */
 
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import { BATCH_BYTES } from '../../core/release/verify/pieces.ts';
 import type { OutputFile } from '../../ports/index.ts';
 
-/** Bytes that are verified together: the header, an extent, or the padding behind one. */
+/** Bytes that are verified together: the header, an extent, or the padding after one. */
 export interface Piece {
   readonly offset: number;
   readonly bytes: number;
@@ -26,7 +26,7 @@ export interface Expected {
 }
 
 interface Advancing {
-  /** Whether the piece can be read already. */
+  /** Whether the piece can be read yet. */
   readonly isThere: (piece: Piece) => boolean;
   /** Called with the number of bytes that were read since the last call. */
   readonly onBytes?: (bytes: number) => void;

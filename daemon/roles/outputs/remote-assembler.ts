@@ -1,9 +1,9 @@
 /**
- * Remote assembler: an output that another machine writes, as its coordinator sees it.
+ * Represents an output that another machine writes, on the coordinator's side.
  *
  *   assemble (open all the time), write, seal, close ──▶ calls ──▶ worker/open-output.ts on the other machine
  *
- * On each link the machine first lists what is on its disk, and everything else is made again. If it refuses,
+ * On each link the machine first lists what is on its disk, and everything else is recomputed. If it refuses,
  * or stays offline, the output moves to another machine.
  */
 
@@ -37,7 +37,7 @@ interface RemoteParts {
   readonly sha256: Sha256;
   readonly run: string;
   readonly release: string;
-  /** Opens the output on another machine, in the place of this assembler. */
+  /** Opens the output on another machine, replacing this assembler. */
   readonly move: (why: FaultError) => Promise<OutputAssembler>;
 }
 
@@ -45,7 +45,7 @@ export type BegunThere = Pick<Assemble, 'formers' | 'whereBegun'>;
 
 // A machine that restarts, or whose connection returns, continues within this time.
 const TIMEOUT_MS = 2 * 60_000;
-// For so long the coordinator passes on the extents of a maker that the machine cannot reach.
+// For this long, the coordinator relays the extents of a worker that the machine cannot reach.
 const UNREACHABLE_MS = 60_000;
 const CLOSE_MS_MAX = 10_000;
 

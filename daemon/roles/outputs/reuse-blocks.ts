@@ -1,11 +1,11 @@
 /**
- * Take over: an output reuses the blocks of an earlier one with another header or name.
+ * Lets an output reuse the blocks of an earlier one that has a different header or name.
  *
  *   <file>, or its part ──▶ blocks, read and written ──▶ its successor ──succeed──▶ <file>, or its part
  *
- * No block is computed again. A finished file stays as it is until its successor is verified. An unfinished
- * one gives up its blocks from the end and gets shorter, so that they need no room twice. After a crash
- * each block is in one of the two files, and the next run continues. Read next: find-previous.ts.
+ * No block is recomputed. A finished file stays as it is until its successor is verified. An unfinished one
+ * gives up its blocks from the end and gets shorter, so that they never take space twice. After a crash each
+ * block is in one of the two files, and the next run continues. Read next: find-previous.ts.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -26,7 +26,7 @@ export interface TakeOverPorts {
   /** Ends it early; blocks that have moved stay. */
   readonly drain: AbortSignal;
   readonly onNotice?: ((text: string) => void) | undefined;
-  /** Bytes that move together; as many as a crash may cost, unless given. */
+  /** Bytes moved per batch; defaults to the most that a crash may lose. */
   readonly batchBytes?: number;
 }
 
@@ -49,35 +49,35 @@ type Taken = TakenOver & { readonly sha256?: string };
 
 /**
  * Undefined if there is nothing to reuse, or only the output itself.
- * @param formers places of the same output under other names
+ * @param previousPlaces locations of the same output under other names
  * @throws FaultError notEnoughDisk, interrupted; the next run continues
  */
 export async function takeOver(
   output: MappedOutput,
-  formers: readonly PreviousFile[],
+  previousPlaces: readonly PreviousFile[],
   ports: TakeOverPorts,
 ): Promise<Taken | undefined> {
   const own = { directory: ports.directory, file: output.file };
   const begun = await findPrevious(output, own, ports.sha256, true);
   if (begun !== undefined && !isSame(begun.output, output)) {
     // A third header: this file may have the only copy of some blocks.
-    await takeOver(begun.output, formers, ports);
-    return await takeOver(output, formers, ports);
+    await takeOver(begun.output, previousPlaces, ports);
+    return await takeOver(output, previousPlaces, ports);
   }
-  const previous = await findFirst(output, [own, ...formers], ports.sha256);
+  const previous = await findFirst(output, [own, ...previousPlaces], ports.sha256);
   const isOwn = previous !== undefined && isSameFile(previous, own);
   if (isOwn && isSame(previous.output, output)) return undefined;
   if (previous === undefined && begun === undefined) return undefined;
   if (previous === undefined || previous.output.arithmetic === output.arithmetic) {
     return await new Succession(output, previous, ports).run();
   }
-  // Other kernels have made the blocks: a finished file stays, an unfinished one begins again.
+  // Different kernels computed the blocks: a finished file is kept, an unfinished one is restarted.
   if (previous.isSealed || !isOwn) return undefined;
   ports.onNotice?.(beginsAgain(own.file));
   return await new Succession(output, { ...previous, extents: [] }, ports).run();
 }
 
-/** @param files the output's own first: a file with its name is its beginning, or in the way */
+/** @param files the output's own first: a file with its name is its partial file, or in the way */
 async function findFirst(
   output: MappedOutput,
   files: readonly PreviousFile[],
@@ -136,8 +136,8 @@ class Succession {
     const from = this.#previous?.name ?? this.#previous?.file ?? file;
     const isWhole = taken.length === extents.length;
     const fromStays = this.#previous?.isSealed === true && from !== file;
-    const told = { file, from, extents: taken.length, bytes, isWhole, fromStays };
-    return digest === undefined ? told : { ...told, sha256: digest };
+    const reused = { file, from, extents: taken.length, bytes, isWhole, fromStays };
+    return digest === undefined ? reused : { ...reused, sha256: digest };
   }
 
   async #fill(successor: Assembler, previous: FoundPrevious): Promise<void> {
@@ -172,7 +172,7 @@ class Succession {
     try {
       await from.read(offset, content);
     } catch (error) {
-      // What cannot be read is made again.
+      // What cannot be read is recomputed.
       if (error instanceof FaultError) return;
       throw error;
     }
@@ -181,7 +181,7 @@ class Succession {
     this.#ports.progress.add(bytes);
   }
 
-  /** Verifies the successor of a finished file; false if blocks have to be made again. */
+  /** Verifies the successor of a finished file; false if blocks have to be recomputed. */
   async #isRight(successor: Assembler): Promise<boolean> {
     const { output } = successor;
     if (this.#previous?.isSealed !== true) return false;
@@ -197,7 +197,7 @@ class Succession {
     }
   }
 
-  /** An unfinished file with another name is empty now; a finished one stays its owner's. */
+  /** An unfinished file with another name is empty now; a finished one is left to the user. */
   async #removePrevious(): Promise<void> {
     const previous = this.#previous;
     const own = { directory: this.#ports.directory, file: this.#output.file };

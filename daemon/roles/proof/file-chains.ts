@@ -1,12 +1,11 @@
 /**
- * File chains: prove that what machines have downloaded of a repository's files is what it lists.
+ * Proves that the bytes that machines downloaded from a repository match the digests that it lists.
  *
  *   pieces, their fragments, who stores them ──▶ SHA-256 of each file, piece by piece ──▶ closed, or a fault
  *
- * A machine that uses a piece reports its fragments. The state of SHA-256 goes through each file in byte
- * order: each holder continues it over the bytes that it stores, and reports their fragments, so
- * that the used bytes and the hashed ones are the same. Pieces that nobody stores are downloaded here
- * only to be hashed.
+ * A machine that uses a piece reports its fragments. The state of SHA-256 is passed through each file in byte
+ * order: each holder continues it over the bytes that it stores, and reports their fragments, so that the used
+ * bytes and the hashed ones are the same. Pieces that nobody stores are downloaded here only to be hashed.
  *
  * Read next: source-proof.ts (a plan), measure-origin.ts (a measurement), origin-pieces.ts,
  * piece-records.ts, core/plan/file-segments.ts.
@@ -109,7 +108,7 @@ export class FileChains {
     return this.#isClosed;
   }
 
-  /** Whether all downloaded bytes are worthless, on every machine. */
+  /** Whether all downloaded bytes are invalid, on every machine. */
   get isWorthless(): boolean {
     return this.#wrong.size > 0 && this.#parts.dropMade !== undefined;
   }
@@ -118,7 +117,7 @@ export class FileChains {
     return this.#parts.records;
   }
 
-  /** Begins to compute the digests; calls `fail` if a file cannot match. */
+  /** Starts to compute the digests; calls `fail` if a file cannot match. */
   start(fail: (error: unknown) => void): void {
     this.#walks ??= [...this.#parts.segments].map(([file, segments]) => {
       const walk = this.#walk(file, segments);

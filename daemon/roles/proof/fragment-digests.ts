@@ -1,5 +1,5 @@
 /**
- * Fragment digests: the SHA-256 of each fragment of the coordinator's source.
+ * Computes the SHA-256 of each fragment of the coordinator's source.
  *
  *   piece of a file ──▶ SHA-256 of each of its fragments, read once
  */

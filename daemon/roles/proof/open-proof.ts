@@ -1,9 +1,9 @@
 /**
- * Open proof: decides whether machines download their parts of a repository themselves, and prepares that.
+ * Decides whether machines download their parts of a repository themselves, and prepares that.
  *
  *   plan, source, machines ──▶ openProof ──▶ SourceProof; undefined: download the whole source here
  *
- * A run may have begun so and continue alone or from a directory. Then settleSource compares what was
+ * A run may have started that way and continue alone or from a directory. Then settleSource compares what was
  * made with the source as it is now. Read next: source-proof.ts.
  */
 
@@ -171,7 +171,7 @@ export function ownPieces(
   return new OriginPieces({ store, hasher: kernels, sha256, clock, openOrigin });
 }
 
-/** With the whole, verified source here, makes again what an earlier run made from other bytes. */
+/** With the whole, verified source here, recomputes what an earlier run made from other bytes. */
 export async function settleSource(proven: ProvenRun, ports: ProofPorts): Promise<void> {
   const fragments = new FragmentDigests(proven.source, ports.kernels);
   await settle(proven, ports, (piece) => fragments.of(piece));

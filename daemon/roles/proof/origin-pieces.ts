@@ -1,11 +1,11 @@
 /**
- * Origin pieces: downloads parts of a repository's files, and stores them on this machine.
+ * Downloads parts of a repository's files, and stores them on this machine.
  *
  *   piece ──▶ own store, else the hub, else the coordinator ──▶ bytes and their fragments
  *   piece, state of SHA-256 before it ──▶ the state after it, from the stored bytes
  *
- * Nobody knows the right fragments in advance. This machine reports them to the coordinator, which has
- * the SHA-256 of the file computed over all pieces before anything is sealed. Read next: source-proof.ts.
+ * Nobody knows the right fragments in advance. This machine reports them to the coordinator, which has the
+ * file's SHA-256 computed over all pieces before anything is sealed. Read next: source-proof.ts.
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
@@ -85,7 +85,7 @@ interface OpenedOrigin {
 // A hub that answers does so within this time. Without the limit, a machine without a connection
 // would try for a minute.
 const OPEN_MS_MAX = 20_000;
-// After a failed connection to the hub, a machine asks the coordinator for so long.
+// After a failed connection to the hub, a machine asks the coordinator for this long.
 const RETRY_MS = 120_000;
 // More than one machine works with at a time; the file list of one takes megabytes.
 const ORIGINS_MAX = 16;
@@ -135,7 +135,7 @@ export class OriginPieces {
       await this.#keep(run, piece, into, fragments);
       return fetched;
     } catch (unkept) {
-      // Without room, whoever continues the chain downloads the piece again.
+      // If there is no space, whoever continues the chain downloads the piece again.
       await this.forget(run, piece);
       return { ...fetched, unkept };
     }
@@ -177,11 +177,11 @@ export class OriginPieces {
     into: Uint8Array,
   ): Promise<Uint8Array[] | undefined> {
     const { store, sha256 } = this.#parts;
-    const told = new Uint8Array(fragmentSizes(piece.bytes).length * DIGEST_BYTES);
-    if (!(await store.read(run, digestsKey(sha256, piece), told))) return undefined;
+    const reported = new Uint8Array(fragmentSizes(piece.bytes).length * DIGEST_BYTES);
+    if (!(await store.read(run, digestsKey(sha256, piece), reported))) return undefined;
     if (!(await store.read(run, fragmentKey(sha256, piece), into))) return undefined;
     const fragments = await this.#fragmentsOf(into);
-    const kept = fragments.map((_, index) => digestAt(told, index));
+    const kept = fragments.map((_, index) => digestAt(reported, index));
     return isSameFragments(fragments, kept) ? fragments : undefined;
   }
 
@@ -241,7 +241,7 @@ export class OriginPieces {
     const reader = this.#openReader(origin);
     const opened: OpenedOrigin = { reader, failed: undefined };
     this.#origins.set(key, opened);
-    // Until the next try, the failure itself tells why.
+    // Until the next try, the failure itself is the reason.
     reader.catch(() => this.#parts.clock.after(RETRY_MS, () => this.#origins.delete(key)));
     return opened;
   }

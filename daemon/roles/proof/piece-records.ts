@@ -1,10 +1,10 @@
 /**
- * Piece records: which bytes of a repository a run has used, as its machines report them.
+ * Records which bytes of a repository a run has used, as reported by its machines.
  *
  *   piece, its fragments, who stores it ──▶ PieceRecords ──▶ files in the data directory
  *
- * A record that a crash loses costs only time: extents from unrecorded pieces are made
- * again. So records are written once a second. Read next: source-proof.ts.
+ * A record that a crash loses costs only time: extents from unrecorded pieces are recomputed. So records are
+ * written once a second. Read next: source-proof.ts.
  */
 
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
@@ -61,7 +61,7 @@ export class PieceRecords {
     return records;
   }
 
-  /** From now on, only these records tell from which bytes something was made. */
+  /** From now on, only these records say from which bytes something was made. */
   async begin(): Promise<void> {
     if (this.#names.size === 0) await this.#writeFile([]);
   }
@@ -158,7 +158,7 @@ export class PieceRecords {
 
 const HEX = /^([0-9a-f]{64})+$/;
 
-/** The records in a file; none if it is no file of records. */
+/** The records in a file; none if it is not a records file. */
 function linesOf(bytes: Uint8Array | undefined): Line[] {
   let found: unknown;
   try {

@@ -1,7 +1,7 @@
 /**
- * Keep right: which extents of an output are known to be made from the right bytes.
+ * Finds the extents of an output that are known to be computed from proven source bytes.
  *
- *   assembler's extents, tasks with proven bytes ──▶ keepRight ──▶ extents that need not be made again
+ *   assembler's extents, tasks with proven bytes ──▶ keepRight ──▶ extents that need not be recomputed
  */
 
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';

@@ -1,5 +1,5 @@
 /**
- * Source proof: lets a plan use only proven bytes, although machines download their parts of a repository
+ * Ensures that a plan uses only proven bytes, even when machines download their parts of a repository
  * themselves.
  *
  *   tasks, and the fragments that they have used ──▶ FileChains ──▶ closed, or a fault

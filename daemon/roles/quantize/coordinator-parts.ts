@@ -1,4 +1,4 @@
-/** Coordinator parts: what a coordinator needs, and what it reports. Read next: coordinator.ts. */
+/** Defines a coordinator's inputs and what it reports. Read next: coordinator.ts. */
 
 import type { NoticeKind } from '../../../proto/events/events.ts';
 import type { MadeUnit, PeerId } from '../../../proto/peer/peer-messages.ts';
@@ -56,7 +56,7 @@ export interface CoordinatorParts extends Watched {
   /** Called before an output is sealed. Throws if the source has changed since the plan. */
   readonly checkSource: () => Promise<void>;
   readonly onSealed: (output: number, sha256: string) => void;
-  /** A sentence for the user, who need not act on it. */
+  /** An informational notice for the user. */
   readonly onNotice: (text: string, kind?: NoticeKind) => void;
   /** Called after the first leases, with the planned tasks of each peer by name. */
   readonly onPlaced?: (shares: readonly PlannedShare[]) => void;

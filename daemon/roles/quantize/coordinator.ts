@@ -1,9 +1,9 @@
 /**
- * Coordinator: carries out one plan, by feeding events to the schedule and performing its effects.
+ * Executes one plan, by feeding events to the schedule and performing its effects.
  *
  *   Plan ──▶ Schedule.step ──▶ calls to machines ──▶ Results ──▶ OutputAssembler ──▶ events …
  *
- * It decides nothing itself: schedule.ts decides who makes what, and when an output is sealed.
+ * It decides nothing itself: schedule.ts decides which machine computes what, and when an output is sealed.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -36,10 +36,10 @@ import { type Made, Results } from './results.ts';
 
 export type { CoordinatorParts, OwnWork } from './coordinator-parts.ts';
 
-// After so many losses of an extent, the disk or memory is failing.
+// After this many losses of an extent, the disk or memory is failing.
 const VERIFY_ATTEMPTS_MAX = 3;
 const TICK_MS = 1000;
-// Peers come back sooner after a short break of the connection.
+// Peers reconnect sooner than this after a brief disconnect.
 const WAITING_NOTICE_MS = 5000;
 
 const COUNTS = { tasks: 0, units: 0, resultBytes: 0 };
@@ -54,7 +54,7 @@ export class Coordinator {
   readonly #results: Results;
   readonly #repeats: Rechecks | undefined;
   readonly #offloaded: OffloadedTasks | undefined;
-  /** A failure ends the leasing; running work ends by itself, so that no write is torn. */
+  /** A failure stops new leases; running work is left to finish, so that no write is torn. */
   readonly #busy = new TaskGroup((error) => this.#stop.abort(error));
   readonly #stop = new AbortController();
   /** By peer and task: ends a call that another machine has overtaken. */
@@ -205,7 +205,7 @@ export class Coordinator {
     }
     const sinceMs = this.#waitingSinceMs ?? now;
     this.#waitingSinceMs = sinceMs;
-    // Reported once for each time of waiting.
+    // Reported once per wait.
     if (now - sinceMs < WAITING_NOTICE_MS) return;
     this.#waitingSinceMs = Number.POSITIVE_INFINITY;
     const text = `${this.#schedule.waiting} tasks are waiting for a worker: quantd invite, quantd peers`;
@@ -254,7 +254,7 @@ export class Coordinator {
     await this.#commitWhereDue();
   }
 
-  /** Lets a machine make extents, which it keeps until `use` has ended. */
+  /** Has a machine compute extents, which it keeps until `use` has finished. */
   async #make(
     peer: PeerId,
     task: number,
@@ -307,7 +307,7 @@ export class Coordinator {
     }
     proof?.used(peer, task);
     const made = answer.made.map(({ unit, digest }) => ({ unit, digest }));
-    this.#offloaded?.homeMade(task, made);
+    this.#offloaded?.onMemberResult(task, made);
     try {
       await this.#results.write(peer, task, answer.made, signal);
     } finally {
@@ -323,7 +323,7 @@ export class Coordinator {
     // While an extent was written to one output, another may have lost it.
     const extents = leased.filter((at) => all[at] && this.#results.isHeld(all[at]));
     if (extents.length > 0) {
-      // What guests have made is counted in their book.
+      // Work by guests is counted in the ledger.
       const share = this.#machines.here.has(peer) ? this.#machines.share(peer) : { ...COUNTS };
       share.tasks++;
       share.units += extents.length;
@@ -421,7 +421,7 @@ export class Coordinator {
   }
 }
 
-// Task leases: describes a task to another machine, and serves the bytes that it needs for it.
+// Describes a task to another machine, and serves the bytes that it needs.
 
 class TaskLeases implements BlobProvider {
   readonly #parts: CoordinatorParts;

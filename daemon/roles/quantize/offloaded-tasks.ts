@@ -1,9 +1,9 @@
 /**
- * Lent tasks: gives guests the tasks that the home would make last, if that saves time.
+ * Offloads to guests the tasks that trusted members would compute last, if that saves time.
  *
  *   task ──▶ guests/cross-check.ts ──▶ confirmed blocks ──▶ the outputs, as if this machine had made them
  *
- * The schedule knows no guests: it only hears that a task is made.
+ * The schedule knows nothing of guests: it only learns that a task is done.
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
@@ -36,7 +36,8 @@ interface OffloadedTasksParts extends CoordinatorParts, Guests {
   readonly stop: AbortController;
 }
 
-// A lease with any other field is another kind of work, which stays at home until it is added here.
+// A lease with any other field is another kind of work, which stays with trusted members until it is added
+// here.
 const PLAIN_FIELDS: ReadonlySet<string> = new Set([
   ...['kind', 'run', 'task', 'tensor', 'element', 'shape', 'rowStart', 'rows', 'headRows'],
   ...['scaling', 'form', 'pieces', 'sources', 'extents', 'assemblers', 'origin', 'importance'],
@@ -48,7 +49,7 @@ export class OffloadedTasks {
   readonly #crossCheck: CrossCheck<Lease> | undefined;
   /** By output: the withdrawn results that it has forgotten. */
   readonly #forgotten: readonly Set<Comparison>[];
-  /** The next one last. A task that guests have failed at stays with the home. */
+  /** In reverse order. A task that guests have failed at stays with the trusted members. */
   #waiting: number[] | undefined;
   /** Beside the leases of the schedule, this machine has memory for one task. */
   readonly #here = new Mutex();
@@ -62,7 +63,7 @@ export class OffloadedTasks {
     if (guestNetwork === undefined || cluster === undefined) return;
     const work = workOf(plan.tasks);
     const largest = plan.tasks.reduce((most, task) => Math.max(most, task.memoryBytes), 1);
-    const homeSpeed = (): number =>
+    const trustedSpeed = (): number =>
       cluster.network
         .peers()
         .filter(isWorking)
@@ -74,7 +75,7 @@ export class OffloadedTasks {
           this.#ask = await parts.ask();
           return this.#ask;
         },
-        fitting: (sessions) => savingTime(sessions, work, homeSpeed()),
+        fitting: (sessions) => savingTime(sessions, work, trustedSpeed()),
         freeSpaceOf: ({ hello }) => Math.floor(hello.ramBytes / largest),
         next: () => this.#next(),
         onWithdrawn: () => this.#invalidate(),
@@ -92,20 +93,20 @@ export class OffloadedTasks {
     await this.#crossCheck?.stop(isSealed);
   }
 
-  homeMade(task: number, made: readonly MadeUnit[]): void {
-    this.#crossCheck?.homeMade(task, made);
+  onMemberResult(task: number, made: readonly MadeUnit[]): void {
+    this.#crossCheck?.onMemberResult(task, made);
   }
 
   /**
-   * Called before an output is sealed. @returns whether parts of it rest on a guest that is out, and are
-   * made again. @throws Withdrawn if the importance matrix does
+   * Called before an output is sealed. @returns whether parts of it depend on a banned guest and must be
+   * recomputed. @throws Withdrawn if the importance matrix does
    */
   async taints(output: number): Promise<boolean> {
     const { offloading, assemblers, onLost } = this.#parts;
     await this.#crossCheck?.settled();
     const { withdrawn } = offloading;
     if (withdrawn.some(({ sums }) => sums !== undefined)) throw new Withdrawn();
-    const lost = this.#spoilt(output);
+    const lost = this.#tainted(output);
     for (const each of withdrawn) this.#forgotten[output]?.add(each);
     if (lost.length === 0) return false;
     assemblers[output]?.forget(lost);
@@ -113,16 +114,16 @@ export class OffloadedTasks {
     return true;
   }
 
-  /** The words may be deleted before an interrupted run goes on, so the journals must know by themselves. */
+  /** Attestations may be deleted before an interrupted run resumes, so the journals must record this themselves. */
   async #invalidate(): Promise<void> {
     for (const [output, assembler] of this.#parts.assemblers.entries()) {
-      const lost = this.#spoilt(output);
+      const lost = this.#tainted(output);
       if (lost.length > 0) await assembler.invalidate?.(lost);
     }
   }
 
-  /** The extents that rest on newly withdrawn words. A sealed output cannot change: its user is told. */
-  #spoilt(output: number): OutputExtentIndex[] {
+  /** The extents that depend on newly withdrawn attestations. A sealed output cannot change: the user is notified. */
+  #tainted(output: number): OutputExtentIndex[] {
     const { plan, offloading, assemblers, onNotice } = this.#parts;
     const news = offloading.withdrawn.filter(
       (each) => this.#forgotten[output]?.has(each) === false,
@@ -182,9 +183,9 @@ export class OffloadedTasks {
           blob.kind === 'importance' && importance && hex(blob.digest) === hex(importance.digest);
         return isIt ? partOf(numberBytes(importance.values), blob.bytes, ...part) : undefined;
       },
-      take: async (pull, word) => {
+      take: async (pull, attestation) => {
         const made: Made[] = [];
-        for (const { unit, digest } of word.made) {
+        for (const { unit, digest } of attestation.made) {
           const { bytes = 0 } = request.extents.find((extent) => extent.unit === unit) ?? {};
           const blob = {
             kind: 'extent',
@@ -197,10 +198,10 @@ export class OffloadedTasks {
           );
           made.push({ unit, digest, content });
         }
-        await this.#write(index, made, word);
-        onMade(word.peer, index, extents);
+        await this.#write(index, made, attestation);
+        onMade(attestation.peer, index, extents);
       },
-      toHome: () =>
+      toMembers: () =>
         this.#here.run(async () => {
           if (this.#crossCheck?.isOpen(index) !== true) return;
           await makeHere(index, extents);
@@ -211,7 +212,7 @@ export class OffloadedTasks {
 
   async #write(task: number, blocks: readonly Made[], { peer, made, signature }: Attestation) {
     const { plan, proof, results, stop, onAttested } = this.#parts;
-    // Only the home proves the source, so it reads these pieces too.
+    // Only trusted members prove the source, so this machine reads these pieces too.
     for (const { file, offset, bytes } of proof ? taskPieces(plan, task) : []) {
       await this.#here.run(async () =>
         proof?.read(file, offset, new Uint8Array(bytes), stop.signal),

@@ -1,4 +1,4 @@
-/** Quantize sight: tells what the machines of a quantization do, and how far its tensors are. */
+/** Reports what each machine in a quantization is doing, and the progress of its tensors. */
 
 import type { RunProgress } from '../../../proto/formats/run-record.ts';
 import type { Lease, PeerId } from '../../../proto/peer/peer-messages.ts';
@@ -33,7 +33,7 @@ export class QuantizeSnapshot implements Snapshot {
     this.#machines = machines;
   }
 
-  /** Called after the schedule has taken the event. */
+  /** Called after the schedule has processed the event. */
   note(event: ScheduleEvent): void {
     if (event.kind === 'extents-lost') this.#known = undefined;
     if (event.kind === 'task-answered') this.#ask(event.task);

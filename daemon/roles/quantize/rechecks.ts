@@ -1,11 +1,11 @@
 /**
- * Repeats: a second machine makes some tasks again, which finds broken memory.
+ * Recomputes a sample of tasks on a second machine, to detect faulty memory.
  *
- *   made and written ──▶ drawn? ──▶ a second maker ──▶ the same digests, or the blocks are made here
+ *   made and written ──▶ drawn? ──▶ a second worker ──▶ the same digests, or the blocks are made here
  *
  * The second machine is chosen after the first has signed. It gets an ordinary lease; its blocks are not read.
- * If the two disagree, this machine decides. The wrong one leaves the run, and all that it made for
- * unfinished outputs is made again.
+ * If the two disagree, this machine decides. The wrong one leaves the run, and all that it made for unfinished
+ * outputs is recomputed.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -21,16 +21,16 @@ import { runFaults } from '../shared/faults.ts';
 import type { Machines } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 
-/** How much is repeated, and who is told about mismatches. */
+/** How much is repeated, and who is notified about mismatches. */
 export interface RecheckOptions {
-  /** The part of all tasks, 0 to 1. */
+  /** The fraction of all tasks, 0 to 1. */
   readonly share: number;
-  /** Random, from 0 to below 1, so that no machine can predict which tasks are repeated. */
+  /** Random, in [0, 1), so that no machine can predict which tasks are repeated. */
   readonly draw: () => number;
   readonly onMismatch: (mismatch: Mismatch) => void;
 }
 
-/** A machine has signed other blocks than this machine computes. */
+/** A machine has signed different blocks than this machine computes. */
 export interface Mismatch {
   readonly peer: PeerId;
   readonly name: string;
@@ -68,7 +68,7 @@ const ANSWER_MS_MAX = 30_000;
 
 export class Rechecks {
   readonly #ports: RepeatPorts;
-  /** By output and maker: extents that may be in the output. Other machines make lost ones again. */
+  /** By output and worker: extents that may be in the output. Other machines recompute lost ones. */
   readonly #made: readonly Map<PeerId, Set<OutputExtentIndex>>[];
   /** By output: extents in #made that the journal no longer counts as stored. */
   readonly #invalidated: readonly Set<OutputExtentIndex>[];
@@ -97,8 +97,8 @@ export class Rechecks {
   }
 
   /**
-   * Waits until all repeated tasks are compared. @returns whether parts of this output must be made
-   * again. @throws FaultError if this machine computes different bytes each time
+   * Waits until all repeated tasks are compared. @returns whether parts of this output must be recomputed.
+   * @throws FaultError if this machine computes different bytes each time
    */
   async taints(output: number): Promise<boolean> {
     await this.#checks.ended();
@@ -112,7 +112,7 @@ export class Rechecks {
     return true;
   }
 
-  /** After a crash, the run then makes again what the expelled machines have made. */
+  /** After a crash, the run then recomputes what the expelled machines have made. */
   async invalidate(output: number): Promise<void> {
     const assembler = this.#ports.assemblers[output];
     if (assembler?.invalidate === undefined || assembler.isSealed) return;

@@ -1,7 +1,7 @@
 /**
- * Results: brings the extents that a machine has made into the outputs that lack them.
+ * Delivers the extents that a machine has computed to the outputs that lack them.
  *
- *   answer ──▶ OutputAssembler.place: another machine pulls from the maker, else the bytes come through this one
+ *   answer ──▶ OutputAssembler.place: another machine pulls from the worker, else the bytes come through this one
  *
  * One answer for a task is written at a time, and no extent twice. Read next: outputs/assembler.ts.
  */

@@ -1,5 +1,5 @@
 /**
- * Sample errors: quantizes a few rows of a tensor to each type, and compares them with the source.
+ * Quantizes a few rows of a tensor to each type, and compares them with the source.
  *
  *   core/mix/errors.ts says which rows ──▶ binary32 ──▶ blocks of each type ──▶ binary32 ──▶ TensorErrors
  */

@@ -1,5 +1,5 @@
 /**
- * Task maker: makes the extents of one task.
+ * Computes the extents of one task.
  *
  *   task ──▶ Source.read (once) ──▶ Kernels.quantize (every type) ──▶ blocks and digests
  *
@@ -35,8 +35,8 @@ export interface MadeExtent {
   readonly sum?: Uint8Array;
 }
 
-// The disk takes whole pages of memory if they lie at the same place in a page as in the file. No two
-// views share a cache line either, which would slow the threads down.
+// The disk takes whole pages of memory directly if they have the same offset within a page as in the file. No
+// two views share a cache line either, which would slow the threads down.
 const PAGE_BYTES = 4096;
 
 /** The offset of an extent in the first output that wants it. */
@@ -53,7 +53,7 @@ const keyOf = ({ tensor, group, extents }: Task): string =>
 
 export class TaskRunner {
   readonly #kernels: Kernels;
-  /** Lets an extent lie in memory as it will in the file, which saves a copy. */
+  /** Aligns an extent in memory as it will be in the file, which saves a copy. */
   placeOf: PlaceOf = () => 0;
   /** What `runAhead` has made, until its task is asked for. */
   readonly #ahead = new Map<string, readonly MadeExtent[]>();
@@ -80,7 +80,7 @@ export class TaskRunner {
       for (const task of waiting) {
         space -= task.memoryBytes - task.group.sourceBytes;
         if (space < 0 || stop.aborted) return;
-        // A task that has begun is finished, so that no byte is read twice.
+        // A task that has started is finished, so that no byte is read twice.
         const { signal } = new AbortController();
         await this.run(task, [...task.extents.keys()], source, signal, async (made) => {
           const copies = made.map((one) => ({ ...one, bytes: one.bytes.slice() }));
@@ -88,7 +88,7 @@ export class TaskRunner {
         });
       }
     };
-    // If an error matters, `run` meets it again.
+    // If an error matters, `run` will hit it again.
     await Promise.allSettled(Array.from({ length: leasesMax }, work));
   }
 

@@ -1,4 +1,4 @@
-/** Faults of runs as such, whatever they make. */
+/** Faults of runs in general, whatever they produce. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';

@@ -1,9 +1,9 @@
 /**
- * Run queue: the runs of a data directory, each with a number, a record and a story.
+ * Manages the runs of a data directory, each with a number, a record and an event history.
  *
  *   request ──▶ submit ──▶ waits for its turn ──▶ carryOut ──▶ done, failed, stopped or paused
  *
- * Each record is durable before anybody hears of it. Read next: proto/formats/run-record.ts.
+ * Each record is durable before it is reported. Read next: proto/formats/run-record.ts.
  */
 
 import type { EventOf, RunEvent } from '../../../proto/events/events.ts';
@@ -29,11 +29,11 @@ import type {
 import { runFaults } from '../shared/faults.ts';
 import { queueFaults } from './queue-faults.ts';
 
-/** After so many crashes, the run itself probably kills the daemon. */
+/** After this many crashes, the run itself probably kills the daemon. */
 const CRASHES_MAX = 3;
 /** After a crash, `quantd runs` shows progress that is at most this old. */
 const PROGRESS_WRITTEN_MS = 30_000;
-/** After so long, the run was probably not the cause of the crash. */
+/** After this long, the run was probably not the cause of the crash. */
 const STEADY_MS = 600_000;
 
 type EndState = Exclude<RunState, 'waits' | 'runs'>;
@@ -68,7 +68,7 @@ export class RunQueue implements LocalRuns {
     for (const record of ports.records.unfinished) this.#resting.set(record.run, record);
   }
 
-  /** Continues the runs that a crash, a signal or a restart has interrupted. */
+  /** Resumes the runs that a crash, a signal or a restart has interrupted. */
   async resume(): Promise<void> {
     for (const record of [...this.#resting.values()].filter(({ state }) => state !== 'stopped')) {
       const crashes = record.state === 'runs' ? record.crashes + 1 : record.crashes;
@@ -81,7 +81,7 @@ export class RunQueue implements LocalRuns {
         await this.#end(held, 'failed', new FaultError(queueFaults.keepsCrashing).toMessage());
       } else {
         this.#held.set(record.run, held);
-        this.#ports.log.write('info', `resuming ${wordsFor(record)}`, { run: record.run });
+        this.#ports.log.write('info', `resuming ${describeRun(record)}`, { run: record.run });
       }
     }
     this.#beginNext();
@@ -111,7 +111,7 @@ export class RunQueue implements LocalRuns {
     return submitted(held, earlier?.asked);
   }
 
-  /** 0.2.0 took conversations for plain text, had another default text and no scores: what it has begun goes on so. */
+  /** 0.2.0 read conversations as plain text, had another default text and no scores: its runs resume that way. */
   #asBegun(request: RunRequest): RunRequest {
     if (request.kind !== 'quantize' && request.kind !== 'release' && request.kind !== 'imatrix')
       return request;
@@ -179,7 +179,7 @@ export class RunQueue implements LocalRuns {
     await this.#drain(this.#heldOf(run), 'paused');
   }
 
-  /** The records of running and waiting runs, sorted by number; one that is being ended says so. */
+  /** The records of running and waiting runs, sorted by number; including whether each is being stopped. */
   get records(): readonly RunRecord[] {
     return [...this.#held.values()].map(({ record, ending }) =>
       ending === undefined ? record : { ...record, progress: stopping(record) },
@@ -403,13 +403,13 @@ function withoutSecrets(request: RunRequest): RunRequest {
   return { ...request, hub };
 }
 
-function wordsFor({ request }: RunRecord): string {
+function describeRun({ request }: RunRecord): string {
   return `${request.kind} ${placeOf(request)}`;
 }
 
-// Run story: the events of a run, for listeners from the beginning and for later ones.
+// Keeps the events of a run, so that late listeners can replay them.
 
-// Later events are not stored: a run with so many repeats itself.
+// Later events are not stored: a run with this many repeats itself.
 const EVENTS_MAX = 5000;
 
 class RunHistory {

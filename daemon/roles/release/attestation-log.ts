@@ -1,5 +1,5 @@
 /**
- * Attestation log: keeps the attestations of a run on disk as they arrive.
+ * Keeps the attestations of a run on disk as they arrive.
  *
  *   attest ──▶ a line of attestations.ndjson ──▶ text: one line for each unit of the plan
  *
@@ -22,11 +22,11 @@ import { encoded } from './digested-folder.ts';
 
 export class AttestationLog {
   readonly #folder: Pick<FolderFiles, 'append' | 'read'>;
-  /** Folders of the same release before its name changed. */
+  /** Folders of the same release before it was renamed. */
   readonly #previous: readonly Pick<FolderFiles, 'read'>[];
   readonly #key: Identity;
   readonly #self: PeerId;
-  /** Lines that are not written yet; the first break ends a line that a crash may have torn. */
+  /** Lines that are not written yet; the first newline ends a line that a crash may have torn. */
   #lines = '\n';
   readonly #writing = new Mutex();
 

@@ -1,5 +1,5 @@
 /**
- * Compare inputs: checks that the inputs of a release are here, before anything is computed.
+ * Checks that the inputs of a release are here, before anything is computed.
  *
  *   PureLock + paths ──▶ compareInputs ──▶ nothing, or a fault with the first input that differs
  */

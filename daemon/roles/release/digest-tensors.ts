@@ -1,5 +1,5 @@
 /**
- * Digest tensors: reads every sealed output once, for the SHA-256 of each tensor.
+ * Reads every sealed output once, for the SHA-256 of each tensor.
  *
  *   outputs ──▶ pieces ──▶ OutputFile.hash ──▶ LockedOutput[]   (proto/formats/lockfile.ts)
  *
@@ -37,11 +37,11 @@ interface Digested {
   readonly digests: readonly string[];
 }
 
-// Hashed at a time on the main thread, in some milliseconds.
+// Hashed at a time on the main thread, in a few milliseconds.
 const STEP_BYTES: number = 4 * 1024 * 1024;
 
 /**
- * Reads the outputs side by side.
+ * Reads the outputs in parallel.
  * @throws FaultError changed or leftOther if a file is not the sealed one; leftAway
  */
 export async function digestTensors(request: DigestRequest): Promise<LockedOutput[]> {

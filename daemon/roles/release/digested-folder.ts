@@ -1,5 +1,5 @@
 /**
- * Digested folder: writes files of a release, and collects their lines for the lockfile.
+ * Writes files of a release, and collects their lines for the lockfile.
  *
  *   name, content ──▶ put ──▶ FolderFiles, and { file, bytes, sha256 }
  */

@@ -1,5 +1,5 @@
 /**
- * Draft head: makes the MTP head of a release, from a source of its own.
+ * Builds the MTP head of a release, from its own source.
  *
  *   --mtp ──▶ planHead: does it fit model and folder ──▶ makeHead: a run of its own ──▶ its lines for the lockfile
  */
@@ -40,7 +40,7 @@ export interface PlannedHead {
   readonly output: EventOf<'plan'>['outputs'][number];
   readonly sourceBytes: number;
   readonly downloadBytes: number;
-  /** What it has still to write to a disk, by default that of the release. */
+  /** The bytes that it still has to write to a disk, by default the release's. */
   readonly bytesOn: (disk?: string) => number;
 }
 
@@ -52,7 +52,7 @@ export interface LockedHead {
 }
 
 /**
- * Reads only headers, so that a wrong head is refused before the model takes its hours.
+ * Reads only headers, so that a wrong head is refused before hours are spent on the model.
  * @throws FaultError otherHead, a fault of the head's source, or as preflight
  */
 export async function planHead(
@@ -66,7 +66,7 @@ export async function planHead(
     ...{ kind: 'quantize', source: mtp, hub, keepSource, overwrite, out: place },
     // A worse head proposes worse tokens, and this one is small beside its model.
     types: ['Q8_0'],
-    // Neither follows from where the head lies.
+    // Neither depends on where the head's source is.
     name: `${described.name}-assistant`,
     file: headFile(described.name),
   });
@@ -104,7 +104,7 @@ async function needsOf(
   return { sourceBytes, downloadBytes, bytesOn };
 }
 
-/** The room that is left for the model: its checks and its estimate know nothing of a head. */
+/** The space that is left for the model: its checks and its estimate know nothing of a head. */
 export function spaceBeside(space: Space, head: PlannedHead | undefined): Space {
   if (space === undefined || head === undefined) return space;
   return { ...space, freeBytes: Math.max(0, space.freeBytes - head.bytesOn(space.disk)) };
@@ -126,13 +126,13 @@ async function withHeadSource<Result>(
     }
   } catch (cause) {
     if (!(cause instanceof FaultError) || cause.kind === modelFaults.otherHead) throw cause;
-    // The same fault could be one of the model.
+    // The same error could come from the model.
     const why = ['of --mtp', cause.detail.why].filter(Boolean).join(': ');
     throw new FaultError(cause.kind, { ...cause.detail, why }, { cause });
   }
 }
 
-/** With `--overwrite` deletes the head that is there. Never rejects: `makeHead` meets the same fault. */
+/** With `--overwrite` deletes the head that is there. Never rejects: `makeHead` will hit the same error. */
 export async function clearHead(
   { request, output: { file } }: PlannedHead,
   { openFolder }: Pick<RunPorts, 'openFolder'>,
@@ -173,7 +173,7 @@ export function withHead(event: RunEvent, head: PlannedHead | undefined): RunEve
   return event.type === 'done' && event.outputs ? { ...event, outputs: event.outputs + 1 } : event;
 }
 
-/** The times stay: they are less exact than a head is long. */
+/** The times are unchanged: a head takes less time than their margin of error. */
 function estimateWith(estimate: EventOf<'estimate'>, head: PlannedHead): RunEvent {
   const peers = estimate.peers.map((peer) => {
     if (!peer.isLocal) return peer;
@@ -191,7 +191,7 @@ function estimateWith(estimate: EventOf<'estimate'>, head: PlannedHead): RunEven
 }
 
 /**
- * The head of a release stays in it until its maker deletes the file.
+ * The head of a release stays in it until the publisher deletes the file.
  * @param lock of a folder that has that file, finished or not
  * @throws FaultError keptHead if it is not the file of the lockfile, or does not fit the model
  */

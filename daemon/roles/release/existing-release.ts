@@ -1,4 +1,4 @@
-/** Existing release: what a folder has already, and what follows from it for a request. */
+/** Reads the release that a folder already contains, and adjusts the request to it. */
 
 import type { Report } from '../../../proto/events/events.ts';
 import { LOCK_BYTES_MAX, LOCK_FILE, type PureLock } from '../../../proto/formats/lockfile.ts';
@@ -36,7 +36,7 @@ export async function joinExisting(
   const unread = { network: undefined, clock };
   const left = await asFinding([], () => readRemoteOutputs(folder, unread, found));
   const all = [...here, ...(left ?? []).map(({ output }) => output)];
-  // A run that was stopped may be making one of them again.
+  // A run that was stopped may be rebuilding one of them.
   const files = new Set(all.map(({ file }) => file.replace(/\.part$/, '')));
   const { lock } = found;
   const staying = replaceTypes ? new Set<string>() : files;
@@ -48,7 +48,7 @@ export async function joinExisting(
   return { request, lock, files };
 }
 
-/** Parts that lie flat stay so, or they would be made and published twice. */
+/** Parts in a flat layout stay flat, or they would be built and published twice. */
 function withLayout(
   { partFolders = true, ...request }: QuantizeRequest,
   files: readonly { readonly file: string }[],

@@ -1,4 +1,4 @@
-/** Gather comparisons: what guests have made of a release, in this run and before a type was added. */
+/** Gathers the comparisons for what guests computed of a release, in this run and before a type was added. */
 
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { type Comparison, comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';

@@ -1,5 +1,5 @@
 /**
- * Hash pieces: reads a file once from its first byte to its last, for the SHA-256 of each piece
+ * Reads a file once from its first byte to its last, for the SHA-256 of each piece
  * and of the whole.
  *
  *   pieces in order ──▶ batches for one read ──▶ OutputFile.hash ──▶ SHA-256 of the whole

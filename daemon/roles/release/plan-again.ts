@@ -1,5 +1,5 @@
 /**
- * Plan again: plans a release as its lockfile and its source determine it.
+ * Rebuilds the plan of a release from its lockfile and its source.
  *
  *   PureLock + Source + the release's importance matrix ──▶ planAgain ──▶ Plan, and the differences
  */
@@ -76,7 +76,7 @@ export async function planAgain(
 }
 
 /**
- * Type rules with another name do, if they give every tensor the same type.
+ * Differently named type rules are accepted if they give every tensor the same type.
  * @throws FaultError otherContract with the first tensor that gets another type
  */
 export async function checkRules(

@@ -1,5 +1,5 @@
 /**
- * Private texts: where this machine has read the calibration texts that its releases leave out.
+ * Remembers where this machine read the calibration texts that its releases leave out.
  *
  *   SHA-256 of a text ──▶ its path, stored in the data directory and never in a release
  */

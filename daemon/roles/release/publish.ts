@@ -1,5 +1,5 @@
 /**
- * Publish: sends a finished folder to a repository of a hub, and checks that it arrived.
+ * Sends a finished folder to a repository on a hub, and checks that it arrived.
  *
  *   PublishRequest ──▶ files, digests, card ──▶ what is there ──▶ one commit ──▶ listed as sent
  *
@@ -49,14 +49,14 @@ export interface PublishPorts {
   readonly parseYaml: (text: string) => Promise<unknown>;
   readonly sha256: Sha256;
   readonly clock: Clock;
-  /** The cluster's network; undefined if the daemon belongs to no cluster. */
+  /** The cluster's network; undefined if the daemon is not in a cluster. */
   readonly network: () => Pick<Network, 'pull' | 'peers'> | undefined;
 }
 
 const ATTRIBUTES_FILE = '.gitattributes';
 // A line for each file of the largest repositories.
 const ATTRIBUTES_BYTES_MAX: number = 4 * 1024 * 1024;
-// What file managers, NAS boxes and editors leave in folders.
+// What file managers, NAS boxes and editors leave behind in folders.
 const CLUTTER =
   /(^|\/)((eh)?thumbs(_vista)?\.db|desktop\.ini|Icon\r|@eaDir|__MACOSX|\$RECYCLE\.BIN|#[^/]*|~\$[^/]*)(\/|$)|(~|\.(bak|swp|tmp|orig)|Zone\.Identifier)$/i;
 
@@ -222,7 +222,7 @@ class Publication {
     try {
       return await this.#target.list(this.#signal);
     } catch (error) {
-      // It cannot be reached, or the user wants no connection.
+      // It cannot be reached, or the user asked to stay offline.
       const isAway =
         error instanceof FaultError &&
         isOneOf(error.kind, [handledFaults.hubUnreachable, handledFaults.hubOffline]);
@@ -254,7 +254,10 @@ class Publication {
     return planned;
   }
 
-  /** Checks the card, and fills in the repository. One of an earlier version is signed as a whole, and stays. */
+  /**
+   * Checks the card, and fills in the repository. A card from an earlier version is signed as a whole, and is
+   * left unchanged.
+   */
   async #withCard(
     files: readonly SentFile[],
     lock: PureLock | undefined,

@@ -1,4 +1,4 @@
-/** Put Ollama: writes the files that Ollama takes from a repository (release/card/ollama-files.ts). */
+/** Writes the files that Ollama reads from a repository (release/card/ollama-files.ts). */
 
 import type { Report } from '../../../proto/events/events.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
@@ -20,7 +20,7 @@ interface OllamaPlace {
   readonly report: Report;
 }
 
-/** A file of the same name that quantd has not written goes beside the folder. */
+/** A file of the same name that quantd has not written is moved next to the folder. */
 export async function putOllama(
   model: Model,
   { folder, place, existing, report }: OllamaPlace,

@@ -1,5 +1,5 @@
 /**
- * Rebuilders: counts the keys that signed a release after making it again.
+ * Counts the keys that signed a release after reproducing it.
  *
  *   files from others ──▶ readGiven, before the run ──▶ their lines
  *   rebuilt.ndjson of the folder + these lines ──▶ gatherClaims ──▶ lines, each key once

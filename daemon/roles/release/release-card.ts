@@ -1,7 +1,7 @@
 /**
- * Release card: writes README.md, and keeps what its maker has written there.
+ * Writes README.md, preserving what the publisher has written there.
  *
- *   lock, model, --card, the README.md that is there ──▶ putCard ──▶ README.md, picture, digest of the section
+ *   lock, model, --card, the README.md that is there ──▶ putCard ──▶ README.md, chart, digest of the section
  */
 
 import { markdownText } from '../../../proto/encoding/escape.ts';
@@ -50,11 +50,11 @@ type CardPorts = Pick<RunPorts, 'openFile' | 'parseYaml' | 'openTemplate' | 'sha
   readonly openFolder: (directory: string) => FolderFiles;
 };
 
-// The head as quantd last made it, which tells the maker's edits from ours.
+// The front matter as quantd last wrote it, to tell the publisher's edits from ours.
 const MADE_HEAD_FILE = '.quantd/card-head.yaml';
 
-/** Reads `--card`, before the run. @throws FaultError if it is no text, or a hub would refuse its head */
-export async function readOwnWords(
+/** Reads `--card`, before the run. @throws FaultError if it is not text, or a hub would reject its front matter */
+export async function readOwnCard(
   { card }: ReleaseRequest,
   ports: CardPorts,
 ): Promise<CardParts | undefined> {
@@ -157,7 +157,7 @@ export async function putCard(
   return sectionDigest(section, ports.sha256);
 }
 
-/** The card in the folder. If words in it will be lost, a copy goes beside the folder. */
+/** The card in the folder. If any of its text will be lost, a copy is saved next to the folder. */
 async function editedCard(
   { folder, place, existing, own, report }: CardPlace,
   { openFolder, sha256 }: CardPorts,
@@ -177,7 +177,7 @@ async function editedCard(
     const text = `replaced text in ${CARD_FILE}: the old card is in ${place}.private/${file}`;
     report({ type: 'notice', text });
   }
-  // Without marks nobody can tell the maker's words from old tables.
+  // Without markers, the publisher's text cannot be told from old tables.
   return section === undefined ? undefined : parts;
 }
 

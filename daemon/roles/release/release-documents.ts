@@ -1,5 +1,5 @@
 /**
- * Release documents: reads and compares the small files of a release, before any large one.
+ * Reads and compares the small files of a release, before any large one.
  *
  *   ReleaseFolder ──▶ lockfile, signature, SHA256SUMS ──▶ Documents: what every file should be
  */
@@ -54,7 +54,7 @@ export async function readDocuments(
   return { findings, lock, signer: checked.signer, sums };
 }
 
-/** A small file; undefined if it is missing, which is no finding, or unreadable. */
+/** A small file; undefined if it is missing, which is not a finding, or unreadable. */
 export async function readWhole(
   folder: ReleaseFolder,
   file: string,

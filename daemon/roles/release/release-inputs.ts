@@ -1,5 +1,5 @@
 /**
- * Release inputs: files that a release copies from its source and from the user.
+ * Copies files from the source and from the user into a release.
  *
  *   source, texts, matrix ──▶ ReleaseInputs ──▶ copies in the folder, and their lines in the lockfile
  */
@@ -28,9 +28,9 @@ export interface InputPorts
   readonly openFolder: (directory: string) => FolderFiles;
 }
 
-// Licences have some pages; the Hub shows no longer card.
+// Licences are a few pages long; the Hub does not show a longer card.
 const TEXT_BYTES_MAX = 4 * 1024 * 1024;
-// The matrices of the largest models and the exports of chats have some hundred megabytes.
+// The matrices of the largest models and chat exports are a few hundred megabytes.
 const GIVEN_BYTES_MAX = 2 * 1024 * 1024 * 1024 - 1;
 const LICENSE_FILES = ['LICENSE', 'LICENSE.txt', 'LICENSE.md', 'COPYING'];
 const MANIFEST_FILE = 'calibration/MANIFEST.json';
@@ -102,31 +102,31 @@ export class ReleaseInputs {
   }
 
   /**
-   * Copies the texts unless they are private, and writes how they were cut.
+   * Copies the texts unless they are private, and writes how they were chunked.
    * @throws FaultError changed if a text has changed since the measurement
    */
   async putTexts(
     request: ReleaseRequest['calibration'],
-    told: EventOf<'calibration'> | undefined,
+    reported: EventOf<'calibration'> | undefined,
     folder: DigestedFolder,
   ): Promise<LockedCalibration | undefined> {
-    if (request === undefined || told === undefined) return undefined;
+    if (request === undefined || reported === undefined) return undefined;
     const paths = request.default
       ? [`${this.#ports.textDirectory}/${defaultDataset(request)}`]
       : request.files.map(({ path }) => path);
     const isPrivate = !this.#isNamed && !request.default;
-    const names = datasetsOf(told.files, !isPrivate);
-    const chat = told.files.every((text) => text.chat);
+    const names = datasetsOf(reported.files, !isPrivate);
+    const chat = reported.files.every((text) => text.chat);
     const formOf = (text: CalibrationFile) => (text.chat === chat ? {} : { chat: text.chat });
-    const privateTexts = told.files.map((text, index) => {
+    const privateTexts = reported.files.map((text, index) => {
       const { sha256, bytes, tokens, chunks } = text;
       return { name: names[index] ?? '', bytes, sha256, tokens, chunks, ...formOf(text) };
     });
-    for (const [index, { sha256 }] of isPrivate ? told.files.entries() : []) {
+    for (const [index, { sha256 }] of isPrivate ? reported.files.entries() : []) {
       await rememberText(sha256, paths[index] ?? '', this.#ports);
     }
     const texts: LockedCalibration['texts'] = [];
-    for (const [index, text] of isPrivate ? [] : told.files.entries()) {
+    for (const [index, text] of isPrivate ? [] : reported.files.entries()) {
       const { name, sha256, bytes, tokens, chunks } = text;
       const file = `calibration/${name}`;
       const found = await this.#givenFile(paths[index] ?? '');
@@ -139,9 +139,9 @@ export class ReleaseInputs {
 
     const manifest: LockedCalibration = {
       contract: CONTRACT,
-      chunks: told.chunks,
-      chunkTokens: told.chunkTokens,
-      tokens: told.sha256,
+      chunks: reported.chunks,
+      chunkTokens: reported.chunkTokens,
+      tokens: reported.sha256,
       texts,
       ...(isPrivate ? { privateTexts } : {}),
       options: { ...calibrationOptions(request), chat },
@@ -181,7 +181,7 @@ export class ReleaseInputs {
     return [...textFilesOf(previous ?? {}), ...given];
   }
 
-  /** Puts those that do not belong to the release beside its folder: nobody else may have them. */
+  /** Moves files that are not part of the release next to its folder: they may be the only copies. */
   async setAside(previous: readonly string[], lock: PureLock, place: string): Promise<void> {
     const { openFolder } = this.#ports;
     const [folder, aside] = [openFolder(place), openFolder(`${place}.private`)];

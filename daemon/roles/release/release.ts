@@ -1,10 +1,10 @@
 /**
- * Release: makes a folder that is ready to upload, with everything that a rebuild needs.
+ * Builds a folder that is ready to upload, with everything needed to reproduce it.
  *
  *   ReleaseRequest ──▶ run.ts makes the outputs ──▶ digests of every tensor ──▶ card, lockfile, …
  *
- * The lockfile is written last and signed: a folder without one is unfinished, and the same command
- * continues it. Outputs may stay on other machines. Read next: core/release/lock.ts; docs/release.md.
+ * The lockfile is written last and signed: a folder without one is unfinished, and the same command resumes it.
+ * Outputs may stay on other machines. Read next: core/release/lock.ts; docs/release.md.
  */
 
 import type { Build } from '../../../proto/build.ts';
@@ -62,7 +62,7 @@ import { type ExistingPorts, joinExisting } from './existing-release.ts';
 import { gatherComparisons } from './gather-comparisons.ts';
 import { putOllama } from './put-ollama.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
-import { putCard, readOwnWords, readSourceCard } from './release-card.ts';
+import { putCard, readOwnCard, readSourceCard } from './release-card.ts';
 import { checkNames, type InputPorts, ReleaseInputs } from './release-inputs.ts';
 import { RemoteOutputReader } from './remote-output-reader.ts';
 import { scoreOutputs } from './score-outputs.ts';
@@ -75,7 +75,7 @@ export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {
   readonly verify: Verify;
 }
 
-// Lockfile, signature, digests, attestations, the maker's claim, README.md and REPRODUCE.md.
+// Lockfile, signature, digests, attestations, the publisher's claim, README.md and REPRODUCE.md.
 const RUN_FILES = 7;
 // The Hub refuses files above 50 GB, and recommends parts of at most 20.
 const HUB_PARTS = { splitMaxBytes: 20_000_000_000, splitAboveBytes: 45_000_000_000 } as const;
@@ -98,7 +98,7 @@ export interface PreviousRelease {
   readonly isNamed: boolean;
 }
 
-/** @throws FaultError if the run cannot end; the same command continues */
+/** @throws FaultError if the run cannot finish; the same command resumes */
 export async function release(
   asked: ReleaseRequest,
   ports: ReleasePorts,
@@ -111,7 +111,7 @@ export async function release(
   if (isNamed) checkNames(request, ports);
   const key = await ports.identity();
   const given = await readGiven(request, ports);
-  const own = await readOwnWords(request, ports);
+  const own = await readOwnCard(request, ports);
   const producer = new ReleaseProducer(request, ports, {
     report,
     drain,
@@ -212,12 +212,12 @@ class ReleaseProducer {
     if (event.type === 'perplexity') this.#perplexity = event;
     if (event.type === 'imatrix') this.#imatrix = event;
     if (event.type === 'output') this.#digests.set(event.file, event.sha256);
-    // From its plan on, a run that resumes overwrites nothing. The head's turn comes much later.
+    // Once it has a plan, a resumed run overwrites nothing. The head is built much later.
     if (event.type === 'plan' && this.#head !== undefined && !this.quantize.dryRun) {
       this.#cleared = clearHead(this.#head, this.#ports);
     }
-    const told = event.type === 'estimate' ? withScoring(event) : event;
-    this.#making.report(withHead(told, this.#head));
+    const reported = event.type === 'estimate' ? withScoring(event) : event;
+    this.#making.report(withHead(reported, this.#head));
   }
 
   choosePlace(name: string, previousNames: readonly string[]): OutputPlaces {
@@ -229,7 +229,7 @@ class ReleaseProducer {
     return { place, previous };
   }
 
-  /** A release that is made again has all it needs in its lockfile. */
+  /** A release that is reproduced has all it needs in its lockfile. */
   async complete(place: string, described: DescribedSource): Promise<QuantizeRequest> {
     const { previous, report, drain } = this.#making;
     this.#head = await planHead(this.#request, { described, place }, this.#ports, this.#making);
@@ -440,8 +440,8 @@ class ReleaseProducer {
     assert(log !== undefined, 'outputs have a place before they are made');
     const { text, missing } = await log.text(plan);
     if (missing > 0) {
-      const told = `${missing} units were computed earlier, and their signatures are no longer available`;
-      this.#making.report({ type: 'notice', text: told });
+      const reported = `${missing} units were computed earlier, and their signatures are no longer available`;
+      this.#making.report({ type: 'notice', text: reported });
     }
     return text;
   }

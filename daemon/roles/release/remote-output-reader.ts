@@ -1,5 +1,5 @@
 /**
- * Left reader: reads a sealed output on another machine, without storing it.
+ * Reads a sealed output on another machine without storing it.
  *
  *   RemoteOutput, offset ──▶ read ──▶ bytes, pulled from its machine
  *
@@ -16,7 +16,7 @@ import { retry } from '../shared/retry.ts';
 import { waitForPeers } from '../shared/wait-for-peers.ts';
 
 export interface RemoteOutputPorts {
-  /** Undefined if the daemon belongs to no cluster. */
+  /** Undefined if the daemon is not in a cluster. */
   readonly network: Pick<Network, 'pull' | 'peers'> | undefined;
   readonly clock: Pick<Clock, 'after'>;
 }

@@ -1,5 +1,5 @@
 /**
- * Left outputs: files of a release that are on other machines, by the record in its folder.
+ * Finds the files of a release that are on other machines, using the record in its folder.
  *
  *   folder, lockfile ──▶ readRemoteOutputs ──▶ RemoteFile: its digest, its machine, and a reader
  */

@@ -1,7 +1,7 @@
 /**
- * Reproduce: makes a release again from its lockfile, on any machines, and compares it.
+ * Rebuilds a release from its lockfile, on any machines, and compares the result.
  *
- *   ReproduceRequest ──▶ inputs compared ──▶ release.ts makes it again ──▶ every byte compared
+ *   ReproduceRequest ──▶ inputs compared ──▶ release.ts rebuilds it ──▶ every byte compared
  *
  * The folder of the result stays until the comparison has ended, so that the same command can resume.
  */
@@ -56,7 +56,7 @@ const ID_DIGITS = 8;
 
 /**
  * @throws FaultError for the first input that differs; notReproduced if the result differs; other
- *   faults stop the run, and the same command continues it
+ *   faults stop the run, and the same command resumes it
  */
 export async function reproduce(
   request: ReproduceRequest,
@@ -127,7 +127,7 @@ function notReproduced(faults: readonly Finding[]): FaultError {
   });
 }
 
-/** Signs that the same files came out, if the user wants that and they did. */
+/** Signs an attestation that the files match, if they do and the user asked for it. */
 async function attest(
   lock: PureLock,
   made: { request: ReproduceRequest; isSame: boolean; hasOtherHeaders: boolean },
@@ -149,7 +149,7 @@ async function attest(
   return { attested: path };
 }
 
-/** A wrong signature ends the command; a missing one is a warning. */
+/** A wrong signature fails the command; a missing one is a warning. */
 async function readSigned(
   folder: ReleaseFolder,
   verify: Verify,
@@ -299,7 +299,7 @@ async function compare(
   const tell = (found: readonly Finding[]): void => {
     findings.push(...found);
   };
-  // Outputs with headers of other rules have the same tensors, as was just compared.
+  // Outputs whose headers followed different rules have the same tensors, as was just compared.
   const wanted = pureFiles({ ...lock, outputs: again.lock.outputs }).filter(
     ({ file }) => !reworded.has(file),
   );

@@ -1,4 +1,4 @@
-/** Score outputs: gives the outputs of a release their scores, on whatever machines they lie. */
+/** Scores the outputs of a release, on whichever machines they are. */
 
 import { exitCodes, FaultError, isOneOf } from '../../../proto/fault.ts';
 import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
@@ -84,7 +84,7 @@ export async function scoreOutputs(
   }
 }
 
-/** All that decides the score of the output with these files. */
+/** Everything that determines the score of the output with these files. */
 function inputsOf(
   { quantd, source, wishes: options, outputs }: Lock,
   files: readonly string[],
@@ -98,7 +98,7 @@ function inputsOf(
   ]);
 }
 
-/** Faults of config, tensors, metadata, purpose and vocabulary: every machine finds the same, at any time. */
+/** Errors in the config, tensors, metadata, purpose or vocabulary: the same on every machine, every time. */
 const OF_THE_MODEL = [
   ...[checkpointFaults, modelFaults, ggufModelFaults].flatMap(Object.values),
   ...[scoreFaults.unscorable, calibrationFaults.vocabulary, handledFaults.badTemplate],

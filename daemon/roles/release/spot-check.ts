@@ -1,5 +1,5 @@
 /**
- * Spot check: makes some blocks of a release again from the source, and compares them.
+ * Recomputes a sample of a release's blocks from the source, and compares them.
  *
  *   Plan + seed ──▶ some extents of some outputs ──▶ TaskRunner ──▶ bytes of the release ──▶ findings
  */
@@ -36,7 +36,7 @@ interface SpotParts {
   readonly moments?: GramCache;
 }
 
-/** A task, and the extents of it that are made again. */
+/** A task, and the extents of it that are recomputed. */
 interface Spot {
   readonly task: Task;
   /** By index in the task: the outputs that are compared. */
@@ -77,7 +77,7 @@ export async function spotCheck(
   return { report: { groups, bytes, seed }, findings };
 }
 
-/** Row groups of outputs, each as likely; a task for several outputs is made once. */
+/** Row groups of outputs, chosen uniformly; a task for several outputs is made once. */
 function chooseSpots({ plan, tensors, moments }: SpotParts, count: number, seed: number): Spot[] {
   const refined = plan.tasks.flatMap(({ extents }) => extents.filter((each) => each.isRefined));
   const leftOut = new Set(moments === undefined ? refined.map(({ unit }) => unit) : []);

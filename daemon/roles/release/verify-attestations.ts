@@ -1,5 +1,5 @@
 /**
- * Verify attestations: checks every signature of attestations.ndjson, and notes who signed which unit.
+ * Checks every signature of attestations.ndjson, and notes who signed which unit.
  *
  *   ReleaseFolder ──▶ lines ──▶ Attested, findings
  */
@@ -17,7 +17,7 @@ import { asFinding, readWhole } from './release-documents.ts';
 /** By unit id: the SHA-256 that was signed, in hex, and the signers. */
 export type Attested = ReadonlyMap<string, { readonly digest: string; readonly peer: string }>;
 
-// Takes some ten milliseconds; then other work gets its turn.
+// Takes tens of milliseconds; then other work gets to run.
 const LINES_AT_ONCE = 64;
 
 export async function verifyAttestations(

@@ -1,7 +1,7 @@
 /**
- * Verify file: reads one file of a release once, and checks everything that is known of it.
+ * Reads one file of a release once, and checks everything that is known of it.
  *
- *   ExpectedFile ──▶ strict header ──▶ pieces, hashed in one reading ──▶ FileChecked
+ *   ExpectedFile ──▶ strict header ──▶ pieces, hashed in one pass ──▶ FileChecked
  */
 
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
@@ -161,11 +161,11 @@ class Checking {
   async #readThrough(gguf: GgufFile | undefined): Promise<string> {
     const { file, output } = this.#expected;
     const wanted = output === undefined ? undefined : wantedOf(output);
-    let isTold = this.#findings.some(({ kind }) => kind === releaseFaults.wrongSize);
+    let isReported = this.#findings.some(({ kind }) => kind === releaseFaults.wrongSize);
     const onPieces = (pieces: readonly Piece[], digests: readonly Uint8Array[]): void => {
       const wrong = comparePieces(file, pieces, digests, wanted, this.#sha256);
       this.#findings.push(...wrong);
-      isTold ||= wrong.length > 0;
+      isReported ||= wrong.length > 0;
     };
     const digest =
       gguf === undefined
@@ -175,7 +175,7 @@ class Checking {
             onPieces,
           });
     const sha256 = hex(digest);
-    if (!isTold) this.#compareWhole(sha256);
+    if (!isReported) this.#compareWhole(sha256);
     return sha256;
   }
 

@@ -1,5 +1,5 @@
 /**
- * Verify release: checks whether a folder is the release that its lockfile describes, without a network.
+ * Checks whether a folder is the release that its lockfile describes, without a network.
  *
  *   VerifyRequest ──▶ documents ──▶ every file, read once ──▶ spot check ──▶ findings, VerifyReport
  *
@@ -107,7 +107,7 @@ class Verification {
     const startMs = clock.now();
     const folder = await openRelease(this.#request.release);
     const { source: path } = this.#request;
-    // Opened first: without the source the check cannot end.
+    // Opened first: without the source the check cannot finish.
     const source = path === undefined ? undefined : await openSource(path, this.#request);
     try {
       await this.#verify(folder, source);
@@ -218,7 +218,7 @@ class Verification {
     return attested;
   }
 
-  /** The number of other keys that have made the release again. */
+  /** The number of other keys that have reproduced the release. */
   async #rebuilt(
     folder: ReleaseFolder,
     { lock, signer }: Documents,
@@ -251,7 +251,7 @@ class Verification {
     return planned;
   }
 
-  /** Names the keys that differ in headers of other rules. */
+  /** Names the keys that differ in headers written under different rules. */
   async #reportHeaders(
     folder: ReleaseFolder,
     { outputs }: PlannedAgain,
@@ -330,7 +330,7 @@ async function differingKeys(
   return found === undefined ? [] : otherKeys(found, planned.gguf);
 }
 
-/** Whether the blocks cannot be found at their place. */
+/** Whether the blocks cannot be found at their offsets. */
 function isMisplaced(code: string): boolean {
   const { otherTensors, badGguf } = releaseFaults;
   return code === otherTensors.code || code === badGguf.code;

@@ -1,5 +1,5 @@
 /**
- * Clean: deletes what earlier runs have left in the data directory.
+ * Deletes what earlier runs have left in the data directory.
  *
  *   CleanRequest + HeldData ──▶ is it still needed? ──▶ deleted, or only listed
  *

@@ -1,11 +1,10 @@
 /**
- * Copy GGUF: writes files whose tensors SOURCE has already, and copies them unchanged.
+ * Writes GGUFs whose tensors are copied unchanged from SOURCE.
  *
  *   CopiedFile[] + Source ──▶ <file>.part + journal ──▶ re-read against the digests ──▶ <file>
  *
- * assembler.ts writes the outputs. A restart continues what an earlier run has written,
- * but the ids do not cover the source's content: so each extent is compared with the source
- * before it counts.
+ * assembler.ts writes the outputs. A restart resumes from what an earlier run has written, but the ids do not
+ * cover the source's content: so each extent is compared with the source before it counts.
  */
 
 import type { Report } from '../../../proto/events/events.ts';
@@ -56,7 +55,7 @@ export interface CopyOutcome {
 
 /**
  * Writes the files; each gets its name after it has been read back.
- * @throws FaultError or the reason of `drain`; the same request continues unfinished files
+ * @throws FaultError or the reason of `drain`; the same request resumes unfinished files
  */
 export async function copyGguf(
   copy: Copy,
@@ -124,7 +123,7 @@ class Copying {
     const replaced = await this.#examine(outputs);
     const sourceBytes = sum(files.flatMap(({ extents }) => extents));
     this.#progress.begin('copy', sourceBytes);
-    // One after the other: there may be many parts, but few files can be open.
+    // One at a time: there may be many parts, but few files can be open.
     for (const [index, output] of outputs.entries()) {
       const assembler = await this.#open(output, replaced[index] === true);
       await this.#copyExtents(assembler, output, [...output.extents.keys()]).finally(() =>
@@ -145,8 +144,8 @@ class Copying {
   }
 
   /**
-   * Refuses files in the way and too little room, before anything is written.
-   * Returns for each output whether an existing file has to be removed.
+   * Refuses files in the way and too little space, before anything is written. Returns for each output whether
+   * an existing file has to be removed.
    */
   async #examine(outputs: readonly CopyOutput[]): Promise<boolean[]> {
     const found: Found[] = [];
@@ -261,7 +260,7 @@ class Copying {
   }
 }
 
-/** An existing file in the place of an output. */
+/** An existing file at the path of an output. */
 interface Found {
   readonly hasToGo: boolean;
   readonly bytesNeeded: number;

@@ -1,5 +1,5 @@
 /**
- * Costs: measures where a run's time goes, around the ports, so that no role knows of it.
+ * Measures where a run's time goes by wrapping the ports, so that no role has to know about it.
  *
  *   RunPorts ──▶ Costs.ports ──▶ run ──▶ RunEvents ──▶ Costs.complete ──▶ `done` with its costs
  */

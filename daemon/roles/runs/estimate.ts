@@ -1,5 +1,5 @@
 /**
- * Estimate: collects what machines offer and how fast this one is, for the estimate of a plan.
+ * Collects what machines offer and how fast this one is, for the estimate of a plan.
  *
  *   Plan + offers + short measurements ──▶ estimateRun ──▶ the event `estimate`
  *
@@ -105,7 +105,7 @@ function offersOf(
 ): EstimateOffer[] {
   const cluster = network();
   const local = localOffer(offer);
-  // The daemon of a single command has not timed itself, since nobody compares it with others.
+  // The daemon of a single command has not benchmarked itself, since it is never compared with others.
   const isAlone = cluster === undefined && local.speed > 0;
   const speed = isAlone ? costs.speed : local.speed;
   const multiplicationsPerSecond = isAlone
@@ -194,7 +194,7 @@ async function measuringOf(
     ),
     mayCut: (boundary) => measured.boundaries[boundary] !== undefined,
     stageRam: (from, to, threads) => stageRam(measured, { from, to }, calibration.chunks, threads),
-    // Where the weights are not here yet, made-up ones tell nearly the same.
+    // Where the weights are not here yet, synthetic ones give nearly the same result.
     multiplicationsPerSecond: (await matmulSpeed(forward, place, ports)) ?? LAYER_SHARE * speed,
     speed,
     replicas,

@@ -1,4 +1,4 @@
-/** Forecast: the estimate of `quantd plan`, from which the time left of a real run starts. */
+/** Computes the `quantd plan` estimate, which is a real run's initial time remaining. */
 
 import { estimateRun, withScoring } from '../../core/estimate/estimate-run.ts';
 import { taskSeconds } from '../../core/estimate/request.ts';
@@ -13,7 +13,7 @@ import { type EstimatedRun, estimateRequest } from './estimate.ts';
 import { isSearched, mixingOf } from './preflight.ts';
 import type { Run } from './run-ports.ts';
 
-// Timing the machine takes longer than quantizing a smaller source.
+// Benchmarking the machine takes longer than quantizing a smaller source.
 const SOURCE_BYTES_MIN = 32 * 1024 * 1024;
 
 /** Only the first call of a run counts. */
@@ -37,7 +37,7 @@ export async function forecast(
   };
   const plan = planRun({ ...wanted, sha256, selfTests, order: 'source', fileDigests });
   const [startMs, spent] = [clock.now(), spentSeconds().process];
-  // Timing needs a file. A full disk costs the time left, not the run.
+  // Benchmarking needs a file. A full disk only loses the time remaining; the run continues.
   const request = await estimateRequest({ ...run, outputs, plan, calibration }).catch(
     () => undefined,
   );

@@ -1,5 +1,5 @@
 /**
- * Make imatrix: measures or merges an importance matrix and writes it to a file.
+ * Measures or merges an importance matrix and writes it to a file.
  *
  *   MakeImatrixRequest ──▶ measured, read from files, or both added ──▶ .gguf or .dat
  */
@@ -25,7 +25,7 @@ import { keepDefaultText } from './previous-calibration.ts';
 import type { RunContext, RunPorts } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 
-/** @throws FaultError if the run cannot end; the same request continues the measurement */
+/** @throws FaultError if the run cannot finish; the same request resumes the measurement */
 export async function makeImatrix(
   request: MakeImatrixRequest,
   ports: RunPorts,

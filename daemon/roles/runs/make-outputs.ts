@@ -1,5 +1,5 @@
 /**
- * Make outputs: opens the outputs of a plan, has their missing blocks made, and seals them.
+ * Opens the outputs of a plan, has their missing blocks computed, and seals them.
  *
  *   PlannedRun ──▶ an assembler for each output ──▶ Coordinator ──▶ sealed; collected, or left where they are
  */

@@ -1,4 +1,4 @@
-/** Matrix advice: tells who quantizes to few bits without an importance matrix how long one would take. */
+/** Tells a user who quantizes to few bits without an importance matrix how long computing one would take. */
 
 import { FaultError } from '../../../proto/fault.ts';
 import { blockTypes } from '../../core/gguf/block-types.ts';
@@ -7,7 +7,7 @@ import { LAYER_SHARE } from '../shared/benchmark-matmul.ts';
 import { isWorking } from '../shared/offers.ts';
 import type { PlannedRun } from './run-ports.ts';
 
-// From here on little error is left to take away.
+// From this bit width up, there is little error left to remove.
 const BITS_ENOUGH = 6;
 // Of the default text, with usual vocabularies.
 const TOKENS = 70 * 512;
@@ -28,7 +28,7 @@ export async function adviseMatrix(run: PlannedRun): Promise<void> {
       0,
     );
     const others = ports.network()?.peers().filter(isWorking) ?? [];
-    // The benchmark needs a file. A full disk costs the advice, not the finished run.
+    // The benchmark needs a file. A full disk only loses the advice; the run still succeeds.
     const own = await ports.multiplicationsPerSecond().catch(() => undefined);
     if (own === undefined) return;
     const speed = others.reduce((sum, { hello }) => sum + hello.multiplicationsPerSecond, own);

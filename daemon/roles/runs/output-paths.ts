@@ -1,8 +1,8 @@
 /**
- * Output places: the directory of a run's outputs, and those where earlier versions, which named the
- * model otherwise, would have put them.
+ * Finds the directory of a run's outputs, and those that earlier versions, which named models differently,
+ * would have used.
  *
- *   request, source ──▶ placesOf ──▶ directory, former directories ──▶ placesInUse ──▶ those with outputs
+ *   request, source ──▶ placesOf ──▶ directory, previous directories ──▶ placesInUse ──▶ those with outputs
  */
 
 import type { OutputRequest } from '../../core/plan/plan.ts';
@@ -31,13 +31,13 @@ export function placesOf(
   return { previousNames: names, ...(choose?.(name, names) ?? { place: own, previous: [] }) };
 }
 
-/** The former directories that have any of the outputs, finished or not. */
+/** The previous directories that have any of the outputs, finished or not. */
 export async function placesInUse(
   { previous }: Pick<OutputPlaces, 'previous'>,
   outputs: readonly Pick<OutputRequest, 'previousFiles'>[],
   { freeSpaceOf }: Pick<RunPorts, 'freeSpaceOf'>,
 ): Promise<readonly string[]> {
   const files = outputs.flatMap(({ previousFiles = [] }) => previousFiles);
-  const rooms = await Promise.all(previous.map((place) => freeSpaceOf(place, files)));
-  return previous.filter((_, index) => (rooms[index]?.allocatedBytes ?? 0) > 0);
+  const spaces = await Promise.all(previous.map((place) => freeSpaceOf(place, files)));
+  return previous.filter((_, index) => (spaces[index]?.allocatedBytes ?? 0) > 0);
 }

@@ -1,8 +1,8 @@
 /**
- * Check first: refuses a run that could not end, before anything takes long.
+ * Rejects a run that could not finish, before any slow step.
  *
  *   outputs as they will be ──▶ preflight ──▶ may they be written there, is another run's file in the way,
- *                                              is there room for them and all else that the run writes
+ *                                              is there space for them and all else that the run writes
  *
  * A run that passes may still be refused later: existing outputs are compared completely once the
  * importance is known. Read next: run-importance.ts.

@@ -1,5 +1,5 @@
 /**
- * Kept calibration: a repeated command keeps the calibration of the matrix that it has made.
+ * Makes a repeated command keep the calibration of the imatrix that it produced earlier.
  *
  * Two options changed their meaning after 0.2.0: `--calibration default` became another text, and data sets
  * (conversations, later CSV too) are no longer measured as plain text. `--overwrite` measures with today's meaning.

@@ -1,5 +1,5 @@
 /**
- * Recipes: reports what a recipe would make, and has the built-in ones.
+ * Reports what a recipe would produce, and lists the built-in recipes.
  *
  *   RecipeCheckRequest ──▶ checkRecipe ──▶ RecipeReport
  *   ChooseRequest ──▶ choose ──▶ ChoiceReport
@@ -104,12 +104,12 @@ export async function checkRecipe(
   const { recipe, unusedMixes } = reading;
   const { name, calibration } = plainRecipe(recipe);
   const warnings = unusedMixes.map((mix) => `no output uses the mix ${mix}`);
-  const told = { warnings, faults, file };
+  const findings = { warnings, faults, file };
   const outputs =
     source === undefined
       ? recipe.outputs.map((output) => outputReport(output))
-      : await planAll(recipe, await describe({ source, hub }, ports, signal), ports, told);
-  return { ...told, outputs, digest: recipeDigest(recipe, ports.sha256), name, calibration };
+      : await planAll(recipe, await describe({ source, hub }, ports, signal), ports, findings);
+  return { ...findings, outputs, digest: recipeDigest(recipe, ports.sha256), name, calibration };
 }
 
 /** Collects the findings for the report. */
@@ -123,20 +123,20 @@ async function planAll(
   recipe: Recipe,
   described: DescribedSource,
   ports: RecipesPorts,
-  told: Findings,
+  findings: Findings,
 ): Promise<RecipeOutputReport[]> {
   if (recipe.calibration === undefined) {
-    told.warnings.push(
+    findings.warnings.push(
       'these are the types without an importance matrix; with one, some of them differ',
     );
   }
-  const importance = await attempt(told.faults, () => importanceOf(recipe, described, ports));
+  const importance = await attempt(findings.faults, () => importanceOf(recipe, described, ports));
   const reports: RecipeOutputReport[] = [];
   for (const [index, output] of recipe.outputs.entries()) {
-    const place = { file: told.file, key: `output[${index}]` };
+    const place = { file: findings.file, key: `output[${index}]` };
     const planned = await attempt(
-      told.faults,
-      async () => plannedOutput(output, described, importance, told),
+      findings.faults,
+      async () => plannedOutput(output, described, importance, findings),
       place,
     );
     reports.push(outputReport(output, planned));
@@ -243,7 +243,7 @@ function outputReport(
   };
 }
 
-/** Catches the fault of `work`, and adds the place if the fault names none. */
+/** Catches the fault of `work`, and adds the location if the fault names none. */
 async function attempt<T>(
   faults: FaultMessage[],
   work: () => Promise<T>,

@@ -1,5 +1,5 @@
 /**
- * Rewrite GGUF: splits, merges and retouches GGUFs, and copies their tensors.
+ * Splits, merges and retouches GGUFs, and copies their tensors.
  *
  *   GgufRequest ──▶ headers of SOURCE ──▶ CopiedFile[] ──▶ copyGguf ──▶ RunEvents
  *
@@ -57,8 +57,8 @@ export function isGgufRequest(request: RunRequest): request is GgufRequest {
 }
 
 /**
- * Carries out the request; resolves when every file has its name.
- * @throws FaultError if the run cannot end; the same request continues unfinished files
+ * Executes the request; resolves when every file has its name.
+ * @throws FaultError if the run cannot finish; the same request resumes unfinished files
  */
 export async function rewriteGguf(
   request: GgufRequest,
@@ -89,7 +89,7 @@ export async function rewriteGguf(
       peers: [],
     });
   } catch (error) {
-    // Finished work is kept; a read that was called off is not a fault.
+    // Finished work is kept; a read that was cancelled is not a fault.
     if (!drain.aborted || error instanceof FaultError) throw error;
     throw new FaultError(runFaults.interrupted, {}, { cause: error });
   } finally {
@@ -136,7 +136,7 @@ function splitOf(request: SplitRequest, part: GgufPart, ports: RewritePorts): Re
       ? { of: 'tensors', most: maxTensors ?? PART_TENSORS_DEFAULT }
       : { of: 'bytes', most: maxBytes };
   const { directory, file: stem } = ports.splitPath(request.out);
-  // Parts are named by this and a number, so it must be able to begin a file name.
+  // Parts are named by this and a number, so it must be a valid file name prefix.
   if (stem === '' || stem === '.' || stem === '..') {
     throw new FaultError(rewriteFaults.badPrefix, { file: request.out });
   }
@@ -193,7 +193,7 @@ function rewriteOf(source: string, directory: string, files: readonly CopiedFile
   return { source, directory, files, changes: [], notices: [], inPlace: false, isIdle: false };
 }
 
-// Some fifty times the longest template in use.
+// About fifty times the longest template in use.
 const TEMPLATE_BYTES_MAX = 2 ** 20;
 
 async function readTemplate(path: string, { openFile }: RewritePorts): Promise<string> {

@@ -1,5 +1,5 @@
 /**
- * Run importance: reads or measures the importance matrix for the outputs of a run.
+ * Reads or measures the importance matrix for the outputs of a run.
  *
  *   QuantizeRequest ──▶ openImatrix, or measureSource + writeImatrix ──▶ Weighed  (read next: run.ts)
  */
@@ -34,7 +34,7 @@ export interface Weighed {
   readonly importance: Importance | undefined;
   readonly measured?: Measured;
   readonly moments?: GramStore;
-  /** In a dry run, the moments that would be measured. */
+  /** In a dry run, the Gram matrices that would be measured. */
   readonly unmeasured?: readonly LockedGram[];
   /** In a dry run, the calibration that would be measured. */
   readonly calibration?: EstimatedRun['calibration'];
@@ -63,15 +63,15 @@ export async function importanceOf(run: Run): Promise<Weighed> {
     return { importance, unmeasured, calibration: { request: calibration, chunks } };
   }
   const calibrated = { ...request, calibration };
-  // A search sends the weights to the machines anew, from a source that is all here.
+  // A search sends the weights to the machines again, from a source that is all here.
   const goesOn = !isSearched(request);
   const context = { report, progress, drain, goesOn };
   const matrices = ports.offloading?.matrices;
-  // A run that begins again finds its own file, which may have withdrawn sums.
+  // A run that starts again finds its own file, which may have withdrawn sums.
   const overwrite = request.overwrite || (matrices?.size ?? 0) > 0;
   const file = matrixName(described.name);
   const into = { directory: place, file, format: 'gguf', overwrite } as const;
-  // The outputs as they will be; only the numbers of their importance are still unknown.
+  // The outputs as they will be; only the values of their imatrix are still unknown.
   const blank = unmeasuredMatrix(described, calibration, NO_TEXT);
   const unmeasured = await use(blank, request, described, ports);
   const parts = await checkWith(run, unmeasured);
@@ -115,7 +115,7 @@ async function given(
     described.model.tensors,
     ports,
   );
-  // A tool whose header is wanted writes the names.
+  // The tool whose header is being imitated writes the names.
   const isNamed = request.shareCalibration ?? request.compat !== undefined;
   const importance = isNamed ? read : withoutNames(read, described);
   if (isSearched(request) && !request.dryRun) await checkWith(run, importance);

@@ -1,4 +1,4 @@
-/** Run ports: what a run needs of the world, and what its steps hand to each other. */
+/** Defines the ports that a run needs, and what its steps pass to each other. */
 
 import type { Report } from '../../../proto/events/events.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
@@ -53,7 +53,7 @@ export interface RunPorts
     Pick<CalibrationPorts, 'openTokenizer' | 'openTemplate' | 'readTable' | 'textDirectory'>,
     Pick<RecipePorts, 'parseToml'>,
     DescribePorts {
-  /** A path, or a repository behind `hf:`. */
+  /** A path, or a repository after `hf:`. */
   readonly openSource: (source: string, options?: SourceOptions) => Promise<Source>;
   /** Any one file, such as an importance matrix. */
   readonly openFile: ImportancePorts['openFile'];

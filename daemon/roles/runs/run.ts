@@ -1,5 +1,5 @@
 /**
- * Run: carries out one request of the user, from its source to its sealed outputs.
+ * Executes one request of the user, from its source to its sealed outputs.
  *
  *   check ──▶ open the source ──▶ measure ──▶ search ──▶ plan ──▶ quantize and seal ──▶ forget what is no longer needed
  */
@@ -65,8 +65,8 @@ export type FinishedRun = PlannedRun & Made;
 const AHEAD_AFTER_MS = 200;
 
 /**
- * Carries out the request; resolves when every output is sealed.
- * @throws FaultError if the run cannot end; the same request continues unfinished outputs
+ * Executes the request; resolves when every output is sealed.
+ * @throws FaultError if the run cannot finish; the same request resumes unfinished outputs
  */
 export async function run(
   asked: ModelRequest,
@@ -208,7 +208,7 @@ async function plan(
     ...outputs.flatMap((output) => output.notices),
   ]);
   for (const text of notices) report({ type: 'notice', text });
-  // Files of a hub are hashed while they arrive, from their beginning.
+  // Files on a hub are hashed while they arrive, from their beginning.
   const order: TaskOrder = source.remote === undefined ? 'outputs' : 'source';
   const fileDigests = new Map(described.files.map(({ file }) => [file, 'not read']));
   const wanted = {
@@ -246,7 +246,7 @@ async function whileHashing(
   const stop = new AbortController();
   let working: Promise<unknown> | undefined;
   const cancel = ports.clock.after(AHEAD_AFTER_MS, () => {
-    // If an error matters, the run meets it again.
+    // If an error matters, the run will hit it again.
     working = work(stop.signal).catch(() => undefined);
   });
   try {

@@ -1,9 +1,9 @@
 /**
- * Search mixes: finds the types of each mix that a request asks for by its size.
+ * Finds the types of each mix that a request asks for by its size.
  *
  *   probes + errors of tensors ──▶ finalists ──▶ built, scored, deleted ──▶ the best, as an output of the recipe
  *
- * What is measured is stored, so the same command continues. Read next: core/mix/README.md.
+ * What is measured is stored, so the same command resumes. Read next: core/mix/README.md.
  */
 
 import type { EventOf, Report } from '../../../proto/events/events.ts';
@@ -49,7 +49,7 @@ import { makeOutputs } from './make-outputs.ts';
 import { finalistFiles, mixingOf } from './preflight.ts';
 import type { Run } from './run-ports.ts';
 
-// With a given matrix: twice the turns of the default text's kinds.
+// With a given matrix: two rounds of the default text's kinds.
 const DEFAULT_CHUNKS = 20;
 const IN_THE_WAY: readonly FaultKind[] = [outputFaults.otherPlan, outputFaults.foreignFile];
 
@@ -182,7 +182,7 @@ class Search {
     return excerptOf(this.#text, { chunks: GROUP_CHUNKS, tokens }, this.#run.ports.sha256);
   }
 
-  /** Shows the progress of one stage of `work` as so many steps of the search, and hides its files. */
+  /** Shows the progress of one stage of `work` as that many steps of the search, and hides its files. */
   async #part<Result>(
     steps: number,
     stage: EventOf<'progress'>['stage'],
@@ -196,7 +196,7 @@ class Search {
       const more = Math.floor(steps * Math.min(1, event.bytesDone / event.bytesTotal)) - done;
       if (more <= 0) return;
       done += more;
-      // Without a time left it is what an earlier run has done.
+      // Without a time remaining, it is work that an earlier run has done.
       if (event.secondsLeft !== undefined) progress.add(more);
       else progress.addEarlier(more);
     });
@@ -223,7 +223,7 @@ class Search {
     return errors;
   }
 
-  /** The KL divergence of each; none of a single one. All are made from one read of the source. */
+  /** The KL divergence of each; not computed if there is only one. All are made from one read of the source. */
   async #score(
     finalists: readonly Finalist[],
     tokens: ReturnType<typeof searchTokens>,

@@ -1,5 +1,5 @@
 /**
- * Write imatrix: writes an importance matrix to a file, completely or not at all.
+ * Writes an importance matrix to a file, completely or not at all.
  *
  *   ImportanceMatrix ──▶ bytes ──▶ <file>.part ──▶ <file>
  */
@@ -37,8 +37,8 @@ interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
 }
 
 /**
- * Leaves the file as it is if it has the same matrix already, and replaces one that only names the texts
- * otherwise, differs in having an entry for the output matrix, or has the other form.
+ * Leaves the file unchanged if it already has the same matrix. Replaces one that differs only in the names of
+ * the texts, in having an entry for the output matrix, or in format.
  * @param measuredAt when an earlier run has measured it
  * @throws FaultError if another file has this name
  */
@@ -91,7 +91,7 @@ function encoded(matrix: ImportanceMatrix, format: ImatrixPlace['format']): Uint
   return format === 'dat' ? encodeDat(matrix) : encodeGguf(matrix);
 }
 
-/** The matrix with the file's form, texts and entry for the output matrix; undefined if the file is no matrix. */
+/** The matrix with the file's format, texts and entry for the output matrix; undefined if the file is not an imatrix. */
 async function asThere(
   matrix: ImportanceMatrix,
   at: { readonly path: string; readonly file: string },
@@ -104,7 +104,7 @@ async function asThere(
     const isInBoth = all.some(isOutput) && others.length < matrix.entries.length;
     const entries = isInBoth ? matrix.entries : [...others, ...all.filter(isOutput)];
     if (!hasSigned({ entries: all })) return withoutSigned({ ...matrix, datasets, entries });
-    // Of a matrix in the older form only the squares can be compared.
+    // For a matrix in the older format, only the squares can be compared.
     const signs = new Map(all.map(({ name, signed }) => [name, signed]));
     const signed = entries.map((one) => ({ ...one, signed: one.signed ?? signs.get(one.name) }));
     return { ...matrix, datasets, entries: signed };
@@ -116,7 +116,7 @@ async function asThere(
 
 /**
  * Refuses before the measurement what `writeImatrix` would refuse after it.
- * @throws FaultError if the existing file surely differs, or a fault of the disk
+ * @throws FaultError if the existing file certainly differs, or a fault of the disk
  */
 export async function checkImatrixPlace(
   { directory: place, file, overwrite }: Omit<ImatrixPlace, 'format'>,

@@ -1,5 +1,5 @@
 /**
- * Pass: runs the chunks through the source or a file, as a measurement whose head lists numbers.
+ * Runs the chunks through the source or a file, as a measurement whose head outputs per-token numbers.
  *
  *   Scored ──▶ preparePass ──▶ runPass ──▶ the sums store ──▶ listsOf ──▶ numbers of each chunk
  */
@@ -41,11 +41,11 @@ export interface Known {
 /** What all passes of a run share. */
 export interface Scoring {
   readonly calibration: Calibration;
-  /** Whether products are in BF16, for a search. */
+  /** Whether matmuls are in BF16, for a search. */
   readonly isQuick?: boolean;
   readonly ports: MeasurePorts;
   readonly context: MeasureContext;
-  /** Counts the steps of all passes; `telling` has downloads. */
+  /** Counts the steps of all passes; downloads are reported separately. */
   readonly steps: MeasureContext['progress'];
 }
 

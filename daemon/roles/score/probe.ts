@@ -1,5 +1,5 @@
 /**
- * Probe: how far the source gets from itself when some of its tensors are rounded. No file is made.
+ * Measures how far the source diverges from itself when some of its tensors are rounded. No file is written.
  *
  *   one pass through the source ──▶ one pass in which each group of chunks is the same text, and another probe
  */

@@ -1,5 +1,5 @@
 /**
- * Reference: all that the passes of files need of the source, which may be closed or deleted meanwhile.
+ * Keeps everything that the files' passes need from the source, which may be closed or deleted meanwhile.
  *
  *   the source's pass ──▶ the input of its output matrix, as sums;  that matrix ──▶ a copy, piece by piece
  */
@@ -30,7 +30,7 @@ export interface Reference {
   readonly drop: () => Promise<void>;
 }
 
-/** Makes what an earlier run has not left. */
+/** Computes whatever an earlier run has not stored. */
 export async function openReference(
   of: ScoredSource,
   prepared: Prepared,

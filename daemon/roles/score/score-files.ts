@@ -1,5 +1,5 @@
 /**
- * Score files: one pass through the source, then one through each file that has no score yet.
+ * Runs one pass through the source, then one through each file that has no score yet.
  *
  *   texts ──▶ chunks;  headers of all files, checked ──▶ reference.ts ──▶ pass.ts ──▶ FileScore of each
  */
@@ -55,12 +55,12 @@ interface CheckedFile {
   readonly earlier: FileScore | undefined;
 }
 
-// Raise it when the same numbers give other figures.
+// Bump it when the same numbers give different figures.
 const FORMAT = 1;
 
 /**
  * Reports each score when it is known, and resolves with all of them.
- * @throws FaultError if a file cannot be scored, or the run cannot end; the same wishes continue it
+ * @throws FaultError if a file cannot be scored, or the run cannot finish; the same options resume it
  */
 export async function scoreFiles(
   { source, files, text, isQuick }: ScoreOptions,
@@ -201,7 +201,7 @@ async function readFile(
 ): Promise<Known> {
   const whole = describeGguf(parts);
   checkSameModel(file, whole, of);
-  // A download that has not ended would pass for a bad file.
+  // An incomplete download would look like a bad file.
   if (source.isAt !== undefined) await checkArrived(source, storedInGguf(parts), context.drain);
   const files = parts.map((part) => ({ file: part.file, bytes: part.gguf.fileBytes }));
   return await knownOf(file, source, { whole, files }, context);
@@ -230,7 +230,7 @@ async function compare(
       const { file, offset, rows } = piece;
       if (file.startsWith(OF_SOURCE)) return { path: reference.pathOf(piece), offset: 0, rows };
       if (own.path !== undefined) return { path: own.path(file), offset, rows };
-      // The file lies on another machine: this one stores what its own layers need.
+      // The file is on another machine: this one stores what its own layers need.
       const key = fragmentKey(ports.sha256, piece);
       if (!copies.has(key)) copies.set(key, copy(key, piece));
       await copies.get(key);

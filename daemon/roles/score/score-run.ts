@@ -1,4 +1,4 @@
-/** Score run: opens the source and the files of a ScoreRequest, on disks or hubs, for score-files.ts. */
+/** Opens the source and the files of a ScoreRequest, on disks or hubs, for score-files.ts. */
 
 import type { Report } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
@@ -18,7 +18,7 @@ interface ScorePorts extends MeasurePorts, DescribePorts {
   ) => Promise<Source>;
 }
 
-/** @throws FaultError if the run cannot end; the same request continues it */
+/** @throws FaultError if the run cannot finish; the same request resumes it */
 export async function scoreRun(
   request: ScoreRequest,
   ports: ScorePorts,

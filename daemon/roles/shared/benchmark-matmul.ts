@@ -1,12 +1,12 @@
 /**
- * Benchmark products: times how fast this machine multiplies with matrices of bf16 and other weights.
+ * Benchmarks this machine's matmul speed with bf16 and other weights.
  *
- *   Forward + where its weights lie ──▶ one product, timed ──▶ multiplications a second of a layer
- *   made-up weights in a file       ──▶ the same           ──▶ what machines tell each other
+ *   Forward + its weights' location ──▶ one matmul, timed ──▶ multiplications a second of a layer
+ *   synthetic weights in a file     ──▶ the same           ──▶ what machines announce
  *
- * Reads one matrix of a model, some MiB. The speed of quantizing tells little about that of
- * products: a CPU with tiles multiplies up to eight times as fast as one without, and quantizes
- * twice as fast. As in benchmark-types.ts the least time counts, on a busy machine that of the processors.
+ * Reads one matrix of a model, a few MiB. Quantization speed says little about matmul speed: a CPU with AMX
+ * tiles multiplies up to eight times as fast as one without, and quantizes twice as fast. As in
+ * benchmark-types.ts the minimum time counts, or CPU time on a busy machine.
  */
 
 import { LayerWriter } from '../../core/models/forward/layer-writer.ts';
@@ -15,14 +15,14 @@ import type { ForwardKernels, PlacedWeight } from '../../ports/index.ts';
 import { syntheticSource } from './benchmark-speed.ts';
 import { type BusyClock, timed } from './benchmark-types.ts';
 
-// With more tokens, the product of a dense matrix is not faster.
+// With more tokens, a dense matmul gets no faster.
 const TOKENS = 512;
-const TURNS = 3;
-const TURNS_MS = 400;
-// A disk reads so much in a moment.
+const ITERATIONS = 3;
+const ITERATIONS_MS = 400;
+// A disk reads this much almost instantly.
 const WEIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
-// A whole layer, with attention, norms, experts of few tokens and sums, does 0.7 of the
-// multiplications that such a product alone does in the same time: docs/bench.md.
+// A whole layer, with attention, norms, experts of few tokens and sums, does 0.7 of the multiplications that
+// such a matmul alone does in the same time: docs/bench.md.
 export const LAYER_SHARE = 0.7;
 
 /** Undefined if every matrix of the model is too large. */
@@ -34,7 +34,12 @@ export async function benchmarkMatmul(
 ): Promise<number | undefined> {
   const weight = layers.map(largestMatmul).find((found) => found !== undefined);
   if (weight === undefined) return undefined;
-  const matmul = { placed: place(weight), tokens: TOKENS, turns: TURNS, turnsMs: TURNS_MS };
+  const matmul = {
+    placed: place(weight),
+    tokens: TOKENS,
+    iterations: ITERATIONS,
+    iterationsMs: ITERATIONS_MS,
+  };
   return LAYER_SHARE * (await perSecond(matmul, kernels, clock));
 }
 
@@ -51,7 +56,7 @@ export function multipliedWeights(): Uint8Array {
   return syntheticSource(SYNTHETIC_ROWS * SYNTHETIC_COLUMNS);
 }
 
-/** The speed that machines tell each other: see Hello.multiplicationsPerSecond. */
+/** The speed that machines announce: see Hello.multiplicationsPerSecond. */
 export async function benchmarkMultiplying(
   path: string,
   kernels: ForwardKernels,
@@ -63,8 +68,8 @@ export async function benchmarkMultiplying(
   const matmul = {
     placed,
     tokens: SYNTHETIC_TOKENS,
-    turns: SYNTHETIC_RUNS,
-    turnsMs: SYNTHETIC_RUNS_MS,
+    iterations: SYNTHETIC_RUNS,
+    iterationsMs: SYNTHETIC_RUNS_MS,
   };
   return Math.round(await perSecond(matmul, kernels, clock));
 }
@@ -72,14 +77,14 @@ export async function benchmarkMultiplying(
 interface TimedMatmul {
   readonly placed: PlacedWeight;
   readonly tokens: number;
-  /** The most turns, and the milliseconds for them; but at least two turns. */
-  readonly turns: number;
-  readonly turnsMs: number;
+  /** The most iterations, and the milliseconds for them; but at least two iterations. */
+  readonly iterations: number;
+  readonly iterationsMs: number;
 }
 
-/** Multiplications a second of a product with the matrix, by the fastest turn. */
+/** Multiplications per second of a matmul with the matrix, in the fastest iteration. */
 async function perSecond(
-  { placed, tokens, turns, turnsMs }: TimedMatmul,
+  { placed, tokens, iterations, iterationsMs }: TimedMatmul,
   kernels: ForwardKernels,
   clock: BusyClock,
 ): Promise<number> {
@@ -102,7 +107,11 @@ async function perSecond(
     };
     const startMs = clock.now();
     let leastMs = Number.POSITIVE_INFINITY;
-    for (let turn = 0; turn < turns && (turn < 2 || clock.now() - startMs < turnsMs); turn++) {
+    for (
+      let iteration = 0;
+      iteration < iterations && (iteration < 2 || clock.now() - startMs < iterationsMs);
+      iteration++
+    ) {
       leastMs = Math.min(leastMs, await timed(clock, kernels.threads, () => prepared.run(job)));
     }
     return (tokens * columns * rows * 1000) / leastMs;

@@ -1,10 +1,10 @@
 /**
- * Benchmark speed: times how many source bytes a second this machine quantizes, all threads together.
+ * Benchmarks how many source bytes per second this machine quantizes, all threads together.
  *
  *   Kernels ──▶ small jobs, each timed ──▶ bytes a second
  *
- * The least time counts, since other programs can only add to it. So a machine never seems faster
- * than it is, and does not seem slow for good because it was busy once.
+ * The minimum time counts, since other programs can only add to it. So a machine never seems faster than it is,
+ * and does not seem slow permanently because it was busy once.
  */
 
 import { blockTypes } from '../../core/gguf/block-types.ts';
@@ -17,10 +17,10 @@ const SOURCE_BYTES: number = ROWS * COLUMNS * 2;
 // The most common type; slower than the plain types, and faster than the codebook types.
 const TYPE = 'Q4_K';
 const REPETITIONS_MIN = 20;
-// On a machine as busy as this, more turns would not help.
+// On a machine as busy as this, more iterations would not help.
 const MEASURE_MS_MAX = 1500;
 
-/** @param cpuSeconds that processors have given to this process */
+/** @param cpuSeconds CPU time used by this process */
 export async function benchmarkSpeed(
   kernels: Kernels,
   clock: Clock,
@@ -62,7 +62,7 @@ function target(): { type: number; into: Uint8Array } {
   return { type: id, into: new Uint8Array(((ROWS * COLUMNS) / blockElements) * blockBytes) };
 }
 
-/** BF16 numbers of both signs between 2^-7 and 2, without order, as weights are. */
+/** BF16 numbers of both signs between 2^-7 and 2, in random order, like weights. */
 export function syntheticSource(elements: number): Uint8Array {
   const source = new Uint8Array(2 * elements);
   let state = 1;

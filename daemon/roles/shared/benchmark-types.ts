@@ -1,10 +1,10 @@
 /**
- * Benchmark types: times quantizing and hashing on this machine, for the block types of a plan.
+ * Benchmarks quantizing and hashing on this machine, for the block types of a plan.
  *
  *   Kernels, types of a plan ──▶ small jobs, each timed ──▶ QuantizeCosts
  *
- * Only a plan's estimate needs it. As in benchmark-speed.ts the least time counts, on a busy machine that
- * of its processors: so the estimate is for a machine without other work.
+ * Only a plan's estimate needs it. As in benchmark-speed.ts the minimum time counts, or CPU time on a busy
+ * machine, so the estimate is for a machine without other work.
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
@@ -20,11 +20,11 @@ const COLUMNS = 1024;
 const ELEMENTS: number = ROWS * COLUMNS;
 const USUAL = { rows: ROWS, columns: COLUMNS };
 type Shape = typeof USUAL;
-// One turn for what kernels prepare at their first call, then until a turn was not disturbed.
-const TURNS_MIN = 3;
-const TURNS_MAX = 32;
-// Slow types and busy machines take longer, and get fewer turns: there may be many types.
-const TURNS_MS = 80;
+// One warm-up iteration for the kernels' first call, then more until one runs undisturbed.
+const ITERATIONS_MIN = 3;
+const ITERATIONS_MAX = 32;
+// Slow types and busy machines take longer, and get fewer iterations: there may be many types.
+const ITERATIONS_MS = 80;
 // The type of the speed that machines offer: see Hello.bytesPerSecond.
 const OFFER_BYTES = 2;
 const OFFER_TYPE: BlockTypeName = 'Q4_K';
@@ -35,8 +35,7 @@ export interface BusyClock extends Pick<Clock, 'now'> {
 }
 
 /**
- * Milliseconds of some work on `threads` threads: the time that passed, or that which each thread has
- * computed, if that is less.
+ * Milliseconds that some work takes on `threads` threads: wall time, or CPU time per thread if that is less.
  */
 export async function timed(
   { now, cpuSeconds }: BusyClock,
@@ -53,11 +52,11 @@ export async function timed(
 const keyOf = ({ element, type, isWeighted, moments }: Making): string =>
   `${element} ${type} ${isWeighted} ${moments !== undefined}`;
 
-// Refining takes some time for each weight, and more for each moment of its column: two widths tell both.
+// Refining costs time per weight, and more per Gram matrix entry of its column: two widths determine both.
 const NARROW = { rows: 256, columns: 256 };
 const WIDE = { rows: 256, columns: 2048 };
 
-/** Takes some milliseconds for each pair of types in the plan. */
+/** Takes a few milliseconds for each pair of types in the plan. */
 export async function benchmarkTypes(
   plan: Plan,
   kernels: Kernels,
@@ -133,15 +132,15 @@ class Timer {
     const { threads } = this.#kernels.info;
     const startMs = this.#clock.now();
     let leastMs = Number.POSITIVE_INFINITY;
-    for (let turn = 0; turn < TURNS_MAX; turn++) {
-      if (turn >= TURNS_MIN && this.#clock.now() - startMs > TURNS_MS) break;
+    for (let iteration = 0; iteration < ITERATIONS_MAX; iteration++) {
+      if (iteration >= ITERATIONS_MIN && this.#clock.now() - startMs > ITERATIONS_MS) break;
       const jobs = Array.from({ length: threads }, () =>
         jobOf(source, element, types, weights, refined),
       );
-      const turnMs = await timed(this.#clock, threads, () =>
+      const iterationMs = await timed(this.#clock, threads, () =>
         Promise.all(jobs.map((job) => this.#kernels.quantize(job))),
       );
-      leastMs = Math.min(leastMs, turnMs);
+      leastMs = Math.min(leastMs, iterationMs);
     }
     return leastMs / 1000 / (rows * columns * threads);
   }
@@ -188,7 +187,7 @@ function jobOf(
       return { type: blockTypes[type].id, isRefined: refined !== undefined, into };
     }),
     importance,
-    // Their numbers do not change the time.
+    // Their values do not change the time.
     moments: refined && new Uint8Array(squareBytes(columns)).fill(0x3c),
   };
 }
@@ -200,7 +199,7 @@ const HASHES = 3;
 export async function benchmarkHashing(kernels: Kernels, clock: BusyClock): Promise<number> {
   const bytes = new Uint8Array(HASHED_BYTES);
   let leastMs = Number.POSITIVE_INFINITY;
-  for (let turn = 0; turn < HASHES; turn++) {
+  for (let iteration = 0; iteration < HASHES; iteration++) {
     leastMs = Math.min(leastMs, await timed(clock, 1, () => kernels.sha256(bytes)));
   }
   return (HASHED_BYTES * 1000) / leastMs;

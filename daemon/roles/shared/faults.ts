@@ -91,8 +91,8 @@ const poolFaults = {
 } as const satisfies Record<string, FaultKind>;
 
 /**
- * A fault that another machine reports, as one of this machine. Only faults of the source keep their
- * code: everything else is text of a stranger.
+ * Converts a fault reported by another machine into a local one. Only source faults keep their code: everything
+ * else is untrusted text.
  */
 export function faultOf({ code, what, ...detail }: Fault): FaultError {
   const kind = Object.values(numberFaults).find((known) => known.code === code);

@@ -1,4 +1,4 @@
-/** Moments cache: the moments of the latest tasks, which the next ones are likely to share. */
+/** Caches the Gram matrices of recent tasks, which the next ones are likely to share. */
 
 import { hex } from '../../core/ids/unit-id.ts';
 import { squareBytes } from '../../core/importance/gram.ts';
@@ -11,14 +11,14 @@ const BYTES_MAX = 64 * 1024 * 1024;
 
 export class GramCache {
   readonly #load: Load;
-  /** Those that were used last come last. */
+  /** Ordered from least to most recently used. */
   readonly #known = new Map<string, { bytes: number; values: Promise<Uint8Array> }>();
 
   constructor(load: Load) {
     this.#load = load;
   }
 
-  /** The task with the values of its moments. */
+  /** The task with the values of its Gram matrices. */
   async fill(task: Task): Promise<Task> {
     if (task.moments === undefined) return task;
     const { digest } = task.moments;

@@ -1,4 +1,4 @@
-/** Every: repeats some work until the returned function is called. */
+/** Repeats some work until the returned function is called. */
 
 import type { Clock } from '../../ports/index.ts';
 

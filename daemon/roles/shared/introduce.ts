@@ -1,4 +1,4 @@
-/** Introduce: sends a machine the addresses of another whose bytes it needs. */
+/** Sends a machine the addresses of another whose bytes it needs. */
 
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { ConnectedPeer, Links } from '../../ports/index.ts';

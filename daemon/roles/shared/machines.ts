@@ -1,5 +1,5 @@
 /**
- * Machines: those that work on one run, as its coordinator sees them. The first is this one.
+ * Tracks the machines that work on one run, on the coordinator's side. The first is this one.
  *
  *   connected, disconnected ──▶ onJoined, onLeft      Machine.call ──▶ a method here, or over a link
  *
@@ -54,7 +54,7 @@ interface MachinesParts<Asked extends Request, Counts> {
   readonly blobs: BlobProvider | undefined;
   /** What else a share counts, at 0. */
   readonly counts: Counts;
-  /** Those that are there at the start come together, so that each gets its part at once. */
+  /** Those connected at the start are reported together, so that each gets its share immediately. */
   readonly onJoined: (machines: readonly Machine<Asked>[]) => void;
   readonly onLeft: (peer: PeerId) => void;
   readonly onNotice: (text: string) => void;
@@ -83,7 +83,7 @@ export class Machines<Asked extends Request, Counts> {
           part,
           answer: async (made) => use?.(made),
         }),
-      // The method has the very same request.
+      // The method has the very same request object.
       amend: () => undefined,
     });
   }
@@ -114,7 +114,7 @@ export class Machines<Asked extends Request, Counts> {
     onJoined([...this.#here.values()]);
   }
 
-  /** @param isSealed whether nobody will need the source again; undefined if the run goes on */
+  /** @param isSealed whether nobody will need the source again; undefined if the run continues */
   stop(isSealed: boolean | undefined): void {
     const { cluster } = this.#parts;
     for (const stop of this.#stops.splice(0)) stop();
@@ -179,7 +179,7 @@ export class Machines<Asked extends Request, Counts> {
   }
 
   /**
-   * Tells the user why a call has failed, once for each reason: the machine is asked again later.
+   * Reports why a call has failed, once for each reason: the machine is asked again later.
    * @throws if another machine would not succeed either: a fault of the source, or of this machine
    */
   refused(peer: PeerId, what: string, error: unknown): void {
@@ -191,7 +191,7 @@ export class Machines<Asked extends Request, Counts> {
       this.#notice(peer, what, error.message);
   }
 
-  /** Tells the user once that a machine cannot download its part itself. */
+  /** Reports once that a machine cannot download its part itself. */
   detour(peer: PeerId, why: string | undefined): void {
     const what = 'receives its part of the source from this machine';
     if (why !== undefined && !this.#notices.has(`${peer} ${what}`)) this.#notice(peer, what, why);

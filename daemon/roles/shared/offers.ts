@@ -1,5 +1,5 @@
 /**
- * Offers: what machines offer to a run, and the share of the plan that each would get.
+ * Collects what machines offer to a run, and the share of the plan that each would get.
  *
  *   Hello, settings ──▶ PeerOffer ──▶ schedule.ts      Plan + offers ──▶ PlannedShare, for the user
  */
@@ -26,7 +26,7 @@ export interface PlannedShare {
 
 /** The coordinator's name for itself in its reports. */
 export const LOCAL_PEER = 'local';
-// Each peer gets a lease for each thread, and these to pull and to answer meanwhile.
+// Each peer gets a lease for each thread, plus this many to overlap pulling and answering.
 const LEASES_BEYOND_THREADS = 2;
 
 export function localOffer({ leasesMax, memoryBytes, bytesPerSecond }: Offer): PeerOffer {

@@ -1,5 +1,5 @@
 /**
- * Progress: reports how far a stage is, how fast it goes and how long it will take.
+ * Reports a stage's progress, speed and time remaining.
  *
  *   bytes done ──▶ Progress.add ──▶ `progress` events, a few a second
  */
@@ -20,7 +20,7 @@ export class Progress {
   #bytesDone = 0;
   /** Since when the speed counts, and what was done by then. */
   #since: { readonly ms: number; readonly bytes: number } | undefined;
-  #toldMs = 0;
+  #reportedMs = 0;
 
   constructor(clock: Clock, report: (event: RunEvent) => void) {
     this.#clock = clock;
@@ -46,13 +46,13 @@ export class Progress {
     // What comes before the first part, such as loading weights or repeating lost steps, comes only once.
     if (bytes > 0) this.#since ??= { ms: this.#clock.now(), bytes: this.#bytesDone };
     const isWhole = this.#bytesDone >= this.#bytesTotal;
-    if (isWhole || this.#clock.now() - this.#toldMs >= INTERVAL_MS) this.#tell();
+    if (isWhole || this.#clock.now() - this.#reportedMs >= INTERVAL_MS) this.#tell();
   }
 
   #tell(): void {
-    this.#toldMs = this.#clock.now();
-    const { ms, bytes } = this.#since ?? { ms: this.#toldMs, bytes: 0 };
-    const seconds = (this.#toldMs - ms) / 1000;
+    this.#reportedMs = this.#clock.now();
+    const { ms, bytes } = this.#since ?? { ms: this.#reportedMs, bytes: 0 };
+    const seconds = (this.#reportedMs - ms) / 1000;
     const rate = seconds > 0 ? (this.#bytesDone - bytes) / seconds : 0;
     const bytesLeft = Math.max(0, this.#bytesTotal - this.#bytesDone);
     this.#report({
@@ -66,7 +66,7 @@ export class Progress {
   }
 }
 
-/** The last event of a run, as of one that has made no blocks. */
+/** The last event of a run, initialized as if it had computed no blocks. */
 export function doneEvent(clock: Pick<Clock, 'now'>, startMs: number): EventOf<'done'> {
   const nothing = { sourceBytes: 0, sourceBytesRead: 0, unitsMade: 0, outputs: 0, peers: [] };
   return { type: 'done', seconds: (clock.now() - startMs) / 1000, ...nothing };

@@ -1,4 +1,4 @@
-/** Try again: repeats a pull that may fail because of a broken connection or a busy machine. */
+/** Repeats a pull that may fail because of a broken connection or a busy machine. */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
 import type { BlobName, PeerId } from '../../../proto/peer/peer-messages.ts';

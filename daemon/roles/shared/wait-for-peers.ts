@@ -1,5 +1,5 @@
 /**
- * Until here: waits for machines that are still connecting, and returns those that are connected.
+ * Waits for machines that are still connecting, and returns those that are connected.
  *
  *   peers ──▶ waitForPeers ──▶ connected ones; a daemon that has just started is still dialling the others
  */

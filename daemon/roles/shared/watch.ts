@@ -1,4 +1,4 @@
-/** Watch: what a run shows beside its events, to whoever looks at it. Read next: daemon/overview/. */
+/** Exposes a run's live state, beyond its events, to observers. Read next: daemon/overview/. */
 
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import type { Snapshot } from '../../core/overview/snapshot.ts';
@@ -7,7 +7,7 @@ import type { Task } from '../../core/plan/plan.ts';
 export interface Forecast {
   readonly estimate: RunEstimate;
   readonly secondsOf: (task: Task) => number;
-  /** Seconds that passed for one of a processor while the machine was timed; the estimate counts only those. */
+  /** Wall seconds per CPU second while the machine was benchmarked; the estimate counts only CPU time. */
   readonly crowding: number;
 }
 
@@ -20,6 +20,6 @@ export interface Watch {
 }
 
 export interface Watched {
-  /** Undefined if nobody can look. */
+  /** Undefined if there can be no observer. */
   readonly watch?: Watch;
 }

@@ -1,5 +1,5 @@
 /**
- * Fetched weights: brings a layer's weights from a hub to this machine's disk.
+ * Downloads a layer's weights from a hub to this machine's disk.
  *
  *   pieces of a layer ──▶ own store, else the hub, else the coordinator ──▶ fragments reported ──▶ paths
  *
@@ -83,10 +83,10 @@ export class FetchedWeights {
     const { run, network, coordinator, clock } = this.#parts;
     const own = this.fragments(layer) ?? new Uint8Array(0);
     if (own.length === 0) return;
-    const said = new Uint8Array(own.length);
-    const blob = { kind: 'layer-fragments', run, layer, bytes: said.length } as const;
-    await retry(() => network.pull([coordinator], blob, said, { signal }), clock, signal);
-    if (hex(said) !== hex(own))
+    const recorded = new Uint8Array(own.length);
+    const blob = { kind: 'layer-fragments', run, layer, bytes: recorded.length } as const;
+    await retry(() => network.pull([coordinator], blob, recorded, { signal }), clock, signal);
+    if (hex(recorded) !== hex(own))
       throw new Error('the run recorded different bytes for these weights');
   }
 }

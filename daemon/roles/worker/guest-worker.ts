@@ -1,10 +1,10 @@
 /**
- * Guest worker: lets this machine work for a stranger, as far as its user has agreed.
+ * Lets this machine work as a guest for an untrusted coordinator, within what its user has agreed to.
  *
  *   ask ──▶ shown to the user ──▶ agreed ──▶ leases of that repository and commit, within the limits
  *
- * It wraps the methods, the links and the hub of worker.ts, and leaves them as they are while this
- * machine is no guest.
+ * It wraps the methods, the links and the hub of worker.ts, and leaves them as they are while this machine is
+ * not a guest.
  */
 
 import type { Ask, Lease, SourceOrigin, StageLease } from '../../../proto/peer/peer-messages.ts';
@@ -16,9 +16,9 @@ import { Deferred } from '../../util/deferred.ts';
 import { Mutex } from '../../util/mutex.ts';
 import type { OpenOrigin } from '../proof/origin-pieces.ts';
 
-/** What the user of a guest has said. */
+/** The settings chosen by a guest's user. */
 export interface GuestOptions {
-  /** Repositories for which nobody is asked. */
+  /** Repositories that are approved without asking. */
   readonly agreed: readonly string[];
   readonly credit?: string | undefined;
   /** Bytes a second. */
@@ -52,7 +52,7 @@ export class GuestWorker {
   /** The same: the bytes that were downloaded since the agreement, or since this process began. */
   readonly #fetched = new Map<string, number>();
   readonly #asked = new Set<Ask>();
-  /** Called when an agreement comes, or a pause begins or ends. */
+  /** Called when an agreement comes, or a pause starts or ends. */
   readonly #watchers = new Set<() => void>();
   readonly #writing = new Mutex();
   readonly #up: Pace;
@@ -118,7 +118,7 @@ export class GuestWorker {
     return new Proxy(all, { get });
   }
 
-  /** With the limits of the line; a guest is told no addresses, and spreads no gossip. */
+  /** Applies the bandwidth limits; a guest receives no addresses and forwards no gossip. */
   links(links: Links): Links {
     const { isGuest } = this.#parts;
     return {
@@ -146,7 +146,7 @@ export class GuestWorker {
     };
   }
 
-  /** @param withoutToken opens a repository like a stranger */
+  /** @param withoutToken opens a repository anonymously */
   origin(withToken: OpenOrigin, withoutToken: OpenOrigin): OpenOrigin {
     return async (origin, signal) => {
       const { isGuest } = this.#parts;
@@ -180,7 +180,7 @@ export class GuestWorker {
     return bytes <= (this.#agreed.get(keyOf(origin)) ?? -1);
   }
 
-  /** Answers when the user has agreed, and the machine does not pause. */
+  /** Answers when the user has agreed, and the machine is not paused. */
   async #answer(work: Work<Ask>): Promise<void> {
     const { wishes: requested, checkHub } = this.#parts;
     const { request: ask } = work;
@@ -229,7 +229,7 @@ export class GuestWorker {
   }
 }
 
-/** Spreads bytes over time: each part waits until those before it would have passed. */
+/** Rate limiter: each part waits until those before it would have been sent. */
 class Pace {
   readonly #clock: Clock;
   readonly #bytesPerSecond: number | undefined;

@@ -1,7 +1,7 @@
 /**
- * Open output: one output that this machine writes for a coordinator.
+ * Writes one output on this machine for a coordinator.
  *
- *   map, pulled and checked ──▶ Assembler ◀── extents, pulled from their makers ──▶ durable ──▶ sealed
+ *   map, pulled and checked ──▶ Assembler ◀── extents, pulled from their workers ──▶ durable ──▶ sealed
  *
  * It is open as long as the call `assemble` lasts. The file stays on the disk. Read next: outputs/assembler.ts.
  */
@@ -42,7 +42,7 @@ export interface OutputPorts {
   readonly folders: ReleaseFolders;
   /** An extent that this machine has made itself, as long as it is in memory. */
   readonly own: (blob: ExtentBlob) => Uint8Array | undefined;
-  /** Memory for extents between their maker and the disk. */
+  /** Memory for extents between their worker and the disk. */
   readonly memory: Semaphore;
 }
 
@@ -62,11 +62,11 @@ export class OpenOutput {
   readonly #busy = new TaskGroup((error) => this.stop.abort(error));
   readonly #turns = new KeyedMutex();
   readonly #opened: Deferred<Assembler>;
-  /** Resolves when the latest call has heard what is on the disk; nothing is answered before. */
+  /** Resolves when the latest call has been sent what is on the disk; nothing is answered before. */
   #listed: Promise<Assembler>;
   #output: MappedOutput | undefined;
   #cancelCommit: (() => void) | undefined;
-  /** It goes on when a link ends. */
+  /** It continues when a link ends. */
   #sealing: Promise<Verified> | undefined;
   #verifiedBytes = 0;
 
@@ -86,11 +86,18 @@ export class OpenOutput {
   async run(): Promise<void> {
     const { sha256, folders } = this.#ports;
     const { caller, request } = this.work;
-    const { run, output: place, map: digest, formers, whereBegun, fileBytes } = request;
+    const {
+      run,
+      output: place,
+      map: digest,
+      formers: previousPlaces,
+      whereBegun,
+      fileBytes,
+    } = request;
     const blob = { kind: 'assembly-map', run, digest, bytes: this.mapBytes } as const;
     const map = await pullChecked(this.#ports, [caller], blob, digest, this.#signal);
     const output = readAssemblyMap(request, map, sha256);
-    const previous = await findHeld(output, formers, this.#ports);
+    const previous = await findHeld(output, previousPlaces, this.#ports);
     if (previous !== undefined) await folders.giveSpace(previous, place);
     else if (whereBegun && !(await folders.has(place)))
       throw new Error('it has no part of the output');
@@ -199,7 +206,7 @@ export class OpenOutput {
     const into = new Uint8Array(blob.bytes);
     const pull = async (): Promise<void> => {
       if (from === network.self) into.set(own(blob) ?? []);
-      // It takes a moment to connect to a maker whose addresses have just arrived.
+      // It takes a moment to connect to a worker whose addresses have just arrived.
       else if (!network.peers().some(({ peer }) => peer === from)) throw new Error('it is offline');
       else await network.pull([from], blob, into, { signal });
       if (hex(await kernels.sha256(into)) !== hex(digest))

@@ -1,5 +1,5 @@
 /**
- * Outputs: the methods by which this machine writes outputs for the runs of others.
+ * Implements the methods by which this machine writes outputs for other machines' runs.
  *
  *   assemble ──▶ OpenOutput ◀── write, invalidate, seal      close ──▶ durable, or deleted      sealed bytes ──▶ pulls
  */
@@ -19,9 +19,9 @@ export interface OutputsParts extends Omit<OutputPorts, 'folders' | 'memory'> {
   readonly disk: OfferedDisk;
 }
 
-// Bytes of extents between their makers and the disk, for all outputs together.
+// Bytes of extents between their workers and the disk, for all outputs together.
 const WRITE_BYTES_MAX = 96 * 1024 * 1024;
-// The headers and the places of the extents of all open outputs; others go to another machine.
+// The headers and the extent offsets of all open outputs; others go to another machine.
 const MAP_BYTES_MAX = 512 * 1024 * 1024;
 const READ_IDLE_MS = 60_000;
 
@@ -77,9 +77,9 @@ export class Outputs {
   }
 
   async #assemble(work: Work<Assemble>): Promise<void> {
-    const { output, formers } = work.request;
+    const { output, formers: previousPlaces } = work.request;
     // A run that was killed may have left the same output open.
-    const closing = [...formers, output].map((place) => this.#end(work.caller, place));
+    const closing = [...previousPlaces, output].map((place) => this.#end(work.caller, place));
     const [key, open] = [keyOf(output), new OpenOutput(work, this.#ports)];
     this.open.set(key, open);
     try {
@@ -94,7 +94,7 @@ export class Outputs {
   async #close({ caller, request: { output, erase }, answer }: Work<Close>): Promise<void> {
     await this.#end(caller, output, async () => {
       if (!erase) return;
-      // A file that is deleted while it is open would keep its room.
+      // A file that is deleted while it is open would keep its space.
       await this.#sealed.closeIdle(0);
       await this.#ports.folders.remove(output.release, output.file);
     });

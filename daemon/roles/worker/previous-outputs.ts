@@ -1,11 +1,10 @@
 /**
- * Former outputs: reuses blocks that this machine has of an output under the header or name of an earlier
- * plan.
+ * Reuses the blocks that this machine has of an output under the header or name of an earlier plan.
  *
- *   OutputPlace[] ──▶ findHeld ──▶ HeldFormer ──▶ moveHeld: its blocks are in the new output
+ *   OutputPlace[] ──▶ findHeld ──▶ moveHeld: its blocks are in the new output
  *
- * The earlier output is deleted, finished or not, because the coordinator no longer asks for it. Its
- * blocks need no room twice. Read next: ../outputs/take-over.ts.
+ * The earlier output is deleted, finished or not, because the coordinator no longer asks for it. Its blocks
+ * never take space twice. Read next: ../outputs/take-over.ts.
  */
 
 import type { OutputPlace } from '../../../proto/peer/peer-messages.ts';
@@ -21,13 +20,13 @@ interface PreviousPorts {
   readonly sha256: Sha256;
 }
 
-/** The first place that has its blocks; undefined if none has. */
+/** The first location that has its blocks; undefined if none has. */
 export async function findHeld(
   output: MappedOutput,
-  formers: readonly OutputPlace[],
+  previousPlaces: readonly OutputPlace[],
   { folders, sha256 }: PreviousPorts,
 ): Promise<OutputPlace | undefined> {
-  for (const previous of formers) {
+  for (const previous of previousPlaces) {
     if (!(await folders.has(previous))) continue;
     const { directory, close } = await folders.open(previous.release);
     try {

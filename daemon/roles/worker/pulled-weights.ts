@@ -1,5 +1,5 @@
 /**
- * Pulled weights: pulls a layer's weights from the coordinator to this machine's disk, once.
+ * Pulls a layer's weights from the coordinator to this machine's disk, once.
  *
  *   pieces of a layer ──▶ digests of their fragments ──▶ own store, else pulled into it ──▶ paths
  *

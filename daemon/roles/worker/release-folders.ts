@@ -1,5 +1,5 @@
 /**
- * Release folders: the folders of outputs that this machine stores for others, and their room.
+ * Manages the folders of outputs that this machine stores for others, and their disk space.
  *
  *   release ──▶ one open folder for all its outputs here      bytes ──▶ within the offered disk
  *
@@ -34,7 +34,7 @@ export class ReleaseFolders {
     return this.#outputs.path(release, file);
   }
 
-  /** Outputs of earlier processes reserve their room first. */
+  /** Outputs of earlier processes reserve their space first. */
   async begin(): Promise<void> {
     await this.#counted();
   }
@@ -55,9 +55,9 @@ export class ReleaseFolders {
   }
 
   /**
-   * Reserves room for a file.
+   * Reserves space for a file.
    * @param wanted `run`: this run's own unfinished files are not deleted for it
-   * @throws FaultError if the offer or the disk has too little room
+   * @throws FaultError if the offer or the disk has too little space
    */
   async requireSpace(wanted: {
     readonly release: string;
@@ -70,7 +70,7 @@ export class ReleaseFolders {
     const key = `${release}/${file}`;
     const more = bytes - (taken.get(key) ?? 0);
     if (more <= 0) return;
-    // Reserved at once, so that two outputs cannot both get the same room.
+    // Reserved at once, so that two outputs cannot both get the same space.
     taken.set(key, bytes);
     this.#disk.reserve(more);
     if (await this.#hasSpace(release, run, more)) return;
@@ -112,7 +112,7 @@ export class ReleaseFolders {
     return (await this.#counted()).has(`${release}/${file}`);
   }
 
-  /** Gives the room of one output to another, which takes over its blocks. */
+  /** Gives the space of one output to another, which takes over its blocks. */
   async giveSpace(from: OutputPlace, to: OutputPlace): Promise<void> {
     const taken = await this.#counted();
     const [own, others] = [from, to].map(({ release, file }) => `${release}/${file}`);
@@ -121,7 +121,7 @@ export class ReleaseFolders {
     taken.set(own ?? '', 0);
   }
 
-  /** Deletes a closed output, and frees its room. */
+  /** Deletes a closed output, and frees its space. */
   async remove(release: string, file: string): Promise<void> {
     await this.#outputs.remove(release, file);
     const taken = await this.#taken;

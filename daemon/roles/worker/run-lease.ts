@@ -1,5 +1,5 @@
 /**
- * Make lease: makes one task for another machine.
+ * Computes one task for another machine.
  *
  *   lease ──▶ memory ──▶ source (own store, else pulled or downloaded) ──▶ TaskRunner ──▶ answer ──▶ released
  */

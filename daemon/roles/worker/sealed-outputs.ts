@@ -1,10 +1,10 @@
 /**
- * Sealed outputs: reads finished outputs that this machine stores for others.
+ * Reads finished outputs that this machine stores for others.
  *
- *   release, id of the output, place ──▶ SealedOutputs ──▶ bytes of the file
+ *   release, id of the output, offset ──▶ SealedOutputs ──▶ bytes of the file
  *
- * No coordinator has to open them: the journal beside a file says which output it
- * is. Read next: outputs.ts (who may ask), remote-output-reader.ts (who asks).
+ * No coordinator has to open them: the journal beside a file says which output it is. Read next: outputs.ts
+ * (access control), remote-output-reader.ts (the client).
  */
 
 import type { BlobName } from '../../../proto/peer/peer-messages.ts';
@@ -61,7 +61,7 @@ export class SealedOutputs {
     }
   }
 
-  /** Closes outputs that nobody has read for so long. */
+  /** Closes outputs that nobody has read for this long. */
   async closeIdle(milliseconds: number): Promise<void> {
     const now = this.#parts.clock.now();
     const idle = [...this.#open].filter(

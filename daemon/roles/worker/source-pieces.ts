@@ -1,5 +1,5 @@
 /**
- * Source pieces: pulls pieces of a source from other machines, and stores them on this one's disk.
+ * Pulls pieces of a source from other machines, and stores them on this one's disk.
  *
  *   piece ──▶ own store, compared with its fragments, else pulled into it        pieces ──▶ provideAll ──▶ placedPieces
  *

@@ -1,5 +1,5 @@
 /**
- * Worker: the methods that coordinators call on this machine, and the blobs that they leave to be pulled.
+ * Implements the methods that coordinators call on this machine, and serves the resulting blobs.
  *
  *   lease ──▶ run-lease.ts      stage ──▶ measure/stage.ts      assemble, write, seal ──▶ outputs.ts
  *
@@ -104,7 +104,7 @@ export class Worker {
     };
   }
 
-  /** What it has done for the present runs of each connected coordinator. */
+  /** What it has done for the current runs of each connected coordinator. */
   get helps(): HelpView[] {
     return this.#ports.network.peers().flatMap(({ peer, hello: { name: machine } }) => {
       const runs = this.#runs.filter(({ caller, isBegun }) => caller === peer && isBegun);
@@ -193,7 +193,7 @@ export class Worker {
     for (const piece of pieces) await this.#ports.origins.forget(run, { fileDigest, ...piece });
   }
 
-  /** States are for any member that knows the run, extents also for the machines that their lease names. */
+  /** Activations are for any member that knows the run, extents also for the machines that their lease names. */
   async #read(
     to: PeerId,
     blob: BlobName,
