@@ -1,8 +1,7 @@
 /**
  * Splits the connected machines into trusted members and guests.
  *
- * Code that holds one part can neither see nor reach the other, so a role that is unaware of guests never has
- * any.
+ * Code that holds one part can neither see nor reach the other, so roles see guests only on purpose.
  */
 
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
