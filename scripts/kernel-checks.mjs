@@ -2,8 +2,8 @@
 //   node scripts/kernel-checks.mjs           as `npm run test:long` does, unless the kernels are unchanged
 //   node scripts/kernel-checks.mjs --force   even if this code has passed before
 //   node scripts/kernel-checks.mjs --soak    the same at length
-// Arm in an emulator; address and undefined-behaviour sanitizers; random floats; the bench at its
-// smallest. Compilers of Debian that are missing are installed on CI; elsewhere what needs them is left out, but not of a soak.
+// Arm in an emulator, address and undefined-behaviour sanitizers, a fuzzer, and a smoke test of the
+// benchmark. Compilers of Debian that are missing are installed on CI; elsewhere what needs them is left out, but not of a soak.
 import { execFile, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';

@@ -97,7 +97,7 @@ test.each(['SIGHUP', 'SIGKILL'] as const)(
 
     await mustRunQuantd(['cancel', String(first.run)], { data });
     const end = parseEvents(await runQuantd(['attach', String(first.run), '--json'], { data }));
-    expect(end.at(-1)).toMatchObject({ type: 'fault', code: 'QD-1301' });
+    expect(end.at(-1)).toMatchObject({ v: 1, type: 'fault', code: 'QD-1301' });
     expect(await runsOf(data)).toMatchObject([{ run: first.run, state: 'stopped' }]);
   },
 );
