@@ -115,7 +115,8 @@ const linear = [
 
 test.each<[string, Change[]]>([
   ['qwen2', [qkv, gateUp(), scale(/(qkv|down)\.weight/)]],
-  ['qwen35-moe', [...linear, qkv, gateUp('_exps'), gateUp('_shexp'), scale(/down_exps/)]],
+  ['qwen35-moe', [...linear, qkv, gateUp('_exps'), gateUp('_shexp'), scale(/_exps\.weight/)]],
+  ['qwen3-moe', [scale(/(gate|down)_exps\.weight/)]],
   ['gemma4-moe-vision', [splitExperts, gateUp(), scale(/attn_q\./)]],
 ])('%s in another form scores 0', async (family, changes) => {
   const plain = await converted(family);
@@ -179,8 +180,9 @@ test('intact files that quantd cannot run are not called damaged', { tags: 'long
     tensors.map((tensor) => ({ ...tensor, name: tensor.name.replace('ssm_dt.bias', 'ssm_dt') })),
   );
   expect(await refusal('score', plain, ollama, ...SHORT)).toMatch(/QD-3302.*Ollama's own format/);
-  const scaled = await rewritten(plain, 'scaled.gguf', scale(/gate_exps/));
-  expect(await refusal('score', plain, scaled, ...SHORT)).toMatch(/cannot run experts/);
+  const biased = await converted('gpt-oss');
+  const scaled = await rewritten(biased, 'scaled.gguf', scale(/down_exps\.weight/));
+  expect(await refusal('score', biased, scaled, ...SHORT)).toMatch(/cannot run experts/);
   const [bytes, name] = [await readFile(plain), 'blk.0.ssm_out.weight'];
   // After the name come the number of dimensions and two sizes.
   bytes.writeUInt32LE(144, bytes.indexOf(name) + name.length + 20);

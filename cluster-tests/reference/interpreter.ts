@@ -296,8 +296,20 @@ class LayerInterpreter implements LayerRun {
         const expert = at(pairs, 2 * place);
         const weight = at(pairs, 2 * place + 1);
         const both = this.#matmul(gateUp, expert, from);
-        const gate = this.#biased(both.subarray(0, inner), operation.gateBias, expert);
-        const up = this.#biased(both.subarray(inner), operation.upBias, expert);
+        const scaled = (numbers: Float32Array, scale?: TensorName): Float32Array =>
+          scale === undefined
+            ? numbers
+            : numbers.map((x) => multiply(x, at(this.#numbers(scale), expert)));
+        const gate = this.#biased(
+          scaled(both.subarray(0, inner), operation.gateScale),
+          operation.gateBias,
+          expert,
+        );
+        const up = this.#biased(
+          scaled(both.subarray(inner), operation.upScale),
+          operation.upBias,
+          expert,
+        );
         const x = gated(activation, gate, up);
         const y = this.#biased(this.#matmul(down, expert, x), operation.downBias, expert);
         sum.set(sum.map((part, i) => fma(weight, at(y, i), part)));

@@ -195,6 +195,8 @@ bool ReadExperts(Fields& fields, ExpertsStep& step) {
   step.gate_up = fields.At("gateUp");
   step.down = fields.At("down");
   step.activation = fields.Gate();
+  step.gate_scale = fields.AtOrNone("gateScale");
+  step.up_scale = fields.AtOrNone("upScale");
   step.gate_bias = fields.AtOrNone("gateBias");
   step.up_bias = fields.AtOrNone("upBias");
   step.down_bias = fields.AtOrNone("downBias");

@@ -142,6 +142,9 @@ class StepCheck {
     };
     if (!fits(step.gate_bias, inner) || !fits(step.up_bias, inner)) return kBadShape;
     if (down.rows != hidden || !fits(step.down_bias, hidden)) return kBadShape;
+    for (const Index scale : {step.gate_scale, step.up_scale}) {
+      if (scale != kNone && CheckVector(scale, experts) != nullptr) return kBadShape;
+    }
     if (step.statistics[0] == step.statistics[1]) return kBadStatistic;
     const char* const first = CheckStatistic(step.statistics[0], experts, hidden);
     if (first != nullptr) return first;
@@ -294,7 +297,8 @@ struct VectorRead {
   bool operator()(const ConvolveStep& step) const { return step.weight == weight; }
   bool operator()(const DeltaStep& step) const { return step.weight == weight; }
   bool operator()(const ExpertsStep& step) const {
-    return step.gate_bias == weight || step.up_bias == weight || step.down_bias == weight;
+    return step.gate_bias == weight || step.up_bias == weight || step.down_bias == weight ||
+           step.gate_scale == weight || step.up_scale == weight;
   }
   template <typename Other>
   bool operator()(const Other&) const {

@@ -218,6 +218,9 @@ struct ExpertsStep {
   Index gate_bias = kNone;
   Index up_bias = kNone;
   Index down_bias = kNone;
+  // A factor for each expert.
+  Index gate_scale = kNone;
+  Index up_scale = kNone;
   // Set if the input of `down` has a Gram matrix; as that of a GramStep, before the experts are
   // added.
   Index hidden = kNone;

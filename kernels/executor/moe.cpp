@@ -22,6 +22,10 @@ void AddBias(const Ubatch& ubatch, Index bias, size_t expert, float* row) {
   ubatch.forward.add(row, weight.Values() + expert * weight.columns, weight.columns, row);
 }
 
+void Scale(const Ubatch& ubatch, Index scale, size_t expert, size_t count, float* row) {
+  if (scale != kNone) ubatch.forward.scale(ubatch.Weight(scale).Values()[expert], count, row);
+}
+
 }  // namespace
 
 ExpertSteps::Shape ExpertSteps::ShapeOf(const Ubatch& ubatch, const ExpertsStep& step) {
@@ -243,6 +247,8 @@ void ExpertSteps::GateAndPack(RunningUbatch& ubatch, const ExpertsStep& step, co
     for (size_t t = 0; t < span.count; ++t) {
       const size_t row = span.first + t;
       float* const gate = both_ + row * 2 * inner;
+      Scale(ubatch, step.gate_scale, span.segment->expert, inner, gate);
+      Scale(ubatch, step.up_scale, span.segment->expert, inner, gate + inner);
       AddBias(ubatch, step.gate_bias, span.segment->expert, gate);
       AddBias(ubatch, step.up_bias, span.segment->expert, gate + inner);
       ubatch.forward.gate(step.activation, gate, gate + inner, inner, gated_ + row * inner);

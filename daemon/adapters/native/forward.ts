@@ -212,15 +212,8 @@ const registerFields = [
   ...['left', 'right', 'targets', 'decays', 'strengths', 'sourceFrom', 'hidden'],
 ];
 const weightFields = [
-  'weight',
-  'scales',
-  'gateUp',
-  'down',
-  'sinks',
-  'gateBias',
-  'upBias',
-  'downBias',
-  'sourceWeight',
+  ...['weight', 'scales', 'sinks', 'sourceWeight', 'gateUp', 'down'],
+  ...['gateBias', 'upBias', 'downBias', 'gateScale', 'upScale'],
 ];
 
 /** The fields of an operation, with numbers in place of names. */

@@ -135,6 +135,9 @@ export type Operation =
       readonly gateBias?: TensorName;
       readonly upBias?: TensorName;
       readonly downBias?: TensorName;
+      /** A factor for each expert, applied before the bias. */
+      readonly gateScale?: TensorName;
+      readonly upScale?: TensorName;
       readonly activation: Activation;
       /** Statistic of what enters `gateUp`, and of what enters `down`. */
       readonly statistics: readonly [number, number];

@@ -305,6 +305,8 @@ export class LayerWriter {
       gateBias: this.#optional(options.gateBias),
       upBias: this.#optional(options.upBias),
       downBias: this.#optional(options.downBias),
+      gateScale: this.#optional(scaleName(name)),
+      upScale: this.#optional(scaleName(other ?? name)),
       statistics: [this.#statistic(names), this.#statistic([options.down])],
     });
   }

@@ -72,10 +72,9 @@ function checkForm({ tensors }: Model): void {
   }
   // The factor of an expert's result can go into its routing weight, unless a bias is added first.
   const hasBiases = names.some((name) => name.endsWith('.ffn_down_exps.bias'));
-  const factors = hasBiases ? /_exps\.scale$/ : /(?:gate|up)_exps\.scale$/;
-  const scale = names.find((name) => factors.test(name));
-  if (scale !== undefined) {
-    const what = 'quantd cannot run experts that have this scale tensor';
+  const scale = names.find((name) => name.endsWith('_exps.scale'));
+  if (hasBiases && scale !== undefined) {
+    const what = 'quantd cannot run experts that have both biases and scale tensors';
     const hint = 'measure the file with llama-perplexity or llama-imatrix';
     throw new FaultError({ ...modelFaults.unknownTensor, what, hint }, { tensor: scale });
   }
