@@ -9,7 +9,7 @@ import type { MemoryOptions } from './memory.ts';
 
 export type ModelUse = 'chat' | 'completion' | 'embedding' | 'reranker';
 
-// The `pooling_type` of rerankers; 0 is none.
+// The `pooling_type` of rerankers; 0 means none.
 const RANK = 4;
 
 export function useOf(model: Pick<Model, 'general' | 'parameters' | 'vocabulary'>): ModelUse {

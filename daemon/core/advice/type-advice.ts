@@ -1,4 +1,4 @@
-/** Type advice: what to expect of a type before any file of it exists. */
+/** What to expect of a type before any file of it exists. */
 
 import { estimateData } from '../recipe/estimate.ts';
 import type { Ftype, FtypeName } from '../recipe/ftypes.ts';

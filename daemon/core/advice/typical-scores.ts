@@ -1,4 +1,4 @@
-/** Typical scores: mean KL divergences of types on real models. docs/choose.md says how they were measured. */
+/** Mean KL divergences of types on real models. docs/choose.md says how they were measured. */
 
 import type { TypicalScores } from '../../../proto/reports/choice.ts';
 

@@ -62,25 +62,25 @@ test('of ChatGPT counts the path to the current node, in older exports to the ne
 });
 
 test('of Claude count texts and voice, on the path to the current leaf if there are several', () => {
-  const said = (uuid: string, sender: string, content: unknown, more?: Fields) => ({
+  const entry = (uuid: string, sender: string, content: unknown, more?: Fields) => ({
     ...{ uuid, sender, text: 'This block is not supported.', content, ...more },
   });
   const chat_messages = [
-    said('a', 'human', [], { text: whale }),
-    said('b', 'assistant', [
+    entry('a', 'human', [], { text: whale }),
+    entry('b', 'assistant', [
       { type: 'thinking', thinking: 'A whale …' },
       { type: 'tool_use', name: 'web_search', input: {} },
       { type: 'tool_result', content: [{ type: 'text', text: 'One million results' }] },
       { type: 'text', text: animal },
     ]),
-    said('c', 'human', [{ type: 'voice_note', title: 'Voice', text: age }]),
-    said('d', 'assistant', [{ type: 'text', text: old }]),
+    entry('c', 'human', [{ type: 'voice_note', title: 'Voice', text: age }]),
+    entry('d', 'assistant', [{ type: 'text', text: old }]),
   ];
   expect(read([{ uuid: '1', name: 'Whales', chat_messages }])).toEqual([seen]);
 
   const parents = [null, 'a', 'b', 'c'];
   const tree = chat_messages.map((each, at) => ({ ...each, parent_message_uuid: parents[at] }));
-  const again = { ...said('e', 'assistant', 'I do not know.'), parent_message_uuid: 'c' };
+  const again = { ...entry('e', 'assistant', 'I do not know.'), parent_message_uuid: 'c' };
   const chat = { uuid: '1', current_leaf_message_uuid: 'd', chat_messages: [...tree, again] };
   expect(read(chat)).toEqual([seen]);
 });

@@ -1,5 +1,5 @@
 /**
- * Chat exports: reads a conversation as ChatGPT, Claude and Open WebUI export it.
+ * Reads a conversation as ChatGPT, Claude and Open WebUI export it.
  *
  *   JSON of one conversation ──▶ exportedChat ──▶ what user and assistant said, in turns
  *
@@ -16,7 +16,7 @@ interface Turn {
 }
 
 /** A message, and the id of the one before it. */
-interface Said {
+interface ExportedMessage {
   readonly message: JsonObject;
   readonly parent: Json | undefined;
 }
@@ -36,11 +36,11 @@ export function exportedChat(value: JsonObject): Turn[] | undefined {
   if (typeof messages !== 'object' || messages === null) return undefined;
   const last =
     chat['current_node'] ?? history?.['currentId'] ?? chat['current_leaf_message_uuid'] ?? null;
-  return turnsOf(pathTo(last, saidIn(messages)));
+  return turnsOf(pathTo(last, messagesById(messages)));
 }
 
 /** By id; a list without ids keeps its order. */
-function saidIn(messages: NonNullable<Json> & object): ReadonlyMap<Json, Said> {
+function messagesById(messages: NonNullable<Json> & object): ReadonlyMap<Json, ExportedMessage> {
   const entries = Object.entries(messages).map(([key, found]: [string, Json]) => {
     const entry = isJsonObject(found) ? found : {};
     const parent = entry['parent'] ?? entry['parentId'] ?? entry['parent_message_uuid'];
@@ -51,26 +51,26 @@ function saidIn(messages: NonNullable<Json> & object): ReadonlyMap<Json, Said> {
 }
 
 /** Messages from the first to `last`; all of them if none names the one before it. */
-function pathTo(last: Json, said: ReadonlyMap<Json, Said>): JsonObject[] {
-  const all = [...said.values()];
-  if (!all.some(({ parent }) => parent !== undefined && said.has(parent))) {
+function pathTo(last: Json, byId: ReadonlyMap<Json, ExportedMessage>): JsonObject[] {
+  const all = [...byId.values()];
+  if (!all.some(({ parent }) => parent !== undefined && byId.has(parent))) {
     return all.map(({ message }) => message);
   }
   const path: JsonObject[] = [];
-  const seen = new Set<Said>();
+  const seen = new Set<ExportedMessage>();
   // Older exports don't record the current branch: use the newest message.
   let at =
-    said.get(last) ?? all.reduce((one, other) => (timeOf(other) < timeOf(one) ? one : other));
+    byId.get(last) ?? all.reduce((one, other) => (timeOf(other) < timeOf(one) ? one : other));
   while (!seen.has(at)) {
     seen.add(at);
     path.push(at.message);
-    at = said.get(at.parent ?? null) ?? at;
+    at = byId.get(at.parent ?? null) ?? at;
   }
   return path.reverse();
 }
 
 /** A Unix time or a date; two of the same kind can be compared as strings. */
-function timeOf({ message }: Said): string {
+function timeOf({ message }: ExportedMessage): string {
   return String(message['create_time'] ?? message['timestamp'] ?? message['created_at'] ?? '');
 }
 
@@ -122,11 +122,11 @@ function partText(part: Json): string {
 
 /** Strips citation markers (ChatGPT), and reasoning and tool calls (Open WebUI). */
 function withoutMarks(text: string): string {
-  const said = text.replace(
+  const stripped = text.replace(
     /\ue200(?:entity\ue202\["[^"\ue200\ue201]*","([^"\ue200\ue201]*)")?[^\ue200\ue201]*\ue201/g,
     '$1',
   );
-  return without(without(said, '<details type="', '</details>'), '<think>', '</think>');
+  return without(without(stripped, '<details type="', '</details>'), '<think>', '</think>');
 }
 
 function without(text: string, begin: string, end: string): string {

@@ -42,7 +42,7 @@ export interface ChunkOptions {
   readonly chunkTokens: number;
   /** The maximum number of chunks; all if absent. */
   readonly chunksMax?: number;
-  /** The number of chunks to skip at the beginning. */
+  /** The number of chunks to skip at the start. */
   readonly fromChunk: number;
   /** Whether the remaining chunks become the reserve. */
   readonly keepReserve: boolean;

@@ -111,7 +111,7 @@ function firstOf(sample: JsonObject, keys: readonly string[]): Json | undefined 
   return key === undefined ? undefined : sample[key];
 }
 
-/** Whether a list that begins with the value is one conversation. */
+/** Whether a list that starts with the value is one conversation. */
 export function isMessage(value: Json): boolean {
   return !isJsonObject(value) || ['role', 'from', 'value'].some((key) => Object.hasOwn(value, key));
 }
@@ -134,10 +134,10 @@ function messageOf(message: JsonObject, fail: Fail): ChatMessage {
   if (typeof role !== 'string' || role === '' || role.length > ROLE_LENGTH_MAX) {
     return fail('has no role');
   }
-  const said = message['content'] ?? message['value'];
+  const raw = message['content'] ?? message['value'];
   const hasCalls = Array.isArray(calls) && calls.length > 0;
   const content =
-    said === undefined || said === null ? (hasCalls ? '' : undefined) : textOf(said, fail);
+    raw === undefined || raw === null ? (hasCalls ? '' : undefined) : textOf(raw, fail);
   if (content === undefined) return fail('has no text as its content');
   return {
     role,

@@ -49,21 +49,21 @@ export class JsonParts {
   readonly #decoder = new TextDecoder('utf-8', { fatal: true });
   #depth = 0;
   #line = 1;
-  /** The line where the value begins. */
+  /** The line where the value starts. */
   #start = 1;
   #isList = false;
   #index = 0;
   #isText = false;
   #isEscaped = false;
   #isPicture = false;
-  /** Where the part continues in the present block. */
+  /** Where the part continues in the current block. */
   #from = 0;
   /** The bytes of this part from earlier blocks. */
   #held: Uint8Array[] = [];
   #heldBytes = 0;
 
   /**
-   * @param isOne whether a list that begins with this text is one part; the text may be empty
+   * @param isOne whether a list that starts with this text is one part; the text may be empty
    * @param fail gets the problem with its line
    */
   constructor(isOne: (first: string) => boolean, fail: Fail) {
@@ -87,7 +87,7 @@ export class JsonParts {
     if (this.#depth > 0 && !this.#isPicture) this.#hold(block.slice(this.#from));
   }
 
-  /** Refuses a file that ends inside a value. */
+  /** Rejects a file that ends inside a value. */
   end(): void {
     if (this.#depth > 0) this.#fail('the file ends before this value does');
   }

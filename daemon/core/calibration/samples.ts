@@ -1,5 +1,5 @@
 /**
- * Samples: reads the conversations of a calibration file, for a chat template.
+ * Reads the conversations of a calibration file, for a chat template.
  *
  *   blocks of bytes ──▶ SampleReader ──▶ Sample[] ──▶ a chat template (adapters/text/chat-template.ts)
  *
@@ -28,7 +28,7 @@ export type TableFormat =
 export type SampleFormat = TableFormat | { readonly name: 'JSON' };
 
 /**
- * The format of a file that begins with these bytes; undefined for plain text. The file name is ignored, so
+ * The format of a file that starts with these bytes; undefined for plain text. The file name is ignored, so
  * that a release can be reproduced with a renamed copy.
  */
 export function sampleFormatOf(head: Uint8Array): SampleFormat | undefined {

@@ -1,5 +1,5 @@
 /**
- * Text: decodes a calibration file, or says what is wrong with it.
+ * Decodes a calibration file, or says what is wrong with it.
  *
  *   bytes ──▶ calibrationText ──▶ string
  *

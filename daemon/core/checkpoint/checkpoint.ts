@@ -7,7 +7,7 @@
 import type { ChatTemplate } from './chat-templates.ts';
 import type { JsonObject } from './json.ts';
 
-/** How a source tensor's elements are stored. Others are refused by name. */
+/** How a source tensor's elements are stored. Others are rejected by name. */
 export const sourceDtypes = { BF16: 2, F16: 2, F32: 4 } as const;
 export type SourceDtype = keyof typeof sourceDtypes;
 

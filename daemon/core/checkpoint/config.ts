@@ -45,8 +45,8 @@ export function parseJsonFile(file: string, bytes: Uint8Array): JsonObject {
 }
 
 /**
- * What a JSON file holds; duplicate keys, NaN and the like are refused.
- * The messages never quote the file: it may be a link to something private.
+ * What a JSON file holds; duplicate keys, NaN and the like are rejected. The messages never quote the file: it
+ * may be a link to something private.
  */
 export function parseJsonValue(file: string, bytes: Uint8Array): Json {
   return parseJson(parseTextFile(file, bytes), {
@@ -59,7 +59,7 @@ export function parseJsonValue(file: string, bytes: Uint8Array): Json {
   });
 }
 
-/** undefined where the bytes are not UTF-8. A byte order mark is kept. */
+/** undefined if the bytes are not UTF-8. A byte order mark is kept. */
 export function decodeUtf8(bytes: Uint8Array): string | undefined {
   try {
     return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);

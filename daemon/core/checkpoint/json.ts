@@ -1,11 +1,11 @@
 /**
- * A strict JSON parser: accepts RFC 8259, except input that two parsers could read differently.
+ * A strict JSON parser that accepts RFC 8259, except input that two parsers could read differently.
  *
  *   text ──▶ parseJson ──▶ Json
  *
- * JSON.parse keeps the last of two equal keys and rounds whole numbers above 2^53; here a key
- * given twice is refused, and the caller may read each number's text itself. Objects have no
- * prototype, so `__proto__` and `constructor` are keys like any other.
+ * JSON.parse keeps the last of two equal keys and rounds integers above 2^53; here a key given twice is
+ * rejected, and the caller may read each number's text itself. Objects have no prototype, so `__proto__` and
+ * `constructor` are keys like any other.
  */
 
 export type Json = null | boolean | number | string | readonly Json[] | JsonObject;
@@ -27,7 +27,7 @@ interface JsonRules {
   readonly entriesMax?: number;
   /** How many values the text may have, objects and lists included: each takes far more memory than text. */
   readonly valuesMax?: number;
-  /** Turns a number's text into its value; undefined refuses it. Default: as JSON.parse does. */
+  /** Turns a number's text into its value; undefined rejects it. Default: as JSON.parse does. */
   readonly number?: (text: string) => number | undefined;
   readonly fail: (failure: JsonFailure) => never;
 }
@@ -42,7 +42,7 @@ const plainText = /[\x20\x21\x23-\x5b\x5d-\uffff]*/y;
 const space = /[ \t\n\r]*/y;
 const numberText = /-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?/y;
 const loneSurrogate = /\p{Surrogate}/u;
-const words: ReadonlyMap<string, boolean | null> = new Map([
+const literals: ReadonlyMap<string, boolean | null> = new Map([
   ['true', true],
   ['false', false],
   ['null', null],
@@ -160,7 +160,7 @@ class JsonParser {
   }
 
   #word(): boolean | null {
-    for (const [word, value] of words) {
+    for (const [word, value] of literals) {
       if (this.#text.startsWith(word, this.#at)) {
         this.#at += word.length;
         return value;

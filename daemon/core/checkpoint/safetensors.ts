@@ -3,10 +3,10 @@
  *
  *   first 8 bytes ──▶ readHeaderLength ──▶ header bytes ──▶ parseSafetensorsHeader ──▶ tensors
  *
- * The format (github.com/huggingface/safetensors, README): a little-endian u64 N, then N bytes of
- * JSON that begin with `{` and may end in spaces, then the data. The JSON maps each name to
- * {dtype, shape, data_offsets: [begin, end]}, the offsets counted from the data's start; the
- * tensors cover the data without gap or overlap. Read next: shard-index.ts.
+ * The format (github.com/huggingface/safetensors, README): a little-endian u64 N, then N bytes of JSON that
+ * start with `{` and may end in spaces, then the data. The JSON maps each name to {dtype, shape, data_offsets:
+ * [begin, end]}, the offsets counted from the data's start; the tensors cover the data without gap or overlap.
+ * Read next: shard-index.ts.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

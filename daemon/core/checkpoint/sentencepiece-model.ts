@@ -1,5 +1,5 @@
 /**
- * Piece model: reads the tokens of a SentencePiece file, tokenizer.model.
+ * Reads the tokens of a SentencePiece file, tokenizer.model.
  *
  *   bytes ──▶ parsePieceModel ──▶ PieceModel  (read next: vocabulary/sentence-piece.ts)
  *

@@ -35,7 +35,7 @@ export function refuseQuantized(
   config: JsonObject,
   { tensors, unusable }: Tensors,
 ): readonly string[] {
-  const said = methodOf(config);
+  const declared = methodOf(config);
   const matrices = [...unusable.values()].filter(isMatrix);
   // As Qwen and Mistral publish them, which quantd reads.
   const eightBit = matrices.filter(
@@ -44,11 +44,11 @@ export function refuseQuantized(
   const factors = new Set(eightBit.map(({ name }) => `${name}_scale_inv`));
   const names = [...tensors.keys(), ...unusable.keys()];
   const found = methodByNames(names.filter((name) => !factors.has(name)));
-  if (said !== undefined && found === undefined && matrices.length === 0) {
-    return [`config.json says that the weights are quantized ${said}; they are not`];
+  if (declared !== undefined && found === undefined && matrices.length === 0) {
+    return [`config.json says that the weights are quantized ${declared}; they are not`];
   }
   if (found === undefined && eightBit.length === matrices.length) return [];
-  const method = said ?? found;
+  const method = declared ?? found;
   if (method === undefined) return [];
   const { _name_or_path: origin } = config;
   const isNamed = typeof origin === 'string' && /^[\w.-]+\/[\w.-]+$/.test(origin);

@@ -23,8 +23,8 @@ export interface StoredTensor {
 const NEAR_BYTES = 32;
 
 /**
- * The tensor in which the zeros begin or end at `byte`, in the middle of a row; undefined if a program
- * may have written them.
+ * The tensor in which the zeros start or end at `byte`, in the middle of a row; undefined if a program may have
+ * written them.
  * @param tensors those of the file
  */
 export function tornAt(byte: number, tensors: readonly StoredTensor[]): string | undefined {

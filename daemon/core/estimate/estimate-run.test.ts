@@ -223,7 +223,7 @@ test('one more machine makes quantizing no slower, one more type no faster', () 
 });
 
 test('one more equal machine makes measuring no slower, more chunks no faster', () => {
-  const roomy = { name: '', leasesMax: 4, memoryBytes: 4096 * MIB, diskBytes: 4096 * MIB };
+  const withSpace = { name: '', leasesMax: 4, memoryBytes: 4096 * MIB, diskBytes: 4096 * MIB };
   fc.assert(
     fc.property(anyChoice, fc.integer({ min: 1, max: 5 }), (requested, count) => {
       const chunks = requested.chunks + 1;
@@ -232,7 +232,7 @@ test('one more equal machine makes measuring no slower, more chunks no faster', 
           requestOf({
             ...requested,
             chunks: chunks + more,
-            offers: Array.from({ length: machines }, () => ({ ...roomy, speed: 1e8 })),
+            offers: Array.from({ length: machines }, () => ({ ...withSpace, speed: 1e8 })),
           }),
         );
       expect(at(count + 1)).toBeLessThanOrEqual(at(count) * SLACK);
@@ -248,9 +248,9 @@ test('one more equal machine makes measuring no slower, more chunks no faster', 
 
 test('layers are shared out by how fast machines multiply, whatever they quantize', () => {
   const layers = { layerRows: Array.from({ length: 9 }, () => 1000), types: ['Q4_K'] as Types };
-  const roomy = { name: '', leasesMax: 4, memoryBytes: 4096 * MIB, diskBytes: 4096 * MIB };
+  const withSpace = { name: '', leasesMax: 4, memoryBytes: 4096 * MIB, diskBytes: 4096 * MIB };
   const requested = { embeddingRows: 1, chunks: 160, freeBytes: 4096 * MIB, ...layers };
-  const offers = [1e8, 1e8].map((speed) => ({ ...roomy, speed }));
+  const offers = [1e8, 1e8].map((speed) => ({ ...withSpace, speed }));
   const request = requestOf({ ...requested, offers });
   const rates = [1e10, 8e10];
   const peers = request.peers.map((peer, at) => ({
@@ -401,7 +401,7 @@ test('a machine that gives all work away needs others', () => {
 });
 
 test('a machine over the internet measures whole groups, or nothing and is named', () => {
-  const roomy = {
+  const withSpace = {
     name: '',
     leasesMax: 4,
     memoryBytes: 4096 * MIB,
@@ -410,9 +410,9 @@ test('a machine over the internet measures whole groups, or nothing and is named
   };
   const layers = { layerRows: Array.from({ length: 9 }, () => 1000), types: ['Q4_K'] as Types };
   const requested = { ...layers, embeddingRows: 1, chunks: 1600, freeBytes: 4096 * MIB };
-  const alone = requestOf({ ...requested, offers: [roomy] });
+  const alone = requestOf({ ...requested, offers: [withSpace] });
   const with_ = (bytesPerSecond: number): EstimateRequest => {
-    const request = requestOf({ ...requested, offers: [roomy, roomy] });
+    const request = requestOf({ ...requested, offers: [withSpace, withSpace] });
     const link = { toBytesPerSecond: bytesPerSecond, fromBytesPerSecond: bytesPerSecond };
     return {
       ...request,

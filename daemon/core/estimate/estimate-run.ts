@@ -1,5 +1,5 @@
 /**
- * Estimate run: estimates what a run needs of each machine, and how long it takes.
+ * Estimates what a run needs of each machine, and how long it takes.
  *
  *   EstimateRequest ──▶ placeWork ──▶ stageTimes, faultsOf ──▶ RunEstimate
  *
@@ -54,7 +54,7 @@ export function estimateRun(request: EstimateRequest): RunEstimate {
     // The disks may have enough space in total, yet some row group may fit on none of them.
     seconds: placed.unassignedBytes > 0 ? null : wholeSeconds(stages),
     scoreSeconds: request.scoring && scoreSeconds(request, request.scoring),
-    faults: faultsOf(request, placed).map((fault) => told(request, fault)),
+    faults: faultsOf(request, placed).map((fault) => toEstimateFault(request, fault)),
     basis: basisOf(request),
   };
 }
@@ -120,7 +120,10 @@ function whyWeak({ offer, for: part, neededBytes }: WeakPeer): string {
   return `it offers ${sizeText(offer.memoryBytes)} of RAM, ${what} needs ${sizeText(neededBytes)}`;
 }
 
-function told(request: EstimateRequest, { kind, why, remedies }: FitFault): EstimateFault {
+function toEstimateFault(
+  request: EstimateRequest,
+  { kind, why, remedies }: FitFault,
+): EstimateFault {
   const { code, what, hint } = kind;
   return { code, what, why, hint, remedies: remedies.map((remedy) => named(request, remedy)) };
 }

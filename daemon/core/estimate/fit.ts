@@ -33,7 +33,7 @@ export interface FitFault {
   readonly remedies: readonly FitRemedy[];
 }
 
-// Space that outputs leave free, for journals and the system. A run that would need it is refused.
+// Space that outputs leave free, for journals and the system. A run that would need it is rejected.
 // adapters/hub/hub-store.ts reserves the same amount.
 export const RESERVE_BYTES: number = 64 * 1024 * 1024;
 
@@ -211,8 +211,8 @@ export function withRemedy(request: EstimateRequest, remedy: FitRemedy): Estimat
     case 'machine': {
       const { diskBytes, ramBytes: memoryBytes } = remedy;
       const speed = Math.max(costs.speed, ...peers.map((offer) => offer.speed));
-      const told = peers.map((offer) => offer.multiplicationsPerSecond);
-      const multiplicationsPerSecond = Math.max(measuring?.speed ?? 0, ...told);
+      const offeredSpeeds = peers.map((offer) => offer.multiplicationsPerSecond);
+      const multiplicationsPerSecond = Math.max(measuring?.speed ?? 0, ...offeredSpeeds);
       const added = {
         peer: 'another',
         name: 'another',
@@ -237,7 +237,7 @@ export function withRemedy(request: EstimateRequest, remedy: FitRemedy): Estimat
   }
 }
 
-// Faults of a run that cannot succeed, found before it begins.
+// Faults of a run that cannot succeed, found before it starts.
 
 export const estimateFaults = {
   outputs: {

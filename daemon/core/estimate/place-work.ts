@@ -39,7 +39,7 @@ export interface PlacedWork {
   /** Machines across the internet that run whole groups, each as a stage with all layers. */
   readonly whole: readonly Stage[];
   readonly weak: readonly WeakPeer[];
-  /** Source bytes of tasks for which no machine has room. */
+  /** Source bytes of tasks for which no machine has space. */
   readonly unassignedBytes: number;
   readonly unplaced: UnplacedLayers | undefined;
 }

@@ -1,5 +1,5 @@
 /**
- * Request: the inputs of an estimate.
+ * The inputs of an estimate.
  *
  *   roles/runs/estimate.ts ──▶ EstimateRequest ──▶ estimate-run.ts
  */

@@ -13,7 +13,7 @@ import type { EstimateRequest } from './request.ts';
 interface SpreadOutputs {
   /** By machine; those that get none are absent. */
   readonly bytes: ReadonlyMap<string, number>;
-  /** Bytes of outputs for which no machine has room. */
+  /** Bytes of outputs for which no machine has space. */
   readonly unassignedBytes: number;
 }
 
@@ -25,13 +25,13 @@ export function spreadOutputs(
 ): SpreadOutputs {
   const held = new Map(placed.peers.map(({ offer, heldBytes }) => [offer.peer, heldBytes]));
   const own = space === undefined ? 0 : space.freeBytes + space.allocatedBytes - reserveBytes;
-  const rooms = peers.map(({ peer, isLocal, diskBytes }) => {
+  const spaces = peers.map(({ peer, isLocal, diskBytes }) => {
     return { peer, bytes: Math.max(0, isLocal ? own : diskBytes - (held.get(peer) ?? 0)) };
   });
   const sizes = plan.outputs.map(({ layout }) => ({ bytes: layout.fileBytes }));
   const bytes = new Map<string, number>();
   let unassignedBytes = 0;
-  placeOutputs(sizes, rooms).forEach((peer, output) => {
+  placeOutputs(sizes, spaces).forEach((peer, output) => {
     const size = sizes[output]?.bytes ?? 0;
     if (peer === undefined) unassignedBytes += size;
     else bytes.set(peer, (bytes.get(peer) ?? 0) + size);

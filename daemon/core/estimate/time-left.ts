@@ -4,8 +4,8 @@
  *   the stages of its estimate + its progress ──▶ TimeLeft.after ──▶ seconds
  *
  * The running stage shows how much slower or faster than its estimate the machines are. Long stages that have
- * not begun are expected to differ as the earlier long ones have, and reading back as hashing has. docs/plan.md
- * compares it with real runs.
+ * not started are expected to differ as the earlier long ones have, and reading back as hashing has.
+ * docs/plan.md compares it with real runs.
  */
 
 export interface ExpectedStage {

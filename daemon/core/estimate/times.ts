@@ -1,5 +1,5 @@
 /**
- * Times: estimates the time of each stage of a run.
+ * Estimates the time of each stage of a run.
  *
  *   EstimateRequest + PlacedWork ──▶ stageTimes, peerSeconds ──▶ seconds
  *
@@ -148,7 +148,7 @@ function measureSeconds(measuring: MeasuringWork, placed: PlacedWork): number | 
     seconds += first;
     slowest = Math.max(slowest, 1 / sum(alone.map((each) => 1 / each)) - first);
   }
-  // Machines that run whole groups elsewhere begin when they have the weights.
+  // Machines that run whole groups elsewhere start when they have the weights.
   let rate = 1 / (seconds + slowest);
   let late = 0;
   for (const peer of placed.peers) {

@@ -1,5 +1,5 @@
 /**
- * Block scales: checks that the scales of blocks are finite numbers.
+ * Checks that the scales of blocks are finite numbers.
  *
  *   bytes of whole blocks ──▶ firstBadBlock ──▶ its index, or undefined if all are finite
  *

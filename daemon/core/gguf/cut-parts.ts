@@ -1,5 +1,5 @@
 /**
- * Cut parts: splits a GGUF into several files, and merges them again.
+ * Splits a GGUF into several files, and merges them again.
  *
  *   GgufFile + limit ──▶ planSplit ──▶ CopiedFile[]        parts ──▶ planMerge ──▶ CopiedFile
  *
@@ -107,7 +107,7 @@ export function partName(stem: string, part: number, parts: number): string {
 
 interface Merge {
   readonly whole: CopiedFile;
-  /** Sentences for the user. */
+  /** Notices for the user. */
   readonly notices: readonly string[];
 }
 

@@ -1,5 +1,5 @@
 /**
- * Retouch: sets and removes metadata keys of a GGUF; its tensors stay as they are.
+ * Sets and removes metadata keys of a GGUF; its tensors stay as they are.
  *
  *   GgufFile + options ──▶ planMetadataEdit ──▶ CopiedFile + what changes
  *

@@ -15,11 +15,11 @@ import type { ArrayValue, KeyValue, MetadataValue, NumberType, WideType } from '
 import { utf8Bytes, writeUtf8 } from './utf8.ts';
 import { integerRanges, valueBytes, valueTypeIds, wideRanges } from './value-types.ts';
 
-// Words with dots between them. Some architectures have a hyphen, and their keys begin with the architecture
+// Words with dots between them. Some architectures have a hyphen, and their keys start with the architecture
 // (`nomic-bert.block_count`); a chat template's name may have capitals (`tokenizer.chat_template.toolUse`).
 const KEY_PATTERN = /^[\w-]+(\.[\w-]+)*$/;
 
-/** A buffer that is filled from its beginning. */
+/** A buffer that is filled from its start. */
 export interface ByteWriter {
   readonly bytes: Uint8Array;
   readonly view: DataView;

@@ -24,7 +24,7 @@ export class PrefixEnds extends Error {
 export class HeaderCursor {
   readonly file: string;
   readonly fileBytes: number;
-  /** Where the next value begins. */
+  /** Where the next value starts. */
   at = 0;
   /** Set if a text had bytes that are not UTF-8; the reader clears it. */
   repaired = false;
@@ -42,7 +42,7 @@ export class HeaderCursor {
     return this.fileBytes - this.at;
   }
 
-  /** Steps over `bytes` bytes and returns where they begin; the prefix has all of them. */
+  /** Steps over `bytes` bytes and returns where they start; the prefix has all of them. */
   take(bytes: number): number {
     const start = this.at;
     if (bytes > this.left) {
@@ -138,7 +138,7 @@ export class HeaderCursor {
     return readUtf8Leniently(this.#prefix.subarray(start, this.at));
   }
 
-  /** Steps over a text and returns where its bytes begin; sets `repaired` as `text` does. */
+  /** Steps over a text and returns where its bytes start; sets `repaired` as `text` does. */
   skipText(key: string): number {
     const length = this.at;
     const bytes = this.length(STRING_BYTES_MAX);

@@ -1,5 +1,5 @@
 /**
- * Layout: computes a GGUF's header and the offset of every tensor before any tensor exists.
+ * Computes a GGUF's header and the offset of every tensor before any tensor exists.
  *
  *   metadata + names, shapes, types ──▶ layoutGguf ──▶ header bytes + offsets + file size
  *
@@ -103,8 +103,10 @@ function checkAlignment(metadata: readonly KeyValue[], alignment: number): void 
       ? alignment === ALIGNMENT_DEFAULT
       : stated.type === 'u32' && stated.value === alignment;
   if (!agrees) {
-    const said = stated === undefined ? 'no key' : `${stated.type} ${String(stated.value)}`;
-    throw new FaultError(ggufFaults.alignmentDisagrees, { why: `${said}, layout ${alignment}` });
+    const found = stated === undefined ? 'no key' : `${stated.type} ${String(stated.value)}`;
+    throw new FaultError(ggufFaults.alignmentDisagrees, {
+      why: `${found}, layout ${alignment}`,
+    });
   }
 }
 

@@ -3,7 +3,7 @@
  *
  *   cursor + number of keys ──▶ readMetadata ──▶ KeyValue[] + notices
  *
- * A count is refused if the bytes that are left cannot contain so many. Read next: reader.ts.
+ * A count is rejected if the bytes that are left cannot contain this many. Read next: reader.ts.
  */
 
 import { type FaultDetail, FaultError, type FaultKind } from '../../../proto/fault.ts';
@@ -22,7 +22,7 @@ interface MetadataPart {
   readonly metadata: readonly KeyValue[];
   /** The bytes of each key's value, in the order of the keys; views of the prefix. */
   readonly encoded: readonly Uint8Array[];
-  /** Sentences for the user about repaired values. */
+  /** Notices for the user about repaired values. */
   readonly notices: readonly string[];
 }
 

@@ -1,5 +1,5 @@
 /**
- * Reader: parses and checks a GGUF's header, so that the code after it can rely on every value.
+ * Parses and checks a GGUF's header, so that the code after it can rely on every value.
  *
  *   first bytes of a file + its size ──▶ parseGguf ──▶ metadata, tensors with their offsets
  *
@@ -51,7 +51,7 @@ export interface GgufFile {
   readonly fileBytes: number;
   /** Set if this file is a part of a split GGUF. */
   readonly split: SplitPart | undefined;
-  /** Sentences for the user about repaired values. */
+  /** Notices for the user about repaired values. */
   readonly notices: readonly string[];
 }
 
@@ -206,7 +206,7 @@ function checkArchitecture(
     fail(cursor, ggufFaults.badArchitecture, { key, why: 'it is empty' });
 }
 
-/** The tensor infos, with offsets from the start of the data; each begins where the one before it ends. */
+/** The tensor infos, with offsets from the start of the data; each starts where the one before it ends. */
 function readTensorInfos(cursor: HeaderCursor, count: number, alignment: number): PlacedTensor[] {
   const tensors: PlacedTensor[] = [];
   const seen = new Set<string>();
@@ -310,7 +310,7 @@ function dataEnd({ tensors, headerEnd }: Pick<GgufFile, 'tensors' | 'headerEnd'>
  */
 function checkEnd(cursor: HeaderCursor, { tensors, fileBytes: wanted, split }: GgufFile): void {
   const { fileBytes } = cursor;
-  // Offsets are consecutive, so the incomplete tensor is the last that begins inside the file.
+  // Offsets are consecutive, so the incomplete tensor is the last that starts inside the file.
   const cut = tensors.find(({ offset, bytes }) => offset + bytes > fileBytes);
   if (cut !== undefined) {
     const why = `it needs ${cut.offset + cut.bytes} bytes, the file has ${fileBytes}`;

@@ -27,7 +27,7 @@ const I32_MIN = integerRanges.i32[0];
 
 /**
  * Reads a setting; the first `=` ends the key, then the first `:` ends the type.
- * @param valueBefore the present value of a key
+ * @param valueBefore the current value of a key
  * @throws FaultError QD-3407
  */
 export function parseSetting(
@@ -65,7 +65,7 @@ function readScalar(
   return value === undefined ? noNumber(text, wanted) : { type: wanted, value };
 }
 
-/** An array in JSON. Whole numbers may be strings, since JavaScript reads them exactly only up to 2^53. */
+/** An array in JSON. Integers may be strings, since JavaScript reads them exactly only up to 2^53. */
 function readArray(
   type: string,
   json: string,
@@ -130,7 +130,7 @@ function isPlain(element: unknown): element is string | number | boolean {
   return ['string', 'number', 'boolean'].includes(typeof element);
 }
 
-/** The type for a type name; `int` and `float` depend on the present type, and on the value. */
+/** The type for a type name; `int` and `float` depend on the current type, and on the value. */
 function typeOf(
   given: string,
   before: string | undefined,

@@ -1,5 +1,5 @@
 /**
- * Validates a split GGUF: several files, each a valid GGUF by itself.
+ * Validates a split GGUF, whose parts are each a valid GGUF.
  *
  * Only the first part has the model's metadata; in every part, three keys say which one it
  * is and how many tensors there are in all. Format: docs/formats/gguf.md.

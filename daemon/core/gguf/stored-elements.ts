@@ -11,7 +11,7 @@ export class StoredElements<Element> implements Elements<Element> {
   readonly length: number;
   readonly #read: (index: number) => Element;
 
-  /** @param read gets whole numbers from 0 to below `length` */
+  /** @param read gets integers from 0 to below `length` */
   constructor(length: number, read: (index: number) => Element) {
     this.length = length;
     this.#read = read;

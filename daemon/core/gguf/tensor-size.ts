@@ -1,8 +1,8 @@
 /**
  * Computes a tensor's elements and bytes from its shape and type, with overflow checks.
  *
- * Reader and writer share it. Public attacks on GGUF readers used products of dimensions, row
- * sizes and paddings that overflow; here a size that is not exact is refused.
+ * Reader and writer share it. Public attacks on GGUF readers used products of dimensions, row sizes and
+ * paddings that overflow; here a size that is not exact is rejected.
  */
 
 import { type BlockTypeName, blockTypes } from './block-types.ts';

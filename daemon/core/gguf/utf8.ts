@@ -1,8 +1,8 @@
 /**
- * UTF-8 for headers: encodes straight into a buffer, and decodes strictly or leniently.
+ * Encodes UTF-8 straight into a header's buffer, and decodes it strictly or leniently.
  *
- * TextEncoder cannot refuse half a surrogate pair, and costs an allocation for each of a
- * tokenizer's million strings, so the encoder is written out here.
+ * TextEncoder cannot reject an unpaired surrogate, and costs an allocation for each of a tokenizer's million
+ * strings, so the encoder is written out here.
  */
 
 const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
@@ -11,7 +11,7 @@ const lenient = new TextDecoder('utf-8', { ignoreBOM: true });
 const isHigh = (unit: number): boolean => unit >= 0xd800 && unit <= 0xdbff;
 const isLow = (unit: number): boolean => unit >= 0xdc00 && unit <= 0xdfff;
 
-/** Bytes of the text in UTF-8; undefined if it has half a surrogate pair. */
+/** Bytes of the text in UTF-8; undefined if it has an unpaired surrogate. */
 export function utf8Bytes(text: string): number | undefined {
   let bytes = text.length;
   for (let i = 0; i < text.length; i++) {

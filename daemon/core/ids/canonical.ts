@@ -1,5 +1,5 @@
 /**
- * Canonical JSON: equal values give equal strings.
+ * Writes canonical JSON, in which equal values give equal strings.
  *
  *   value ──▶ canonicalJson ──▶ text; keys in ascending order of their UTF-16 units, no spaces
  *

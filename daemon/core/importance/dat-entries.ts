@@ -20,7 +20,7 @@ import {
 import { importanceFaults } from './faults.ts';
 import { viewOf } from './fixed-point.ts';
 
-/** Bytes of the number of entries, with which the file begins. */
+/** Bytes of the number of entries, with which the file starts. */
 export const COUNT_BYTES = 4;
 /** The most bytes in front of an entry's values: the length of the name, the name, calls and length. */
 export const HEAD_BYTES_MAX: number = 4 + NAME_BYTES_MAX + 8;
@@ -53,7 +53,7 @@ export function readEntryCount({ file, fileBytes }: DatFile, bytes: Uint8Array):
 }
 
 /**
- * One entry and where the next begins.
+ * One entry and where the next starts.
  * @param head the file's bytes from `offset` on: HEAD_BYTES_MAX of them, or all that are left
  */
 export function readEntryHead(

@@ -1,5 +1,5 @@
 /**
- * The index of an imatrix: its entries, before their values are read.
+ * The index of an imatrix, which lists its entries before their values are read.
  *
  *   gguf-entries.ts or dat-entries.ts ──▶ ImportanceIndex ──▶ chooseEntries ──▶ weights.ts
  *

@@ -69,8 +69,8 @@ export class TensorFit {
   }
 
   /**
-   * The weights of the tensor that an entry is for; undefined where it fits none. Every entry is checked,
-   * including unknown ones: llama-quantize refuses the file as a whole.
+   * The weights of the tensor that an entry is for; undefined if it fits none. Every entry is checked,
+   * including unknown ones: llama-quantize rejects the file as a whole.
    * @param divisor as `weightsOf` takes it
    * @throws FaultError badCount, badWeight
    */

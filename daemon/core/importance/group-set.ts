@@ -1,7 +1,7 @@
 /**
  * The set of chunk groups that a partial sum covers.
  *
- *   group indexes ──▶ GroupSet (ranges) ──▶ encodeGroups ──▶ whole numbers, for digests
+ *   group indexes ──▶ GroupSet (ranges) ──▶ encodeGroups ──▶ integers, for digests
  *
  * Peers finish groups mostly in order, so ranges are few where indexes are thousands. A set has one
  * representation and one encoding: equal sets have equal digests.
@@ -59,7 +59,7 @@ export function unionOf(a: GroupSet, b: GroupSet): GroupSet {
 export function differenceOf(a: GroupSet, b: GroupSet): GroupSet {
   let next = 0;
   return a.flatMap((range) => {
-    // Runs of b that end before this one of a begins are of no use to later ones either.
+    // Runs of b that end before this one of a starts are of no use to later ones either.
     while ((b[next]?.end ?? GROUPS_MAX) <= range.first && next < b.length) next++;
     return cutRange(range, b, next);
   });

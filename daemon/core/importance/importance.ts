@@ -43,7 +43,7 @@ export interface Importance {
   readonly tied?: TensorImportance;
   /** By tensor name: entries whose size differs from their tensor. */
   readonly misfits: ReadonlyMap<string, { readonly values: number; readonly wanted: number }>;
-  /** Sentences for the user about the file. */
+  /** Notices for the user about the file. */
   readonly notices: readonly string[];
 }
 
@@ -72,7 +72,7 @@ export function weightsWanted(shape: readonly number[]): number {
   return slices.reduce((product, size) => product * size, columns);
 }
 
-/** Weights of one slice, such as those of one expert; undefined where the tensor has none. */
+/** Weights of one slice, such as those of one expert; undefined if the tensor has none. */
 export function sliceOf(
   importance: TensorImportance | undefined,
   slice: number,
@@ -91,8 +91,8 @@ interface Assigned {
 }
 
 /**
- * Refuses an importance matrix whose entry for a tensor that is to be quantized has another size:
- * it was made with another model. Embeddings are excepted, their entry is not used.
+ * Rejects an importance matrix whose entry for a tensor that is to be quantized has another size: it was made
+ * with another model. Embeddings are excepted, their entry is not used.
  * @throws FaultError sizeDiffers
  */
 export function checkSizes(
@@ -113,7 +113,7 @@ export function checkSizes(
   }
 }
 
-/** Sentences about uses of the matrix that the user may not expect. */
+/** Notices about uses of the matrix that the user may not expect. */
 export function coverageNotices(
   { tensors: covered, misfits }: Importance,
   tensors: readonly ModelTensor[],

@@ -54,9 +54,9 @@ export function mergeMatrices(
   files: readonly MatrixFile[],
   measured?: ImportanceMatrix,
 ): ImportanceMatrix {
-  const told =
+  const statedSize =
     measured?.chunkSize ?? files.find(({ chunkSize }) => chunkSize !== undefined)?.chunkSize;
-  const chunkSize = told ?? CHUNK_SIZE_DEFAULT;
+  const chunkSize = statedSize ?? CHUNK_SIZE_DEFAULT;
   const merged = new Map<string, Growing>();
   const all = [...files, ...(measured === undefined ? [] : [measured])];
   const names = new Set(all.flatMap(({ entries }) => entries.map(({ name }) => name)));
@@ -95,13 +95,13 @@ export function mergeMatrices(
   return { entries: sortedByName(entries), datasets, chunkCount, chunkSize };
 }
 
-/** The entry of a fused tensor is added to those of its parts, if another matrix has them apart. */
+/** The entry of a fused tensor is added to those of its parts, if another matrix stores them separately. */
 function partsAmong(names: ReadonlySet<string>, name: string): readonly string[] {
   const fusion = fusionsOf(name).find(({ fused }) => fused === name);
   return fusion?.parts.every((part) => names.has(part)) ? fusion.parts : [name];
 }
 
-/** The older form holds means for each call; a call is a chunk. */
+/** The .dat format holds means per call; a call is a chunk. */
 function countedOf(
   file: string,
   { name, sums, signed, divisor }: MatrixFile['entries'][number],
@@ -155,14 +155,14 @@ function addEntry(
   addSums(file, name, into.sums, { sums, counts }, 0);
   if (signed === undefined) into.signed = undefined;
   else if (into.signed) addSums(file, name, into.signed, { sums: signed, counts }, -Infinity);
-  // One count for several slices is a count of each of them.
+  // A single count applies to every slice.
   into.counts = Array.from(
     { length: slices },
     (_, slice) => (into.counts[slice] ?? into.counts[0] ?? 0) + (counts[slice] ?? counts[0] ?? 0),
   );
 }
 
-/** How many slices two entries have together; undefined where they disagree. */
+/** How many slices two entries have together; undefined if they disagree. */
 function slicesOf(one: readonly number[], other: readonly number[]): number | undefined {
   if (one.length === other.length || other.length === 1) return one.length;
   return one.length === 1 ? other.length : undefined;
@@ -177,7 +177,7 @@ function addSums(
 ): void {
   const columns = sums.length / counts.length;
   for (let i = 0; i < sums.length; i++) {
-    // Sums that nobody has counted are none; llama-imatrix leaves zeros there.
+    // Sums with a count of zero are ignored; llama-imatrix leaves zeros there.
     if (counts[Math.floor(i / columns)] === 0) continue;
     const added = sums[i] ?? 0;
     const sum = Math.fround((into[i] ?? 0) + added);

@@ -1,10 +1,10 @@
 /**
- * Partial sums: the statistics of one layer over some groups of chunks, and their merging.
+ * Merges partial sums, the statistics of one layer over some groups of chunks.
  *
  *   LayerSums of any peers, in any order ──▶ mergeSums ──▶ the sums of all groups
  *
- * Sums are integers, so merging is adding, and only what has no group in common may be added. Who
- * has which groups is kept by roles/measure/sums-store.ts.
+ * Sums are integers, so merging is adding, and only disjoint sets of groups may be added.
+ * roles/measure/sums-store.ts tracks who has which groups.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -38,7 +38,7 @@ export function sumsDigest(
 }
 
 /**
- * The sums of two disjoint sets of groups of one layer, as new bytes. With moments, `other` must be the
+ * The sums of two disjoint sets of groups of one layer, as new bytes. With Gram matrices, `other` must be the
  * group that follows those of `one`.
  * @throws FaultError sumsOverflow
  */

@@ -1,10 +1,10 @@
 /**
- * Show statistics: what an importance matrix says of a model's tensors, in a few numbers each.
+ * Summarizes an imatrix in a few numbers per tensor.
  *
  *   ImportanceMatrix ──▶ statisticsOf ──▶ ImportanceStatistics (proto) ──▶ cli/views/statistics-view.ts
  *
- * The numbers of llama-imatrix --show-statistics, by the definitions in docs/imatrix.md.
- * They are only shown: nothing is made from them.
+ * The numbers of llama-imatrix --show-statistics, by the definitions in docs/imatrix.md. They are for display
+ * only.
  */
 
 import type {
@@ -15,7 +15,7 @@ import type {
 import { statsOf } from './entry-stats.ts';
 import { type ImportanceMatrix, type MatrixEntry, sortedByName } from './importance-matrix.ts';
 
-// Below it a column is as good as unused.
+// Below it a column is effectively unused.
 const ACTIVE_LEAST = 1e-5;
 
 /** @param file its name without folders */
@@ -68,7 +68,7 @@ function meanSquares({ columns, sums, counts }: MatrixEntry): MeanSquares {
   return { all, reached };
 }
 
-// Nine digits stay below 2^31; a longer number is no layer.
+// Nine digits stay below 2^31; a longer number is not a layer.
 const LAYER_PATTERN = /^blk\.(\d{1,9})\.(.*)$/s;
 
 function statisticsOfTensor(

@@ -1,13 +1,13 @@
 /**
- * Statistics: the layout of one layer's sums in a byte string.
+ * The binary layout of one layer's sums.
  *
  *   Statistic[] (a family's order) + bytes ──▶ viewStatistics ──▶ sums and counts of each statistic
  *
- * The bytes: for every statistic in order its `matrices × columns` sums, matrix after matrix, as
- * signed 128-bit integers of 16 bytes, those of the squares and, if it is signed, as many of the numbers;
- * then for every statistic in the same order its `matrices`
- * counts, unsigned 64-bit; then moments, if there are any (gram.ts). All little endian. The same bytes go through memory, disk and network.
- * fixed-point.ts explains the integers; partial-sums.ts merges them.
+ * The bytes: for every statistic in order its `matrices × columns` sums, matrix after matrix, as signed 128-bit
+ * integers of 16 bytes, first the sums of squares and then, if it is signed, the plain sums; then for every
+ * statistic in the same order its `matrices` counts, unsigned 64-bit; then Gram matrices, if there are any
+ * (gram.ts). All little endian. The same bytes go through memory, disk and network. fixed-point.ts explains the
+ * integers; partial-sums.ts merges them.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -21,12 +21,12 @@ export const SUM_BYTES = 16;
 /** Bytes of a count. */
 export const COUNT_BYTES = 8;
 
-/** Bytes of the sums, counts and moments of a layer with these statistics. */
+/** Bytes of the sums, counts and Gram matrices of a layer with these statistics. */
 export function sumsBytes(statistics: readonly Statistic[]): number {
   return gramOffset(statistics) + gramBytes(statistics);
 }
 
-/** The offset of the moments, which follow the counts. */
+/** The offset of the Gram matrices, which follow the counts. */
 export function gramOffset(statistics: readonly Statistic[]): number {
   return countsOffset(statistics) + COUNT_BYTES * total(statistics, ({ matrices }) => matrices);
 }
@@ -49,7 +49,7 @@ interface StatisticView {
   readonly statistic: Statistic;
   /** (matrices, columns) sums of SUM_BYTES. */
   readonly sums: Uint8Array;
-  /** As many of the numbers themselves, or none. */
+  /** The signed sums, in the same shape, or empty. */
   readonly signed: Uint8Array;
   /** (matrices) counts of COUNT_BYTES. */
   readonly counts: Uint8Array;
@@ -86,8 +86,8 @@ export function readCounts(counts: Uint8Array): number[] {
   });
 }
 
-// Tokens of a calibration: at a thousand a second, nine years. Far below 2^53, so that counts of
-// thousands of groups add up to exact numbers.
+// The limit on calibration tokens: nine years at a thousand per second. Far below 2^53, so that the counts of
+// thousands of groups add up exactly.
 export const COUNT_MAX: number = 2 ** 38;
 
 /** `tensor, matrix and column` of the sum at `index`, for a fault. */
@@ -109,7 +109,7 @@ export function placeOfSum(
 }
 
 /**
- * Checks bytes from another machine: the size, that no sum of squares is negative, that counts are counts.
+ * Checks bytes from another machine: the size, that no sum of squares is negative, and that counts are valid.
  * @throws FaultError badSums
  */
 export function checkSums(statistics: readonly Statistic[], bytes: Uint8Array): void {

@@ -1,10 +1,10 @@
 /**
- * Text names: what matrices and outputs call the texts that an importance matrix was measured with.
+ * Decides how imatrix files and outputs name the calibration texts.
  *
  *   name, SHA-256 of a text ──▶ datasetsOf ──▶ imatrix.datasets, quantize.imatrix.dataset
  *
- * Files are published, and the name of a private text may tell as much as its content. So users decide
- * whether their names are written; the digest tells texts apart without them.
+ * Files are published, and the name of a private text may reveal as much as its content. So users decide
+ * whether their names are written; the digest identifies texts without them.
  */
 
 import type { KeyValue } from '../gguf/metadata.ts';
@@ -23,7 +23,7 @@ interface Text {
   readonly sha256: string;
 }
 
-/** @param isNamed if the text is that of quantd, or the user wants its name to be written */
+/** @param isNamed if the text ships with quantd, or the user wants its name to be written */
 export function datasetsOf(texts: readonly Text[], isNamed: boolean): string[] {
   return texts.map(({ name, sha256 }) => (isNamed ? name : `private-${sha256.slice(0, DIGITS)}`));
 }
@@ -37,14 +37,14 @@ export function isHidden(name: string): boolean {
   return [true, false].some((mixed) => name === defaultDataset({ mixed })) || HIDDEN.test(name);
 }
 
-// SHA-256 of the texts that have come with quantd.
+// SHA-256 of the texts that have shipped with quantd.
 const OWN_TEXTS: ReadonlySet<string> = new Set([
   '37b8a0f963e89b939b60bf9a6c8d2bc31947ff2ef6c232f904d8cd40ca2bc4a6',
   'f13a5439b6d63471d292fb03b04a4da7bf2fc2b12a03332e8940b5c34be4422f',
 ]);
 const TEXT_FILE = /^calibration\/(?!MANIFEST\.json$)/;
 
-/** Whether a file of a release is a text of its user. */
+/** Whether a file of a release is one of the user's own texts. */
 export function isUsersText({ file, sha256 }: { file: string; sha256: string }): boolean {
   return TEXT_FILE.test(file) && !OWN_TEXTS.has(sha256);
 }

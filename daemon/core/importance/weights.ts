@@ -1,10 +1,10 @@
 /**
- * Weights: what the sums of an importance matrix become for the kernels.
+ * Converts the sums of an imatrix into weights for the kernels.
  *
- *   sums + counts (or calls) ──▶ weightsOf ──▶ one weight a column and slice, and what was odd
+ *   sums + counts (or calls) ──▶ weightsOf ──▶ one weight per column and slice, and anomalies
  *
- * The weight of a column is the mean of the squares that it was multiplied with, in binary32:
- * nothing is normalised, because only ratios inside a row change a block.
+ * The weight of a column is the mean square of its activations, in binary32: nothing is normalised, because
+ * only ratios inside a row change a block.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -22,7 +22,7 @@ export function readNumbers(bytes: Uint8Array): Float32Array {
 export function numberBytes(numbers: Float32Array): Uint8Array {
   const bytes = new Uint8Array(4 * numbers.length);
   const view = new DataView(bytes.buffer);
-  // Not by entries(): millions of numbers would each become an array of two.
+  // Avoids entries(), which would allocate a pair for each of millions of numbers.
   for (let i = 0; i < numbers.length; i++) view.setFloat32(4 * i, numbers[i] ?? 0, true);
   return bytes;
 }
@@ -39,7 +39,7 @@ interface WeightsRequest {
   readonly file: string;
   readonly tensor: string;
   readonly sums: Float32Array;
-  /** One a slice; or a number of calls, where 0 and less mean that the sums are weights already. */
+  /** One per slice; or a number of calls, where 0 and less mean that the sums are weights already. */
   readonly divisor: Float32Array | number;
 }
 

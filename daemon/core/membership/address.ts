@@ -1,11 +1,11 @@
 /**
- * Address: converts peer addresses between multiaddr text and a few bytes.
+ * Converts peer addresses between multiaddr text and a few bytes.
  *
  *   /ip4/192.168.1.10/tcp/7421         ◀──▶ 4, 4 bytes, port
- *   /hole/KEY                          ◀──▶ 1, 32 bytes: a place in the public directory
- *   /ip4/10.0.0.7/udp/49737/hole/KEY   ◀──▶ 2, 32 bytes, 4 bytes, port: a place in your own directory
+ *   /hole/KEY                          ◀──▶ 1, 32 bytes: an address in the public DHT
+ *   /ip4/10.0.0.7/udp/49737/hole/KEY   ◀──▶ 2, 32 bytes, 4 bytes, port: an address in a private DHT
  *
- * Only numbers: a name would let others choose whom this machine calls.
+ * IP addresses only: a DNS name would let others choose whom this machine dials.
  */
 
 import type { ByteReader, ByteWriter } from './byte-cursor.ts';
@@ -25,12 +25,12 @@ interface Address {
   readonly port: number;
 }
 
-/** Whether the address leads through a directory. */
+/** Whether this is a DHT address. */
 export function isPlace(text: string): boolean {
   return parsePlace(text) !== undefined;
 }
 
-/** The address up to its port; undefined if it cannot be called. */
+/** The address up to its port; undefined if it cannot be dialed. */
 export function plainAddress(text: string): string | undefined {
   const place = parsePlace(text);
   if (place !== undefined) return placeText(place);
@@ -78,7 +78,7 @@ function readPlace(reader: ByteReader, kind: typeof PLACE | typeof OWN_PLACE): s
 
 interface Place {
   readonly key: string;
-  /** A node of the directory; undefined for the public one. */
+  /** A DHT bootstrap node; undefined for the public DHT. */
   readonly node: Address | undefined;
 }
 

@@ -1,5 +1,5 @@
 /**
- * Base 32 for people: text that survives being read aloud, wrapped and typed in capitals.
+ * Base 32 for people: text that survives being read aloud, wrapped and typed in upper case.
  *
  *   bytes ──▶ encodeBase32 ──▶ 0-9 a-z without i l o u ──▶ decodeBase32 ──▶ bytes
  *
@@ -11,7 +11,7 @@ import { assert } from '../../util/assert.ts';
 const DIGITS = '0123456789abcdefghjkmnpqrstvwxyz';
 const lookAlikes: Readonly<Record<string, string>> = { i: '1', l: '1', o: '0' };
 
-/** Five bits a digit; zeros fill up the last one. */
+/** Five bits per digit; the last one is padded with zeros. */
 export function encodeBase32(bytes: Uint8Array): string {
   let text = '';
   let held = 0;
@@ -60,7 +60,7 @@ export function decodeBase32(text: string): {
 }
 
 function digitValue(character: string): number {
-  // Not by toLowerCase: a Kelvin sign or a dotless i must not become one of these letters.
+  // Avoids toLowerCase: a Kelvin sign or a dotless i must not become one of these letters.
   const lower = /^[A-Z]$/.test(character) ? character.toLowerCase() : character;
   return DIGITS.indexOf(lookAlikes[lower] ?? lower);
 }

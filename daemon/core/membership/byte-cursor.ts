@@ -1,10 +1,10 @@
 /**
- * Byte cursor: writes and reads the binary layouts of membership, field by field.
+ * Writes and reads the binary layouts of membership, field by field.
  *
  *   fields ──▶ ByteWriter ──▶ bytes ──▶ ByteReader ──▶ fields
  *
- * Integers are little endian; a field without a fixed length begins with its length (u16). Each layout has
- * one encoding only, so bytes can be signed and compared. Read next: token.ts, records.ts.
+ * Integers are little endian; a field without a fixed length starts with its length (u16). Each layout has one
+ * encoding only, so bytes can be signed and compared. Read next: token.ts, records.ts.
  */
 
 import { assert } from '../../util/assert.ts';

@@ -1,5 +1,5 @@
 /**
- * Cluster state: everything that a machine stores of its cluster, and its file.
+ * Everything that a machine stores about its cluster, and the file format for it.
  *
  *   ClusterState ──▶ stateToFile ──▶ JSON ──▶ stateFromFile ──▶ ClusterState
  */

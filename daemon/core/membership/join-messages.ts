@@ -1,5 +1,5 @@
 /**
- * Join messages: the messages of a joiner and a coordinator, before the joiner is a member.
+ * The messages between a joiner and a coordinator, before the joiner is a member.
  *
  *   joiner ── invite id, nonce, proof, name ──▶ coordinator
  *   joiner ◀── records, network key, or the code of a fault ──

@@ -1,10 +1,10 @@
 /**
- * Ledger: the invites of a coordinator, and whether they are still valid.
+ * Tracks a coordinator's invites, and whether they are still valid.
  *
- *   Invite, joiner, time ──▶ spendInvite ──▶ the invite with one use less, or a fault
+ *   Invite, joiner, time ──▶ spendInvite ──▶ the invite with one use spent, or a fault
  *
- * The caller stores the result before it answers. A joiner that asks again after a lost answer
- * uses nothing more.
+ * The caller stores the result before it answers. A joiner that asks again after a lost answer does not spend
+ * another use.
  */
 
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
@@ -12,7 +12,7 @@ import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { joinFaults } from './faults.ts';
 import type { Roster } from './roster.ts';
 
-/** Stored invites, valid and ended ones. */
+/** Stored invites, both valid and expired. */
 export const INVITES_MAX = 256;
 
 export interface Invite {
@@ -34,7 +34,7 @@ export interface Invite {
 
 type InviteState = 'open' | 'spent' | 'expired' | 'revoked' | 'outdated';
 
-/** The current state that decides about an invite. */
+/** The current state that an invite is checked against. */
 export interface InviteContext {
   readonly nowMs: number;
   /** The epoch of the newest network key. */
@@ -65,8 +65,7 @@ const refusals: Readonly<Record<Exclude<InviteState, 'open'>, FaultKind>> = {
 };
 
 /**
- * The invite after `peer`, which has proven to have its secret, has used it; unchanged if that
- * is not the first time.
+ * Spends a use for `peer`, which has proven that it knows the secret; unchanged if it used the invite before.
  * @throws FaultError of joinFaults
  */
 export function spendInvite(invite: Invite, peer: PeerId, context: InviteContext): Invite {
@@ -77,7 +76,7 @@ export function spendInvite(invite: Invite, peer: PeerId, context: InviteContext
   const again = invite.spentBy.includes(peer);
   // A member that missed the answer can ask again, even after the invite has ended.
   const isRepeated = again && context.roster.member(peer)?.invite === invite.id;
-  // The key of guests stays when one is removed, so the invite itself has to keep it out.
+  // The guest network key is not rotated when a guest is removed, so the invite itself has to keep it out.
   if (again && !isRepeated && invite.role === 'guest' && state !== 'revoked') {
     throw new FaultError(joinFaults.inviteSpent);
   }

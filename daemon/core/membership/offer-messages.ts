@@ -1,5 +1,5 @@
 /**
- * Offer messages: the messages of a coordinator and a machine that waits nearby, before either trusts the
+ * The messages between a coordinator and a nearby machine that is waiting to join, before either trusts the
  * other.
  *
  *   coordinator ── who ──────────▶ box: waits, name

@@ -1,5 +1,5 @@
 /**
- * Peer id: converts between a peer id and the Ed25519 public key in it.
+ * Converts between a peer id and the Ed25519 public key in it.
  *
  *   32 bytes ──▶ peerIdOf ──▶ 12D3KooW… ──▶ publicKeyOf ──▶ 32 bytes
  *
@@ -18,7 +18,7 @@ const PREFIX = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];
 const DIGITS = '123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz';
 // 38 bytes have 52 digits at most.
 const DIGITS_MAX = 52;
-// Forty bits: to find the same by chance takes a machine months, and both owners have to approve.
+// Forty bits: finding a collision takes a machine months, and both owners have to approve.
 const FINGERPRINT_BYTES = 5;
 
 export function peerIdOf(publicKey: Uint8Array): PeerId {
@@ -27,7 +27,7 @@ export function peerIdOf(publicKey: Uint8Array): PeerId {
   for (const byte of [...PREFIX, ...publicKey]) number = number * 256n + BigInt(byte);
   let text = '';
   for (; number > 0n; number /= 58n) text = `${DIGITS[Number(number % 58n)]}${text}`;
-  // The multihash begins with one zero byte, which base58btc writes as its zero digit.
+  // The multihash starts with one zero byte, which base58btc writes as its zero digit.
   return `1${text}`;
 }
 
@@ -46,7 +46,7 @@ export function publicKeyOf(peer: string): Uint8Array | undefined {
     number /= 256n;
   }
   const key = bytes.slice(PREFIX.length);
-  // Texts with another length, prefix or a second zero digit do not come back the same.
+  // Strings with a different length or prefix, or a second zero digit, do not round-trip.
   return peerIdOf(key) === peer ? key : undefined;
 }
 

@@ -1,5 +1,5 @@
 /**
- * Records: statements about members, signed by the cluster owner.
+ * Signs and verifies membership records, the cluster owner's statements about members.
  *
  *   MemberRecord ──▶ sealRecord ──▶ bytes ──▶ openRecord ──▶ MemberRecord   (read next: roster.ts)
  *
@@ -30,7 +30,7 @@ export const RECORD_BYTES_MAX = 1024;
 
 interface Numbered {
   readonly cluster: PeerId;
-  /** The cluster owner numbers its records: of two about one subject the higher one counts. */
+  /** The cluster owner numbers its records: for the same subject, the higher number wins. */
   readonly sequence: number;
 }
 export interface AdmitRecord extends Numbered {

@@ -1,10 +1,10 @@
 /**
- * Roster: the members, as all records together define them.
+ * Derives the list of members from all membership records.
  *
  *   records in any order ──▶ merge ──▶ members
  *
- * Of all records about one subject one counts: the latest, and of equally late ones the one that
- * revokes. So the order of arrival does not matter, and older records can be dropped.
+ * For each subject the latest record wins, and a revocation wins a tie. So the order of arrival does not
+ * matter, and older records can be dropped.
  */
 
 import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
@@ -47,12 +47,12 @@ export class Roster {
     return true;
   }
 
-  /** Every record that counts, sorted, so that equal rosters give equal bytes. */
+  /** Every record in effect, sorted, so that equal rosters give equal bytes. */
   records(): Uint8Array[] {
     return [...this.#held.values()].map(({ bytes }) => bytes).sort(Buffer.compare);
   }
 
-  /** The record that counts for a peer, with its signature. */
+  /** The record in effect for a peer, with its signature. */
   recordOf(peer: PeerId): Uint8Array | undefined {
     return this.#held.get(`peer ${peer}`)?.bytes;
   }

@@ -1,5 +1,5 @@
 /**
- * Token: the text of an invite, with which a machine can join a cluster.
+ * Encodes and decodes invite tokens, with which a machine joins a cluster.
  *
  *   InviteToken ──▶ encodeToken ──▶ qd1… ──▶ decodeToken ──▶ InviteToken
  *
@@ -23,7 +23,7 @@ import { readRole, writeRole } from './roles.ts';
 export const SECRET_BYTES = 32;
 export const NETWORK_KEY_BYTES = 32;
 export const INVITE_ID_BYTES = 8;
-/** A home's machine has fewer interfaces, and the token stays a few lines long. */
+/** A typical machine has fewer interfaces, and the token stays a few lines long. */
 export const TOKEN_ADDRESSES_MAX = 8;
 /** More machines than a cluster can have. */
 export const INVITE_USES_MAX = 1000;
@@ -45,7 +45,7 @@ export interface InviteToken {
   readonly addresses: readonly string[];
   readonly invite: Uint8Array;
   readonly secret: Uint8Array;
-  /** Milliseconds since 1970. */
+  /** Unix time in milliseconds. */
   readonly expiresMs: number;
   readonly uses: number;
   readonly role: MemberRole;
@@ -78,7 +78,7 @@ export function keyOf(peer: PeerId): Uint8Array {
 }
 
 /**
- * Reads a pasted token: in capitals, wrapped, quoted, or inside other text.
+ * Reads a pasted token: in upper case, wrapped, quoted, or inside other text.
  * @throws FaultError of tokenFaults
  */
 export function decodeToken(text: string, sha256: Sha256, nowMs: number): InviteToken {
@@ -144,14 +144,13 @@ function parseFields(fields: Uint8Array): InviteToken {
   };
 }
 
-// Token text: finds the token in a text.
-// A token contains its own length, so the text behind it is ignored.
+// Finds the token in a text. A token contains its own length, so the text after it is ignored.
 
-/** The log of a day; a longer text is probably the wrong file. */
+/** Enough for a day's log; a longer text is probably the wrong file. */
 const TEXT_CHARACTERS_MAX = 65_536;
-// A token with eight long addresses has some 700 characters; blanks are free.
+// A token with eight long addresses has about 700 characters; whitespace is not counted.
 const TOKEN_CHARACTERS_MAX = 8192;
-// Beginnings of tokens in a text; more than any text about them has.
+// The limit on token prefixes in a text; more than any real text has.
 const MARKS_MAX = 32;
 // The digits that hold version and length.
 const HEAD_DIGITS = 5;
@@ -186,7 +185,7 @@ function digitsIn(text: string): string {
   return digits;
 }
 
-/** The digits behind a prefix, as many as the token's own length says; all if there are too few. */
+/** The digits after a prefix, as many as the token's own length says; all if there are too few. */
 function pieceOf(behind: string): { readonly digits: string; readonly isWhole: boolean } {
   const compact = behind.replace(BLANKS, ' ');
   const all = compact.replaceAll(' ', '');

@@ -1,4 +1,4 @@
-/** Allocate: spends a budget of bytes where each one lowers the cost most. */
+/** Allocates a byte budget where it lowers the cost most. */
 
 export interface Choice {
   readonly bytes: number;
@@ -11,7 +11,7 @@ interface Move extends Choice {
 }
 
 /**
- * @param items the choices of each, the smallest first; the smallest of all must fit the budget
+ * @param items the choices for each item, the smallest first; the smallest of all must fit the budget
  * @param slack bytes that may stay unused; more stay only if no one or two changes would use them
  * @returns the index of one choice of each item
  */
@@ -45,7 +45,7 @@ export function allocate(
   }
 }
 
-/** The move that gains most for a byte; first those that take none. */
+/** The move with the best gain per byte; free moves come first. */
 function bestGain(moves: readonly Move[], left: number): [Move] | undefined {
   let best: Move | undefined;
   const rateOf = ({ cost, bytes }: Move): number => (bytes === 0 ? -Infinity : cost / bytes);

@@ -1,20 +1,20 @@
 /**
- * Errors: how much a type changes a tensor, from a sample of its rows.
+ * Estimates a tensor's quantization error in a type from a sample of its rows.
  *
- *   tensor ──▶ sampleOf ──▶ rows ──▶ (quantized, and read again) ──▶ ErrorSums ──▶ a relative error
+ *   tensor ──▶ sampleOf ──▶ rows ──▶ (quantized and dequantized) ──▶ ErrorSums ──▶ a relative error
  */
 
 import type { ModelTensor } from '../models/family.ts';
 import { matrixRows, type RowGroup, rowGroupAt, tensorRows } from '../models/row-groups.ts';
 import { formOf } from '../models/stored-form.ts';
 
-/** So many runs of so many rows: errors of neighbouring types differ by far more than that of the sample. */
+/** The sample is this many runs of rows: the errors of adjacent types differ by far more than the sampling error. */
 const RUNS = 16;
 export const RUN_ROWS = 4;
 // A few tokens can give a column thousands of times the importance of the others.
-const GIANT_TIMES = 64;
+const OUTLIER_TIMES = 64;
 
-/** Of a transposed matrix a group has all rows, of which the first count. */
+/** For a transposed matrix a group has all rows, and only the first ones are used. */
 export function sampleOf(tensor: ModelTensor): RowGroup[] {
   const { rowsPerSlice, slices } = tensorRows(tensor.shape);
   const together = matrixRows(tensor);
@@ -26,18 +26,18 @@ export function sampleOf(tensor: ModelTensor): RowGroup[] {
   return [...new Set(starts)].map((start) => rowGroupAt(tensor, start, rows));
 }
 
-/** The importance with its giants cut down; without any, all columns count alike. */
+/** The importance with outliers clipped; without an imatrix, all columns have equal weight. */
 export function weighingOf(importance: Float32Array | undefined, columns: number): Weighing {
   const whole = importance ?? new Float32Array(columns).fill(1);
-  const most = GIANT_TIMES * (whole.toSorted()[columns >> 1] ?? 0);
+  const most = OUTLIER_TIMES * (whole.toSorted()[columns >> 1] ?? 0);
   return [whole, whole.map((weight) => Math.min(weight, most))];
 }
 
 type Weighing = readonly [whole: Float32Array, cut: Float32Array];
 
 /**
- * Quantizers keep giant columns nearly exact, so by the importance alone such a tensor would seem fine
- * in any type, while ordinary tokens suffer. The error is the mean of that by both weighings.
+ * Quantizers keep outlier columns nearly exact, so by the importance alone such a tensor would seem fine in any
+ * type, while ordinary tokens suffer. The error is the mean over both weightings.
  */
 export class ErrorSums {
   readonly #sums = [0, 1].map(() => ({ errors: 0, squares: 0 }));

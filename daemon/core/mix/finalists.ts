@@ -1,5 +1,5 @@
 /**
- * Finalists: the few mixes of a size that measurements speak for, as outputs of a recipe.
+ * Builds the few candidate mixes of a size that the measurements favour, as recipe outputs.
  *
  *   divergence of each probe + error of each tensor in each type ──▶ costs ──▶ allocate.ts ──▶ RecipeOutput
  */
@@ -18,7 +18,7 @@ import type { Probe } from './probes.ts';
 import { bitsOf, bytesOf, type Mixing, SLACK, type Target, tensorBytes } from './targets.ts';
 
 export interface MeasuredProbe extends Probe {
-  /** From the source. */
+  /** The KL divergence from the source. */
   readonly divergence: number;
 }
 
@@ -36,7 +36,7 @@ export interface Measurements {
 }
 
 export interface Finalist {
-  /** How it takes the measurements. */
+  /** How it interprets the measurements. */
   readonly way: string;
   readonly output: RecipeOutput;
 }
@@ -56,7 +56,7 @@ const ways: Readonly<Record<string, Way>> = {
   'halfway to even': (own, _, all) => Math.sqrt(own.divergence * all.divergence) / own.error,
 };
 
-/** Ways that come to the same mix give one finalist. */
+/** Strategies that give the same mix share one finalist. */
 export function finalistsOf(target: Target, measured: Measurements, mixing: Mixing): Finalist[] {
   const byTypes = new Map<string, Finalist>();
   for (const [way, slopeOf] of Object.entries(ways)) {
@@ -67,7 +67,7 @@ export function finalistsOf(target: Target, measured: Measurements, mixing: Mixi
   return [...byTypes.values()];
 }
 
-/** A mix of the right size for a plan: every weight counts alike, and each bit quarters the error. */
+/** A mix of the right size for a plan: all weights count equally, and each bit quarters the error. */
 export function unmeasuredMix(target: Target, mixing: Mixing): RecipeOutput {
   const costs = target.free.map(({ tensor, types }) => ({
     label: 'not measured',
@@ -105,7 +105,7 @@ function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Wa
         totalsOf([probe]),
         totalsOf(probes.filter((one) => one.kind === probe.kind)),
       ];
-      // Tensors that rounding leaves as they are tell nothing.
+      // Tensors that rounding does not change give no information.
       const slope = own.error > 0 ? slopeOf(own, kind, totalsOf(probes)) : 0;
       return probe.tensors.map((name) => [name, { slope, label: probe.label }] as const);
     }),
@@ -114,7 +114,7 @@ function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Wa
     const { slope = 0, label = '' } = known.get(tensor.name) ?? {};
     const errorOf = (type: BlockTypeName): number => errors.get(tensor.name)?.types.get(type) ?? 0;
     const able = types.filter((type) => Number.isFinite(errorOf(type)));
-    // If no type can, making the file names the number that is too large.
+    // If no type can represent it, quantizing will report the value that is too large.
     const choices = (able.length > 0 ? able : types).map((type) => {
       return { type, bytes: tensorBytes(tensor, type), cost: slope * errorOf(type) };
     });

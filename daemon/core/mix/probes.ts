@@ -1,5 +1,5 @@
 /**
- * Probes: the groups of tensors whose sensitivity is measured, and the text for it.
+ * Chooses the groups of tensors whose sensitivity is measured, and the text to measure it on.
  *
  *   tensors ──▶ probesOf ──▶ a group for each kind and band of layers;  calibration ──▶ excerptOf
  */
@@ -19,12 +19,12 @@ export interface Probe {
 /** Tokens of each of the 16 chunks on which a probe, and a finalist, is compared with the source. */
 export const PROBE_TOKENS = 64;
 export const FINALIST_TOKENS = 128;
-// In the layers. With more, the search would take longer than the matrix of the default text.
+// In the layers. With more, the search would take longer than computing the imatrix on the default text.
 const PROBES_MAX = 15;
 const BANDS_MAX = 3;
 export const FINALIST_NAMES = ['finalist-1', 'finalist-2', 'finalist-3'] as const;
 export const FINALISTS_MAX: number = FINALIST_NAMES.length;
-// For a bar: making the finalists of a dense model takes about as long as so many tokens.
+// For the progress bar: building the finalists of a dense model takes about as long as this many tokens.
 const BUILDING_TOKENS = 2048;
 
 const kinds: Partial<Record<Category, string>> = {
@@ -79,7 +79,7 @@ export function probesOf(names: readonly string[]): Probe[] {
   ];
 }
 
-/** Short chunks from all over a calibration, so that they have its kinds of text in its shares. */
+/** Short chunks from all over a calibration, so that they have the same proportions of each kind of text. */
 export function excerptOf(
   { chunks, chunkTokens, bos, digest }: Calibration,
   wanted: { readonly chunks: number; readonly tokens: number },

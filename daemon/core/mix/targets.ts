@@ -1,5 +1,5 @@
 /**
- * Targets: what is known of a mix before anything is measured: its size, its name, and the types it may use.
+ * Determines a mix's size, name and allowed types before anything is measured.
  *
  *   sizes of the request + model ──▶ targetsOf ──▶ Target of each  (read next: finalists.ts)
  */
@@ -52,14 +52,14 @@ export interface Target {
   readonly notices: readonly string[];
 }
 
-// Of two with the same size the first gives its name.
+// Of two types with the same size, the first names the mix.
 const NAMES =
   'Q8_0 Q6_K Q5_K_M Q5_K_S Q4_K_M Q4_K_S IQ4_XS Q3_K_M Q3_K_L Q3_K_S IQ3_XXS Q2_K IQ2_M IQ2_S IQ2_XS IQ2_XXS';
 const WIDE_TYPES = ['Q2_K', 'Q3_K', 'IQ4_XS', 'Q4_K', 'Q5_K', 'Q6_K', 'Q8_0'] as const;
-// Slow to make and to run, so only for files below Q3_K_S. They need importance.
+// Slow to quantize and to run, so only for files below Q3_K_S. They need importance.
 const GRID_TYPES = ['IQ2_XXS', 'IQ2_XS', 'IQ2_S', 'IQ3_XXS', 'IQ3_S'] as const;
 const NARROW_TYPES = ['IQ4_NL', 'Q4_1', 'Q5_0', 'Q5_1', 'Q8_0'] as const;
-// With fewer tokens an expert's importance is chance, as `coverage` events count it.
+// With fewer tokens an expert's importance is noise, as `coverage` events count it.
 const SEEN_TOKENS = 32;
 // From this type on, wrong importance does little harm.
 const SAFE_TYPE = 'IQ4_XS';
@@ -95,7 +95,7 @@ export function bytesOf(files: readonly OutputPlan[]): number {
   return files.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
 }
 
-/** The bytes of the file, and the memory that is needed beside it. */
+/** The bytes of the file, and the memory that is needed on top of it. */
 function bytesAsked(size: MixSize, mixing: Mixing): { asked: number; beside: number } {
   if ('type' in size) return { asked: ordinaryOf(size.type, mixing).bytes, beside: 0 };
   if ('bytes' in size) return { asked: size.bytes, beside: 0 };

@@ -1,5 +1,5 @@
 /**
- * Categories: the kind of a tensor for the rules, from its name alone.
+ * Classifies a tensor by name, for the type rules.
  *
  *   name ──▶ categoryOf ──▶ Category  (read next: ftype-rules.ts)
  *
@@ -45,7 +45,7 @@ const parts: readonly (readonly [part: string, category: Category])[] = [
   ['ffn_down', 'down'],
 ];
 
-/** The first category whose mark the name bears. */
+/** The first category whose marker the name contains. */
 export function categoryOf(name: string): Category {
   if (Object.hasOwn(whole, name)) return whole[name] ?? 'other';
   return parts.find(([part]) => name.includes(part))?.[1] ?? 'other';
@@ -61,8 +61,8 @@ export function isOfExperts(name: string): boolean {
   return name.includes('_exps.') || name.includes('_chexps.');
 }
 
-// Norms, routers, small convolutions, recurrent state and vision or audio projectors: few bytes,
-// and rough numbers there cost much.
+// Norms, routers, small convolutions, recurrent state and vision or audio projectors: few bytes, and quantizing
+// them costs much quality.
 const keptParts: readonly string[] = [
   '_norm.weight',
   'ffn_gate_inp.weight',
@@ -98,7 +98,7 @@ const keptParts: readonly string[] = [
 const keptBeginnings: readonly string[] = ['a.conv1d.', 'a.gen.wav.quant.'];
 const keptNames: readonly string[] = ['position_embd.weight', 'token_types.weight'];
 
-/** What is kept in models of one architecture alone. */
+/** Tensors that stay unquantized in one architecture only. */
 const keptIn: ReadonlyMap<string, RegExp> = new Map([
   [
     'glm5-next',

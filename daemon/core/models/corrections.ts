@@ -1,10 +1,10 @@
 /**
- * Corrections: where a model is read otherwise than a file of its checkpoint says, and what the user hears.
+ * Reports where a model is read differently from what its checkpoint files say.
  *
- *   Checkpoint ──▶ correctionNotices ──▶ sentences
+ *   Checkpoint ──▶ correctionNotices ──▶ notices
  *
- * The readers of the single values correct them (rope-config.ts, pre-tokenizer.ts, token-table.ts); here is only
- * the telling.
+ * The corrections themselves are in rope-config.ts, pre-tokenizer.ts and token-table.ts; this file only reports
+ * them.
  */
 
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
@@ -15,7 +15,7 @@ import { quoted } from './quoted.ts';
 import { ruleNotices } from './vocabulary/pre-tokenizer.ts';
 import { tokensWithoutRow } from './vocabulary/token-table.ts';
 
-/** How many tokens a sentence names. */
+/** How many tokens a notice names. */
 const NAMES_MAX = 4;
 
 export function correctionNotices(checkpoint: Checkpoint): readonly string[] {

@@ -1,5 +1,5 @@
 /**
- * Families: finds the file of this folder that reads a checkpoint.
+ * Finds the model family that handles a checkpoint.
  *
  *   config.json's architectures[0] ──▶ describeModel ──▶ Model  (read next: gemma4.ts)
  *
@@ -46,7 +46,7 @@ const families: readonly ModelFamily[] = [
 interface ModelOptions extends DescribeOptions {
   /** Where the name comes from; without it the user gave it, and it is written unchanged. */
   readonly from?: CalledModel['from'];
-  /** The head of the model card, as parsed YAML. */
+  /** The front matter of the model card, as parsed YAML. */
   readonly card?: unknown;
   readonly metadata?: GivenMetadata;
 }
@@ -70,7 +70,7 @@ export function describeModel(
 }
 
 /**
- * Describes the towers of the checkpoint as the model of an mmproj file.
+ * Describes the encoders of the checkpoint as the model of an mmproj file.
  *
  * @throws FaultError QD-2310 if it has none, or none that this version knows; else what the family finds
  */

@@ -1,5 +1,5 @@
 /**
- * Model family: describes how checkpoints of one architecture become GGUFs.
+ * Describes how checkpoints of one architecture become GGUFs.
  *
  *   Checkpoint ──▶ ModelFamily.describe ──▶ Model ──▶ recipe/, gguf/layout.ts, plan/
  *              ──▶ ModelFamily.forward ──▶ Forward (forward.ts)
@@ -30,7 +30,7 @@ type TensorSource =
       /** Set if the parts are F8_E4M3, which counts as BF16; each matrix has factors of its own. */
       readonly scaling?: Scaling & { readonly factors: readonly SourceRange[] };
       readonly form?: StoredForm;
-      /** Of all blocks, where the form has them apart. */
+      /** The scales of all blocks, if they are stored separately. */
       readonly scales?: SourceRange;
     }
   /** A tensor of a GGUF, which keeps its type unless an output wants another. */
@@ -51,17 +51,17 @@ export interface ModelTensor {
   readonly originalName?: string;
   /** The tensor that this one is fused into in other files, or the parts that they store apart. */
   readonly aliases?: readonly string[];
-  /** Set if a GGUF has fused what the family has apart. */
+  /** Set if a GGUF has fused what the family keeps separate. */
   readonly parts?: Weight['parts'];
   /** Elements per dimension, fastest first, 1 to 4 of them. */
   readonly shape: readonly number[];
-  /** The shape in the file, if its rows are not those that are read. Only towers have one. */
+  /** The shape in the file, if its rows are not those that are read. Only encoders have one. */
   readonly writtenShape?: readonly number[];
   /** Whether converted files always have it as F32 (norms, router, scales). */
   readonly keepF32: boolean;
   /**
-   * Set if llama.cpp rotates neighbours: the source has the rows of each head, so many, in two halves, and
-   * the GGUF takes them in turn: row 0, the first of the second half, row 1, …
+   * Rows per head, set if llama.cpp uses interleaved RoPE: the source has each head's rows in two halves, and
+   * the GGUF interleaves them: row 0, the first of the second half, row 1, …
    */
   readonly headRows?: number;
   readonly source: TensorSource;
@@ -110,7 +110,7 @@ export interface ModelFamily {
   readonly architecture: string;
   /** The entries of config.json's `architectures` that this file understands. */
   readonly classes: readonly string[];
-  /** @throws FaultError if a tensor is missing, left over or has another shape than config.json says */
+  /** @throws FaultError if a tensor is missing, left over or has a different shape from what config.json says */
   describe(checkpoint: Checkpoint, options?: DescribeOptions): Described;
   /**
    * The forward pass: its layers as operations on the tensors that `describe` lists.
@@ -128,7 +128,7 @@ export interface ModelFamily {
    */
   tensors(checkpoint: Checkpoint): readonly ModelTensor[];
   /**
-   * The parts that read pictures and sound, if this version can make an mmproj file of them.
+   * The vision and audio encoders, if this version can make an mmproj file of them.
    * @throws FaultError as `describe` does
    */
   encoders?(checkpoint: Checkpoint, processor: ConfigReader): Described;

@@ -1,11 +1,11 @@
 /**
- * Forward: a model's layers as lists of operations over registers, as data.
+ * Represents a model's forward pass as data: each layer is a list of operations over registers.
  *
  *   ModelFamily.forward(checkpoint) ──▶ Forward ──▶ native executor (kernels/executor/executor.h), plan of stages
  *
- * A register holds some numbers a token (row-major: token after token, binary32). Operations are
- * carried out in order; what each one computes, to the bit, is kernels/DET-1.md (the paragraphs named
- * below). Read next: gemma4-forward.ts, which writes such lists.
+ * A register holds a fixed number of values per token (row-major: token after token, binary32). Operations are
+ * carried out in order; what each one computes, to the bit, is kernels/DET-1.md (the paragraphs named below).
+ * Read next: gemma4-forward.ts, which writes such lists.
  */
 
 import type { BlockTypeName } from '../gguf/block-types.ts';
@@ -17,7 +17,7 @@ export type Register = string;
 export type TensorName = string;
 
 export type Operation =
-  /** Of each run of `width` numbers; without a weight only divided by its size. §5 */
+  /** RMS norm of each run of `width` values, with an optional weight. §5 */
   | {
       readonly kind: 'norm';
       readonly into: Register;
@@ -41,23 +41,23 @@ export type Operation =
     }
   /** Σx² of the columns of `from` goes to a statistic of the layer. §12 */
   | { readonly kind: 'collect'; readonly from: Register; readonly statistic: number }
-  /** Σ x xᵀ of `from` goes to the moments of a statistic; a token counts by 1 / mean(`hidden`²). */
+  /** Σ x xᵀ of `from` goes to the Gram matrix of a statistic; each token is weighted by 1 / mean(`hidden`²). */
   | {
       readonly kind: 'moments';
       readonly from: Register;
       readonly statistic: number;
       readonly hidden?: Register;
     }
-  /** In place, on each head of `width` numbers, by a table of rotations. §7 */
+  /** RoPE, in place, on each head of `width` values, from a table of angles. §7 */
   | {
       readonly kind: 'rotate';
       readonly into: Register;
       readonly width: number;
       readonly table: number;
-      /** Set if only the first numbers of a head rotate. */
+      /** Set for partial RoPE: how many leading dimensions of a head are rotated. */
       readonly rotated?: number;
     }
-  /** Of each head the numbers that stand in pairs, i beside i + `width` / 2, in their order. §7 */
+  /** De-interleaves each head, in which value i is next to value i + `width` / 2. §7 */
   | {
       readonly kind: 'unpair';
       readonly into: Register;
@@ -73,7 +73,7 @@ export type Operation =
       readonly values: Register;
       readonly heads: number;
       readonly keyHeads: number;
-      /** Numbers a head. */
+      /** Numbers per head. */
       readonly width: number;
       /** Keys that a query sees, itself among them; 0 sees all before it. */
       readonly window: number;
@@ -81,7 +81,7 @@ export type Operation =
       /** One for each head. */
       readonly sinks?: TensorName;
     }
-  /** Of each `run` numbers those from `first` on, `width` of them. */
+  /** Takes `width` values, starting at `first`, from every `run` values. */
   | {
       readonly kind: 'take';
       readonly into: Register;
@@ -98,15 +98,15 @@ export type Operation =
       readonly into: Register;
       readonly queries: Register;
       readonly keys: Register;
-      /** One number a head, as in `strengths`. */
+      /** One number per head, as in `strengths`. */
       readonly decays: Register;
       readonly strengths: Register;
       /** The rate of each head. */
       readonly weight: TensorName;
-      /** Numbers a head. */
+      /** Numbers per head. */
       readonly width: number;
     }
-  /** §3; `into` may be either, unless `gate` has only one number a token. */
+  /** §3; `into` may be either, unless `gate` has only one number per token. */
   | {
       readonly kind: 'gate';
       readonly into: Register;
@@ -141,7 +141,7 @@ export type Operation =
       readonly activation: Activation;
       /** Statistic of what enters `gateUp`, and of what enters `down`. */
       readonly statistics: readonly [number, number];
-      /** Set if what enters `down` has moments: the state that the experts will be added to. */
+      /** Set if what enters `down` has a Gram matrix: the hidden state that the experts will be added to. */
       readonly hidden?: Register;
     }
   /** `into` may be either. §11 */
@@ -151,7 +151,7 @@ export type Operation =
       readonly left: Register;
       readonly right: Register;
     }
-  /** The logits of a file, as in `loss`, against those of its source: four numbers a token. §11 */
+  /** The logits of a file, as in `loss`, against those of its source: four numbers per token. §11 */
   | {
       readonly kind: 'compare';
       readonly into: Register;
@@ -164,8 +164,8 @@ export type Operation =
       readonly sourceSoftcap: number;
     }
   /**
-   * Of the row of logits `weight` · `from`: the largest, the sum of exp over it, and the logit of the
-   * target, three numbers a token. `targets` holds the id of the token that follows. §11
+   * Of the row of logits `weight` · `from`: the largest, the sum of exp over it, and the logit of the target,
+   * three numbers per token. `targets` holds the id of the token that follows. §11
    */
   | {
       readonly kind: 'loss';
@@ -173,13 +173,13 @@ export type Operation =
       readonly from: Register;
       readonly weight: TensorName;
       readonly targets: Register;
-      /** 0 is none. */
+      /** 0 means none. */
       readonly softcap: number;
     };
 
 export type Activation = 'gelu' | 'silu' | 'sigmoid' | 'clamped';
 
-/** The inputs of some products, which share their columns' sums. */
+/** An input shared by several matmuls, whose column sums are collected once. */
 export interface Statistic {
   /** The tensors that are multiplied by it, each a name of an importance matrix. */
   readonly names: readonly TensorName[];
@@ -190,7 +190,7 @@ export interface Statistic {
   readonly isSigned?: true;
   /** Set if the bytes of its sums hold numbers of each chunk instead: then groups are never added. */
   readonly isList?: true;
-  /** Set if moments are added too: for these tensors, and for each matrix or one for all. */
+  /** Set if Gram matrices are accumulated too: for these tensors, and for each matrix or one for all. */
   readonly moments?: { readonly tensors: readonly TensorName[]; readonly matrices: number };
 }
 
@@ -201,12 +201,12 @@ export interface Growth {
 
 /** Cosine and sine of every position and pair. */
 export interface RopeTable {
-  /** Numbers a head. */
+  /** Numbers per head. */
   readonly width: number;
   readonly base: number;
   /** What the angle of each pair is divided by, `width / 2` of them; none is 1. */
   readonly factors?: Float32Array;
-  /** What cosines and sines are multiplied by, and so whatever is turned; none is 1. */
+  /** What cosines and sines are multiplied by, and so the rotated values; none is 1. */
   readonly magnitude?: number;
   /** They grow by `rate` · ln(1 + ⌊position / `positions`⌋), too. */
   readonly growth?: Growth;
@@ -216,15 +216,14 @@ export interface RopeTable {
 export type WeightType = 'BF16' | 'F16' | 'F32';
 
 /**
- * How numbers of eight bits (F8_E4M3) are widened to BF16: each block of so many rows and columns has a
- * factor.
+ * How FP8 (F8_E4M3) is widened to BF16: each block of this many rows and columns has a scale factor.
  */
 export interface Scaling {
   /** Of the factors. */
   readonly type: WeightType;
   readonly rows: number;
   readonly columns: number;
-  /** Set if each run of so many rows has its factors in a range of its own, as otherwise a matrix has. */
+  /** Set if each run of this many rows has its factors in a range of its own, as otherwise a matrix has. */
   readonly partRows?: number;
 }
 
@@ -233,14 +232,14 @@ export interface StoredForm {
   /** The source has twice the rows or columns: the even ones count, or the odd ones. */
   readonly alternating?: 'rows' | 'columns';
   readonly isOdd?: boolean;
-  /** Each matrix lies column after column. */
+  /** Each matrix is stored column-major. */
   readonly isTransposed?: boolean;
   /** MXFP4 whose bytes hold neighbouring elements, and whose scales are a tensor of their own. */
   readonly hasScalesApart?: boolean;
-  /** A row is so many groups, which give `run` columns each in turn. */
+  /** A row interleaves this many groups, `run` columns at a time. */
   readonly groups?: number;
   readonly run?: number;
-  /** Of each number. §14 */
+  /** Applied to each value. §14 */
   readonly change?: 'plus-one' | 'negative-exp' | 'softplus';
 }
 
@@ -250,21 +249,21 @@ export interface Weight {
   readonly joined?: TensorName;
   /** Of a fused tensor, in the order of their rows. */
   readonly parts?: readonly { readonly name: TensorName; readonly rows: number }[];
-  /** As it lies in the source; with `blocks`, what those are widened to. */
+  /** As stored in the source; with `blocks`, what those are widened to. */
   readonly type: WeightType;
   readonly blocks?: BlockTypeName;
   /** Set if `joined` is stored in another type. */
   readonly joinedBlocks?: BlockTypeName;
   readonly form?: StoredForm;
-  /** Set if it lies there in eight bits. */
+  /** Set if it is stored as FP8. */
   readonly scaling?: Scaling;
   /** A BF16 GGUF holds it in F32, so that it is multiplied in mode A whatever `type` is. */
   readonly isKeptF32: boolean;
-  /** Elements a dimension, fastest first: columns, rows, matrices. */
+  /** Elements per dimension, fastest first: columns, rows, matrices. */
   readonly shape: readonly number[];
 }
 
-/** Numbers a token that pass from layer to layer. */
+/** Numbers per token that pass from layer to layer. */
 export interface ActivationRegister {
   readonly register: Register;
   readonly width: number;
@@ -274,13 +273,13 @@ export interface Layer {
   readonly operations: readonly Operation[];
   readonly weights: readonly Weight[];
   readonly statistics: readonly Statistic[];
-  /** Numbers a token of each register that is neither state (`reads`, `leaves`) nor in `inputs`. */
+  /** Numbers per token of each register that is neither an activation (`reads`, `leaves`) nor in `inputs`. */
   readonly registers: ReadonlyMap<Register, number>;
   /** What it reads of the layers before it; the hidden state first. Each stays in its register. */
   readonly reads: readonly ActivationRegister[];
   /** What it leaves to those after it, in place of or beside what it read; the hidden state first. */
   readonly leaves: readonly ActivationRegister[];
-  /** Numbers a token that come from the tokens alone: a slice of per-layer inputs, targets. */
+  /** Numbers per token that come from the tokens alone: a slice of per-layer inputs, targets. */
   readonly inputs: readonly ActivationRegister[];
   /** Multiplications of one token with weights, for the plan. */
   readonly multiplications: number;
@@ -289,12 +288,12 @@ export interface Layer {
 /** The token's row of a table, each number times `factor`. §11 */
 interface Lookup {
   readonly into: Register;
-  /** Columns, rows: as many rows as tokens there are. */
+  /** Columns and rows: one row per token of the vocabulary. */
   readonly table: Weight;
   readonly factor: number;
 }
 
-/** What stands before the first layer. */
+/** The input embeddings, computed before the first layer. */
 export interface InputStage {
   /** One for each of `layer.reads`, in its order: the hidden state first. */
   readonly lookups: readonly Lookup[];
@@ -309,22 +308,22 @@ export interface InputStage {
 
 export interface Forward {
   readonly hiddenWidth: number;
-  /** Rows of the embedding: a token is below it. */
+  /** Rows of the embedding: every token id is below it. */
   readonly vocabulary: number;
   readonly front: InputStage;
   readonly layers: readonly Layer[];
   /**
-   * What stands behind the last layer, for perplexity and the statistic of the output matrix: norm,
-   * collect, loss. Its one input holds the targets; it leaves the loss's three numbers alone.
+   * The output head, for perplexity and the statistic of the output matrix: norm, collect, loss. Its one input
+   * holds the targets; it leaves the loss's three numbers alone.
    */
   readonly head: Layer;
-  /** What `rotate` names by number; they belong to no layer and are made, not stored. */
+  /** What `rotate` names by number; they belong to no layer and are computed, not stored. */
   readonly tables: readonly RopeTable[];
   /**
-   * What crosses the cut in front of layer n (from 0; behind the last is `layers.length`): the hidden
-   * state first, then what a later layer still reads, last of it `slices.from` with the slices of
-   * layers from n on alone, so that layer m finds its own at (m − n) · width. In front of layer 0 this
-   * is what the front leaves. Undefined where no cut is allowed.
+   * The activations that cross the boundary before layer n (from 0; `layers.length` is after the last layer):
+   * first the hidden state, then whatever a later layer reads, and last `slices.from` with only the slices of
+   * layers n and up, so that layer m finds its own at (m − n) · width. Before layer 0 they are the output of
+   * the input stage. Undefined if the model cannot be split.
    */
   readonly boundaries: readonly (readonly ActivationRegister[] | undefined)[];
 }

@@ -1,5 +1,6 @@
 /**
- * Fused tensors: matrices with the same input, which one converter stores apart and another as one.
+ * Maps fused tensors to their parts: matrices with the same input, which one converter stores separately and
+ * another as one.
  *
  * Both forms hold the same weights. Importance matrices, patterns of recipes and the forward pass all
  * use this table to find a tensor in the other form.

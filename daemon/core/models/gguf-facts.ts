@@ -1,7 +1,7 @@
 /**
- * GGUF facts: what the metadata and the tensors of a GGUF say of its model.
+ * Reads a model's hyperparameters from the metadata and tensors of a GGUF.
  *
- *   Model (gguf-model.ts) ──▶ GgufFacts ──▶ ModelFamily.configOf ──▶ config.json's words
+ *   Model (gguf-model.ts) ──▶ GgufFacts ──▶ ModelFamily.configOf ──▶ config.json values
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -9,7 +9,7 @@ import type { KeyValue, MetadataValue } from '../gguf/metadata.ts';
 import { byKey } from '../gguf/split.ts';
 import { ggufModelFaults } from './gguf-faults.ts';
 
-/** The part of a Model that tells about itself; family.ts, which has Model, imports this file. */
+/** The part of a Model that is needed here; family.ts, which has Model, imports this file. */
 interface ReadModel {
   readonly shape: { readonly architecture: string };
   readonly general: readonly KeyValue[];
@@ -39,10 +39,10 @@ export class GgufFacts {
     return this.#shapes.get('token_embd.weight')?.[1] ?? 0;
   }
 
-  /** @param key behind the architecture's name */
+  /** @param key without the architecture prefix */
   number(key: string, otherwise?: number): number {
     const value = this.#find(key)?.value ?? otherwise;
-    // Some writers take 64 bits.
+    // Some writers use 64 bits.
     const number = typeof value === 'bigint' ? Number(value) : value;
     return typeof number === 'number' ? number : this.#wrong(key);
   }

@@ -1,5 +1,5 @@
 /**
- * GGUF forms: what a family expects, adapted to the form in which another converter has written it.
+ * Adapts the tensors that a family expects to the way another converter has written them.
  *
  *   Expected[] + the names in a GGUF ──▶ asStored ──▶ Expected[]  (read next: layer-writer.ts)
  */
@@ -41,7 +41,7 @@ function fuse<Tensor extends Wanted>(
   const all = names.flatMap((name) => byName.get(name) ?? []);
   if (!has(fused) || all.length < names.length || names.some(has)) return undefined;
   const isBias = fused.endsWith('.bias');
-  // A fused bias is added to the product with its matrix; experts take theirs only apart.
+  // A fused bias is added after its matmul; experts support only separate biases.
   if (isBias && (tensor.shape.length > 1 || !has(fused.replace(/bias$/, 'weight')))) {
     return undefined;
   }
@@ -52,7 +52,7 @@ function fuse<Tensor extends Wanted>(
   return [{ ...renamed(tensor, fused, tensor.shape.with(axis, rows)), parts }];
 }
 
-/** Of the tensors that families have fused, only gate and up of experts are also found apart. */
+/** Of the tensors that families have fused, only gate and up of experts are also found unfused. */
 function split<Tensor extends Wanted>(
   tensor: Tensor,
   { parts }: Fusion,
@@ -63,7 +63,7 @@ function split<Tensor extends Wanted>(
   return parts.map((name) => renamed(tensor, name, [experts, rows / parts.length, columns]));
 }
 
-/** Files converted from NVFP4 have a factor for each product, NAME.scale: one, or one for each expert. */
+/** Files converted from NVFP4 have a factor for each matmul, NAME.scale: one, or one for each expert. */
 function scaleOf<Tensor extends Wanted>(tensor: Tensor): Tensor[] {
   const { name, shape, keepF32 } = tensor;
   if (keepF32 || !/^blk\..*\.weight$/.test(name)) return [];

@@ -1,7 +1,7 @@
 /**
- * Weights decide: corrects the values of config.json that the weights contradict.
+ * Corrects the values of config.json that the weights contradict.
  *
- *   Checkpoint ──▶ endsOf ──▶ embedding, output head ──▶ correctConfig ──▶ config.json, and what to tell
+ *   Checkpoint ──▶ endsOf ──▶ embedding, output head ──▶ correctConfig ──▶ config.json, and notices
  *
  * Trainers and merging tools copy config.json from the base model, and then change the embedding or the head.
  */
@@ -11,7 +11,7 @@ import { isJsonObject } from '../checkpoint/config.ts';
 import type { Json, JsonObject } from '../checkpoint/json.ts';
 import { plainName } from './tensor-table.ts';
 
-/** The matrices between tokens and numbers, where the checkpoint has them. */
+/** The embedding and the output head, where the checkpoint has them. */
 export interface Ends {
   readonly embedding?: SourceTensor | UnusableTensor;
   readonly head?: SourceTensor | UnusableTensor;
@@ -28,8 +28,8 @@ export function saysTied(config: JsonObject): boolean {
   const { architectures, text_config: text, tie_word_embeddings: outer } = config;
   const isGemma = Array.isArray(architectures) && String(architectures[0]).startsWith('Gemma');
   const inner = isJsonObject(text) ? text['tie_word_embeddings'] : undefined;
-  const words = isGemma ? [outer, inner] : [inner, outer];
-  return words.find((word) => typeof word === 'boolean') ?? isGemma;
+  const flags = isGemma ? [outer, inner] : [inner, outer];
+  return flags.find((word) => typeof word === 'boolean') ?? isGemma;
 }
 
 interface Corrected {
@@ -38,9 +38,9 @@ interface Corrected {
 }
 
 interface Head {
-  /** Whether the head is the embedding; undefined where config.json is right about it. */
+  /** Whether the head is the embedding; undefined if config.json is right about it. */
   readonly isTied: boolean | undefined;
-  /** Whether anybody needs a head: embedding models are saved without one. */
+  /** Whether a head is needed: embedding models are saved without one. */
   readonly hasAnswers: boolean;
 }
 

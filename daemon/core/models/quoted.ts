@@ -1,11 +1,11 @@
-/** Foreign texts inside messages: short, and without anything that could move a terminal's cursor. */
+/** Quotes untrusted text for messages: short, and without anything that could move a terminal's cursor. */
 
 import { printable } from '../../../proto/encoding/escape.ts';
 
-// Long enough for every real name; a foreign text must not fill the screen.
+// Long enough for every real name; untrusted text must not fill the screen.
 const QUOTED_CHARACTERS_MAX = 80;
 
-/** The text in double quotes, cut off, with controls and invisible characters as \u escapes. */
+/** The text in double quotes, truncated, with controls and invisible characters as \u escapes. */
 export function quoted(text: string): string {
   return printable(JSON.stringify(text.slice(0, QUOTED_CHARACTERS_MAX)));
 }

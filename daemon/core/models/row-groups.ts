@@ -1,10 +1,10 @@
 /**
- * Row groups: cuts each tensor into runs of whole rows, the same cut in every cluster.
+ * Splits each tensor into row groups, the same way in every cluster.
  *
  *   ModelTensor ──▶ cutRowGroups ──▶ RowGroup[]  (read next: plan.ts)
  *
- * The cut depends on the tensor alone (never on peers, memory or threads), because it is part of
- * every unit's id.
+ * The split depends on the tensor alone (never on peers, memory or threads), because it is part of every unit's
+ * id.
  */
 
 import { assert } from '../../util/assert.ts';
@@ -14,7 +14,7 @@ import type { ModelTensor } from './family.ts';
 import type { Scaling } from './forward.ts';
 import { formOf } from './stored-form.ts';
 
-/** Large enough that a read costs little beside its bytes, small enough that a few fit anywhere. */
+/** Large enough that a read has little overhead, small enough that a few fit anywhere. */
 export const ROW_GROUP_BYTES_MAX: number = 8 * 1024 * 1024;
 
 /** Rows [rowStart, rowStart + rows) of a tensor whose slices (experts) follow one another. */
@@ -22,8 +22,8 @@ export interface RowGroup {
   readonly rowStart: number;
   readonly rows: number;
   /**
-   * The places of the rows in the source, in order, and last that of their factors or scales if those lie
-   * apart; empty for a generated tensor.
+   * The byte ranges of the rows in the source, in order, and last that of their factors or scales if those are
+   * stored separately; empty for a generated tensor.
    */
   readonly ranges: readonly SourceRange[];
   readonly sourceBytes: number;
@@ -34,7 +34,7 @@ export function tensorRows(
   shape: readonly number[],
   headRows?: number,
 ): { columns: number; rowsPerSlice: number; slices: number } {
-  // The numbers of a bias change places as the rows of its matrix do.
+  // A bias is permuted like the rows of its matrix.
   const isBias = shape.length === 1 && headRows !== undefined;
   const [columns = 1, rowsPerSlice = 1, ...outer] = isBias ? [1, ...shape] : shape;
   return { columns, rowsPerSlice, slices: outer.reduce((product, size) => product * size, 1) };
@@ -49,13 +49,13 @@ export function scalingOf({ source }: ModelTensor): Scaling | undefined {
   return source.kind === 'checkpoint' ? source.scaling : undefined;
 }
 
-/** The bytes that are read for a row, without factors and scales that lie apart. */
+/** The bytes that are read for a row, without factors and scales that are stored separately. */
 export function sourceRowBytes(tensor: ModelTensor, columns: number): number {
   if (scalingOf(tensor) !== undefined) return columns;
   return rowBytes(sourceType(tensor), readColumns(tensor, columns)) - scaleBytes(tensor, columns);
 }
 
-/** The bytes of the scales that are read for a row, where they lie apart. */
+/** The bytes of the scales that are read for a row, where they are stored separately. */
 export function scaleBytes(tensor: ModelTensor, columns: number): number {
   if (!formOf(tensor)?.hasScalesApart) return 0;
   return readColumns(tensor, columns) / blockTypes.MXFP4.blockElements;
@@ -84,7 +84,7 @@ export function factorBytes({ type, rows, columns }: Scaling, matrix: readonly n
 export function cutRowGroups(tensor: ModelTensor): RowGroup[] {
   const { columns, rowsPerSlice, slices } = tensorRows(tensor.shape, tensor.headRows);
   const bytesPerRow = sourceRowBytes(tensor, columns);
-  // The blocks of a quantized source may be larger than the source, which therefore counts as halves.
+  // The blocks of a quantized source may be larger than the source, which therefore counts as F16.
   const countedPerRow = Math.max(bytesPerRow, 2 * columns);
   const { headRows = 1 } = tensor;
   const headsMax = Math.max(1, Math.floor(ROW_GROUP_BYTES_MAX / (countedPerRow * headRows)));

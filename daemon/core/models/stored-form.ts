@@ -1,10 +1,10 @@
 /**
- * Stored form: how the rows of a checkpoint's tensor differ from those of the GGUF.
+ * Describes how the rows of a checkpoint's tensor differ from those in the GGUF.
  *
  *   a family's table ──▶ StoredForm ──▶ row groups, unit ids, leases ──▶ kernels/dequantize/stored-rows.h
  *
- * The kernels undo it whenever they read rows, for blocks and for a forward pass alike, so nothing is
- * converted to the disk first.
+ * The kernels undo it whenever they read rows, for blocks and for a forward pass alike, so nothing is converted
+ * on disk first.
  */
 
 import { assert } from '../../util/assert.ts';
@@ -29,8 +29,8 @@ export function withForm(tensor: ModelTensor, form: StoredForm): ModelTensor {
 /**
  * A matrix whose rows are cut into equal runs and taken in another order. That needs no form: each run is
  * a part of its own.
- * @param order for each place the run of the source
- * @returns undefined if it has eight bits, and a block of them crosses from one run into the next
+ * @param order the source run for each position
+ * @returns undefined if it is FP8, and a block crosses from one run into the next
  */
 export function withRuns(tensor: ModelTensor, order: readonly number[]): ModelTensor | undefined {
   const { source } = tensor;

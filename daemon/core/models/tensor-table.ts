@@ -1,12 +1,12 @@
 /**
- * Tensor table: matches what a family expects of a checkpoint against what it holds.
+ * Matches what a family expects of a checkpoint against what it holds.
  *
  *   table + config ──▶ expectTensors ──▶ Expected[]
  *   Expected[] + source tensors ──▶ matchTensors ──▶ ModelTensor[] + the ones left over
  *
- * A family writes its table as rows of data (gemma4.ts); nothing here knows a family. Both ways
- * are strict: a tensor that is missing, of another shape, or not understood ends the run, since
- * a GGUF with a silently dropped weight loads and answers nonsense.
+ * A family writes its table as rows of data (gemma4.ts); nothing here knows a family. Matching is strict in
+ * both directions: a tensor that is missing, of another shape, or not understood ends the run, since a GGUF
+ * with a silently dropped weight loads and produces garbage.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -29,7 +29,7 @@ export interface TensorRow<Config> {
   /** Name in the checkpoint, without the family's prefixes. */
   readonly source: string;
   readonly name: string;
-  /** Undefined where this model, or this layer of it, has no such tensor. */
+  /** Undefined if this model, or this layer of it, has no such tensor. */
   readonly shape: (config: Config, layer: number) => SourceShape | undefined;
   readonly keepF32: boolean;
   /** Whether a checkpoint may leave it out. */
@@ -113,7 +113,7 @@ export type Sources = Pick<Checkpoint, 'isGguf' | 'tensors' | 'unusable'>;
 
 interface Held {
   readonly tensor: SourceTensor | UnusableTensor;
-  /** Place in the checkpoint. */
+  /** Position in the checkpoint. */
   readonly position: number;
 }
 
@@ -213,7 +213,7 @@ function holdByName({ isGguf, tensors, unusable }: Sources): Map<string, Held> {
         why: `${first.tensor.name} of ${first.tensor.file} is the same one`,
       });
     }
-    // Numbers of eight bits lie behind all others; their factors are in the place of a BF16 copy.
+    // FP8 tensors are stored after all others; their scale factors are where a BF16 copy would be.
     const factors = held.get(`${name}${FACTORS}`);
     held.set(name, { tensor, position: factors?.position ?? held.size });
   }
@@ -228,7 +228,7 @@ function takeParts(wanted: Expected, unused: Map<string, Held>): Held[] | undefi
     unused.delete(wanted.source);
     return [whole];
   }
-  // The first expert tells which form the checkpoint has; a million names are not made to find out.
+  // The first expert shows which form the checkpoint has, without building a million names.
   if (wanted.perExpert.some((name) => unused.has(expertName(name, 0)))) {
     return takeExperts(wanted, unused);
   }
@@ -325,12 +325,12 @@ function microscaleSource(
 
 // As Qwen publishes them; Mistral has one factor for a whole matrix.
 const BLOCK = 128;
-/** Behind the name of the numbers. */
+/** Suffixes of the weight's name. */
 const FACTORS = '_scale_inv';
 
 /**
- * Numbers of eight bits with their factors, which are taken out of `unused` too. Only what is multiplied is
- * stored so; undefined for everything else.
+ * FP8 weights with their factors, which are taken out of `unused` too. Only matmul weights are stored this way;
+ * undefined for everything else.
  */
 function eightBitSource(
   { name, shape, keepF32 }: Expected,

@@ -1,12 +1,12 @@
 /**
- * Limit: finds what holds a run up.
+ * Finds the bottleneck of a run.
  *
- *   how much of the last seconds machines have computed, and the disk was busy ──▶ limitOf
+ *   recent CPU and disk utilization ──▶ limitOf
  */
 
 import type { RunView } from '../../../proto/reports/overview.ts';
 
-/** Shares are of the last seconds, 0 to 1. */
+/** Utilization over the last few seconds, 0 to 1. */
 export interface Loads {
   readonly stage: string;
   /** The machine that has the run. */
@@ -22,7 +22,7 @@ export interface Loads {
 }
 
 const BUSY = 0.6;
-// Beside a busy machine, those below this wait for it.
+// If another machine is busy, those below this are waiting for it.
 const IDLE = 0.3;
 const OVER_NETWORK: Readonly<Record<string, string>> = {
   fetch: 'the download from the hub',

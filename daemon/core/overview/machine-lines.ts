@@ -1,7 +1,7 @@
 /**
- * Machine lines: what each machine does, or why it does nothing.
+ * Describes what each machine is doing, or why it is idle.
  *
- *   members, their usage, the run's stage and sight ──▶ machineLines ──▶ a line each
+ *   members, their usage, the run's stage and snapshot ──▶ machineLines ──▶ a line each
  */
 
 import type { EstimatedPeer } from '../../../proto/events/estimate.ts';
@@ -30,7 +30,7 @@ export interface MachineFacts {
 export type UntimedLine = Omit<MachineLine, 'since'> & { readonly since?: string };
 type Standing = Pick<UntimedLine, 'state' | 'why' | 'since'>;
 
-// A machine that has work and computes for less of its time waits.
+// A machine that has work but computes for less than this share of its time is waiting.
 const WORKING_SHARE = 0.15;
 // Starting a daemon, or serving its page, stays below this.
 const BUSY_SHARE = 0.6;
@@ -45,7 +45,7 @@ export function machineLines(facts: MachineFacts): UntimedLine[] {
   ];
 }
 
-/** None for one that has left or was put out. Guests say nothing of themselves. */
+/** None for one that has left or was banned. Guests do not report their usage. */
 function guestLine({ name, fingerprint, state, done, confirmed }: GuestView): UntimedLine[] {
   if (state === 'left' || state === 'out') return [];
   const line = { name, fingerprint, isLeaving: false, mayApprove: false, memory: {}, disk: {} };
@@ -78,7 +78,7 @@ function memberLine(member: MemberView, facts: MachineFacts): UntimedLine {
   const usage = isConnected ? facts.usageOf(member) : undefined;
   const needs = facts.run?.needs.find((one) => (one.isLocal ? isSelf : one.name === name));
   const needed = isConnected ? needs : undefined;
-  // The outputs of a run grow where its user says, not in the offered space.
+  // The outputs of a run are written where its user says, not in the offered space.
   const offered = isSelf && needed ? (needed.diskOffered ?? undefined) : member.diskBytes;
   return {
     ...{ name, fingerprint, isLeaving: usage?.isLeaving ?? false, mayApprove: false },
@@ -134,7 +134,7 @@ function idleStanding(
   const outside =
     OUTSIDE[state] ?? (role === 'worker' ? 'its coordinator is not responding' : undefined);
   if (isSelf && outside !== undefined) return { state: 'waits', why: outside };
-  // A member may make runs of its own.
+  // A member may start its own runs.
   if (!isSelf && computing !== undefined && computing >= BUSY_SHARE)
     return { state: 'works', why: 'computing, but not for a run of this machine' };
   return { state: 'idle', why: 'there is no run' };

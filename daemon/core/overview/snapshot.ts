@@ -1,11 +1,11 @@
-/** Sight: what the coordinator of a stage knows at one moment. */
+/** A snapshot of what the coordinator of a stage knows. */
 
 import type { RunProgress } from '../../../proto/formats/run-record.ts';
 import type { MapRow } from '../../../proto/reports/overview.ts';
 import type { Task } from '../plan/plan.ts';
 
 export interface Activity {
-  /** What it was told to do; undefined if it has no work. */
+  /** Its assigned work, if any. */
   readonly work?: string;
   /** What it waits for whenever it computes nothing. */
   readonly waitsFor: string;

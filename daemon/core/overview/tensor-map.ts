@@ -1,4 +1,4 @@
-/** Tensor map: the tensors of a plan by kind and layer, with how far each is (proto/reports/overview.ts). */
+/** Arranges the tensors of a plan by kind and layer, with the progress of each (proto/reports/overview.ts). */
 
 import { MAP_LAYERS_MAX, MAP_ROWS_MAX, type MapRow } from '../../../proto/reports/overview.ts';
 

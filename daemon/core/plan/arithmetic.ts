@@ -1,10 +1,10 @@
 /**
- * Arithmetic: what decides the sums of a measurement besides the checkpoint and the texts.
+ * Digests the arithmetic of a measurement: all that determines its sums besides the checkpoint and the texts.
  *
- *   operations in their order, rotations, digests of their self-tests ──▶ arithmeticOf ──▶ 32 digits
+ *   operations in their order, RoPE tables, digests of their self-tests ──▶ arithmeticOf ──▶ 32 digits
  *
- * Sums of two arithmetics are never added: it is a part of the name that sums are stored under, and
- * of the name that a run has among machines. Read next: used-kernels.ts, roles/measure/earlier-sums.ts.
+ * Sums with different digests are never added: it is part of the key that sums are stored under, and of the run
+ * id. Read next: used-kernels.ts, roles/measure/earlier-sums.ts.
  */
 
 import type { Digests } from '../../../proto/self-tests.ts';
@@ -16,7 +16,7 @@ import type { Forward, Layer } from '../models/forward.ts';
 import { releasedOperations } from './earlier-kernels.ts';
 import { digestOver, digestsOf, usedOperations } from './used-kernels.ts';
 
-// Sixteen bytes, as of a run's name.
+// Sixteen bytes, like a run id.
 const DIGITS = 32;
 
 /** @param operations the self-tests of this program */

@@ -1,14 +1,13 @@
 /**
- * Assembly map: what another machine has to know of an output to put it together.
+ * Encodes what another machine needs to know to assemble an output.
  *
  *   PlannedOutput ──▶ assemblyMap ──▶ bytes, by digest ──▶ readAssemblyMap ──▶ MappedOutput
  *
  *   map   header (as many bytes as the message says) · for each extent, by its offset:
  *         offset (u64) · bytes (u64) · unit id (32)                       little endian
  *
- * What arrives is only a claim: places have to lie in the file, one behind the other, and the id has
- * to be that of the header, the length and the units, so that no two machines can mean different bytes
- * by one id.
+ * A received map is untrusted: its extents must be in order and inside the file, and the id must match the
+ * header, the length and the units, so that one id cannot mean different bytes on two machines.
  */
 
 import { fromHex } from '../../../proto/encoding/bytes.ts';
@@ -23,7 +22,7 @@ export interface MappedOutput {
   readonly file: string;
   readonly layout: Pick<GgufLayout, 'header' | 'fileBytes'>;
   readonly extents: OutputExtents<Pick<OutputExtent, 'unit' | 'offset' | 'bytes'>>;
-  /** Outputs with equal ids have equal headers, and equal extents at equal places. */
+  /** Outputs with equal ids have equal headers, and equal extents at equal offsets. */
   readonly id: Uint8Array;
   /** As PlannedOutput.arithmetic. */
   readonly arithmetic?: string;
@@ -32,7 +31,7 @@ export interface MappedOutput {
 const UNIT_BYTES = 32;
 const RUN_BYTES = 8 + 8 + UNIT_BYTES;
 
-/** Length of the map of an output with such a header and so many extents. */
+/** Length of the map of an output with this header and this many extents. */
 export function assemblyMapBytes(headerBytes: number, extentCount: number): number {
   return headerBytes + extentCount * RUN_BYTES;
 }
@@ -52,14 +51,14 @@ export function assemblyMap({ layout, extents }: MappedOutput): Uint8Array {
   return bytes;
 }
 
-/** Why a map cannot be meant seriously; its sender is broken or hostile. */
+/** An invalid map; its sender is broken or hostile. */
 export class BadAssembly extends Error {
   override readonly name = 'BadAssembly';
 }
 
 /**
  * The output that a message asks for, of the bytes that its digest names.
- * @throws BadAssembly if places overlap or lie outside the file, or the id does not match
+ * @throws BadAssembly if extents overlap or lie outside the file, or the id does not match
  */
 export function readAssemblyMap(claim: Assemble, bytes: Uint8Array, sha256: Sha256): MappedOutput {
   const { fileBytes, headerBytes, extentCount, arithmetic } = claim;

@@ -1,15 +1,15 @@
 /**
- * Attestation: what a machine signs of the extents it has made.
+ * The bytes that a machine signs for the extents it has computed.
  *
- *   unit ids and digests ──▶ attestedBytes ──▶ signed by the maker ──▶ a line of attestations.ndjson
+ *   unit ids and digests ──▶ attestedBytes ──▶ signed by the worker ──▶ a line of attestations.ndjson
  *
- * A unit's id covers its inputs and the contract, so that id and digest say the whole of it.
+ * A unit's id covers its inputs and the contract, so id and digest describe the result completely.
  */
 
 import type { MadeUnit, PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../ids/unit-id.ts';
 
-// So that no signature of another purpose can be taken for one of these.
+// Domain separation: no other signature can be mistaken for one of these.
 const DOMAIN = 'quantd attestation 1\n';
 
 export interface Attestation {

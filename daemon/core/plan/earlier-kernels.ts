@@ -1,5 +1,5 @@
 /**
- * Earlier kernels: the self-tests of versions whose lockfiles have one digest for all of them.
+ * The self-test digests of versions whose lockfiles have a single digest for all kernels.
  *
  *   that digest ──▶ earlierKernels ──▶ Digests, as a later lockfile would have them
  */

@@ -1,15 +1,15 @@
 /**
- * Extent journal: which extents of an output are on disk, and their digests, as a file of records.
+ * The journal that records which extents of an output are on disk, with their digests.
  *
- *   begin: magic, output id, extent count ── then one record a stored extent ──▶ readExtentJournal
+ *   begin: magic, output id, extent count ── then one record per stored extent ──▶ readExtentJournal
  *
- * Records are appended after the extents they speak of are durable. A torn tail (a crash while
- * appending) is dropped; a journal of another output is told apart by its id.
+ * Records are appended after the extents they refer to are durable. A torn tail (a crash while appending) is
+ * dropped; a journal of another output is recognized by its id.
  *
  *   head    "QDRUNS1\n" (8) · output id (32) · extent count (u32) · check (4)
  *   record  extent index (u32) · SHA-256 of its bytes (32) · check (4)
  *
- * The first record may have the index 2^32 − 1, which is no extent: then its digest names the kernels that
+ * The first record may have the index 2^32 − 1, which is not an extent: then its digest names the kernels that
  * made the blocks (used-kernels.ts). Without it they were those of 0.1.0.
  *
  * `check` is the first four bytes of the SHA-256 of the record's other bytes.
@@ -50,10 +50,10 @@ export function journalRecords(sha256: Sha256, extents: readonly StoredExtent[])
   return encodeRecords(sha256, extents);
 }
 
-// No bytes have this SHA-256. A version that does not know it reads the extent back, and makes it again.
+// No bytes have this SHA-256. A version that does not know it reads the extent back, and recomputes it.
 const NOT_STORED = new Uint8Array(32);
 
-/** Records that these extents have to be made again, whatever earlier records say. */
+/** Records that these extents have to be recomputed, whatever earlier records say. */
 export function lostRecords(sha256: Sha256, extents: readonly OutputExtentIndex[]): Uint8Array {
   const records = extents.map((extent) => ({ extent, digest: NOT_STORED }));
   return encodeRecords(sha256, records);

@@ -1,17 +1,17 @@
 /**
- * Extent lists: the extents of a task, and those of an output, each reached by its own kind of index.
+ * Lists of a task's or an output's extents, each with its own index type.
  *
  *   extents ──▶ taskExtents or outputExtents ──▶ keys, entries, map … ──▶ index ──▶ extents[index]
  *
- * One extent has an index in its task and another in each output that wants it. Both are numbers
- * while the program runs; the compiler refuses the one where the other is meant.
+ * One extent has an index in its task and another in each output that wants it. Both are numbers at run time,
+ * but the compiler keeps them apart.
  */
 
 declare const indexOf: unique symbol;
 
 /** Index of an extent among the extents of its task. */
 export type TaskExtentIndex = number & { readonly [indexOf]: 'task' };
-/** Index of an extent among the extents of an output, in the order of their places in the file. */
+/** Index of an extent among the extents of an output, in file order. */
 export type OutputExtentIndex = number & { readonly [indexOf]: 'output' };
 
 /** The methods of an array that take or give an index, for one kind of index. */
@@ -33,17 +33,17 @@ type ExtentList<Index extends number, Extent> = Indexed<Index, Extent> &
 export type TaskExtents<Extent> = ExtentList<TaskExtentIndex, Extent>;
 export type OutputExtents<Extent> = ExtentList<OutputExtentIndex, Extent>;
 
-/** The extents of one task; here their indexes begin to be of its kind. */
+/** Brands a list as the extents of one task. */
 export function taskExtents<Extent>(extents: readonly Extent[]): TaskExtents<Extent> {
   return extents as unknown as TaskExtents<Extent>;
 }
 
-/** The extents of one output, in the order of their places; here their indexes begin to be of its kind. */
+/** Brands a list as the extents of one output, in file order. */
 export function outputExtents<Extent>(extents: readonly Extent[]): OutputExtents<Extent> {
   return extents as unknown as OutputExtents<Extent>;
 }
 
-/** The extent that a file or a message names; undefined where the output has fewer extents. */
+/** The extent that a file or a message names; undefined if the output has fewer extents. */
 export function outputExtentIndex(index: number, count: number): OutputExtentIndex | undefined {
   return index < count ? (index as OutputExtentIndex) : undefined;
 }

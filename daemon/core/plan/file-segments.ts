@@ -1,11 +1,11 @@
 /**
- * File segments: a source file from its first byte to its last, as a run reads it.
+ * Divides a whole source file into the segments that a run reads.
  *
  *   Plan ──▶ sourcePieces ──▶ pieces of each file ──▶ fileSegments ──▶ pieces and the gaps between them
  *
- * The SHA-256 of a file that lies in pieces on several machines is passed along these segments in
- * their order: pieces where they are kept, the rest (headers, tensors that nobody wants) by whoever
- * asks. Read next: roles/proof/source-proof.ts.
+ * To hash a file whose pieces are on several machines, the SHA-256 state is passed along these segments in
+ * order: each piece is hashed where it is stored, and the rest (headers, unused tensors) by the requester. Read
+ * next: roles/proof/source-proof.ts.
  */
 
 import type { ModelTensor } from '../models/family.ts';
@@ -24,11 +24,11 @@ export interface FilePiece {
 export interface FileSegment {
   readonly offset: number;
   readonly bytes: number;
-  /** Undefined of bytes that no row group reads. */
+  /** Undefined for bytes that no row group reads. */
   readonly piece?: FilePiece;
 }
 
-/** SHA-256 of nothing yet: its first eight words, no bytes, an empty buffer (FIPS 180-4, 5.3.3). */
+/** The initial SHA-256 state: eight words, no bytes, an empty buffer (FIPS 180-4, 5.3.3). */
 export function firstState(): Uint8Array {
   const state = new Uint8Array(104);
   const view = new DataView(state.buffer);
@@ -58,7 +58,7 @@ function groupPieces(
   });
 }
 
-/** The pieces that any plan reads of these tensors: their cut depends on nothing else. */
+/** The pieces that any plan reads of these tensors: the split depends on nothing else. */
 export function tensorPieces(
   tensors: readonly ModelTensor[],
   fileDigests: ReadonlyMap<string, string>,

@@ -1,5 +1,5 @@
 /**
- * Key overrides: metadata that a person sets by hand with `--override-kv`.
+ * Parses the metadata that a user sets with `--override-kv`.
  *
  *   "general.name=str:My model" ──▶ parseKeyOverride ──▶ KeyValue, one of the last of the file
  *
@@ -17,7 +17,7 @@ const TEXT_BYTES_MAX = 127;
 
 const U32_MAX = 2 ** 32 - 1;
 
-// Keys on which the type rules or readers depend: another value would contradict the tensors.
+// Keys on which the type rules or llama.cpp depend: another value would contradict the tensors.
 const structural: readonly RegExp[] = [
   /^general\.(architecture|alignment)$/,
   /^split\./,

@@ -1,5 +1,5 @@
 /**
- * Layer source: the places of a layer's weights in the source, in pieces that can be sent.
+ * Locates a layer's weights in the source, in pieces that can be sent.
  *
  *   Layer + the model's tensors ──▶ layerPieces ──▶ pieces of whole rows, in one order everywhere
  *
@@ -16,7 +16,7 @@ import { formOf } from '../models/stored-form.ts';
 import type { FilePiece } from './file-segments.ts';
 import { digestOf } from './plan.ts';
 
-/** Rows of one tensor that are neighbours in one file, or the factors or scales of those before them. */
+/** Rows of one tensor that are contiguous in one file, or the factors or scales of those before them. */
 export interface LayerPiece extends FilePiece {
   /** 0 for factors. */
   readonly rows: number;
@@ -59,7 +59,7 @@ export function weightSources(
   });
 }
 
-/** The pieces of each matrix of one tensor, then those of the same matrix of the other; both are as large. */
+/** The pieces of each matrix of one tensor, then those of the same matrix of the other; both have the same size. */
 function inTurn(
   { shape: [, bothRows = 0, matrices = 1] }: Weight,
   ...tensors: readonly (readonly LayerPiece[])[]

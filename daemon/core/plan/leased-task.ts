@@ -1,10 +1,10 @@
 /**
- * Leased task: a task as it crosses the wire, and back.
+ * Converts a task to and from its wire form, the lease.
  *
  *   Task + fragment digests ──▶ leaseOf ──▶ Lease ──▶ readLease ──▶ Task   (on another machine)
  *
- * What arrives is only a claim. The receiver computes the unit ids from the parameters itself, so
- * that no bytes can be made under the id of others, and checks every length that it will allocate.
+ * A received lease is untrusted. The receiver computes the unit ids from the parameters itself, so that no
+ * result can get the wrong id, and checks every length that it will allocate.
  */
 
 import { mostOf } from '../../../proto/peer/peer-codec.ts';
@@ -110,8 +110,8 @@ export function leaseOf(
   };
 }
 
-// A row group has at most 8 MiB of source unless one row is longer; the widest rows known have
-// some 2^18 elements, and a coordinator that asks for more than this is not believed.
+// A row group has at most 8 MiB of source unless one row is longer; the widest rows known have about 2^18
+// elements, and a coordinator that asks for more than this is rejected.
 const SOURCE_BYTES_MAX = 64 * 1024 * 1024;
 const RESULT_BYTES_MAX = 256 * 1024 * 1024;
 // Those of an input of 65 536 columns; the widest known has 53 248.
@@ -119,13 +119,13 @@ const GRAM_BYTES_MAX = 2 ** 30;
 // The kernels read a row that has a form whole.
 const FORM_COLUMNS_MAX = 2 ** 20;
 
-/** Why a lease cannot be meant seriously; its sender is broken or hostile. */
+/** An invalid lease; its sender is broken or hostile. */
 export class BadLease extends Error {
   override readonly name = 'BadLease';
 }
 
 /**
- * The task that a lease asks for; its importance and moments have no values yet.
+ * The task that a lease asks for; its importance and Gram matrices have no values yet.
  * @throws BadLease if lengths, types and unit ids contradict each other
  */
 export function readLease(lease: Lease, sha256: Sha256): Task {
@@ -147,7 +147,7 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
   };
   const together = matrixRows(tensor);
   demand((lease.rowStart % together) + lease.rows <= together, 'rows beyond their factors');
-  demand(hasSoundForm(lease, columns, rowsPerSlice), 'a form that does not fit its rows');
+  demand(hasValidForm(lease, columns, rowsPerSlice), 'a form that does not fit its rows');
   const scaling = scalingOf(tensor);
   const factors = scaling === undefined ? 0 : factorBytes(scaling, [columns, together]);
   const sourceBytes =
@@ -219,9 +219,12 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
   });
 }
 
-function sourceOf(element: BlockTypeName, { scaling, form: said }: Lease): ModelTensor['source'] {
-  // peer.proto lets only the known words through.
-  const form = said as StoredForm | undefined;
+function sourceOf(
+  element: BlockTypeName,
+  { scaling, form: declared }: Lease,
+): ModelTensor['source'] {
+  // peer.proto lets only the known values through.
+  const form = declared as StoredForm | undefined;
   if (scaling === undefined) return { kind: 'checkpoint', dtype: element, parts: [], form };
   const type = blockTypeOf(scaling.type);
   demand(element === 'BF16' && isSourceDtype(type), 'FP8 values that are not read as BF16');
@@ -234,7 +237,7 @@ function sourceOf(element: BlockTypeName, { scaling, form: said }: Lease): Model
   };
 }
 
-/** Only plain numbers are taken in another order than they lie. */
+/** Only unquantized rows can be reordered. */
 function hasWholeHeads({ element, rowStart, rows }: Lease, headRows: number): boolean {
   return (
     isSourceDtype(element) &&
@@ -245,7 +248,7 @@ function hasWholeHeads({ element, rowStart, rows }: Lease, headRows: number): bo
 }
 
 /** As the kernels want it (kernels/dequantize/stored-rows.cpp). */
-function hasSoundForm(lease: Lease, columns: number, rowsPerSlice: number): boolean {
+function hasValidForm(lease: Lease, columns: number, rowsPerSlice: number): boolean {
   const { form, element } = lease;
   if (form === undefined) return true;
   const { alternating, isOdd, isTransposed, groups, run = 0, change } = form;

@@ -1,7 +1,7 @@
 /**
- * Towers: the mmproj files of a run, and the names of all files that accompany a model.
+ * Plans the mmproj files of a run, and names all companion files of a model.
  *
- *   the towers as a Model + a type ──▶ planMmproj ──▶ OutputPlan ──▶ plan.ts
+ *   the encoders as a Model + a type ──▶ planMmproj ──▶ OutputPlan ──▶ plan.ts
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -15,7 +15,7 @@ import { estimateData } from '../recipe/estimate.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 import { type OutputPlan, quantizationVersion } from './outputs.ts';
 
-// llama.cpp, Ollama and LM Studio find companions by these beginnings.
+// llama.cpp, Ollama and LM Studio find companions by these prefixes.
 
 export function mmprojFile(model: string, type: string): string {
   return `mmproj-${model}-${type}.gguf`;
@@ -65,7 +65,7 @@ export function planMmproj(encoders: Model, file: string, typeName: string): Out
 }
 
 function typeOf({ name, shape, keepF32 }: ModelTensor, wanted: BlockTypeName): BlockTypeName {
-  // llama.cpp convolves with halves and singles only.
+  // llama.cpp's convolutions support only F16 and F32.
   if (keepF32 || (name === 'v.patch_embd.weight' && wanted !== 'F16')) return 'F32';
   return (shape[0] ?? 0) % blockTypes[wanted].blockElements === 0 ? wanted : 'F16';
 }

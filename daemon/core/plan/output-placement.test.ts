@@ -7,14 +7,14 @@ import { placeOutputs } from './output-placement.ts';
 const anyOutputs = fc.array(fc.record({ bytes: fc.nat(100) }), { maxLength: 12 });
 const anyRooms = fc
   .array(fc.nat(300), { maxLength: 6 })
-  .map((rooms) => rooms.map((bytes, index) => ({ peer: `machine-${index}`, bytes })));
+  .map((spaces) => spaces.map((bytes, index) => ({ peer: `machine-${index}`, bytes })));
 
 test('no machine gets more than it has room for, and what fits somewhere alone is not refused all', () => {
   fc.assert(
-    fc.property(anyOutputs, anyRooms, (outputs, rooms) => {
-      const placed = placeOutputs(outputs, rooms);
+    fc.property(anyOutputs, anyRooms, (outputs, spaces) => {
+      const placed = placeOutputs(outputs, spaces);
       expect(placed).toHaveLength(outputs.length);
-      const left = new Map(rooms.map(({ peer, bytes }) => [peer, bytes]));
+      const left = new Map(spaces.map(({ peer, bytes }) => [peer, bytes]));
       placed.forEach((peer, output) => {
         if (peer === undefined) return;
         const bytes = (left.get(peer) ?? Number.NaN) - (outputs[output]?.bytes ?? 0);
@@ -26,7 +26,7 @@ test('no machine gets more than it has room for, and what fits somewhere alone i
       placed.forEach((peer, output) => {
         if (peer === undefined) expect(outputs[output]?.bytes ?? 0).toBeGreaterThan(most);
       });
-      expect(placeOutputs(outputs, rooms)).toEqual(placed);
+      expect(placeOutputs(outputs, spaces)).toEqual(placed);
     }),
   );
 });
@@ -34,11 +34,11 @@ test('no machine gets more than it has room for, and what fits somewhere alone i
 test('if there is room for all, a machine without its smallest output has no more than any other', () => {
   fc.assert(
     fc.property(anyOutputs, fc.integer({ min: 1, max: 6 }), (outputs, count) => {
-      const rooms = Array.from({ length: count }, (_, index) => {
+      const spaces = Array.from({ length: count }, (_, index) => {
         return { peer: `machine-${index}`, bytes: 10_000 + index };
       });
-      const placed = placeOutputs(outputs, rooms);
-      const loads = rooms.map(({ peer }) => outputs.filter((_, at) => placed[at] === peer));
+      const placed = placeOutputs(outputs, spaces);
+      const loads = spaces.map(({ peer }) => outputs.filter((_, at) => placed[at] === peer));
       const sums = loads.map((load) => load.reduce((sum, { bytes }) => sum + bytes, 0));
       loads.forEach((load, index) => {
         const last = Math.min(...load.map(({ bytes }) => bytes));
@@ -50,10 +50,10 @@ test('if there is room for all, a machine without its smallest output has no mor
 });
 
 test('an output that fits only the largest disk finds it free', () => {
-  const rooms = [
+  const spaces = [
     { peer: 'nas', bytes: 100 },
     { peer: 'laptop', bytes: 60 },
   ];
   const sizes = [{ bytes: 50 }, { bytes: 60 }, { bytes: 50 }];
-  expect(placeOutputs(sizes, rooms)).toEqual(['nas', 'laptop', 'nas']);
+  expect(placeOutputs(sizes, spaces)).toEqual(['nas', 'laptop', 'nas']);
 });

@@ -1,10 +1,10 @@
 /**
- * Output placement: on whose disk each output grows.
+ * Decides on which machine's disk each output is written.
  *
- *   sizes of the outputs + room of each machine ──▶ placeOutputs ──▶ the machine of each output
+ *   sizes of the outputs + free space of each machine ──▶ placeOutputs ──▶ the machine of each output
  *
- * Pure. An output is never cut: it lies on one machine from its first byte to its last. Read next:
- * roles/outputs/open-assemblers.ts, which asks the machines and goes to the next where one refuses.
+ * Pure. An output is never divided between machines. Read next: roles/outputs/open-assemblers.ts, which asks
+ * the machines and goes to the next where one refuses.
  */
 
 interface FreeSpace {
@@ -20,26 +20,26 @@ interface Space {
 }
 
 /**
- * The machine of each output, by index; undefined where none has room. The largest first, each to
- * the machine that has the least to write so far, so that disks work side by side; where they do not
- * all fit that way, each to the smallest room that it fits, which leaves the large rooms to others.
+ * The machine of each output, by index; undefined if none has space. Largest first, each goes to the machine
+ * with the least to write so far, so that disks work in parallel; if they do not all fit that way, best fit is
+ * used.
  */
 export function placeOutputs(
   outputs: readonly { readonly bytes: number }[],
-  rooms: readonly FreeSpace[],
+  spaces: readonly FreeSpace[],
 ): (string | undefined)[] {
-  const even = placeBy(outputs, rooms, (a, b) => a.taken - b.taken || b.left - a.left);
+  const even = placeBy(outputs, spaces, (a, b) => a.taken - b.taken || b.left - a.left);
   if (!even.includes(undefined)) return even;
-  return placeBy(outputs, rooms, (a, b) => a.left - b.left);
+  return placeBy(outputs, spaces, (a, b) => a.left - b.left);
 }
 
-/** @param compare orders the machines that have room for an output, the best first */
+/** @param compare orders the machines that have space for an output, the best first */
 function placeBy(
   outputs: readonly { readonly bytes: number }[],
-  rooms: readonly FreeSpace[],
+  spaces: readonly FreeSpace[],
   compare: (a: Space, b: Space) => number,
 ): (string | undefined)[] {
-  const machines = rooms.map(({ peer, bytes }): Space => ({ peer, left: bytes, taken: 0 }));
+  const machines = spaces.map(({ peer, bytes }): Space => ({ peer, left: bytes, taken: 0 }));
   const placed: (string | undefined)[] = outputs.map(() => undefined);
   const largestFirst = outputs
     .map(({ bytes }, output) => ({ bytes, output }))

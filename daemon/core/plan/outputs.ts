@@ -1,5 +1,5 @@
 /**
- * Outputs: what each file of a run will be, header and all, before a single block exists.
+ * Plans each output file of a run, including its header, before any block exists.
  *
  *   Model + RecipeOutputs + options ──▶ planOutputs ──▶ OutputPlan[] ──▶ plan.ts
  */
@@ -39,9 +39,9 @@ export interface OutputPlan extends OutputRequest {
   readonly ftype: Ftype;
   /** For the tensor data, without header and padding. */
   readonly bitsPerWeight: number;
-  /** Tensors whose rows are no whole blocks of the wanted type. */
+  /** Tensors whose rows are not whole blocks of the wanted type. */
   readonly fallbacks: number;
-  /** Sentences for the user about the output. */
+  /** Notices for the user about the output. */
   readonly notices: readonly string[];
 }
 
@@ -53,9 +53,9 @@ export interface OutputOptions {
   readonly leavesPackedExperts?: boolean;
   /** `--keep-split`: an output is split where its source is. */
   readonly keepSplit: boolean;
-  /** `--split-max-size`, `--split-max-tensors`: outputs of more than `above` bytes are cut. */
+  /** `--split-max-size`, `--split-max-tensors`: outputs of more than `above` bytes are split. */
   readonly parts?: { readonly limit: PartLimit; readonly above: number };
-  /** Whether parts lie in a folder that has the output's name. */
+  /** Whether parts are in a folder that has the output's name. */
   readonly partFolders?: boolean;
   /** `--override-kv`, in the order they were given. */
   readonly overrides: readonly KeyValue[];
@@ -63,7 +63,7 @@ export interface OutputOptions {
   /** Earlier versions' names for the model; see previous-names.ts. */
   readonly previousNames?: readonly string[];
   readonly compat: Compat;
-  /** The name of the only output, without its ending; by default it consists of model and type. */
+  /** The name of the only output, without its extension; by default it consists of model and type. */
   readonly stem?: string;
   /** `--dry-run`: missing importance causes a notice, not a fault. */
   readonly dryRun: boolean;
@@ -74,7 +74,7 @@ const QUANTIZATION_VERSION = 2;
 
 /**
  * The outputs that llama-quantize would make of the converted model, one for each of the recipe.
- * @param modelName begins each file name: `<modelName>-<output's name>.gguf`
+ * @param modelName prefixes each file name: `<modelName>-<output's name>.gguf`
  * @throws FaultError if a type cannot be made, or a rule cannot be applied
  */
 export function planOutputs(
@@ -177,7 +177,7 @@ function measuredOf(importance: Importance | undefined, tied: Importance['tied']
   return new Set([...(importance?.tensors.keys() ?? []), ...(tied ? [tokenEmbedding] : [])]);
 }
 
-/** How many tensors each part of an output has; one part where it is not to be cut. */
+/** How many tensors each part of an output has; one part where it is not split. */
 function partsOf(
   { layout }: OutputPlan,
   metadata: readonly KeyValue[],
@@ -212,7 +212,7 @@ export function planConversion(model: Model, file: string, ftype: Ftype): Output
   return outputPlan(file, ftype, model.tensors, assignments, metadata);
 }
 
-/** The place of the key in files of llama.cpp's own converter: after those about norms and heads. */
+/** The position of the key in files of llama.cpp's own converter: after those about norms and heads. */
 function withFileType(parameters: readonly KeyValue[], type: KeyValue): KeyValue[] {
   const before = /\.attention\.(?:layer_norm_rms_epsilon|value_length)$/;
   const at = parameters.findLastIndex(({ key }) => before.test(key)) + 1;
@@ -228,7 +228,7 @@ function checkNames(outputs: readonly RecipeOutput[], { stem }: OutputOptions): 
   }
   const names = new Set<string>();
   for (const { name } of outputs) {
-    // On some file systems names that differ by capitals alone are one.
+    // Some file systems are case-insensitive.
     const folded = name.toUpperCase();
     if (names.has(folded)) throw new FaultError(planFaults.duplicateType, { why: name });
     names.add(folded);

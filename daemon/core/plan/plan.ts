@@ -1,10 +1,10 @@
 /**
- * Plan: every unit of a run, with its id and the place of its result in each output.
+ * Plans every unit of a run, with its id and the offset of its result in each output.
  *
  *   Model + outputs (types, layouts) + file digests ──▶ planRun ──▶ Plan ──▶ schedule/schedule.ts
  *
- * A task is a row group in all the types wanted of it: one read, every output made from it. A
- * extent is one unit's result; outputs that want the same type of a tensor share the run.
+ * A task is a row group in all the types wanted of it: one read, every output made from it. An extent is one
+ * unit's result; outputs that want the same type of a tensor share the extent.
  */
 
 import { fromHex } from '../../../proto/encoding/bytes.ts';
@@ -45,7 +45,7 @@ export interface OutputRequest {
   readonly layout: GgufLayout;
   /** The type of each tensor, by name. */
   readonly types: ReadonlyMap<string, BlockTypeName>;
-  /** Whether its blocks are refined, wherever type and moments allow it. */
+  /** Whether its blocks are refined, wherever type and Gram matrices allow it. */
   readonly isRefined?: boolean;
   /** The importance of its token embeddings, in place of that of other outputs. */
   readonly tied?: TensorImportance;
@@ -65,7 +65,7 @@ export interface Extent {
   readonly placements: readonly Placement[];
 }
 
-/** One weight a column, and the SHA-256 of their little-endian binary32 bytes. */
+/** One weight per column, and the SHA-256 of their little-endian binary32 bytes. */
 export interface Weights {
   readonly values: Float32Array;
   readonly digest: Uint8Array;
@@ -77,14 +77,14 @@ export interface Task {
   readonly columns: number;
   /** How much each column counts; only where one of the extents depends on it. */
   readonly importance?: Weights;
-  /** Only where an extent is refined. They are large: whoever makes the task gets their values. */
+  /** Only where an extent is refined. They are large: whoever runs the task gets their values. */
   readonly moments?: { readonly digest: Uint8Array; readonly values?: Uint8Array };
   readonly extents: TaskExtents<Extent>;
   /** Source and result bytes that are in memory while the task runs. */
   readonly memoryBytes: number;
 }
 
-/** One extent of an output, in ascending order of its place in the file. */
+/** One extent of an output, in ascending order of its offset in the file. */
 export interface OutputExtent {
   readonly unit: UnitId;
   readonly task: number;
@@ -128,9 +128,9 @@ interface PlanRequest {
   /** Of this program; needed to continue outputs. */
   readonly selfTests?: Pick<SelfTests, 'types'>;
   /**
-   * What the tasks follow. Unless told the outputs: each is then read back from its beginning while
-   * it grows, and little of it is left for the end. The source, where its files are being digested
-   * from their beginning meanwhile: what is read is then in memory already, or fetched already.
+   * The task order. By default it follows the outputs, so that each is read back while it grows and little is
+   * left for the end. It follows the source if its files are being hashed at the same time, so that what is
+   * read is already in memory or downloaded.
    */
   readonly order?: TaskOrder;
 }
@@ -150,7 +150,7 @@ export function planRun(request: PlanRequest): Plan {
   };
 }
 
-/** A task has one importance, so outputs that weigh a tensor otherwise get tasks of their own. */
+/** A task has one importance, so outputs that weight a tensor differently get tasks of their own. */
 function byImportance({ name }: ModelTensor, request: PlanRequest): PlanRequest[] {
   const weighing = request.outputs.filter(({ tied }) => tied !== undefined);
   const tied = weighing[0]?.tied;
@@ -289,7 +289,7 @@ export function quantizeUnit(
     readonly headRows?: number;
     /** Digest of the weights, where the blocks depend on them. */
     readonly importance?: Uint8Array;
-    /** Digest of the moments, if the blocks are refined. */
+    /** Digest of the Gram matrices, if the blocks are refined. */
     readonly moments?: Uint8Array;
   },
 ): UnitId {
@@ -306,7 +306,7 @@ export function quantizeUnit(
   ]);
 }
 
-/** Gives every extent that `output` needs its offset, and records the place in the task. */
+/** Gives every extent that `output` needs its offset, and records the placement in the task. */
 function placeExtents(
   output: OutputRequest,
   index: number,
@@ -353,7 +353,7 @@ function placeExtents(
 
 type TaskPlace = Pick<Task, 'tensor' | 'group'>;
 
-/** Sorts by place in the first output that has the tensor. */
+/** Sorts by offset in the first output that has the tensor. */
 function byPlace(outputs: readonly OutputRequest[]): (a: TaskPlace, b: TaskPlace) => number {
   const names = outputs.flatMap(({ layout }) => layout.tensors.map(({ name }) => name));
   const places = new Map([...new Set(names)].map((name, place) => [name, place]));

@@ -1,9 +1,9 @@
 /**
- * Former names: what earlier versions called the outputs of a model that its user had given no name.
+ * The names that earlier versions gave to the outputs of an unnamed model.
  *
- *   Checkpoint ──▶ previousNames ──▶ previousFiles ──▶ files whose blocks a run may take over
+ *   Checkpoint ──▶ previousNames ──▶ previousFiles ──▶ files whose blocks a run may reuse
  *
- * A name alone decides nothing: roles/outputs/reuse-blocks.ts believes a file by the ids of its units.
+ * A name alone decides nothing: roles/outputs/reuse-blocks.ts validates a file by the ids of its units.
  */
 
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
@@ -27,7 +27,7 @@ export function previousNames(
 
 /**
  * Earlier names of an output.
- * @param name the model's, with which the output's begins
+ * @param name the model's name, which prefixes the output's
  */
 export function previousFiles(file: string, name: string, previous: readonly string[]): string[] {
   if (!file.startsWith(`${name}-`)) return [];

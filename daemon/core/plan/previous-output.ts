@@ -1,11 +1,10 @@
 /**
- * Former output: recognizes the blocks of an output in a file with another header.
+ * Recognizes the blocks of an output in an existing file with a different header.
  *
- *   wanted output + header and journal that are there ──▶ previousOutput ──▶ place and digest of its extents
+ *   wanted output + header and journal that are there ──▶ previousOutput ──▶ offset and digest of its extents
  *
- * Nobody has to be believed: the journal names the output by its id, and the id is made of the header and
- * of the units. So where the units that are wanted give that id with the header that is there, its blocks
- * are those that are wanted.
+ * Nothing is taken on trust: the journal names the output by its id, which covers the header and the units. If
+ * the wanted units and the existing header give that id, the existing blocks are the wanted ones.
  */
 
 import { assert } from '../../util/assert.ts';
@@ -18,7 +17,7 @@ import type { MappedOutput } from './assembly-map.ts';
 import { readExtentJournal } from './extent-journal.ts';
 import { type OutputExtentIndex, outputExtents } from './extent-list.ts';
 
-/** A file that an earlier run has begun or finished. */
+/** A file that an earlier run has started or finished. */
 interface FoundOutput {
   /** Everything in front of the data, padding included. */
   readonly header: Uint8Array;
@@ -39,7 +38,7 @@ export interface PreviousExtent {
 export interface PreviousOutput {
   /** The output that the existing file was to become. */
   readonly output: MappedOutput;
-  /** In ascending order of their place there. */
+  /** In ascending order of their offset there. */
   readonly extents: readonly PreviousExtent[];
 }
 
@@ -92,7 +91,7 @@ function offsetsIn(there: GgufFile, output: MappedOutput): number[] | undefined 
   });
 }
 
-/** The tensors of an output, and the distance of each from its place in a file with the same tensors. */
+/** The tensors of an output, and the distance of each from its offset in a file with the same tensors. */
 function movesIn(
   there: GgufFile,
   { file, layout }: Pick<MappedOutput, 'file' | 'layout'>,

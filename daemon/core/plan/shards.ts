@@ -1,5 +1,5 @@
 /**
- * Shards: which files one output is, where it keeps the split of its source.
+ * Divides an output into shards, the files of a split GGUF.
  *
  *   tensors + metadata ──▶ cutShards ──▶ Shard[] ──▶ outputs.ts
  *
@@ -21,7 +21,7 @@ export interface Shard {
 }
 
 /**
- * @param stem begins each file's name
+ * @param stem prefixes each file name
  * @param shards files to cut into, as many as the source has; undefined for one without a number
  */
 export function cutShards(
@@ -39,7 +39,7 @@ export function cutShards(
       return source.shard === shard;
     });
     const pick = <T>(all: readonly T[]): readonly T[] => all.filter((_, index) => isHere[index]);
-    // A GGUF of one part is no split one, and has only the name of such.
+    // A GGUF with one part is not really split: only its name says so.
     const keys = shards === 1 ? [] : splitKeys(shard, shards, tensors.length);
     return {
       file: partName(stem, shard, shards),
@@ -51,7 +51,7 @@ export function cutShards(
 }
 
 /**
- * Parts of so many tensors each, as llama-gguf-split cuts the whole: the bytes of `quantd split`.
+ * Parts with the given tensor counts, as llama-gguf-split makes them: the bytes of `quantd split`.
  * @param counts tensors of each part, in order
  */
 export function cutBy(

@@ -1,9 +1,9 @@
 /**
- * Idle options: which options of a run change nothing, as after a slip of the pen.
+ * Finds the options of a run that have no effect, for example because of a typo.
  *
- *   model + QuantizeRequest + its outputs ──▶ idleOptions ──▶ sentences for the user
+ *   model + QuantizeRequest + its outputs ──▶ idleOptions ──▶ notices for the user
  *
- * They are told before the first task. Read next: ../recipe/pattern-uses.ts.
+ * They are reported before the first task. Read next: ../recipe/pattern-uses.ts.
  */
 
 import type { ModelRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
@@ -23,13 +23,13 @@ export function idleOptions(
 ): string[] {
   if (request.kind !== 'quantize' || recipe === undefined) return [];
   const { outputs } = recipe;
-  const told = new Map<string, string[]>();
+  const outputsByNotice = new Map<string, string[]>();
   for (const output of outputs) {
     for (const text of [...idlePatterns(model, output), ...idleFlags(model, output)]) {
-      told.set(text, [...(told.get(text) ?? []), output.name]);
+      outputsByNotice.set(text, [...(outputsByNotice.get(text) ?? []), output.name]);
     }
   }
-  const texts = [...told].map(([text, names]) =>
+  const texts = [...outputsByNotice].map(([text, names]) =>
     names.length === outputs.length ? text : `${names.join(', ')}: ${text}`,
   );
   const option = request.sizes && typeOption(request);

@@ -1,5 +1,5 @@
 /**
- * Used kernels: which of a program's self-tests the bytes of a run depend on.
+ * Determines which kernel self-tests the bytes of a run depend on.
  *
  *   types of tensors ────────┐
  *   Forward, layers measured ┴─▶ names ──▶ digestsOf ──▶ Digests ──▶ lockfiles; digestOver: one for all
@@ -28,13 +28,13 @@ export function digestOver(sha256: Sha256, digests: Digests): Uint8Array {
   );
 }
 
-/** The self-test of values that count for nothing and lie far from all others. Only of them 0.1.0 makes other blocks. */
+/** The self-test for outliers with negligible importance. Only for these does 0.1.0 compute different blocks. */
 export const FAR_VALUES = 'far values';
 
 // The types that have them, with importance.
 const affineTypes: ReadonlySet<string> = new Set(['Q4_1', 'Q5_1', 'Q2_K', 'Q4_K', 'Q5_K']);
 
-// They show in a block where their column counts for less than 2^-34 of another one; some more are taken for such.
+// They affect a block if their column weighs less than 2^-34 of another one; this threshold adds a margin.
 const FAINT = 2 ** -24;
 
 /** Whether blocks of `type` with these weights of their columns can have far values. */
@@ -49,8 +49,8 @@ export function mayHaveFarValues(type: string, weights: Float32Array): boolean {
 }
 
 /**
- * Identifies the kernels that make blocks of these types, since ids do not depend on them; undefined
- * where they are those of 0.1.0, whose journals tell nothing.
+ * Identifies the kernels that make blocks of these types, since ids do not depend on them; undefined if they
+ * are those of 0.1.0, whose journals do not record it.
  * @param types and FAR_VALUES, if there can be any
  */
 export function blocksArithmetic(

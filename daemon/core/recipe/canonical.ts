@@ -1,12 +1,11 @@
 /**
- * Canonical: the one form in which equal recipes are equal texts, and its digest.
+ * The canonical form of a recipe, in which equal recipes are equal strings, and its digest.
  *
  *   Recipe ──▶ plainRecipe ──▶ canonicalRecipe ──▶ recipeDigest
  *
- * It is a recipe file again, as JSON: mixes are written out, patterns are in small letters, names
- * of types as the program spells them, and what is as it would be without being said is left out.
- * So neither comments, the order of keys nor the way of writing count, and a field that a later
- * version adds changes the digest of no recipe that does not use it.
+ * It is itself a recipe file, as JSON: mixes are expanded, patterns are lower case, type names are normalized,
+ * and defaults are omitted. So comments, key order and spelling do not matter, and a field added in a later
+ * version does not change the digest of recipes that do not use it.
  */
 
 import type {
@@ -28,9 +27,9 @@ import {
 
 const encoder = new TextEncoder();
 
-/** The recipe as the plain values of its file; `readRecipe` makes the same recipe of them. */
+/** The recipe as the plain values of its file; `readRecipe` turns them back into the same recipe. */
 export function plainRecipe({ name, outputs, calibration }: Recipe): RecipeFile {
-  // A recipe without the keys of number 2 keeps its digest, and quantd 0.2.0 reads it.
+  // A recipe without the keys of version 2 keeps its digest, and quantd 0.2.0 reads it.
   const isNewer =
     (calibration?.mixed ?? calibration?.tiedOutput) ||
     outputs.some(
@@ -81,8 +80,8 @@ function plainOutput(output: RecipeOutput): RecipeFileOutput {
 }
 
 function plainCalibration(calibration: RecipeCalibration): RecipeFileCalibration {
-  const said = calibrationFields.filter(
+  const declared = calibrationFields.filter(
     (field) => calibration[field] !== defaultCalibration[field],
   );
-  return Object.fromEntries(said.map((field) => [calibrationKeys[field], calibration[field]]));
+  return Object.fromEntries(declared.map((field) => [calibrationKeys[field], calibration[field]]));
 }

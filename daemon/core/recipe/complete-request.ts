@@ -1,9 +1,9 @@
 /**
- * Complete request: a recipe from a file and what the command line says beside it, as one.
+ * Combines a recipe file with the command-line options.
  *
  *   QuantizeRequest + Recipe of the file ──▶ completeRequest ──▶ a request that needs no file, Recipe
  *
- * What can be said in both must not be said in two ways: an option is never silently without effect.
+ * A setting given in both must agree: an option is never silently ignored.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -93,7 +93,7 @@ export function withMixes(
   );
 }
 
-/** How is measured is the request's own by now. */
+/** The calibration settings are already in the request. */
 function inline({ calibration, ...outputs }: Recipe): NonNullable<QuantizeRequest['recipe']> {
   return { plain: plainRecipe(outputs) };
 }
@@ -122,7 +122,7 @@ function joinCalibrations(
   { calibration: asked, imatrix }: Options,
   stated: RecipeCalibration | undefined,
 ): CalibrationRequest | undefined {
-  // With a finished matrix nothing is measured.
+  // With an existing imatrix there is no calibration.
   if (stated === undefined || (imatrix !== undefined && asked === undefined)) return asked;
   if (asked === undefined) {
     if (stated.default) return calibrationRequest.parse(stated);
@@ -143,16 +143,16 @@ function isContradiction(
   asked: CalibrationRequest,
   stated: RecipeCalibration,
 ): boolean {
-  // Which text it is, is said on the command line, unless the recipe says it.
+  // The text comes from the command line, unless the recipe names it.
   if (field === 'default') return stated.default && !asked.default;
   if (field === 'mixed') return stated.mixed === true && asked.mixed !== true;
   // It changes no other entry.
   if (field === 'tiedOutput') return false;
-  // An option with its default value says nothing.
+  // An option with its default value counts as not given.
   return asked[field] !== defaultCalibration[field] && asked[field] !== stated[field];
 }
 
-// Options recipe: what `--type` and the options beside it ask for, as a recipe.
+// Turns `--type` and its related options into a recipe.
 
 type RecipeRequest = Pick<
   QuantizeRequest,

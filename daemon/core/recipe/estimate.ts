@@ -1,5 +1,5 @@
 /**
- * Estimate: how large an output's tensor data will be, to the byte, before any of it exists.
+ * Computes the exact size of an output's tensor data, before any of it exists.
  *
  *   tensors + assignments ──▶ estimateData ──▶ bytes, bits per weight
  */
@@ -8,7 +8,7 @@ import { assert } from '../../util/assert.ts';
 import { rowBytes } from '../gguf/block-types.ts';
 import type { TypeAssignment } from '../models/categories.ts';
 
-// Every tensor of a GGUF without `general.alignment` begins at a multiple of this.
+// Every tensor of a GGUF without `general.alignment` starts at a multiple of this.
 const ALIGNMENT_BYTES = 32;
 
 interface DataEstimate {
@@ -19,7 +19,7 @@ interface DataEstimate {
   readonly bitsPerWeight: number;
 }
 
-/** Shapes are in elements, fastest dimension first; tensors and assignments run in parallel. */
+/** Shapes are in elements, fastest dimension first; tensors and assignments are parallel arrays. */
 export function estimateData(
   tensors: readonly { readonly shape: readonly number[] }[],
   assignments: readonly TypeAssignment[],

@@ -1,5 +1,5 @@
 /**
- * Expert rule: the types of a mix whose name ends in _MOE.
+ * Chooses the types of a mix whose name ends in _MOE.
  *
  *   Ftype + tensors ──▶ expertRule ──▶ the type of each tensor before its row length is checked
  *

@@ -1,7 +1,7 @@
 /**
- * Mixture: which tensors of an ftype get a better (or worse) type than its default.
+ * The rules for which tensors of an ftype get a better (or worse) type than its default.
  *
- *   ftype, category, place in the model ──▶ Mixture.typeFor ──▶ block type before the shape fallback
+ *   ftype, category, position in the model ──▶ FtypeRules.typeFor ──▶ block type before the shape fallback
  *
  * The tables are those of llama.cpp's quantizer, measured on the program itself; the first
  * row that fits wins, and no row means the default type. All divisions are of integers.
@@ -49,7 +49,7 @@ const moreBits: Condition = (place) => !middle(place) || (place.index - eighth(p
 /** At least four query heads share a value head, so that its bits cost little. */
 const sharedValues: Condition = ({ model }) => headsPerValue(model) >= 4;
 const sharedValuesOrExperts: Condition = (place) => sharedValues(place) || place.model.experts >= 4;
-/** Mixtral's number: there attention is small beside the experts. */
+/** Mixtral's number: there attention is small compared with the experts. */
 const eightExperts: Condition = ({ model }) => model.experts === 8;
 const falcon: Condition = ({ model }) => model.architecture === 'falcon';
 const withImportance: Condition = ({ hasImportance }) => hasImportance;
@@ -167,7 +167,7 @@ const table: Table = {
   up: middleRows,
 };
 
-/** Tensors that are near their source with every quantized type, in models of one architecture. */
+/** Tensors that keep high precision in every ftype, in models of one architecture. */
 const fineIn: ReadonlyMap<string, RegExp> = new Map([
   ['glm5-next', /attn_q_a|attn_q_b|nextn\.eh_proj/],
   ['muse-spark', /attn_gate\.weight|ffn_latent/],
@@ -212,7 +212,7 @@ export class FtypeRules {
     if (category === 'output' || (category === 'embedding' && this.#model.tied)) {
       return this.#outputType(shape);
     }
-    // Experts take the format's blocks; everything else is kept near its source.
+    // Experts take the format's blocks; everything else keeps high precision.
     if (this.#ftype.name === 'MXFP4_MOE') return isOfExperts(name) ? 'MXFP4' : 'Q8_0';
     const isFine = fineIn.get(this.#model.shape.architecture)?.test(name) === true;
     return isFine ? 'Q8_0' : this.#tableType(name, category);
@@ -241,8 +241,8 @@ export class FtypeRules {
     const seen = this.#seen.get(counter) ?? 0;
     this.#seen.set(counter, seen + 1);
 
-    // Experts may stand in several tensors of a layer, so there the name tells the layer. The
-    // tables of the lowest ftypes count all the same, although it moves their borders.
+    // A layer may have several expert tensors, so the layer is taken from the name. The tables of the lowest
+    // ftypes still use the counter, although that shifts their thresholds.
     const byName = isFeedForward(category) && model.experts > 1 && !low;
     const index = byName ? layerWithin(name, model.layers) : seen;
     return { model, hasImportance, index, of: isValueLike(category) ? valueLike : model.layers };

@@ -1,10 +1,10 @@
 /**
- * Ftypes: the names that users ask for, such as Q4_K_M, and their default types.
+ * The ftypes that users ask for, such as Q4_K_M, and their default types.
  *
  *   name, alias or number ──▶ parseFtype ──▶ Ftype  (read next: type-rules.ts)
  *
- * An ftype is not the type of every tensor: it is a default type and a set of exceptions
- * (ftype-rules.ts). docs/recipe.md tells the whole way.
+ * An ftype is not the type of every tensor: it is a default type and a set of exceptions (ftype-rules.ts).
+ * docs/recipe.md describes the whole procedure.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -134,7 +134,7 @@ export function parseFtype(text: string): Ftype {
   throw new FaultError(recipeFaults.unknownFtype, { why: explainUnknown(text, names) });
 }
 
-/** How to get a file whose name ends in `label`, if that is no ftype but is seen in names of files. */
+/** How to get a file whose name ends in `label`, if that is not an ftype but appears in file names. */
 function otherName(label: string): { why: string; hint: string } | undefined {
   const [, base = '', mix, refined] = /^(\w+?)(_MIX)?(_R|(?<=_MIX|_MOE)R)?$/.exec(label) ?? [];
   if (byText.has(base)) {

@@ -1,13 +1,13 @@
 /**
- * Nearest names: what a person who mistyped a name may have meant.
+ * Suggests what a user who mistyped a name may have meant.
  *
- *   text + the names that exist ──▶ nearestNames ──▶ those within a few key strokes
+ *   text + the names that exist ──▶ nearestNames ──▶ those within a few edits
  */
 
 import { quoted } from '../models/quoted.ts';
 
-// Three strokes turn "q4km" into "Q4_K_M"; four would turn any short name into any other.
-const STROKES_MAX = 3;
+// Three edits turn "q4km" into "Q4_K_M"; four would turn any short name into any other.
+const EDITS_MAX = 3;
 const SUGGESTIONS_MAX = 3;
 // The longest name has 9 characters; a much longer text resembles none.
 const TEXT_LENGTH_MAX = 24;
@@ -17,12 +17,12 @@ export function nearestNames(text: string, names: readonly string[]): readonly s
   if (text.length > TEXT_LENGTH_MAX) return [];
   // Other tools write 4bit or int4.
   const typed = text.toUpperCase().replace(/^(?:INT)?(\d)(?:[ _-]?BITS?)?$/, 'Q$1');
-  const strokesTo = (name: string): number =>
-    name.startsWith(typed) ? 0 : strokesBetween(typed, name);
+  const editsTo = (name: string): number =>
+    name.startsWith(typed) ? 0 : editDistance(typed, name);
   return names
-    .map((name) => ({ name, strokes: strokesTo(name.toUpperCase()) }))
-    .filter(({ name, strokes }) => strokes <= Math.min(STROKES_MAX, name.length - 1))
-    .sort((a, b) => a.strokes - b.strokes)
+    .map((name) => ({ name, edits: editsTo(name.toUpperCase()) }))
+    .filter(({ name, edits }) => edits <= Math.min(EDITS_MAX, name.length - 1))
+    .sort((a, b) => a.edits - b.edits)
     .slice(0, SUGGESTIONS_MAX)
     .map(({ name }) => name);
 }
@@ -35,8 +35,8 @@ export function explainUnknown(text: string, names: readonly string[]): string {
   return `${typed}${question} valid names: ${names.join(', ')}`;
 }
 
-/** Levenshtein's distance, one row of the table at a time. */
-function strokesBetween(from: string, to: string): number {
+/** Levenshtein distance, one row of the table at a time. */
+function editDistance(from: string, to: string): number {
   let above = Array.from({ length: to.length + 1 }, (_, column) => column);
   for (let row = 1; row <= from.length; row++) {
     const current = [row];

@@ -1,5 +1,5 @@
 /**
- * Overrides: types a person sets by hand, for tensors whose name a pattern finds.
+ * Parses and applies type overrides, for tensors whose name matches a pattern.
  *
  *   "ffn_down=q8_0" ──▶ parseTensorTypeOption ──▶ TensorType ──▶ findOverride (in type-rules.ts)
  */
@@ -13,7 +13,7 @@ import { parseBlockType } from './ftypes.ts';
 import { PatternSearch } from './pattern-search.ts';
 
 export interface TensorType {
-  /** Found anywhere in the name unless it is anchored. */
+  /** Matches anywhere in the name unless it is anchored. */
   readonly pattern: string;
   readonly type: BlockTypeName;
   /** For people. */
@@ -30,7 +30,7 @@ export interface CompiledOverride {
 type Named = Pick<RecipeTensor, 'name' | 'aliases'>;
 
 /**
- * Reads the PATTERN=TYPE of `--tensor-type`. The last `=` divides, for patterns may hold one.
+ * Reads the PATTERN=TYPE of `--tensor-type`. It splits at the last `=`, since patterns may contain one.
  * @throws FaultError badTensorTypeOption, badPattern, unknownBlockType
  */
 export function parseTensorTypeOption(text: string): TensorType {
@@ -52,7 +52,7 @@ export function tensorTypeOf(pattern: string, type: string): TensorType {
   return { pattern: lowered, type: parseBlockType(type) };
 }
 
-// For all patterns together: some hundred patterns that repeat as much as one may, or thousands of plain names.
+// For all patterns together: a few hundred patterns of the maximum complexity, or thousands of plain names.
 const STEPS_MAX = 2 ** 20;
 
 /** @throws FaultError badPattern */
@@ -101,8 +101,8 @@ export function lowerCase(pattern: string): string {
   return pattern.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
 }
 
-// Forms that JavaScript reads and C++, with which llama-quantize searches, refuses or reads
-// otherwise: a pattern must not mean one thing there and another here.
+// Forms that JavaScript reads and C++, with which llama-quantize searches, rejects or reads differently: a
+// pattern must not mean one thing there and another here.
 const foreignForms: readonly (readonly [form: RegExp, reason: string])[] = [
   [/[^\x20-\x7e]/, 'it contains a character outside printable ASCII'],
   [/\(\?(?![:=!])/, 'of the (? forms only (?:, (?= and (?! can be used'],

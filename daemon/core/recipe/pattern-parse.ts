@@ -1,16 +1,16 @@
 /**
- * Pattern parse: the parts of a pattern.
+ * Parses a pattern into a syntax tree.
  *
  *   pattern that RegExp accepts with the flag u ──▶ parsePattern ──▶ PatternNode (pattern-search.ts)
  *
- * What is right is RegExp's to say; here it is only taken apart.
+ * RegExp has already validated it; this only takes it apart.
  */
 
 export type PatternNode =
-  /** A character, a class of them or an escape for some. */
+  /** A character, a character class or a class escape. */
   | { readonly kind: 'atom'; readonly matches: CharacterSet }
   | { readonly kind: 'edge'; readonly at: string }
-  /** Looks whether something does, or does not, come next. */
+  /** A positive or negative lookahead. */
   | { readonly kind: 'look'; readonly isThere: boolean; readonly node: PatternNode }
   | { readonly kind: 'sequence'; readonly nodes: readonly PatternNode[] }
   | { readonly kind: 'choice'; readonly nodes: readonly PatternNode[] }
@@ -21,7 +21,7 @@ export type PatternNode =
       readonly max: number;
     };
 
-/** The characters that an atom matches, as the engine says; of ASCII it is asked once. */
+/** The characters that an atom matches, according to RegExp; cached for ASCII. */
 export class CharacterSet {
   readonly atom: string;
   readonly #expression: RegExp;
@@ -42,7 +42,7 @@ export class CharacterSet {
   }
 }
 
-/** @throws RangeError at a reference to a group */
+/** @throws RangeError at a backreference */
 export function parsePattern(pattern: string): PatternNode {
   return new Parser(pattern).choice();
 }

@@ -1,11 +1,11 @@
 /**
- * Pattern search: whether a pattern is found in a name, in a time that no pattern can make long.
+ * Matches a pattern against a name in bounded time, whatever the pattern.
  *
  *   pattern ──▶ compileSearch ──▶ instructions ──▶ isFound, each at most once at each character
  *
- * Recipes and lockfiles come from strangers, and the engine of the language takes years for some
- * patterns of a few characters. What is found is the same: what single characters match is asked
- * of the engine, and references to groups, for which this would not hold, are refused.
+ * Recipes and lockfiles are untrusted, and RegExp backtracks for years on some short patterns. The matches are
+ * the same: RegExp still decides what single characters match, and backreferences, which this cannot handle,
+ * are rejected.
  */
 
 import { assert } from '../../util/assert.ts';
@@ -23,17 +23,17 @@ type Instruction =
   | { readonly kind: 'split'; to: readonly number[] }
   | { readonly kind: 'found' };
 
-// For names of 63 characters these are some hundred thousand steps, which take milliseconds.
+// For names of 63 characters this is a few hundred thousand steps, which take milliseconds.
 const INSTRUCTIONS_MAX = 4096;
 
 export class PatternSearch {
   readonly #program: Instruction[] = [];
   readonly #from: number;
-  /** Its first characters, for which the engine never has to go back. */
+  /** Its first characters, for which the engine never has to backtrack. */
   readonly #head: RegExp;
 
   /**
-   * @param pattern that RegExp accepts with the flag u, of printable ASCII, without names of groups
+   * @param pattern that RegExp accepts with the flag u, of printable ASCII, without named groups
    * @throws RangeError if it uses a repetition or reference that this search does not support
    */
   constructor(pattern: string) {
@@ -42,7 +42,7 @@ export class PatternSearch {
     this.#from = this.#emit(node, this.#push({ kind: 'found' }));
   }
 
-  /** At one character of a text it takes no more steps than these. */
+  /** The maximum number of steps per character. */
   get steps(): number {
     return this.#program.length;
   }
@@ -97,7 +97,7 @@ export class PatternSearch {
   }
 }
 
-/** The atoms with which everything that is found begins; empty where that depends. */
+/** The atoms that every match starts with; empty if they vary. */
 function headOf(node: PatternNode): string {
   const [only, ...others] = node.kind === 'choice' ? node.nodes : [];
   if (only?.kind !== 'sequence' || others.length > 0) return '';
@@ -109,11 +109,11 @@ function headOf(node: PatternNode): string {
     .join('');
 }
 
-/** One text and the instructions: what has been tried anywhere in it is not tried again. */
+/** One search of a text, memoized so that nothing is tried twice. */
 class Walk {
   readonly #program: readonly Instruction[];
   readonly #characters: readonly string[];
-  /** By instruction and place: whether the text ahead matches. */
+  /** By instruction and position: whether the text ahead matches. */
   readonly #ahead = new Map<number, boolean>();
 
   constructor(program: readonly Instruction[], characters: readonly string[]) {
@@ -121,7 +121,7 @@ class Walk {
     this.#characters = characters;
   }
 
-  /** Whether `found` is reached from the instruction at any of the places. */
+  /** Whether `found` is reached from the instruction at any of the positions. */
   reaches(from: number, places: readonly number[]): boolean {
     const width = this.#characters.length + 1;
     const tried = new Uint8Array(this.#program.length * width);
@@ -138,7 +138,7 @@ class Walk {
     return false;
   }
 
-  /** The next instructions, and their place in the text. */
+  /** The next instructions, and their position in the text. */
   #steps(
     instruction: Exclude<Instruction, { kind: 'found' }>,
     place: number,

@@ -1,7 +1,7 @@
 /**
- * Pattern uses: which patterns of an output do nothing for a model, and why.
+ * Finds the patterns of an output that have no effect on a model, and why.
  *
- *   model + RecipeOutput ──▶ idlePatterns ──▶ a sentence for each of them
+ *   model + RecipeOutput ──▶ idlePatterns ──▶ a notice for each of them
  */
 
 import { blockTypes } from '../gguf/block-types.ts';
@@ -52,7 +52,7 @@ function partsOf(tensors: readonly NamedTensor[]): string[] {
   return [...new Set(tensors.map(({ name }) => name.replace(/^blk\.\d+\.|\.weight$/g, '')))];
 }
 
-/** Whether an option names the tensor, before any pattern is asked. */
+/** Whether an option names the tensor, before any pattern is tried. */
 function isForced(name: string, options: RecipeOptions): boolean {
   if (name === tokenEmbedding) return options.tokenEmbeddingType !== undefined;
   return (

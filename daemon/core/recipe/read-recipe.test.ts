@@ -83,7 +83,7 @@ const anyRecipe: fc.Arbitrary<Recipe> = fc.record(
         },
         { requiredKeys: [] },
       )
-      .map((said) => ({ ...defaultCalibration, ...said })),
+      .map((declared) => ({ ...defaultCalibration, ...declared })),
   },
   { requiredKeys: ['outputs'] },
 );

@@ -1,5 +1,5 @@
 /**
- * Read recipe: the plain values of a recipe's file as a recipe, or all that is wrong with them.
+ * Turns the parsed values of a recipe file into a recipe, or into a list of all its errors.
  *
  *   plain values ──▶ recipeFile (proto) ──▶ names, types, patterns, mixes ──▶ Recipe | FaultError[]
  *
@@ -32,7 +32,7 @@ export type RecipeReading =
 
 /**
  * @param document the values that a TOML or JSON parser has read
- * @param place finds the places of values in the file, for faults
+ * @param place finds the locations of values in the file, for faults
  */
 export function readRecipe(document: unknown, place: Place): RecipeReading {
   const checked = checkSchema(document, place);
@@ -48,9 +48,9 @@ function inOrder(found: readonly FaultError[]): FaultError[] {
   return [...found].sort((a, b) => (a.detail.line ?? 0) - (b.detail.line ?? 0));
 }
 
-/** Names of other files in a release, behind the model's name. */
+/** Names of other files in a release, after the model's name. */
 const reservedNames: readonly string[] = ['imatrix'];
-// The ending of a split output's parts, which no other output may have.
+// The suffix of a split output's parts, which no other output may have.
 const partEnding = /-\d{5}-of-\d{5}$/;
 
 class Reader {
@@ -59,7 +59,7 @@ class Reader {
   readonly #place: Place;
   readonly #mixes = new Map<string, readonly TensorType[]>();
   readonly #used = new Set<string>();
-  /** The outputs so far, in capitals. */
+  /** The outputs so far, in upper case. */
   readonly #names = new Set<string>();
 
   constructor(file: RecipeFile, place: Place) {
@@ -84,7 +84,7 @@ class Reader {
     return [...this.#mixes.keys()].filter((name) => !this.#used.has(name));
   }
 
-  /** Runs `work`; a fault of it is kept, with the place it is about. */
+  /** Runs `work`; a fault is collected, with its location. */
   #at<T>(path: Path, work: () => T): T | undefined {
     try {
       return work();
@@ -186,9 +186,9 @@ class Reader {
 }
 
 function calibrationOf(calibration: NonNullable<RecipeFile['calibration']>): RecipeCalibration {
-  const said = calibrationFields.flatMap((field) => {
+  const declared = calibrationFields.flatMap((field) => {
     const value = calibration[calibrationKeys[field]];
     return value === undefined ? [] : [[field, value] as const];
   });
-  return { ...defaultCalibration, ...Object.fromEntries(said) };
+  return { ...defaultCalibration, ...Object.fromEntries(declared) };
 }

@@ -1,5 +1,5 @@
 /**
- * Recipe from: the recipe that gives the tensors of a model the types that they have in a GGUF.
+ * Derives the recipe that reproduces the tensor types of a GGUF.
  *
  *   Model of a GGUF ──▶ recipeFrom ──▶ TOML
  */
@@ -32,9 +32,9 @@ export function recipeFrom(model: Model): ShippedRecipe {
     mayBeQuantized(name, shape, model.shape.architecture);
   const stated = ftypeOf(model, all);
   const builtIn = [stated, ...expertMixes].find((ftype) => gives(ftype, model, all));
-  // Patterns do nothing in a file of plain numbers.
+  // Patterns have no effect on an unquantized file.
   const ftype = builtIn ?? (blockTypes[stated.type].quantized ? stated : parseFtype('Q8_0'));
-  // The name that the file has is its maker's.
+  // The file's own name belongs to its publisher.
   const output = builtIn
     ? { name: ftype.name, ftype: ftype.name }
     : { name: `${ftype.name}_CUSTOM`, ftype: ftype.name, tensors: patternsOf(all.filter(isFree)) };
@@ -52,7 +52,7 @@ export function recipeFrom(model: Model): ShippedRecipe {
   return { ftype: ftype.name, text };
 }
 
-/** What the file says; if that is none of ours, the ftype of its largest tensor. */
+/** What the file says; if that is not one of ours, the ftype of its largest tensor. */
 function ftypeOf({ fileType }: Model, tensors: readonly Found[]): Ftype {
   const [largest] = tensors.toSorted((a, b) => elementsOf(b.shape) - elementsOf(a.shape));
   return (
@@ -98,7 +98,7 @@ function patternsOf(tensors: readonly Found[]): TensorType[] {
   const mixed = hasQkvOfBothKinds(tensors);
   for (const { name, sourceType: type } of tensors) {
     const layer = layerOf(name);
-    // Patterns cannot name capitals, nor should a stranger's name be taken for a pattern.
+    // Patterns cannot name capitals, nor should an untrusted name be read as a pattern.
     const plain = name.replace(/[^a-z0-9_]/g, (letter) => (letter === '.' ? '\\.' : '.'));
     const isPerLayer = layer === undefined || (mixed && name.endsWith(QKV));
     const pattern = `^${isPerLayer ? plain : plain.replace(/\d+/, '\\d+')}$`;

@@ -1,5 +1,5 @@
 /**
- * Recipe schema: what the schema of proto/formats/recipe-file.ts finds wrong, as faults that say where.
+ * Turns violations of the schema in proto/formats/recipe-file.ts into faults with a location.
  *
  *   plain values ──▶ checkSchema ──▶ RecipeFile | FaultError[], one for each thing that is wrong
  */
@@ -19,21 +19,21 @@ import { explainUnknown } from './nearest-names.ts';
 import { recipeFileFaults as faults } from './recipe-file-faults.ts';
 import { linesOf, type Path } from './toml-lines.ts';
 
-/** Finds the places of values in a recipe's file. */
+/** Finds the locations of values in a recipe's file. */
 export interface Place {
   /** File and key of the value with this path and, if it can be found, its line. */
   of(path: Path): FaultDetail;
 }
 
 /**
- * @param file as the user named it; undefined for values that stand in no file
+ * @param file as the user named it; undefined for values that do not come from a file
  * @param text of the file, in which it finds the lines
  */
 export function placeIn(file: string | undefined, text?: string): Place {
   let lineOf: ReturnType<typeof linesOf> | undefined;
   return {
     of: (path) => {
-      // Only of a text in which something is wrong are the lines looked for.
+      // Line numbers are computed only if there is an error.
       lineOf ??= linesOf(text ?? '');
       const line = lineOf(path);
       return { file, ...(path.length === 0 ? {} : { key: keyText(path) }), line };
@@ -85,7 +85,7 @@ function faultsOf(issue: RecipeIssue, document: unknown, place: Place): FaultErr
   return [new FaultError(faults.badValue, { ...place.of(path), why })];
 }
 
-/** The keys that may stand in the table at a path. */
+/** The keys allowed in the table at a path. */
 function keysAt(path: Path): string[] {
   if (path.at(-2) === 'tensors') return ['pattern', 'type'];
   const [table] = path;

@@ -1,5 +1,5 @@
 /**
- * Recipe: everything about a release that is a choice: its outputs, and how importance is measured.
+ * A recipe holds every choice about a release: its outputs, and how the imatrix is computed.
  *
  *   command line (complete-request.ts) or file (read-recipe.ts) ──▶ Recipe ──▶ core/plan/outputs.ts
  *                                                                  └──▶ canonical.ts, its digest
@@ -10,7 +10,7 @@ import { type CalibrationRequest, calibrationRequest } from '../../../proto/requ
 import type { Ftype } from './ftypes.ts';
 import type { RecipeOptions } from './type-rules.ts';
 
-/** One output, and the type of each of its tensors as far as it is no rule. */
+/** One output, and the tensor types that it sets explicitly. */
 export interface RecipeOutput {
   /** The end of the file's name: `<model>-<name>.gguf`. */
   readonly name: string;
@@ -19,15 +19,14 @@ export interface RecipeOutput {
   readonly options: RecipeOptions;
   /** Whether tied embeddings take the importance of the output matrix. */
   readonly weighsEmbeddings?: boolean;
-  /** Whether its blocks are chosen again with the moments of their inputs. */
+  /** Whether its blocks are refined with the Gram matrices of their inputs. */
   readonly refine?: boolean;
   /** The line about it in a model card. */
   readonly note?: string;
 }
 
 /**
- * A calibration but for its texts and how they are recognized, and for what only says which machines do
- * how much of it.
+ * The calibration settings, without the texts, their format detection and the distribution of work.
  */
 export type RecipeCalibration = Omit<
   CalibrationRequest,
@@ -37,13 +36,13 @@ export type RecipeCalibration = Omit<
 export interface Recipe {
   /** The recipe's name for people. */
   readonly name?: string;
-  /** In the order they are made and listed; their names differ by more than capitals. */
+  /** In the order they are made and listed; their names differ by more than case. */
   readonly outputs: readonly RecipeOutput[];
   /** Undefined if nothing is measured. */
   readonly calibration?: RecipeCalibration;
 }
 
-/** How a recipe's file calls the fields of a calibration. */
+/** The recipe file's keys for the fields of a calibration. */
 export const calibrationKeys = {
   default: 'default',
   mixed: 'mixed',
@@ -68,7 +67,7 @@ export function recipeCalibration(request: CalibrationRequest): RecipeCalibratio
   return calibration;
 }
 
-/** How is measured where nothing is said. */
+/** The default calibration settings. */
 export const defaultCalibration: RecipeCalibration = recipeCalibration(
   calibrationRequest.parse({}),
 );

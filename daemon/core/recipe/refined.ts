@@ -1,5 +1,6 @@
 /**
- * Refined: outputs whose blocks are chosen again with the moments of their inputs (docs/refine.md).
+ * Names and checks refined outputs, whose blocks are re-optimized with the Gram matrices of their inputs
+ * (docs/refine.md).
  *
  *   RecipeOutput ──▶ refinedTwin ──▶ the same types under another name
  */

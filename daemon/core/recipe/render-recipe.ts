@@ -1,7 +1,7 @@
 /**
- * Render recipe: the plain values of a recipe as the TOML that a person would write.
+ * Renders the plain values of a recipe as readable TOML.
  *
- *   RecipeFile ──▶ renderRecipe ──▶ text, of which a parser makes the same values
+ *   RecipeFile ──▶ renderRecipe ──▶ text that parses to the same values
  */
 
 import type { RecipeFile, RecipeFileOutput } from '../../../proto/formats/recipe-file.ts';

@@ -1,5 +1,5 @@
 /**
- * Requirements: what must be at hand before the first byte of an output is made.
+ * Checks what an output needs before its first byte is written.
  *
  *   assignments ──▶ checkMakeable, checkImportance ──▶ nothing, or a fault that names tensor and type
  *   ftype ──▶ requirementsOf ──▶ what it would need of a usual model, for lists and help
@@ -19,7 +19,7 @@ import { recipeFaults } from './faults.ts';
 import type { Ftype } from './ftypes.ts';
 import { assignTypes, defaultOptions } from './type-rules.ts';
 
-/** Types so coarse that without weights they make noise, wherever they stand. */
+/** Types so coarse that without an imatrix they produce noise, in any tensor. */
 const coarseTypes: readonly BlockTypeName[] = [
   'IQ1_S',
   'IQ1_M',
@@ -28,14 +28,14 @@ const coarseTypes: readonly BlockTypeName[] = [
   'IQ2_S',
   'IQ3_XXS',
 ];
-/** Types that cannot be made at all without weights. */
+/** Types that cannot be made at all without an imatrix. */
 const weightedTypes: readonly BlockTypeName[] = ['IQ1_S', 'IQ2_XXS', 'IQ2_XS'];
 
-// A fault is read by a person; a thousand tensors say no more than the first few.
+// Errors are for people, so they list only the first few tensors.
 const TENSORS_NAMED_MAX = 5;
 
 /**
- * Refuses, by name, types that this version has no kernel for.
+ * Rejects, by name, types that this version has no kernel for.
  * @throws FaultError kernelMissing
  */
 export function checkMakeable(
@@ -51,7 +51,7 @@ export function checkMakeable(
 }
 
 /**
- * Refuses types that need an importance matrix for tensors it does not cover.
+ * Rejects types that need an importance matrix for tensors it does not cover.
  * @param measured names of the tensors that have importance; empty without a matrix
  * @throws FaultError importanceMissing
  */
@@ -67,9 +67,9 @@ export function checkImportance(
 }
 
 /**
- * An MTP layer has no part in a forward pass, so no matrix covers it. Where `checkImportance` would
- * refuse the rules' type for it, as llama-quantize does, it gets Q4_K.
- * @returns `raised`: what the user should know of it
+ * An MTP layer has no part in a forward pass, so no imatrix covers it. Where `checkImportance` would reject the
+ * rules' type for it, as llama-quantize does, it gets Q4_K.
+ * @returns `raised`: what the user should know about it
  */
 export function raiseMtpLayers(
   wanted: readonly TypeAssignment[],
@@ -87,12 +87,12 @@ export function raiseMtpLayers(
     return isRaised ? { type: 'Q4_K', reason: 'mixture' } : assignment;
   });
   const isChanged = assignments.some((assignment, index) => assignment !== wanted[index]);
-  const told =
+  const notice =
     'no importance matrix covers the MTP layer: it gets Q4_K in place of types that need one';
-  return { assignments, raised: isChanged ? [told] : [] };
+  return { assignments, raised: isChanged ? [notice] : [] };
 }
 
-/** The first tensor that `checkImportance` would refuse, and a sentence that names some more. */
+/** The first tensor that `checkImportance` would reject, and a sentence that names some more. */
 export function missingImportance(
   assignments: readonly TypeAssignment[],
   tensors: readonly { readonly name: string }[],
@@ -116,7 +116,7 @@ export function needsImportance(
   // Bytes that are copied need nothing.
   if (reason === 'kept') return false;
   if (weightedTypes.includes(type)) return true;
-  // The matrix never covers these: their inputs are token numbers, or the last layer's output.
+  // The imatrix never covers these: their inputs are token ids, or the last layer's output.
   const category = categoryOf(name);
   if (category === 'embedding' || category === 'output') return false;
   return coarseTypes.includes(type) || (type === 'Q2_K' && ftype.name === 'Q2_K_S');
@@ -150,7 +150,7 @@ export function requirementsOf(ftype: Ftype): FtypeRequirements {
   };
 }
 
-// Eight layers are the fewest in which every border of the mixture tables lies inside the model.
+// Eight layers are the fewest in which every threshold of the ftype tables is inside the model.
 const USUAL_LAYERS = 8;
 // A multiple of every block size.
 const USUAL_COLUMNS = 256;

@@ -1,5 +1,5 @@
 /**
- * TOML lines: finds the line of a value in a file, which the parser does not report.
+ * Finds the line of a value in a file, which the parser does not report.
  *
  *   text ──▶ linesOf ──▶ the line of each key and list entry, by its path
  *
@@ -24,11 +24,11 @@ interface Frame {
 // Deeper than any table of a recipe.
 const DEPTH_MAX = 8;
 
-// Texts come whole, so that no bracket or number sign inside them is taken for one of the file's.
+// Strings are single tokens, so that a bracket or # inside one is not taken for syntax.
 const tokens =
   /\n|#[^\n]*|"""(?:\\[\s\S]|[^\\])*?"""|'''[\s\S]*?'''|"(?:\\.|[^"\\\n])*"|'[^'\n]*'|\[\[|\]\]|[[\]{},=.]|[^\s[\]{},=."'#]+/g;
 
-/** @returns the line, from 1, of the key or entry at a path; of the nearest around it that has one */
+/** @returns the line, from 1, of the key or entry at a path; else of the nearest ancestor that has one */
 export function linesOf(text: string): (path: Path) => number | undefined {
   const scanner = new Scanner();
   for (const [token] of text.matchAll(tokens)) scanner.take(token);
@@ -56,7 +56,7 @@ class Scanner {
   #line = 1;
   #stack: Frame[] = [];
   #frame = frameOf('table', []);
-  /** The keys between the brackets that begin a table. */
+  /** The keys between the brackets that start a table. */
   #header: { readonly isList: boolean; readonly keys: string[] } | undefined;
 
   take(token: string): void {
@@ -125,7 +125,7 @@ class Scanner {
     }
   }
 
-  /** Inside a value, which begins or ends a list or an inline table, or does neither. */
+  /** Inside a value, which starts or ends a list or an inline table, or does neither. */
   #takeBracket(token: string, path: Path): void {
     if (token === '{') this.#enter('inline', path);
     else if (token === '[') this.#enter('list', path);

@@ -1,5 +1,5 @@
 /**
- * Type groups: lists the types of an output's tensors in as few lines as possible.
+ * Lists the types of an output's tensors in as few lines as possible.
  *
  *   placed tensors ──▶ typeGroups ──▶ RecipeReport (proto/reports/recipe-report.ts)
  */

@@ -1,5 +1,5 @@
 /**
- * Type recipe: the recipe of a built-in type, as a person begins one of their own with it.
+ * Renders the recipe of a built-in type, as a starting point for a user's own.
  *
  *   Ftype ──▶ typeRecipe ──▶ TOML with comments  (read next: ftypes.ts)
  */

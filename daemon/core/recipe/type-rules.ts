@@ -1,5 +1,5 @@
 /**
- * Type rules: the block type of every tensor of an output.
+ * Assigns the block type of every tensor of an output.
  *
  *   model shape + tensors + ftype + options ──▶ assignTypes ──▶ one TypeAssignment per tensor
  *
@@ -42,7 +42,7 @@ export interface RecipeOptions {
   readonly tokenEmbeddingType?: BlockTypeName;
   /** `--leave-output-tensor`: output.weight keeps its source type. */
   readonly leaveOutputTensor: boolean;
-  /** `--pure`: the default type everywhere, no mixture. */
+  /** `--pure`: the default type everywhere, without exceptions. */
   readonly pure: boolean;
 }
 
@@ -150,8 +150,8 @@ function withFallback({ type, reason }: TypeChoice, tensor: RecipeTensor): TypeA
   return { type: fallback, reason: 'fallback', fallbackFrom: type };
 }
 
-// The type of 32-element blocks with about as many bits; where even those do not fit, and for
-// types that have such blocks themselves, F16. The few others have none and are refused.
+// The type of 32-element blocks with about as many bits; where even those do not fit, and for types that have
+// such blocks themselves, F16. The few others have none and are rejected.
 const fallbacks: Readonly<Partial<Record<BlockTypeName, BlockTypeName>>> = {
   Q4_0: 'F16',
   Q4_1: 'F16',

@@ -1,5 +1,5 @@
 /**
- * Added types: a request for a folder that has a release already keeps the outputs of that release.
+ * Keeps the outputs of an existing release when a request adds types to its folder.
  *
  *   request + the folder's lock + the files that are still there ──▶ withKept ──▶ a request for all
  */
@@ -20,7 +20,7 @@ interface Existing {
   readonly lock: PureLock;
   /** Its folder. */
   readonly place: string;
-  /** Files in the folder or left on other machines. An output that its maker has deleted leaves the release. */
+  /** Files in the folder or left on other machines. An output that its publisher has deleted leaves the release. */
   readonly files: ReadonlySet<string>;
 }
 
@@ -46,7 +46,7 @@ export function withKept(
     .map(({ name }) => name);
   if (kept.length === 0) return { request: asked, kept: encoders.kept };
   const { wishes: options } = lock;
-  // A twin comes of its plain output.
+  // A refined twin is derived from its plain output.
   const hasTwin = (name: string): boolean =>
     options.refine === true && kept.includes(refinedName(name));
   const stays = (name: string): boolean =>
@@ -76,7 +76,7 @@ export function withKept(
 }
 
 /**
- * Unless told otherwise, a release has the towers that it had, or none as before.
+ * By default, a release has the encoders that it had, or none as before.
  * @returns also the files that stay although `--mmproj` does not name them
  */
 function encodersOf(
@@ -92,7 +92,7 @@ function encodersOf(
   return { mmproj: [...there, ...mmproj], kept };
 }
 
-/** Options that decide about blocks or the names of files. */
+/** Options that affect blocks or the names of files. */
 const sameOptions = [
   ['tensorTypes', '--tensor-type'],
   ['outputTensorType', '--output-tensor-type'],
@@ -113,7 +113,7 @@ function otherOption(asked: QuantizeRequest, lock: PureLock): string | undefined
   if (hasMatrix !== (imatrix !== undefined)) {
     return (asked.calibration ?? calibration) ? '--calibration' : '--imatrix';
   }
-  // New values only rewrite headers, but forgotten ones would be lost without a word.
+  // New values only rewrite headers, but forgotten ones would be lost silently.
   if (options.metadata !== undefined && asked.metadata === undefined) return '--metadata';
   if (options.overrideKv.length > 0 && asked.overrideKv.length === 0) return '--override-kv';
   return sameOptions.find(

@@ -1,10 +1,10 @@
 /**
- * Attestations: which machine made which extents, each line signed by that machine.
+ * Records which machine computed which extents, each line signed by that machine.
  *
  *   Attestation ──▶ encodeAttestation ──▶ a line of attestations.ndjson ──▶ keepAttestations
  *
- * The file belongs to one run, and another cluster writes another one. A unit's id covers everything that
- * its bytes depend on, so anyone who makes the unit again can check what the machine signed.
+ * The file belongs to one run, and another cluster writes another one. A unit's id covers everything that its
+ * bytes depend on, so anyone who recomputes the unit can check what the machine signed.
  */
 
 import { base64 } from '../../../proto/encoding/bytes.ts';
@@ -24,8 +24,8 @@ export function encodeAttestation({ peer, made, signature }: Attestation): strin
 }
 
 /**
- * Sorts the lines of a run by the plan and keeps the last one for each unit. Leaves out lines
- * that a crash tore, and those of another plan.
+ * Sorts the lines of a run by the plan and keeps the last one for each unit. Leaves out lines torn by a crash,
+ * and those of another plan.
  * @param units of the plan, in its order
  */
 export function keepAttestations(

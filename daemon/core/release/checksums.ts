@@ -1,5 +1,5 @@
 /**
- * Checksums: SHA256SUMS, in the form that `sha256sum -c` reads.
+ * Reads and checks SHA256SUMS, in the format of `sha256sum -c`.
  *
  *   bytes ──▶ readSums ──▶ digest by file ──▶ compareSums with the lockfile ──▶ findings
  */

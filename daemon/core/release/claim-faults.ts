@@ -1,4 +1,4 @@
-/** What can be wrong with the word of somebody who says that he has made a release again. */
+/** Faults of a claim that somebody has rebuilt a release. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 

@@ -1,11 +1,11 @@
 /**
- * Claims: signed statements that the files of a release follow from its inputs.
+ * Signs and verifies claims: statements that the files of a release follow from its inputs.
  *
  *   PureLock ──▶ statementOf ──▶ signClaim ──▶ a line: an in-toto statement in a DSSE envelope
  *   lines    ──▶ readClaim   ──▶ the signer, and the files with their digests
  *
- * The maker of a release signs one, and so does everyone who reproduces it. Any in-toto verifier
- * reads them. A key stands for one machine, and one person can have many.
+ * The publisher of a release signs one, and so does everyone who reproduces it. Any in-toto verifier reads
+ * them. A key stands for one machine, and one person can have many.
  */
 
 import type { Build } from '../../../proto/build.ts';
@@ -18,7 +18,7 @@ import { claimFaults } from './claim-faults.ts';
 import { parseStrictly } from './read-lock.ts';
 import { decodeBase64, SIGNATURE_BYTES, type Verify } from './signature.ts';
 
-/** The maker's claim and those of others, one on each line. */
+/** The publisher's claim and those of others, one on each line. */
 export const CLAIM_FILE = 'quantd.intoto.jsonl';
 export const REBUILT_FILE = 'rebuilt.ndjson';
 /** Enough for thousands of lines. */
@@ -100,9 +100,9 @@ export function openClaim(line: string, verify: Verify, place: string): ReadClai
  */
 export function readClaim(line: string, outputs: Outputs, verify: Verify, place: string): string {
   const { signer, subject } = openClaim(line, verify, place);
-  const said = subject.map(({ name, digest }) => `${digest.sha256} ${name}`);
+  const declared = subject.map(({ name, digest }) => `${digest.sha256} ${name}`);
   const made = outputs.map(({ file, sha256 }) => `${sha256} ${file}`);
-  if (said.sort().join('\n') === made.sort().join('\n')) return signer;
-  const differs = said.find((entry) => !made.includes(entry)) ?? 'it does not name all files';
+  if (declared.sort().join('\n') === made.sort().join('\n')) return signer;
+  const differs = declared.find((entry) => !made.includes(entry)) ?? 'it does not name all files';
   throw new FaultError(claimFaults.otherClaim, { file: place, why: differs });
 }

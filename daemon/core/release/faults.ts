@@ -1,7 +1,7 @@
 /**
- * Everything that can be wrong with a release, and with an attempt to make it again.
+ * Everything that can be wrong with a release, and with an attempt to reproduce it.
  *
- * While a release is verified these are findings: all of them are told, and `mismatch` ends the run.
+ * While a release is verified these are findings: all of them are reported, and `mismatch` ends the run.
  */
 
 import { UPGRADE } from '../../../proto/build.ts';

@@ -1,4 +1,4 @@
-/** Findings: what a verification has to say of a release, each with the place it is about. */
+/** The findings of verifying a release, each with its location. */
 
 import {
   type FaultDetail,
@@ -8,7 +8,7 @@ import {
 } from '../../../proto/fault.ts';
 
 export interface Finding {
-  /** A warning is told and does not fail the verification. */
+  /** A warning is reported and does not fail the verification. */
   readonly severity: 'fault' | 'warning';
   readonly kind: FaultKind;
   readonly detail: FaultDetail;

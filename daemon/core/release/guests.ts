@@ -1,5 +1,5 @@
 /**
- * Guests: who has lent a machine to a release, and who has confirmed what.
+ * Records which guests contributed to a release, and who confirmed what.
  *
  *   comparisons ──▶ guests.ndjson, and a section of REPRODUCE.md
  */

@@ -1,8 +1,8 @@
 /**
- * Header rules: by which version of them the metadata of an output was chosen.
+ * Tracks the version of the rules that chose an output's metadata.
  *
- *   lockfile ──▶ headerRulesOf ──▶ other than HEADER_RULES: tensors are compared, headers are told of
- *   header that is there + header as it is planned ──▶ otherKeys ──▶ what makes them two
+ *   lockfile ──▶ headerRulesOf ──▶ other than HEADER_RULES: tensors are compared, headers are reported
+ *   existing header + planned header ──▶ otherKeys ──▶ the keys that differ
  */
 
 import { LOCK_FILE, type PureLock } from '../../../proto/formats/lockfile.ts';
@@ -10,20 +10,20 @@ import type { GgufFile } from '../gguf/reader.ts';
 import { releaseFaults } from './faults.ts';
 import { type Finding, warning } from './findings.ts';
 
-/** Raised with a change after which the same checkpoint gets another header, or other file names. */
+/** Bump this when the same checkpoint gets a different header or different file names. */
 export const HEADER_RULES = 4;
 
-// Of 0.1.0, whose lockfiles do not tell it.
+// Of 0.1.0, whose lockfiles do not record it.
 const FIRST_RULES = 1;
 
-// A person reads them; those that change answers stand first.
+// The list is for people; keys that affect the model's output come first.
 const KEYS_NAMED_MAX = 12;
 
 export function headerRulesOf({ contracts }: Pick<PureLock, 'contracts'>): number {
   return contracts.header ?? FIRST_RULES;
 }
 
-/** That the headers of a release were written by other rules than `own`, and what they changed. */
+/** The finding that the headers of a release were written by other rules than `own`, and what they changed. */
 export function otherHeaders(
   lock: Pick<PureLock, 'quantd' | 'contracts'>,
   own: number,
@@ -39,7 +39,7 @@ export function otherHeaders(
 
 type Keys = Pick<GgufFile, 'metadata' | 'encoded'>;
 
-/** Keys that only one of two headers has, or each with a value of its own; the tokenizer's first. */
+/** Keys that only one of two headers has, or whose values differ; the tokenizer's first. */
 export function otherKeys(found: Keys, planned: Keys): string[] {
   const own = valuesOf(planned);
   const differing = [...valuesOf(found)].flatMap(([key, value]) => {

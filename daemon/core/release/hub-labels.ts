@@ -1,6 +1,6 @@
 /**
- * Hub labels: the Hugging Face Hub labels a GGUF by the last type in its name and at most one suffix, and its
- * download commands for llama.cpp and Ollama name only that label.
+ * The Hugging Face Hub labels a GGUF by the last type in its name and at most one suffix, and its download
+ * commands for llama.cpp and Ollama name only that label.
  */
 
 const LABEL = /(?:Q[345]_K_[SML]|[IT]?Q\d_(?:[01KSM]|X?XS|NL)|B?F16|F32|MXFP4_MOE)(?:_[A-Z]+)?/g;

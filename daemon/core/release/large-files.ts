@@ -1,10 +1,10 @@
 /**
- * Large files: which files a repository keeps outside of git.
+ * Decides which files a repository keeps in Git LFS.
  *
  *   .gitattributes ──▶ largeFiles ──▶ file, bytes ──▶ yes or no
  */
 
-// More than this the hub does not take into git, whatever the attributes say.
+// The hub keeps anything larger out of git, whatever the attributes say.
 const GIT_BYTES_MAX: number = 10 * 1024 * 1024;
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Lock: the pure part of a lockfile, from a run whose outputs are sealed.
+ * Builds the pure part of a lockfile, from a run whose outputs are sealed.
  *
  *   model + request + calibration + digests ──▶ pureLockOf ──▶ PureLock   (proto/formats/lockfile.ts)
  */
@@ -30,7 +30,7 @@ import { sourceType } from '../models/row-groups.ts';
 import { digestOver, digestsOf, usedOperations } from '../plan/used-kernels.ts';
 import { HEADER_RULES } from './header-rules.ts';
 
-/** The program whose types and blocks ours are. */
+/** The program whose types and blocks quantd matches. */
 export const RULES = 'llama.cpp v0.9.0';
 
 interface LockFacts {
@@ -45,7 +45,7 @@ interface LockFacts {
   readonly imatrix: PureLock['imatrix'];
   readonly moments?: PureLock['moments'];
   readonly outputs: readonly LockedOutput[];
-  /** Keys that have made it again. */
+  /** Keys that have rebuilt it. */
   readonly rebuilt: number;
   readonly sha256: Sha256;
 }
@@ -81,7 +81,7 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
   };
 }
 
-/** Whose rules and numbers these are: of the kernels those that anything here was computed by. */
+/** The contracts that the release depends on, with only the kernels that it used. */
 function contractsOf(facts: LockFacts): PureLock['contracts'] {
   const { selfTests, model, outputs, sha256 } = facts;
   const made = outputs.flatMap(({ tensors }) => tensors.map(([, type]) => type));
@@ -110,7 +110,7 @@ function measuringOperations({ calibration, checkpoint }: LockFacts): Iterable<s
   return usedOperations(forward, measured.layers);
 }
 
-/** What was asked for, without where things lie; the name as it was found, and by whom it was given. */
+/** What was asked for, without paths; the name as it was found, and by whom it was given. */
 export function requestedOptionsOf(
   request: QuantizeRequest,
   { name, called }: { readonly name: string; readonly called?: CalledModel | undefined },
@@ -136,9 +136,9 @@ export function requestedOptionsOf(
   return optionsSchema.parse({ ...wishes, name, ...found });
 }
 
-/** How a calibration was cut, without its texts and without who measured it. */
+/** How a calibration was chunked, without its texts and without who measured it. */
 export function calibrationOptions(request: CalibrationRequest): LockedCalibration['options'] {
-  // The text that comes along is one of the release's own texts like any other.
+  // The built-in text is one of the release's own texts like any other.
   const {
     files,
     default: isDefault,
@@ -151,10 +151,10 @@ export function calibrationOptions(request: CalibrationRequest): LockedCalibrati
   return options;
 }
 
-/** The file's text: a line for each field, so that a change of one can be seen in a comparison. */
+/** The file's text: a line for each field, so that changes show up in a diff. */
 export function encodeLock(file: LockFile): string {
   const text = JSON.stringify(file, undefined, 1);
-  // A tensor, a line.
+  // One line per tensor.
   const rows = text.replace(
     /\[\n +("[^"]*"),\n +("[^"]*"),\n +("[0-9a-f]{64}")\n +\]/g,
     '[$1, $2, $3]',

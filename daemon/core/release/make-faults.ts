@@ -1,4 +1,4 @@
-/** What can be wrong with what is asked of a release while it is made: QD-66xx. */
+/** Faults of a request to make a release: QD-66xx. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 

@@ -1,7 +1,7 @@
 /**
- * Maker: which quantd made a release, and how to come by that one.
+ * Identifies the quantd build that made a release, and how to get it.
  *
- *   LockFile ──▶ producerOf ──▶ Build ──▶ compareProducer ──▶ a warning where it is another than this
+ *   LockFile ──▶ producerOf ──▶ Build ──▶ compareProducer ──▶ a warning if it is not this build
  */
 
 import { type Build, buildText, howToGet } from '../../../proto/build.ts';
@@ -9,7 +9,7 @@ import type { LockFile } from '../../../proto/formats/lockfile.ts';
 import { releaseFaults } from './faults.ts';
 import { type Finding, warning } from './findings.ts';
 
-// Of versions whose lockfiles do not tell it.
+// For versions whose lockfiles do not record it.
 const commits: ReadonlyMap<string, string> = new Map([['0.1.0', '3ed4e69']]);
 
 export function producerOf({ lock, run }: Pick<LockFile, 'lock' | 'run'>): Build {

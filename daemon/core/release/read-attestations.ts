@@ -1,5 +1,5 @@
 /**
- * Read attestations: parses a line of attestations.ndjson and checks its signature.
+ * Parses a line of attestations.ndjson and checks its signature.
  *
  *   line ──▶ readAttestation ──▶ unit ids and digests, or a fault
  */
@@ -14,7 +14,7 @@ import { releaseFaults } from './faults.ts';
 import { parseStrictly } from './read-lock.ts';
 import { decodeBase64, SIGNATURE_BYTES, type Verify } from './signature.ts';
 
-/** Some five times the size for ten outputs of the largest models; a string cannot be longer either. */
+/** About five times the size for ten outputs of the largest models; a string cannot be longer either. */
 export const ATTESTATIONS_BYTES_MAX: number = 400 * 1024 * 1024;
 
 /**

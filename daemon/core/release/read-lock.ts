@@ -1,10 +1,10 @@
 /**
- * Read lock: the bytes of a quantd.lock.json, checked until nothing in it can surprise the code after it.
+ * Parses and fully validates a quantd.lock.json.
  *
  *   bytes ──▶ readLock ──▶ LockFile ──▶ releaseFiles ──▶ every file of the release, each once
  *
- * The schema is proto/formats/lockfile.ts. A name in it cannot leave the folder; what two readers could take
- * for different things (a key given twice, two digests for one file) is refused.
+ * The schema is proto/formats/lockfile.ts. A name in it cannot leave the folder; anything ambiguous (a key
+ * given twice, two digests for one file) is rejected.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -59,8 +59,8 @@ interface Schema<Value> {
 }
 
 /**
- * JSON of a schema that says of every key what it is.
- * @param fail makes the error of a reason and the byte it was found at
+ * Parses JSON against a schema that defines every key.
+ * @param fail builds the error from a reason and a byte offset
  */
 export function parseStrictly<Value>(bytes: Uint8Array, schema: Schema<Value>, fail: Fail): Value {
   return checked(parseText(bytes, fail), schema, fail);
@@ -107,12 +107,12 @@ export function pureFiles({ outputs, imatrix, files, calibration }: PureLock): R
     ...files.map(only),
     ...(calibration?.texts ?? []).map(only),
   ];
-  // The texts of the calibration stand among the other files too, and the matrix may.
+  // The texts of the calibration are listed among the other files too, and the matrix may.
   const seen = new Set<string>();
   return all.filter(({ file }) => !seen.has(file) && seen.add(file));
 }
 
-/** Those, and the files that tell of one run. */
+/** Those, and the files that describe one run. */
 export function releaseFiles(lock: LockFile): ReleaseFile[] {
   return [...pureFiles(lock.lock), ...(lock.run.files ?? []).map(only)];
 }
@@ -123,7 +123,7 @@ function only({ file, bytes, sha256 }: ReleaseFile): ReleaseFile {
 
 function checkNames(lock: LockFile): void {
   const { outputs, files } = lock.lock;
-  // Some file systems take names for one that differ by capitals alone.
+  // Some file systems are case-insensitive.
   const known = new Map<string, ReleaseFile>();
   for (const found of [...outputs, ...files, ...(lock.run.files ?? [])]) {
     const key = found.file.toLowerCase();
@@ -140,7 +140,7 @@ function checkNames(lock: LockFile): void {
   }
 }
 
-/** The texts, which stand among the other files too, and the matrix, which may. */
+/** The texts, which are listed among the other files too, and the matrix, which may. */
 function checkRepeated({ lock }: LockFile, known: ReadonlyMap<string, ReleaseFile>): void {
   const { imatrix, calibration } = lock;
   for (const found of [

@@ -1,7 +1,7 @@
 /**
- * Rebuild: what a release was made from, as a request that makes it again.
+ * Turns a lockfile into the request that rebuilds its release.
  *
- *   PureLock + where its inputs lie here ──▶ requestFromLock ──▶ ReleaseRequest
+ *   PureLock + where its inputs are on this machine ──▶ requestFromLock ──▶ ReleaseRequest
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -64,10 +64,10 @@ export function textsOf({
   return [...(calibration?.texts ?? []), ...(calibration?.privateTexts ?? [])];
 }
 
-/** A name that can begin that of a file or folder on any system, and never leads elsewhere. */
+/** A prefix that is safe in a file or folder name on any system, and cannot escape the folder. */
 export const PLAIN_NAME: RegExp = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
-/** What the folder of the release is called. @throws FaultError badLock where it is no name */
+/** What the folder of the release is called. @throws FaultError badLock if it is not a valid name */
 export function folderName({ wishes: options }: PureLock): string {
   // It becomes part of a path before the source has been asked.
   if (PLAIN_NAME.test(options.name)) return `${options.name}-GGUF`;

@@ -1,7 +1,7 @@
 /**
- * Release command: the `quantd release` that makes a release again, as a line for a shell.
+ * Renders the `quantd release` command line that rebuilds a release.
  *
- *   PureLock + where its files lie ──▶ releaseCommand ──▶ text
+ *   PureLock + where its files are ──▶ releaseCommand ──▶ text
  */
 
 import { shellWord } from '../../../proto/encoding/escape.ts';
@@ -10,24 +10,24 @@ import { defaultDataset } from '../importance/text-names.ts';
 import { isFlatPart } from './card/card-rows.ts';
 import { REBUILT_FILE } from './claims.ts';
 import { textsOf } from './rebuild.ts';
-import { headWords, RECIPE_FILE, sourceWord } from './shell.ts';
+import { headArgs, RECIPE_FILE, sourceArg } from './shell.ts';
 
 export interface Places {
   /** The path of a file of the release. */
   readonly at: (file: string) => string;
   readonly out: string;
-  /** `general.name`, which anybody must give whose SOURCE lies in another folder. */
+  /** `general.name`, which must be given if SOURCE is in a different folder. */
   readonly title?: string;
   /** Whether outputs and matrix contain the names of texts. */
   readonly isNamed: boolean;
 }
 
 export function releaseCommand(lock: PureLock, places: Places): string {
-  const words = [...optionArgs(lock, places), ...matrixWords(lock, places), '--out', places.out];
-  // A variable of the shell: nobody but its owner has the text.
+  const args = [...optionArgs(lock, places), ...imatrixArgs(lock, places), '--out', places.out];
+  // A shell variable: only its owner has the text.
   const text = lock.calibration?.privateTexts === undefined ? [] : ['--calibration', '"$TEXT"'];
-  const sources = [sourceWord(lock), ...headWords(lock)];
-  return ['quantd', 'release', ...sources, ...words.map(shellWord), ...text].join(' ');
+  const sources = [sourceArg(lock), ...headArgs(lock)];
+  return ['quantd', 'release', ...sources, ...args.map(shellWord), ...text].join(' ');
 }
 
 const one = (option: string, value: string | number | undefined): string[] =>
@@ -51,7 +51,7 @@ function optionArgs(lock: PureLock, { at, title }: Places): string[] {
   return [
     ...(requested.types.length > 0 ? ['--type', requested.types.join(',')] : []),
     ...one('--recipe', requested.recipe && at(RECIPE_FILE)),
-    ...nameWords(requested, title, source.repository !== undefined),
+    ...nameArgs(requested, title, source.repository !== undefined),
     ...each('--tensor-type', requested.tensorTypes),
     ...one('--output-tensor-type', requested.outputTensorType),
     ...one('--token-embedding-type', requested.tokenEmbeddingType),
@@ -75,8 +75,8 @@ function optionArgs(lock: PureLock, { at, title }: Places): string[] {
   ];
 }
 
-/** A repository has its name wherever it is read; a folder may be called otherwise elsewhere. */
-function nameWords(
+/** A repository has its name wherever it is read; a folder may have another name elsewhere. */
+function nameArgs(
   { name, called, metadata }: PureLock['wishes'],
   title: string | undefined,
   isRepository: boolean,
@@ -90,13 +90,13 @@ function nameWords(
   ];
 }
 
-/** Undefined where nobody asked: then a release cuts what is too large for the Hub. */
+/** Undefined if nobody asked: then a release splits what is too large for the Hub. */
 function splitSize({ splitMaxBytes, splitAboveBytes }: PureLock['wishes']): string | undefined {
   if (splitMaxBytes === undefined || splitAboveBytes !== undefined) return undefined;
   return splitMaxBytes % 1e9 === 0 ? `${splitMaxBytes / 1e9}G` : `${splitMaxBytes / 1e6}M`;
 }
 
-function matrixWords({ calibration, imatrix }: PureLock, { at, isNamed }: Places): string[] {
+function imatrixArgs({ calibration, imatrix }: PureLock, { at, isNamed }: Places): string[] {
   if (imatrix === undefined) return [];
   const share = flag('--share-calibration', isNamed);
   if (calibration === undefined) return ['--imatrix', at(imatrix.file), ...share];

@@ -1,5 +1,5 @@
 /**
- * Left record: outputs of a release that lie on other machines, as its folder tells of them.
+ * Reads and writes the record of a release's outputs that are on other machines.
  *
  *   RemoteOutputsRecord ──▶ encodeRemoteOutputs ──▶ quantd.left.json ──▶ parseRemoteOutputs ──▶ RemoteOutputsRecord that fits the lockfile
  *
@@ -25,7 +25,7 @@ export function encodeRemoteOutputs(record: Omit<RemoteOutputsRecord, 'schema'>)
   );
 }
 
-/** @throws FaultError badLeft where it is malformed, or tells of other outputs than the lockfile */
+/** @throws FaultError badLeft where it is malformed, or its outputs do not match the lockfile */
 export function parseRemoteOutputs(
   bytes: Uint8Array,
   lock: LockFile | undefined,

@@ -1,9 +1,9 @@
 /**
- * Reproduce page: REPRODUCE.md of a release, the single steps with everything that goes in.
+ * Renders a release's REPRODUCE.md: the individual steps, with all inputs.
  *
  *   lock + run ──▶ reproducePageOf ──▶ Markdown
  *
- * Unlike the card it also tells how long it took and on what, so it is no pure file.
+ * Unlike the card it also says how long it took and on what, so it is not a pure file.
  */
 
 import { type Build, buildText, howToGet } from '../../../proto/build.ts';

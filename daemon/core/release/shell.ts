@@ -1,17 +1,17 @@
-/** Shell: the options of a release, for commands that a page prints. */
+/** Renders the options of a release, for the commands that its pages print. */
 
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 
 type Inputs = Pick<PureLock, 'source' | 'mtp' | 'calibration'>;
 
-/** What nobody but its maker can name is a variable of the shell. */
-export function sourceWord({ source }: Inputs): string {
+/** A path that only the publisher knows becomes a shell variable. */
+export function sourceArg({ source }: Inputs): string {
   return placeWord(source, 'SOURCE');
 }
 
 /** The option that names the MTP head, if there is one. */
-export function headWords({ mtp }: Inputs): string[] {
+export function headArgs({ mtp }: Inputs): string[] {
   return mtp === undefined ? [] : ['--mtp', placeWord(mtp, 'HEAD')];
 }
 
@@ -35,7 +35,7 @@ export function variablesOf({ source, mtp, calibration }: Inputs): string[] {
 
 export function reproduceLine(lock: Inputs): string {
   const texts = lock.calibration?.privateTexts === undefined ? '' : ' --calibration "$TEXT"';
-  const sources = [sourceWord(lock), ...headWords(lock)].join(' ');
+  const sources = [sourceArg(lock), ...headArgs(lock)].join(' ');
   return `quantd reproduce quantd.lock.json --source ${sources}${texts}`;
 }
 

@@ -1,10 +1,10 @@
 /**
- * Signature: who says that a lockfile is theirs.
+ * Verifies the signature of a lockfile.
  *
  *   bytes of quantd.lock.json and of quantd.lock.json.sig ──▶ checkSignature ──▶ the signer, or findings
  *
- * It proves that the machine of that peer id wrote these bytes. Whether to trust that machine is
- * for people to know.
+ * It proves that the machine of that peer id wrote these bytes. Whether to trust that machine is up to the
+ * user.
  */
 
 import { base64 } from '../../../proto/encoding/bytes.ts';
@@ -15,7 +15,7 @@ import { releaseFaults } from './faults.ts';
 import { type Finding, faulty, warning } from './findings.ts';
 import { parseStrictly } from './read-lock.ts';
 
-/** Ten times a signature; a longer file is none. */
+/** Ten times a signature; a longer file cannot be one. */
 export const SIGNATURE_BYTES_MAX = 4096;
 /** Of Ed25519. */
 export const SIGNATURE_BYTES = 64;
@@ -23,13 +23,13 @@ export const SIGNATURE_BYTES = 64;
 export type Verify = (publicKey: Uint8Array, message: Uint8Array, signature: Uint8Array) => boolean;
 
 interface CheckedSignature {
-  /** The peer id; undefined where no good signature says one. */
+  /** The peer id; undefined without a valid signature. */
   readonly signer?: string;
   readonly findings: readonly Finding[];
 }
 
 /**
- * @param signature undefined where there is no file
+ * @param signature undefined if there is no file
  * @param wanted the peer id that must have signed, where one is asked for
  */
 export function checkSignature(
@@ -42,9 +42,9 @@ export function checkSignature(
   if (signature === undefined) {
     const finding = { file: LOCK_FILE };
     const { noSignature } = releaseFaults;
-    // Whoever asks for a signer asks for a signature.
-    const tell = wanted === undefined ? warning : faulty;
-    return { findings: [tell(noSignature, finding)] };
+    // Asking for a signer implies requiring a signature.
+    const report = wanted === undefined ? warning : faulty;
+    return { findings: [report(noSignature, finding)] };
   }
   try {
     const { peer, publicKey, signed } = parse(signature);
@@ -65,7 +65,7 @@ function parse(bytes: Uint8Array): { peer: string; publicKey: Uint8Array; signed
     throw bad(`${bytes.length} bytes is too large for a signature`);
   const { peer, publicKey, signature } = parseStrictly(bytes, lockSignature, bad);
   const key = fieldBytes(publicKey, PUBLIC_KEY_BYTES, 'publicKey');
-  // The key is in the name: one that is not would be a key that nobody knows by it.
+  // The peer id contains the key, so no other key is accepted.
   if (peerIdOf(key) !== peer) throw bad('peer does not match publicKey');
   return { peer, publicKey: key, signed: fieldBytes(signature, SIGNATURE_BYTES, 'signature') };
 }
@@ -77,7 +77,7 @@ function fieldBytes(text: string, bytes: number, what: string): Uint8Array {
 }
 
 /**
- * Only the one text that bytes are written as: spare bits and spaces are refused.
+ * Only canonical base64: spare bits and spaces are rejected.
  * @param bytes how many there must be; undefined for any number
  */
 export function decodeBase64(text: string, bytes: number | undefined): Uint8Array | undefined {

@@ -1,5 +1,5 @@
 /**
- * Write sums: SHA256SUMS, as `sha256sum` of the coreutils writes it.
+ * Writes SHA256SUMS as `sha256sum` from coreutils does.
  *
  *   files and digests ──▶ encodeSums ──▶ text   (checksums.ts reads it)
  */

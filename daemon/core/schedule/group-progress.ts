@@ -1,12 +1,12 @@
 /**
- * Group progress: which layers are measured for one group of chunks, and which must still run.
+ * Tracks which layers are measured for one group of chunks, and which must still run.
  *
- *   leases, stored sums ──▶ GroupProgress ──▶ ranges of layers to lease, states to keep
+ *   leases, stored sums ──▶ GroupProgress ──▶ ranges of layers to lease, activations to keep
  *                                                                  (read next: measurement.ts)
  *
- * Boundary b is in front of layer b. The state at boundary 0 is the tokens, which every machine can
- * have. The state at the end of a lease is known by the lease's number: a replay leaves another one
- * with the same bytes.
+ * Boundary b is before layer b. The activations at boundary 0 are the tokens, which every machine can have. The
+ * activations at the end of a lease are identified by the lease's number: a replay leaves a new copy with the
+ * same bytes.
  */
 
 import type { ActivationInput } from './measurement-events.ts';
@@ -21,15 +21,15 @@ export interface Lease {
   readonly to: number;
   /** Those of them whose sums are wanted. */
   readonly collect: readonly number[];
-  /** Whether the state at `to` is kept after the lease; false at the end or where no cut is allowed. */
+  /** Whether the activations at `to` are kept after the lease; false at the end or where the model cannot be split. */
   readonly leavesState: boolean;
   /** How many chunks of the group were excluded when the lease was given. */
   readonly excluded: number;
-  /** `over`: cancelled or declined; `lost`: the peer left, and all that it had made is gone. */
+  /** `over`: cancelled or declined; `lost`: the peer left, and all that it had computed is gone. */
   phase: 'running' | 'done' | 'over' | 'lost';
-  /** Whether the state exists and is not released. */
+  /** Whether the activations exist and are not released. */
   hasState: boolean;
-  /** The leases whose state at `from` the peer was told to read. */
+  /** The leases whose activations at `from` the peer was told to read. */
   inputs: readonly Lease[];
 }
 
@@ -45,12 +45,12 @@ interface Look {
   readonly lost: string | undefined;
   /** By layer: it must run, and no lease runs it. */
   readonly isRun: Uint8Array;
-  /** By boundary: a layer that must run, or a running lease, reads the state there. */
+  /** By boundary: a layer that must run, or a running lease, reads the activations there. */
   readonly isRead: Uint8Array;
 }
 
 export class GroupProgress {
-  /** Leases that run, have a state, or whose sums are on their way. */
+  /** Leases that run, hold activations, or whose sums are on their way. */
   leases: Lease[] = [];
   /** Excluded chunks by index in the group, ascending. */
   excluded: readonly number[] = [];
@@ -78,7 +78,7 @@ export class GroupProgress {
     return this.chunks === 0;
   }
 
-  /** Whether no lease has begun what the group lacks. */
+  /** Whether no lease has started what the group lacks. */
   get isFresh(): boolean {
     return !this.isComplete && this.leases.length === 0;
   }
@@ -106,12 +106,12 @@ export class GroupProgress {
     return true;
   }
 
-  /** Whether a state at the boundary exists, or will be made from one that exists. */
+  /** Whether activations at the boundary exist, or will be computed from existing ones. */
   isLive(boundary: number): boolean {
     return boundary === 0 || this.sources(boundary).some((lease) => this.#isFed(lease));
   }
 
-  /** Whether a lease waits for a state that no lease makes. */
+  /** Whether a lease waits for activations that no lease computes. */
   isStarved(lease: Lease): boolean {
     return lease.phase === 'running' && !this.isLive(lease.from);
   }
@@ -120,7 +120,7 @@ export class GroupProgress {
     return lease.phase === 'done' || this.isLive(lease.from);
   }
 
-  /** Leases that have left a state at the boundary, then those that will. */
+  /** Leases that have left activations at the boundary, then those that will. */
   sources(boundary: number): Lease[] {
     const leaving = this.leases.filter(({ to, leavesState }) => to === boundary && leavesState);
     return [
@@ -140,7 +140,7 @@ export class GroupProgress {
     });
   }
 
-  /** The layers that must run and that no lease runs, cut by stages, ascending. */
+  /** The layers that must run and that no lease runs, split by stages, ascending. */
   ranges(stages: readonly Stage[]): LayerRange[] {
     const { isRun } = this.#look();
     const ranges: LayerRange[] = [];
@@ -166,7 +166,7 @@ export class GroupProgress {
     return this.leases.some(({ peer, collect }) => peer !== lost && collect.includes(layer));
   }
 
-  /** A running lease whose sums and state are no longer wanted. */
+  /** A running lease whose sums and activations are no longer wanted. */
   useless(): Lease | undefined {
     const idle = this.leases.filter(
       ({ phase, collect }) =>
@@ -180,7 +180,7 @@ export class GroupProgress {
     });
   }
 
-  /** States that nothing reads, and that nothing would read if any one other peer left. */
+  /** Activations that nothing reads, and that nothing would read if any one other peer left. */
   unneeded(): Lease[] {
     const holding = this.leases.filter(({ hasState }) => hasState);
     if (holding.length === 0) return [];
@@ -197,15 +197,15 @@ export class GroupProgress {
     );
   }
 
-  /** The present case, and one for each peer that may leave: its loss then costs no other peer's work. */
+  /** The current case, and one for each peer that may leave: its loss then costs no other peer's work. */
   #looks(): Look[] {
     const losses = [undefined, ...new Set(this.leases.map(({ peer }) => peer))];
     return losses.map((lost) => this.#look(lost));
   }
 
   /**
-   * From the last layer down: a layer must run if its sums are missing, or if the state behind it is
-   * read and does not exist. `lost` is a peer to leave out.
+   * From the last layer down: a layer must run if its sums are missing, or if the activations after it are
+   * needed and do not exist. `lost` is a peer to leave out.
    */
   #look(lost?: string): Look {
     const layers = this.#stored.length;
@@ -226,12 +226,12 @@ export class GroupProgress {
   }
 }
 
-/** Whether the state at the end of the lease is read in one of the cases that include its peer. */
+/** Whether the activations at the end of the lease are read in one of the cases that include its peer. */
 function isRead({ peer, to }: Lease, looks: readonly Look[]): boolean {
   return looks.some((look) => look.lost !== peer && look.isRead[to] === 1);
 }
 
-/** What a peer is told about the leases whose states it reads. */
-export function told(inputs: readonly Lease[]): ActivationInput[] {
+/** What a peer is told about the leases whose activations it reads. */
+export function activationInputs(inputs: readonly Lease[]): ActivationInput[] {
   return inputs.map(({ peer, lease }) => ({ peer, lease }));
 }

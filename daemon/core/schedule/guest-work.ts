@@ -1,7 +1,7 @@
 /**
- * Guest work: decides whether guests would save the home any time with quantizing.
+ * Decides whether guests would save the trusted members any time in quantizing.
  *
- *   tasks ──▶ workOf ──▶ the time of a guest, by its processor and its line ──▶ savingTime
+ *   tasks ──▶ workOf ──▶ the time of a guest, by its CPU and its connection ──▶ savingTime
  */
 
 import type { Hello } from '../../../proto/peer/peer-messages.ts';
@@ -9,7 +9,7 @@ import type { Task } from '../plan/plan.ts';
 import type { LinkSpeed } from './transfer-time.ts';
 
 interface Work {
-  /** Source bytes that take as long in Q4_K, by which machines tell their speed. */
+  /** The equivalent source bytes in Q4_K, the unit in which machines report their speed. */
   readonly computed: number;
   readonly sourceBytes: number;
   readonly resultBytes: number;
@@ -21,7 +21,7 @@ interface Helper {
   readonly line: () => LinkSpeed;
 }
 
-// A guest that takes so many times as long as the home is not worth its electricity.
+// A guest that is this many times slower than the trusted members is not worth its electricity.
 const SLOWER_MAX = 10;
 
 /** Roughly, in the time of Q4_K: a codebook is searched, the K types below six bits are fitted. */
@@ -50,7 +50,10 @@ export function guestSeconds({ hello, line }: Helper, work: Work): number {
   );
 }
 
-/** The guests that are fast enough; none if they have one owner, since the home would make all again. */
+/**
+ * The guests that are fast enough; none if they share one invite, since the trusted members would recompute
+ * everything.
+ */
 export function savingTime<Guest extends Helper>(
   guests: readonly Guest[],
   work: Work,

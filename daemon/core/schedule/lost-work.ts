@@ -1,5 +1,5 @@
 /**
- * Lost work: finds peers that return again and again and never deliver anything.
+ * Detects peers that keep reconnecting and never deliver anything.
  *
  * A link can pass hellos and heartbeats and lose everything larger. Such a peer leaves with its work,
  * returns at once, and would delay a measurement for as long as it gets layers.

@@ -1,5 +1,5 @@
 /**
- * Measurement events: the input and output of the state machine in measurement.ts.
+ * The events and effects of the state machine in measurement.ts.
  *
  *   peers, stored sums, answers ──▶ MeasurementEvent      MeasurementEffect ──▶ leases, releases
  */
@@ -14,18 +14,18 @@ export interface MeasuringPeer {
   readonly peer: PeerId;
   /** Work per time, to compare peers with; with 0 a peer gets no layers. */
   readonly speed: number;
-  /** Weights that it may hold at a time; a local peer reads the source itself and needs no room. */
+  /** Weights that it may hold at a time; a local peer reads the source itself and needs no space. */
   readonly spaceBytes: number;
   readonly isLocal: boolean;
   /** Leases that it may hold at a time: it computes one while the input of another arrives. Default: 2. */
   readonly leasesMax?: number;
   /** Layers whose weights it has from an earlier run. */
   readonly holds?: readonly number[];
-  /** Only for a machine in another home. */
+  /** Only for a machine across the internet. */
   readonly link?: LinkSpeed;
 }
 
-/** A peer that has the state at a boundary or will have it, and the lease that leaves it there. */
+/** A peer that has or will have the activations at a boundary, and the lease that leaves them there. */
 export interface ActivationInput {
   readonly peer: PeerId;
   readonly lease: number;
@@ -34,7 +34,7 @@ export interface ActivationInput {
 export type MeasurementEvent =
   /** Peers that join together are one event, so that each gets its stage at once. */
   | { readonly kind: 'peers-joined'; readonly peers: readonly MeasuringPeer[] }
-  /** Its leases, its states, and its sums that are not stored are lost. */
+  /** Its leases, its activations, and its sums that are not stored are lost. */
   | { readonly kind: 'peer-left'; readonly peer: PeerId }
   /**
    * The sums of a layer over the group without the chunks `excluded` (ascending) are stored. Also
@@ -46,7 +46,7 @@ export type MeasurementEvent =
       readonly group: number;
       readonly excluded: readonly number[];
     }
-  /** The lease is finished: the peer has its state, and its sums are stored there or on their way. */
+  /** The lease is finished: the peer has its activations, and its sums are stored there or on their way. */
   | {
       readonly kind: 'stage-done';
       readonly peer: PeerId;
@@ -60,9 +60,9 @@ export type MeasurementEvent =
   | { readonly kind: 'bad-chunks'; readonly group: number; readonly chunks: readonly number[] }
   /** A link turned out to be much faster or slower than assumed. */
   | { readonly kind: 'link-measured'; readonly peer: PeerId; readonly link: LinkSpeed }
-  /** Adds groups after the last one, each with so many chunks. */
+  /** Adds groups after the last one, each with this many chunks. */
   | { readonly kind: 'more-groups'; readonly groups: readonly number[] }
-  /** Guests measure these groups now: the stages begin them only when no others are left. */
+  /** Guests measure these groups now: the stages start them only when no others are left. */
   | { readonly kind: 'groups-lent'; readonly groups: readonly number[] }
   /** Time has passed: closed peers may get leases again. */
   | { readonly kind: 'tick' };
@@ -70,15 +70,15 @@ export type MeasurementEvent =
 export type MeasurementEffect =
   /** The new stages; running leases stay where they are. */
   | { readonly kind: 'placed'; readonly stages: readonly Stage[] }
-  /** No peers have room for these layers; the layers before them are measured meanwhile. */
+  /** No peers have space for these layers; the layers before them are measured meanwhile. */
   | ({ readonly kind: 'stuck' } & UnplacedLayers)
-  /** It runs layers so many times slower than it offered: others take over what they can. */
+  /** It runs layers this many times slower than it offered: others take over what they can. */
   | { readonly kind: 'slow'; readonly peer: PeerId; readonly times: number }
-  /** What a machine in another home gets, given the speed of its link. */
+  /** What a machine across the internet gets, given the speed of its link. */
   | {
       readonly kind: 'far';
       readonly peer: PeerId;
-      /** Whole groups through all layers, layers like the machines at home, or nothing to measure. */
+      /** Whole groups through all layers, layers like the local machines, or nothing to measure. */
       readonly gets: 'groups' | 'layers' | 'nothing';
       readonly link: LinkSpeed;
     }
@@ -94,11 +94,11 @@ export type MeasurementEffect =
       readonly to: number;
       /** Excluded chunks by index in the group, ascending. */
       readonly excluded: readonly number[];
-      /** The layers whose sums are wanted; the others only pass the state on. */
+      /** The layers whose sums are wanted; the others only pass the activations on. */
       readonly collect: readonly number[];
-      /** Whether the state at `to` is to be kept until it is released. */
+      /** Whether the activations at `to` are kept until they are released. */
       readonly leavesState: boolean;
-      /** Each of these has, or will have, the state at `from`. Empty: the lease begins with the tokens. */
+      /** Each of these has, or will have, the activations at `from`. Empty: the lease starts with the tokens. */
       readonly inputs: readonly ActivationInput[];
     }
   /** The chunks that the lease still lacks now come from these; if there are none, from no peer yet. */
@@ -110,7 +110,7 @@ export type MeasurementEffect =
     }
   /** Ends the lease, unless it has finished: then its results stay. */
   | { readonly kind: 'cancel'; readonly peer: PeerId; readonly lease: number }
-  /** The state at the end of the lease is no longer needed. */
+  /** The activations at the end of the lease are no longer needed. */
   | {
       readonly kind: 'release';
       readonly peer: PeerId;

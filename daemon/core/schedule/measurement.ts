@@ -1,17 +1,17 @@
 /**
- * Measurement: decides which peer runs which layers over which group of chunks, without IO.
+ * Decides which peer runs which layers over which group of chunks, without IO.
  *
  *   event + time ──▶ step ──▶ effects
  *
- * A lease covers neighbouring layers of one stage for one group. It is given as soon as the state that it
- * begins with exists or is being made: a group's chunks pass from peer to peer one by one. After every
- * event, the stored sums and the existing states alone decide what must run, so
- * that losses in any order end in the same sums. Read next: group-progress.ts (what must still
- * run), stages.ts (on which peer), throughput.ts (who is slower than offered), measurement-events.ts.
+ * A lease covers consecutive layers of one stage for one group. It is given as soon as its input activations
+ * exist or are being computed: a group's chunks pass from peer to peer one by one. After every event, the
+ * stored sums and the existing activations alone decide what must run, so that losses in any order end in the
+ * same sums. Read next: group-progress.ts (what must still run), stages.ts (on which peer), throughput.ts (who
+ * is slower than offered), measurement-events.ts.
  */
 
 import { assert } from '../../util/assert.ts';
-import { GroupProgress, type LayerRange, type Lease, told } from './group-progress.ts';
+import { activationInputs, GroupProgress, type LayerRange, type Lease } from './group-progress.ts';
 import { LostWork } from './lost-work.ts';
 import type {
   MeasurementEffect,
@@ -30,7 +30,7 @@ export interface MeasurementPlan extends PlacedPlan {
   readonly groups: readonly number[];
 }
 
-// While the coordinator receives the sums of one group, another may begin.
+// While the coordinator receives the sums of one group, another may start.
 const GROUPS_BEYOND_LEASES = 1;
 // The cause, such as a broken link to the stage before it, may have passed by then.
 const CLOSED_MS = 10_000;
@@ -69,7 +69,7 @@ export class Measurement {
     this.#addGroups(plan.groups);
   }
 
-  /** @param nowMs milliseconds of a clock that never jumps */
+  /** @param nowMs milliseconds of a monotonic clock */
   step(event: MeasurementEvent, nowMs: number): MeasurementEffect[] {
     this.#nowMs = nowMs;
     this.#effects = [];
@@ -82,7 +82,7 @@ export class Measurement {
     this.#assign();
     for (const group of this.#touched) {
       for (const { peer, lease, inputs } of this.#group(group).rerouted()) {
-        this.#effects.push({ kind: 'inputs', peer, lease, inputs: told(inputs) });
+        this.#effects.push({ kind: 'inputs', peer, lease, inputs: activationInputs(inputs) });
       }
     }
     this.#touched.clear();
@@ -90,7 +90,7 @@ export class Measurement {
     return this.#effects;
   }
 
-  /** The present stages. */
+  /** The current stages. */
   get stages(): readonly Stage[] {
     return this.#placing.all;
   }
@@ -105,7 +105,7 @@ export class Measurement {
     return this.#group(group).excluded;
   }
 
-  /** The groups of which nothing is begun, stored or excluded. */
+  /** The groups of which nothing is started, stored or excluded. */
   get untouched(): number[] {
     return this.#groups.flatMap((group, index) => {
       const isBegun = !group.isFresh || this.#lacking.some((_, layer) => group.hasStored(layer));
@@ -184,7 +184,7 @@ export class Measurement {
     this.#paces.forget(id);
   }
 
-  /** Its work is lost at once, its stage only if it stays away: moving weights is expensive. */
+  /** Its work is lost at once, its stage only if it stays offline: moving weights is expensive. */
   #leave(id: PeerId): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
@@ -204,7 +204,7 @@ export class Measurement {
     if (gone.length > 0) this.#placeIfWorth();
   }
 
-  /** With another link its share changes, and others take over what it has begun. */
+  /** With another link its share changes, and others take over what it has started. */
   #relink(id: PeerId, link: LinkSpeed): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
@@ -323,7 +323,10 @@ export class Measurement {
     this.#isFinished = false;
   }
 
-  /** Places anew if a layer has no peer, or if enough groups are left: fewer are enough if a peer is slow. */
+  /**
+   * Recomputes the placement if a layer has no peer, or if enough groups are left: fewer are enough if a peer
+   * is slow.
+   */
   #placeIfWorth(slowest = 1): void {
     const open = this.#groups.filter(({ isComplete }) => !isComplete);
     if (open.length === 0) return;
@@ -340,7 +343,7 @@ export class Measurement {
     this.#effects.push(...this.#placing.place(peers, open));
   }
 
-  /** Ends leases that are no longer needed, and releases their states. */
+  /** Ends leases that are no longer needed, and releases their activations. */
   #tidy(group: GroupProgress): void {
     for (let lease = group.useless(); lease !== undefined; lease = group.useless()) {
       this.#cancel(lease);
@@ -361,7 +364,7 @@ export class Measurement {
     this.#effects.push({ kind: 'release', peer, lease: number, group, boundary });
   }
 
-  /** In ascending order of the groups, so that the first ones finish before the last ones begin. */
+  /** In ascending order of the groups, so that the first ones finish before the last ones start. */
   #assign(): void {
     const staged = new Set(this.stages.flatMap(({ peers }) => peers));
     let begun = this.#groups.filter(({ leases }) => leases.length > 0).length;
@@ -369,7 +372,7 @@ export class Measurement {
     const begunMax = leasesMax.reduce((sum, leases) => sum + leases + GROUPS_BEYOND_LEASES, 0);
     let fresh = this.#groups.filter(({ isFresh }) => isFresh).length;
     const offloaded = this.#offloaded.filter((index) => this.#group(index).isFresh);
-    // Nobody waits for a guest: the last that was lent has the longest way to go.
+    // Nobody waits for a guest: the last group that was offloaded is the furthest from done.
     if (offloaded.length === fresh) offloaded.pop();
     let isFull = false;
     [...this.#groups.entries()]
@@ -383,7 +386,7 @@ export class Measurement {
         const stages = taker === undefined ? this.#placing.stages : [taker];
         for (const range of group.ranges(stages)) this.#give(index, group, range);
         if (!isFresh) return;
-        // All fresh groups begin at the same stage: if one finds no peer there, none does.
+        // All fresh groups start at the same stage: if one finds no peer there, none does.
         if (group.isFresh) {
           isFull = true;
           return;
@@ -406,7 +409,7 @@ export class Measurement {
     return this.#groups.flatMap(({ leases }) => leases);
   }
 
-  /** If the stages only wait for a whole group at another home, they run it themselves. */
+  /** If the stages only wait for a whole group on a machine across the internet, they run it themselves. */
   #takeBack(): void {
     const open = this.#open;
     const last = open.at(-1);
@@ -441,7 +444,12 @@ export class Measurement {
     const held = this.#held.get(peer.peer);
     for (let layer = from; layer < to; layer++) held?.add(layer);
     const { excluded: leftOut } = group;
-    this.#effects.push({ kind: 'lease', ...work, excluded: leftOut, inputs: told(inputs) });
+    this.#effects.push({
+      kind: 'lease',
+      ...work,
+      excluded: leftOut,
+      inputs: activationInputs(inputs),
+    });
   }
 
   /** Among the stage's peers the one with the fewest leases, then one that has the input itself. */
@@ -454,7 +462,7 @@ export class Measurement {
     const prompt = open.filter(({ peer }) => !this.#paces.isSlow(peer));
     const best = freest(prompt.length > 0 ? prompt : open, inputs);
     if (best !== undefined) return best;
-    // A lease that waits for a missing state must make room for the one that makes it.
+    // A lease that waits for missing activations must yield to the one that computes them.
     const starved = open
       .flatMap(({ running }) => [...running])
       .filter((lease) => lease.group > group || (lease.group === group && lease.from > from))

@@ -1,5 +1,5 @@
 /**
- * Measuring peer: what a measurement knows about a connected peer.
+ * What a measurement knows about a connected peer.
  *
  *   MeasuringPeer, as it joins ──▶ freshPeer ──▶ Peer, until it leaves  (read next: measurement.ts)
  */
@@ -21,7 +21,7 @@ export interface Peer extends MeasuringPeer {
 
 // It computes one lease while the input of the next arrives.
 const LEASES_MAX = 2;
-// After so many in a row a peer loses its stage: moving weights costs more than waiting once.
+// After this many in a row a peer loses its stage: moving weights costs more than waiting once.
 const DECLINES_MAX = 2;
 
 export function freshPeer(offer: MeasuringPeer): Peer {
@@ -35,7 +35,7 @@ export function closePeer(peer: Peer, untilMs: number): void {
   peer.declines = DECLINES_MAX;
 }
 
-/** The peer with a free place and the fewest leases; among equals one that has the next input itself. */
+/** The peer with a free slot and the fewest leases; among equals one that has the next input itself. */
 export function freest(peers: readonly Peer[], inputs: readonly Lease[]): Peer | undefined {
   const hasInput = ({ peer }: Peer): boolean => inputs.some((input) => input.peer === peer);
   const free = peers.filter(({ running, leasesMax }) => running.size < leasesMax);

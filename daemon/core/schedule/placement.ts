@@ -1,11 +1,11 @@
 /**
- * Placement: which peer gets which tasks, so that source bytes are sent once and all peers finish together.
+ * Assigns tasks to peers, so that source bytes are sent once and all peers finish together.
  *
- *   tasks + peers (speed, room) ──▶ placeTasks ──▶ the peer of each task  (read next: schedule.ts)
+ *   tasks + peers (speed, space) ──▶ placeTasks ──▶ the peer of each task  (read next: schedule.ts)
  *
- * A layer stays whole, because a peer that has a layer can later run it; neighbouring layers
- * go to one peer. Tensors outside of layers (embeddings, norms, the output matrix) are
- * spread by row groups, and even out the differences that whole layers leave.
+ * A layer stays whole, because a peer that has a layer can later run it; consecutive layers go to one peer.
+ * Tensors outside of layers (embeddings, norms, the output matrix) are spread by row groups, and even out the
+ * differences that whole layers leave.
  */
 
 import type { Task } from '../plan/plan.ts';
@@ -42,8 +42,8 @@ interface Share {
 }
 
 /**
- * The peer for each of the tasks `waiting` (indexes into `tasks`), in the order of their place in
- * the source. Tasks for which no peer has room are absent.
+ * The peer for each of the tasks `waiting` (indexes into `tasks`), in source order. Tasks for which no peer has
+ * space are absent.
  */
 export function placeTasks(
   tasks: readonly Task[],
@@ -79,7 +79,8 @@ export function placeTasks(
 }
 
 function sharesOf(peers: readonly PlacedPeer[], totalBytes: number): Share[] {
-  // Behind the coordinator by id, not by who connected first: a resumed run gives each the source that it has.
+  // After the coordinator, sorted by id, not by who connected first: a resumed run gives each the source that
+  // it has.
   const others = peers.slice(1).sort((a, b) => (a.peer < b.peer ? -1 : 1));
   const working = [...peers.slice(0, 1), ...others].filter(({ speed }) => speed > 0);
   const weights = levelSpeeds(working.map(({ speed }) => speed));
@@ -114,9 +115,9 @@ function groupByLayer(
 }
 
 /**
- * The share for a layer whose middle is at `middle` (0 to 1) of all layers: the one that covers
- * this point, so that no share exceeds its target by more than a layer. If it has no
- * room, the nearest share after it, otherwise before it.
+ * The share for a layer whose middle is at `middle` (0 to 1) of all layers: the one that covers this point, so
+ * that no share exceeds its target by more than a layer. If it has no space, the nearest share after it,
+ * otherwise before it.
  */
 function shareAt(shares: readonly Share[], middle: number, bytes: number): Share | undefined {
   const total = shares.reduce((sum, { targetBytes }) => sum + targetBytes, 0);
@@ -129,7 +130,7 @@ function shareAt(shares: readonly Share[], middle: number, bytes: number): Share
   return shares.slice(Math.max(0, at)).find(fits) ?? shares.findLast(fits);
 }
 
-/** Among the shares with room for so many bytes, the one that is furthest below its target. */
+/** Among the shares with space for this many bytes, the one that is furthest below its target. */
 function emptiest(shares: readonly Share[], bytes: number): Share | undefined {
   let best: Share | undefined;
   for (const share of shares) {

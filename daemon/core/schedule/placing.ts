@@ -1,5 +1,5 @@
 /**
- * Placing: keeps the present stages, and reports when they change.
+ * Keeps the current stages, and reports when they change.
  *
  *   peers + what is left ──▶ placeStages ──▶ stages, takers of whole groups, effects
  *                                                                  (read next: measurement.ts)
@@ -24,11 +24,11 @@ export interface PlacedPlan extends Pick<StageRequest, 'layers' | 'mayCut' | 're
 export class Placing {
   readonly #plan: PlacedPlan;
   stages: readonly Stage[] = [];
-  /** Machines in other homes that run whole groups beside the stages. */
+  /** Machines across the internet that run whole groups beside the stages. */
   whole: readonly WholeTaker[] = [];
   #unplaced: UnplacedLayers | undefined;
-  /** What machines in other homes were last told. */
-  readonly #told = new Map<PeerId, 'groups' | 'layers' | 'nothing'>();
+  /** What machines across the internet were last told. */
+  readonly #lastRole = new Map<PeerId, 'groups' | 'layers' | 'nothing'>();
 
   constructor(plan: PlacedPlan) {
     this.#plan = plan;
@@ -91,8 +91,8 @@ export class Placing {
     if (link === undefined || speed === 0 || !hasSpace) return [];
     const isStaged = this.stages.some(({ peers }) => peers.includes(peer));
     const gets = isStaged ? 'layers' : this.isWhole(peer) ? 'groups' : 'nothing';
-    if (this.#told.get(peer) === gets) return [];
-    this.#told.set(peer, gets);
+    if (this.#lastRole.get(peer) === gets) return [];
+    this.#lastRole.set(peer, gets);
     return [{ kind: 'far', peer, gets, link }];
   }
 }

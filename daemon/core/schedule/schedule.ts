@@ -1,11 +1,11 @@
 /**
- * Schedule: decides which peer runs which task and when an output is sealed, without IO.
+ * Decides which peer runs which task and when an output is sealed, without IO.
  *
  *   event + time ──▶ step ──▶ effects
  *
- * It only decides: roles/quantize/coordinator.ts sends it events and carries out the effects. A task
- * is finished when every placement of its extents is stored, however often, by whom and in
- * which order it was made. Read next: placement.ts (who makes what).
+ * It only decides: roles/quantize/coordinator.ts sends it events and carries out the effects. A task is
+ * finished when every placement of its extents is stored, however often, by whom and in which order it was
+ * computed. Read next: placement.ts (who computes what).
  */
 
 import { assert } from '../../util/assert.ts';
@@ -23,7 +23,7 @@ export interface PeerOffer {
   readonly memoryBytes: number;
   /** Work per time, to compare peers with; with 0 it gets only tasks that read no source. */
   readonly speed: number;
-  /** Source bytes it has room for; a peer that reads SOURCE itself needs none. */
+  /** Source bytes it has space for; a peer that reads SOURCE itself needs none. */
   readonly diskBytes: number;
   /** Whether it reads SOURCE itself: only such a peer can make tensors that have no source. */
   readonly isLocal: boolean;
@@ -40,9 +40,9 @@ export type ScheduleEvent =
       readonly task: number;
       readonly extents: readonly TaskExtentIndex[];
     }
-  /** The peer cannot make the task; it gets no other for a while, or until it joins again. */
+  /** The peer cannot run the task; it gets no other for a while, or until it joins again. */
   | { readonly kind: 'task-declined'; readonly peer: PeerId; readonly task: number }
-  /** The peer has the source of these layers, from measuring them; told at any time. */
+  /** The peer has the source of these layers, from measuring them; may be sent at any time. */
   | { readonly kind: 'layers-held'; readonly peer: PeerId; readonly layers: readonly number[] }
   /** Extents of an output are stored. Also sent at the start for the results of an earlier run. */
   | {
@@ -114,9 +114,9 @@ export class Schedule {
   readonly #given = new Map<PeerId, Set<number>>();
   /** Leases of each task, over all peers. */
   readonly #holders: Uint8Array;
-  /** Written extents of each task; they are stored soon, or lost and made again. */
+  /** Written extents of each task; they are stored soon, or lost and recomputed. */
   readonly #written = new Map<number, Set<TaskExtentIndex>>();
-  /** Tasks in no peer's queue: no peer has room for them, or none is connected. */
+  /** Tasks in no peer's queue: no peer has space for them, or none is connected. */
   #unassigned: number[] = [];
   readonly #largestBytes: number;
   #leases = 0;
@@ -134,7 +134,7 @@ export class Schedule {
     this.#largestBytes = plan.tasks.reduce((max, { group }) => Math.max(max, group.sourceBytes), 0);
   }
 
-  /** @param nowMs milliseconds of a clock that never jumps */
+  /** @param nowMs milliseconds of a monotonic clock */
   step(event: ScheduleEvent, nowMs: number): ScheduleEffect[] {
     this.#nowMs = nowMs;
     const released = this.#take(event);
@@ -150,17 +150,17 @@ export class Schedule {
     );
   }
 
-  /** Leases that are out, over all peers. */
+  /** Outstanding leases, over all peers. */
   get leases(): number {
     return this.#leases;
   }
 
-  /** The extents of a task that must still be made, by index in the task. */
+  /** The extents of a task that must still be computed, by index in the task. */
   wanted(task: number): readonly TaskExtentIndex[] {
     return this.#wanted(task);
   }
 
-  /** Tasks that wait for a peer to join, or for one with more room. */
+  /** Tasks that wait for a peer to join, or for one with more space. */
   get waiting(): number {
     return this.#draining ? 0 : this.#unassigned.length;
   }
@@ -231,7 +231,7 @@ export class Schedule {
     this.#leases--;
   }
 
-  /** Also takes late answers of peers that counted as lost: their extents are written all the same. */
+  /** Also takes late answers of peers that counted as lost: their extents are still written. */
   #answered(id: PeerId, task: number, extents: readonly TaskExtentIndex[]): ScheduleEffect[] {
     const written = this.#written.get(task) ?? new Set();
     for (const extent of extents) written.add(extent);
@@ -247,7 +247,7 @@ export class Schedule {
       else continue;
       this.#unlease(peer, task);
     }
-    // An extent was lost after the lease had been given: it must be made again.
+    // An extent was lost after the lease had been given: it must be recomputed.
     if (!isMade) this.#place();
     return effects;
   }
@@ -316,7 +316,7 @@ export class Schedule {
     const free: number[] = [];
     const waiting = this.#plan.tasks.flatMap((_, task) => (this.#waits(task) ? [task] : []));
     for (const task of waiting) {
-      const home = this.#naturalHome(task, open, loads);
+      const home = this.#preferredPeer(task, open, loads);
       if (home !== undefined) homes.set(task, home);
       else if (this.#task(task).group.ranges.length > 0) free.push(task);
     }
@@ -336,10 +336,10 @@ export class Schedule {
   }
 
   /**
-   * Of a task without a source a peer that reads SOURCE; else one that was given its bytes, of
-   * several that which comes first to its end with what `loads` has of it already.
+   * For a task without a source, a peer that reads SOURCE; otherwise one that already has its bytes, and of
+   * several the one that would finish first, given `loads`.
    */
-  #naturalHome(task: number, open: readonly Peer[], loads: Map<Peer, number>): Peer | undefined {
+  #preferredPeer(task: number, open: readonly Peer[], loads: Map<Peer, number>): Peer | undefined {
     const { ranges, sourceBytes } = this.#task(task).group;
     if (ranges.length === 0) return open.find(({ isLocal }) => isLocal);
     const timeWith = (peer: Peer): number => ((loads.get(peer) ?? 0) + sourceBytes) / peer.speed;
@@ -384,7 +384,7 @@ export class Schedule {
     return { kind: 'lease', peer: peer.peer, task, extents: this.#wanted(task) };
   }
 
-  /** The next task of the peer's queue; undefined if there is none or no room for it. */
+  /** The next task of the peer's queue; undefined if there is none or no space for it. */
   #next(peer: Peer): number | undefined {
     while (peer.queue.length > 0 && !this.#waits(peer.queue[0] ?? 0)) peer.queue.shift();
     const [task] = peer.queue;
@@ -397,7 +397,7 @@ export class Schedule {
     return this.#takeOver(peer) ?? this.#overtake(peer);
   }
 
-  /** A peer that holds nothing has room for any task. */
+  /** A peer that holds nothing has space for any task. */
   #hasSpaceFor(peer: Peer, task: number): boolean {
     if (peer.leased.size === 0) return true;
     return (

@@ -1,14 +1,14 @@
 /**
- * Stages: which peer runs which consecutive layers, so that no stage is slower than it must be.
+ * Assigns consecutive layers to peers as pipeline stages, keeping the slowest stage as fast as possible.
  *
- *   layers + allowed cuts + peers ──▶ placeStages ──▶ stages  (read next: measurement.ts)
+ *   layers + allowed boundaries + peers ──▶ placeStages ──▶ stages  (read next: measurement.ts)
  *
  * A peer has one stage and all its weights. Replicas of a stage share the groups of chunks between
  * them, so that their speeds add up. When peers join or leave, the placement is computed again, with
  * the weights that each peer has: among placements near the best, the one that moves the fewest wins.
  *
- * A machine in another home gets layers only if the run ends earlier with it. If it has room for
- * all layers it gets whole groups instead: no stage waits for it, and less passes its link.
+ * A machine across the internet gets layers only if the run ends earlier with it. If it has space for all
+ * layers it gets whole groups instead: no stage waits for it, and less data crosses its link.
  */
 
 import { assert } from '../../util/assert.ts';
@@ -20,7 +20,7 @@ export interface LayerCost {
   readonly sourceBytes: number;
   /** For one token. */
   readonly multiplications: number;
-  /** Absent if all machines are in one home. */
+  /** Absent if all machines are on one LAN. */
   readonly travel?: LayerTravel;
 }
 
@@ -28,12 +28,12 @@ export interface StagePeer {
   readonly peer: string;
   /** Work per time, in any unit; with 0 a peer gets nothing. */
   readonly speed: number;
-  /** Weights that it may hold at a time; a local peer reads the source itself and needs no room. */
+  /** Weights that it may hold at a time; a local peer reads the source itself and needs no space. */
   readonly spaceBytes: number;
   readonly isLocal: boolean;
   /** Whether it has the weights of a layer already. */
   readonly holds: (layer: number) => boolean;
-  /** Only for a machine in another home: within one home transfers do not delay a run. */
+  /** Only for a machine across the internet: on a LAN, transfers do not delay a run. */
   readonly link?: LinkSpeed;
 }
 
@@ -46,16 +46,16 @@ export interface Stage {
 
 export interface StageRequest {
   readonly layers: readonly LayerCost[];
-  /** Whether the state in front of layer 1 … L - 1 can go to another peer. */
+  /** Whether the activations before layer 1 … L - 1 can go to another peer. */
   readonly mayCut: (boundary: number) => boolean;
   readonly peers: readonly StagePeer[];
-  /** Peers for each stage, if enough have the room; with 1 each weight is on one peer only. */
+  /** Peers for each stage, if enough have the space; with 1 each weight is on one peer only. */
   readonly replicas?: number;
   /** What must still run. Default: so much that the time for fetching weights does not count. */
   readonly left?: { readonly groups: number; readonly tokens: number };
 }
 
-/** A machine in another home that runs whole groups through all layers. */
+/** A machine across the internet that runs whole groups through all layers. */
 export interface WholeTaker {
   readonly peer: string;
   /** Groups that the stages finish while it runs one. */
@@ -67,7 +67,7 @@ interface StagePlacement {
   readonly stages: readonly Stage[];
   /** Work beside the stages, which then have all layers. */
   readonly whole: readonly WholeTaker[];
-  /** The layers behind the last stage: the peers have no room for them, wherever they are cut. */
+  /** The layers after the last stage: the peers have no space for them, wherever they are split. */
   readonly unplaced?: UnplacedLayers;
 }
 
@@ -77,10 +77,10 @@ export interface UnplacedLayers {
   readonly sourceBytes: number;
 }
 
-// A placement this much slower than the best is as good when it moves fewer weights: the speeds it
-// is computed from are no better known, and what is moved is not computed with meanwhile.
+// A placement this much slower than the best is as good when it moves fewer weights: the speeds it is computed
+// from are no more accurate than that, and weights in transit cannot be used.
 const MOVE_SLACK = 1.25;
-// With fewer teams every order is tried, in 2^teams × teams × layers² steps at most: some 10 ms.
+// With fewer teams every order is tried, in 2^teams × teams × layers² steps at most: about 10 ms.
 const ORDERED_TEAMS_MIN = 6;
 
 const MUCH_LEFT = { groups: Number.MAX_SAFE_INTEGER, tokens: Number.MAX_SAFE_INTEGER };
@@ -103,7 +103,7 @@ interface Boundary {
 interface Way {
   readonly movedBytes: number;
   readonly slowest: number;
-  /** Pairs of teams in another order than they joined in: the last criterion. */
+  /** Pairs of teams in a different order from the one they joined in: the last criterion. */
   readonly swaps: number;
   readonly last?: Boundary;
   readonly before?: Way;
@@ -113,13 +113,13 @@ export function placeStages(request: StageRequest): StagePlacement {
   const { peers, layers } = request;
   const model = new LayerSums(request);
   const to = layers.length;
-  const roomy = peers.filter((peer) => peer.link !== undefined && model.fits([peer], 0, to));
-  const others = { ...request, peers: peers.filter((peer) => !roomy.includes(peer)) };
+  const withSpace = peers.filter((peer) => peer.link !== undefined && model.fits([peer], 0, to));
+  const others = { ...request, peers: peers.filter((peer) => !withSpace.includes(peer)) };
   const beside = placeUseful(others, model);
   const isCovered = model.isCovered(beside);
-  // If the others have no room for all layers, they are needed for stages.
+  // If the others have no space for all layers, they are needed for stages.
   const splits = isCovered ? beside : placeUseful(request, model);
-  const whole = isCovered ? wholeTakers(roomy, splits, model) : [];
+  const whole = isCovered ? wholeTakers(withSpace, splits, model) : [];
   const stages = splits.map(({ team, ...range }) => {
     return { ...range, peers: team.map(({ peer }) => peer) };
   });
@@ -130,14 +130,14 @@ export function placeStages(request: StageRequest): StagePlacement {
 
 /** Those that finish a group, weights included, before the stages have run the others. */
 function wholeTakers(
-  roomy: readonly StagePeer[],
+  withSpace: readonly StagePeer[],
   splits: readonly Boundary[],
   model: LayerSums,
 ): WholeTaker[] {
   const { groups, tokens } = model.left;
   const end = model.boundaries.at(-1) ?? 0;
   const slowest = model.slowest(splits);
-  return roomy.flatMap((peer) => {
+  return withSpace.flatMap((peer) => {
     if (peer.speed === 0) return [];
     // The sums of a group are sent after it is finished, so both times add up.
     const computing = model.time([{ ...peer, link: undefined }], 0, end);
@@ -147,7 +147,7 @@ function wholeTakers(
   });
 }
 
-/** Leaves out machines in other homes without which the run ends as early. */
+/** Leaves out machines across the internet without which the run ends as early. */
 function placeUseful(request: StageRequest, model: LayerSums): readonly Boundary[] {
   let { peers } = request;
   let splits = placeAll(request, model);
@@ -181,7 +181,7 @@ function placeAll(request: StageRequest, model: LayerSums): readonly Boundary[] 
 
 /** Sums over consecutive layers. */
 class LayerSums {
-  /** 0, the boundaries where a cut is allowed, and the end. */
+  /** 0, the boundaries where a split is allowed, and the end. */
   readonly boundaries: readonly number[];
   readonly left: NonNullable<StageRequest['left']>;
   readonly #layers: readonly LayerCost[];
@@ -223,7 +223,7 @@ class LayerSums {
     );
   }
 
-  /** The time until a machine in another home has the weights that it lacks. */
+  /** The time until a machine across the internet has the weights that it lacks. */
   fetchSeconds({ link, holds }: StagePeer, from: number, to: number): number {
     if (link === undefined) return 0;
     let bytes = 0;
@@ -267,7 +267,7 @@ function movedBytes(team: Team, from: number, to: number): number {
 /** The working peers by the first layer that they have; one without any takes the first gap, or is last. */
 function membersOf({ peers, layers }: StageRequest, model: LayerSums): Member[] {
   const working = peers.filter(({ speed }) => speed > 0);
-  // Machines in other homes get what pays off, not equal parts.
+  // Machines across the internet get what pays off, not equal parts.
   const near = working.filter(({ link }) => link === undefined);
   const levels = levelSpeeds(near.map(({ speed }) => speed));
   const speeds = new Map(near.map((peer, index) => [peer, levels[index]]));
@@ -285,12 +285,12 @@ function membersOf({ peers, layers }: StageRequest, model: LayerSums): Member[] 
   return members.sort((a, b) => a.place - b.place).map(({ member }) => member);
 }
 
-/** Teams of `size`; peers left over join a team later. A team of all has every peer with room for all. */
+/** Teams of `size`; peers left over join a team later. A team of all has every peer with space for all. */
 function teamsOf(members: readonly Member[], size: number, model: LayerSums): Team[] {
   if (size === members.length) {
     const end = model.boundaries.at(-1) ?? 0;
-    const roomy = members.filter((member) => model.fits([member], 0, end));
-    return roomy.length > 0 ? [roomy] : members.length === 1 ? [members] : [];
+    const withSpace = members.filter((member) => model.fits([member], 0, end));
+    return withSpace.length > 0 ? [withSpace] : members.length === 1 ? [members] : [];
   }
   return Array.from({ length: Math.floor(members.length / size) }, (_, index) =>
     members.slice(index * size, (index + 1) * size),
@@ -330,7 +330,7 @@ function bestWay(
       const to = boundaries[end] ?? 0;
       if (!model.fits(team, from, to)) return;
       const time = model.time(team, from, to);
-      // A later cut may give a smaller stage.
+      // A later boundary may give a smaller stage.
       if (time > timeMax) continue;
       const way: Way = {
         movedBytes: before.movedBytes + movedBytes(team, from, to),
@@ -356,7 +356,7 @@ function bestWay(
 interface Next {
   readonly team: Team;
   readonly used: number;
-  /** Teams behind it in the order in which they came that have been used before it. */
+  /** Teams that joined later but were used before it. */
   readonly swaps: number;
 }
 
@@ -372,7 +372,7 @@ function nextTeams(teams: readonly Team[], used: number): Next[] {
   );
 }
 
-/** Each of `spares` without a stage becomes a replica of the slowest stage that it has room for. */
+/** Each of `spares` without a stage becomes a replica of the slowest stage that it has space for. */
 function addSpares(
   splits: readonly Boundary[],
   spares: readonly Member[],

@@ -1,10 +1,10 @@
 /**
- * Paces: how fast peers really run layers, compared with what they have offered.
+ * Tracks how fast peers really run layers, compared with what they offered.
  *
  *   finished leases, with the time that they were computed for ──▶ Paces ──▶ who is slow, and how much
  *
- * An offer is measured with one product, in a quiet moment. A peer that is many times slower than its
- * offer, compared with others, would delay all of them: measurement.ts gives it fewer layers.
+ * An offer is measured with one matmul, in a quiet moment. A peer that is many times slower than its offer,
+ * compared with others, would delay all of them: measurement.ts gives it fewer layers.
  */
 
 import type { Lease } from './group-progress.ts';
@@ -63,7 +63,7 @@ export class Throughputs {
     this.#peers.set(peer, pace);
   }
 
-  /** The peer has left, or begun again. */
+  /** The peer has left, or restarted. */
   forget(peer: string): void {
     this.#peers.delete(peer);
   }

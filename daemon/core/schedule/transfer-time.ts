@@ -1,7 +1,7 @@
 /**
- * Travel: the time that transfers to a machine in another home add to a measurement.
+ * Estimates the time that transfers to a machine across the internet add to a measurement.
  *
- *   layers + speed of a link ──▶ seconds that states, sums and weights are on their way ──▶ stages.ts
+ *   layers + speed of a link ──▶ seconds that activations, sums and weights are on their way ──▶ stages.ts
  */
 
 /** The measured speed of a link over the internet. */
@@ -12,7 +12,7 @@ export interface LinkSpeed {
 
 /** Bytes to transfer for one token if a machine runs this layer and no neighbouring one. */
 export interface LayerTravel {
-  /** The state in front of it. */
+  /** Its input activations. */
   readonly state: number;
   /** Inputs that are computed from the tokens alone. */
   readonly inputs: number;

@@ -1,4 +1,4 @@
-/** Comparable: refuses files whose distance from the source would mean nothing. */
+/** Rejects files whose distance from the source would mean nothing. */
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { MetadataValue } from '../gguf/metadata.ts';
@@ -19,7 +19,7 @@ export function whyNotScored(model: Model): string | undefined {
   return pools ? 'it embeds or ranks texts, and predicts no tokens' : undefined;
 }
 
-/** What a GGUF is, if it is one of the files that lie beside text models; else undefined. */
+/** What a GGUF is, if it is one of the files that accompany text models; else undefined. */
 export function companionKind(parts: readonly GgufPart[]): string | undefined {
   const values = byKey(parts.flatMap(({ gguf }) => gguf.metadata));
   const [type, architecture] = ['type', 'architecture'].map((key) =>

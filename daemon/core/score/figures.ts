@@ -1,7 +1,7 @@
 /**
- * Figures: what the comparison of a file with its source comes to.
+ * Computes the summary statistics of comparing a file with its source.
  *
- *   four numbers a token (kernels/DET-1.md, "Comparison") ──▶ scoreOf ──▶ FileScore
+ *   four numbers per token (kernels/DET-1.md, "Comparison") ──▶ scoreOf ──▶ FileScore
  */
 
 import type { Figure, Figures, FileScore } from '../../../proto/events/score.ts';
@@ -9,9 +9,9 @@ import { ln } from '../models/forward/rope-angles.ts';
 
 export const COMPARE_NUMBERS = 4;
 
-// Neighbouring tokens are alike, so a standard error comes from the sums of runs of so many.
+// Neighbouring tokens are correlated, so standard errors use the sums of runs of this many.
 const RUN_TOKENS = 32;
-// More than any standard error leaves.
+// More digits than any standard error justifies.
 const DIGITS = 6;
 
 export interface ComparedChunk {

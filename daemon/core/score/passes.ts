@@ -1,8 +1,8 @@
 /**
- * Passes: the layers that run to score a file. They are measured like those of an importance matrix.
+ * Builds the passes that score a file. They run like the measurement of an imatrix.
  *
  *   source: layers ──▶ last norm ──▶ the reference ─┐ × the source's output matrix
- *   file:   layers ──▶ last norm ───────────────────┴─▶ compare ──▶ four numbers a token (figures.ts)
+ *   file:   layers ──▶ last norm ───────────────────┴─▶ compare ──▶ four numbers per token (figures.ts)
  */
 
 import { assert } from '../../util/assert.ts';
@@ -22,7 +22,10 @@ import type {
 } from '../models/forward.ts';
 import { COMPARE_NUMBERS } from './figures.ts';
 
-/** In a file's pass, in front of the names of the source's tensor and files. No path inside a source begins so. */
+/**
+ * In a file's pass, the prefix of the names of the source's tensor and files. No path inside a source starts
+ * with it.
+ */
 export const OF_SOURCE = '/source/';
 
 /** A score has one group, which the machines of a pool would otherwise run one after the other. */
@@ -102,7 +105,7 @@ function ofSource({ source, ...tensor }: ModelTensor): ModelTensor {
   return { ...tensor, source: { ...source, parts: moved(source.parts), scaling } };
 }
 
-/** Sums that tell only that a group has passed a layer. */
+/** Sums that record only that a group has passed a layer. */
 const passed: Statistic = { names: [], matrices: 1, columns: 0 };
 
 /** @param source without it this is the source's own pass */
@@ -133,14 +136,14 @@ export function listOf(
   return new Float32Array(sums.buffer, sums.byteOffset + at, count);
 }
 
-/** Products with BF16 round their inputs, and those with blocks do not: so all are in binary32. */
+/** Matmuls with BF16 round their inputs, and those with blocks do not: so all are in binary32. */
 export function unrounded(forward: Forward): Forward {
   return withWeights(forward, (weight) =>
     weight.type === 'BF16' ? countedAs('F32', weight) : weight,
   );
 }
 
-/** For a search: all products in BF16, which many processors compute faster. */
+/** For a search: all matmuls in BF16, which many processors compute faster. */
 export function quick(forward: Forward): Forward {
   const staysSo = ({ type, isKeptF32, shape }: Weight): boolean =>
     type === 'BF16' || isKeptF32 || shape.length < 2;

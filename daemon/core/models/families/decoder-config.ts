@@ -1,11 +1,11 @@
 /**
- * Decoder config: reads the values of config.json that most language models share.
+ * Reads the values of config.json that most language models share.
  *
  *   config.json ──▶ readDecoderConfig ──▶ DecoderConfig ──▶ a family (llama.ts)
  *                                     └──▶ decoderParameters ──▶ `<architecture>.*` keys
  *
- * transformers 4 and 5 write the same values in different forms; both are read. Features that a GGUF
- * cannot express are refused, since the file would load and answer nonsense.
+ * transformers 4 and 5 write the same values in different forms; both are read. Features that a GGUF cannot
+ * express are rejected, since the file would load and produce garbage.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
@@ -16,8 +16,8 @@ import { modelFaults } from '../faults.ts';
 import { bool, bools, f32, str, u32 } from '../key-values.ts';
 import { type Rope, readRope } from './rope-config.ts';
 
-// The largest published models have 126 layers, a hidden size of 16384 and 128 heads of 128. The limits
-// leave room for models many times that size, and keep tables and products of a hostile config small.
+// The largest published models have 126 layers, a hidden size of 16384 and 128 heads of 128. The limits allow
+// models many times that size, and keep tables and products of a hostile config small.
 export const LAYERS_MAX = 1024;
 export const WIDTH_MAX: number = 2 ** 20;
 const HEADS_MAX = 2 ** 14;
@@ -41,7 +41,7 @@ export interface DecoderConfig {
   readonly feedForward: number;
   readonly epsilon: number;
   readonly rope: Rope;
-  /** Whether each layer rotates its heads; without it all do. */
+  /** Whether each layer applies RoPE; if absent, all do. */
   readonly rotates?: readonly boolean[];
   /** Whether the head is the embedding table. */
   readonly tied: boolean;
@@ -53,7 +53,7 @@ export interface MoeConfig {
   readonly experts: number;
   /** Experts that each token uses. */
   readonly used: number;
-  /** Numbers between an expert's two products. */
+  /** The intermediate size of an expert. */
   readonly width: number;
 }
 
@@ -68,7 +68,7 @@ interface DecoderReading {
   readonly rotatedShare?: number;
 }
 
-/** The values of the text model; models that also see have a separate object for them. */
+/** The values of the text model; multimodal models have a separate object for them. */
 export function textConfig(config: JsonObject): JsonObject {
   const { text_config: text } = config;
   return isJsonObject(text) ? { ...config, ...text } : config;
@@ -133,7 +133,7 @@ function readRotating(file: ConfigReader, layers: number): boolean[] {
   const key = 'no_rope_layers';
   const range = { min: 1, max: LAYERS_MAX };
   const interval = file.integer('no_rope_layer_interval', { ...range, default: 4 });
-  // In spite of its name 1 is a layer that rotates.
+  // Despite the name, 1 means that the layer uses RoPE.
   const stated = file.integers(key, {
     min: 0,
     max: 1,

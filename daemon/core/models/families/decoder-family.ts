@@ -1,5 +1,5 @@
 /**
- * Decoder family: everything that most language models share, so that a family takes a few lines.
+ * Implements what most language models share, so that a family takes only a few lines.
  *
  *   DecoderTraits (llama.ts, qwen3.ts, …) ──▶ decoderFamily ──▶ ModelFamily
  *
@@ -36,7 +36,7 @@ interface DecoderTraits extends DecoderLayout {
   readonly headDim?: number;
   /** Whether transformers' config has no `head_dim`: then a converted file does not state it either. */
   readonly lacksHeadDim?: boolean;
-  /** Whether some layers do not rotate. */
+  /** Whether some layers skip RoPE. */
   readonly skipsRope?: boolean;
   /** Keys of this architecture alone, after the common ones. */
   readonly parameters?: (config: DecoderConfig) => KeyValue[];
@@ -85,9 +85,9 @@ export function customDecoder<Config extends DecoderConfig>(
     const config = read(checkpoint);
     const { tensors, leftOut } = match(config, checkpoint);
     const { layers, heads, kvHeads, moe, rope } = config;
-    // Readers get the factors from keys, or from rope_freqs.weight, which not all families have.
-    const isSaid = rope.scaling !== undefined || tensors[0]?.source.kind === 'generated';
-    if (rope.factors !== undefined && !isSaid) {
+    // llama.cpp gets the factors from keys, or from rope_freqs.weight, which not all families have.
+    const isExpressible = rope.scaling !== undefined || tensors[0]?.source.kind === 'generated';
+    if (rope.factors !== undefined && !isExpressible) {
       refuse({ file: 'config.json' }, 'rope_type', 'this family supports default, linear and yarn');
     }
     return {

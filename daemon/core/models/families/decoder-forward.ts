@@ -1,12 +1,12 @@
 /**
- * Plain decoder: the forward pass that most language models share.
+ * The forward pass that most language models share.
  *
  *   DecoderConfig + the model's tensors ──▶ plainForward ──▶ Forward
  *
- * In each layer norm, attention and its sum with the hidden state, then norm, a gated feed-forward
- * (silu) or experts, and their sum. Biases, sinks, norms of heads and a shared expert count where a layer
- * has their tensors. The numbers follow kernels/DET-1.md, the entries of an importance matrix are those
- * that llama-imatrix collects. Read next: layer-writer.ts.
+ * Each layer runs a norm, attention and a residual add, then a norm, a gated feed-forward (SiLU) or experts,
+ * and another residual add. Biases, sinks, head norms and a shared expert apply if the layer has their tensors.
+ * The numbers follow kernels/DET-1.md, the entries of an importance matrix are those that llama-imatrix
+ * collects. Read next: layer-writer.ts.
  */
 
 import { assert } from '../../../util/assert.ts';
@@ -19,7 +19,7 @@ import { type LinearHeads, linearAttention } from './linear-attention.ts';
 const EMBEDDING = 'token_embd.weight';
 const DOWN_SCALE = 'ffn_down_exps.scale';
 const HIDDEN: Register = 'hidden';
-/** What a norm makes of the hidden state, for the products after it. */
+/** The normalized hidden state, the input of the matmuls that follow. */
 const NORMED: Register = 'normed';
 /** What is added to the hidden state. */
 const BRANCH: Register = 'branch';
@@ -29,15 +29,15 @@ const USUAL_TABLE = 0;
 const GROWING_TABLE = 1;
 
 interface PlainOptions {
-  /** The rows of q and k stand in pairs, as in a GGUF whose reader rotates neighbours. */
+  /** The rows of q and k are interleaved, as in a GGUF that uses interleaved RoPE. */
   readonly isPaired?: boolean;
-  /** Behind the rows of each head of q are as many of a gate for its result. */
+  /** In q, the rows of each head are followed by as many rows for its output gate. */
   readonly hasGatedHeads?: boolean;
   /** Of the layers that have linear attention. */
   readonly linear?: LinearHeads;
   /** Keys that a query of the layer sees; 0 is all. */
   readonly windowOf?: (layer: number) => number;
-  /** Of experts; silu unless told. */
+  /** The experts' activation; SiLU by default. */
   readonly activation?: Activation;
 }
 
@@ -70,7 +70,7 @@ function inputStageOf(weights: Weights): InputStage {
   return { lookups: [{ into: HIDDEN, table, factor: 1 }], layer: front.finish() };
 }
 
-/** What is rotated, and the tensor that it comes from. */
+/** The register that RoPE applies to, and the tensor that it comes from. */
 const rotated = [
   ['queries', 'attn_q'],
   ['keys', 'attn_k'],
@@ -143,7 +143,7 @@ function matmul(layer: LayerWriter, into: Register, from: Register, name: string
   if (layer.has(`${name}.bias`)) layer.bias(into, `${name}.bias`);
 }
 
-/** @param ending of the names of its tensors */
+/** @param ending the suffix of its tensor names */
 function feedForward(layer: LayerWriter, into: Register, ending = ''): void {
   layer.collect(NORMED, [`ffn_gate${ending}.weight`, `ffn_up${ending}.weight`]);
   matmul(layer, 'gate', NORMED, `ffn_gate${ending}`);
@@ -192,7 +192,7 @@ export function headOf(
   return head.finish();
 }
 
-/** One for keys, and for queries one of their own where they grow. */
+/** One table for keys, and a separate one for queries if they are scaled by position. */
 function tablesOf({ headDim, rope }: DecoderConfig): RopeTable[] {
   const { width = headDim, base, factors, magnitude, growth } = rope;
   const table = { width, base, factors, magnitude };

@@ -1,7 +1,7 @@
 /**
- * Decoder facts: reads the values of decoder-config.ts from the metadata of a GGUF.
+ * Reads the values of decoder-config.ts from the metadata of a GGUF.
  *
- *   GgufFacts ──▶ decoderConfigOf ──▶ config.json's words  (read next: gguf-checkpoint.ts)
+ *   GgufFacts ──▶ decoderConfigOf ──▶ config.json values  (read next: gguf-checkpoint.ts)
  */
 
 import type { JsonObject } from '../../checkpoint/json.ts';
@@ -24,7 +24,7 @@ export function decoderConfigOf(facts: GgufFacts, architecture = ''): JsonObject
     rms_norm_eps: facts.number('attention.layer_norm_rms_epsilon'),
     rope_parameters: ropeOf(facts),
     tie_word_embeddings: !facts.has('output.weight'),
-    // Files with experts only may lack it.
+    // Pure MoE files may lack it.
     intermediate_size: facts.number('feed_forward_length', experts > 0 ? 1 : undefined),
     ...(experts > 0 && {
       num_experts: experts,

@@ -1,5 +1,5 @@
 /**
- * Decoder tensors: the names and shapes that most language models share.
+ * The tensor names and shapes that most language models share.
  *
  *   DecoderLayout + DecoderConfig + Checkpoint ──▶ matchDecoder ──▶ ModelTensor[]
  *
@@ -24,18 +24,18 @@ import { type DecoderConfig, EXPERTS_MAX, type MoeConfig } from './decoder-confi
 
 /** The differences between families with the same kind of layers. */
 export interface DecoderLayout {
-  /** Whether each head of q and k has its own norm before the rotation. */
+  /** Whether each head of q and k has its own norm before RoPE. */
   readonly hasHeadNorms?: boolean;
-  /** Whether q has as many rows again, for a gate behind each head. */
+  /** Whether q has twice the rows, for each head's output gate. */
   readonly hasGatedHeads?: boolean;
   /**
-   * Whether llama.cpp rotates neighbours, while transformers rotates the halves of a head: then
-   * a GGUF has the rows of q and k in another order.
+   * Whether llama.cpp uses interleaved RoPE, while transformers rotates the two halves of a head: then a GGUF
+   * has the rows of q and k in another order.
    */
   readonly isRopeInterleaved?: boolean;
   /** Whether q, k and v have a bias in every model; in others they may have one. */
   readonly hasBiases?: boolean;
-  /** Whether readers also add those of the other products of a layer. */
+  /** Whether llama.cpp also adds biases after a layer's other matmuls. */
   readonly mayHaveMoreBiases?: boolean;
 }
 
@@ -128,7 +128,7 @@ export const layer = (row: Row): Row => {
   return { ...row, source: of(row.source), name: `blk.{N}.${row.name}`, perExpert };
 };
 
-/** What stands before and behind the layers. */
+/** The tensors before and after the layers. */
 export const endRows: readonly Row[] = [
   matrix('model.embed_tokens', 'token_embd', (c) => [c.vocabulary, c.hidden]),
   matrix('lm_head', 'output', (c) => (c.tied ? undefined : [c.vocabulary, c.hidden])),
@@ -187,7 +187,7 @@ export function feedForwardRows({ mayHaveMoreBiases }: DecoderLayout): Row[] {
   ];
 }
 
-/** The tensor for a kind of rotation that no keys express. */
+/** The tensor for RoPE scaling that no keys express. */
 function ropeFactors({ rope: { factors, scaling } }: DecoderConfig): ModelTensor[] {
   if (factors === undefined || scaling !== undefined) return [];
   const source = { kind: 'generated', values: factors } as const;

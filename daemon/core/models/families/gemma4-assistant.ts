@@ -1,5 +1,5 @@
 /**
- * Gemma 4's assistants: heads of a few layers that propose the next tokens of their model (MTP).
+ * Gemma 4's assistants: draft heads of a few layers that propose the model's next tokens (MTP).
  *
  *   Checkpoint ──▶ the table and keys of gemma4.ts, and two projections ──▶ Model
  *
@@ -79,7 +79,7 @@ function describe(checkpoint: Checkpoint): Described {
     shape: { architecture: ARCHITECTURE, layers, heads, kvHeads: kvHeads[0] ?? 0, experts: 0 },
     ...tensorsOf(config, checkpoint),
     parameters: [
-      // llama.cpp caps no logits of a head.
+      // llama.cpp does not soft-cap a head's logits.
       ...parameters(config, ARCHITECTURE).filter(({ key }) => !key.endsWith('softcapping')),
       u32(`${ARCHITECTURE}.embedding_length_out`, config.backbone),
       u32(`${ARCHITECTURE}.nextn_predict_layers`, layers),
@@ -88,7 +88,7 @@ function describe(checkpoint: Checkpoint): Described {
   };
 }
 
-/** @throws FaultError QD-2312 unless `head` can read the state and the cache of `model` */
+/** @throws FaultError QD-2312 unless `head` can read the hidden state and KV cache of `model` */
 export function checkHead(head: Model, model: Model): void {
   const refuse = (why: string): never => {
     throw new FaultError(modelFaults.otherHead, { why });

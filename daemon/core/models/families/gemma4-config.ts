@@ -1,10 +1,10 @@
 /**
- * Gemma 4's config.json: every value that shapes, metadata and arithmetic depend on, checked.
+ * Reads and validates every value in Gemma 4's config.json that shapes, metadata and arithmetic depend on.
  *
  *   config.json ──▶ readGemma4Config ──▶ Gemma4Config  (read next: gemma4.ts)
  *
- * The text model's values stand in `text_config`, or at the root of text-only exports. What a
- * GGUF cannot say is refused here, since a file that leaves it out loads and answers wrongly.
+ * The text model's values are in `text_config`, or at the root of text-only exports. What a GGUF cannot express
+ * is rejected here, since a file that leaves it out loads and gives wrong results.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
@@ -12,9 +12,8 @@ import { ConfigReader } from '../../checkpoint/config.ts';
 import type { JsonObject } from '../../checkpoint/json.ts';
 import { modelFaults } from '../faults.ts';
 
-// The largest published model has 60 layers, hidden size 5376, 128 experts and 262144 tokens. The
-// limits leave room for models many times that size, and keep tables and products of a hostile
-// config small.
+// The largest published model has 60 layers, hidden size 5376, 128 experts and 262144 tokens. The limits allow
+// models many times that size, and keep tables and products of a hostile config small.
 const LAYERS_MAX = 1024;
 const WIDTH_MAX = 2 ** 20;
 const HEADS_MAX = 2 ** 14;
@@ -49,12 +48,12 @@ export interface Gemma4Config {
   readonly ropeBaseSliding: number;
   readonly rotatedFraction: number;
   readonly epsilon: number;
-  /** 0 is none. */
+  /** 0 means none. */
   readonly softcap: number;
   readonly tied: boolean;
 }
 
-/** @throws FaultError QD-2205, QD-2206 (values), QD-2307 (what no GGUF can say) */
+/** @throws FaultError QD-2205, QD-2206 (values), QD-2307 (what no GGUF can express) */
 export function readGemma4Config(root: JsonObject): Gemma4Config {
   const file = new ConfigReader('config.json', root);
   const text = file.has('text_config') ? file.object('text_config') : file;
@@ -81,7 +80,7 @@ export function readGemma4Config(root: JsonObject): Gemma4Config {
     }),
     sharedLayers,
     ...readRope(text),
-    // Larger ones would hide what the norm is there to divide by; 0 divides by nothing at all.
+    // A larger value would hide the mean square; 0 could divide by zero.
     epsilon: text.number('rms_norm_eps', { min: 1e-12, max: 0.1, default: 1e-6 }),
     softcap: text.number('final_logit_softcapping', { min: 0, max: 1e6, default: 0 }),
     tied: readTied(file, text),
@@ -106,7 +105,7 @@ function rejectUnsupported(text: ConfigReader): void {
   }
 }
 
-/** True where a layer looks back over the window only. Default: every sixth and the last are full. */
+/** True where a layer uses sliding-window attention. Default: every sixth and the last are full. */
 function readLayerTypes(text: ConfigReader, layers: number): boolean[] {
   const sixth = Array.from({ length: layers }, (_, n) =>
     n % 6 === 5 || n === layers - 1 ? 'full_attention' : 'sliding_attention',
@@ -129,9 +128,9 @@ function readLayerTypes(text: ConfigReader, layers: number): boolean[] {
 }
 
 /**
- * A sharing layer takes K and V of the last earlier layer of its kind that has its own. llama.cpp
- * looks for them at fixed places, the last layer before the sharing ones (full) and the one before
- * that (sliding), so other orders would be computed wrongly.
+ * A sharing layer takes K and V of the last earlier layer of its kind that has its own. llama.cpp looks for
+ * them at fixed positions, the last layer before the sharing ones (full) and the one before that (sliding), so
+ * other orders would be computed wrongly.
  */
 function readSharedLayers(text: ConfigReader, sliding: readonly boolean[]): number {
   const layers = sliding.length;
@@ -192,8 +191,8 @@ interface FullLayers {
 }
 
 /**
- * What transformers from 5.15 on says of full layers: an object for each, under its number, of which
- * some are written with a zero in front. Undefined where the file has none.
+ * The full-attention settings that transformers 5.15 and later writes: one object per layer, keyed by its
+ * number, sometimes with a leading zero. Undefined if the file has none.
  */
 function readFullLayers(text: ConfigReader, sliding: readonly boolean[]): FullLayers | undefined {
   const key = 'per_layer_config';
@@ -217,8 +216,8 @@ function readFullLayers(text: ConfigReader, sliding: readonly boolean[]): FullLa
 
 function readFullLayer(layer: ConfigReader): FullLayers {
   const known = ['head_dim', 'num_key_value_heads'];
-  const strange = layer.keys().find((key) => !known.includes(key));
-  if (strange !== undefined) layer.wrong(strange, `supported: ${known.join(', ')}`);
+  const unknown = layer.keys().find((key) => !known.includes(key));
+  if (unknown !== undefined) layer.wrong(unknown, `supported: ${known.join(', ')}`);
   return {
     ...(layer.has('head_dim') && {
       headDim: layer.integer('head_dim', { min: 2, max: HEAD_DIM_MAX }),
@@ -255,7 +254,7 @@ function readExperts(text: ConfigReader): Gemma4Config['moe'] {
 function readRope(
   text: ConfigReader,
 ): Pick<Gemma4Config, 'ropeBaseFull' | 'ropeBaseSliding' | 'rotatedFraction'> {
-  // People add it to a config.json to stretch a model.
+  // People add it to a config.json to extend a model's context.
   const added = text.has('rope_scaling') ? text.object('rope_scaling') : undefined;
   if (added !== undefined && added.keys().length > 0) requireRope(added, 'default');
   if (!text.has('rope_parameters')) {
@@ -284,7 +283,7 @@ function requireRope(rope: ConfigReader, type: string): void {
   });
 }
 
-/** Whether the head is the embedding table: the root's word counts before the text model's. */
+/** Whether the head is the embedding table: the root value overrides the text model's. */
 function readTied(root: ConfigReader, text: ConfigReader): boolean {
   const inText = text.boolean('tie_word_embeddings', { default: true });
   return root.boolean('tie_word_embeddings', { default: inText });

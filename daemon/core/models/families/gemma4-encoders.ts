@@ -1,10 +1,10 @@
 /**
- * Gemma 4's towers: the parts that read pictures and sound, as the second GGUF of a checkpoint (mmproj).
+ * Describes Gemma 4's vision and audio encoders as a checkpoint's second GGUF (mmproj).
  *
  *   Checkpoint + processor files ──▶ describeGemma4Encoders ──▶ tensors and `clip.*`  (read next: plan/mmproj.ts)
  *
- * llama.cpp's loader skips a misspelt tensor in silence, so the tables are as strict as those of the text
- * model. Source of every fact: docs/formats/mmproj.md.
+ * llama.cpp's loader silently skips a misspelt tensor, so the tables are as strict as those of the text model.
+ * Source of every fact: docs/formats/mmproj.md.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
@@ -48,7 +48,7 @@ const PATCH_MAX = 256;
 const COLOURS = 3;
 const POOLED = 3;
 
-/** @throws FaultError if a tensor is missing, left over or has another shape than config.json says */
+/** @throws FaultError if a tensor is missing, left over or has a different shape from what config.json says */
 export function describeGemma4Encoders(
   checkpoint: Checkpoint,
   { isUnified, textWidth }: { readonly isUnified: boolean; readonly textWidth: number },
@@ -58,7 +58,7 @@ export function describeGemma4Encoders(
   const [tensors, unusable] = [ofEncoders(checkpoint.tensors), ofEncoders(checkpoint.unusable)];
   const names = [...tensors.keys(), ...unusable.keys()];
   const readers = isUnified ? [unifiedVision, unifiedAudio] : [vision, audio];
-  // People strip one tower from a checkpoint and leave its config.
+  // People strip one encoder from a checkpoint and leave its config.
   const encoders = ['vision', 'audio'].flatMap((kind, index) =>
     names.some((name) => name.includes(kind))
       ? (readers[index]?.(root.object(`${kind}_config`), textWidth) ?? [])
@@ -134,7 +134,7 @@ function epsilonOf(config: ConfigReader): number {
   return config.number('rms_norm_eps', { min: 1e-12, max: 0.1, default: 1e-6 });
 }
 
-/** Values that llama.cpp has built in: with others the file would load and answer wrongly. */
+/** Values that llama.cpp has built in: with any others the file would load and give wrong results. */
 function demand(config: ConfigReader, fixed: Readonly<Record<string, Json>>): void {
   for (const [key, value] of Object.entries(fixed)) {
     if (!config.has(key) || config.values[key] === value) continue;
@@ -161,13 +161,13 @@ function readAs(tensor: ModelTensor, shape: readonly number[]): ModelTensor {
 /** One row and one task, instead of thousands with a few numbers each. */
 const whole: Row['convert'] = (tensor) => readAs(tensor, [elementsOf(tensor.shape)]);
 
-/** The checkpoint has the colours of a pixel side by side, llama.cpp one colour after the other. */
+/** The checkpoint interleaves the colour channels; llama.cpp wants them planar. */
 function byColour(tensor: ModelTensor): ModelTensor {
   const [columns = 0] = tensor.shape;
   return withForm(tensor, { groups: columns / COLOURS, run: 1 });
 }
 
-/** The rows of one layer, with the prefixes of its tower. */
+/** The rows of one layer, with the prefixes of its encoder. */
 function layerRows(from: string, to: string, isClipped: boolean) {
   const bounds = isClipped ? ['input_max', 'input_min', 'output_max', 'output_min'] : [];
   const scalar: Row['convert'] = (tensor) => ({ ...tensor, shape: [1] });
@@ -297,13 +297,13 @@ function audioLayer(config: ConfigReader, width: number, heads: number): Row[] {
       [width, 1, taps],
       (tensor) => ({ ...tensor, shape: [taps, width] }),
     ),
-    // llama.cpp has these two names crossed.
+    // llama.cpp has these two names swapped.
     norm('lconv1d.pre_layer_norm', 'conv_norm', width),
     norm('lconv1d.conv_norm', 'norm_conv', width),
   ];
 }
 
-// The 12B has no layers for pictures and sound: it projects patches and samples.
+// The 12B has no vision or audio layers: it projects patches and samples.
 
 const noLayers = { feedForward: 0, layers: 0, heads: 0 };
 
@@ -331,10 +331,10 @@ function unifiedVision(config: ConfigReader, textWidth: number): Encoder {
   return { kind: 'vision', projector: 'gemma4uv', ...sizes, epsilon: epsilonOf(config), table };
 }
 
-// Each row is a piece of the source, and a lease names at most so many (peer.proto).
+// Each row is a piece of the source, and a lease names at most this many (peer.proto).
 const PIECES_MAX = 256;
 
-/** The checkpoint has the rows for x and y of a place side by side, llama.cpp a table for each. */
+/** The checkpoint interleaves the x and y rows of each position; llama.cpp has a table per axis. */
 function byAxis(tensor: ModelTensor): ModelTensor {
   const [width = 0, , places = 1] = tensor.shape;
   const order = Array.from({ length: 2 * places }, (_, row) =>
@@ -353,7 +353,7 @@ function unifiedAudio(config: ConfigReader, textWidth: number): Encoder {
   return { kind: 'audio', projector: 'gemma4ua', ...sizes, epsilon: epsilonOf(config), table };
 }
 
-/** The settings for pictures: the newer file wins, and has them in an object of their own. */
+/** The image settings: the newer file wins, and has them in an object of their own. */
 export function imageProcessor(older: JsonObject = {}, newer: JsonObject = {}): ConfigReader {
   const { image_processor: inner } = newer;
   const values = { ...older, ...newer, ...(isJsonObject(inner) && inner) };

@@ -167,7 +167,7 @@ describe('26B-A4B', () => {
   test('has its registers, its cuts and its cost', () => {
     expect(Object.fromEntries(layerOf(forward, 0).registers)).toEqual({
       ...{ normed: 2816, queries: 4096, keys: 2048, values: 2048, branch: 2816 },
-      ...{ gate: 2112, up: 2112, router: 128, routing: 16, moe: 2816 },
+      ...{ gate: 2112, up: 2112, router: 128, routing: 16, mixture: 2816 },
     });
     expect(forward.boundaries).toEqual(
       Array.from({ length: 31 }, () => [{ register: 'hidden', width: 2816 }]),

@@ -26,7 +26,7 @@ import type { Gemma4Config } from './gemma4-config.ts';
 const EMBEDDING = 'token_embd.weight';
 
 const HIDDEN: Register = 'hidden';
-/** What a norm makes of the hidden state, for the products after it. */
+/** The normalized hidden state, the input of the matmuls that follow. */
 const NORMED: Register = 'normed';
 /** What is added to the hidden state. */
 const BRANCH: Register = 'branch';
@@ -52,7 +52,7 @@ export function gemma4Forward(config: Gemma4Config, tensors: readonly ModelTenso
   };
 }
 
-/** The embedding, and of models with per-layer embeddings what every layer gets of them. */
+/** The embedding and, in models with per-layer embeddings, each layer's share of them. */
 function inputStageOf(c: Gemma4Config, weights: Weights): InputStage {
   const front = new LayerWriter(weights, '');
   const lookUp = (
@@ -127,7 +127,7 @@ function attention(layer: LayerWriter, c: Sizes, n: number): void {
   if (hasKeys) {
     layer.matmul(keys, NORMED, 'attn_k.weight');
     if (hasValues) layer.matmul(values, NORMED, 'attn_v.weight');
-    // Where there is no V, it is K as it was before its own norm and rotation.
+    // Where there is no V, it is K as it was before its own norm and RoPE.
     layer.norm(values, hasValues ? values : keys, { width, epsilon });
     layer.norm(keys, keys, { width, weight: 'attn_k_norm.weight', epsilon });
     layer.rope(keys, width, table);
@@ -230,7 +230,7 @@ function isSharedLater(c: Sizes, n: number): boolean {
   return (c.lastReader[n] ?? n) > n;
 }
 
-/** Only what other layers read has a name of its own among the state. */
+/** Only K and V that other layers read get their own name in the activations. */
 function keysOf(c: Sizes, n: number): Register {
   const source = c.source[n] ?? n;
   return isSharedLater(c, source) ? `keys.${source}` : 'keys';
@@ -245,7 +245,7 @@ function keyWidth(c: Sizes, n: number): number {
   return (c.kvHeads[n] ?? 0) * (c.sliding[n] ? c.headDimSliding : c.headDimFull);
 }
 
-/** What layers from n on read of those before n; every cut is allowed. */
+/** What layers from n on read of those before n; every boundary is allowed. */
 function crossing(c: Sizes, n: number): ActivationRegister[] {
   const state: ActivationRegister[] = [{ register: HIDDEN, width: c.hidden }];
   for (let source = 0; source < n; source++) {

@@ -1,6 +1,6 @@
 /**
- * Gemma 4: names, shapes and metadata of its three builds: mixture of experts (26B-A4B), dense
- * (31B, 12B) and per-layer embeddings with shared keys and values (E2B, E4B).
+ * Gemma 4: names, shapes and metadata of its three variants: MoE (26B-A4B), dense (31B, 12B) and per-layer
+ * embeddings with shared keys and values (E2B, E4B).
  *
  *   Checkpoint ──▶ readGemma4Config ──▶ tensorTable + parameters + vocabulary ──▶ Model
  *
@@ -53,7 +53,7 @@ export const gemma4: ModelFamily = {
   },
 };
 
-/** What divides the angle of a pair that full attention does not rotate: it leaves an angle of 0. */
+/** The frequency divisor for pairs that full attention does not rotate: it makes the angle 0. */
 const NO_ROPE = 1e30;
 
 function describe(checkpoint: Checkpoint): Described {
@@ -227,8 +227,8 @@ export const tensorTable: readonly Row[] = [
 ];
 
 /**
- * What the angles of full attention are divided by, one number per pair of dimensions: 1 for the
- * share that turns, then NO_ROPE. Loaders refuse a file without it.
+ * The RoPE frequency divisors of full attention, one number per pair of dimensions: 1 for the rotated part,
+ * then NO_ROPE. Loaders reject a file without it.
  */
 export function ropeFactors({ headDimFull, rotatedFraction }: Gemma4Config): ModelTensor {
   const pairs = headDimFull / 2;
@@ -270,7 +270,7 @@ export function parameters(config: Gemma4Config, architecture: string): KeyValue
     ]),
     u32(key('attention.key_length'), config.headDimFull),
     u32(key('attention.value_length'), config.headDimFull),
-    // Readers take 30 where the key is missing, so a model without a cap must say 0.
+    // llama.cpp assumes 30 if the key is missing, so a model without a cap must say 0.
     f32(key('final_logit_softcapping'), config.softcap),
     u32(key('attention.sliding_window'), config.window),
     u32(key('attention.shared_kv_layers'), config.sharedLayers),
@@ -279,7 +279,7 @@ export function parameters(config: Gemma4Config, architecture: string): KeyValue
     u32(key('attention.key_length_swa'), config.headDimSliding),
     u32(key('attention.value_length_swa'), config.headDimSliding),
     ...ofExperts(({ width }) => [u32(key('expert_feed_forward_length'), width)]),
-    // The whole head: which part of it turns is said by rope_freqs.weight.
+    // The whole head: rope_freqs.weight determines which part is rotated.
     u32(key('rope.dimension_count'), config.headDimFull),
     u32(key('rope.dimension_count_swa'), config.headDimSliding),
   ];
@@ -299,7 +299,7 @@ export const tokenizerKind: TokenizerKind = {
   ]),
 };
 
-// Gemma 4 facts: the values of gemma4-config.ts, as a GGUF has them.
+// Reads the values of gemma4-config.ts from a GGUF.
 
 function gemma4ConfigOf(facts: GgufFacts, architecture: string): JsonObject {
   const layers = facts.number('block_count');

@@ -1,7 +1,7 @@
 /**
  * gpt-oss: 20b, 120b, and their fine-tunes.
  *
- * Heads have sinks, even layers a window, and every product a bias. The experts are published in MXFP4;
+ * Heads have sinks, even layers a window, and every matmul a bias. The experts are published in MXFP4;
  * transformers saves them after training as transposed matrices. In both forms the rows of gate and up
  * alternate.
  */
@@ -72,7 +72,7 @@ function read({ config }: Checkpoint): GptOssConfig {
     ...config,
     norm_topk_prob: true,
     moe_intermediate_size: config['intermediate_size'] ?? null,
-    // Readers want an output matrix in any case.
+    // llama.cpp always needs an output matrix.
     tie_word_embeddings: false,
   };
   const common = readDecoderConfig(values, { headDim: 64, hasExperts: true });
@@ -112,7 +112,7 @@ function match(c: GptOssConfig, checkpoint: Checkpoint): Matched {
   return { tensors: checkpoint.isGguf ? tensors : tensors.flatMap(gateAndUp), leftOut };
 }
 
-/** The matrices of one product of all experts, in the form that the checkpoint has, and their biases. */
+/** One projection of all experts, in the form that the checkpoint has, and their biases. */
 function expertRows(
   { isGguf, unusable }: Checkpoint,
   part: string,
@@ -154,7 +154,7 @@ function expertRows(
   return [{ ...weight, source, shape: () => [experts, columns, rows], convert }, biases];
 }
 
-/** Makes two tensors of one that has both. */
+/** Splits a fused tensor into gate and up. */
 function gateAndUp(tensor: ModelTensor): ModelTensor[] {
   if (!tensor.name.includes('gate_up')) return [tensor];
   const isBias = tensor.name.endsWith('.bias');

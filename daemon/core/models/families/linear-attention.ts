@@ -1,18 +1,18 @@
 /**
- * Linear attention: what most layers of Qwen3.5 have in place of attention, kernels/DET-1.md §13.
+ * The linear attention (gated delta rule) of most Qwen3.5 layers, kernels/DET-1.md §13.
  *
- *   products ──▶ convolution ──▶ q, k, v ──▶ gated delta recurrence ──▶ norm, gate ──▶ product
+ *   matmuls ──▶ convolution ──▶ q, k, v ──▶ gated delta recurrence ──▶ norm, gate ──▶ matmul
  */
 
 import type { LayerWriter } from '../forward/layer-writer.ts';
 import type { Register } from '../forward.ts';
 
 export interface LinearHeads {
-  /** Of values. */
+  /** Value heads. */
   readonly heads: number;
-  /** Of queries and keys. */
+  /** Query and key heads. */
   readonly keyHeads: number;
-  /** Numbers a head. */
+  /** Numbers per head. */
   readonly width: number;
 }
 
@@ -32,12 +32,12 @@ export function linearAttention(layer: LayerWriter, options: LinearOptions): voi
     from,
     inputs.map((name) => `${name}.weight`),
   );
-  // Each register is called as its tensor.
+  // Each register is named after its tensor.
   for (const name of inputs) layer.matmul(name, from, `${name}.weight`);
 
   layer.convolve('attn_qkv', 'ssm_conv1d.weight');
   layer.split('attn_qkv', { queries: keys, keys, values });
-  // Heads of length 1, and those of the queries of 1 / √width.
+  // Normalizes heads to length 1, and query heads to 1 / √width.
   for (const [register, divisor] of Object.entries({ queries: width, keys: Math.sqrt(width) })) {
     layer.norm(register, register, { width, epsilon: Math.fround(epsilon) / width });
     layer.scale(register, 1 / divisor);

@@ -1,4 +1,4 @@
-/** Llama: Llama 2 and 3, Mistral 7B to Nemo, SmolLM2 and the many models that are trained in their form. */
+/** Llama: Llama 2 and 3, Mistral 7B to Nemo, SmolLM2 and the many models with the same architecture. */
 
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../../checkpoint/config.ts';

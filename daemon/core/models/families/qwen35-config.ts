@@ -1,5 +1,5 @@
 /**
- * Qwen3.5 config: the values beyond those of decoder-config.ts, from config.json to a GGUF and back.
+ * Reads and writes the Qwen3.5 values that decoder-config.ts does not cover.
  *
  *   Checkpoint ──▶ readQwen35 ──▶ Qwen35Config ──▶ qwen35Parameters ──▶ keys ──▶ qwen35ConfigOf
  */
@@ -28,7 +28,7 @@ import { holderOf } from './rope-config.ts';
 // pieces of a lease.
 const KEY_HEADS_MAX = 48;
 const VALUE_HEADS_MAX = 128;
-// Those of the kernels; published are 128 and 4.
+// The limits of the kernels; published models use 128 and 4.
 const LINEAR_WIDTH_MAX = 256;
 const TAPS_MAX = 8;
 
@@ -44,9 +44,9 @@ export interface Qwen35Config extends DecoderConfig {
   readonly isLinear: readonly boolean[];
   readonly linear: LinearHeads;
   readonly taps: number;
-  /** Pairs that rotate by time, height and width; for text these are one position. */
+  /** The M-RoPE sections for time, height and width; for text all three are the same position. */
   readonly sections: readonly number[];
-  /** The width of the expert that every token passes, where there are experts. */
+  /** The width of the shared expert, where there are experts. */
   readonly shared: number | undefined;
   /** Why the checkpoint's MTP layer is left out, if it is. */
   readonly mtpProblem?: string;
@@ -139,7 +139,7 @@ export function qwen35Parameters(architecture: string, c: Qwen35Config): KeyValu
     u32(key('ssm.time_step_rank'), heads),
     u32(key('ssm.inner_size'), heads * width),
     bools(key('attention.recurrent_layers'), c.isLinear),
-    // Whatever the layers are, as that converter writes it: readers take the list.
+    // Written regardless of the layers, as that converter does: llama.cpp uses the list.
     u32(key('full_attention_interval'), USUAL_INTERVAL),
     u32(key('rope.dimension_count'), c.rope.width ?? c.headDim),
   ];

@@ -1,5 +1,5 @@
 /**
- * Qwen3.5 tensors: their names and shapes, and what a conversion changes of them.
+ * Qwen3.5's tensor names and shapes, and what conversion changes in them.
  *
  *   Qwen35Config + Checkpoint ──▶ matchQwen35 ──▶ ModelTensor[]
  *
@@ -68,7 +68,7 @@ export function matchQwen35(c: Qwen35Config, checkpoint: Checkpoint): Matched {
   return matchTensors(expected, withExpertsApart(checkpoint), leaveOut);
 }
 
-/** A checkpoint stores the weights of these norms less one. */
+/** A checkpoint stores the weights of these norms minus one. */
 function plusOne(row: Row): Row {
   if (!/(?<!ssm_)norm\.weight$/.test(row.name)) return row;
   return { ...row, convert: (tensor) => withForm(tensor, { change: 'plus-one' }) };

@@ -1,8 +1,8 @@
 /**
  * Qwen3.5, 3.6 and 3.8, dense and with experts; the text part.
  *
- * Most layers have linear attention (linear-attention.ts); in the others a part of each head rotates, and a
- * gate follows. Read next: qwen35-config.ts, qwen35-tensors.ts.
+ * Most layers have linear attention (linear-attention.ts); in the others RoPE applies to part of each head, and
+ * a gate follows. Read next: qwen35-config.ts, qwen35-tensors.ts.
  */
 
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
@@ -36,7 +36,7 @@ function familyOf(architecture: string, stem: string, hasExperts: boolean): Mode
   });
 }
 
-/** Without the MTP layer if the tensors do not match with it. A fault elsewhere comes again in `match`. */
+/** Without the MTP layer if the tensors do not match with it. A fault elsewhere is raised again in `match`. */
 function read(checkpoint: Checkpoint, hasExperts: boolean): Qwen35Config {
   const config = readQwen35(checkpoint, hasExperts);
   try {

@@ -1,10 +1,10 @@
 /**
- * Rope: how far positions turn the heads of a model, as its config.json says it.
+ * Reads a model's RoPE settings from config.json.
  *
  *   rope_parameters, or rope_theta with rope_scaling ──▶ readRope ──▶ Rope
  *
- * transformers 5 saves the first, transformers 4 the second. Who stretches a model by hand adds rope_scaling
- * to either, so that counts first. Read next: rope-angles.ts, which makes cosines and sines of it.
+ * transformers 5 saves the first, transformers 4 the second. People extend the context by adding rope_scaling
+ * to either, so it takes precedence. Read next: rope-angles.ts, which computes the cosines and sines.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
@@ -15,12 +15,12 @@ import type { Growth } from '../forward.ts';
 import { quoted } from '../quoted.ts';
 
 export interface Rope {
-  /** Set if only the first numbers of a head rotate. */
+  /** Set for partial RoPE: how many leading dimensions of a head are rotated. */
   readonly width?: number;
   readonly base: number;
   /** What the angle of each pair is divided by; undefined is 1. */
   readonly factors?: Float32Array;
-  /** What a reader computes them from; without it they stand in the GGUF themselves. */
+  /** The parameters from which llama.cpp computes them; if absent, the GGUF stores the factors. */
   readonly scaling?: Linear | Yarn;
   /** What rotated heads are multiplied by; undefined is 1. */
   readonly magnitude?: number;
@@ -36,25 +36,25 @@ interface Linear {
 interface Yarn {
   readonly type: 'yarn';
   readonly factor: number;
-  /** Those that the model was trained on first. */
+  /** The original context length. */
   readonly positions: number;
   readonly betaFast: number;
   readonly betaSlow: number;
   readonly logMultiplier?: number;
-  /** Whether the ends of the blended pairs are whole numbers. */
+  /** Whether the ends of the blended pairs are integers. */
   readonly rounds: boolean;
 }
 
-/** The kind of rotation of a GGUF that has the factors themselves. */
+/** The RoPE type of a GGUF that stores the factors themselves. */
 export const STORED = 'stored';
 
 const BASE = { min: 2, max: 1e12 };
 const FACTOR = { min: 1, max: 1e6 };
-/** Of one angle; where a pair does not turn it is a very large one. */
+/** The range of a frequency divisor; it is very large for a pair that is not rotated. */
 const DIVISOR = { min: 1, max: 1e38 };
 const POSITIONS = { min: 1, max: 2 ** 30 };
 
-/** The objects that say how a model rotates; the first with a value counts. */
+/** The objects with RoPE settings; the first that has a value wins. */
 function partsOf(config: ConfigReader): readonly ConfigReader[] {
   return ['rope_scaling', 'rope_parameters']
     .filter((key) => config.has(key))
@@ -68,14 +68,14 @@ function typeOf(part: ConfigReader | undefined): string {
   return part?.string('rope_type', { default: type }) ?? type;
 }
 
-/** The object that has a value of rotation, else config.json itself. */
+/** The object that has a RoPE setting, else config.json itself. */
 export function holderOf(config: ConfigReader, key: string): ConfigReader {
   return partsOf(config).find((part) => part.has(key)) ?? config;
 }
 
 /**
- * @param usualShare of a head that rotates, in a family whose readers can rotate a part
- * @throws FaultError QD-2307 for a kind that no GGUF of such a model can say
+ * @param usualShare the rotated fraction of a head, in a family for which llama.cpp supports partial RoPE
+ * @throws FaultError QD-2307 for a kind that no GGUF of such a model can express
  */
 export function readRope(config: ConfigReader, headDim: number, usualShare?: number): Rope {
   const key = 'partial_rotary_factor';
@@ -91,14 +91,14 @@ export function readRope(config: ConfigReader, headDim: number, usualShare?: num
 
 function readAngles(config: ConfigReader, width: number): Rope {
   const parts = partsOf(config);
-  // As a GGUF has it: what is measured from either must be the same.
+  // As a GGUF has it: both must give the same imatrix.
   const base = Math.fround(
     holderOf(config, 'rope_theta').number('rope_theta', { ...BASE, default: 10_000 }),
   );
   const [scaling] = parts;
   const type = typeOf(scaling);
   if (scaling === undefined || type === 'default') return { base };
-  // Without a word about it, these are the positions that the model has now.
+  // If not stated, this is the model's current context length.
   const positions = (): number =>
     (scaling.has(ORIGINAL) ? scaling : config).integer(
       scaling.has(ORIGINAL) ? ORIGINAL : 'max_position_embeddings',
@@ -145,10 +145,10 @@ const used: ReadonlyMap<string, readonly string[]> = new Map([
   ],
 ]);
 
-// Words of other model classes, outside of the object.
+// Keys that other model classes put outside of the object.
 const beside = /^(?:rope_(?!theta$|scaling$|parameters$)|rotary|original_max_position)/;
 
-/** What to tell the user about values of rotation that do not count, or that readers of a GGUF ignore. */
+/** Notices about RoPE settings that quantd or llama.cpp ignores. */
 export function ropeNotices(config: ConfigReader): readonly string[] {
   const parts = partsOf(config);
   const [scaling, other] = parts;
@@ -156,8 +156,8 @@ export function ropeNotices(config: ConfigReader): readonly string[] {
   const known = [...everywhere, ...(used.get(type) ?? [])];
   // Gemma has an object for each kind of layer.
   const isFlat = scaling?.has('full_attention') !== true;
-  // Of text alone all three parts of such positions are the same.
-  const strange = (isFlat ? (scaling?.keys() ?? []) : [])
+  // For text, all three parts of an M-RoPE position are the same.
+  const unknown = (isFlat ? (scaling?.keys() ?? []) : [])
     .filter((key) => !known.includes(key) && !key.startsWith('mrope'))
     .filter((key) => scaling?.has(key));
   const { rope_theta: base } = config.values;
@@ -166,7 +166,7 @@ export function ropeNotices(config: ConfigReader): readonly string[] {
     .keys()
     .filter((key) => beside.test(key) || (key === 'rope_theta' && !(isFlat && isSame)))
     .filter((key) => config.has(key) && config.values[key] !== false);
-  const ignored = [...strange, ...around].map(quoted).join(', ');
+  const ignored = [...unknown, ...around].map(quoted).join(', ');
   return [
     ...(other !== undefined && typeOf(other) !== type
       ? [
@@ -189,11 +189,11 @@ function linear(scaling: ConfigReader, width: number): Omit<Rope, 'base'> {
 interface Trained {
   readonly base: number;
   readonly width: number;
-  /** Those that the model was trained on first. */
+  /** The original context length. */
   readonly positions: number;
 }
 
-/** Pairs that turn fast stay, slow ones are stretched by the factor, those between are blended. */
+/** High frequencies are kept, low ones are scaled by the factor, those between are blended. */
 function yarn(scaling: ConfigReader, { base, width, positions }: Trained): Omit<Rope, 'base'> {
   const factor = Math.fround(scaling.number('factor', FACTOR));
   const betaFast = scaling.number('beta_fast', { min: 1e-3, max: 1e6, default: 32 });
@@ -202,7 +202,7 @@ function yarn(scaling: ConfigReader, { base, width, positions }: Trained): Omit<
   const rate = Math.fround(
     scaling.number('llama_4_scaling_beta', { min: 0, max: 100, default: 0 }),
   );
-  // The pair that turns so often over all these positions.
+  // The pair that completes this many rotations over the context.
   const pairAt = (turns: number): number =>
     (width * ln(positions / (2 * Math.PI * turns))) / (2 * ln(base));
   const first = Math.max(0, Math.floor(pairAt(betaFast)));
@@ -230,18 +230,18 @@ function yarn(scaling: ConfigReader, { base, width, positions }: Trained): Omit<
   };
 }
 
-/** transformers takes these two into account, readers of a GGUF do not. */
+/** transformers takes these two into account, llama.cpp does not. */
 function checkMagnitude(scaling: ConfigReader, magnitude: number): void {
-  const isSaid =
+  const isExpressible =
     scaling.number('mscale', { default: 1 }) === 1 &&
     Math.abs(scaling.number('attention_factor', { default: magnitude }) - magnitude) < 1e-3;
-  if (isSaid) return;
+  if (isExpressible) return;
   refuse(scaling, 'mscale', 'llama.cpp supports only the default mscale and attention_factor');
 }
 
 /**
- * Long waves are stretched by the factor, short ones stay, those between are blended. Each step is
- * rounded to binary32, as where the published GGUFs were made.
+ * Long wavelengths are scaled by the factor, short ones stay, those between are blended. Each step is rounded
+ * to binary32, as where the published GGUFs were made.
  */
 function llama3Factors(scaling: ConfigReader, { base, width, positions }: Trained): Float32Array {
   const { fround } = Math;

@@ -1,4 +1,4 @@
-/** SmolLM3: a Llama in which every fourth layer does not rotate. */
+/** SmolLM3: a Llama in which every fourth layer skips RoPE. */
 
 import { u32 } from '../key-values.ts';
 import { decoderFamily } from './decoder-family.ts';

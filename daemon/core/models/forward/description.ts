@@ -1,5 +1,5 @@
 /**
- * Description: everything about a checkpoint that a machine needs to run its layers, as bytes.
+ * Serializes everything that a machine needs to know about a checkpoint to run its layers.
  *
  *   config.json + headers of the tensor files ──▶ encodeDescription ──▶ bytes ──▶ decodeDescription
  *
@@ -20,7 +20,7 @@ import type { HeadOptions } from './measured-model.ts';
 interface DescribedFile extends SourceFile {
   /** SHA-256 of the whole file, lower-case hex. */
   readonly digest: string;
-  /** The text between its first 8 bytes and its tensors; for a GGUF the tensors themselves. */
+  /** The safetensors header; for a GGUF, the list of tensors. */
   readonly header: Uint8Array | readonly UnusableTensor[];
 }
 
@@ -104,7 +104,7 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
   };
 }
 
-// Of a search for a mix; far more than it has.
+// Far more than a search for a mix uses.
 const PROBES_MAX = 256;
 
 function readProbes(value: unknown): string[][] {

@@ -1,10 +1,10 @@
 /**
- * Layer writer: writes one layer's list of operations and keeps its registers, weights and sums.
+ * Builds one layer's list of operations, and tracks its registers, weights and sums.
  *
  *   a family's calls, in order ──▶ LayerWriter ──▶ Layer  (read next: forward.ts, gemma4-forward.ts)
  *
- * Widths follow from the weights' shapes and are compared on the way, so that a list that is
- * written at all fits together.
+ * Widths follow from the weights' shapes and are checked as the list is built, so a finished list is
+ * consistent.
  */
 
 import { assert } from '../../../util/assert.ts';
@@ -50,10 +50,10 @@ export function weightsOf(tensors: readonly ModelTensor[]): Weights {
   return weights;
 }
 
-/** A norm without a weight only divides by the size. */
+/** A norm without a weight only divides by the RMS. */
 interface NormOptions {
   readonly epsilon: number;
-  /** All of the register unless told. */
+  /** The whole register by default. */
   readonly width?: number;
   readonly weight?: TensorName;
 }
@@ -63,12 +63,12 @@ interface AttentionOptions {
   readonly queries: Register;
   readonly keys: Register;
   readonly values: Register;
-  /** Numbers a head. */
+  /** Numbers per head. */
   readonly width: number;
-  /** 0 is none. */
+  /** 0 means none. */
   readonly window: number;
   readonly scale: number;
-  /** Counts where the model has such a tensor. */
+  /** Used if the model has this tensor. */
   readonly sinks?: TensorName;
 }
 
@@ -78,7 +78,7 @@ interface ExpertsOptions {
   readonly routing: Register;
   readonly used: number;
   readonly down: TensorName;
-  /** These count where the model has such tensors. */
+  /** These are used if the model has the tensors. */
   readonly gateBias?: TensorName;
   readonly upBias?: TensorName;
   readonly downBias?: TensorName;
@@ -108,7 +108,7 @@ export class LayerWriter {
   readonly #inputs: ActivationRegister[] = [];
   #multiplications = 0;
 
-  /** @param prefix stands before every tensor name that a method is given, such as `blk.3.` */
+  /** @param prefix is prepended to every tensor name that a method is given, such as `blk.3.` */
   constructor(weights: ReadonlyMap<TensorName, Weight>, prefix: string) {
     this.#weights = weights;
     this.#prefix = prefix;
@@ -168,14 +168,14 @@ export class LayerWriter {
     this.#operations.push({ kind: 'bias', into, weight: weight.tensor });
   }
 
-  /** Also with a part of a fused tensor, whose product is computed once for all parts. */
+  /** Also accepts a part of a fused tensor, whose matmul is computed once for all parts. */
   matmul(into: Register, from: Register, name: TensorName): void {
     const fused = this.#holder(name);
     if (fused === name) {
       this.#matmul(into, from, name);
       return;
     }
-    // Its register is called as the tensor.
+    // Its register is named after the tensor.
     if (!this.#widths.has(fused)) {
       this.#matmul(fused, from, fused);
       const bias = fused.replace(/weight$/, 'bias');
@@ -206,7 +206,7 @@ export class LayerWriter {
     this.#holds(into, rows);
     this.#multiplications += columns * rows;
     this.#operations.push({ kind: 'product', into, from, weight: weight.tensor });
-    // The scale of a router, which is kept in F32, is one of its input.
+    // The scale of a router, which is kept in F32, applies to its input.
     const scale = scaleName(name);
     if (!weight.isKeptF32 && scale !== name && this.has(scale)) this.multiply(into, scale);
   }
@@ -214,7 +214,7 @@ export class LayerWriter {
   /** Says that `from` is about to be multiplied by these tensors. */
   collect(from: Register, matrices: readonly TensorName[]): void {
     const names = this.#holders(matrices);
-    // The order of the weights is a part of what names earlier sums.
+    // The order of the weights is hashed into the ids of stored sums.
     for (const name of names) this.#weight(name);
     const statistic = this.#statistic(names);
     assert(this.#width(from) === this.#statistics.at(-1)?.columns, `${names} do not fit ${from}`);
@@ -284,7 +284,7 @@ export class LayerWriter {
     this.#operations.push({ kind: 'route', into, logits, used, scales: weight });
   }
 
-  /** Products of the chosen experts, with what they collect. */
+  /** The matmuls of the selected experts, with what they collect. */
   experts(options: ExpertsOptions): void {
     const { into, from, used } = options;
     const names = this.#holders(['ffn_gate_exps.weight', 'ffn_up_exps.weight']);

@@ -1,10 +1,10 @@
 /**
- * Measured model: the layers that a measurement runs, with what is summed in each.
+ * Selects the layers that a measurement runs, and what is accumulated in each.
  *
  *   Forward + what is asked of the head ──▶ measuredModel ──▶ MeasuredModel
  *
- * The head is one more layer where perplexity or the statistic of the output matrix is wanted, and
- * is left out where neither is: its product is the largest of all.
+ * The head is one more layer where perplexity or the statistic of the output matrix is wanted, and is left out
+ * where neither is: its matmul is the largest of all.
  */
 
 import type { CalibrationRequest } from '../../../../proto/requests/requests.ts';
@@ -25,9 +25,9 @@ export interface MeasuredModel {
   readonly layers: readonly Layer[];
   /** What the sums of each layer hold; of the head with its losses last. */
   readonly statistics: readonly (readonly Statistic[])[];
-  /** As Forward.cuts, for `layers`; nothing crosses the last. */
+  /** As Forward.boundaries, for `layers`; nothing crosses the last. */
   readonly boundaries: readonly (readonly ActivationRegister[] | undefined)[];
-  /** Tokens a chunk. */
+  /** Tokens per chunk. */
   readonly positions: number;
   /** The layer that leaves losses, and in which register. */
   readonly loss?: { readonly layer: number; readonly register: Register };
@@ -37,7 +37,7 @@ export interface MeasuredModel {
   readonly probes?: readonly (readonly TensorName[])[];
 }
 
-/** A token counts if half a chunk stands before it and one token behind it, as in llama-perplexity. */
+/** A token counts if half a chunk precedes it and one token follows it, as in llama-perplexity. */
 export function countedOf(positions: number): { readonly first: number; readonly tokens: number } {
   const first = Math.floor(positions / 2);
   return { first, tokens: positions - 1 - first };
@@ -49,9 +49,9 @@ export interface HeadOptions {
   readonly output: boolean;
   /** That statistic of tied embeddings, under the name of the output matrix, which no ordinary type looks for. */
   readonly tied?: true;
-  /** Moments of the inputs of the head, and of every layer. */
+  /** Gram matrices of the inputs of the head, and of every layer. */
   readonly moments?: true;
-  /** Sums with signs beside those of squares, in every layer. */
+  /** Signed sums as well as sums of squares, in every layer. */
   readonly signed?: true;
 }
 
@@ -70,7 +70,7 @@ export function headOptionsOf(
   return { perplexity: ppl, output: processOutput, tied, moments, signed: signed || undefined };
 }
 
-/** Σ loss and Σ loss² over the tokens that count: no entry of an importance matrix. */
+/** Σ loss and Σ loss² over the tokens that count; not an entry of the importance matrix. */
 export const lossStatistic: Statistic = { names: [], matrices: 1, columns: 2 };
 
 export function measuredModel(
@@ -103,7 +103,7 @@ export function measuredModel(
   };
 }
 
-/** What comes from the tokens alone, each stage gets from where the tokens are. */
+/** Each stage gets token-derived inputs from the machine that has the tokens. */
 function withoutInputs(
   { front }: Forward,
   cut: readonly ActivationRegister[] | undefined,
@@ -111,10 +111,10 @@ function withoutInputs(
   return cut?.filter(({ register }) => register !== front.slices?.from);
 }
 
-/** The head without what nobody asks for; undefined where that is everything. */
+/** The head without unneeded operations; undefined if none is needed. */
 function headOf(head: Layer, { perplexity, output, tied }: HeadOptions): Layer | undefined {
   if (tied || (!output && head.statistics.some(({ moments }) => moments))) {
-    // Moments alone add no entry to the matrix, which is then the same with and without them.
+    // Gram matrices add no entry to the imatrix, which is then the same with and without them.
     const names = tied ? [outputTensor] : [];
     const statistics = head.statistics.map((each) => ({ ...each, names }));
     return headOf({ ...head, statistics }, { perplexity, output: true });

@@ -1,22 +1,23 @@
 /**
- * Registers: where the numbers of a layer's own registers lie while it runs.
+ * Allocates memory for a layer's local registers.
  *
- *   Layer ──▶ planRegisters ──▶ a place for each register, places used again when nothing reads them
+ *   Layer ──▶ planRegisters ──▶ an offset for each register, reused once nothing reads it
  *
- * A register is alive from the first operation that names it to the last. Two that are alive at the
- * same time have places of their own, at one operation too: none may write over what it still reads.
+ * A register is alive from the first operation that names it to the last. Two that are alive at the same time
+ * never overlap, even within one operation: none may write over what it still reads.
  */
 
 import { assert } from '../../../util/assert.ts';
 import type { Layer, Operation, Register } from '../forward.ts';
 
-// Numbers. With 64 bytes to a multiple of it, a register begins at a cache line for any number of tokens.
+// In values. A multiple of this is a multiple of 64 bytes, so a register starts on a cache line for any number
+// of tokens.
 const PLACE_WIDTH = 16;
 
 export interface RegisterPlan {
-  /** Numbers a token in front of each register's own: register r begins at `at × tokens`. */
+  /** Each register's offset in values per token: register r starts at `at × tokens`. */
   readonly places: ReadonlyMap<Register, number>;
-  /** Numbers a token of all of them together. */
+  /** Numbers per token of all of them together. */
   readonly width: number;
 }
 
@@ -28,7 +29,7 @@ interface Life {
   readonly last: number;
 }
 
-/** Places for `layer.registers`; one that no operation names has none. */
+/** Offsets for `layer.registers`; one that no operation names has none. */
 export function planRegisters(layer: Layer): RegisterPlan {
   const placed: { readonly life: Life; readonly at: number }[] = [];
   for (const life of livesOf(layer)) {

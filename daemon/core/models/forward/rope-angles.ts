@@ -1,12 +1,12 @@
 /**
- * Rotation: cosines and sines of positions, and the logarithm, the same bits on every machine.
+ * Computes RoPE cosines and sines, and logarithms, with the same bits on every machine.
  *
  *   RopeTable + positions ──▶ ropeAnglesOf ──▶ cosine, sine (binary32)
  *
- * The functions of a mathematics library differ in their last bits from one to the next, and these
- * numbers are part of a measurement that machines make together. So they are computed here from
- * +, −, ×, ÷ in binary64 alone, whose results IEEE 754 fixes. The steps below are the definition that
- * kernels/DET-1.md §7 and §11 speak of. Errors are within 2 units in the last place of binary64.
+ * Math libraries differ in their last bits, and these numbers are part of a measurement that machines make
+ * together. So they are computed here from +, −, ×, ÷ in binary64 alone, whose results IEEE 754 fixes. The
+ * steps below are the definition that kernels/DET-1.md §7 and §11 refer to. Errors are within 2 units in the
+ * last place of binary64.
  */
 
 import { assert } from '../../../util/assert.ts';
@@ -40,7 +40,7 @@ function sizeAt({ magnitude = 1, growth }: RopeTable, position: number): number 
   return magnitude * (1 + growth.rate * ln(1 + Math.floor(position / growth.positions)));
 }
 
-/** What a pair turns by from one position to the next: base^(−2i / width) / factor, in radians. */
+/** The angle of each pair per position: base^(−2i / width) / factor, in radians. */
 export function frequenciesOf({ width, base, factors }: RopeTable): Float64Array {
   const log = logOf(base);
   return Float64Array.from({ length: width / 2 }, (_, pair) => {
@@ -75,7 +75,7 @@ interface Sum {
   readonly low: number;
 }
 
-// The least number with all its bits.
+// The smallest normal number.
 const NORMAL_MIN = 2.2250738585072014e-308;
 // √2 is where the fraction that a logarithm is taken of is centred; these two are fixed to the bit.
 const { SQRT2, LOG2E: LN2_INVERSE } = Math;
@@ -87,7 +87,7 @@ const QUARTER_HIGH = 1.5707963267341256;
 const QUARTER_MIDDLE = 6.077100506303966e-11;
 const QUARTER_LOW = 2.0222662487959506e-21;
 const QUARTER_INVERSE = 0.6366197723675814;
-// 1.5 · 2^52: adding it rounds a number below 2^51 to the nearest whole one; taking it off leaves that.
+// 1.5 · 2^52: adding it rounds a number below 2^51 to the nearest integer, which subtracting it then yields.
 const ROUNDER = 6_755_399_441_055_744;
 // More quarter turns than this times 33 bits would not fit in binary64's 53.
 const QUARTERS_MAX = 524_288;
@@ -116,7 +116,7 @@ function negativePower(log: Sum, numerator: number, denominator: number): number
   return exp(-high, -(left + log.low * numerator) / denominator);
 }
 
-/** e^(high + low), for −700 < high < 700 and a `low` that is small beside it. */
+/** e^(high + low), for −700 < high < 700 and a `low` that is small in comparison. */
 function exp(high: number, low: number): number {
   const n = high * LN2_INVERSE + ROUNDER - ROUNDER;
   const first = high - n * LN2_HIGH;
@@ -129,7 +129,7 @@ function exp(high: number, low: number): number {
   return power;
 }
 
-/** Cosine and sine of an angle from 0 on, in radians. */
+/** Cosine and sine of a non-negative angle, in radians. */
 function turn(angle: number): { cos: number; sin: number } {
   const quarters = angle * QUARTER_INVERSE + ROUNDER - ROUNDER;
   assert(quarters < QUARTERS_MAX, `an angle of ${angle} is more than the parts of π / 2 allow`);
@@ -189,7 +189,7 @@ function split(a: number): Sum {
   return { high, low: a - high };
 }
 
-/** Σ series[k] · x^k, from the last term on. */
+/** Σ series[k] · x^k, by Horner's method. */
 function horner(series: readonly number[], x: number): number {
   let sum = 0;
   for (let k = series.length - 1; k >= 0; k--) sum = sum * x + (series[k] ?? 0);

@@ -1,9 +1,9 @@
 /**
- * With moments: a layer that also adds up x xᵀ of the inputs of its products, for refining.
+ * Extends a layer to also accumulate the Gram matrices x xᵀ of its matmul inputs, for refining.
  *
  *   Layer of any family ──▶ withGram ──▶ the same Layer, with more operations and sums
  *
- * Products that read the same numbers share their moments, and so do gate and up of all experts.
+ * Matmuls with the same input share a Gram matrix, and so do gate and up of all experts.
  */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../../proto/fault.ts';
@@ -12,10 +12,11 @@ import type { Layer, Operation, Register, Statistic } from '../forward.ts';
 
 // Of the smallest blocks that can be refined.
 const BLOCK_COLUMNS = 32;
-// As in kernels/refine/refine.h: wider inputs are cut, so that time and memory grow only with their width.
+// As in kernels/refine/refine.h: wider inputs are split, so that time and memory grow only with their width.
 const SPAN_MAX = 8192;
 const SPAN_STEP = 256;
-// Of a layer, 1.75 GiB: its sums are one file, and Node reads none of 2 GiB. Qwen3-235B has a third of it.
+// 1.75 GiB per layer: its sums are one file, and Node cannot read a file of 2 GiB. Qwen3-235B has a third of
+// it.
 const NUMBERS_MAX = 7 * 2 ** 26;
 
 const tooLarge = {
@@ -25,7 +26,7 @@ const tooLarge = {
   hint: 'remove --refine',
 } as const satisfies FaultKind;
 
-/** The widths of the runs of columns that have moments with each other. */
+/** The widths of the runs of columns that each get a Gram matrix. */
 export function spansOf(columns: number): number[] {
   const span = SPAN_STEP * Math.ceil(columns / Math.ceil(columns / SPAN_MAX) / SPAN_STEP);
   const length = Math.ceil(columns / span);
@@ -45,12 +46,12 @@ export function withGram(layer: Layer): Layer {
   const statistics = [...layer.statistics];
   const operations: Operation[] = [];
   let { multiplications } = layer;
-  /** The kind of the operation that has written each register last, and who has its moments. */
+  /** The kind of the operation that has written each register last, and which statistic has its Gram matrix. */
   const registers = new Map<Register, { kind?: Operation['kind']; statistic?: number }>();
-  /** Moments that wait for the hidden state that their product goes into. */
+  /** Gram matrices that wait for the hidden state that their matmul is added to. */
   const waiting: Extract<Operation, { kind: 'moments' }>[] = [];
 
-  /** Gives the tensors of a statistic moments, unless they stay as they are. */
+  /** Adds a Gram matrix for the tensors of a statistic, unless they stay unquantized. */
   const add = (own: number, { shared = own, matrices = 1, tokens = 1 }): boolean => {
     const [from, into] = [statistics[own], statistics[shared]];
     if (from === undefined || into === undefined || !isQuantized(layer, from)) return false;
@@ -63,7 +64,7 @@ export function withGram(layer: Layer): Layer {
     const { kind, statistic: shared } = registers.get(from) ?? {};
     if (!add(statistic, { shared })) return;
     registers.set(from, { kind, statistic });
-    // No norm has made these, so that a few tokens can be thousands of times as large as all others.
+    // These are not normalized, so a few tokens can be thousands of times as large as all others.
     if (kind === 'attention' || kind === 'gate') {
       waiting.push({ kind: 'moments', from, statistic, hidden });
     } else operations.push({ kind: 'moments', from, statistic });
@@ -93,7 +94,7 @@ export function withGram(layer: Layer): Layer {
   return { ...layer, operations, statistics, multiplications };
 }
 
-/** Routers stay in F32, and experts in MXFP4 were trained so. */
+/** Routers stay in F32, and experts in MXFP4 were trained that way. */
 function isQuantized({ weights }: Layer, { names, columns }: Statistic): boolean {
   const own = weights.filter(({ tensor }) => names.includes(tensor));
   return (

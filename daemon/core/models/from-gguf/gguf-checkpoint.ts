@@ -1,9 +1,9 @@
 /**
- * GGUF checkpoint: a GGUF of a known family as the checkpoint that it was made of, to be measured.
+ * Presents a GGUF of a known family as a checkpoint, so that it can be calibrated.
  *
  *   Model (gguf-model.ts) + rope_freqs.weight ──▶ ggufCheckpoint ──▶ Checkpoint ──▶ forwardOf
  *
- * The sums of either are the same, to the bit.
+ * Both give bit-identical sums.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
@@ -22,14 +22,14 @@ import { modelFaults } from '../faults.ts';
 import { GgufFacts } from '../gguf-facts.ts';
 import { ggufModelFaults } from '../gguf-faults.ts';
 
-/** What follows from the config where there is a checkpoint. */
+/** With a checkpoint, this tensor is derived from the config. */
 export const ROPE_FACTORS = 'rope_freqs.weight';
 
-/** Why a GGUF cannot be measured; undefined where it can. */
+/** Why a GGUF cannot be measured; undefined if it can. */
 export function whyNotMeasured({ shape: { architecture }, tensors }: Model): string | undefined {
   if (familyNamed(architecture) === undefined) return `unsupported architecture ${architecture}`;
   const packed = tensors.flatMap(storedTensor).find(
-    // gpt-oss has no better numbers than these.
+    // gpt-oss is not published in higher precision.
     ({ name, dtype }) => !isSourceDtype(dtype) && !(dtype === 'MXFP4' && isOfExperts(name)),
   );
   return packed && `${packed.name} is ${packed.dtype}`;
@@ -61,7 +61,7 @@ export function ggufCheckpoint(
   };
 }
 
-/** Refuses intact files that the forward pass cannot run, so that they are not called damaged. */
+/** Rejects intact files that the forward pass cannot run, so that they are not called damaged. */
 function checkForm({ tensors }: Model): void {
   const names = tensors.map(({ name }) => name);
   const ofOllama = names.find((name) => /^(?:v|a|mm)\.|\.ssm_dt$/.test(name));

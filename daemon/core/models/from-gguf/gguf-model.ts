@@ -1,10 +1,10 @@
 /**
- * GGUF model: a GGUF of any architecture as the source of other GGUFs.
+ * Describes a GGUF of any architecture as a source model.
  *
  *   headers of all its files ──▶ describeGguf ──▶ Model  (read next: plan/outputs.ts)
  *
- * Nothing is converted: every key and tensor comes through under its own name, and what the recipe
- * asks about the model stands in the keys `<architecture>.*`. Format: docs/formats/gguf.md.
+ * Nothing is converted: every key and tensor comes through under its own name, and what the recipe asks about
+ * the model is in the keys `<architecture>.*`. Format: docs/formats/gguf.md.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
@@ -20,7 +20,7 @@ import { fileStemOf } from '../metadata/model-name.ts';
 
 /**
  * The model in the files of one GGUF, which is whole or split; they may come in any order.
- * @throws FaultError QD-3120 when they are not all the parts of one, QD-33xx when it is no model
+ * @throws FaultError QD-3120 when they are not all the parts of one, QD-33xx when it is not a model
  */
 export function describeGguf(files: readonly GgufPart[]): Model {
   const parts = inOrder(files);
@@ -53,7 +53,7 @@ function inOrder(files: readonly GgufPart[]): readonly GgufPart[] {
   return [...files].sort((a, b) => (a.gguf.split?.part ?? 0) - (b.gguf.split?.part ?? 0));
 }
 
-// What every output says of itself: its parts, its ftype and the version of its blocks.
+// Keys that every output sets itself: its parts, its ftype and the version of its blocks.
 const ownKeys: readonly string[] = [
   'split.no',
   'split.count',
@@ -72,8 +72,8 @@ function metadataOf({ gguf }: GgufPart): KeyValue[] {
 }
 
 /**
- * Whether this is an alignment below the format's own. llama.cpp cannot map a file that has it, so
- * an output goes without the key and has the usual one; a wider one is kept and kept to.
+ * Whether this is an alignment below the format's own. llama.cpp cannot map a file that has it, so an output
+ * goes without the key and has the usual one; a wider one is kept and honoured.
  */
 function isTooNarrow(key: string, value: MetadataValue): boolean {
   return key === 'general.alignment' && Number(value.value) < ALIGNMENT_DEFAULT;
@@ -85,7 +85,7 @@ const FACT_MAX = 2 ** 20;
 function shapeOf({ file, gguf }: GgufPart, tensors: readonly ModelTensor[]): ModelShape {
   const values = byKey(gguf.metadata);
   const architecture = values.get('general.architecture');
-  // The reader has seen to it that whatever is not an importance matrix names its architecture.
+  // The reader guarantees that every GGUF except an imatrix names its architecture.
   if (architecture?.type !== 'string') throw new FaultError(ggufModelFaults.noModel, { file });
   const fact = (name: string): number | undefined =>
     factOf(file, `${architecture.value}.${name}`, values);
@@ -99,7 +99,7 @@ function shapeOf({ file, gguf }: GgufPart, tensors: readonly ModelTensor[]): Mod
   };
 }
 
-/** A count, or that of layer 0 where each layer has its own; undefined where there is no key. */
+/** A count, or that of layer 0 where each layer has its own; undefined if there is no key. */
 function factOf(
   file: string,
   key: string,
@@ -128,8 +128,8 @@ function partOf(architecture: string): string | undefined {
 }
 
 /**
- * What the outputs' names begin with: as asked for, else `general.name`, else the architecture.
- * Never the file's own name, which says nothing that can be relied on.
+ * The prefix of the output names: as asked for, else `general.name`, else the architecture. Never the file's
+ * own name, which is unreliable.
  */
 export function fileStem({ general, shape }: Model): string {
   const stated = general.find(({ key }) => key === 'general.name')?.value;

@@ -1,5 +1,5 @@
 /**
- * GGUF source: what may become of tensors that are what they are already.
+ * Decides which tensors of a GGUF source are copied, and which may be requantized.
  *
  *   assignments + stored types ──▶ leavePackedExperts ──▶ checkSources ──▶ those that change something
  */
@@ -11,21 +11,21 @@ import type { RecipeTensor, TypeAssignment } from '../categories.ts';
 import { isOfExperts } from '../categories.ts';
 import { ggufModelFaults } from '../gguf-faults.ts';
 
-// Integers are no weights, doubles stand in no model, and Q8_1 and Q8_K are what activations become
-// inside a matrix product: no file has a reason to hold them.
+// Integers are not weights, no model uses doubles, and Q8_1 and Q8_K are what activations become inside a
+// matmul: no file has a reason to hold them.
 const unreadable: readonly BlockTypeName[] = ['I8', 'I16', 'I32', 'I64', 'F64', 'Q8_1', 'Q8_K'];
 
-/** Whether quantd can make numbers of the elements of this type. */
+/** Whether quantd can dequantize this type. */
 export function isReadable(type: BlockTypeName): boolean {
   return !unreadable.includes(type);
 }
 
 /**
- * Experts that are MXFP4 already stay so, whatever the type of the output: that is how models such as
- * gpt-oss are trained and published, and there are no better numbers to begin with. A type that was
- * asked for by name is left as it is.
+ * Experts that are MXFP4 already stay so, whatever the type of the output: that is how models such as gpt-oss
+ * are trained and published, and there are no higher-precision weights. A type that was asked for by name is
+ * left as it is.
  * @param tensors in the order of the assignments
- * @returns `kept`: what the user should know of it
+ * @returns `kept`: what the user should know about it
  */
 export function leavePackedExperts(
   assignments: readonly TypeAssignment[],
@@ -43,8 +43,8 @@ export function leavePackedExperts(
     count++;
     return { type: 'MXFP4', reason: 'kept' };
   });
-  const told = `${count} expert tensors are already MXFP4 and are kept; use --allow-requantize to change them`;
-  return { assignments: left, kept: count === 0 ? [] : [told] };
+  const notice = `${count} expert tensors are already MXFP4 and are kept; use --allow-requantize to change them`;
+  return { assignments: left, kept: count === 0 ? [] : [notice] };
 }
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Prune: a model without some of its layers.
+ * Removes layers from a model.
  *
  *   Model + layers to drop ──▶ pruneLayers ──▶ Model
  *
@@ -16,13 +16,13 @@ import { u32 } from '../key-values.ts';
 
 interface PrunedModel {
   readonly model: Model;
-  /** Keys with a value for each layer, which still speak of the dropped ones. */
+  /** Keys with a value for each layer, which still include the dropped ones. */
   readonly perLayerKeys: readonly string[];
 }
 
 /**
- * @param layers numbers from 0, in any order; none leave the model as it is
- * @throws FaultError QD-3305 when one is no layer of the model, or no layer would be left
+ * @param layers numbers from 0, in any order; an empty list changes nothing
+ * @throws FaultError QD-3305 when one is not a layer of the model, or no layer would be left
  */
 export function pruneLayers(model: Model, layers: readonly number[]): PrunedModel {
   if (layers.length === 0) return { model, perLayerKeys: [] };

@@ -1,5 +1,5 @@
 /**
- * General keys: who a model is, as programs and hubs show it.
+ * Builds the `general.*` keys, which identify a model to programs and hubs.
  *
  *   name + model card + generation_config.json ──▶ generalKeys ──▶ `general.*`
  *
@@ -20,9 +20,9 @@ export interface Identity {
   readonly name: string;
   /** Whether a person chose the name, which is then written as it is. */
   readonly isTyped: boolean;
-  /** The head of the model card, as parsed YAML. */
+  /** The front matter of the model card, as parsed YAML. */
   readonly card: unknown;
-  /** Values that a person gives by their keys. */
+  /** Values that the user sets by key. */
   readonly metadata?: GivenMetadata;
   readonly generationConfig: JsonObject | undefined;
   readonly elements: number;
@@ -78,7 +78,7 @@ function textKeys(identity: Identity, card: Card, given: Given): KeyValue[] {
 
 const addresses = ['url', 'doi', 'uuid', 'repo_url'] as const;
 
-/** By the names that generation_config.json has for them; whole numbers are i32. */
+/** By the names that generation_config.json has for them; integers are i32. */
 const sampling = [
   { key: 'top_k', source: 'top_k', isWhole: true },
   { key: 'top_p', source: 'top_p' },
@@ -113,7 +113,7 @@ const relativeFields = [
   'repo_url',
 ] as const;
 
-/** What a model was made of: `org/name`, an address, or a map of the fields. */
+/** What a model is derived from: `org/name`, a URL, or a map of the fields. */
 function relatives(kind: string, list: readonly unknown[]): KeyValue[] {
   if (list.length === 0) return [];
   const keys = list.flatMap((entry, index) => {
@@ -142,7 +142,7 @@ function fieldsOf(entry: unknown): Fields {
   if (/^https?:\/\//.test(text)) return { repo_url: text };
   const [organization = '', name] = text.split('/', 2);
   if (name === undefined) return { name: titleOf(text) };
-  // Any number of elements: nobody knows those of the other model.
+  // The element count is arbitrary: that of the other model is unknown.
   const { version } = cutName(name, Number.NaN);
   return {
     name: titleOf(name),
@@ -152,7 +152,7 @@ function fieldsOf(entry: unknown): Fields {
   };
 }
 
-/** What a person gives by key; each value takes the place of what was found. */
+/** Values that the user sets by key; each overrides what was found. */
 class Given {
   readonly #values: Map<string, unknown>;
 
@@ -184,7 +184,7 @@ class Given {
     if (key !== undefined) throw new FaultError(modelFaults.metadataKey, { key });
   }
 
-  /** A value of another kind stays, and is refused in the end. */
+  /** A value of another kind stays, and is rejected in the end. */
   #take<Value>(name: string, isMeant: (value: unknown) => value is Value): Value | undefined {
     const key = `general.${name}`;
     const value = this.#values.get(key);
@@ -210,7 +210,7 @@ function lists(name: string, values: readonly string[]): KeyValue[] {
 const TEXT_LENGTH_MAX = 2000;
 const ENTRIES_MAX = 200;
 
-/** Values of a card's head, which anybody may have written. */
+/** Values from a card's front matter, which is untrusted. */
 class Card {
   readonly #values: ReadonlyMap<string, unknown>;
 

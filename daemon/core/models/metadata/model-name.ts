@@ -1,19 +1,19 @@
 /**
- * Model name: what a model is called, and who says so.
+ * Finds a model's name, and where it comes from.
  *
  *   --name, repository, card, folders, config.json ──▶ findName ──▶ ModelName
  *
- * The name stands in `general.name` and begins the names of the outputs. config.json comes last: a
- * fine-tune has the name of its base model there.
+ * The name goes into `general.name` and prefixes the names of the outputs. config.json comes last: a fine-tune
+ * has the name of its base model there.
  */
 
 import type { CalledModel } from '../../../../proto/requests/requests.ts';
 import type { JsonObject } from '../../checkpoint/json.ts';
 
 export interface ModelName extends CalledModel {
-  /** The same as the beginning of a file name. */
+  /** The name as a file name prefix. */
   readonly stem: string;
-  /** Set if nothing names the model itself, only what it was made from or where it lies. */
+  /** Set if nothing names the model itself, only what it was made from or where it is stored. */
   readonly isGuess?: true;
 }
 
@@ -24,35 +24,35 @@ export interface NameSources {
   readonly repository: string | undefined;
   readonly card: unknown;
   readonly folder: string | undefined;
-  /** The folder around that one. */
+  /** Its parent folder. */
   readonly parent?: string;
   readonly config: JsonObject;
 }
 
-// Names that say where a checkpoint is, and not what it is; a commit of a hub among them.
-const PLACES =
+// Names that say where a checkpoint is, and not what it is; hub commit hashes are among them.
+const LOCATION_NAMES =
   /^(?:[0-9a-f]{7,40}|main|snapshots?|outputs?|merged|final|best|last|latest|(?:checkpoint|ckpt|epoch|(?:global_?)?step)s?(?:[-_]?\d+|[-_](?:best|last|final))?)$/i;
 // Folders that have many models, runs or other things.
-const SHELVES =
+const CONTAINER_FOLDERS =
   /^(?:models?|train(?:ed|er|ing)?(?:_output)?|runs?|results?|saves?|experiments?|work(?:space)?|data|disk|mnt|media|home|root|users?|opt|srv|var|te?mp|content|hf|hub|llms?|downloads?|desktop|documents)$/i;
 
 /** Whether a folder's name says nothing of the model in it. */
 export function isPlace(name: string): boolean {
-  return PLACES.test(name) || SHELVES.test(name);
+  return LOCATION_NAMES.test(name) || CONTAINER_FOLDERS.test(name);
 }
 
 /** Undefined only where the user's own name is a path, or has no character that a file name may have. */
 export function findName(sources: NameSources): ModelName | undefined {
   const { typed, repository, card, folder = '', parent, config } = sources;
   if (typed !== undefined) {
-    // Who types a path means something else than a name.
+    // A path is not meant as a name.
     const stem = /[/\\]/.test(typed) ? undefined : fileStemOf(typed);
     return stem === undefined ? undefined : { id: typed, from: 'option', stem };
   }
   const candidates: readonly (readonly [CalledModel['from'], string, 'guess'?])[] = [
     ['repository', lastPart(repository)],
     ['card', unlessPlace(cardName(card))],
-    ['folder', PLACES.test(folder) ? '' : folder],
+    ['folder', LOCATION_NAMES.test(folder) ? '' : folder],
     ['config', unlessPlace(config['_name_or_path']), 'guess'],
     ['folder', unlessPlace(parent), 'guess'],
     ['config', lastPart(config['model_type']), 'guess'],
@@ -65,7 +65,7 @@ export function findName(sources: NameSources): ModelName | undefined {
   return undefined;
 }
 
-/** Of a path or `org/name`; empty if it is no text. */
+/** Of a path or `org/name`; empty if it is not a string. */
 function lastPart(name: unknown): string {
   return typeof name === 'string' ? name.replace(/^.*[/\\]/, '') : '';
 }

@@ -1,5 +1,5 @@
 /**
- * Purpose: recognizes models that answer in numbers, though their class is that of a model that chats.
+ * Recognizes embedding models and rerankers, whose class is that of a chat model.
  *
  *   modules.json, model card, name ──▶ purposeOf ──▶ Purpose ──▶ withPurpose ──▶ what a GGUF says of it
  *
@@ -29,7 +29,7 @@ interface Answer {
 
 interface Known {
   readonly name: string;
-  /** The head of the model card, as parsed YAML. */
+  /** The front matter of the model card, as parsed YAML. */
   readonly card: unknown;
 }
 
@@ -51,17 +51,17 @@ const olderPoolings: Readonly<Record<string, string>> = {
 const RANK = 4;
 
 /**
- * Undefined for a model that answers in words.
- * @throws FaultError QD-2307 for a module of sentence-transformers that llama.cpp has not
+ * Undefined for a model that generates text.
+ * @throws FaultError QD-2307 for a module of sentence-transformers that llama.cpp lacks
  */
 export function purposeOf(checkpoint: Checkpoint, known: Known): Purpose | undefined {
   const { modules = [], config } = checkpoint;
   const pooling = modules.find(({ type }) => type === 'Pooling');
   if (pooling !== undefined) {
-    const strange = modules.find(
+    const unknown = modules.find(
       ({ type }) => !/^(?:Transformer|Pooling|Normalize|Dropout)$/.test(type),
     );
-    if (strange !== undefined) refuse(`a module ${quoted(strange.type)}`);
+    if (unknown !== undefined) refuse(`a module ${quoted(unknown.type)}`);
     return { kind: 'embedding', pooling: poolingOf(pooling) };
   }
   const score = modules.find(({ type }) => type === 'LogitScore');
@@ -83,13 +83,13 @@ function poolingOf({ config }: SentenceModule): number {
   return poolings.get(mode) ?? refuse(`pooling by ${quoted(mode)}`);
 }
 
-/** Qwen's own have nothing but their name and card that tells. */
+/** Qwen's own rerankers can be recognized only by name and card. */
 function isCalledReranker({ name, card }: Known): boolean {
   const isMap = typeof card === 'object' && card !== null;
   const values = new Map<string, unknown>(isMap ? Object.entries(card) : []);
-  const said = [name, values.get('base_model'), values.get('tags')].flat();
+  const hints = [name, values.get('base_model'), values.get('tags')].flat();
   const isTagged = values.get('pipeline_tag') === 'text-ranking';
-  return isTagged || said.some((text) => /rerank/i.test(String(text)));
+  return isTagged || hints.some((text) => /rerank/i.test(String(text)));
 }
 
 function answersOf({ tokenizer }: Checkpoint, score: SentenceModule | undefined): Answer[] {
@@ -106,7 +106,7 @@ function answersOf({ tokenizer }: Checkpoint, score: SentenceModule | undefined)
   return ids.map((id) => ({ id, text: texts.get(id) ?? String(id) }));
 }
 
-/** What llama.cpp asks a reranker, with the words of Qwen's model card. */
+/** The rerank prompt for llama.cpp, worded as in Qwen's model card. */
 const question = `<|im_start|>system
 Judge whether the Document meets the requirements based on the Query and the Instruct provided. Note that the answer can only be "yes" or "no".<|im_end|>
 <|im_start|>user

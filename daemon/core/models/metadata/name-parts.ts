@@ -1,5 +1,5 @@
 /**
- * Name parts: what the name of a model says about it, such as Qwen3-8B-Instruct-v2.
+ * Parses a model name, such as Qwen3-8B-Instruct-v2, into its parts.
  *
  *   a name ──▶ cutName ──▶ basename, size, finetune, version      titleOf ──▶ "Qwen3 8B Instruct v2"
  *
@@ -24,13 +24,13 @@ const FINETUNE = /^(?:chat|instruct|vision|lora)$/i;
 interface Part {
   readonly text: string;
   readonly kind: Kind;
-  /** Whether it is none of the kinds by itself: behind the basename it counts as a finetune. */
+  /** Whether it is none of the kinds by itself: after the basename it counts as a finetune. */
   readonly isWord?: true;
 }
 
-/** @param elements numbers of the model, by which a length of context is told from a size */
+/** @param elements the model's parameter count, which distinguishes a context length from a size */
 export function cutName(name: string, elements: number): NameParts {
-  // A name with blanks was made for people.
+  // A name with spaces was made for people.
   if (name.includes(' ')) return {};
   const parts = name
     .split('-')
@@ -42,13 +42,13 @@ export function cutName(name: string, elements: number): NameParts {
     rest.flatMap((part) => (part.kind === kind ? [part.text] : []));
   const sizes = textsOf('size');
   const numbers = sizes.filter((size) => /\d/.test(size));
-  const said = {
+  const labels = {
     size: [...new Set(numbers.length > 0 ? numbers : sizes)],
     finetune: textsOf('finetune'),
     version: textsOf('version'),
   };
-  const saysMore = Object.values(said).some(({ length }) => length > 0);
-  const all = { basename: saysMore ? base.map(({ text }) => text) : [], ...said };
+  const saysMore = Object.values(labels).some(({ length }) => length > 0);
+  const all = { basename: saysMore ? base.map(({ text }) => text) : [], ...labels };
   return Object.fromEntries(
     Object.entries(all).flatMap(([key, texts]) =>
       texts.length > 0 ? [[key, texts.join('-')]] : [],
@@ -79,7 +79,7 @@ function partOf(text: string, index: number, elements: number): Part {
 
 const units: Readonly<Record<string, number>> = { K: 1e3, M: 1e6, B: 1e9, T: 1e12 };
 
-/** `7b1` is 7.1B, `1_5B` is 1.5B, and 128K of a model of 7B numbers is the length of its context. */
+/** `7b1` is 7.1B, `1_5B` is 1.5B, and 128K of a model with 7B parameters is its context length. */
 function sizePart(text: string, match: RegExpExecArray, elements: number): Part {
   const [, factor = '', digits = '', letter = '', decimal = ''] = match;
   const unit = letter.toUpperCase();
@@ -91,7 +91,7 @@ function sizePart(text: string, match: RegExpExecArray, elements: number): Part 
   return { text: `${factor}${number}${unit}`, kind: 'size' };
 }
 
-/** As people write it: blanks between words, and each with a capital. */
+/** As people write it: capitalized words with spaces. */
 export function titleOf(name: string): string {
   return name
     .split('-')

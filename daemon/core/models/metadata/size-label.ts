@@ -1,5 +1,5 @@
 /**
- * Size label: the few characters a file name carries for the size of a model, such as 31B.
+ * Computes a model's size label, such as 31B.
  *
  *   tensors + number of experts ──▶ sizeLabel ──▶ "31B" or "128x2.6B"
  *

@@ -1,5 +1,5 @@
 /**
- * Text frame: which special tokens a tokenizer puts around a text.
+ * Determines which special tokens (BOS, EOS) a tokenizer puts around a text.
  *
  *   the post-processor of tokenizer.json ──▶ readFrame ──▶ Frame ──▶ byte-level.ts, sentence-piece.ts
  */
@@ -13,15 +13,15 @@ import { bool } from '../key-values.ts';
 export interface Frame {
   readonly before: boolean;
   readonly after: boolean;
-  /** The token behind a text. */
+  /** The token after a text. */
   readonly last?: string;
-  /** Whether something stands between the texts of a pair; undefined where pairs are not framed. */
+  /** Whether a separator goes between the texts of a pair; undefined if pairs are not framed. */
   readonly between: boolean;
 }
 
 const frameKinds: readonly Json[] = ['ByteLevel', 'TemplateProcessing'];
 
-/** Undefined where tokenizer.json has no post-processor. */
+/** Undefined if tokenizer.json has no post-processor. */
 export function readFrame(tokenizer: ConfigReader): Frame | undefined {
   const { post_processor: processor } = tokenizer.values;
   if (!isJsonObject(processor)) return undefined;
@@ -29,9 +29,9 @@ export function readFrame(tokenizer: ConfigReader): Frame | undefined {
   const all: readonly Json[] =
     type === 'Sequence' && Array.isArray(processors) ? processors : [processor];
   const steps = all.filter(isJsonObject);
-  const stranger = steps.find((step) => !frameKinds.includes(step['type'] ?? null));
-  if (stranger !== undefined) {
-    const why = `${JSON.stringify(stranger['type'])} is not one of ${frameKinds.join(', ')}`;
+  const unknown = steps.find((step) => !frameKinds.includes(step['type'] ?? null));
+  if (unknown !== undefined) {
+    const why = `${JSON.stringify(unknown['type'])} is not one of ${frameKinds.join(', ')}`;
     return tokenizer.wrong('post_processor', why);
   }
   const template = steps.find((step) => step['type'] === 'TemplateProcessing');
@@ -47,7 +47,7 @@ export function readFrame(tokenizer: ConfigReader): Frame | undefined {
   };
 }
 
-/** Of each entry of a template whether it is a `SpecialToken` or a `Sequence`, the text itself. */
+/** For each entry of a template whether it is a `SpecialToken` or a `Sequence`, the text itself. */
 function kindsOf(template: Json | undefined): string[] {
   if (!Array.isArray(template)) return [];
   return template.filter(isJsonObject).flatMap((entry: JsonObject) => Object.keys(entry));
@@ -60,7 +60,7 @@ function lastToken(template: Json | undefined): string | undefined {
   return typeof id === 'string' ? id : undefined;
 }
 
-/** Said only where a second text is framed, and then it is the frame of that text. */
+/** Written only if a second text is framed, and then it is the frame of that text. */
 export function separatorKeys({ between }: Frame): KeyValue[] {
   return between ? [bool('tokenizer.ggml.add_sep_token', false)] : [];
 }

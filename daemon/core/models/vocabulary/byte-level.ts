@@ -1,5 +1,5 @@
 /**
- * Byte level: makes the keys `tokenizer.*` for vocabularies whose tokens consist of bytes.
+ * Builds the `tokenizer.*` keys for byte-level BPE vocabularies.
  *
  *   Checkpoint + embedding rows ──▶ describeByteLevel ──▶ `tokenizer.*` keys
  *
@@ -27,7 +27,7 @@ import {
 } from './token-table.ts';
 
 /**
- * @param rows of the embedding table: readers need exactly as many tokens
+ * @param rows of the embedding table: llama.cpp needs exactly as many tokens
  * @param preTokenizer the rule's name from the user, if quantd does not know the rule
  * @throws FaultError QD-2401 to QD-2408; QD-2205 and QD-2206 for single values
  */
@@ -55,14 +55,14 @@ export function describeByteLevel(
     ...templateKeys(checkpoint),
     ...(normalizesNfc(tokenizer) ? [bool('tokenizer.ggml.normalizer.nfc', true)] : []),
     ...flag(config, 'clean_up_tokenization_spaces', 'tokenizer.ggml.clean_spaces'),
-    // Without the key a reader uses the rule's own default, which is true for some.
+    // Without the key llama.cpp uses the rule's own default, which is true for some.
     ...(frame === undefined
       ? [bool('tokenizer.ggml.add_bos_token', config.boolean('add_bos_token', { default: false }))]
       : []),
   ];
 }
 
-/** Refuses features that a GGUF of this kind cannot express. */
+/** Rejects features that a GGUF of this kind cannot express. */
 function checkKind(tokenizer: ConfigReader): void {
   const refuse = (key: string, why: string): never => {
     throw new FaultError(tokenizerFaults.tokenizerKind, { file: tokenizer.file, key, why });

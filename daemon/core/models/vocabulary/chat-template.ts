@@ -1,5 +1,5 @@
 /**
- * Chat template: writes a checkpoint's templates as keys of a GGUF.
+ * Writes a checkpoint's templates as keys of a GGUF.
  *
  *   ChatTemplate[] ──▶ templateKeys ──▶ `tokenizer.chat_template`, and a key for each named one
  */

@@ -48,7 +48,7 @@ export function checkVocabulary(model: Model, source: 'checkpoint' | 'gguf'): st
   };
   const characters = [...new Set(SAMPLE)];
   const missing = characters.filter((each) => !encode(each).every((token) => typeOf.has(token)));
-  // An existing GGUF is refused only if no text at all gets past its first space.
+  // An existing GGUF is rejected only if no text at all gets past its first space.
   const isFatal = source === 'gguf' ? missing.includes(' ') : missing.length > 0;
   if (kind === 'llama' && isFatal) {
     throw new FaultError(tokenizerFaults.byteTokens, {

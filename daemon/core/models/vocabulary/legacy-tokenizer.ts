@@ -1,5 +1,5 @@
 /**
- * Older tokenizer: makes tokenizer.json of the files that trainers saved before there was one.
+ * Builds tokenizer.json from the legacy files that trainers saved before it existed.
  *
  *   tokenizer.model, or vocab.json and merges.txt ──▶ olderTokenizer ──▶ tokenizer.json
  *
@@ -29,8 +29,8 @@ export interface OlderFiles {
 }
 
 /**
- * Undefined where a file is missing.
- * @throws FaultError QD-2225 if only tokenizer.json could say how text is cut into words
+ * Undefined if a file is missing.
+ * @throws FaultError QD-2225 if only tokenizer.json could say how text is split into words
  */
 export function olderTokenizer(files: OlderFiles): JsonObject | undefined {
   const { pieceModel, vocabulary, merges } = files;
@@ -48,7 +48,7 @@ export function olderTokenizer(files: OlderFiles): JsonObject | undefined {
     },
     added_tokens: addedTokens(files),
     ...steps,
-    // With a token in front tokenizer_config.json has the word.
+    // tokenizer_config.json decides whether a token is prepended.
     ...(files.tokenizerConfig['add_bos_token'] !== true && {
       post_processor: { type: 'ByteLevel' },
     }),
@@ -74,7 +74,7 @@ function ofPieces(bytes: Uint8Array, files: OlderFiles): JsonObject {
 function addedTokens({ added = {}, tokenizerConfig }: OlderFiles): Json[] {
   const special = specialTexts(new ConfigReader('tokenizer_config.json', tokenizerConfig));
   const { added_tokens_decoder: listed } = tokenizerConfig;
-  // Whatever stands there says more of the same tokens.
+  // Its entries only add detail about the same tokens.
   if (isJsonObject(listed)) {
     return Object.entries(listed).map(([id, token]) => {
       return { ...(isJsonObject(token) ? token : {}), id: Number(id) };
@@ -85,7 +85,7 @@ function addedTokens({ added = {}, tokenizerConfig }: OlderFiles): Json[] {
   });
 }
 
-/** Of these classes the rule is fixed; others have it in tokenizer.json. */
+/** These classes have a fixed pre-tokenizer; others define it in tokenizer.json. */
 const rulesOfClasses: readonly (readonly [name: RegExp, rule: string])[] = [
   [/^Qwen2Tokenizer/, 'qwen2'],
   [/^GPT2Tokenizer/, 'gpt-2'],

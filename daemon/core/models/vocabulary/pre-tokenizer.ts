@@ -1,12 +1,12 @@
 /**
- * Pre-tokenizer: which of llama.cpp's ways to cut text into words a byte-level vocabulary needs.
+ * Determines which of llama.cpp's pre-tokenizers a byte-level vocabulary needs.
  *
  *   tokenizer.json ──▶ preTokenizerOf ──▶ `tokenizer.ggml.pre`
  *
- * It is recognized by the rule itself, which fine-tunes keep whatever tokens they add. A wrong type
- * loads and answers badly, so an unknown rule is refused unless the user names the type. Some programs have
- * exchanged the rules of Mistral and of others when they saved a tokenizer; then the tokens tell whose it is.
- * Read next: restore-tokenizer.ts, for the rules that transformers 5 writes.
+ * It is recognized by the rule itself, which fine-tunes keep whatever tokens they add. A wrong type loads and
+ * gives poor output, so an unknown rule is rejected unless the user names the type. Some programs swap
+ * Mistral's rule with another one when they save a tokenizer; the tokens then identify the vocabulary. Read
+ * next: restore-tokenizer.ts, for the rules that transformers 5 writes.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
@@ -15,19 +15,19 @@ import type { Json, JsonObject } from '../../checkpoint/json.ts';
 import { tokenizerFaults } from '../faults.ts';
 
 interface Rule {
-  /** What `tokenizer.ggml.pre` says of it. */
+  /** Its value of `tokenizer.ggml.pre`. */
   readonly type: string;
   /** The expression that words are split by; undefined is the built-in one of ByteLevel. */
   readonly expression?: string;
-  /** Digits are taken out first, each for itself. */
+  /** Digits are split off first, one at a time. */
   readonly digits?: boolean;
   readonly nfc?: boolean;
-  /** Whether a word that is a token is that token, whatever the merges say. */
+  /** Whether a word that is in the vocabulary bypasses the merges. */
   readonly wholeWords?: boolean;
 }
 
 interface KnownRule extends Rule {
-  /** An added token that tells whose vocabulary it is. */
+  /** An added token that identifies the vocabulary. */
   readonly mark?: RegExp;
 }
 
@@ -108,7 +108,7 @@ export function preTokenizerOf(tokenizer: ConfigReader, stated: string | undefin
   });
 }
 
-/** What to tell the user about a rule that is not the vocabulary's own. */
+/** Notices about a rule that is not the vocabulary's own. */
 export function ruleNotices(tokenizer: ConfigReader): readonly string[] {
   const { own, written } = typesOf(tokenizer);
   if (own === undefined || own === written) return [];
@@ -178,7 +178,7 @@ function isSame(one: Omit<Rule, 'type'>, other: Omit<Rule, 'type'>): boolean {
   );
 }
 
-/** The file's rule in the words of the table; undefined where the table could not say it. */
+/** The file's rule in the form of the table; undefined if the table cannot express it. */
 function readRule(tokenizer: ConfigReader): Omit<Rule, 'type'> | undefined {
   const { normalizer, pre_tokenizer: outer } = tokenizer.values;
   const steps = stepsOf(outer, 'pretokenizers');

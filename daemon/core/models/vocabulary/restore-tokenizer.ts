@@ -66,7 +66,7 @@ function restoreByteLevel(found: Found): Restored | undefined {
   if (own === written) return undefined;
   const model = { ...found.model, byte_fallback: false };
   if (own === undefined) {
-    // Metaspace is refused later as an unknown rule, unless the user names the right one.
+    // Metaspace is rejected later as an unknown rule, unless the user names the right one.
     const notices = written === 'gpt-2' && LINE_END in vocab ? [SUSPECT] : [];
     return { tokenizer: { ...tokenizer, model }, tokenizerConfig, notices };
   }

@@ -1,5 +1,5 @@
 /**
- * SentencePiece vocabulary: the keys `tokenizer.*` of Llama 2, Mistral 7B and others of their time.
+ * Builds the `tokenizer.*` keys for SentencePiece vocabularies, such as those of Llama 2 and Mistral 7B.
  *
  *   tokenizer.json, tokenizer.model where there is one ──▶ describeSentencePiece ──▶ `tokenizer.*` keys
  *
@@ -39,7 +39,7 @@ export function isSentencePiece({ tokenizer }: Checkpoint): boolean {
 }
 
 /**
- * @param rows of the embedding table: readers want exactly as many tokens
+ * @param rows of the embedding table: llama.cpp needs exactly as many tokens
  * @throws FaultError QD-2228, QD-2401 to QD-2409; QD-2205 and QD-2206 for single values
  */
 export function describeSentencePiece(checkpoint: Checkpoint, rows: number): KeyValue[] {
@@ -94,18 +94,18 @@ interface Spaces {
   readonly scheme?: string;
 }
 
-/** Refuses what a GGUF of this kind has no words for. */
+/** Rejects what a GGUF of this kind cannot express. */
 function checkKind(tokenizer: ConfigReader): Spaces {
   const refuse = (key: string, why: string): never => {
     throw new FaultError(tokenizerFaults.tokenizerKind, { file: tokenizer.file, key, why });
   };
   if (tokenizer.object('model').string('type') !== 'BPE') refuse('model.type', 'it must be BPE');
-  const { normalizer, pre_tokenizer: words } = tokenizer.values;
-  if (isJsonObject(words)) {
-    if (words['type'] !== 'Metaspace' || normalizer !== null) {
+  const { normalizer, pre_tokenizer: preTokenizer } = tokenizer.values;
+  if (isJsonObject(preTokenizer)) {
+    if (preTokenizer['type'] !== 'Metaspace' || normalizer !== null) {
       refuse('pre_tokenizer', 'it must be Metaspace, without a normalizer');
     }
-    const { prepend_scheme: scheme } = words;
+    const { prepend_scheme: scheme } = preTokenizer;
     const isNamed = typeof scheme === 'string';
     return { areAdded: scheme !== 'never', ...(isNamed && { scheme }) };
   }
@@ -124,7 +124,7 @@ function stepsOf(normalizer: Json | undefined): readonly (Json | undefined)[] {
 
 type Pieces = ReadonlyMap<string, Omit<Piece, 'text'>>;
 
-/** Undefined where the checkpoint has no tokenizer.model. */
+/** Undefined if the checkpoint has no tokenizer.model. */
 function readPieces({ pieceModel }: Checkpoint): Pieces | undefined {
   if (pieceModel === undefined) return undefined;
   const file = 'tokenizer.model';

@@ -1,5 +1,5 @@
 /**
- * Special tokens: which tokens steer a model instead of being text, and the ids of the named ones.
+ * Finds the control tokens, and the ids of the named special tokens.
  *
  *   tokenizer_config.json ──▶ specialTexts ──▶ the texts that are CONTROL tokens
  *   tokenizer_config.json, config.json ──▶ specialIds ──▶ `tokenizer.ggml.*_token_id`
@@ -14,7 +14,7 @@ import { u32 } from '../key-values.ts';
 
 /** Names in tokenizer_config.json and config.json, and in a GGUF; the order is that of the keys. */
 const named = [
-  // Without these two a reader takes tokens of other models for them.
+  // Without these two, llama.cpp uses defaults that are meant for other models.
   { source: 'bos', key: 'bos', isNeeded: true },
   { source: 'eos', key: 'eos', isNeeded: true },
   { source: 'unk', key: 'unknown' },
@@ -28,13 +28,13 @@ const named = [
 
 interface SpecialId {
   readonly entry: KeyValue;
-  /** Whether tokenizer_config.json names it; else its id stands in config.json. */
+  /** Whether tokenizer_config.json names it; else its id is in config.json. */
   readonly isNamed: boolean;
 }
 
 /**
- * The tokens that transformers calls special: those whose key ends in `_token`, and those of the lists
- * and maps beside them. What `added_tokens_decoder` calls special is not so by that alone.
+ * The tokens that transformers calls special: those whose key ends in `_token`, and those of the lists and maps
+ * beside them. Being marked special in `added_tokens_decoder` is not enough.
  */
 export function specialTexts(tokenizerConfig: ConfigReader): ReadonlySet<string> {
   const { values } = tokenizerConfig;
@@ -50,8 +50,8 @@ export function specialTexts(tokenizerConfig: ConfigReader): ReadonlySet<string>
 }
 
 /**
- * tokenizer_config.json with what special_tokens_map.json says: older exports name their special tokens
- * there, and where they do it is the newer word.
+ * tokenizer_config.json with what special_tokens_map.json says: older exports name their special tokens there,
+ * and those take precedence.
  */
 export function withSpecialMap(config: JsonObject, map: JsonObject | undefined): JsonObject {
   return map === undefined || Object.hasOwn(config, 'added_tokens_decoder')
@@ -60,11 +60,11 @@ export function withSpecialMap(config: JsonObject, map: JsonObject | undefined):
 }
 
 /**
- * The ids of the named special tokens: the text that tokenizer_config.json gives, looked up among
- * the added tokens; else the id in the root of config.json, else in its `text_config`. Lists are passed over,
- * and so are tokens without a row.
+ * The ids of the named special tokens: the text that tokenizer_config.json gives, looked up among the added
+ * tokens; else the id in the root of config.json, else in its `text_config`. Lists are ignored, and so are
+ * tokens without a row.
  *
- * @param last the token that the tokenizer puts behind a text. That one ends a text then, and the one that
+ * @param last the token that the tokenizer appends to a text. That one ends a text then, and the one that
  *   tokenizer_config.json names ends a turn
  * @throws FaultError QD-2405 when the first or the last token of a text has no row
  */
@@ -102,7 +102,7 @@ function configuredId(config: JsonObject, key: string): number | undefined {
   const values = [config[key], isJsonObject(text) ? text[key] : undefined];
   const isId = (value: unknown): value is number => Number.isSafeInteger(value);
   const id = values.find(isId);
-  // Older exports write -1 for a token that there is not.
+  // Older exports write -1 for a missing token.
   return id === undefined || id < 0 ? undefined : id;
 }
 

@@ -1,5 +1,5 @@
 /**
- * Token table: the tokens and merges of a byte-pair encoder, as tokenizer.json lists them.
+ * Reads the BPE tokens and merges from tokenizer.json.
  *
  *   tokenizer.json ──▶ readTokens, readMerges ──▶ tokenizer.ts, byte-level.ts
  */
@@ -28,9 +28,9 @@ const ADDED_TOKENS_MAX = 2 ** 20;
 const SPACE_IN_PART = '\u0120';
 
 export interface TokenTable {
-  /** Id to text; undefined where no token has the id. */
+  /** Id to text; undefined if no token has the id. */
   readonly tokens: readonly (string | undefined)[];
-  /** Text to id, of the model's own vocabulary; merges speak of these. */
+  /** Text to id, of the model's own vocabulary; merges refer to these. */
   readonly base: ReadonlyMap<string, number>;
   /** Text to id, of the added tokens, which may repeat ones of `base`. */
   readonly added: ReadonlyMap<string, number>;
@@ -167,18 +167,18 @@ export function readMerges(tokenizer: ConfigReader, base: ReadonlyMap<string, nu
   const { merges: list } = tokenizer.object('model').values;
   if (!Array.isArray(list)) return tokenizer.wrong('model.merges', 'it must be a list');
   if (list.length > MERGES_MAX) throw tooLarge(tokenizer, 'model.merges', MERGES_MAX);
-  // Half a million merges: no list is made for one that is in order.
+  // Half a million merges: avoid allocating a list for a valid one.
   return list.map((merge: Json, place) => {
     const [left, right] = mergeParts(tokenizer, merge, place);
     if (!base.has(left) || !base.has(right) || !base.has(left + right)) {
-      const stranger = [left, right, left + right].find((text) => !base.has(text)) ?? '';
-      throw brokenMerge(tokenizer, place, `${quoted(stranger)} is not a token`);
+      const unknown = [left, right, left + right].find((text) => !base.has(text)) ?? '';
+      throw brokenMerge(tokenizer, place, `${quoted(unknown)} is not a token`);
     }
     return typeof merge === 'string' ? merge : `${withoutSpaces(left)} ${withoutSpaces(right)}`;
   });
 }
 
-/** The token with which a word begins; in any large vocabulary that is all of a common word. */
+/** The token with which a word starts; in any large vocabulary that is all of a common word. */
 export function firstToken(tokenizer: ConfigReader, word: string): number {
   const vocabulary = tokenizer.object('model').object('vocab');
   const { merges } = tokenizer.object('model').values;

@@ -1,5 +1,5 @@
 /**
- * Tokenizer: the vocabulary of a GGUF from tokenizer.json and tokenizer_config.json.
+ * Builds the vocabulary of a GGUF from tokenizer.json and tokenizer_config.json.
  *
  *   Checkpoint + embedding rows ──▶ describeVocabulary ──▶ `tokenizer.*` keys
  *
@@ -27,7 +27,7 @@ import {
   tokenTypes,
 } from './token-table.ts';
 
-/** What one family's vocabulary has of its own. */
+/** What is specific to one family's vocabulary. */
 export interface TokenizerKind {
   /** `tokenizer.ggml.model`. */
   readonly model: string;
@@ -37,11 +37,11 @@ export interface TokenizerKind {
 
 // Ranks of merges decide, scores are not read; every token gets the same low one.
 const SCORE = -1000;
-// Readers of this kind begin every text with it.
+// For this tokenizer model, llama.cpp starts every text with it.
 const BOS_KEY = 'tokenizer.ggml.bos_token_id';
 
 /**
- * @param rows of the embedding table: readers want exactly as many tokens, so missing ones are
+ * @param rows of the embedding table: llama.cpp needs exactly as many tokens, so missing ones are
  *   filled with `[PADn]`, which no text encodes to
  * @throws FaultError QD-2401 to QD-2407; QD-2205 and QD-2206 for single values
  */
@@ -73,13 +73,13 @@ export function describeVocabulary(
     strings('tokenizer.ggml.merges', readMerges(tokenizer, vocabulary.base)),
     ...ids,
     ...templateKeys(checkpoint),
-    // Readers of this kind begin with bos whatever the file says, and never put ▁ in front.
+    // For this tokenizer model, llama.cpp adds BOS whatever the file says, and never prepends ▁.
     bool('tokenizer.ggml.add_space_prefix', false),
     bool('tokenizer.ggml.add_bos_token', true),
   ];
 }
 
-/** Every option that changes how text is cut must be the one that readers have built in. */
+/** Every option that changes how text is split must match what llama.cpp has built in. */
 function checkKind(tokenizer: ConfigReader): void {
   const refuse = (key: string, why: string): never => {
     throw new FaultError(tokenizerFaults.tokenizerKind, { file: tokenizer.file, key, why });
@@ -122,7 +122,7 @@ function checkNoGaps({ file }: ConfigReader, { tokens }: TokenTable): void {
   throw new FaultError(tokenizerFaults.tokenIds, { file, why });
 }
 
-/** A reader that meets a byte without a token stops. */
+/** llama.cpp aborts on a byte that has no token. */
 function checkBytes(tokenizer: ConfigReader, base: ReadonlyMap<string, number>): void {
   for (let byte = 0; byte < 256; byte++) {
     const text = `<0x${byte.toString(16).toUpperCase().padStart(2, '0')}>`;
@@ -150,7 +150,7 @@ function typesOf(
   return [...types, ...unused];
 }
 
-/** The tokens that generation_config.json forbids a model to say. */
+/** The tokens that generation_config.json forbids a model to generate. */
 export function suppressedTokens({ generationConfig }: Checkpoint, rows: number): KeyValue[] {
   const config = new ConfigReader('generation_config.json', generationConfig ?? {});
   if (!config.has('suppress_tokens')) return [];

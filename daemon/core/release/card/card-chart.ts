@@ -1,5 +1,5 @@
 /**
- * Card picture: the error of each file over its size.
+ * Charts the error of each file against its size.
  *
  *   rows with scores ──▶ pictureOf ──▶ SVG, in whole pixels
  */
@@ -11,7 +11,7 @@ import type { CardRow } from './card-rows.ts';
 export const PICTURE_FILE = 'quality.svg';
 
 const [WIDTH, HEIGHT] = [760, 460];
-// The edges of the plot; the name of the largest file stands right of it.
+// The edges of the plot; the name of the largest file goes to its right.
 const [LEFT, RIGHT, TOP, BOTTOM] = [70, 680, 45, 405];
 const [LETTER_WIDTH, LINE_HEIGHT] = [8, 14];
 const DECADES = [0.000001, 0.00001, 0.0001, 0.001, 0.01, 0.1, 1, 10, 100] as const;
@@ -89,7 +89,7 @@ function errorAxis(errors: readonly number[]): Axis {
   return { at, marks };
 }
 
-/** Each name takes the nearest free place above right or below left of its dot, away from the curve. */
+/** Each name takes the nearest free spot above right or below left of its dot, away from the curve. */
 function labels(dots: readonly Dot[]): string[] {
   const taken = dots.map(({ x, y }) => ({ from: x - 5, to: x + 5, y }));
   return dots.map(({ name, x, y }) => {
@@ -120,7 +120,7 @@ function line(x1: number, y1: number, x2: number, y2: number, colour: string): s
   return `<line x1="${x1}" y1="${y1}" x2="${x2}" y2="${y2}" stroke="${colour}"/>`;
 }
 
-function text(x: number, y: number, anchor: string, words: string): string {
-  const plain = words.replace(/[<>&]/g, (mark) => `&#${mark.charCodeAt(0)};`);
+function text(x: number, y: number, anchor: string, label: string): string {
+  const plain = label.replace(/[<>&]/g, (mark) => `&#${mark.charCodeAt(0)};`);
   return `<text x="${x}" y="${y}" text-anchor="${anchor}" fill="#222">${plain}</text>`;
 }

@@ -1,5 +1,5 @@
 /**
- * Card choice: the tables by which a reader finds the file to take.
+ * Renders the tables that help a reader choose a file.
  *
  *   rows + model ──▶ choiceSection, qualitySection ──▶ Markdown
  */

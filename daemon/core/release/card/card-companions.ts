@@ -1,7 +1,7 @@
 /**
- * Card companions: the files that go with a model, and the lines that use them.
+ * Renders the card's sections on companion files, with the commands that use them.
  *
- *   lock ──▶ companionSections ──▶ Markdown about the towers and the MTP head
+ *   lock ──▶ companionSections ──▶ Markdown about the encoders and the MTP head
  */
 
 import { codeBlock, markdownText, shellWord } from '../../../../proto/encoding/escape.ts';
@@ -10,7 +10,7 @@ import type { MemoryOptions } from '../../advice/memory.ts';
 import { sizeText } from '../../estimate/size-text.ts';
 import { headFile, isCompanion } from '../../plan/mmproj.ts';
 import type { CardRow } from './card-rows.ts';
-import { preferred, remoteWords } from './card-run.ts';
+import { preferred, remoteArgs } from './card-run.ts';
 import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
 
 export function companionSections(
@@ -20,24 +20,24 @@ export function companionSections(
 ): string[] {
   const row = preferred(rows);
   if (row === undefined) return [];
-  const words = {
-    remote: `${remoteWords(row, rows)} ${server}`,
+  const args = {
+    remote: `${remoteArgs(row, rows)} ${server}`,
     local: `-m ${shellWord(row.files[0])} ${server}`,
     mtmd: `-m ${shellWord(row.files[0])} ${other}`,
   };
   const head = outputs.find(({ file }) => file === headFile(model.name));
   const encoders = outputs.filter((each) => each !== head && isCompanion(each.file, model.name));
-  return [mmprojSection(encoders, words), head === undefined ? '' : headSection(head, words)];
+  return [mmprojSection(encoders, args), head === undefined ? '' : headSection(head, args)];
 }
 
 /** The options that name the model and limit its memory: for llama-server, and for llama-mtmd-cli. */
-interface Words {
+interface ModelArgs {
   readonly remote: string;
   readonly local: string;
   readonly mtmd: string;
 }
 
-function mmprojSection(encoders: readonly LockedOutput[], { remote, mtmd }: Words): string {
+function mmprojSection(encoders: readonly LockedOutput[], { remote, mtmd }: ModelArgs): string {
   const [first] = encoders;
   if (first === undefined) return '';
   const has = (tensor: string): boolean => first.tensors.some(([name]) => name === tensor);
@@ -63,7 +63,7 @@ function mmprojSection(encoders: readonly LockedOutput[], { remote, mtmd }: Word
   ].join('\n\n');
 }
 
-function headSection(head: LockedOutput, { remote, local }: Words): string {
+function headSection(head: LockedOutput, { remote, local }: ModelArgs): string {
   const draft = '--spec-type draft-mtp';
   return [
     '## With a draft head',

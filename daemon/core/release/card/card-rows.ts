@@ -1,5 +1,5 @@
 /**
- * Card rows: the outputs of a release as a reader sees them, each with all its parts.
+ * The outputs of a release as a reader sees them, each with all its parts.
  *
  *   lock ──▶ rowsOf ──▶ CardRow[]
  */
@@ -21,7 +21,7 @@ export interface CardRow {
   readonly note: string | undefined;
 }
 
-/** How the names of parts end. */
+/** The suffix of part names. */
 export const PART_ENDING: RegExp = /-\d{5}-of-\d{5}\.gguf$/;
 
 /** The largest first. */
@@ -38,7 +38,7 @@ export function rowsOf(lock: Pick<PureLock, 'model' | 'outputs' | 'wishes'>): Ca
     const parts = models.filter(({ file }) => nameOf(file) === name);
     if (parts[0] !== first) return [];
     const bytes = parts.reduce((sum, part) => sum + part.bytes, 0);
-    // The number of elements in a part is not known, but follows nearly from its size.
+    // The number of elements in a part is not known, but can be approximated from its size.
     const elements = parts.reduce((sum, part) => sum + part.bytes / part.bitsPerWeight, 0);
     const files = [first.file, ...parts.slice(1).map(({ file }) => file)] as const;
     const note = stated.find((output) => (output.name ?? output.ftype) === name)?.note;
@@ -48,7 +48,7 @@ export function rowsOf(lock: Pick<PureLock, 'model' | 'outputs' | 'wishes'>): Ca
   return rows.sort((a, b) => b.bytes - a.bytes);
 }
 
-/** Whether this is a part that lies beside the other outputs, not in a folder of its own. */
+/** Whether this is a part that is beside the other outputs, not in a folder of its own. */
 export function isFlatPart({ file }: { readonly file: string }): boolean {
   return !file.includes('/') && PART_ENDING.test(file.replace(/\.part$/, ''));
 }

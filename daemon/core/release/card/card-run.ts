@@ -1,5 +1,5 @@
 /**
- * Card run: lines that a reader copies to run a release, each of which leads to the file that it means.
+ * Renders the commands that a reader copies to run a release; each selects exactly the intended file.
  *
  *   rows ──▶ runSection ──▶ Markdown   (card-text.ts fills in the repository)
  */
@@ -31,7 +31,7 @@ export function runSection(
     '## Run',
     `These lines take ${row.name}.${othersText(rows, row)}`,
     '[llama.cpp](https://github.com/ggml-org/llama.cpp) downloads the file and runs it:',
-    codeBlock('sh', [llamaLine(use, remoteWords(row, rows), options)]),
+    codeBlock('sh', [llamaLine(use, remoteArgs(row, rows), options)]),
     ...(use === 'chat' || use === 'completion' ? ollamaLines(rows) : []),
     'In [LM Studio](https://lmstudio.ai), search for the name of this repository, or open this address:',
     codeBlock('text', [`lmstudio://open_from_hf?model=${REPOSITORY}&file=${file}`]),
@@ -47,7 +47,7 @@ export function runSection(
 }
 
 /** The options with which llama.cpp downloads this one. */
-export function remoteWords(row: CardRow, rows: readonly CardRow[]): string {
+export function remoteArgs(row: CardRow, rows: readonly CardRow[]): string {
   const which = isTag(row, rows) ? `:${row.name}` : ` --hf-file ${shellWord(row.files[0])}`;
   return `-hf ${REPOSITORY}${which}`;
 }
@@ -84,7 +84,7 @@ function ollamaLines(rows: readonly CardRow[]): string[] {
       ? ['Ollama cannot pull a file in parts: download them, and join them with `quantd merge`.']
       : [];
   if (row === undefined) return limit;
-  // The hub knows types, not the names of a recipe. A type in the model's name also labels its matrix.
+  // The hub knows types, not the names of a recipe. A type in the model's name also labels its imatrix.
   const isOnce = row.files[0].toUpperCase().split(row.name).length === 2;
   const isLabel = row.name === row.ftype && isOnce && isTag(row, rows);
   const line = `ollama run hf.co/${REPOSITORY}:${isLabel ? row.name : row.files[0]}`;

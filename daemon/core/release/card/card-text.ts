@@ -1,7 +1,7 @@
 /**
- * Card text: README.md belongs to the maker of a release, but for the section between two marks.
+ * Splits and joins README.md, which belongs to the publisher except for the section between two markers.
  *
- *   README.md ──▶ splitCard ──▶ head, words above, section, words below ──▶ joinCard
+ *   README.md ──▶ splitCard ──▶ front matter, text above, section, text below ──▶ joinCard
  *                                                     └──▶ sectionDigest: `card` of the lockfile
  */
 
@@ -12,7 +12,7 @@ import { releaseFaults } from '../faults.ts';
 import { makeFaults } from '../make-faults.ts';
 
 export const CARD_FILE = 'README.md';
-/** Cards with pictures in them reach some hundred kilobytes. */
+/** Cards with embedded images reach a few hundred kilobytes. */
 export const CARD_BYTES_MAX: number = 4 * 1024 * 1024;
 /** Stands for the repository until `quantd publish` knows it. */
 export const ANY_REPOSITORY = 'ORG/REPO';
@@ -27,7 +27,7 @@ export interface CardParts {
   /** YAML. */
   readonly head: string;
   readonly above: string;
-  /** Undefined if a mark is missing; all words are `above` then. */
+  /** Undefined if a marker is missing; all text is then in `above`. */
   readonly section: string | undefined;
   readonly below: string;
 }
@@ -51,7 +51,7 @@ export function splitCard(text: string): CardParts {
   const cut = (from: number, to?: number): string =>
     lines.slice(from, to).join('\n').replace(/^\n+/, '').trimEnd();
   const head = body === 0 ? '' : cut(1, body - 1);
-  // The outermost marks, so that no second section can stand beside the signed one.
+  // The outermost markers, so that no second section can appear beside the signed one.
   const [begin, end] = [marks.indexOf(BEGIN, body), marks.lastIndexOf(END)];
   if (begin < 0 || end < begin) return { head, above: cut(body), section: undefined, below: '' };
   return { head, above: cut(body, begin), section: cut(begin + 1, end), below: cut(end + 1) };
@@ -62,7 +62,7 @@ export function joinCard({ head, above, section, below }: CardParts): string {
   return `${parts.filter(Boolean).join('\n\n')}\n`;
 }
 
-/** The same for any repository, and whatever an editor does to blanks at the ends of lines. */
+/** The same for any repository, and whatever an editor does to trailing whitespace. */
 export function sectionDigest(section: string, sha256: Sha256): string {
   const lines = section.replace(REPOSITORY, ANY_REPOSITORY).split('\n');
   return hex(sha256(new TextEncoder().encode(lines.map((line) => line.trimEnd()).join('\n'))));
@@ -79,7 +79,7 @@ export function checkSection(text: string, digest: string, sha256: Sha256): void
   throw new FaultError(releaseFaults.otherCard, { file: CARD_FILE, why });
 }
 
-/** The card for a repository. The maker's own words may say ORG/REPO too. */
+/** The card for a repository. The publisher's own text may say ORG/REPO too. */
 export function withRepository(text: string, repository: string): string {
   const { head, above, section, below } = splitCard(text);
   const filled = (words: string): string => words.replaceAll(ANY_REPOSITORY, repository);

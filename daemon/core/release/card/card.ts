@@ -1,10 +1,10 @@
 /**
- * Card: the signed section of a release's README.md. card-text.ts puts it between the maker's words.
+ * Renders the signed section of a release's README.md. card-text.ts puts it inside the publisher's text.
  *
  *   lock, model, what the source's card says, coverage ──▶ sectionOf ──▶ Markdown
  *
- * It says nothing of machines, times and places: it is the same in every cluster.
- * Read next: reproduce-page.ts, the page that does.
+ * It does not mention machines, times or paths: it is the same in every cluster. Read next: reproduce-page.ts,
+ * the page that does.
  */
 
 import { codeBlock, codeText, markdownText } from '../../../../proto/encoding/escape.ts';
@@ -23,7 +23,7 @@ import { wrongValue } from './lint-card.ts';
 import type { SourceCard } from './source-card.ts';
 
 export interface CardFacts {
-  /** Without the list of other files, which contains the card's picture. */
+  /** Without the list of other files, which contains the card's chart. */
   readonly lock: Omit<PureLock, 'files'>;
   readonly source: SourceCard;
   /** The name of the licence's file in the release, where there is one. */
@@ -65,7 +65,7 @@ export function sectionOf(facts: CardFacts): string {
 function origin({ model, source: { repository, commit } }: CardFacts['lock']): string {
   if (repository === undefined) return markdownText(model.name);
   const name = markdownText(repository);
-  // The lockfile of a stranger may have any text there.
+  // An untrusted lockfile may have any text there.
   const isName = wrongValue('base_model', repository) === undefined;
   const link = isName ? `[${name}](https://huggingface.co/${repository})` : name;
   return commit === undefined ? link : `${link} at commit ${codeText(commit.slice(0, 12))}`;

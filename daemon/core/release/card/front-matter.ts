@@ -1,7 +1,7 @@
 /**
- * Card head: the YAML by which a hub lists a release. It is not signed, and its maker may edit it.
+ * Builds the YAML front matter by which a hub lists a release. It is not signed, and the publisher may edit it.
  *
- *   source's card, --metadata ──▶ headOf ──▶ mergeHeads, with the maker's edits
+ *   source's card, --metadata ──▶ headOf ──▶ mergeHeads, with the publisher's edits
  */
 
 import { yamlText } from '../../../../proto/encoding/escape.ts';
@@ -51,7 +51,7 @@ export function headOf({ source, use, hasMatrix, licenseFile }: HeadFacts): stri
   ].join('\n');
 }
 
-/** `edited` with the keys that changed from `before` to `now`. All others keep their very lines. */
+/** `edited` with the keys that changed from `before` to `now`. All others keep their lines verbatim. */
 export function mergeHeads(edited: string, before: string, now: string): string {
   const [merged, old, fresh] = [linesByKey(edited), linesByKey(before), linesByKey(now)];
   for (const key of new Set([...old.keys(), ...fresh.keys()])) {

@@ -1,10 +1,10 @@
 /**
- * Lint card: what a hub would refuse or misread in the YAML head of a model card.
+ * Finds what a hub would reject or misread in the front matter of a model card.
  *
  *   parsed head ──▶ lintCard ──▶ CardFinding[]
  *
- * The keys are those that the Hugging Face Hub reads: it refuses a head that is no mapping, and
- * values of another kind than it expects; what is missing makes a model hard to find.
+ * The keys are those that the Hugging Face Hub reads: it rejects front matter that is not a mapping, and values
+ * of the wrong type; missing keys make a model hard to find.
  */
 
 import { printable, shellWord } from '../../../../proto/encoding/escape.ts';
@@ -29,8 +29,8 @@ const oneOrMore =
   (isRight: (text: string) => boolean, wanted: string): Check =>
   (value) => {
     const all: unknown[] = Array.isArray(value) ? value : [value];
-    const isSound = all.every((each) => typeof each === 'string' && isRight(each));
-    return all.length > 0 && isSound ? undefined : `must be ${wanted}, or a list of those`;
+    const isValid = all.every((each) => typeof each === 'string' && isRight(each));
+    return all.length > 0 && isValid ? undefined : `must be ${wanted}, or a list of those`;
   };
 
 const checks: Readonly<Record<string, Check>> = {
@@ -46,20 +46,20 @@ const checks: Readonly<Record<string, Check>> = {
   quantized_by: oneOf((text) => text !== '', 'a string'),
 };
 
-// Without them a model is not found by those who look for it, or not used by those who must know.
+// Without these, a model is hard to find, or cannot be used by people who must check its terms.
 const EXPECTED = ['license', 'base_model', 'pipeline_tag', 'tags'];
 const MISSING = 'is missing';
 
-/** What is wrong with the value of a key; undefined also of keys that the hub does not read. */
+/** What is wrong with the value of a key; also undefined for keys that the hub does not read. */
 export function wrongValue(key: string, value: unknown): string | undefined {
   return Object.hasOwn(checks, key) ? checks[key]?.(value) : undefined;
 }
 
-// YAML has these as escapes only, but the parser that reads the head here takes them.
+// YAML allows these only as escapes, but our parser accepts them.
 const CONTROL = /(?![\t\n\r\u0085])\p{Cc}/u;
 
 /**
- * @param head the YAML between the `---` lines, parsed; undefined where there is none
+ * @param head the YAML between the `---` lines, parsed; undefined if there is none
  * @param text the same as it is written
  */
 export function lintCard(head: unknown, text: string = ''): CardFinding[] {
@@ -92,7 +92,7 @@ function fault(key: string | undefined, text: string): CardFinding {
   return { severity: 'fault', text, key };
 }
 
-/** For each key that a warning may name: a line of the head, and the same for `--metadata`. */
+/** For each key that a warning may name: a line of front matter, and the same for `--metadata`. */
 const examples: Readonly<Record<string, readonly [line: string, metadata?: object]>> = {
   license: ['license: LICENCE', { 'general.license': 'LICENCE' }],
   license_name: ['license_name: NAME', { 'general.license.name': 'NAME' }],
@@ -101,7 +101,7 @@ const examples: Readonly<Record<string, readonly [line: string, metadata?: objec
   tags: ['tags: [gguf]'],
 };
 
-/** A warning with the option that mends it. */
+/** A warning with the option that fixes it. */
 export function withHint(finding: CardFinding, lock: PureLock | undefined): CardFinding {
   const { severity, key = '', text } = finding;
   if (severity === 'fault') return finding;

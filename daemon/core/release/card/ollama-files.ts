@@ -1,5 +1,5 @@
 /**
- * Ollama files: `template` and `params`, which a hub hands to Ollama with a model.
+ * Builds the `template` and `params` files, which a hub serves to Ollama with a model.
  *
  *   what the model's chat template makes of PROBE + its sampling keys ──▶ ollamaFiles ──▶ two texts
  *
@@ -20,7 +20,7 @@ export const PROBE = [
 
 const END = '<turn|>';
 const turn = (role: string, content: string): string => `<|turn>${role}\n${content}${END}\n`;
-// The larger models are told that they have thought already.
+// The larger models get an empty thinking block.
 const OPENINGS = ['<|turn>model\n', '<|turn>model\n<|channel>thought\n<channel|>'];
 
 /** Ollama's names for `general.sampling.*`. */
@@ -28,7 +28,7 @@ const parameterNames = { temp: 'temperature', top_k: 'top_k', top_p: 'top_p', mi
 
 /**
  * Undefined unless the model's own template writes conversations as Gemma 4 does.
- * @param prompt PROBE, with the beginning of the answer
+ * @param prompt PROBE, with the start of the answer
  */
 export function ollamaFiles(
   prompt: string,

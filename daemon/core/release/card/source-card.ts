@@ -1,7 +1,7 @@
 /**
- * Source card: what outputs and releases take over from the model card of their source.
+ * Extracts what outputs and releases inherit from the model card of their source.
  *
- *   head of README.md, as parsed YAML ──▶ withoutPlaces ──▶ `general.*` of a GGUF
+ *   front matter of README.md, as parsed YAML ──▶ withoutPlaces ──▶ `general.*` of a GGUF
  *                                                      └──▶ sourceCardOf ──▶ SourceCard
  *
  * The keys are those that the Hugging Face Hub reads from the YAML between `---` lines. Trainers write
@@ -38,7 +38,7 @@ const LANGUAGES_MAX = 200;
 const LANGUAGE_LENGTH_MAX = 20;
 const FENCE = '---';
 
-/** The YAML at the head of a card; undefined where it has none. Line ends may be CRLF. */
+/** The YAML front matter of a card; undefined if it has none. Line ends may be CRLF. */
 export function cardHead(text: string): string | undefined {
   const lines = text.split(/\r?\n/);
   if (lines[0] !== FENCE) return undefined;
@@ -46,13 +46,13 @@ export function cardHead(text: string): string | undefined {
   return end < 0 ? undefined : lines.slice(1, end).join('\n');
 }
 
-// A path of some system: the whole text, or behind a blank or a sign; of an address only where
-// llama.cpp's converter has made one of a path.
+// A POSIX or Windows path: the whole string, or after a space or punctuation; inside a URL only if llama.cpp's
+// converter built it from a path.
 const PATH =
   /huggingface\.co\/\/|^(?:~?\/|\.{1,2}[/\\]|\\)|(?:^|[\s"'(=:,])(?:~?\/(?!\/)[^\s/]+\/|[A-Za-z]:[/\\](?!\/)|file:)/;
 const DATA_FILE = /\.(?:jsonl?|csv|parquet|arrow|txt|zip)$/i;
 
-/** Whether a text has no path of somebody's disk. */
+/** Whether a text has no local path. */
 export const isPublic = (text: string): boolean => !PATH.test(text);
 
 /** Keys whose values name something on a hub. */
@@ -65,7 +65,7 @@ const naming: Readonly<Record<string, (text: string) => boolean>> = {
   dataset_sources: isDataset,
 };
 
-/** `org/name`, or the address of a page. */
+/** `org/name`, or a URL. */
 function isOnHub(text: string): boolean {
   if (/^https?:\/\/[^/]/.test(text)) return true;
   const named = parseHubName(text);
@@ -79,7 +79,7 @@ function isDataset(text: string): boolean {
 }
 
 /**
- * The head without values that are places on a disk, which mean nothing elsewhere and are nobody's business.
+ * The front matter without local paths, which mean nothing elsewhere and are private.
  * @returns also the keys that had such values
  * @throws FaultError badCard
  */
@@ -97,7 +97,7 @@ export function withoutPlaces(head: unknown): {
       keys.add(key);
       return false;
     };
-    // Outputs take over texts, lists and maps of them, and nothing deeper.
+    // Outputs inherit strings, lists and maps of them, and nothing deeper.
     const clean = (entry: unknown): unknown => {
       if (!isMap(entry)) return entry;
       return Object.fromEntries(Object.entries(entry).filter(([, text]) => isKept(text, isPublic)));
@@ -112,7 +112,7 @@ function isMap(value: unknown): value is object {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-/** @param head the parsed YAML of a card's head */
+/** @param head the parsed YAML of a card's front matter */
 export function sourceCardOf(head: unknown): SourceCard {
   if (!isMap(head)) return noSourceCard;
   const values = new Map<string, unknown>(Object.entries(head));
@@ -121,10 +121,10 @@ export function sourceCardOf(head: unknown): SourceCard {
     const isText = typeof value === 'string' && value !== '' && value.length <= VALUE_LENGTH_MAX;
     return isText ? value : undefined;
   };
-  // What the hub would refuse in the card of a release.
-  const isSound = (key: string, value: unknown): boolean => wrongValue(key, value) === undefined;
+  // What the hub would reject in the card of a release.
+  const isValid = (key: string, value: unknown): boolean => wrongValue(key, value) === undefined;
   const license = text('license');
-  const isNamed = license === undefined || isSound('license', license);
+  const isNamed = license === undefined || isValid('license', license);
   const pipelineTag = text('pipeline_tag');
   const stated = {
     license: isNamed ? license : 'other',
@@ -133,12 +133,12 @@ export function sourceCardOf(head: unknown): SourceCard {
     author: text('author') ?? text('model_author') ?? text('model_creator'),
     quantizedBy: text('quantized_by'),
     tags: values.has('tags') ? textsOf(values.get('tags')) : undefined,
-    pipelineTag: isSound('pipeline_tag', pipelineTag) ? pipelineTag : undefined,
+    pipelineTag: isValid('pipeline_tag', pipelineTag) ? pipelineTag : undefined,
   };
   const kept = Object.entries(stated).filter(([, value]) => value !== undefined);
   const language: unknown = values.get('language');
   const languages = (Array.isArray(language) ? language : [language])
-    .filter((each) => isSound('language', each) && String(each).length <= LANGUAGE_LENGTH_MAX)
+    .filter((each) => isValid('language', each) && String(each).length <= LANGUAGE_LENGTH_MAX)
     .slice(0, LANGUAGES_MAX);
   const gating = [...values].flatMap(([key, value]): [string, string][] => {
     const isText = typeof value === 'string' && value.length <= GATING_LENGTH_MAX;
@@ -159,7 +159,7 @@ const cardKeys = {
   'general.tags': 'tags',
 };
 
-/** The head of the source's card, where `keys` (of `--metadata` or of a GGUF) do not say otherwise. */
+/** The front matter of the source's card, where `keys` (of `--metadata` or of a GGUF) do not say otherwise. */
 export function statedHead(head: unknown, keys: Values): Values {
   // The source's tags, such as `safetensors`, are about its own files.
   const isOutdated = (key: string): boolean =>

@@ -1,7 +1,7 @@
 /**
- * Compare locks: where two releases differ, from what goes in to what comes out.
+ * Finds where two releases differ, from inputs to outputs.
  *
- *   the lockfile + that of the rebuilt release ──▶ compareLocks ──▶ findings; none where they are one
+ *   the lockfile + that of the rebuilt release ──▶ compareLocks ──▶ findings; none if they are equal
  *
  * It compares what was made, not who made it.
  */
@@ -25,7 +25,7 @@ const PLAIN_FIELDS = [
   'moments',
 ] as const satisfies readonly (keyof PureLock)[];
 
-// Another version may word them otherwise; what they tell is compared where the lockfile has it.
+// Another version may word them differently; their facts are compared in the lockfile.
 const WRITTEN_FILES: ReadonlySet<string> = new Set([
   CARD_FILE,
   PICTURE_FILE,
@@ -35,12 +35,12 @@ const WRITTEN_FILES: ReadonlySet<string> = new Set([
   ...OLLAMA_FILES,
 ]);
 
-// A value longer than this says nothing more to a reader.
+// Showing more of a value would not help.
 const VALUE_CHARACTERS_MAX = 120;
 
 type Made = Omit<PureLock, 'schema' | 'quantd' | 'contracts'>;
 
-/** Warnings are files that another version has written otherwise, and headers. */
+/** Warnings are files that another version has written differently, and headers. */
 export function compareLocks(released: PureLock, rebuilt: PureLock): Finding[] {
   const [wanted, again] = [withCardAsFile(released), withCardAsFile(rebuilt)];
   const headers = compareHeaders(wanted, again);
@@ -147,8 +147,11 @@ function compareOutputs(wanted: readonly LockedOutput[], made: readonly LockedOu
     const found = have.get(output.file);
     return found === undefined ? [] : compareInside(output, found);
   });
-  const told = new Set(inside.map(({ detail }) => detail.file));
-  return [...inside, ...compareFiles(wanted, made).filter(({ detail }) => !told.has(detail.file))];
+  const reported = new Set(inside.map(({ detail }) => detail.file));
+  return [
+    ...inside,
+    ...compareFiles(wanted, made).filter(({ detail }) => !reported.has(detail.file)),
+  ];
 }
 
 /** Header and tensors of one output, whichever differ. */
@@ -195,7 +198,7 @@ function firstDifference(wanted: unknown, made: unknown, key: string): Differenc
   return textOf(wanted) === textOf(made) ? undefined : { key, wanted, made };
 }
 
-/** Lists too: their keys are their places. */
+/** Lists too: their keys are their indexes. */
 function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null;
 }

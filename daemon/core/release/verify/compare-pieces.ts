@@ -1,9 +1,9 @@
 /**
- * Compare pieces: what the digests of a GGUF's pieces say.
+ * Checks the digests of a GGUF's pieces.
  *
  *   GgufFile ──▶ ggufPieces ──▶ read and hashed in order ──▶ comparePieces ──▶ findings
  *
- * The pieces (pieces.ts) cover every byte of the file once: header, tensors, and the zeros behind them.
+ * The pieces (pieces.ts) cover every byte of the file once: header, tensors, and the zeros after them.
  */
 
 import type { LockedOutput } from '../../../../proto/formats/lockfile.ts';
@@ -14,7 +14,7 @@ import { releaseFaults } from '../faults.ts';
 import { type Finding, faulty } from '../findings.ts';
 import { type Piece, piecesOf } from './pieces.ts';
 
-/** @param isLocked the header has a digest, which counts the zeros behind it too */
+/** @param isLocked the header has a digest, which counts the zeros after it too */
 export function ggufPieces(gguf: GgufFile, isLocked: boolean): Generator<Piece> {
   const { fileBytes, headerEnd, dataStart } = gguf;
   // A file without tensors may end where its header does.

@@ -1,5 +1,5 @@
 /**
- * Compare plan: checks that a release's outputs are what its recipe makes of the source.
+ * Checks that a release's outputs are what its recipe makes of the source.
  *
  *   outputs planned from the source + lockfile ──▶ comparePlan ──▶ findings
  */
@@ -74,11 +74,11 @@ export function lockedDigests(
   files: readonly { readonly file: string }[],
 ): Map<string, string> {
   const known = new Map(source.files.map(({ file, sha256 }) => [file, sha256]));
-  // Of a file that it does not know the units have names that nobody has signed for.
+  // For a file that it does not list, the units get ids that nobody has signed.
   return new Map(files.map(({ file }) => [file, known.get(file) ?? 'unknown']));
 }
 
-/** What is seen of a source without hashing it: whether its files are there with their sizes. */
+/** What can be checked of a source without hashing it: whether its files are there with their sizes. */
 export function compareSource(
   lock: Pick<PureLock, 'source'>,
   files: readonly { readonly file: string; readonly bytes: number }[],

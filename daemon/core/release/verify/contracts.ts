@@ -1,10 +1,11 @@
 /**
- * Contracts: whether this program computes as a release was computed.
+ * Checks whether this program computes the same way as the one that made a release.
  *
  *   LockFile + own SelfTests ──▶ checkContracts ──▶ nothing, a warning, or a fault with what differs
  *
- * Only kernels that the release used count, so that it can be made again after others were added. Whose
- * type rules it names does not: what they gave is compared by checkRules in roles/release/plan-again.ts.
+ * Only kernels that the release used count, so that it can be recomputed after others were added. The type
+ * rules that it names are not compared here: their result is compared by checkRules in
+ * roles/release/plan-again.ts.
  */
 
 import { type Build, howToGet } from '../../../../proto/build.ts';

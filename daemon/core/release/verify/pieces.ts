@@ -1,5 +1,5 @@
 /**
- * Pieces: a GGUF cut where its parts begin, so that each can have a digest of its own.
+ * Divides a GGUF into header, tensors and padding, so that each piece has its own digest.
  *
  *   tensors, sizes ──▶ piecesOf ──▶ header, tensor, padding, tensor …  ──▶ batchesOf ──▶ read and hashed
  *
@@ -43,7 +43,7 @@ export function* piecesOf(
   if (fileBytes > end) yield { offset: end, bytes: fileBytes - end, kind: 'padding' };
 }
 
-/** Bytes read at once: progress is told and an abort noticed some ten times a second. */
+/** Bytes read at once: progress is reported and an abort noticed about ten times a second. */
 export const BATCH_BYTES: number = 64 * 1024 * 1024;
 // Small tensors make small pieces; their digests have to be held until they are looked at.
 const BATCH_PIECES_MAX = 4096;

@@ -1,4 +1,4 @@
-/** Draw: numbers that follow from a seed, the same on every machine, to look at a part of many. */
+/** Seeded random numbers for sampling, the same on every machine. */
 
 // Any odd 32-bit constants without pattern do; these are the ones known from mulberry32.
 const STEP = 0x6d2b79f5;
@@ -14,7 +14,7 @@ function* numbers(seed: number): Generator<number> {
 
 /**
  * `count` different numbers below `total`, ascending; all of them where there are not more.
- * @param seed a whole number below 2^32
+ * @param seed an integer below 2^32
  */
 export function drawDistinct(count: number, total: number, seed: number): number[] {
   if (count >= total) return Array.from({ length: total }, (_, index) => index);
