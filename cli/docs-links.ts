@@ -1,5 +1,5 @@
 /**
- * Pages: where the manual lies, for those who have installed quantd and have no checkout.
+ * Turns references to the docs into absolute paths, for users who have no checkout.
  *
  *   "see docs/runs.md" ──▶ withPages ──▶ "see /usr/lib/node_modules/quantd/docs/runs.md"
  */

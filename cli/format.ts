@@ -1,4 +1,4 @@
-/** Format: numbers with their units, tables, and the way of every line to the terminal. */
+/** Formats numbers, units and tables, and prints lines safely to the terminal. */
 
 import { printable } from '../proto/encoding/escape.ts';
 import { EVENT_VERSION } from '../proto/events/events.ts';
@@ -44,7 +44,7 @@ export function secondsText(seconds: number): string {
   return `${Math.floor(whole / 3600)} h ${two(Math.floor((whole % 3600) / 60))} m`;
 }
 
-/** Names and texts in the lines may be a stranger's, and must not act on the terminal. */
+/** Names and texts in the lines may be untrusted, and must not control the terminal. */
 export function writeLines(
   screen: Pick<NodeJS.WriteStream, 'write'>,
   lines: readonly string[],

@@ -137,7 +137,7 @@ try {
   process.exitCode = report(error);
 }
 
-/** Shows what went wrong and returns the exit code for it. */
+/** Prints the error and returns the exit code for it. */
 function report(error: unknown): number {
   if (error instanceof CommanderError && (error.exitCode === 0 || !wantsJson())) {
     const right = meantBy(error);

@@ -1,4 +1,4 @@
-/** Read text: standard input as text, whatever program wrote it. PowerShell 5 writes UTF-16. */
+/** Reads standard input as text, whatever program wrote it. PowerShell 5 writes UTF-16. */
 
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
@@ -12,8 +12,8 @@ export async function readInput(): Promise<string> {
 const PASTE_MS = 200;
 
 /**
- * Reads a paste at a terminal, which sends no end: it is over when nothing follows its first full line.
- * The terminal would keep back a last line without a line break, so its keys are read one by one.
+ * Reads a paste at a terminal, which sends no EOF: it is over when nothing follows its first full line. The
+ * terminal would hold back a last line without a line break, so its keys are read one by one.
  */
 export function readPasted(
   question: string,
@@ -44,7 +44,7 @@ export function readPasted(
   });
 }
 
-/** Decodes by the byte order mark; without one, every second byte of plain words in UTF-16 is zero. */
+/** Decodes by the byte order mark; without one, every second byte of ASCII text in UTF-16 is zero. */
 export function textOf(bytes: Uint8Array): string {
   const [first, second] = bytes;
   if (first === 0xfe && second === 0xff) return new TextDecoder('utf-16be').decode(bytes);

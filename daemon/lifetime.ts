@@ -1,5 +1,5 @@
 /**
- * Lifetime: decides when a daemon ends by itself.
+ * Decides when a daemon exits by itself.
  *
  *   requests, runs ──▶ idle for long enough ──▶ end
  *   the data directory is gone ──▶ end at once
@@ -34,13 +34,13 @@ export class Lifetime {
     this.#looking = setInterval(() => void this.#look(), LOOK_MS);
   }
 
-  /** Called for each request; ends the daemon if its directory was moved away. */
+  /** Called for each request; stops the daemon if its directory was moved away. */
   async touch(): Promise<void> {
     this.#usedMs = performance.now();
     await this.#look();
   }
 
-  /** The command has ended: the daemon ends after its last run. */
+  /** The command has ended: the daemon exits after its last run. */
   lose(): void {
     this.#idleMs = 0;
     this.#endIfIdle();

@@ -1,5 +1,5 @@
 /**
- * The daemon: makes the adapters and connects them with the roles.
+ * The daemon's entry point: creates the adapters and wires them to the roles.
  *
  *   settings ──▶ kernels, source, outputs, local API ──▶ roles/runs/run.ts
  *
@@ -116,13 +116,13 @@ function openLog({ dataDirectory, name, logsMessages, hub }: Settings): LogFile 
   return log;
 }
 
-/** Everything that carries out runs, for this machine and for others. */
+/** Everything that executes runs, for this machine and for others. */
 async function openWork(settings: Settings, log: LogFile) {
   const usage = new OwnUsage(clock, settings.threads);
   const kernels = usage.timeQuantizing(
     loadKernels({
       addonPath: settings.addonPath,
-      // A machine that computes nothing for others still hashes, and makes its own runs.
+      // A machine that computes nothing for others still hashes, and executes its own runs.
       threads: Math.max(1, settings.threads),
       isa: settings.isa,
     }),
@@ -283,7 +283,7 @@ function forwardOpener({ addonPath, threads, isa }: Settings): MeasureTools['ope
     loadForward({ addonPath, planRegisters, threads: wanted ?? Math.max(1, threads), isa });
 }
 
-/** Everything that this machine needs to measure, for its own runs and those of others. */
+/** Everything that this machine needs to compute an imatrix, for its own runs and those of others. */
 async function measureTools(
   { dataDirectory, ramBytes, diskBytes = Number.POSITIVE_INFINITY }: Settings,
   hello: Hello | undefined,
@@ -313,7 +313,7 @@ interface WorkerPorts {
   readonly tools: Tools;
 }
 
-/** Begins to work for runs of other machines. */
+/** Starts to work for runs of other machines. */
 async function workForOthers(
   { cluster, guests }: OpenedCluster,
   leaving: Leaving,
@@ -340,7 +340,7 @@ async function workForOthers(
   return { worker, works, stop: () => works.stop().then(stopWorker) };
 }
 
-// Time for the last messages, in case that a reader has stopped reading.
+// Time for the last messages, in case a reader has stopped reading.
 const LAST_WORDS_MS = 1000;
 
 async function closeServer(server: Server): Promise<void> {
@@ -351,22 +351,22 @@ async function closeServer(server: Server): Promise<void> {
 }
 
 /**
- * A daemon ends on the first signal. That of a command also ends when the command says so through the pipe.
- * If the pipe breaks, the command has gone, and the daemon first finishes its runs.
+ * A daemon stops on the first signal. One that belongs to a command also stops when the command says so through
+ * the pipe. If the pipe breaks, the command has gone, and the daemon first finishes its runs.
  */
 function endOn(isChild: boolean, end: () => void, lifetime: Lifetime): void {
   if (isChild) {
     const lose = (): void => lifetime.lose();
     process.stdin.once('data', end).once('end', lose).once('error', lose);
   }
-  // Closing the terminal does not end the daemon.
+  // Closing the terminal does not stop the daemon.
   process.on('SIGHUP', () => undefined);
   process.stderr.on('error', () => undefined);
   let signals = 0;
   for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     process.on(signal, () => {
       signals++;
-      // The second signal ends it at once: finished work is on disk, the rest is made again.
+      // The second signal exits immediately: finished work is on disk, the rest is recomputed.
       if (signals > 1) process.exit(130);
       end();
     });

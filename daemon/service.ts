@@ -1,5 +1,5 @@
 /**
- * Service: answers the local API with the runs and the adapters of this daemon.
+ * Answers the local API with the runs and the adapters of this daemon.
  *
  *   LocalService calls ──▶ roles/queue/, roles/inputs/inspect.ts with this machine's adapters
  */
@@ -323,8 +323,8 @@ function recipesOf(ports: StartPorts): LocalRecipes {
   };
 }
 
-// Notify: runs the user's command when a run has ended.
-// sh -c COMMAND, in the folder where the user typed it, with the result in its environment
+// Runs the user's command when a run has ended: `sh -c COMMAND`, in the folder where the user typed it, with
+// the result in its environment
 
 function notify(record: RunRecord, log: Log): void {
   const { notify: wanted, run, state, request, fault } = record;

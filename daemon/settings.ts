@@ -1,5 +1,5 @@
 /**
- * Settings: the daemon's arguments, read once.
+ * Parses the daemon's arguments.
  *
  *   argv ──▶ parseSettings ──▶ Settings ──▶ main.ts
  */
@@ -55,9 +55,9 @@ const RAM_OPTION = '--ram (or --max-buffer-size)';
 // Enough for two tasks of every kind of tensor; above a gigabyte one machine gains nothing.
 const RAM_BYTES_MIN = 64 * 1024 * 1024;
 const RAM_BYTES_DEFAULT_MAX = 1024 * 1024 * 1024;
-// The limit for the path of a socket on macOS, the shortest of our systems, with its end mark.
+// The limit for the path of a socket on macOS, the shortest of our systems, with its terminating NUL.
 const SOCKET_PATH_BYTES_MAX = 103;
-// They come first in an invite, which has room for eight addresses.
+// They come first in an invite, which has space for eight addresses.
 const ANNOUNCED_MAX = 4;
 // llama.cpp has the same limit; more is probably a typing error.
 const THREADS_MAX = 512;
@@ -195,7 +195,7 @@ function parseThreads(text: string | undefined, threadsMin: number): number {
   return threads;
 }
 
-/** Enough to find a machine with damaged memory within some runs. */
+/** Enough to find a machine with faulty memory within a few runs. */
 const REPEAT_PERCENT = '1';
 
 function parseShare(text: string = REPEAT_PERCENT): number {
@@ -219,7 +219,7 @@ function parsePeering(values: Values, directory = ''): Peering | undefined {
     hasNewIdentity: values['new-identity'] ?? false,
     announce: announce.map(parseAnnounced),
     internet: {
-      // If the user names a directory, other machines should find this one there.
+      // If the user names a DHT node, other machines should find this one there.
       isWanted: internet || dht.length > 0,
       nodes: dht.length > 0 || directory === 'none' ? dht : directory.split(',').filter(Boolean),
       isPublicForbidden: directory === 'none',

@@ -1,10 +1,10 @@
 /**
- * Build: version and commit of a program, for users, other machines and lockfiles.
+ * Version and commit of a program, for users, other machines and lockfiles.
  *
  *   package.json, git ──▶ scripts/setup.mjs ──▶ Build ──▶ --version, hello, quantd.lock.json
  *
- * Programs of one version compute the same bytes and speak the same protocol; the commit only tells
- * where to get the program.
+ * Programs of one version compute the same bytes and speak the same protocol; the commit only shows where to
+ * get the program.
  */
 
 export interface Build {
@@ -13,7 +13,7 @@ export interface Build {
   readonly commit?: string;
 }
 
-/** It comes from strangers, and becomes part of a command that people copy. */
+/** It is untrusted, and becomes part of a command that people copy. */
 export const COMMIT: RegExp = /^[0-9a-f]{7,64}(-dirty)?$/;
 
 export const UPGRADE = 'git pull && npm run setup';

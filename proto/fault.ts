@@ -1,5 +1,5 @@
 /**
- * Fault: a problem that the outside world causes, as data that crosses the local API.
+ * A fault is a problem that the outside world causes, as data that crosses the local API.
  *
  *   where it is found ──▶ new FaultError(kind, detail) ──▶ FaultMessage (JSON) ──▶ the terminal
  *
@@ -60,7 +60,7 @@ export interface FaultDetail {
   /** The line in a text file, from 1. */
   readonly line?: number;
   readonly why?: string;
-  /** Replaces the kind's hint if the place knows a better one. */
+  /** Replaces the kind's hint if the caller has a better one. */
   readonly hint?: string;
 }
 
@@ -102,7 +102,7 @@ function sentence(kind: FaultKind, detail: FaultDetail): string {
   return `${kind.code} ${kind.what}${place}${detail.why === undefined ? '' : `: ${detail.why}`}`;
 }
 
-/** The place of a fault, from the file to the byte. */
+/** The location of a fault, from the file to the byte. */
 export function placesIn({ file, tensor, row, byte, key, line }: FaultDetail): string[] {
   return [
     file,

@@ -1,5 +1,5 @@
 /**
- * Hub name: the name of a repository, where a path is possible too.
+ * Parses the name of a hub repository, in places where a path is also allowed.
  *
  *   `org/name`, `org/name@revision`, `org/name/file.gguf@revision` ──▶ HubName
  *
@@ -52,7 +52,7 @@ export function splitTag(text: string): { readonly name: string; readonly tag?: 
   return tag === undefined ? { name: text } : { name: `${repository}${revision}`, tag };
 }
 
-/** The name in `text`, with or without the prefix; undefined if it is none. */
+/** The name in `text`, with or without the prefix; undefined if it is not a valid name. */
 export function parseHubName(text: string): HubName | undefined {
   const bare = text.startsWith(HUB_PREFIX) ? text.slice(HUB_PREFIX.length) : text;
   const [, repository, file, revision] = NAME.exec(bare) ?? [];

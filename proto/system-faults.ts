@@ -1,9 +1,9 @@
 /**
- * System faults: errors of the operating system, in plain words and with advice.
+ * Turns operating system errors into faults with a plain message and a hint.
  *
  *   error of a system call ──▶ systemFault ──▶ FaultError; undefined for errors that only a bug can cause
  *
- * Callers that know more about the place give a better hint.
+ * Callers that know more about the context give a better hint.
  */
 
 import { exitCodes, type FaultDetail, FaultError, type FaultKind, inArea } from './fault.ts';
@@ -68,7 +68,7 @@ const kinds: Readonly<Record<string, FaultKind>> = {
   EIO: systemFaults.failing,
 };
 
-/** The system's own words: `no space left on device (ENOSPC)`. */
+/** The system's own message: `no space left on device (ENOSPC)`. */
 export function systemWords(error: unknown): string {
   const code = codeOf(error) || 'unknown';
   const words =

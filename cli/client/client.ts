@@ -1,7 +1,7 @@
 /**
- * Client: asks a daemon over its socket.
+ * Sends requests to a daemon over its socket.
  *
- *   request ──▶ socket ──▶ JSON answer, or one event a line
+ *   request ──▶ socket ──▶ JSON answer, or one event per line
  */
 
 import { existsSync } from 'node:fs';
@@ -30,7 +30,7 @@ export class ReportedFault extends Error {
   }
 }
 
-/** The daemon has ended during a run without being told to. */
+/** The daemon exited unexpectedly during a run. */
 class LostDaemon extends ReportedFault {
   constructor(run?: number) {
     super({
@@ -70,12 +70,12 @@ export class Client {
     return (await this.ask('POST', '/v1/inspect', { file, hub })) as InspectReport;
   }
 
-  /** Ends a run; the same request continues it. */
+  /** Stops a run; the same request resumes it. */
   async stop(run: number): Promise<void> {
     await this.ask('DELETE', `/v1/runs/${run}`);
   }
 
-  /** Ends a run until the next daemon begins. */
+  /** Pauses a run until the next daemon starts. */
   async pause(run: number): Promise<void> {
     await this.ask('POST', `/v1/runs/${run}/pause`);
   }
@@ -90,7 +90,7 @@ export class Client {
     return this.#events('POST', '/v1/runs', { request, ...options });
   }
 
-  /** The events of a run that has begun already. */
+  /** The events of a run that has started already. */
   follow(run: number): AsyncGenerator<RunEvent> {
     return this.#events('GET', `/v1/runs/${run}`);
   }
@@ -108,7 +108,7 @@ export class Client {
         if (event.type === 'moves') return yield* this.#followOn(run);
       }
     } finally {
-      // Whoever hears no more of a run that goes on would keep the process alive.
+      // An open response for a run that continues would keep the process alive.
       answer.destroy();
     }
     const directory = dirname(this.#socketPath);
@@ -127,7 +127,7 @@ export class Client {
         }
         return;
       } catch (error) {
-        // The old daemon is still ending, or the next one does not answer yet or has not read its runs.
+        // The old daemon is still stopping, or the next one does not answer yet or has not read its runs.
         if (hasBegun || performance.now() > endMs) throw error;
       }
     }
@@ -142,7 +142,7 @@ export class Client {
   }
 
   #send(method: string, path: string, body?: unknown): Promise<IncomingMessage> {
-    // Before the request begins: without its body the daemon would wait for a minute.
+    // Before the request starts: without its body the daemon would wait for a minute.
     const text = body === undefined ? undefined : JSON.stringify(body);
     return new Promise((resolve, reject) => {
       const sent = request(

@@ -1,4 +1,4 @@
-/** Cluster client: the daemon's answers about the cluster. Read next: proto/reports/local-cluster.ts. */
+/** Client for the daemon's cluster API. Read next: proto/reports/local-cluster.ts. */
 
 import type { LocalCluster } from '../../proto/reports/local-cluster.ts';
 import type { Client } from './client.ts';

@@ -1,5 +1,5 @@
 /**
- * Daemon: finds the one of a data directory, or starts it.
+ * Finds the daemon of a data directory, or starts one.
  *
  *   options ──▶ connect ──▶ the daemon that all commands share, and that outlives them
  *           ──▶ connectOwn ──▶ one that ends with its command
@@ -28,7 +28,7 @@ export interface Connection {
   readonly status: Status;
   /** Whether this command has started it. */
   readonly isNew: boolean;
-  /** Ends a daemon that is the command's own; the shared one stays. */
+  /** Stops a daemon that belongs to this command; the shared one keeps running. */
   close(): Promise<void>;
 }
 
@@ -45,9 +45,9 @@ interface OwnOptions extends ConnectOptions {
   readonly script?: string;
 }
 
-/** The daemon waits so long for the next command, and then gives its memory back. */
+/** The daemon waits so long for the next command, and then exits to free its memory. */
 const IDLE_SECONDS = 60;
-// A daemon that ends may still be writing.
+// A daemon that is stopping may still be writing.
 const START_MS_MAX = 30_000;
 const LOOK_MS = 50;
 const ERRORS_BYTES_MAX = 64 * 1024;
@@ -177,9 +177,9 @@ export function bundledDaemon(): string {
 }
 
 /**
- * V8 counts the buffers of the network as heap. By its own rule it marks the whole heap, some 35 ms of
- * CPU, at least once a second while states cross the wire: 5 % of two machines of one core. If the heap may
- * grow to three times what is alive, that costs next to nothing, and 20 MB more memory.
+ * V8 counts the buffers of the network as heap. By default it then marks the whole heap (about 35 ms of CPU) at
+ * least once a second while activations are transferred: 5 % on two single-core machines. Letting the heap grow
+ * to three times its live size makes that negligible, for 20 MB more memory.
  */
 const HEAP_OPTIONS = ['--heap-growing-percent=200'];
 
@@ -217,7 +217,7 @@ async function startShared(directory: string, args: readonly string[]): Promise<
   }
 }
 
-/** A file for the last words of V8 or the kernels; undefined before the directory exists. */
+/** A file for crash output from V8 or the kernels; undefined before the directory exists. */
 function openErrors(directory: string): number | undefined {
   try {
     const file = openSync(join(directory, 'daemon.err'), 'a', 0o600);
@@ -230,11 +230,11 @@ function openErrors(directory: string): number | undefined {
 
 interface Ready {
   readonly status: Status;
-  /** Sentences for the user who has started it. */
+  /** Notices for the user who has started it. */
   readonly notices: readonly string[];
 }
 
-/** Resolves with the daemon's first status, or throws the fault it could not start for. */
+/** Resolves with the daemon's first status, or throws the fault that kept it from starting. */
 export async function readiness(child: ChildProcess): Promise<Status> {
   const exited = new Promise<never>((_, reject) => {
     child.once('error', reject);

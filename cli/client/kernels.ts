@@ -1,7 +1,7 @@
 /**
- * Kernels: the native addon for this machine, built at the first use if the package has none that runs here.
+ * Finds the native addon for this machine, and builds it on first use if the package has none that runs here.
  *
- *   build/kernels/, a folder of the user's, prebuilds/ ──▶ provideKernels ──▶ a path for the daemon
+ *   build/kernels/, the user's cache folder, prebuilds/ ──▶ provideKernels ──▶ a path for the daemon
  */
 
 import { spawnSync } from 'node:child_process';
@@ -16,7 +16,7 @@ declare const QUANTD_BUILD: Build;
 
 const ADDON = 'quantd.node';
 
-/** @param cache a folder of the user's; undefined for a user without a home. @throws FaultError `noKernels` */
+/** @param cache the user's cache folder; undefined for a user without a home. @throws FaultError `noKernels` */
 export function provideKernels(buildDirectory: string, cache: string | undefined): string {
   const addon = kernelsPath(buildDirectory, cache);
   if (!existsSync(addon)) build(join(buildDirectory, '../kernels/build.mjs'), dirname(addon));

@@ -1,5 +1,5 @@
 /**
- * Log reader: the log of a data directory, whether or not a daemon runs there.
+ * Reads the log of a data directory, whether or not a daemon runs there.
  *
  *   <data>/log/000001.log, … ──▶ read ──▶ entries since the last reading, the oldest first
  */
@@ -25,7 +25,7 @@ export class LogReader {
     const entries: LogEntry[] = [];
     for (;;) {
       const numbers = logNumbers(await readdir(this.#directory).catch(() => []));
-      // The file that was being read may have been deleted, or the whole log may have begun again.
+      // The file that was being read may have been deleted, or the whole log may have started again.
       const number = numbers.find((each) => each >= this.#number) ?? numbers[0];
       if (number === undefined) return undefined;
       this.#turnTo(number);
@@ -68,7 +68,7 @@ function entryOf(line: string): LogEntry {
   try {
     return JSON.parse(line) as LogEntry;
   } catch {
-    // A crash or a full disk has cut the line.
+    // A crash or a full disk has truncated the line.
     return { time: '', level: 'warn', machine: '', text: `damaged line: ${line}` };
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Run files: the records of runs in a data directory, read without a daemon.
+ * Reads the run records in a data directory without a daemon.
  *
  *   <data>/runs ──▶ readRuns, readHistory (proto/formats/run-record.ts)
  */

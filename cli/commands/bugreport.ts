@@ -1,5 +1,5 @@
 /**
- * `quantd bugreport`: one text file to attach to a report, which its user can read first.
+ * `quantd bugreport`: writes one text file to attach to a bug report; the user can read it first.
  *
  *   versions, findings, runs, log ──▶ secrets masked ──▶ what is inside ──▶ "write it?" ──▶ file
  */
@@ -30,7 +30,7 @@ import { renderEntry } from './logs.ts';
 
 declare const QUANTD_BUILD: Build;
 
-// Less than a megabyte, which trackers and mail take.
+// Less than a megabyte, which issue trackers and email accept.
 const LOG_ENTRIES_MAX = 5000;
 const RUNS_MAX = 20;
 
@@ -106,14 +106,14 @@ async function collect(directory: string, hub: HubAccess): Promise<Part[]> {
   });
 }
 
-/** Not the whole request: it has tokens, metadata and the user's commands. */
+/** Not the whole request: it contains tokens, metadata and the user's commands. */
 function runLine({ run, asked, state, request, fault }: RunRecord): string {
   const types = 'types' in request ? request.types?.join() : undefined;
   const words = [run, asked, request.kind, placeOf(request), types, state, fault?.code];
   return words.filter(Boolean).join(' ');
 }
 
-/** The home directory has the user's name. */
+/** The home directory contains the user's name. */
 function withoutHome(text: string): string {
   const home = join(process.env['HOME'] ?? '', '/');
   return home === '/' ? text : text.replaceAll(home, '~/');

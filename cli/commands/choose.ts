@@ -1,5 +1,5 @@
 /**
- * Choose command: which type of a model to make for a machine.
+ * `quantd choose`: recommends a quantization type for a model and a machine.
  *
  *   arguments ──▶ daemon ──▶ ChoiceReport ──▶ a table and two commands, or one JSON object
  */
@@ -84,7 +84,7 @@ function adviceLines(source: string, report: ChoiceReport): string[] {
 }
 
 function makeLine(source: string, { best, isCalibrated }: ChoiceReport): string {
-  // Q8_0 makes no use of a matrix.
+  // Q8_0 does not use an imatrix.
   const matrix = isCalibrated && best?.ftype !== 'Q8_0' ? ' --calibration default' : '';
   return `quantd quantize ${shellWord(source)} --type ${best?.ftype}${matrix} --out .`;
 }

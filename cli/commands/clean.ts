@@ -1,7 +1,7 @@
 /**
- * Clean command: gives back the disk that interrupted runs have taken of the data directory.
+ * `quantd clean`: frees the disk space that interrupted runs use in the data directory.
  *
- *   arguments ──▶ what would be freed ──▶ "go on?" ──▶ freed
+ *   arguments ──▶ what would be freed ──▶ confirmation ──▶ freed
  */
 
 import type { Command } from 'commander';

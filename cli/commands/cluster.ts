@@ -1,5 +1,5 @@
 /**
- * Cluster commands: up, join, invite, invites, revoke, peers, approve, leave.
+ * The cluster commands: up, join, invite, invites, revoke, peers, approve, leave.
  *
  *   arguments ──▶ ClusterClient ──▶ text or NDJSON
  */

@@ -1,5 +1,5 @@
 /**
- * Completions: what the Tab key offers.
+ * Shell completion.
  *
  *   the shell's script ──▶ quantd __complete WORDS ──▶ a candidate on each line; without any the shell offers files
  *
@@ -63,10 +63,10 @@ fish, once:  quantd completions fish > ~/.config/fish/completions/quantd.fish`,
     });
 }
 
-/** `candidate` or `candidate:description` for the last of the words. */
+/** `candidate` or `candidate:description` for the last argument. */
 function complete(program: CommandUnknownOpts, words: readonly string[]): string[] {
   const last = words.at(-1) ?? '';
-  // bash cuts `--type=Q4` into three words.
+  // bash splits `--type=Q4` into three words.
   const before = words.slice(0, -1).filter((word) => word !== '=');
   const command = before.reduce(
     (parent, word) => parent.commands.find((child) => child.name() === word) ?? parent,

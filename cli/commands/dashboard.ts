@@ -1,4 +1,4 @@
-/** `quantd dashboard`: lets the daemon serve its page, prints the address, and opens it. */
+/** `quantd dashboard`: has the daemon serve the dashboard, prints the address, and opens it. */
 
 import { spawn } from 'node:child_process';
 import type { Command } from 'commander';
@@ -17,7 +17,7 @@ export function addDashboardCommand(program: Command): void {
     .addOption(dataOption())
     .addOption(jsonOption())
     .action(async ({ port, open, json, data }) => {
-      // Looking is no reason to replace a daemon that has other options.
+      // Viewing the dashboard is no reason to replace a daemon that has other options.
       const { client, status } =
         (await findDaemon(dataDirectory(data))) ?? (await connect({ data }));
       const { url, once } = (await client.ask('POST', '/v1/page', { port })) as PageAddress;
@@ -42,7 +42,7 @@ export function addDashboardCommand(program: Command): void {
 
 const DETACHED = { stdio: 'ignore', detached: true } as const;
 
-/** The program that opens an address; undefined where no screen is. */
+/** The program that opens an address; undefined if there is no display. */
 function openerOf(environment: NodeJS.ProcessEnv): string | undefined {
   const { BROWSER, DISPLAY, WAYLAND_DISPLAY, WSL_DISTRO_NAME, SSH_CONNECTION } = environment;
   if (BROWSER) return BROWSER;

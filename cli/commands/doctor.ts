@@ -1,4 +1,4 @@
-/** `quantd doctor`: what is wrong with this machine, and what to type. Read next: run-doctor.ts. */
+/** `quantd doctor`: checks this machine for problems and suggests fixes. Read next: run-doctor.ts. */
 
 import { resolve } from 'node:path';
 import { Argument, type Command } from 'commander';

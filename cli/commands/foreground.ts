@@ -1,5 +1,5 @@
 /**
- * Foreground: a daemon that runs as long as its command, and reports members that come and go.
+ * Runs a daemon in the foreground, and reports members as they connect and disconnect.
  *
  *   options ──▶ startForeground ──▶ client, ended ──▶ followCluster
  */
@@ -56,7 +56,7 @@ export interface ForegroundOptions
   /** Commander sets this to false for --no-invite. */
   readonly invite?: boolean;
   readonly newIdentity?: boolean;
-  /** For join the words; for up whether to show some. */
+  /** For join, the pairing code; for up, whether to show one. */
   readonly word?: string | boolean;
 }
 
@@ -69,7 +69,7 @@ export interface Foreground {
   readonly ended: Promise<number>;
   /** A worker's daemon ends when the machine is no longer a member. */
   readonly isWorker: boolean;
-  /** Whether a signal has told the daemon to end; earlier questions may then get no answer. */
+  /** Whether a signal has told the daemon to stop; pending requests may then get no answer. */
   isEnding(): boolean;
   stop(): void;
 }
@@ -106,14 +106,14 @@ export async function startForeground(
   for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     process.on(signal, () => {
       isEnding = true;
-      // On Ctrl-C a terminal signals the daemon too, but a container only its first process. A word in
-      // the pipe does not count as a second signal, which would mean "end now".
+      // On Ctrl-C a terminal signals the daemon too, but a container only its first process. A message on the
+      // pipe does not count as a second signal, which would mean "exit now".
       if (signal === 'SIGTERM') child.kill(signal);
       else child.stdin?.end('end\n');
     });
   }
   const status = await readiness(child).catch(async (error: unknown) => {
-    // The user ended it before it had started.
+    // The user stopped it before it had started.
     if (isEnding) process.exit(await ended);
     throw error;
   });
@@ -162,7 +162,7 @@ export async function followCluster(
     isOver = true;
   };
   ended.then(over, over);
-  // A question that is there already has to be shown too.
+  // A request that is already pending has to be shown too.
   let before: ClusterView | undefined = first && { ...first, visit: first.visit && { asked: [] } };
   const stopHearing = hearYes(cluster, () => before, json);
   const helping = await HelpLines.open(client, json);

@@ -1,5 +1,5 @@
 /**
- * GGUF commands: split, merge and retouch, which leave every tensor as it is.
+ * The split, merge and retouch commands, which leave every tensor as it is.
  *
  *   arguments ──▶ GgufRequest ──▶ the daemon
  */

@@ -1,5 +1,5 @@
 /**
- * Guest commands: the options of a guest, and the answer of its user.
+ * The options of a guest, and the commands by which its user agrees to a model.
  *
  *   ClusterView.visit ──▶ what will be fetched ──▶ yes, or quantd agree ──▶ the daemon
  */
@@ -51,7 +51,7 @@ export async function agree(cluster: ClusterClient, which: string, json = false)
   else print([agreedLine(found)]);
 }
 
-/** Takes "yes" at a terminal for the last question that `shown` has. @returns what ends that */
+/** Accepts "yes" at a terminal for the last request in `shown`. @returns a function that stops listening */
 export function hearYes(
   cluster: ClusterClient,
   shown: () => ClusterView | undefined,

@@ -1,5 +1,5 @@
 /**
- * Imatrix command: measures an importance matrix, or merges some.
+ * `quantd imatrix`: computes an importance matrix, or merges several.
  *
  *   arguments ──▶ MakeImatrixRequest ──▶ the daemon
  */
@@ -34,7 +34,7 @@ export function addImatrixCommand(program: Command): void {
       '\nWithout --calibration and --in-file it uses the built-in calibration text.',
     );
   withQueueOptions(withSourceOptions(withCalibrationOptions(command))).action((given, options) => {
-    // Matrices that are only merged can get the older form too.
+    // Matrices that are only merged can also be written in the older form.
     const { oldImatrix: isOld, ...others } = options;
     const calibration = calibrationOf(others, options.inFile.length === 0, command);
     // If matrices are only merged, the first stands for SOURCE.

@@ -25,7 +25,7 @@ import {
 
 const ASK_AGAIN_MS = 1000;
 const SIGNAL_MS = 100;
-/** Longer than a machine takes that can be reached at once. */
+/** Longer than it takes to join a directly reachable machine. */
 const TIMEOUT_MS = 8000;
 
 export interface JoinOptions extends ForegroundOptions {
@@ -34,8 +34,8 @@ export interface JoinOptions extends ForegroundOptions {
 }
 
 /**
- * @param words the token, as one word or as several if line breaks have split it; `-` reads it from
- *   standard input; without words the membership resumes
+ * @param words the token, as one argument or as several if line breaks have split it; `-` reads it from
+ *   standard input; without any the membership resumes
  */
 export async function runJoin(words: readonly string[], options: JoinOptions): Promise<number> {
   const token = words.join('') === '-' ? await readInvite() : words.join(' ');
@@ -99,7 +99,7 @@ function whyNoNewIdentity(
   return 'give it an invite: quantd join TOKEN --new-identity';
 }
 
-/** @throws FaultError where the daemon that runs asks no directory, and is to ask one now */
+/** @throws FaultError if the DHT is needed but the running daemon does not use one */
 async function checkDirectory(
   cluster: ClusterClient,
   { internet, dht }: JoinOptions,
@@ -117,7 +117,7 @@ function readInvite(): Promise<string> {
   return process.stdin.isTTY ? readPasted('invite (qd1…): ') : readInput();
 }
 
-/** Prints after a while that the daemon is still trying. @returns what cancels that */
+/** Prints after a while that the daemon is still trying. @returns a function that cancels that */
 function reportWaiting({ json }: JoinOptions): () => void {
   const timer = setTimeout(() => {
     const text = 'still connecting to the other machine; with some routers this takes a minute';
@@ -130,7 +130,7 @@ function reportWaiting({ json }: JoinOptions): () => void {
 async function reportLater({ cluster, isEnding }: Foreground, options: JoinOptions): Promise<void> {
   while (!isEnding()) {
     await delay(ASK_AGAIN_MS, undefined, { ref: false });
-    // The daemon is ending, and the command ends with it.
+    // The daemon is stopping, and the command exits with it.
     const answer = await cluster.resume().catch(() => undefined);
     if (answer === undefined) return;
     if (answer.waitsFor === undefined) return tell(answer, options);

@@ -1,7 +1,7 @@
 /**
  * `quantd logs`: prints what the daemons of a data directory did.
  *
- *   <data>/log ──▶ LogReader ──▶ text or NDJSON, without end for --follow
+ *   <data>/log ──▶ LogReader ──▶ text or NDJSON, continuously with --follow
  */
 
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 /**
- * Publish command: a folder that becomes a repository of a hub.
+ * `quantd publish`: uploads a folder to a repository on a hub.
  *
  *   arguments ──▶ PublishRequest ──▶ the daemon
  */

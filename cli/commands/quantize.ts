@@ -1,5 +1,5 @@
 /**
- * Quantize, plan, convert and mmproj: the commands that make GGUFs of a checkpoint or of another GGUF.
+ * Quantize, plan, convert and mmproj: the commands that create GGUFs from a checkpoint or another GGUF.
  *
  *   arguments ──▶ QuantizeRequest ──▶ the daemon
  */
@@ -208,7 +208,7 @@ function withOutputOptions(command: Command) {
     .option('--compat <tool>', 'llama-quantize: also write the same header as that tool');
 }
 
-/** `--out` may name one output as a file; an existing directory is one whatever its name ends in. */
+/** `--out` may name one output as a file; an existing directory counts as a directory, whatever its extension. */
 function placeOf(
   { out, type, recipe }: QuantizeOptions,
   mixes = 0,

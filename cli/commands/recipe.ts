@@ -1,5 +1,5 @@
 /**
- * Recipe commands: check, show, from, list.
+ * `quantd recipe` and its subcommands: check, show, from, list.
  *
  *   arguments ──▶ daemon ──▶ RecipeReport, text or list (recipe-view.ts), or one JSON object
  */

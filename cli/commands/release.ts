@@ -1,5 +1,5 @@
 /**
- * Release command: makes a folder that is ready to upload and that anyone can rebuild.
+ * `quantd release`: builds a folder that is ready to upload and that anyone can rebuild.
  *
  *   arguments of quantize ──▶ ReleaseRequest ──▶ the daemon
  */

@@ -1,5 +1,5 @@
 /**
- * Reproduce command: makes a release again from its lockfile, and compares every byte.
+ * `quantd reproduce`: rebuilds a release from its lockfile, and compares every byte.
  *
  *   arguments ──▶ ReproduceRequest ──▶ the daemon
  */
@@ -11,7 +11,7 @@ import { withQueueOptions } from '../options/shared-options.ts';
 import { headFields, hubOf, sourceFields, withSourceOptions } from '../options/source-options.ts';
 import { submit } from '../run/submit.ts';
 
-// A release has the file of all rebuilders under another name, and the command may run in its folder.
+// Differs from the release's own file of attestations, because the command may run in the release folder.
 const ATTEST_FILE = 'rebuilt-here.ndjson';
 
 export function addReproduceCommand(program: Command): void {

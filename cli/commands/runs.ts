@@ -1,5 +1,5 @@
 /**
- * Runs commands: runs, attach, cancel.
+ * The runs, attach and cancel commands.
  *
  *   <data>/runs, the daemon ──▶ a table, or the events of one run
  */
@@ -18,7 +18,7 @@ import { print, printJson, secondsText, tableText } from '../format.ts';
 import { type Shared, withShared } from '../options/shared-options.ts';
 import { followRun, showEvents } from '../run/show-run.ts';
 
-// A screen has room for so many runs that have ended.
+// This many finished runs fit on a screen.
 const ENDED_SHOWN = 10;
 
 export function addRunsCommands(program: Command): void {
@@ -110,7 +110,7 @@ function presentOf(records: readonly RunRecord[]): RunRecord | undefined {
   return records.find(({ state }) => state === 'runs') ?? records.find(isOpen) ?? records.at(-1);
 }
 
-// Runs view: a table of runs, with the reason below each line that has one.
+// Renders a table of runs, with the reason below each line that has one.
 
 // If there are more, only their number is shown: the files' names have the types.
 const TYPES_SHOWN = 3;

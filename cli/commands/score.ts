@@ -1,5 +1,6 @@
 /**
- * Score command: measures how far GGUFs are from their source; and the same as options of a release.
+ * `quantd score`: measures how far GGUFs diverge from their source. Also defines the scoring options of
+ * `release`.
  *
  *   arguments ──▶ ScoreRequest ──▶ the daemon
  */

@@ -1,7 +1,7 @@
 /**
  * `quantd service`: runs `quantd up` whenever the machine runs.
  *
- *   options of up ──▶ a unit of systemd, an agent of launchd ──▶ started, now and after each restart
+ *   options of up ──▶ a systemd unit or a launchd agent ──▶ started, now and after each restart
  */
 
 import { existsSync, realpathSync, rmSync } from 'node:fs';
@@ -55,7 +55,7 @@ export function addServiceCommands(program: Command): void {
     });
 }
 
-/** The arguments for this program's `up`, without an invite, which would end in the system's log. */
+/** The arguments for this program's `up`, without an invite, which would end up in the system log. */
 function upArgs(directory: string, options: ForegroundOptions): string[] {
   // A version manager may have put a link into a directory that the next restart empties.
   const launcher = realpathSync(process.argv[1] ?? '');

@@ -1,16 +1,16 @@
 /**
- * Right command: the whole command that was probably meant, where what was typed is none.
+ * Suggests the full command that the user probably meant when the command line is invalid.
  *
- *   words, the commands that there are ──▶ suggestCommand ──▶ `quantd quantize in.gguf --type Q4_K_M --out out.gguf`
+ *   arguments, the known commands ──▶ suggestCommand ──▶ `quantd quantize in.gguf --type Q4_K_M --out out.gguf`
  *
- * People type what llama-quantize, llama-imatrix and convert_hf_to_gguf.py take, put blanks for commas, and
- * leave out what they do not know yet.
+ * People type what llama-quantize, llama-imatrix and convert_hf_to_gguf.py take, use spaces instead of commas,
+ * and leave out what they do not know yet.
  */
 
 import type { CommandUnknownOpts, Option } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 
-/** What others call the options of quantd; SOURCE is an argument. */
+/** Other tools' names for quantd's options; SOURCE is an argument. */
 const otherNames: ReadonlyMap<string, string> = new Map(
   Object.entries({
     '--out': '-o --output --outfile --out-file --output-file --outdir --out-dir --output-dir',
@@ -18,12 +18,12 @@ const otherNames: ReadonlyMap<string, string> = new Map(
     '--calibration': '-f --file --text --dataset --calibration-data --calibration-file',
     '--ctx': '--ctx-size',
     SOURCE: '-m -i --model --source --input',
-    // quantd computes on processors only.
+    // quantd runs only on CPUs.
     '': '-ngl --gpu-layers --n-gpu-layers',
   }).flatMap(([own, names]) => names.split(' ').map((name) => [name, own] as const)),
 );
 
-/** Options whose values follow each other with commas. */
+/** Options that take comma-separated values. */
 const lists: readonly string[] = ['--type', '--calibration'];
 const TYPE = /^(I?Q\d|TQ\d|BF16$|F16$|F32$|FP16$|MXFP4|NVFP4|COPY$)[A-Z0-9_,]*$/i;
 
@@ -36,7 +36,7 @@ class Words {
     this.#command = command;
   }
 
-  /** @returns whether every word has its place */
+  /** @returns whether every argument was assigned */
   take(words: readonly string[]): boolean {
     const rest = [...words];
     for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
@@ -74,7 +74,7 @@ class Words {
     return true;
   }
 
-  /** Gives each word that is too many to the option that it belongs to. */
+  /** Assigns each surplus argument to the option that it belongs to. */
   #place(): boolean {
     const [source, ...more] = this.#arguments.filter((word) => !this.#isType(word));
     const types = this.#arguments.filter((word) => this.#isType(word));
@@ -98,7 +98,7 @@ class Words {
     return TYPE.test(word) && this.#optionOf('--type') !== undefined;
   }
 
-  /** The whole command; names in capitals stand for what it lacks, as the error has `said`. */
+  /** The whole command; upper-case placeholders stand for what the error reports as missing. */
   text(said: string): string {
     const { options, registeredArguments } = this.#command;
     const places = registeredArguments.flatMap((argument, index) => {
@@ -127,7 +127,7 @@ class Words {
 }
 
 /**
- * @param words behind `quantd`
+ * @param words the arguments after `quantd`
  * @param said the error, which may name the command or option that is meant
  * @returns undefined if nothing better than what was typed is known
  */

@@ -15,7 +15,7 @@ import {
   startForeground,
 } from './foreground.ts';
 
-// Enough for the machines of a home, and a day to walk to each.
+// Enough for the machines of a home, and a day to set them up.
 const INVITE = { uses: 8, ttlSeconds: 86_400, role: 'worker' } as const;
 
 /** Resolves with the exit code when the daemon has ended. */

@@ -1,5 +1,5 @@
 /**
- * Verify command: checks whether a folder is the release that its lockfile describes.
+ * `quantd verify`: checks whether a folder is the release that its lockfile describes.
  *
  *   arguments ──▶ VerifyRequest ──▶ the daemon
  */

@@ -1,5 +1,5 @@
 /**
- * Calibration options: what quantize and imatrix have in common about measuring.
+ * The calibration options that quantize and imatrix share.
  *
  *   options ──▶ calibrationOf ──▶ the `calibration` of a request
  */
@@ -11,7 +11,7 @@ import type { None, OptionsOf } from './shared-options.ts';
 
 type CalibrationOptions = OptionsOf<typeof withCalibrationOptions<[], None>>;
 
-// The bounds that the local API has too, so that a wrong number is told with its option.
+// The same bounds as in the local API, so that the error can name the option.
 const CHUNK_TOKENS_MIN = 16;
 const CHUNK_TOKENS_MAX = 2 ** 20;
 const REPLICAS_MAX = 256;
@@ -73,7 +73,7 @@ export function calibrationOf(
   command: Pick<Command, 'error'>,
 ): CalibrationRequest | undefined {
   if (options.calibration.length === 0 && !fallsBack) {
-    // The other options say how to measure, and without a text there is nothing to measure.
+    // The other options only make sense with a calibration text.
     const [, ...ways] = withCalibrationOptions(new Command()).options;
     const given = ways.find((way) => way.attributeName() in options);
     if (given !== undefined) command.error(`error: ${given.long} needs --calibration`);

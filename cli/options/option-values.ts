@@ -1,5 +1,5 @@
 /**
- * Option values: the texts behind options as lists and numbers.
+ * Parses option values into lists and numbers.
  *
  *   text (and what came before) ──▶ list, layers, collect, wholeNumber ──▶ values
  */
@@ -23,7 +23,7 @@ export function list(text: string, before: readonly string[]): string[] {
   ];
 }
 
-/** Numbers of layers, with commas between them. */
+/** Comma-separated layer numbers. */
 export function layers(text: string, before: readonly number[]): number[] {
   const numbers = list(text, []).map((part) => {
     if (/^\d{1,6}$/.test(part)) return Number(part);
@@ -43,7 +43,7 @@ export function metadataFile(given: string): GivenMetadata {
     throw new InvalidArgumentError(`It cannot be read as JSON: ${why}.`);
   }
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) {
-    // Nothing inside of other values is sent: the daemon refuses their keys by name.
+    // Nested values are not sent: the daemon refuses their keys by name.
     const isFlat = (given: unknown): boolean =>
       [given].flat().every((one) => typeof one !== 'object');
     const entries = Object.entries(value).map(([key, given]) => [
@@ -75,7 +75,7 @@ export function paths(text: string, before: readonly string[]): string[] {
   return existsSync(text) ? [...before, text] : list(text, before);
 }
 
-/** `PATTERN=TYPE`, separated by blanks or line ends; lines that begin with # are comments. */
+/** `PATTERN=TYPE`, separated by spaces or line ends; lines that start with # are comments. */
 export function tensorTypeFile(path: string, before: readonly string[]): string[] {
   const text = textOf(path).replace(/^#.*$/gm, '').trim();
   if (text === '')
@@ -111,7 +111,7 @@ export function textOf(path: string): string {
 // The local API accepts numbers of chunks and tokens up to this.
 const NUMBER_MAX = 2 ** 31 - 1;
 
-/** A whole number of at least `least`. */
+/** An integer of at least `least`. */
 export function wholeNumber(least: number, most = NUMBER_MAX): (text: string) => number {
   return (text) => {
     const number = /^\d{1,10}$/.test(text) ? Number(text) : Number.NaN;

@@ -1,4 +1,4 @@
-/** Shared options: which daemon a command asks, how it prints, and how its run waits. */
+/** Options that many commands share: which daemon to use, the output format, and queueing. */
 
 import { type Command, Option, type OptionValues } from 'commander';
 
@@ -10,7 +10,7 @@ export type OptionsOf<Add extends (command: never) => { opts(): unknown }> = Ret
 export type None = Record<never, never>;
 export type Shared = OptionsOf<typeof withShared<[], None>>;
 
-/** Adds a group of options whose types are inferred apart: the compiler gives up on a chain of some sixty. */
+/** Adds a group of options whose types are inferred separately: the compiler gives up on a chain of about sixty. */
 export function withGroup<A extends unknown[], O extends OptionValues, More extends OptionValues>(
   command: Command<A, O>,
   add: (command: Command) => Command<[], More>,

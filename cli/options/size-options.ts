@@ -1,4 +1,4 @@
-/** Size options: how large a mix may be, and the memory that a file must fit. */
+/** Options for the target size of a mix, and the memory that a file must fit in. */
 
 import { type Command, InvalidArgumentError } from 'commander';
 import type { QuantizeRequest } from '../../proto/requests/requests.ts';
@@ -49,7 +49,7 @@ function fileSizes(text: string, before: Sizes): Sizes {
   return [...before, ...sizes];
 }
 
-/** The gigabytes of memory are binary, however they are written. */
+/** Memory sizes are binary, however they are written. */
 export function memorySize(text: string): number {
   const [, number, unit = ''] = /^(\d{1,6}(?:\.\d{1,3})?) ?([MGT])(?:i?B)?$/i.exec(text) ?? [];
   const bytes = Math.floor(Number(number) * 1024 ** (2 + 'MGT'.indexOf(unit.toUpperCase())));

@@ -1,5 +1,5 @@
 /**
- * Source options: whether SOURCE is a path or a repository of a hub, and how the hub is reached.
+ * Decides whether SOURCE is a path or a hub repository, and how to reach the hub.
  *
  *   arguments, environment ──▶ sourceOf, hubOf ──▶ fields of a request
  */
@@ -70,7 +70,7 @@ export function sourceOf(given: string): string {
 /** An importance matrix: a path, or a file of a repository. */
 export function matrixFile(given: string): { readonly path: string; readonly given: string } {
   const [folder = ''] = given.split('/');
-  // A mistyped name in a folder that exists is a missing file, and no question for a hub.
+  // A mistyped name in a folder that exists is a missing file, not a name to look up on a hub.
   const isPath = folder === '' || existsSync(folder) || mountedPath(given) !== undefined;
   if (isPath) return givenFile(given);
   const path = sourceOf(given);
@@ -101,12 +101,12 @@ export function hubOf({ hubUrl, hubTokenFile }: HubOptions): HubAccess {
   };
 }
 
-/** A path of the environment: in files of settings no shell has replaced `~` and `$HOME`. */
+/** A path from the environment; in configuration files no shell has expanded `~` and `$HOME`. */
 function expanded(path: string | undefined): string | undefined {
   return path?.replace(/^~(?=\/|$)|\$HOME\b|\$\{HOME\}/g, () => homedir()) || undefined;
 }
 
-/** The folder in which Hugging Face's own programs keep files of the user. */
+/** The folder in which Hugging Face's own tools keep files of the user. */
 function hubHome(): string {
   const { HF_HOME, XDG_CACHE_HOME } = process.env;
   return (
@@ -114,7 +114,7 @@ function hubHome(): string {
   );
 }
 
-/** The token as Hugging Face's own programs find it: the environment, else that of `hf auth login`. */
+/** The token as Hugging Face's own tools find it: the environment, else that of `hf auth login`. */
 function tokenOfUser(): Pick<HubAccess, 'token' | 'login'> {
   const { HF_TOKEN, HUGGING_FACE_HUB_TOKEN, HF_TOKEN_PATH } = process.env;
   const stated = [HF_TOKEN, HUGGING_FACE_HUB_TOKEN].find((token) => token?.trim());

@@ -1,6 +1,6 @@
-/** Windows path: the name that a path of Windows has in WSL, where drives lie below /mnt. */
+/** Converts a Windows path to its WSL form, with drives under /mnt. */
 
-/** Undefined if the text is no such path, and on Windows itself. */
+/** Undefined if the text is not such a path, and on Windows itself. */
 export function mountedPath(text: string, platform: string = process.platform): string | undefined {
   const match = /^([a-z]):[\\/](.*)$/is.exec(text);
   if (match === null || platform === 'win32') return undefined;

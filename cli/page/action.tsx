@@ -1,4 +1,4 @@
-/** Action: a button that asks the daemon for something, and shows its fault if it refuses. */
+/** A button that asks the daemon for something, and shows its fault if it refuses. */
 
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
@@ -12,7 +12,7 @@ interface ActionProps {
   readonly children: ComponentChildren;
   /** The name for screen readers, where several buttons have the same text. */
   readonly label?: string;
-  /** Asked first. */
+  /** A confirmation to ask first. */
   readonly question?: string;
   readonly isMain?: boolean;
   readonly onAnswer?: (answer: unknown) => void;
@@ -30,7 +30,7 @@ export function Action({ path, children, label, question, isMain, onAnswer }: Ac
       setFault(answer.ok ? undefined : (body as Findings));
       if (answer.ok) onAnswer?.(body);
     } catch {
-      // The daemon has gone, which the page says.
+      // The daemon is gone; the page already shows that.
     }
     setBusy(false);
   };

@@ -1,4 +1,4 @@
-/** Files: the outputs of a run as they grow, and the map of the model's tensors. */
+/** The outputs of a run as they grow, and the map of the model's tensors. */
 
 import type { MapRow, OutputLine, RunView } from '../../proto/reports/overview.ts';
 import { coverageText, fitsText, outputText, scoreText } from '../views/overview-view.ts';

@@ -1,4 +1,4 @@
-/** Machines: what each one does or waits for, and the buttons that add one or let this one leave. */
+/** Shows what each machine is doing, with buttons to add a machine or leave the cluster. */
 
 import { useRef, useState } from 'preact/hooks';
 import type { InviteMade } from '../../proto/reports/cluster.ts';
@@ -73,7 +73,7 @@ function Space({ name, space }: { name: string; space: MachineLine['memory'] }) 
 
 function NextMachine({ overview: { mayInvite, invites, role, from } }: { overview: Overview }) {
   const [made, setMade] = useState<InviteMade>();
-  // It goes when it is used, revoked or expired.
+  // It disappears when it is used, revoked or expired.
   const invite = made && invites.includes(made.id) ? made : undefined;
   if (role === 'guest') return null;
   if (role === 'member') {

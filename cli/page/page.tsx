@@ -1,5 +1,5 @@
 /**
- * Page: follows the overview of the daemon, and shows it.
+ * The dashboard: subscribes to the daemon's overview and renders it.
  *
  *   `state`, each second ──▶ Overview ──▶ the run, its files, the machines, past runs
  */
@@ -13,10 +13,10 @@ import { Files, Tensors } from './files.tsx';
 import { Machines } from './machines.tsx';
 import { NoRun, PastRuns, Run } from './run.tsx';
 
-// A daemon that is silent for so long may hang, and what the page shows is no longer true.
+// A daemon that is silent for this long may hang, and what the page shows is no longer true.
 const SILENT_MS = 6000;
 
-/** The last overview; it is lost as soon as it may be out of date. */
+/** The last overview; it is marked as lost as soon as it may be out of date. */
 function useOverview(): { overview: Overview | undefined; isLost: boolean } {
   const [overview, setOverview] = useState<Overview>();
   const [isLost, setLost] = useState(false);

@@ -1,4 +1,4 @@
-/** Run: the present run with its time left and what holds it up, and the others. */
+/** Shows the current run with its time left and bottleneck, and the other runs. */
 
 import type { Overview, RunView } from '../../proto/reports/overview.ts';
 import { secondsText } from '../format.ts';

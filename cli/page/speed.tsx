@@ -1,4 +1,4 @@
-/** Speed: a chart of how fast the present stage has been. */
+/** A chart of the current stage's speed over time. */
 
 import { useEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
@@ -46,7 +46,7 @@ function speedText(speed: number, isSteps: boolean): string {
 }
 
 function optionsOf(element: HTMLElement, isSteps: boolean): uPlot.Options {
-  // Asked for each drawing, since the theme may change.
+  // Read at every redraw, since the theme may change.
   const colour = (name: string) => () => getComputedStyle(element).getPropertyValue(name);
   const axis = { stroke: colour('--quiet'), ticks: { show: false }, font: '12px system-ui' };
   const binary = Array.from({ length: 40 }, (_, power) => 2 ** power);

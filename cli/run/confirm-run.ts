@@ -1,7 +1,7 @@
 /**
- * Plan command: shows what a run needs, and asks before a run that takes long.
+ * Shows what a run needs, and asks before a run that takes long.
  *
- *   request ──▶ dry run ──▶ the estimate ──▶ an exit code, or "go on?"
+ *   request ──▶ dry run ──▶ the estimate ──▶ an exit code, or a confirmation
  */
 
 import { createInterface } from 'node:readline';
@@ -36,7 +36,7 @@ export async function showPlan(
   return code === 0 && !fits ? exitCodes.environment : code;
 }
 
-// Before a longer or larger run a person wants to be asked.
+// Longer or larger runs need confirmation.
 const ASKED_SECONDS_MIN = 600;
 const ASKED_BYTES_MIN = 10 * 1024 ** 3;
 
@@ -52,7 +52,7 @@ export function whyAsked({ seconds, sourceBytes, outputBytes }: Extent): string 
   return `this reads and writes ${bytesText(bytes)}, and how long it takes is unknown`;
 }
 
-// Back to the beginning of the line, and clear it.
+// Back to the start of the line, and clear it.
 const CLEAR_LINE = '\r\u001b[2K';
 
 export interface Terminal extends Screen {
@@ -60,9 +60,9 @@ export interface Terminal extends Screen {
 }
 
 /**
- * Shows the estimate of a run that will take long and asks whether to begin it. Only a person at a
- * terminal is asked.
- * @returns whether to go on
+ * Shows the estimate of a run that will take long and asks whether to start it. Only a person at a terminal is
+ * asked.
+ * @returns whether to continue
  */
 export async function mayBegin(
   client: Pick<Client, 'run'>,

@@ -1,4 +1,4 @@
-/** JSON events: what `--json` prints for the events of a run. */
+/** Builds what `--json` prints for the events of a run. */
 
 import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 

@@ -1,4 +1,4 @@
-/** Own name: JSON calls the machine of a run `local`, but people know it by its name. */
+/** Replaces `local`, which JSON events use for the machine of a run, with that machine's name. */
 
 import type { RunEvent } from '../../proto/events/events.ts';
 

@@ -1,5 +1,5 @@
 /**
- * Doctor: runs the checks of daemon/doctor/, all areas at once, and writes their findings as text.
+ * Runs the checks of daemon/doctor/, all areas at once, and writes their findings as text.
  *
  *   areas ──▶ examine ──▶ findings ──▶ renderFindings
  *   the fault of a run ──▶ explainFault ──▶ problems of the areas that may have caused it
@@ -18,7 +18,7 @@ import { kernelsPath } from '../client/kernels.ts';
 import { readRuns } from '../client/run-files.ts';
 import { writeLines } from '../format.ts';
 
-// With its own start the command then takes less than ten.
+// Keeps the whole command, including start-up, under ten seconds.
 const SECONDS_MAX = 9;
 
 export interface AreaFinding extends Finding {
@@ -99,7 +99,7 @@ export async function explainFault(
   const out = named === undefined || isFolder ? named : dirname(named);
   const hub = ('hub' in request ? request.hub : undefined) ?? { offline: true };
   const news = (await examine(areas, { dataDirectory, out, hub })).filter(
-    // That a failed run is unfinished is no news.
+    // No need to report that a failed run is unfinished.
     (finding) =>
       finding.problem && finding.problem !== 'unfinished-outputs' && finding.code !== code,
   );

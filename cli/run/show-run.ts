@@ -1,5 +1,5 @@
 /**
- * Run command: sends a run to the daemon and shows its events.
+ * Sends a run to the daemon and shows its events.
  *
  *   request ──▶ Client.run ──▶ terminal, plain lines, or NDJSON ──▶ exit code
  */
@@ -68,7 +68,7 @@ export interface Screen {
 }
 
 /**
- * Begins a run and shows it. Ctrl-C ends the run.
+ * Starts a run and shows it. Ctrl-C stops the run.
  * @param watch called with each event before it is shown
  * @returns the exit code
  */
@@ -94,7 +94,7 @@ export async function showRun(
   return await showAll(client.run(request, options), screen, { note, onSignal });
 }
 
-/** Begins a run and returns at once. */
+/** Starts a run and returns at once. */
 export async function detachRun(
   client: Client,
   { request, ...options }: RunSubmission,
@@ -111,7 +111,7 @@ export async function detachRun(
   return 0;
 }
 
-/** Shows a run that has begun already. Ctrl-C ends the view, not the run. */
+/** Shows a run that has started already. Ctrl-C ends the view, not the run. */
 export async function followRun(
   events: AsyncIterable<RunEvent>,
   run: number,
@@ -196,7 +196,7 @@ function jsonView({ out }: Screen): View {
       // The recorded events of a run that has ended lack the version.
       out.write(`${JSON.stringify({ v: EVENT_VERSION, ...event, ts })}\n`);
     },
-    // Nothing to end: every line is complete.
+    // Nothing to finish: every line is complete.
     end: () => undefined,
   };
 }
@@ -332,7 +332,7 @@ class TextView implements View {
   }
 }
 
-/** The lines of an event that needs no memory of earlier ones; none for the others. */
+/** The lines of an event that can be rendered without earlier events; empty for the others. */
 function toldLines(event: RunEvent, width: number): readonly string[] {
   switch (event.type) {
     case 'accepted':

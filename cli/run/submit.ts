@@ -1,4 +1,4 @@
-/** Submit: hands a request to a daemon, and shows its run. */
+/** Hands a request to a daemon, and shows its run. */
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { shellWord } from '../../proto/encoding/escape.ts';
@@ -57,7 +57,7 @@ export async function submit(
   }
 }
 
-// Which daemon: a sentence about the daemon that carries out a run, if the user might expect another.
+// A notice about which daemon executes the run, if the user might expect another.
 
 async function whichDaemon({ client, status, isNew }: Connection): Promise<string[]> {
   if (isNew) {

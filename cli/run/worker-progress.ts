@@ -1,5 +1,5 @@
 /**
- * Help lines: what this machine does for others, in the terminal of its daemon.
+ * Shows the work that this machine does for others, in the terminal of its daemon.
  *
  *   Status.helps, each second ──▶ a line that changes, at a terminal ──▶ one that stays when it is over
  */
@@ -28,7 +28,7 @@ export class HelpLines {
     return new HelpLines(client, json, bar);
   }
 
-  /** Asks the daemon, and prints for whom it begins or ends to work. Other lines may follow until `draw`. */
+  /** Polls the daemon, and prints when it starts or stops working for a machine. Other lines may follow until `draw`. */
   async look(): Promise<void> {
     const status = await this.#client.status().catch(() => undefined);
     this.#bar?.clear();

@@ -1,5 +1,5 @@
 /**
- * Service manager: tells the system's own, systemd or launchd, to run a command and to end it.
+ * Installs and removes a service with systemd or launchd.
  *
  *   a platform ──▶ managerOf ──▶ install, remove
  */
@@ -17,7 +17,7 @@ interface Manager {
   /** The path of the file that describes the service. */
   readonly path: string;
   /**
-   * Writes the file and starts the service; one that runs ends first.
+   * Writes the file and starts the service; a running one is stopped first.
    * @returns what the user still has to do. @throws FaultError `noService`
    */
   install(words: readonly string[], directory: string): Promise<string[]>;
@@ -69,7 +69,7 @@ function systemd(): Manager {
       systemctl('daemon-reload');
       systemctl('enable', UNIT_NAME);
       systemctl('restart', UNIT_NAME);
-      // Without this the service begins when its user logs in, and ends with the last session.
+      // Without this the service starts when its user logs in, and stops with the last session.
       const linger = ['enable-linger', userInfo().username];
       if (spawnSync('loginctl', linger).status === 0) return [];
       const command = `sudo loginctl ${linger.join(' ')}`;

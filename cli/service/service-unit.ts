@@ -1,7 +1,7 @@
 /**
- * Service unit: `quantd up` as the system's own service manager starts it.
+ * Generates the systemd unit or launchd agent that runs `quantd up`.
  *
- *   node, launcher, words ──▶ lastingWords ──▶ systemdUnit, launchdAgent ──▶ the text of a file
+ *   node, launcher, arguments ──▶ lastingWords ──▶ systemdUnit, launchdAgent ──▶ the text of a file
  */
 
 import { shellWord } from '../../proto/encoding/escape.ts';
@@ -14,7 +14,7 @@ export const STOP_SECONDS = 120;
 const RESTART_SECONDS = 10;
 
 /**
- * The words that start a program of Node, now and after an upgrade of Node.
+ * The command line that starts a Node program, and still works after Node is upgraded.
  *
  * nvm, fnm, Homebrew and others have a folder for each version, and remove it with the version. A shell
  * then takes the last of the folders beside it.
@@ -56,7 +56,7 @@ WantedBy=default.target
 `;
 }
 
-/** systemd reads `%` and `$` also between quotes. */
+/** systemd reads `%` and `$` even inside quotes. */
 function systemdWord(word: string): string {
   const escaped = word.replace(/[\\"]/g, '\\$&').replaceAll('%', '%%').replaceAll('$', '$$$$');
   return /^[\w@:,./=+-]+$/.test(word) ? word : `"${escaped}"`;

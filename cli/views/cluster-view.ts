@@ -1,5 +1,5 @@
 /**
- * Cluster view: members, invites and machines nearby, as text.
+ * Members, invites and machines nearby, as text.
  *
  *   ClusterView, InviteView ──▶ lines
  */
@@ -66,12 +66,12 @@ function memberRow(member: MemberView): string[] {
   ];
 }
 
-/** Whether a directory leads there. */
+/** Whether it is a DHT address. */
 export function isPlace(address: string): boolean {
   return address.includes('/hole/');
 }
 
-/** The address without the peer id, and without the machine's key in a directory. */
+/** The address without the peer id, and without the machine's DHT key. */
 export function addressText(address: string): string {
   if (isPlace(address)) return 'through the internet';
   const [, host] = /^\/ip4\/([^/]+)\/udp\//.exec(address) ?? [];
@@ -95,7 +95,7 @@ function upgradeLines({ members, package: served }: ClusterView): string[] {
   return [`This installs quantd ${own} on ${names}:`, `  ${installLine(served, 'quantd join')}`];
 }
 
-/** Machines that wait for an answer of this machine's owner. */
+/** Machines that are waiting for approval here. */
 function renderNearby(view: ClusterView): string[] {
   return [...view.nearby.map(nearbyLine), ...view.offers.map(offerLine)];
 }
@@ -122,7 +122,7 @@ export function renderApproved({ name, fingerprint, isOneSided }: Approved): str
   return [`${name} (${fingerprint}) is approved: ${next}`];
 }
 
-/** The name, if a shell takes it as it is, else the fingerprint. */
+/** The name, if it needs no shell quoting, else the fingerprint. */
 function argument({ name, fingerprint }: NearbyView): string {
   return /^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(name) ? name : fingerprint;
 }
@@ -232,7 +232,7 @@ function connection(member: MemberView): string {
     : 'offline';
 }
 
-// Install line: the command that installs this quantd on a machine with none or another version.
+// The command that installs this quantd on a machine with none or another version.
 
 /** Downloads, checks and installs quantd, then runs `next`. */
 export function installLine({ url, sha256 }: PackageView, next: string): string {

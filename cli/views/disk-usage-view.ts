@@ -1,5 +1,5 @@
 /**
- * Held view: what a data directory contains, as text.
+ * What a data directory contains, as text.
  *
  *   CleanReport ──▶ renderHeld, renderFreed ──▶ lines
  */

@@ -1,5 +1,5 @@
 /**
- * Estimate view: what a run will need and how long it will take, as text of 80 columns.
+ * What a run will need and how long it will take, as text of 80 columns.
  *
  *   RunEstimate ──▶ renderEstimate ──▶ lines
  */
@@ -13,7 +13,7 @@ import type {
 import { bytesText, secondsText, tableText } from '../format.ts';
 
 const WIDTH = 80;
-// The other columns of a line leave so much room.
+// The other columns of a line leave this much space.
 const NAME_MAX = 12;
 
 export function renderEstimate(estimate: RunEstimate): string[] {
@@ -91,7 +91,7 @@ function renderFault({ code, what, why, hint, remedies }: EstimateFault): string
   ];
 }
 
-/** As the end of a sentence that begins with "with". */
+/** As the end of a sentence that starts with "with". */
 export function remedyText(remedy: Remedy): string {
   switch (remedy.kind) {
     case 'ram':

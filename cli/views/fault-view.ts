@@ -1,4 +1,4 @@
-/** A fault as a person reads it: what, where, why, and what to do. */
+/** Renders a fault as text: what, where, why, and what to do. */
 
 import { type FaultMessage, placesIn } from '../../proto/fault.ts';
 import { withPages } from '../docs-links.ts';

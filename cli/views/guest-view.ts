@@ -1,4 +1,4 @@
-/** Guest view: a coordinator's guests, and a guest's own state, as text. */
+/** A coordinator's guests, and a guest's own state, as text. */
 
 import type { ClusterView } from '../../proto/reports/cluster.ts';
 import type { GuestsView } from '../../proto/reports/guests.ts';
@@ -31,7 +31,7 @@ export function guestLines(guests: readonly GuestsView[] = []): string[] {
   ];
 }
 
-/** Guests that have come, gone or were put out. */
+/** Guests that have connected, disconnected or been banned. */
 export function guestChanges(before: ClusterView | undefined, after: ClusterView): string[] {
   const linesOf = (view: ClusterView | undefined): string[] =>
     (view?.guests ?? []).flatMap(({ invite, machines }) =>

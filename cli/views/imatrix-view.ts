@@ -1,5 +1,5 @@
 /**
- * Measure view: the events about an importance matrix, as text.
+ * The events about an importance matrix, as text.
  *
  *   RunEvent ──▶ renderCalibration, renderMeasured, renderCoverage, … ──▶ lines
  */
@@ -7,7 +7,7 @@
 import type { EventOf, LayerCoverage } from '../../proto/events/events.ts';
 import { bytesText, countText, tableText } from '../format.ts';
 
-// More layers than these tell no more about a text than the worst ones.
+// The worst layers say enough about a text.
 const LAYERS_SHOWN_MAX = 8;
 const EXPERTS_SHOWN_MAX = 12;
 
@@ -40,7 +40,7 @@ export function renderMeasured({ peers, stateBytes, sumsBytes }: EventOf<'measur
   ];
 }
 
-/** The layers whose experts have got the fewest tokens. */
+/** The layers whose experts received the fewest tokens. */
 export function renderCoverage({ floor, layers }: EventOf<'coverage'>): string[] {
   const below = layers.reduce((sum, { belowFloor }) => sum + belowFloor, 0);
   const experts = layers.reduce((sum, layer) => sum + layer.experts, 0);

@@ -1,5 +1,5 @@
 /**
- * Inspect view: a report as the lines a person reads.
+ * Renders the report of `quantd inspect` as text.
  *
  *   InspectReport ──▶ renderInspect ──▶ lines, none wider than the terminal
  *
@@ -19,7 +19,7 @@ import { bytesText, countedText, countText, tableText } from '../format.ts';
 
 // On a narrower terminal lines may wrap.
 const WIDTH_MIN = 40;
-// No model has longer keys; a stranger's file must not push the values away.
+// No model has longer keys; an untrusted file must not push the values off the screen.
 const KEY_WIDTH_MAX = 48;
 
 /** The lines of a report: what file it is, metadata, tensors, totals, notices. */
@@ -85,7 +85,7 @@ function elementText(element: InspectScalar): string {
   return typeof element === 'string' ? `"${printable(element)}"` : String(element);
 }
 
-// The name comes last: it is the longest, and can be cut without loss.
+// The name comes last: it is the longest, and can be truncated without loss.
 function tensorRows(tensors: readonly InspectTensor[]): string[][] {
   return [
     ['type', 'shape', 'bytes', 'offset', 'name'],
@@ -124,12 +124,12 @@ function columnsOf(character: string): number {
   return NARROWER.test(character) ? 0 : 1;
 }
 
-/** The text, or as much of its beginning as fits into `width` columns with an ellipsis. */
+/** The text, or as much of its start as fits into `width` columns with an ellipsis. */
 export function cut(text: string, width: number): string {
   if (text.length <= width && LATIN.test(text)) return text;
   let used = 0;
   let end = 0;
-  // The longest beginning that leaves a column for the ellipsis.
+  // The longest prefix that leaves a column for the ellipsis.
   let fitting = 0;
   for (const character of text) {
     used += columnsOf(character);

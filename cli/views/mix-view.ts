@@ -1,4 +1,4 @@
-/** Mix view: what the search for a mix has found, as text. */
+/** What the search for a mix has found, as text. */
 
 import type { EventOf } from '../../proto/events/events.ts';
 import { bytesText } from '../format.ts';

@@ -1,5 +1,5 @@
 /**
- * Overview view: the sentences of an overview, which the page and `quantd status` share, and its lines at a terminal.
+ * Renders an overview as text; the dashboard and `quantd status` share these sentences.
  *
  *   Overview ──▶ sentences ──▶ renderOverview, or page/
  */
@@ -16,7 +16,7 @@ const standings = {
   'cut off': 'cut off',
 } as const;
 
-/** The one thing to know of a run. */
+/** A short summary of a run's state. */
 export function headline({ state, stage, seconds, secondsLeft, limit }: RunView): string {
   if (state === 'done') return `done in ${secondsText(seconds)}`;
   if (state !== 'runs') return standings[state];
@@ -24,7 +24,7 @@ export function headline({ state, stage, seconds, secondsLeft, limit }: RunView)
   return secondsLeft === null ? stageLabels(stage) : `${secondsText(secondsLeft)} left`;
 }
 
-/** `quantizing: 1.20 GiB of 3.00 GiB left`; undefined if no stage has begun, or all have ended. */
+/** `quantizing: 1.20 GiB of 3.00 GiB left`; undefined if no stage has started, or all have ended. */
 export function leftText({ stage, left, total }: RunView): string | undefined {
   if (stage === null || total === 0) return undefined;
   const amount = countsSteps(stage)

@@ -1,5 +1,5 @@
 /**
- * Recipe view: what a recipe makes, as text.
+ * The outputs of a recipe, as text.
  *
  *   RecipeReport, RecipeListing[] ──▶ renderRecipe, renderRecipes ──▶ lines
  */

@@ -1,5 +1,5 @@
 /**
- * Run view: a run's events as text.
+ * A run's events as text.
  *
  *   RunEvent ──▶ renderPlan, renderProgress, renderOutputs ──▶ lines
  */
@@ -29,7 +29,7 @@ export function renderPlan(plan: EventOf<'plan'>): string[] {
   ];
 }
 
-/** Why files are larger than their types let expect. */
+/** Why files are larger than their types suggest. */
 function renderLarger({ outputs, tensors }: EventOf<'plan'>): string[] {
   const larger = outputs.filter(({ fallbacks }) => fallbacks > 0);
   if (larger.length === 0) return [];
@@ -73,7 +73,7 @@ export function renderLayers({ stages }: EventOf<'layers'>): string[] {
   return ['layers that each machine measures', ...tableText(rows, [])];
 }
 
-/** A machine that has made wrong blocks; the JSON of the run has the evidence. */
+/** A machine that has computed wrong blocks; the JSON of the run has the evidence. */
 export function renderMismatch(event: EventOf<'mismatch'>): string[] {
   const { name, peer, tensor, digest, expected } = event;
   return [
@@ -165,7 +165,7 @@ export function renderOutputs(outputs: readonly EventOf<'output'>[]): string[] {
   return tableText([['file', 'size', 'bits per weight', 'SHA-256'], ...rows], [1, 2]);
 }
 
-/** For a run that made no quantized output. */
+/** For a run that wrote no quantized output. */
 export function renderSeconds({ seconds }: EventOf<'done'>): string {
   return `done in ${secondsText(seconds)}`;
 }
@@ -189,7 +189,7 @@ export function renderRelease({ path, files, peer }: EventOf<'release'>): string
   ];
 }
 
-// GGUF view: the events of splitting, merging and retouching as text.
+// The events of splitting, merging and retouching as text.
 
 /** The files that will be written, and the keys that change. */
 export function renderCopy({ source, tensors, bytes, files, changes }: EventOf<'copy'>): string[] {
@@ -215,7 +215,7 @@ export function renderCopied(files: readonly EventOf<'copied'>[]): string[] {
   return tableText([['file', 'size', 'SHA-256'], ...rows], [1]);
 }
 
-// Publish view: what is sent to a hub, as text.
+// What is uploaded to a hub, as text.
 
 const states = { new: '', changed: 'replaces existing', same: 'already uploaded' } as const;
 

@@ -1,4 +1,4 @@
-/** Score view: the figures of files as tables, and what an importance matrix would gain. */
+/** The scores of files as tables, and what an importance matrix would gain. */
 
 import type { EventOf } from '../../proto/events/events.ts';
 import type { Figure, Figures } from '../../proto/events/score.ts';

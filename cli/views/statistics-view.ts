@@ -1,10 +1,9 @@
 /**
- * Statistics view: the numbers of an importance matrix as the lines a person reads.
+ * Renders imatrix statistics as text.
  *
  *   ImportanceStatistics ──▶ renderStatistics ──▶ lines, none wider than the terminal
  *
- * Columns are headed as llama-imatrix --show-statistics heads them; docs/imatrix.md says what they
- * mean.
+ * The column headings are those of llama-imatrix --show-statistics; docs/imatrix.md says what they mean.
  */
 
 import { printable } from '../../proto/encoding/escape.ts';
@@ -82,7 +81,7 @@ function distances({ gain, l2_dist, cossim, pearson, covariance }: Partial<Dista
   return [gain, l2_dist, cossim, pearson, covariance].map(similarityText);
 }
 
-// The name comes last: it is the widest, and the one that can be cut without loss.
+// The name comes last: it is the widest, and the one that can be truncated without loss.
 function tensorRow(tensor: TensorStatistics): string[] {
   return [
     tensor.layer === undefined ? '-' : String(tensor.layer),

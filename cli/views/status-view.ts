@@ -1,4 +1,4 @@
-/** Status view: the state of a daemon as text. */
+/** The state of a daemon as text. */
 
 import { buildText } from '../../proto/build.ts';
 import type { HelpView, Status } from '../../proto/events/events.ts';
@@ -35,7 +35,7 @@ export function renderStatus(
     `threads  ${status.threads} · ${status.isa}`,
     `memory   ${bytesText(status.residentBytes)} in use · up to ${bytesText(status.ramBytes)} for runs`,
     ...(held === undefined ? [] : renderDisk(held)),
-    // A daemon that was started before an upgrade does not say it.
+    // A daemon that was started before an upgrade does not report it.
     ...(status.helps ?? []).map((help) => `works for ${helpText(help)}`),
     ...(runs.length > 0 ? ['runs', ...runs] : ['runs     none']),
   ];

@@ -1,5 +1,5 @@
 /**
- * Verify view: the findings and the result of a verification, as text.
+ * The findings and the result of a verification, as text.
  *
  *   finding, verified, reproduced events ──▶ renderFinding, renderVerdict ──▶ lines
  */

@@ -1,7 +1,7 @@
 /**
- * Absences: why members are offline, and when they were last connected, since this daemon started.
+ * Records why members are offline, and when they were last connected, since this daemon started.
  *
- *   refusals, calls without an answer, connections ──▶ Absences ──▶ `quantd peers`, the log, `join`
+ *   refusals, failed dials, connections ──▶ Absences ──▶ `quantd peers`, the log, `join`
  */
 
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
@@ -10,7 +10,7 @@ import type { Links } from '../ports/index.ts';
 export interface Absence {
   /** For the user; undefined as long as nobody has tried to connect. */
   readonly why?: string;
-  /** The version of quantd that it reported, if it is another than ours. */
+  /** The version of quantd that it reported, if it differs from ours. */
   readonly version?: string;
   /** Milliseconds since 1970. */
   readonly lastSeenMs?: number;
@@ -60,7 +60,7 @@ export class Absences {
     return isNews;
   }
 
-  /** What a peer itself reported matters more than a call without an answer. */
+  /** What a peer itself reported matters more than a failed dial. */
   unreachable(peer: PeerId, why: string): void {
     const before = this.of(peer);
     if (before.version === undefined) this.#known.set(peer, { ...before, why });

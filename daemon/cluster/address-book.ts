@@ -1,5 +1,5 @@
 /**
- * Whereabouts: members send each other their addresses, so that a machine that moves is found again.
+ * Members send each other their addresses, so that a machine that moves is found again.
  *
  *   connected, networks that change ──▶ own addresses ──▶ the other stores them
  *   the coordinator does not answer ──▶ mDNS looks for it in the local network
@@ -19,7 +19,7 @@ interface AddressBookOptions {
   readonly membership: Membership;
   readonly network: Links;
   readonly node: () => Pick<PeerNode, 'addressOf' | 'calledAt' | 'seek' | 'endSeeking'> | undefined;
-  /** This machine's addresses, the likeliest first. */
+  /** This machine's addresses, most likely first. */
   readonly own: () => readonly string[];
   readonly onTrouble: (error: unknown) => void;
 }
@@ -67,7 +67,7 @@ export class AddressBook {
   }
 
   #hear(from: PeerId, message: PeerMessage): void {
-    // A guest calls only where its user's token leads.
+    // A guest dials only the addresses in its user's token.
     if (this.#options.membership.isGuest) return;
     // Addresses of other machines come from the coordinator of a run, and are for that run alone.
     if (message.kind === 'meet' && message.peer === from) this.#learn(from, message.addresses);

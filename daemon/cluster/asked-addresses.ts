@@ -1,9 +1,9 @@
 /**
- * Asked addresses: turns the coordinator's address, as the user typed it, into addresses to call.
+ * Turns the coordinator's address, as the user typed it, into addresses to dial.
  *
  *   nas.local, 192.168.1.10:7421 ──▶ this machine's resolver ──▶ multiaddrs
  *
- * Only the user may give names: in a token, they would let others choose whom this machine calls.
+ * Only the user may give names: in a token, they would let others choose whom this machine dials.
  */
 
 import { lookup } from 'node:dns/promises';

@@ -1,5 +1,5 @@
 /**
- * Cluster node: starts, stops and restarts the peer node as membership changes.
+ * Starts, stops and restarts the peer node as membership changes.
  *
  *   membership ──▶ settle ──▶ start, stop, or restart with a new key; add and remove members
  *
@@ -22,7 +22,7 @@ export const LEAVE_PROTOCOL = '/quantd/leave/1';
 // Time for the last messages to members before their connections close. A member that misses them gets
 // them on its next connection.
 const LAST_WORDS_MS = 250;
-// If both machines call each other at once, one of the connections ends with the question on it.
+// If both machines dial each other at once, one connection is closed along with the request on it.
 const GOODBYES_MAX = 2;
 const GOODBYE_PAUSE_MS = 1000;
 
@@ -170,7 +170,7 @@ export class ClusterNode {
     const { membership } = this.#options;
     const { state, roster } = membership.require();
     const all = roster.members().map(({ peer }) => peer);
-    // Guests call, and are never called.
+    // Guests dial out, and are never dialled.
     const guests = new Set(all.filter((peer) => membership.ownerOf(peer) !== undefined));
     for (const peer of this.#guests) if (!membership.roleOf(peer)) this.#node?.forget(peer);
     this.#guests = guests;
@@ -191,7 +191,7 @@ function keysToOpen(membership: Membership, state: ClusterState): readonly Netwo
   return membership.isOwner ? [...state.networkKeys, membership.guestKey] : [newestKey(state)];
 }
 
-/** The name of the cluster in mDNS: means nothing to strangers, and survives a change of the key. */
+/** The name of the cluster in mDNS: means nothing to outsiders, and survives a change of the key. */
 export function serviceTag(membership: Membership, cluster: string): string {
   const digest = membership.ports.cryptography.sha256(new TextEncoder().encode(cluster));
   return `_quantd-${Buffer.from(digest.subarray(0, 4)).toString('hex')}._udp.local`;

@@ -1,4 +1,4 @@
-/** Cluster view: collects for the local API what membership and network know. */
+/** Collects for the local API what membership and network know. */
 
 import { buildOf } from '../../proto/build.ts';
 import type { PeerId } from '../../proto/peer/peer-messages.ts';

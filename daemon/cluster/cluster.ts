@@ -1,5 +1,5 @@
 /**
- * Cluster: this machine's cluster, for commands and for runs.
+ * The cluster as this machine sees it: serves the cluster commands, and provides the network for runs.
  *
  *   local API ──▶ Cluster ──▶ roles/membership/membership.ts … and the nodes that connect it
  *                    └──────▶ network, for runs
@@ -54,7 +54,7 @@ const GOODBYE_MS_MAX = 6000;
 const GREETING_MS = 5000;
 // A busy machine takes longer, and there is no reason to report yet.
 const GREETING_MS_MAX = 20_000;
-// Members call a coordinator that has been offline again within this time (redial.ts).
+// Members redial an offline coordinator within this time (redial.ts).
 const RETURN_MS_MAX = 25_000;
 // Soon enough for somebody who changes networks.
 const LOOK_MS = 5000;
@@ -164,7 +164,7 @@ export class Cluster implements LocalCluster {
     return this.#membership.roleOf(this.#membership.self) === 'coordinator';
   }
 
-  /** Begins as a coordinator, or as the member that this machine is already. */
+  /** Starts as a coordinator, or as the member that this machine is already. */
   async up(): Promise<void> {
     if (this.#membership.state === undefined) {
       await this.#membership.found(this.#options.hello.name);
@@ -346,7 +346,7 @@ export class Cluster implements LocalCluster {
     if (isOwner && others > 0 && !end) throw new FaultError(clusterFaults.endsCluster);
     this.#isLeaving = !isOwner;
     try {
-      // A machine that cannot listen or ask the directory leaves all the same.
+      // A machine that cannot listen or ask the DHT can still leave.
       if (!isOwner) await this.#begin().catch((error: unknown) => this.#note(error));
       const signal = AbortSignal.timeout(GOODBYE_MS_MAX);
       const wasTold = isOwner || (await this.#clusterNode.sayGoodbye(signal));
@@ -384,7 +384,7 @@ export class Cluster implements LocalCluster {
     await offer.follow(isWanted ? this.#tokenAddresses() : []);
   }
 
-  /** Looks at this machine's networks again and again, until `close`. */
+  /** Polls this machine's network interfaces, until `close`. */
   #lookAgain(): void {
     this.#stopLooking = this.#options.clock.after(LOOK_MS, () => {
       // Never rejects: after a failure it tries again.
@@ -470,7 +470,7 @@ export class Cluster implements LocalCluster {
   }
 }
 
-// Member log: writes to the log who becomes a member of the cluster, and who leaves it.
+// Logs members that join or leave the cluster.
 
 /** Logs every change from now on. */
 function logMembers(membership: Membership, log: Log): void {

@@ -1,10 +1,10 @@
 /**
- * Checkup: tries the way to each member and back, for `quantd doctor`.
+ * Tests the connection to each member in both directions, for `quantd doctor`.
  *
- *   a call at its port, a small question and a large one, multicast ──▶ LinkCheck
+ *   a dial to its port, a small request and a large one, multicast ──▶ LinkCheck
  *
- * A machine calls only addresses that it has stored for a member, never any that a question names.
- * Read next: docs/formats/membership-format.md, which has the bytes.
+ * A machine dials only addresses that it has stored for a member, never any that a request names. Read next:
+ * docs/formats/membership-format.md, which has the bytes.
  */
 
 import { createSocket } from 'node:dgram';
@@ -69,7 +69,7 @@ function acceptsConnections(node: PeerNode): boolean {
   return node.addresses().some((address) => isTcp(address) && !isLoopback(address));
 }
 
-/** Those for TCP; none for a member in another home, whose private addresses mean nothing here. */
+/** Those for TCP; none for a member on another network, whose private addresses mean nothing here. */
 function addressesOf(peer: string, node: PeerNode, { state }: Membership): string[] {
   const connected = node.addressOf(peer);
   if (connected !== undefined && !isTcp(connected)) return [];

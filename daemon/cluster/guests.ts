@@ -1,10 +1,10 @@
 /**
- * Guests: keeps the guests of a cluster owner apart from its home, and shows them.
+ * Separates a cluster owner's guests from its trusted members, and reports on them.
  *
  *   all links ──▶ home: for every other role
- *            └──▶ guests ──▶ Door, for roles/guests/ alone
+ *            └──▶ guests ──▶ the guest network, for roles/guests/ alone
  *
- * On a guest's own machine it has the worker with its guards, and makes the pauses.
+ * On a guest's own machine it runs the worker with its guards, and pauses it.
  */
 
 import { randomInt } from 'node:crypto';
@@ -69,7 +69,7 @@ export class Guests {
       isSigned: (peer, message, signature) =>
         cryptography.verify(publicKeyOf(peer) ?? new Uint8Array(), message, signature),
     };
-    // The only record that a guest hears after joining is the one that removes it.
+    // The only record that a guest receives after joining is the one that removes it.
     membership.onWritten(({ cluster, records }) => {
       if (network.peers().length === 0) return;
       const roster = new Roster(cluster, cryptography.verify, records);
@@ -107,7 +107,7 @@ export class Guests {
     return membership.isOwner && views.length > 0 ? { guests: views } : {};
   }
 
-  /** @throws FaultError if a stranger cannot download the model */
+  /** @throws FaultError if the model cannot be downloaded anonymously */
   async checkModel(model: string | undefined): Promise<void> {
     if (model === undefined) return;
     const name = parseHubName(model);
@@ -122,7 +122,7 @@ export class Guests {
   }
 }
 
-/** For an invite: those that say nothing about the home's network, unless no other leads here. */
+/** For an invite: those that reveal nothing about the private network, unless no other leads here. */
 export function addressesForGuests(
   announced: readonly string[],
   addresses: readonly string[],

@@ -1,5 +1,5 @@
 /**
- * Join attempt: asks a token's coordinator to admit this machine.
+ * Asks a token's coordinator to admit this machine.
  *
  *   InviteToken ──▶ a node without a port ──▶ /quantd/join/1 ──▶ this machine is a member
  *
@@ -18,13 +18,13 @@ import { adoptAnswer, joinRequest } from '../roles/membership/joining.ts';
 import type { Membership } from '../roles/membership/membership.ts';
 import { JOIN_PROTOCOL, type NodeBasis, type StartNode, serviceTag } from './cluster-node.ts';
 
-// After so many silent attempts the user wants to know what to do.
+// After this many silent attempts the user wants to know what to do.
 const ATTEMPTS_MAX = 2;
 const ATTEMPT_MS_MAX = 6000;
 /** Each attempt continues the hole punching of the last, which may take half a minute. */
 const PUNCH_ATTEMPTS_MAX = 9;
 const PAUSE_MS = 500;
-/** A coordinator takes few connections a second from one address, as of containers that start together. */
+/** A coordinator rate-limits connections from one address, which affects containers that start together. */
 const SHUT_ATTEMPTS_MAX = 4;
 const SHUT_PAUSE_MS = 1000;
 
@@ -88,7 +88,7 @@ function timeoutAfter(error: unknown, token: InviteToken): { most: number; pause
   if (dialled?.isUnderWay ?? token.addresses.some(isPlace))
     return { most: PUNCH_ATTEMPTS_MAX, pauseMs: PAUSE_MS };
   if (!dialled?.obstacles.has('shut')) return { most: ATTEMPTS_MAX, pauseMs: PAUSE_MS };
-  // At random, so that those refused together do not come back together.
+  // With jitter, so that those refused together do not come back together.
   return { most: SHUT_ATTEMPTS_MAX, pauseMs: SHUT_PAUSE_MS * (1 + Math.random()) };
 }
 

@@ -1,5 +1,5 @@
 /**
- * Listen addresses: the addresses at which this machine accepts connections.
+ * The addresses at which this machine accepts connections.
  *
  *   --lan, --listen, the last port ──▶ listenAddresses ──▶ multiaddrs
  *
@@ -39,7 +39,7 @@ export function listenAddresses(
   return all.length > 0 ? all.slice(0, LISTEN_MAX) : [multiaddrText('127.0.0.1', port)];
 }
 
-/** The address that others should call, in the same form. @throws FaultError `badListen` */
+/** The address that others should dial, in the same form. @throws FaultError `badListen` */
 export function parseAnnounced(text: string): string {
   const address = plainAddress(parseListen(text));
   if (address === undefined) throw new FaultError(listenFaults.badListen, { why: text });

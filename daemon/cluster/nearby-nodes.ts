@@ -1,9 +1,9 @@
 /**
- * Nearby nodes: the node of a machine that waits for an invite, and the node that looks for such machines.
+ * The node of a machine that waits for an invite, and the node that looks for such machines.
  *
  *   openLobby ── mDNS, a key that everybody knows ──▶ openBrowser
  *
- * Neither belongs to a cluster: both have a single protocol, for strangers.
+ * Neither belongs to a cluster: both have a single protocol, for non-members.
  */
 
 import type { PeerNode } from '../adapters/network/peer-node.ts';
@@ -25,7 +25,7 @@ interface BellOptions {
   readonly key?: Uint8Array;
 }
 
-/** Announces this machine, and answers everybody who calls. */
+/** Announces this machine, and answers everybody who connects. */
 export async function openLobby(
   options: BellOptions,
   listen: readonly string[],

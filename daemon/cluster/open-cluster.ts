@@ -1,5 +1,5 @@
 /**
- * Open cluster: makes the Cluster of a daemon from its settings, files and kernels.
+ * Builds the Cluster of a daemon from its settings, files and kernels.
  *
  *   settings, data directory, kernels ──▶ openCluster ──▶ Cluster
  */
@@ -44,7 +44,7 @@ export interface MachineSettings extends Build {
   readonly ramBytes: number;
   /** Disk that peers may use here; undefined for no limit but the disk. */
   readonly diskBytes: number | undefined;
-  /** With 0 it computes nothing for others, and makes its own runs with one thread. */
+  /** With 0 it computes nothing for others, and executes its own runs with one thread. */
   readonly threads: number;
   /** The directory of the bundled program. */
   readonly buildDirectory: string;
@@ -147,7 +147,7 @@ function cpuSeconds(): number {
   return (user + system) / 1e6;
 }
 
-/** Other programs need room too. */
+/** Other programs need space too. */
 async function halfOfFree(directory: string): Promise<number> {
   const { bavail, bsize } = await statfs(directory);
   return Math.floor((bavail * bsize) / 2);

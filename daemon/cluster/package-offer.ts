@@ -1,5 +1,5 @@
 /**
- * Package offer: lets machines with no quantd, or an older one, download it from here.
+ * Lets machines with no quantd, or an older one, download it from here.
  *
  *   current addresses, while somebody may need it ──▶ PackageOffer ──▶ PackageView
  */
@@ -39,7 +39,7 @@ export class PackageOffer {
     return this.#view;
   }
 
-  /** @param addresses multiaddrs of this machine, the likeliest first; without any it serves nothing */
+  /** @param addresses multiaddrs of this machine, the most likely first; without any it serves nothing */
   follow(addresses: readonly string[]): Promise<void> {
     return this.#following.run(async () => {
       if (addresses.length === 0 && this.#view === undefined) return;

@@ -1,5 +1,5 @@
 /**
- * Meeting: brings two machines together that have no invite for each other.
+ * Pairs two machines without an invite, on the LAN or by a pairing code.
  *
  *   coordinator: browse, offerWords ──▶ machines that wait ──▶ approve ──▶ a token for each
  *   the other:   wait ──▶ coordinators that offer ──▶ approve ──▶ member
@@ -40,14 +40,14 @@ interface MeetingOptions {
   readonly startMember: StartNode;
   /** This machine's addresses. */
   readonly addresses: () => readonly string[];
-  /** Joins with a token, by calling its coordinator. */
+  /** Joins with a token, by dialling its coordinator. */
   readonly join: (token: string) => Promise<unknown>;
   readonly joined: () => Promise<void>;
   readonly onTrouble: (error: unknown) => void;
 }
 
 interface Waiting {
-  /** By which it is found; undefined on the own network. */
+  /** The pairing code; undefined on the LAN. */
   readonly words: string | undefined;
   readonly lobby: Lobby;
   readonly node: PeerNode;
@@ -209,17 +209,17 @@ export class Meeting {
   }
 }
 
-// Approved join: makes this machine a member over the connection that its coordinator has opened.
-// A firewall that blocks incoming connections at the coordinator lets answers to its own calls through.
+// Makes this machine a member over the connection that its coordinator has opened. A firewall that blocks
+// incoming connections at the coordinator lets answers to its outgoing connections through.
 
-// A coordinator of 0.1.0 does not know this request, and waits for a call.
+// A coordinator of 0.1.0 does not know this request, and waits to be dialled.
 const ANSWER_MS_MAX = 4000;
 
 interface ApprovedJoinOptions {
   readonly membership: Membership;
   readonly hello: Hello;
   readonly clock: Clock;
-  /** Joins by calling the coordinator, as with a token that the user has typed. */
+  /** Joins by dialling the coordinator, as with a token that the user has typed. */
   readonly call: (token: string) => Promise<unknown>;
   /** Called when this machine is a member. */
   readonly joined: () => Promise<void>;
@@ -267,7 +267,7 @@ class ApprovedJoin {
   }
 }
 
-// Browsers: look for machines that wait for a coordinator: in the local network, and with its words.
+// Looks for machines that are waiting for a coordinator, on the LAN and by pairing code.
 
 interface Browser {
   readonly nearby: Nearby;

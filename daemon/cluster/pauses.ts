@@ -1,5 +1,5 @@
 /**
- * Pauses: decides when a guest takes no work: outside its hours, on battery, or while its machine is in use.
+ * Decides when a guest takes no work: outside its hours, on battery, or while its machine is in use.
  *
  *   clock, power supply, processor times ──▶ whyPause, every ten seconds
  */
@@ -15,7 +15,7 @@ import { every } from '../roles/shared/interval.ts';
 export interface PauseOptions {
   /** From the first hour until the second, by the machine's own time. */
   readonly hours?: readonly [number, number] | undefined;
-  /** The share of the processor above which other programs get all of it. */
+  /** The guest pauses while other programs use more than this share of the CPU. */
   readonly busyShare: number;
 }
 
@@ -28,7 +28,7 @@ interface Conditions {
 // Long enough that the start of a program is no reason to drop work.
 const LOOK_MS = 10_000;
 
-/** The words behind "it pauses"; undefined if it works. */
+/** The reason for a pause, to follow "paused"; undefined if it should work. */
 export function whyPause({ hours, busyShare }: PauseOptions, now: Conditions): string | undefined {
   const [from, to] = hours ?? [0, 24];
   const isTime = from < to ? now.hour >= from && now.hour < to : now.hour >= from || now.hour < to;
@@ -37,7 +37,7 @@ export function whyPause({ hours, busyShare }: PauseOptions, now: Conditions): s
   return now.othersShare > busyShare ? 'while other programs use the CPU' : undefined;
 }
 
-/** @returns what ends it */
+/** @returns a function that stops watching */
 export function watchPauses(
   options: PauseOptions,
   clock: Clock,
@@ -72,7 +72,7 @@ function processorTimes(): { readonly allMs: number; readonly othersMs: number }
   return { allMs: busyMs + idleMs, othersMs: busyMs - (user + system) / 1000 };
 }
 
-/** Never rejects: a machine that does not say has no battery. */
+/** Never rejects: a machine that reports nothing counts as having no battery. */
 export async function onBattery(supplies = '/sys/class/power_supply'): Promise<boolean> {
   if (process.platform === 'darwin') {
     const said = await promisify(execFile)('/usr/bin/pmset', ['-g', 'batt']).catch(() => undefined);

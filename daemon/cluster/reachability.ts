@@ -1,5 +1,5 @@
 /**
- * Reach: the addresses at which this machine accepts connections now, and those that others should call.
+ * Tracks the addresses on which this machine listens, and those that it advertises to others.
  *
  *   --lan, --listen, --announce, current interfaces ──▶ Reach ──▶ a node that listens, addresses
  *
@@ -16,7 +16,7 @@ import type { OpenPort } from './cluster-node.ts';
 import { hostOf, isLoopback, likeliestFirst, listenAddresses } from './listen-addresses.ts';
 
 export interface Peering {
-  /** up: begins a cluster if there is none; join: waits until a command says which one to join. */
+  /** up: starts a cluster if there is none; join: waits until a command says which one to join. */
   readonly begins: 'up' | 'join';
   readonly lan: boolean;
   /** Whether the data directory is a copy: then key and cluster belong to another machine. */
@@ -75,7 +75,7 @@ export class Reachability {
     if (news.length > 0) await node.listen(news).catch(() => undefined);
   }
 
-  /** The addresses for others, the likeliest first, without the peer id, which is in the token. */
+  /** The addresses for others, the most likely first, without the peer id, which is in the token. */
   addresses(node: PeerNode | undefined): string[] {
     const present = new Set(
       Object.values(networkInterfaces()).flatMap((entries = []) =>

@@ -1,4 +1,4 @@
-/** Cluster: this machine's membership and port, and the way to each member and back. */
+/** Checks this machine's membership and port, and the connection to each member in both directions. */
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -22,7 +22,7 @@ export async function* checkCluster(request: DoctorRequest): AsyncIterable<Findi
 async function* checkStored({ dataDirectory, dataOption }: DoctorRequest): AsyncIterable<Finding> {
   let membership: Membership | undefined;
   try {
-    // Loading would make a key where there is none.
+    // Loading would create a key if there is none.
     if (existsSync(join(dataDirectory, 'identity'))) {
       const identity = await loadIdentity(dataDirectory);
       const store = openClusterStore(dataDirectory);
@@ -76,7 +76,7 @@ function* checkRunning({ view, links }: Checkup): Iterable<Finding> {
     const link = links.find(({ peer }) => peer === member.peer);
     if (link === undefined) continue;
     if (member.isConnected) yield* checkLink(member, link, port);
-    // Workers that take no calls have no connection with each other, and need none.
+    // Workers that accept no connections have no connection with each other, and need none.
     else if (view.state === 'coordinator' || member.role === 'coordinator') {
       yield checkAbsence(member, link, isClosed && view.state === 'coordinator');
     }

@@ -1,4 +1,4 @@
-/** Disk: the data directory and the folder for outputs, their file systems, and what runs have left there. */
+/** Checks the data directory and the folder for outputs, their file systems, and what runs have left there. */
 
 import { existsSync } from 'node:fs';
 import { access, constants, stat, statfs } from 'node:fs/promises';

@@ -1,4 +1,4 @@
-/** Findings that several areas make. */
+/** Findings that several areas share. */
 
 import { FaultError } from '../../proto/fault.ts';
 import { type Finding, found, type Problem } from '../../proto/reports/doctor.ts';
@@ -6,7 +6,7 @@ import { type Finding, found, type Problem } from '../../proto/reports/doctor.ts
 // Invites may be good for minutes only, and logs of several machines are sorted by their times.
 const CLOCKS_APART_SECONDS_MAX = 120;
 
-/** What a run would end with, in its own words. @throws `error` if it is no fault */
+/** The fault that a run would fail with, as a finding. @throws `error` if it is not a fault */
 export function ofFault(problem: Problem, error: unknown, command?: string): Finding {
   if (!(error instanceof FaultError)) throw error;
   const { code, hint } = error.toMessage();

@@ -1,4 +1,4 @@
-/** Holders: the processes that have a data directory, a folder or a port. */
+/** Finds the process that holds a data directory, a folder or a port. */
 
 import { readFile, readlink } from 'node:fs/promises';
 import { type IncomingMessage, request } from 'node:http';

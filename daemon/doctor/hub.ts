@@ -1,4 +1,4 @@
-/** Hub: whether it answers, whether it takes the token, and what time it has. */
+/** Checks that the hub answers and accepts the token, and compares its clock with ours. */
 
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';

@@ -1,4 +1,4 @@
-/** llama.cpp: whether there is a program to try a GGUF with. */
+/** Checks whether llama.cpp is installed to try a GGUF with. */
 
 import { spawnSync } from 'node:child_process';
 import { type Finding, fine, found } from '../../proto/reports/doctor.ts';

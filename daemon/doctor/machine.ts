@@ -1,4 +1,4 @@
-/** Machine: settings, processor and kernels, memory, open files, and the daemon that runs. */
+/** Checks settings, CPU and kernels, memory, the open file limit, and the running daemon. */
 
 import { existsSync } from 'node:fs';
 import { availableParallelism, freemem } from 'node:os';
@@ -21,7 +21,7 @@ declare const QUANTD_BUILD: Build;
 
 // The daemon itself, a vocabulary and the smallest tasks.
 const MEMORY_BYTES_MIN = 512 * 1024 ** 2;
-// Large checkpoints have some hundred shards.
+// Large checkpoints have a few hundred shards.
 const OPEN_FILES_MIN = 1024;
 
 export async function* checkMachine(request: DoctorRequest): AsyncIterable<Finding> {
@@ -68,7 +68,7 @@ function checkKernels(addonPath: string): Finding {
   }
 }
 
-/** Of kernels/toolchain.mjs, which lies beside the bundles in a package too. */
+/** Of kernels/toolchain.mjs, which is next to the bundles in a package too. */
 interface Toolchain {
   findCompiler(environment: NodeJS.ProcessEnv): object | undefined;
   compilerCommand(): string;
@@ -90,7 +90,7 @@ async function checkCompiler({ dataOption }: DoctorRequest): Promise<Finding> {
 
 function checkMemory(): Finding {
   const total = memoryBytes();
-  // Only Linux counts the cache of files as free.
+  // Only Linux counts the page cache as free.
   const free = process.platform === 'linux' ? Math.min(freemem(), total) : total;
   if (free >= MEMORY_BYTES_MIN) return fine(`${sizeText(total)} of memory`);
   return found('little-memory', `quantd can use only ${sizeText(free)} of memory`, {

@@ -1,5 +1,6 @@
 /**
- * The checks of one area, in a process of their own: a dead disk or crashing kernels cost no other findings.
+ * Runs the checks of one area in a separate process, so that a dead disk or a crashing kernel cannot affect the
+ * others.
  *
  *   the area as argument, DoctorRequest on standard input ──▶ a line of JSON for each Finding
  */

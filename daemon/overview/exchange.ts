@@ -1,5 +1,5 @@
 /**
- * Exchange: machines tell their coordinators their usage, and get the overview of a run when somebody looks.
+ * Machines report their usage to their coordinators, and get the overview of a run while a user is watching.
  *
  *   worker ── usage, when it has changed ──▶ coordinator
  *   worker ── usage that wants the overview ──▶ coordinator ── overview ──▶ worker
@@ -17,21 +17,21 @@ import type { Clock, Links } from '../ports/index.ts';
 /** As in peer.proto, and what that may be when it is unpacked. */
 const PACKED_BYTES_MAX = 60_000;
 const JSON_BYTES_MAX = 2 * 1024 * 1024;
-// A coordinator that takes longer is as good as away for somebody who looks.
+// A coordinator that takes longer counts as offline for the user.
 const ANSWER_MS_MAX = 3000;
 
 interface ExchangeParts {
   readonly links: Links;
   readonly clock: Clock;
   readonly usage: () => Omit<Usage, 'kind' | 'wantsOverview'>;
-  /** Undefined if this machine is no coordinator. */
+  /** Undefined if this machine is not a coordinator. */
   readonly shared: () => Promise<SharedOverview> | undefined;
 }
 
 export class Exchange {
   readonly #parts: ExchangeParts;
   readonly #usages = new Map<PeerId, Usage>();
-  /** What each coordinator has heard last. */
+  /** What was last sent to each coordinator. */
   readonly #told = new Map<PeerId, string>();
   readonly #answering = new Set<PeerId>();
   readonly #waiting = new Set<(from: PeerId, packed: Uint8Array) => void>();

@@ -1,4 +1,4 @@
-/** Leaving: lets a machine finish the tasks that it has, and take no others. */
+/** Lets a machine finish its current tasks before it leaves, without accepting new ones. */
 
 import type { Request } from '../../proto/peer/peer-messages.ts';
 import type { Method, Methods } from '../ports/index.ts';
@@ -16,7 +16,7 @@ export class Leaving {
     return { ...others, lease: lease && this.#guard(lease), stage: stage && this.#guard(stage) };
   }
 
-  /** Calls `leave` when the coordinators have all that the present tasks make. */
+  /** Calls `leave` when the coordinators have all results of the current tasks. */
   async afterTasks<Result>(leave: () => Promise<Result>): Promise<Result> {
     this.#leavers++;
     try {

@@ -1,5 +1,5 @@
 /**
- * Overviews: makes the one state that the page, `quantd status` and its JSON show.
+ * Builds the overview: the state that the dashboard, `quantd status` and its JSON show.
  *
  *   cluster, usage of machines, records and watches of runs ──▶ Overview
  *   on a worker: the machines and the run of its coordinator (exchange.ts)
@@ -114,7 +114,7 @@ export class Overviews implements LocalOverviews {
       throw new FaultError(queueFaults.noSuchRun, { why: `run ${run}` });
     const { request, isBeside, notify, state, hasReplaced } = record;
     if (!runRequest.safeParse(request).success) throw new FaultError(queueFaults.otherVersion);
-    // A failed run begins anew, and must not replace what it has made.
+    // A failed run starts again, and must not overwrite what it has written.
     const isKept = state === 'failed' && hasReplaced === true && 'overwrite' in request;
     const wanted = isKept ? { ...request, overwrite: false } : request;
     await this.#parts.service.runs.submit(wanted, { isBeside, notify });
@@ -128,7 +128,7 @@ export class Overviews implements LocalOverviews {
     const { usage, service, helped } = this.#parts;
     usage.tick();
     service.watches.tick();
-    // A guest and its coordinator are strangers, and tell each other nothing of this.
+    // A guest and its coordinator do not trust each other, and exchange none of this.
     if (this.#view().visit === undefined) this.#exchange?.tick();
     this.#followed = this.#running() ? undefined : (helped()[0] ?? this.#followed);
     this.#machines(this.#running());
@@ -146,7 +146,7 @@ export class Overviews implements LocalOverviews {
     return shared && { from: asked.name, shared };
   }
 
-  /** Without what is the coordinator's own affair: paths, notices, and runs that take no workers. */
+  /** Without what is private to the coordinator: paths, notices, and runs that take no workers. */
   async #shared(): Promise<SharedOverview> {
     const runs = (await this.#runs()).filter(({ record }) => takesWorkers(record));
     const { machines, run } = await this.#own(runs);

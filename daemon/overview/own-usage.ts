@@ -1,5 +1,5 @@
 /**
- * Own usage: how much this machine computes, and the memory and disk that it uses.
+ * Measures this machine's CPU, memory and disk usage.
  *
  *   kernels ──▶ OwnUsage.timing ──▶ the same kernels;  tick, each second ──▶ Usage
  */
@@ -64,7 +64,7 @@ export class OwnUsage {
     if (Math.abs(resident - this.#memoryBytes) >= MEMORY_STEP) this.#memoryBytes = resident;
   }
 
-  /** A machine whose kernels must share the processor with other programs computes all the same. */
+  /** A machine whose kernels must share the CPU with other programs still counts as computing. */
   get now(): Pick<Usage, 'computing' | 'memoryBytes'> {
     const computing = Math.max(this.#shares.of('busy'), this.#shares.of('processor'));
     return { computing: Math.round(computing * 10) / 10, memoryBytes: this.#memoryBytes };

@@ -1,5 +1,5 @@
 /**
- * Run watch: follows one run, gives its progress the time left, and keeps what an overview shows of it.
+ * Follows one run, adds the time left to its progress events, and keeps what an overview shows of it.
  *
  *   RunEvents + Watch (roles/shared/watch.ts) ──▶ RunWatch ──▶ RunEvents with `secondsLeft`, and a RunView
  */
@@ -30,10 +30,10 @@ export class RunWatch implements Watch {
   readonly #parts: WatchParts;
   #forecast: (Forecast & { readonly timeLeft: TimeLeft; readonly speed: number }) | undefined;
   #snapshot: Snapshot | undefined;
-  /** As the stage has reported it, and the time left that was told with it. */
+  /** As the stage has reported it, and the time left that was reported with it. */
   #progress: Progress | undefined;
   #told: number | undefined;
-  /** What the stage had done when; they get sparser as it goes on. */
+  /** Samples of the stage's progress over time; they get sparser as it continues. */
   #marks: { readonly seconds: number; readonly done: number }[] = [];
   #markSeconds = 1;
   readonly history = new RunState();
@@ -61,7 +61,7 @@ export class RunWatch implements Watch {
     this.#snapshot = snapshot;
   }
 
-  /** Brings the story up to what the stage's coordinator sees. */
+  /** Updates the run state with what the stage's coordinator sees. */
   look(): void {
     if (this.#snapshot !== undefined) this.history.see(this.#snapshot);
   }
@@ -93,7 +93,7 @@ export class RunWatch implements Watch {
     this.#markSeconds *= 2;
   }
 
-  /** Each over several marks, since a task or a wave may take longer than one. */
+  /** Each over several marks, since a task or a micro-batch may take longer than one. */
   get speeds(): RunView['speeds'] {
     const [first, ...later] = this.#marks;
     const span = Math.max(4, Math.floor(later.length / 5));
@@ -131,7 +131,7 @@ export class RunWatch implements Watch {
 
 const wholeOf = (seconds: number | undefined): number | undefined => seconds && Math.round(seconds);
 
-/** What the events of a run have said, also of one that an earlier daemon has carried out. */
+/** The state of a run according to its events, even if an earlier daemon executed it. */
 export class RunState {
   model: string | undefined;
   tensors: RunView['tensors'] = [];
@@ -191,7 +191,7 @@ const isDone = ({ cells }: RunView['tensors'][number]): boolean => !/[ow]/.test(
 function noticesOf(event: RunEvent): string[] {
   if (event.type === 'mismatch')
     return [`${event.name} computed wrong blocks of ${event.tensor}: its memory may be faulty`];
-  // The limit says that, and only while it is true.
+  // The bottleneck reports that, and only while it is true.
   return event.type === 'notice' && event.kind !== 'waiting' ? [event.text] : [];
 }
 

@@ -1,7 +1,7 @@
 /**
- * Watches: the runs of this daemon, as an overview shows them.
+ * The runs of this daemon, as an overview shows them.
  *
- *   records, a RunWatch for each run that goes on, stories of the others ──▶ RunView
+ *   records, a RunWatch for each active run, a RunState for the others ──▶ RunView
  */
 
 import { basename } from 'node:path';

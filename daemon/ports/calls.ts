@@ -1,4 +1,4 @@
-/** Call port: how a coordinator asks another machine for work, and how that machine answers. */
+/** The port for calls (RPC): how a coordinator asks another machine for work, and how that machine answers. */
 
 import type { PeerId, Request, RequestOf, ResultOf } from '../../proto/peer/peer-messages.ts';
 
@@ -8,7 +8,7 @@ export interface CallOptions<Asked extends Request> {
   /** How long to wait for a machine that is offline; when it is back, it is called again. */
   readonly timeoutMs?: number;
   readonly onPart?: (part: ResultOf<Asked>) => void;
-  /** Gets the answer as it arrives. The machine keeps what it has made until this has ended. */
+  /** Gets the answer as it arrives. The machine keeps its results until this has ended. */
   readonly use?: (answer: ResultOf<Asked>) => void | Promise<void>;
 }
 
@@ -23,7 +23,7 @@ export interface Calling {
   amend(to: PeerId, request: Request): void;
 }
 
-/** A call, as the machine sees it that does the work. */
+/** A call, as seen by the machine that does the work. */
 export interface Work<Asked extends Request> {
   readonly caller: PeerId;
   /** The latest one. */
@@ -40,7 +40,7 @@ export interface Work<Asked extends Request> {
 export interface Method<Asked extends Request> {
   /** How many may run at a time, for all callers. */
   readonly most: number;
-  /** What it makes. Work without a name cannot be joined, and ends with its link. */
+  /** Identifies the result. Work without a name cannot be joined, and ends with its link. */
   name?(request: Asked): string;
   /** An error becomes the refusal of the call. */
   run(work: Work<Asked>): Promise<void>;

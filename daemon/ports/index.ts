@@ -1,6 +1,5 @@
 /**
- * Ports: the interfaces through which roles reach the world. Adapters implement them; tests may
- * pass a simulated world instead.
+ * The interfaces through which roles do I/O. Adapters implement them; tests may pass fakes instead.
  */
 
 import type { Status } from '../../proto/events/events.ts';
@@ -47,22 +46,22 @@ export interface QuantizeJob {
   readonly rows: number;
   readonly columns: number;
   /**
-   * Of F8_E4M3, whose numbers count as BF16: the factors of all blocks of the matrix lie behind the rows,
-   * of which the first is its row `firstRow`. Without it they have none.
+   * Of F8_E4M3, whose numbers count as BF16: the factors of all blocks of the matrix follow the rows, of which
+   * the first is its row `firstRow`. Without it they have none.
    */
   readonly scaling?: Scaling & { readonly firstRow: number };
-  /** Scales that it has apart lie behind the rows. Not together with `headRows`. */
+  /** Scales that it stores separately follow the rows. Not together with `headRows`. */
   readonly form?: StoredForm;
   /** As that of a ModelTensor: an even number that divides `rows`. */
   readonly headRows?: number;
   /**
-   * The weight of each column, the same for every row: `columns` finite numbers ≥ 0. Types that
-   * ignore importance are made as without it. At most 2^20 columns.
+   * The weight of each column, the same for every row: `columns` finite numbers ≥ 0. Types that ignore
+   * importance are quantized as without it. At most 2^20 columns.
    */
   readonly importance?: Float32Array;
-  /** For refined targets: the finished moments of the rows' input (core/importance/gram.ts). */
+  /** For refined targets: the finished Gram matrix of the rows' input (core/importance/gram.ts). */
   readonly moments?: Uint8Array;
-  /** One entry for each type to make; `into` has exactly the bytes that the type needs. */
+  /** One entry for each target type; `into` has exactly the bytes that the type needs. */
   readonly targets: readonly {
     readonly type: number;
     readonly isRefined?: boolean;
@@ -75,7 +74,7 @@ export type QuantizeResult =
       readonly ok: true;
       /** SHA-256 of each target's bytes, in order. */
       readonly digests: readonly Uint8Array[];
-      /** Checksums of the same bytes, as `OutputFile.hash` has them; none if nobody has made them. */
+      /** Checksums of the same bytes, as `OutputFile.hash` has them; none if they were not computed. */
       readonly sums?: readonly Uint8Array[];
     }
   /** The first row and column (in the job) that could not be stored, and the target. */
@@ -112,18 +111,18 @@ export interface Kernels {
   quantize(job: QuantizeJob): Promise<QuantizeResult>;
   /** SHA-256 on the addon's own threads. */
   sha256(bytes: Uint8Array): Promise<Uint8Array>;
-  /** SHA-256 of a whole file, read on the addon's own threads; `onDone` hears now and then how far they are. */
+  /** SHA-256 of a whole file, read on the addon's own threads; `onDone` is called periodically with the progress. */
   sha256File(
     path: string,
     signal?: AbortSignal,
     onDone?: (bytes: number) => void,
   ): Promise<Uint8Array>;
-  /** Zeroed memory that begins with a page, for direct writes; without it any memory will do. */
+  /** Zeroed, page-aligned memory, for direct writes; without it any memory will do. */
   memory?(bytes: number): ArrayBuffer;
   close(): void;
 }
 
-/** Rows of a weight that are neighbours in a file. */
+/** Rows of a weight that are contiguous in a file. */
 export interface WeightPiece {
   readonly path: string;
   /** Bytes. */
@@ -132,19 +131,19 @@ export interface WeightPiece {
   readonly rows: number;
 }
 
-/** The place of a weight: its rows in order, those of the first matrix first. */
+/** The location of a weight: its rows in order, those of the first matrix first. */
 export interface PlacedWeight {
   readonly weight: Weight;
   readonly pieces: readonly WeightPiece[];
 }
 
-/** Cosine and sine of a layer's rotation, (positions, width / 2) each. */
+/** Cosine and sine of a layer's RoPE, (positions, width / 2) each. */
 export interface RopeAngles {
   readonly cosine: Float32Array;
   readonly sine: Float32Array;
 }
 
-/** A wave: chunks that pass a layer together. */
+/** A micro-batch: chunks that pass a layer together. */
 export interface LayerJob {
   readonly chunks: number;
   /** Tokens of a chunk. */
@@ -156,16 +155,16 @@ export interface LayerJob {
   readonly state: ReadonlyMap<string, Float32Array>;
   /** At least `scratchBytes(chunks, positions)`; its content does not matter. */
   readonly scratch: Uint8Array;
-  /** The layer's sums over the group, to which the wave's are added; without it nothing is collected. */
+  /** The layer's sums over the group, to which the micro-batch's are added; without it nothing is collected. */
   readonly sums?: Uint8Array;
-  /** Weights with `blocks` that this wave multiplies by as Q4_0 would hold them, by name. */
+  /** Weights with `blocks` that this micro-batch multiplies by as Q4_0 would hold them, by name. */
   readonly rounded?: readonly string[];
 }
 
 export interface LayerResult {
   /**
-   * Chunks of the wave, by index in ascending order, with a number that is not finite, or a sum
-   * of 2^62 or more. If there are any, `sums` is worthless.
+   * Chunks of the micro-batch, by index in ascending order, with a number that is not finite, or a sum of 2^62
+   * or more. If there are any, `sums` is worthless.
    */
   readonly bad: readonly number[];
 }
@@ -173,12 +172,12 @@ export interface LayerResult {
 export interface PreparedLayer {
   scratchBytes(chunks: number, positions: number): number;
   /**
-   * Computes one wave at a time; others wait. The buffers belong to the wave until the promise
+   * Computes one micro-batch at a time; others wait. The buffers belong to the micro-batch until the promise
    * settles. Rejects with a TypeError on a bug: wrong lengths, a register without numbers.
    * @throws FaultError if a file of the weights has become shorter
    */
   run(job: LayerJob, signal?: AbortSignal): Promise<LayerResult>;
-  /** Frees the weights, after the current wave. */
+  /** Frees the weights, after the current micro-batch. */
   close(): void;
 }
 
@@ -211,10 +210,10 @@ export interface ForwardKernels {
   close(): void;
 }
 
-/** Gives the registers of a layer their places in its scratch memory. */
+/** Gives the registers of a layer their offsets in its scratch memory. */
 export type PlanRegisters = (layer: Layer) => RegisterPlan;
 
-/** The part of a model's vocabulary that decides how text is cut into tokens. */
+/** The part of a model's vocabulary that decides how text is tokenized. */
 export interface TextVocabulary {
   readonly rule: TextRule;
   /**
@@ -226,7 +225,7 @@ export interface TextVocabulary {
   readonly merges: readonly string[];
   /** For `llama`, which has no merges: neighbours whose token has the highest score are joined first. */
   readonly scores?: readonly number[];
-  /** Whether a space goes in front of a text and behind each special token. */
+  /** Whether a space goes before a text and after each special token. */
   readonly addsSpace?: boolean;
   /** Tokens that are cut out before anything is merged. */
   readonly specials: readonly {
@@ -237,11 +236,11 @@ export interface TextVocabulary {
   }[];
 }
 
-/** Cuts text into tokens; its maker has decided whether names of special tokens count as such. */
+/** Tokenizes text; whether special tokens are parsed is fixed when it is created. */
 export interface TextTokenizer {
   /**
    * The ids, without BOS. Lets other work run between sections.
-   * @param idsMax may stop behind so many
+   * @param idsMax may stop after this many
    * @throws FaultError if a run of characters is too long
    */
   encode(text: string, signal?: AbortSignal, idsMax?: number): Promise<Int32Array>;
@@ -264,7 +263,7 @@ export interface Log {
 }
 
 export interface Clock {
-  /** Milliseconds that never jump; the zero is arbitrary. */
+  /** Monotonic milliseconds; the zero is arbitrary. */
   now(): number;
   /** Calls `work` once after `milliseconds`, unless the returned function is called before. */
   after(milliseconds: number, work: () => void): () => void;
@@ -285,13 +284,13 @@ export interface NetworkListener {
   connected?(peer: ConnectedPeer): void;
   disconnected?(peer: PeerId): void;
   message?(from: ConnectedPeer, message: PeerMessage): void;
-  /** Gossip of a member; it may be lost, late or doubled. */
+  /** Gossip of a member; it may be lost, late or duplicated. */
   hint?(from: PeerId, message: SumsHeld): void;
 }
 
 /**
- * The connected members of the cluster, and the messages between them. Strangers never
- * appear here. Messages arrive in order, or their link ends; pulls check every block.
+ * The connected members of the cluster, and the messages between them. Non-members never appear here. Messages
+ * arrive in order, or their link ends; pulls check every block.
  */
 export interface Links {
   readonly self: PeerId;
@@ -338,11 +337,11 @@ export interface BlobProvider {
     offset: number,
     bytes: number,
   ): Promise<Uint8Array | undefined>;
-  /** Called with the number of bytes of the blob that have left for `to`. */
+  /** Called with the number of bytes of the blob that were sent to `to`. */
   sent?(to: ConnectedPeer, blob: BlobName, bytes: number): void;
 }
 
-/** This machine's disk store for the runs of others: source bytes, states, sums. */
+/** This machine's disk store for the runs of others: source bytes, activations, sums. */
 export interface FragmentStore {
   /** Bytes that it stores now, for all runs. */
   readonly bytes: number;
@@ -367,11 +366,11 @@ export interface FragmentStore {
 /** The disk that this machine offers to the runs of others; the fragment store is a part of it. */
 export interface OfferedDisk {
   /**
-   * Whether the offer has room for so many more bytes. Deletes what other runs than
-   * `run` have left, if that helps.
+   * Whether the offer has space for this many more bytes. Deletes what other runs than `run` have left, if that
+   * helps.
    */
   makeSpace(run: string, bytes: number): Promise<boolean>;
-  /** Something else takes so many bytes of the offer; a negative number gives them back. */
+  /** Something else takes this many bytes of the offer; a negative number gives them back. */
   reserve(bytes: number): void;
 }
 
@@ -379,7 +378,7 @@ export interface OfferedDisk {
 export interface HeldOutputs {
   /** All outputs there, finished or not, with the bytes that each takes or will take. */
   list(): Promise<readonly { release: string; file: string; bytes: number }[]>;
-  /** The folder of the outputs of a plan; made if it does not exist. */
+  /** The folder of the outputs of a plan; created if it does not exist. */
   open(release: string): Promise<OutputDirectory>;
   path(release: string, file: string): string;
   /** Deletes an output with its journal, and the folder once it is empty. */
@@ -387,8 +386,8 @@ export interface HeldOutputs {
 }
 
 /**
- * Small files in the data directory that survive crashes, each complete or absent: sums of a
- * measurement, records of pieces, places of outputs.
+ * Small files in the data directory that survive crashes, each complete or absent: sums of a measurement,
+ * records of pieces, locations of outputs.
  */
 export interface DurableFiles {
   list(): Promise<readonly string[]>;
@@ -426,7 +425,7 @@ export interface HeldData {
 
 /** The same kind of files in a folder of the user. If the disk refuses, they throw a FaultError. */
 export interface FolderFiles extends Pick<DurableFiles, 'read' | 'write' | 'remove'> {
-  /** Appends to a file, which is made if it does not exist; a crash may lose or tear the end. */
+  /** Appends to a file, which is created if it does not exist; a crash may lose or tear the end. */
   append(name: string, bytes: Uint8Array): Promise<void>;
   /** Bytes that the folder takes of the disk. */
   allocatedBytes(): Promise<number>;
@@ -441,7 +440,7 @@ export interface Identity {
   sign(message: Uint8Array): Uint8Array;
 }
 
-/** SHA-256 of bytes that arrive one after the other. */
+/** SHA-256 of bytes that arrive in sequence. */
 export interface RunningDigest {
   update(bytes: Uint8Array): void;
   /** The digest of all bytes, 32 of them; the last call. */
@@ -473,7 +472,7 @@ export interface ClusterStore {
 /** What the local API offers to commands; main.ts makes it. */
 export interface LocalService {
   status(): Status;
-  /** @param file a path, or a file of a repository behind `hf:` */
+  /** @param file a path, or a file of a repository prefixed with `hf:` */
   inspect(file: string, hub?: HubAccess): Promise<InspectReport>;
   /** Deletes what runs have left in the data directory, or only lists it. */
   clean(request: CleanRequest): Promise<CleanReport>;

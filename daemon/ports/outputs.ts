@@ -1,12 +1,12 @@
-/** Output port: the directory in which outputs are written. Part of index.ts, which exports it again. */
+/** The port for the output directory. Re-exported by index.ts. */
 
 /** The digests of a part of a file, from one reading. */
 export interface PieceDigests {
   /** SHA-256 of each piece, in order; or its checksum, if that was asked for. */
   readonly pieces: readonly Uint8Array[];
-  /** SHA-256 of all bytes of the chain: of the file up to here, if the chain began at its start. */
+  /** SHA-256 of all bytes of the chain: of the file up to here, if the chain started at its start. */
   readonly digest: Uint8Array;
-  /** Continues the chain behind the last piece, on any machine: docs/formats/links.md, "Chains". */
+  /** Continues the chain after the last piece, on any machine: docs/formats/links.md, "Chains". */
   readonly chain: Uint8Array;
 }
 
@@ -46,16 +46,16 @@ export interface OutputFile {
   readJournal(): Promise<Uint8Array>;
   /** Continues an unfinished file: cuts off what a crash has torn after `journalBytes` of the journal. */
   resume(journalBytes: number): Promise<void>;
-  /** Begins file and journal again with these bytes, durably. The journal exists before its file does. */
+  /** Starts file and journal again with these bytes, durably. The journal exists before its file does. */
   restart(journal: Uint8Array, header: Uint8Array): Promise<void>;
-  /** Cuts an unfinished file after `bytes`, which frees the room behind. */
+  /** Truncates an unfinished file to `bytes`, which frees the rest. */
   shorten(bytes: number): Promise<void>;
   write(offset: number, bytes: Uint8Array): Promise<void>;
   read(offset: number, into: Uint8Array): Promise<void>;
   /**
-   * Reads neighbouring pieces from `offset`, and digests each of them and all together.
+   * Reads consecutive pieces from `offset`, and digests each of them and all together.
    * @param pieces their lengths, at most 65536 of them
-   * @param chain from the call for the bytes before; without it a new chain begins
+   * @param chain from the call for the bytes before; without it a new chain starts
    * @param sums marks pieces that need only a checksum, for a tenth of the time of a digest
    */
   hash(

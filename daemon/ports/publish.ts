@@ -1,6 +1,6 @@
-/** Publish port: the repository to which a folder is sent. Part of index.ts, which exports it again. */
+/** The port for uploading a folder to a repository. Re-exported by index.ts. */
 
-/** A repository of a hub, which may not exist yet. */
+/** A repository on a hub, which may not exist yet. */
 export interface PublishTarget {
   readonly hubUrl: string;
   /** `org/name`, however the user wrote it. */

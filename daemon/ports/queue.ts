@@ -1,4 +1,4 @@
-/** Queue port: what the queue of runs needs, and what it offers. Read next: roles/queue/run-queue.ts. */
+/** What the queue of runs needs, and what it offers. Read next: roles/queue/run-queue.ts. */
 
 import type { Report, RunEvent } from '../../proto/events/events.ts';
 import type { FaultMessage } from '../../proto/fault.ts';
@@ -27,7 +27,7 @@ export interface QueuePorts {
    * @throws FaultError for an address of a hub that holds a password, among others
    */
   readonly check: (request: RunRequest) => void;
-  /** Resolves when the run has made everything, and rejects with the reason if it cannot. */
+  /** Resolves when the run has finished, and rejects with the reason if it cannot. */
   readonly carryOut: (
     run: number,
     request: RunRequest,
@@ -40,11 +40,11 @@ export interface QueuePorts {
   readonly date: () => Date;
 }
 
-/** How a run waits and ends, whatever it makes. */
+/** How a run waits and ends, whatever its kind. */
 export interface ReleaseOptions {
   /** The command has a daemon of its own: nothing is recorded, and the run ends with the command. */
   readonly isSolo?: boolean;
-  /** Whether it runs beside others, without waiting. */
+  /** Whether it runs in parallel with others, without waiting. */
   readonly isBeside?: boolean;
   /** The command to call when it ends. */
   readonly notify?: NotifyCommand;
@@ -64,14 +64,14 @@ export interface Submitted {
 
 /** The runs, as the local API offers them. */
 export interface LocalRuns {
-  /** Begins a run, or finds the one that the same request has begun. */
+  /** Starts a run, or finds the one that the same request has started. */
   submit(request: RunRequest, options: ReleaseOptions): Promise<Submitted>;
   /**
    * Finds an active run; continues it if it is paused.
    * @throws FaultError if there is none, as do the methods below
    */
   find(run: number): Submitted;
-  /** Ends the run after its current tasks; the same request continues it. */
+  /** Stops the run after its current tasks; the same request continues it. */
   stop(run: number): Promise<void>;
   /** The same, but the next daemon continues it. */
   pause(run: number): Promise<void>;

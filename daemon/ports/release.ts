@@ -1,23 +1,22 @@
 /**
- * Release ports: folders of releases, as interfaces. Adapters implement them,
- * and tests pass folders in memory.
+ * The ports for release folders. Adapters implement them, and tests pass folders in memory.
  */
 
 import type { OutputFile } from './index.ts';
 
-/** A folder of finished files, for reading only. Links cannot lead out of it. */
+/** A folder of finished files, read-only. Links cannot lead out of it. */
 export interface ReleaseFolder {
   /** An absolute path. */
   readonly path: string;
   /** The file that the user has named instead of the folder; only this one may be a link that leads out. */
   readonly named?: string;
-  /** All files up to two folders deep, in ascending order, without folders that begin with a dot. */
+  /** All files up to two folders deep, in ascending order, without folders that start with a dot. */
   list(): Promise<readonly FolderEntry[]>;
   /** @throws FaultError if it is not a regular file inside the folder, or unreadable */
   open(file: string): Promise<ReleaseFile>;
 }
 
-/** The directory in which a release is made again. It stays until it is removed, so that a run can resume. */
+/** The directory in which a release is rebuilt. It stays until it is removed, so that a run can resume. */
 export interface RebuildFolder {
   /** Absolute path of the directory. */
   readonly path: string;

@@ -1,10 +1,10 @@
-/** Source port: the files of a model. Part of index.ts, which exports it again. */
+/** The port for reading the files of a model. Re-exported by index.ts. */
 
-/** A directory, a repository, or the files of one GGUF, for reading only. */
+/** A directory, a repository, or the files of one GGUF, read-only. */
 export interface Source {
   /** The named file, relative to its directory; undefined if the source is a directory. */
   readonly named?: string;
-  /** Sentences for the user about the files. */
+  /** Notices for the user about the files. */
   readonly notices?: readonly string[];
   /** Every regular file below the directory, by relative path; of a GGUF its parts. */
   list(): Promise<readonly SourceEntry[]>;
@@ -30,14 +30,14 @@ export interface Source {
   close(): Promise<void>;
 }
 
-/** The files of a repository of a hub, at one commit. */
+/** The files of a repository on a hub, at one commit. */
 export interface RemoteFiles {
   /** `org/name`. */
   readonly repository: string;
   /** 40 hex digits. */
   readonly commit: string;
   readonly hubUrl: string;
-  /** Sentences for the user about how the files were found. */
+  /** Notices for the user about how the files were found. */
   readonly notices?: readonly string[];
   /** Bytes that `fetch` would download for these files. */
   missingBytes(files: readonly string[]): Promise<number>;
@@ -55,7 +55,7 @@ export interface RemoteFiles {
   read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
   /**
    * Removes the downloaded files, unless the user keeps them; nothing can be read afterwards.
-   * @param isDry whether nothing was made: then files of an earlier run stay
+   * @param isDry whether nothing was written: then files of an earlier run stay
    */
   forget(isDry: boolean): Promise<void>;
 }

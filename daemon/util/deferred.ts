@@ -1,4 +1,4 @@
-/** Answer: a promise that another part of the program settles, unless the signal ends the wait before. */
+/** A promise that another part of the program settles, unless the signal ends the wait before. */
 
 export class Deferred<Result> {
   readonly promise: Promise<Result>;

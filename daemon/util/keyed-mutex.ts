@@ -1,5 +1,5 @@
 /**
- * Turns: work with the same name runs one after the other, with different names side by side.
+ * A mutex per key: work with the same key runs sequentially, work with different keys concurrently.
  *
  * Otherwise a file that is written and removed at the same moment might stay or not.
  */
@@ -7,7 +7,7 @@
 export class KeyedMutex {
   readonly #last = new Map<string, Promise<void>>();
 
-  /** Begins the work when all earlier work of this name has ended. */
+  /** Starts the work when all earlier work of this name has ended. */
   take<T>(name: string, work: () => Promise<T>): Promise<T> {
     const done = (this.#last.get(name) ?? Promise.resolve()).then(work);
     const over = done.then(

@@ -1,4 +1,4 @@
-/** Once: begins some work at the first call, and gives every caller its result. */
+/** Starts some work at the first call, and gives every caller its result. */
 
 export function once<Result>(work: () => Promise<Result>): () => Promise<Result> {
   let running: Promise<Result> | undefined;

@@ -1,4 +1,4 @@
-/** Credit: limits the bytes in memory; whoever has waited longest gets the next free ones. */
+/** A FIFO semaphore that limits the bytes in memory. */
 
 export class Semaphore {
   #free: number;
@@ -11,8 +11,8 @@ export class Semaphore {
   }
 
   /**
-   * Resolves when so many bytes are free, with the function that gives them back. A request above the
-   * limit gets everything, once everybody else has given theirs back.
+   * Resolves when this many bytes are free, with the function that gives them back. A request above the limit
+   * gets everything, once everybody else has given theirs back.
    */
   async take(bytes: number): Promise<() => void> {
     const offloaded = Math.min(bytes, this.#total);

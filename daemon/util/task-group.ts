@@ -1,7 +1,7 @@
 /**
- * Task group: background work whose owner waits for all of it in the end.
+ * Background work whose owner waits for all of it in the end.
  *
- *   add, add … ──▶ ended        a failure is reported at once, and the other work goes on
+ *   add, add … ──▶ ended        a failure is reported at once, and the other work continues
  */
 
 export class TaskGroup {

@@ -1,4 +1,4 @@
-/** Waiters: those who wait for something, each until it is woken or gives up. */
+/** A keyed wait list: each waiter sleeps until it is woken, aborted or timed out. */
 
 export class Waiters {
   readonly #keys = new Map<() => void, string>();

@@ -1,4 +1,4 @@
-/** Bytes: functions for byte strings that every layer needs. */
+/** Helpers for byte strings that every layer needs. */
 
 /** Joins them into new bytes. */
 export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
@@ -11,7 +11,7 @@ export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
   return whole;
 }
 
-/** The same for whole numbers, such as token ids. */
+/** The same for integers, such as token ids. */
 export function joinNumbers(parts: readonly Int32Array[]): Int32Array {
   const bytes = parts.map((part) => new Uint8Array(part.buffer, part.byteOffset, part.byteLength));
   return new Int32Array(joinBytes(bytes).buffer);

@@ -1,13 +1,13 @@
 /**
- * Written text: anybody's text in the forms in which quantd writes it.
+ * Escapes untrusted text for each format that quantd writes.
  *
  *   text ──▶ printable (a terminal), jsonLine (a log), shellWord, yamlText, markdownText, codeText, codeBlock
  *
- * Names, paths, values and replies come from strangers. In none of these forms can they move a cursor, end a
+ * Names, paths, values and replies are untrusted. In none of these forms can they move a cursor, end a
  * quotation or become markup: what a reader gets back is the text itself, or its escapes.
  */
 
-// Control, format (they reverse a line), private-use and unassigned characters, halves of pairs, line separators.
+// Control, format (bidi overrides), private-use and unassigned characters, lone surrogates, line separators.
 const UNPRINTABLE = /[\p{C}\p{Zl}\p{Zp}]/gu;
 const ESCAPES: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 
@@ -27,7 +27,10 @@ export function printableLines(text: string): string {
   return text.split('\n').map(printable).join('\n');
 }
 
-/** A line of JSON that can be printed, too. JSON itself leaves DEL, C1 and marks that reverse a line as they are. */
+/**
+ * A line of JSON that can be printed, too. JSON itself leaves DEL, C1 and marks that change the text direction
+ * as they are.
+ */
 export function jsonLine(value: object): string {
   const units = (found: string): string =>
     // Without the flag u, the halves of a pair are two matches.
@@ -39,7 +42,7 @@ export function jsonLine(value: object): string {
 export function shellWord(text: string): string {
   if (/^[\w./:@%+,-][\w./:=@%+,-]*$/.test(text)) return text;
   const quoted = (part: string): string => `'${part.replaceAll("'", `'\\''`)}'`;
-  // `$(…)` drops line breaks at its end, so those stand behind it.
+  // `$(…)` drops line breaks at its end, so those are appended after it.
   const body = text.replace(/(?<!\n)\n+$/, '');
   if (body.search(UNPRINTABLE) < 0) return quoted(text);
   // printf takes bytes in octal. An interactive shell would replace a `!`.
@@ -59,7 +62,7 @@ export function yamlText(text: string): string {
     /^[A-Za-z][A-Za-z0-9._/+-]*$/.test(text) &&
     !/^(y|n|yes|no|on|off|true|false|null)$/i.test(text);
   if (isPlain) return text;
-  // YAML has escapes of JSON, but no halves of pairs.
+  // YAML has escapes of JSON, but no lone surrogates.
   return JSON.stringify(text.replace(/\p{Cs}/gu, '\ufffd')).replace(UNPRINTABLE, (found) =>
     found.length > 1
       ? `\\U${hexOf(found).padStart(8, '0')}`
@@ -67,7 +70,7 @@ export function yamlText(text: string): string {
   );
 }
 
-// What begins markup anywhere, an underscore only outside of a word; an address would become a link.
+// What starts markup anywhere, an underscore only outside of a word; an address would become a link.
 const MARKS =
   /[\\`*{}[\]<>()#+!|&~$@]|(?<![\p{L}\p{N}])_|_(?![\p{L}\p{N}])|:(?=\/\/)|(?<=www)\./giu;
 

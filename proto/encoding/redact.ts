@@ -1,8 +1,8 @@
-/** Secrets: takes invites, tokens, passwords and the names of private texts out of a text that others may read. */
+/** Redacts invites, tokens, passwords and the names of private texts from text that others may read. */
 
 import type { RunRequest } from '../requests/requests.ts';
 
-/** A shorter text is no secret, and masking it would damage other words. */
+/** A shorter text is not a secret, and masking it would damage other words. */
 const SECRET_CHARACTERS_MIN = 6;
 
 const secretPatterns: readonly (readonly [RegExp, string])[] = [
@@ -28,7 +28,7 @@ export function withoutSecrets(text: string, secrets: Iterable<string>): string 
 // A text in the folder of a release, unless it comes with quantd.
 const TEXT_IN_RELEASE = /\bcalibration\/(?!quantd-default|MANIFEST\.json)[\w.-]+/g;
 
-/** Even the name of a user's text is private, and so is that of a matrix, which may be named after its text. */
+/** Even the name of a user's text is private, and so is that of an imatrix, which may be named after its text. */
 export function withoutTextNames(text: string, requests: readonly RunRequest[]): string {
   const paths = requests.flatMap(privatePaths);
   const names = new Set([...paths, ...paths.map((path) => path.replace(/^.*\//s, ''))]);

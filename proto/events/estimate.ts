@@ -1,18 +1,18 @@
 /**
- * Estimate: what a run needs and how long it takes, before its first byte.
+ * What a run needs and how long it takes, before its first byte.
  *
  *   the plan, the offers of machines ──▶ RunEstimate (an event of events.ts) ──▶ a table, or JSON
  *
- * docs/plan.md tells how each figure is estimated.
+ * docs/plan.md explains how each figure is estimated.
  */
 
 /** A change that would make the run fit. */
 export type Remedy =
-  /** The machine offers so much memory in total. */
+  /** The machine offers this much memory in total. */
   | { readonly kind: 'ram'; readonly name: string; readonly bytes: number }
-  /** The machine offers so much more disk. */
+  /** The machine offers this much more disk. */
   | { readonly kind: 'disk'; readonly name: string; readonly bytes: number }
-  /** The disk of the outputs has so much more room. */
+  /** The disk of the outputs has this much more space. */
   | { readonly kind: 'room'; readonly bytes: number }
   /** These outputs are left out. */
   | { readonly kind: 'fewer-types'; readonly names: readonly string[] }
@@ -34,7 +34,7 @@ export interface EstimateFault {
 /** One machine's part in the run. */
 export interface EstimatedPeer {
   readonly name: string;
-  /** Whether this is the machine that has SOURCE and makes the outputs. */
+  /** Whether this is the machine that has SOURCE and writes the outputs. */
   readonly isLocal: boolean;
   /** Its share of the quantized source bytes, 0 to 1. */
   readonly share: number;

@@ -2,7 +2,7 @@
  * The local API: requests of the command line to the daemon of the same machine, and its answers.
  *
  *   POST /v1/runs          RunSubmission ──▶ RunEvent per line until `done` or `fault`
- *   GET /v1/runs/N         the same for a run that has begun, from its first event
+ *   GET /v1/runs/N         the same for a run that has started, from its first event
  *   DELETE /v1/runs/N      stop, within seconds; the run's events end with a fault
  *   POST /v1/runs/N/pause  the same, but the next daemon continues the run
  *   POST /v1/inspect       InspectRequest ──▶ InspectReport (reports/inspect.ts)
@@ -42,14 +42,14 @@ export interface PeerWork {
   readonly units: number;
   /** Source bytes that it has read or received. */
   readonly sourceBytes: number;
-  /** Bytes of the extents that it made. */
+  /** Bytes of the extents that it computed. */
   readonly resultBytes: number;
 }
 
 /**
- * The stages of a run, one after the other: `fetch` only if SOURCE is a repository, `measure` only
- * with a calibration, `search` only for mixes, `digest` (of every tensor) only for a release, `collect` if other machines
- * have written outputs. `stopping` is the last one of a run that was told to end.
+ * The stages of a run, in sequence: `fetch` only if SOURCE is a repository, `measure` only with a calibration,
+ * `search` only for mixes, `digest` (of every tensor) only for a release, `collect` if other machines have
+ * written outputs. `stopping` is the last one of a run that was asked to stop.
  */
 export type StageName =
   | 'fetch'
@@ -143,16 +143,16 @@ export type RunEvent =
   | {
       readonly type: 'accepted';
       readonly run: number;
-      /** ISO 8601: set if this continues a run that the same command began earlier. */
+      /** ISO 8601: set if this continues a run that the same command started earlier. */
       readonly since?: string;
     }
-  /** The run begins when these have ended. */
+  /** The run starts when these have ended. */
   | { readonly type: 'waits'; readonly behind: readonly number[] }
   /** Another daemon takes over the data directory, and continues the run. */
   | { readonly type: 'moves' }
   /** A sentence for the user, who need not act on it. */
   | { readonly type: 'notice'; readonly text: string; readonly kind?: NoticeKind }
-  /** A machine has made wrong blocks. It gets no more work of the run, and its blocks are made again. */
+  /** A machine has computed wrong blocks. It gets no more work in this run, and its blocks are recomputed. */
   | ({ readonly type: 'mismatch' } & MismatchReport)
   /** The commit of the repository, if the source is one. */
   | {
@@ -186,7 +186,7 @@ export type RunEvent =
       readonly tasks: number;
       readonly units: number;
       readonly outputs: readonly (OutputSummary & {
-        /** Bytes that an earlier run has made. */
+        /** Bytes that an earlier run has written. */
         readonly bytesDone: number;
         /** Tensors in another type, because their rows do not fit the blocks of the wanted one. */
         readonly fallbacks: number;
@@ -252,7 +252,7 @@ export type RunEvent =
         /** Bytes of the sums that it has sent. */
         readonly sumsBytes: number;
       }[];
-      /** Bytes of states that leases have pulled from other machines. */
+      /** Bytes of activations that leases have pulled from other machines. */
       readonly stateBytes: number;
       readonly sumsBytes: number;
     }
@@ -268,7 +268,7 @@ export type RunEvent =
       /** The number of extents, and their bytes. */
       readonly runs: number;
       readonly bytes: number;
-      /** Nothing is left to make. */
+      /** Nothing is left to compute. */
       readonly isWhole: boolean;
       /** The earlier output is a finished file with another name, and stays. */
       readonly fromStays: boolean;
@@ -276,7 +276,7 @@ export type RunEvent =
   /** Printed by 0.1 alone: what machines quantized while others still measured. */
   | {
       readonly type: 'ahead';
-      /** Units that were made before the last layer was measured. */
+      /** Units that were computed before the last layer was measured. */
       readonly units: number;
       /** Extents that the outputs have of that. */
       readonly runs: number;
@@ -312,7 +312,7 @@ export type RunEvent =
       /** The path of its recipe; a release has one for all outputs. */
       readonly recipe?: string;
     }
-  /** These outputs would be better with an importance matrix, which takes about so long. */
+  /** These outputs would be better with an importance matrix, which takes about this long. */
   | { readonly type: 'matrix-advice'; readonly types: readonly string[]; readonly seconds: number }
   /** An importance matrix was written. */
   | {
@@ -386,12 +386,12 @@ export type RunEvent =
       readonly outputs: number;
       /** Every machine that has worked for the run. */
       readonly peers: readonly PeerWork[];
-      /** In the order in which they began. */
+      /** In the order in which they started. */
       readonly stages?: readonly StageCosts[];
     }
   | ({ readonly type: 'fault' } & FaultMessage);
 
-/** What a machine has done for the present runs of another machine. */
+/** What a machine has done for the current runs of another machine. */
 export interface HelpView {
   /** The name of the other machine. */
   readonly machine: string;

@@ -1,5 +1,5 @@
 /**
- * Importance statistics: the numbers of `--show-statistics`, as plain JSON.
+ * The numbers of `--show-statistics`, as plain JSON.
  *
  *   daemon/core/importance/show-statistics.ts ──▶ ImportanceStatistics ──▶ cli/views/statistics-view.ts
  *

@@ -1,4 +1,4 @@
-/** Publish plan: the files that publishing a folder would send. */
+/** The files that publishing a folder would send. */
 
 export interface PublishFile {
   readonly file: string;
@@ -22,15 +22,15 @@ export interface PublishPlan {
   readonly files: readonly PublishFile[];
   /** Files of the repository that the folder does not have, and whether they are deleted. */
   readonly stale?: { readonly files: readonly string[]; readonly prune: boolean };
-  /** Problems in the head of the card; with a fault nothing is sent. */
+  /** Problems in the card's front matter; with a fault nothing is sent. */
   readonly card: readonly CardFinding[];
 }
 
 export interface CardFinding {
   readonly severity: 'fault' | 'warning';
-  /** A key of the head; absent if the finding is about all of it. */
+  /** A key of the front matter; absent if the finding is about all of it. */
   readonly key?: string;
   readonly text: string;
-  /** How to mend it. */
+  /** How to fix it. */
   readonly hint?: string;
 }

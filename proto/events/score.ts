@@ -1,8 +1,8 @@
-/** Score: how far a file is from its model. docs/quality.md explains the figures. */
+/** How far a file is from its model. docs/quality.md explains the figures. */
 
 import * as z from 'zod';
 
-/** The kinds of the texts that come with quantd; `prose` is English, `languages` is prose of others. */
+/** The kinds of the texts that come with quantd; `prose` is English, `languages` is prose in other languages. */
 export const textKinds = ['chat', 'code', 'prose', 'tools', 'languages', 'technical'] as const;
 
 /** A value with its standard error. */

@@ -1,4 +1,4 @@
-/** Stage words: what a run does in each stage, as terminal and page say it. */
+/** The label of each stage, for the terminal and the dashboard. */
 
 import type { StageName } from './events.ts';
 

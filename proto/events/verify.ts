@@ -1,11 +1,11 @@
 /**
- * Verify: the result of a verification. Its findings are `finding` events.
+ * The result of a verification. Its findings are `finding` events.
  *
  * daemon/roles/release/verify-release.ts makes it, cli/views/verify-view.ts shows it.
  */
 
 export interface SpotReport {
-  /** Row groups that were made again from the source, and the bytes that were compared. */
+  /** Row groups that were recomputed from the source, and the bytes that were compared. */
   readonly groups: number;
   readonly bytes: number;
   readonly seed: number;
@@ -45,13 +45,13 @@ export interface VerifyReport {
   readonly tensors: number;
   /** Units that a machine has signed with a valid signature. */
   readonly attestedUnits: number;
-  /** The number of other keys that have made the release again; absent without any. */
+  /** The number of other keys that have reproduced the release; absent without any. */
   readonly rebuilt?: number;
   /** SHA-256 of the file, if a single file was verified. */
   readonly sha256?: string;
   /** What the tensors' types were compared with. */
   readonly types: 'source' | 'lockfile' | 'nothing';
-  /** Undefined if nothing was made again. */
+  /** Undefined if nothing was recomputed. */
   readonly spot?: SpotReport;
   /** Outputs on other machines, which were not read; absent without any. */
   readonly left?: number;

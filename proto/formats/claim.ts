@@ -1,5 +1,5 @@
 /**
- * Claim: a line of rebuilt.ndjson, in the form of in-toto (the statement) and DSSE (the envelope).
+ * A claim is a line of rebuilt.ndjson, in the form of in-toto (the statement) and DSSE (the envelope).
  *
  * Read next: daemon/core/release/claims.ts.
  */

@@ -1,5 +1,5 @@
 /**
- * Cluster file: a machine's state of its cluster, as a schema that checks it.
+ * The schema of the file in which a machine stores its cluster state.
  *
  * It is JSON in the data directory, which only its owner can read, since it has network keys. Bytes are
  * lower-case hexadecimal. Read next: daemon/core/membership/cluster-state.ts.

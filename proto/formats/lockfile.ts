@@ -83,9 +83,9 @@ const lockedCalibration = z.strictObject({
   contract: z.string(),
   chunks: count,
   chunkTokens: count,
-  /** SHA-256 of the ids of all chunks, with the options that cut them. */
+  /** SHA-256 of the ids of all chunks, with the options that split them. */
   tokens: sha256,
-  /** The texts of the release in order: name in the matrix, and file. */
+  /** The texts of the release in order: name in the imatrix, and file. */
   texts: z.array(lockedText.extend({ file: inside })),
   /** Texts that are not in the release. */
   privateTexts: z.array(lockedText).optional(),
@@ -172,7 +172,7 @@ const pureLock = z.strictObject({
     .optional(),
   /** The inputs of refining, which the release does not contain. */
   moments: z.array(lockedGram).optional(),
-  /** The number of other keys that had made the release again, as the card says; absent without any. */
+  /** The number of other keys that had reproduced the release, as the card says; absent without any. */
   rebuilt: z.number().int().min(1).optional(),
   /** SHA-256 of the section of README.md that quantd writes. Before 0.3.0 the whole card is among `files`. */
   card: sha256.optional(),
@@ -221,7 +221,7 @@ export const lockSignature = z.strictObject({
   signature: z.string(),
 });
 
-/** A line of attestations.ndjson: units that one machine has made and signed. */
+/** A line of attestations.ndjson: units that one machine has computed and signed. */
 export const attestationLine = z.strictObject({
   peer: text,
   /** The id of each unit, with the SHA-256 of its bytes. */

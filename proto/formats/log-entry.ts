@@ -1,5 +1,5 @@
 /**
- * Log entry: one line of a daemon's log, and the names of the log's files.
+ * One line of a daemon's log, and the names of the log's files.
  *
  *   <data>/log/000001.log, 000002.log, …     one JSON object a line, the newest line last
  *

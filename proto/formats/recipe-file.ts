@@ -1,5 +1,5 @@
 /**
- * Recipe file: the content of a recipe, as a schema. The file is TOML; docs/recipe.md explains the fields.
+ * The schema of a recipe. The file is TOML; docs/recipe.md explains the fields.
  *
  *   TOML ──▶ plain values ──▶ recipeFile ──▶ daemon/core/recipe/read-recipe.ts
  */
@@ -7,12 +7,12 @@
 import * as z from 'zod';
 import { calibrationRequest, PATTERNS_MAX } from '../requests/requests.ts';
 
-/** The numbers that are read. Add one with a new field, or when a field or the rules behind the ftypes change. */
+/** The supported schema versions. Add one with a new field, or when a field or the rules behind the ftypes change. */
 export const RECIPE_SCHEMAS = [1, 2] as const;
 /** Enough for several mixes of the largest models, with a line for each tensor. */
 export const RECIPE_BYTES_MAX: number = 1024 * 1024;
 
-// There are some forty ftypes, so more outputs are a mistake.
+// There are about forty ftypes, so more outputs are a mistake.
 const OUTPUTS_MAX = 64;
 const MIXES_MAX = 64;
 /** A pattern over names of at most 63 characters; longer ones are accidents or attacks. */
@@ -48,7 +48,7 @@ const mixName = z
 export const recipeMix = z.strictObject({ tensors });
 
 export const recipeFileOutput = z.strictObject({
-  /** The part of the file's name behind the model; by default the ftype. */
+  /** The part of the file's name after the model's; by default the ftype. */
   name: z
     .string()
     .max(NAME_CHARACTERS_MAX)
@@ -65,7 +65,7 @@ export const recipeFileOutput = z.strictObject({
   'token-embedding': type.optional(),
   'leave-output-tensor': z.boolean().optional(),
   pure: z.boolean().optional(),
-  /** Whether its blocks are chosen again with the moments of their inputs. */
+  /** Whether its blocks are refined with the Gram matrices of their inputs. */
   refine: z.boolean().optional(),
   /** Whether tied embeddings take the importance of the output matrix. */
   'weigh-embeddings': z.boolean().optional(),

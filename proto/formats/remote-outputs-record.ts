@@ -1,6 +1,6 @@
 /**
- * Left record, quantd.left.json: the machines that have outputs of a release which are not in its
- * folder. It is about this cluster alone, and is never published.
+ * The schema of quantd.left.json, which lists the remote outputs of a release and the machines that hold them.
+ * It is about this cluster alone, and is never published.
  *
  * daemon/core/release/remote-outputs.ts writes and reads it.
  */

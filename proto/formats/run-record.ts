@@ -1,5 +1,5 @@
 /**
- * Run record: the record of a run on disk, which survives command, daemon and machine.
+ * The record of a run on disk, which survives restarts of the daemon and the machine.
  *
  *   <data>/runs/12.json      one RunRecord, replaced as a whole with each change
  *   <data>/runs/12.ndjson    its events, once it has ended
@@ -30,17 +30,17 @@ export interface RunRecord {
   readonly run: number;
   readonly state: RunState;
   readonly request: RunRequest;
-  /** Whether it runs beside others, without waiting. */
+  /** Whether it runs in parallel with others, without waiting. */
   readonly isBeside: boolean;
   /** The command to call when the run ends. */
   readonly notify?: NotifyCommand;
   /** Whether the run has replaced outputs of others: then the files there are its own. */
   readonly hasReplaced?: boolean;
-  /** ISO 8601: the time of the request, of the last beginning, and of the end. */
+  /** ISO 8601: the time of the request, of the last start, and of the end. */
   readonly asked: string;
   readonly began?: string;
   readonly ended?: string;
-  /** Seconds of running before the last beginning. */
+  /** Seconds of running before the last start. */
   readonly secondsBefore: number;
   /** The progress when the record was written. */
   readonly progress?: RunProgress;
@@ -92,7 +92,7 @@ export function parseRecord(text: string): RunRecord | undefined {
   }
 }
 
-/** Runs that keep a machine busy for hours: they follow each other, so that each has all of it. */
+/** Runs that keep a machine busy for hours: they are queued, so that each has the whole machine. */
 const IN_TURN: ReadonlySet<RunRequest['kind']> = new Set([
   ...(['quantize', 'release', 'convert', 'imatrix', 'score', 'reproduce'] as const),
 ]);
@@ -108,7 +108,7 @@ export function isAhead(other: RunRecord, { run }: RunRecord): boolean {
   return other.state === 'runs' || (other.state === 'waits' && other.run < run);
 }
 
-/** Whether the run makes nothing, so that nobody needs to continue it. */
+/** Whether the run writes nothing, so that nobody needs to continue it. */
 export function isTrial(request: RunRequest): boolean {
   return 'dryRun' in request && request.dryRun === true;
 }

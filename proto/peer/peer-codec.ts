@@ -1,5 +1,5 @@
 /**
- * Peer codec: encodes what peers say, and decodes the bytes of strangers within the limits of peer.proto.
+ * Encodes peer messages, and decodes untrusted bytes within the limits of peer.proto.
  *
  *   PeerMessage ──▶ encodePeerMessage ──▶ frame ──▶ decodePeerMessage ──▶ PeerMessage, or a fault
  *
@@ -61,7 +61,7 @@ type Fields = Readonly<Record<string, Value>>;
 const tables = made as Readonly<Record<string, MessageTable>>;
 const forms = new Map<string, RegExp>();
 
-/** How many entries a list of a message may have; callers cut longer ones. */
+/** How many entries a list of a message may have; callers truncate longer ones. */
 export function mostOf(message: string, key: string): number {
   const most = tableOf(message).fields.find((field) => field.key === key)?.most;
   if (most === undefined) throw new Error(`${message}.${key} is not a list`);
@@ -177,7 +177,7 @@ function wireTypeOf(type: string): number {
   return ['bool', 'uint32', 'uint64'].includes(type) ? 0 : 2;
 }
 
-/** If it is cut, only the end of what it quotes is missing. UTF-8 cannot encode half a surrogate pair. */
+/** If it is truncated, only the end of what it quotes is missing. UTF-8 cannot encode half a surrogate pair. */
 function cut({ max = 0 }: FieldTable, text: string): string {
   const kept = text.length <= max ? text : `${text.slice(0, max - 1)}…`;
   return kept.replace(/\p{Surrogate}/gu, '\ufffd');
@@ -221,7 +221,7 @@ function readTag(reading: Reading): { id: number; wireType: number } {
   if (reading.fields > FIELDS_MAX) throw new RangeError(`more than ${FIELDS_MAX} fields`);
   const tag = reading.reader.uint32();
   const [id, wireType] = [tag >>> 3, tag & 7];
-  // Groups, which are of another time, could lie in each other without end.
+  // Groups are deprecated, and could be nested without limit.
   if (id === 0 || wireType === 3 || wireType === 4) throw new RangeError('it is not a field');
   return { id, wireType };
 }

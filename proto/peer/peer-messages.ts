@@ -1,6 +1,6 @@
 /**
- * Peer messages: what two daemons say to each other. peer.proto explains every message and field.
- * Read next: PROTOCOL.md (what they are for), peer-codec.ts (their bytes).
+ * The types of the messages between daemons. peer.proto explains every message and field. Read next:
+ * PROTOCOL.md (what they are for), peer-codec.ts (their bytes).
  */
 
 import type { Done, Request, Result } from '../../build/proto/peer.js';
@@ -18,10 +18,10 @@ export type PeerId = string;
 /** The role of a member: a worker takes leases, a coordinator also gives them, a guest is not trusted. */
 export type MemberRole = 'coordinator' | 'worker' | 'guest';
 
-/** The epoch of the guests' network key, which never changes; those of the home count from 1. */
+/** The epoch of the guests' network key, which never changes; those of trusted members count from 1. */
 export const GUEST_EPOCH = 0;
 
-/** 32 hexadecimal digits: the beginning of the digest of the run's outputs. Equal runs have equal ids. */
+/** 32 hexadecimal digits: the start of the digest of the run's outputs. Equal runs have equal ids. */
 export type RunId = string;
 
 /** The size of a block in a pull, and of a fragment. */

@@ -1,4 +1,4 @@
-/** Choice: the answer to `quantd choose`. docs/choose.md explains it. */
+/** The answer to `quantd choose`. docs/choose.md explains it. */
 
 export interface TypeChoice {
   readonly ftype: string;
@@ -11,7 +11,7 @@ export interface TypeChoice {
   readonly verdict: string;
 }
 
-/** Measured on another model than the user's, with an importance matrix. */
+/** Measured on a different model than the user's, with an importance matrix. */
 export interface TypicalScores {
   readonly model: string;
   readonly how: string;
@@ -24,7 +24,7 @@ export interface ChoiceReport {
   readonly elements: number;
   readonly fitsBytes: number;
   readonly context: number;
-  /** Whether quantd can measure an importance matrix of this model. */
+  /** Whether quantd can compute an importance matrix of this model. */
   readonly isCalibrated: boolean;
   /** The best first. */
   readonly types: readonly TypeChoice[];

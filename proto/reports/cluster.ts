@@ -1,5 +1,5 @@
 /**
- * Cluster: the answers of the local API about the cluster.
+ * The answers of the local API about the cluster.
  *
  *   GET  /v1/cluster           ClusterView
  *   GET  /v1/cluster/checkup   Checkup
@@ -44,7 +44,7 @@ export interface MemberView {
   readonly threads?: number;
   readonly ramBytes?: number;
   readonly diskBytes?: number;
-  /** Source bytes a second. */
+  /** Source bytes per second. */
   readonly bytesPerSecond?: number;
 }
 
@@ -91,17 +91,17 @@ export interface ClusterView {
   readonly trouble?: FaultMessage;
 }
 
-/** Whether a new connection can be made; untried if the machine takes no calls by TCP. */
+/** Whether a new connection can be made; untried if the machine accepts no TCP connections. */
 type Way = 'open' | 'blocked' | 'untried';
 
-/** The way to a member. What is optional is known of connected members only. */
+/** The connectivity of a member. Optional fields are known only for connected members. */
 export interface LinkCheck {
   readonly peer: PeerId;
-  /** Those that this machine has called. */
+  /** Those that this machine has dialled. */
   readonly addresses: readonly string[];
   readonly there: Way;
   readonly back?: Way;
-  /** Which questions get there and back on the connection. */
+  /** Which requests make a round trip on the connection. */
   readonly passes?: 'nothing' | 'small' | 'all';
   /** How far its clock is ahead of ours. */
   readonly aheadSeconds?: number;
@@ -128,7 +128,7 @@ export interface InviteView {
 
 export interface InviteMade extends InviteView {
   readonly token: string;
-  /** Whether `join` needs --internet in another home: it asks no directory while there are other addresses. */
+  /** Whether `join` needs --internet on another network: it does not use the DHT while there are other addresses. */
   readonly needsInternet?: boolean;
   readonly package?: PackageView;
 }
@@ -142,7 +142,7 @@ export interface Revoked {
 }
 
 export interface Joined {
-  /** Why the coordinator has not answered yet: this machine is a member, and keeps calling it. */
+  /** Why the coordinator has not answered yet: this machine is a member, and keeps dialling it. */
   readonly waitsFor?: string;
   readonly coordinator: string;
   readonly fingerprint: string;

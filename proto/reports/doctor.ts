@@ -1,5 +1,5 @@
 /**
- * Doctor: what `quantd doctor` asks of its checks, and what they find.
+ * What `quantd doctor` asks of its checks, and what they find.
  *
  *   DoctorRequest ──▶ a process of daemon/doctor/ for each area ──▶ a line of JSON for each Finding
  */
@@ -77,7 +77,7 @@ export interface Finding {
   readonly code?: string;
   /** Who must do what. */
   readonly hint?: string;
-  /** A line for this machine's shell that mends it. */
+  /** A line for this machine's shell that fixes it. */
   readonly command?: string;
 }
 

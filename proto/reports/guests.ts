@@ -1,4 +1,4 @@
-/** Guests: what the local API and a release say about the machines of strangers. Read next: docs/guests.md. */
+/** What the local API and a release say about guests (untrusted machines). Read next: docs/guests.md. */
 
 import * as z from 'zod';
 import { attestationLine } from '../formats/lockfile.ts';
@@ -11,13 +11,13 @@ const count = z.number().int().min(0);
 const signed = attestationLine.extend({
   /** A wrong answer may have none. */
   units: z.array(attestationLine.shape.units.element),
-  /** The invite that the guest came with; absent for the home, whose coordinator signs. */
+  /** The invite that the guest came with; absent for trusted members, whose coordinator signs. */
   invite: z.string().optional(),
-  /** The name by which the guest wants to be thanked. */
+  /** The name by which the guest wants to be credited. */
   credit: z.string().optional(),
 });
 
-/** Two signed results of the same work. If they differ, the second is the home's. */
+/** Two signed results of the same work. If they differ, the second is from a trusted member. */
 export const comparison = z.strictObject({
   what: z.string(),
   /** Of a group of chunks: the id of its measurement, and its number. */
@@ -48,7 +48,7 @@ export interface GuestView {
   readonly name: string;
   readonly fingerprint: string;
   readonly state: 'connected' | 'away' | 'left' | 'out';
-  /** Results that it has signed; of those the confirmed ones, and those that wait for a second maker. */
+  /** Results that it has signed; of those the confirmed ones, and those that wait for a cross-check. */
   readonly done: number;
   readonly confirmed: number;
   readonly waiting: number;
@@ -58,7 +58,7 @@ export interface GuestView {
 export interface GuestsView {
   readonly invite: string;
   readonly machines: readonly GuestView[];
-  /** Why they were put out. */
+  /** Why they were banned. */
   readonly out?: GuestLedgerFile[string]['out'];
 }
 

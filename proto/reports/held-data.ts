@@ -1,20 +1,20 @@
 /**
- * Held data: what runs have left in a data directory, and what `quantd clean` deletes.
+ * What runs have left in a data directory, and what `quantd clean` deletes.
  *
  *   POST /v1/clean   CleanRequest ──▶ CleanReport      (in a dry run: what would be deleted)
  */
 
 import * as z from 'zod';
 
-/** In a folder of finished moments: their list, and the mark of `--keep-moments`. */
+/** In a folder of finished Gram matrices: their index, and the marker of `--keep-moments`. */
 export const GRAM_INDEX = 'index';
 export const GRAM_KEPT = 'kept';
 
 export interface HeldItem {
   /**
-   * `source`: downloaded from a hub. `sums`: of an unfinished measurement. `matrix`: a finished one.
-   * `moments`: what refining needs of one.
-   * `pieces`: weights and states for runs of other machines. `output`: an output of such a run.
+   * `source`: downloaded from a hub. `sums`: of an unfinished measurement. `matrix`: a finished one. `moments`:
+   * what refining needs of one. `pieces`: weights and activations for runs of other machines. `output`: an
+   * output of such a run.
    */
   readonly kind: 'source' | 'sums' | 'matrix' | 'moments' | 'pieces' | 'output';
   /** Its name, for the user. */

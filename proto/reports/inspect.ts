@@ -1,5 +1,5 @@
 /**
- * Inspect: the content of a GGUF or safetensors file, as plain JSON.
+ * The content of a GGUF or safetensors file, as plain JSON.
  *
  * Long values are shortened when they are read, so that any report fits a terminal and
  * a message of the local API. daemon/roles/inputs/inspect.ts makes it, cli/views/inspect-view.ts shows it.
@@ -12,7 +12,7 @@ export type InspectValue =
   | {
       readonly type: string;
       readonly value: InspectScalar;
-      /** The length of the whole text in UTF-16 units, if `value` is only its beginning. */
+      /** The length of the whole text in UTF-16 units, if `value` is only its start. */
       readonly length?: number;
     }
   | {
@@ -68,6 +68,6 @@ export interface InspectReport {
   readonly metadata: readonly InspectEntry[];
   readonly tensors: readonly InspectTensor[];
   readonly totals: InspectTotals;
-  /** Sentences for the user about the file. */
+  /** Notices for the user about the file. */
   readonly notices: readonly string[];
 }

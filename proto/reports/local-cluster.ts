@@ -1,5 +1,5 @@
 /**
- * Local cluster: the daemon's methods for the cluster, as the local API offers them.
+ * The daemon's methods for the cluster, as the local API offers them.
  *
  * Read next: cluster.ts, the paths and the answers.
  */
@@ -21,7 +21,7 @@ import type { AskedView } from './guests.ts';
 /** Every method may throw a FaultError. */
 export interface LocalCluster {
   view(): ClusterView;
-  /** Tries the way to each member and back, within five seconds. */
+  /** Tests the connection to each member in both directions, within five seconds. */
   checkup(): Promise<Checkup>;
   invites(): InviteView[];
   invite(request: InviteRequest): Promise<InviteMade>;
@@ -35,7 +35,7 @@ export interface LocalCluster {
   resume(at?: readonly string[]): Promise<Joined>;
   /** `words`: those that the coordinator's machine has shown; without them it is in this network. */
   waitNearby(words?: string): Promise<void>;
-  /** Makes words, by which machines in other homes find this one. */
+  /** Creates a pairing code, by which machines on other networks find this one. */
   makeWords(): Promise<WordsMade>;
   approve(which: string): Approved;
   /** Lets a guest help with a model. */

@@ -1,5 +1,5 @@
 /**
- * Overview: the one state that the page, `quantd status` and its JSON show. docs/dashboard.md explains it.
+ * The state that the dashboard, `quantd status` and its JSON show. docs/dashboard.md explains it.
  *
  *   GET  /v1/overview          Overview
  *   POST /v1/page              PageRequest ──▶ PageAddress: the daemon serves the page from now on
@@ -57,8 +57,8 @@ const outputLine = z.object({
 });
 
 /**
- * A row for each kind of tensor, with a character for each layer: `.` there is none, `o` it waits,
- * `w` it is begun, `#` it is done. A tensor outside of layers has a row with one character.
+ * A row for each kind of tensor, with a character for each layer: `.` there is none, `o` it waits, `w` it is
+ * started, `#` it is done. A tensor outside of layers has a row with one character.
  */
 const mapRow = z.object({
   name: text,
@@ -73,7 +73,7 @@ const runView = z.object({
   kind: text,
   model: text,
   state: z.enum(['waits', 'runs', 'paused', 'stopped', 'done', 'failed', 'cut off']),
-  /** What it waits for, or why it does not go on. */
+  /** What it waits for, or why it does not continue. */
   why: text.nullable(),
   /** How long it has run. */
   seconds: amount,
@@ -84,7 +84,7 @@ const runView = z.object({
   total: amount,
   /** For the whole run; null if it is unknown. */
   secondsLeft: amount.nullable(),
-  /** What holds it up. */
+  /** The bottleneck. */
   limit: z
     .object({ kind: z.enum(['processor', 'disk', 'network', 'machine', 'stuck']), why: text })
     .optional(),
@@ -98,10 +98,10 @@ const runView = z.object({
   fault: z.object({ code: text, what: text, why: text.optional(), hint: text }).optional(),
 });
 
-/** What a coordinator tells its workers. */
+/** What a coordinator sends to its workers. */
 export const sharedOverview = z.object({
   machines: z.array(machineLine).max(4096),
-  /** The present run, else the last one. */
+  /** The current run, else the last one. */
   run: runView.optional(),
 });
 
@@ -133,6 +133,6 @@ export const pageRequest = z.strictObject({ port: z.number().int().min(1).max(65
 export interface PageAddress {
   /** With the token. */
   readonly url: string;
-  /** Leads there once: for the arguments of a browser, which other users can read. */
+  /** A single-use URL, for the arguments of a browser, which other users can read. */
   readonly once: string;
 }

@@ -1,5 +1,5 @@
 /**
- * Recipe report: what a recipe makes, or every problem of it.
+ * The outputs of a recipe, or all its problems.
  *
  *   daemon/roles/runs/recipes.ts ──▶ RecipeReport ──▶ cli/views/recipe-view.ts
  */
@@ -36,7 +36,7 @@ export interface RecipeReport {
   /** The options in the recipe that differ from their defaults. */
   readonly calibration?: RecipeFileCalibration;
   readonly outputs: readonly RecipeOutputReport[];
-  /** Sentences for the user, who need not act on them. */
+  /** Notices for the user, who need not act on them. */
   readonly warnings: readonly string[];
   /** Every problem that prevents its use. */
   readonly faults: readonly FaultMessage[];

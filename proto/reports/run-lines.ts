@@ -1,5 +1,5 @@
 /**
- * Run lines: the state of every run of a data directory.
+ * The state of every run of a data directory.
  *
  *   records, runs of the daemon ──▶ linesOf ──▶ a RunLine each
  */
@@ -33,7 +33,7 @@ export interface RunLine {
   readonly fault?: FaultMessage;
 }
 
-/** @param live the runs that the daemon carries out now; undefined without a daemon */
+/** @param live the runs that the daemon executes now; undefined without a daemon */
 export function linesOf(
   records: readonly RunRecord[],
   live: Status['runs'] | undefined,

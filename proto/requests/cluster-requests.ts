@@ -1,4 +1,4 @@
-/** Cluster requests: requests about the cluster, as schemas that check them. Read next: reports/cluster.ts. */
+/** The schemas of cluster requests. Read next: reports/cluster.ts. */
 
 import * as z from 'zod';
 
@@ -6,7 +6,7 @@ import * as z from 'zod';
 const text = z.string().min(1).max(256);
 // The limit of the text that contains a token.
 const TOKEN_CHARACTERS_MAX = 65_536;
-// Ten years, which is as good as for ever.
+// Ten years, which is as good as forever.
 const TTL_SECONDS_MAX = 10 * 366 * 86_400;
 
 // Addresses of a coordinator from the user; a few ways to one machine.
@@ -16,7 +16,7 @@ export const inviteRequest = z.strictObject({
   uses: z.number().int().min(1).max(1000),
   ttlSeconds: z.number().int().min(1).max(TTL_SECONDS_MAX),
   role: z.enum(['worker', 'coordinator', 'guest']),
-  /** The model that guests are to help with, which must be open to all. */
+  /** The model that guests are to help with, which must be public. */
   model: text.optional(),
   /** More addresses of this machine, for joiners. */
   announce: at,

@@ -1,5 +1,5 @@
 /**
- * GGUF requests: split, merge and retouch GGUFs without making a block. Read next: requests.ts.
+ * The schemas of requests that split, merge and retouch GGUFs without quantizing. Read next: requests.ts.
  */
 
 import * as z from 'zod';
@@ -20,18 +20,18 @@ const common = {
   overwrite: z.boolean().default(false),
 };
 
-/** Splits a whole GGUF into parts with at most so many tensors, or so many bytes of them. */
+/** Splits a whole GGUF into parts with at most this many tensors, or this many bytes of them. */
 export const splitRequest = z.strictObject({
   ...common,
   kind: z.literal('split'),
-  /** Absolute path with which each part's name begins: `<out>-00001-of-00003.gguf`. */
+  /** Absolute path with which each part's name starts: `<out>-00001-of-00003.gguf`. */
   out: path,
   /** Cannot be combined with `maxBytes`; 128 if neither is given. */
   maxTensors: z.number().int().min(1).max(TENSORS_MAX).optional(),
   maxBytes: z.number().int().min(1).max(Number.MAX_SAFE_INTEGER).optional(),
   /** Whether the first part has only metadata. */
   noTensorFirstSplit: z.boolean().default(false),
-  /** Whether to list the parts and their sizes, and make nothing. */
+  /** Whether to list the parts and their sizes, and write nothing. */
   dryRun: z.boolean().default(false),
 });
 
@@ -39,7 +39,7 @@ export const splitRequest = z.strictObject({
 export const mergeRequest = z.strictObject({
   ...common,
   kind: z.literal('merge'),
-  /** Absolute path of the file to make. */
+  /** Absolute path of the output file. */
   out: path,
 });
 
@@ -47,7 +47,7 @@ export const mergeRequest = z.strictObject({
 export const metadataEditRequest = z.strictObject({
   ...common,
   kind: z.literal('retouch'),
-  /** Absolute path of the file to make; without it `source` is replaced. */
+  /** Absolute path of the output file; without it `source` is replaced. */
   out: path.optional(),
   /** `KEY=TYPE:VALUE`, in the order of the command line. */
   set: z.array(setting).max(SETTINGS_MAX).default([]),

@@ -1,4 +1,4 @@
-/** Guest options: what a user sets for a machine that joins as a guest, as the command and its daemon read it. */
+/** What a user sets for a machine that joins as a guest, as the command and its daemon read it. */
 
 import { nameOfAddress, parseHubName } from '../hub-name.ts';
 
@@ -16,7 +16,7 @@ export interface GuestOptions {
 export interface GuestSettings {
   /** Whether the user has set any of them. */
   readonly isGiven: boolean;
-  /** Bytes a second. */
+  /** Bytes per second. */
   readonly upload: number | undefined;
   readonly download: number | undefined;
   readonly hours: readonly [number, number] | undefined;

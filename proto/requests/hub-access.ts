@@ -1,10 +1,10 @@
-/** Hub access: the options of a request for reaching a hub. Read next: hub-name.ts, docs/hub.md. */
+/** The options of a request for reaching a hub. Read next: hub-name.ts, docs/hub.md. */
 
 import * as z from 'zod';
 
 // Longer than any address.
 const text = z.string().min(1).max(4096);
-// Tokens of the hub have 37 characters; those of other kinds some hundreds.
+// Tokens of the hub have 37 characters; those of other kinds a few hundreds.
 const TOKEN_LENGTH_MAX = 512;
 
 const hubProxy = z.strictObject({
@@ -23,7 +23,7 @@ export const hubAccess = z.strictObject({
   /** The file of the login that the token is from, if nobody named one. It is read again at each use. */
   login: text.optional(),
   proxy: hubProxy.optional(),
-  /** The folder with downloads of Hugging Face's own programs; for reading only. */
+  /** The folder with downloads of Hugging Face's own tools; read-only. */
   cache: text.optional(),
   /** Whether to use the cache only, without any request. */
   offline: z.boolean().optional(),
@@ -34,7 +34,7 @@ export type HubProxy = z.infer<typeof hubProxy>;
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-/** Proxies and HF_HUB_OFFLINE, read as the hub's own programs do. */
+/** Proxies and HF_HUB_OFFLINE, read as the hub's own tools do. */
 export function accessOfEnvironment(
   environment: Environment,
 ): Pick<HubAccess, 'proxy' | 'offline'> {

@@ -1,4 +1,4 @@
-/** Publish request: a folder to send to a repository of a hub. Read next: docs/hub.md. */
+/** The schema of a request to upload a folder to a repository on a hub. Read next: docs/hub.md. */
 
 import * as z from 'zod';
 import { hubAccess } from './hub-access.ts';
@@ -16,7 +16,7 @@ export const publishRequest = z.strictObject({
   confirmed: z.boolean().default(false),
   /** Whether to list the files, and send nothing. */
   dryRun: z.boolean().default(false),
-  /** Whether the list is for a question: it trusts SHA256SUMS, since sending will read the files anyway. */
+  /** Whether the list is for a confirmation prompt: it trusts SHA256SUMS, since sending will read the files anyway. */
   preview: z.boolean().optional(),
   /** Whether to delete the repository's files that the folder does not have. */
   prune: z.boolean().optional(),

@@ -1,5 +1,5 @@
 /**
- * Recipe requests: requests about recipes. Read next: recipe-report.ts, the answers.
+ * The schemas of recipe requests. Read next: recipe-report.ts, the answers.
  *
  *   POST /v1/recipes/check ──▶ RecipeReport
  *   POST /v1/recipes/show  ──▶ ShippedRecipe

@@ -1,6 +1,6 @@
 /**
- * Release requests: verify a finished release, or make one again. Read next: requests.ts,
- * and lockfile.ts for the content of a release.
+ * The schemas of requests that verify or reproduce a release. Read next: requests.ts, and lockfile.ts for the
+ * content of a release.
  */
 
 import * as z from 'zod';
@@ -25,9 +25,9 @@ export const verifyRequest = z.strictObject({
   kind: z.literal('verify'),
   /** Absolute path of a release's folder, or of one file of it, or of any GGUF. */
   release: text,
-  /** With the source, the types are planned again, and some blocks are made again. */
+  /** With the source, the types are planned again, and some blocks are recomputed. */
   ...source,
-  /** The number of row groups to make again. */
+  /** The number of row groups to recompute. */
   spot: z.number().int().min(0).max(SPOT_MAX).default(16),
   /** Determines which ones. */
   seed: z.number().int().min(0).max(SEED_MAX),
@@ -35,10 +35,10 @@ export const verifyRequest = z.strictObject({
   signer: text.optional(),
 });
 
-/** Makes a release again from its lockfile and compares every byte. */
+/** Rebuilds a release from its lockfile and compares every byte. */
 export const reproduceRequest = z.strictObject({
   kind: z.literal('reproduce'),
-  /** Absolute path of the lockfile, or of the folder it lies in. */
+  /** Absolute path of the lockfile, or of the folder it is in. */
   release: text,
   /** By default `source` is the repository and commit that the lockfile names. */
   ...source,

@@ -1,5 +1,5 @@
 /**
- * Requests: those of the local API, as schemas that check them. Read next: events.ts, the answers.
+ * The schemas of the local API's requests. Read next: events.ts, the answers.
  *
  * Commands import only the types, since the daemon checks each request.
  */
@@ -13,7 +13,7 @@ import { reproduceRequest, verifyRequest } from './release-requests.ts';
 
 // Longer than any path or pattern a person types; the request as a whole stays far below 1 MiB.
 const text = z.string().min(1).max(4096);
-// There are some forty ftypes; a list of more entries names some twice.
+// There are about forty ftypes; a list of more entries names some twice.
 const TYPES_MAX = 64;
 const OPTIONS_MAX = 256;
 /** Patterns for the types of tensors: a line for each tensor of the largest models is a third of it. */
@@ -47,20 +47,20 @@ const calledModel = z.strictObject({
 
 const common = {
   /**
-   * Absolute path of the checkpoint directory, or of a GGUF to quantize; or a repository of a hub,
-   * as hub-name.ts writes it, behind `hf:`.
+   * Absolute path of the checkpoint directory, or of a GGUF to quantize; or a repository on a hub, as
+   * hub-name.ts writes it, prefixed with `hf:`.
    */
   source: text,
   hub: hubAccess.optional(),
   /** Whether downloaded files of a repository stay in the data directory after the run. */
   keepSource: z.boolean().optional(),
   /**
-   * `general.name`, and the beginning of each output's name; by default that of the repository, else
-   * of the model card, the folder or config.json. For a GGUF it changes only the file names, since the
-   * metadata stays as it is.
+   * `general.name`, and the start of each output's name; by default that of the repository, else of the model
+   * card, the folder or config.json. For a GGUF it changes only the file names, since the metadata stays as it
+   * is.
    */
   name: text.optional(),
-  /** Where a release that is made again has its name from. */
+  /** Where the name of a reproduced release comes from. */
   called: calledModel.optional(),
   /** Values of `general.*` by key; they win over the model card. */
   metadata: z.record(text, flat).optional(),
@@ -75,17 +75,17 @@ const count = z.number().int().min(1).max(COUNT_MAX);
 const calibrationFile = namedFile.extend({
   /** In place of the calibration's `chat`. */
   chat: z.boolean().optional(),
-  /** Tokens to read, for a release that is made again: of later ones it counted all, or fewer. */
+  /** Tokens to read, when reproducing a release: of later ones it counted all, or fewer. */
   tokens: count.optional(),
 });
 
-/** How an importance matrix is measured. Read next: docs/calibration.md. */
+/** How an importance matrix is computed. Read next: docs/calibration.md. */
 export const calibrationRequest = z.strictObject({
   /** Texts, or lines of messages, in this order. Cannot be combined with `default`. */
   files: z.array(calibrationFile).max(FILES_MAX).default([]),
   /** Whether to use the text that comes with quantd. */
   default: z.boolean().default(false),
-  /** Whether samples name their kinds, which take turns. With `default` it chooses the text that does. */
+  /** Whether samples name their kinds, which are interleaved. With `default` it chooses the text that does. */
   mixed: z.literal(true).optional(),
   /** Whether to format samples with the model's own chat template. */
   chat: z.boolean().default(false),
@@ -97,29 +97,29 @@ export const calibrationRequest = z.strictObject({
   ctx: z.number().int().min(CHUNK_TOKENS_MIN).max(CHUNK_TOKENS_MAX).default(512),
   /** The most chunks to measure; all if absent. */
   chunks: count.optional(),
-  /** The number of chunks to skip at the beginning. */
+  /** The number of chunks to skip at the start. */
   fromChunk: z.number().int().min(0).max(COUNT_MAX).default(0),
   /** Whether to measure the input of the output matrix too. */
   processOutput: z.boolean().default(false),
   /** Whether to measure the input of tied embeddings, as an entry that only mixes use. */
   tiedOutput: z.literal(true).optional(),
-  /** Whether to measure the moments that refined outputs need; the daemon sets it for those. */
+  /** Whether to collect the Gram matrices that refined outputs need; the daemon sets it for those. */
   moments: z.literal(true).optional(),
-  /** Whether the matrix has `.in_sum` and `.stats`; if absent it has, unless it was begun without them. */
+  /** Whether the imatrix has `.in_sum` and `.stats`; if absent it has, unless it was started without them. */
   signed: z.boolean().optional(),
   /** Whether to report the perplexity of the text. */
   ppl: z.boolean().default(false),
-  /** Adds groups of chunks until every expert has seen so many tokens; needs `chunks`. */
+  /** Adds groups of chunks until every expert has seen this many tokens; needs `chunks`. */
   minExpertTokens: count.optional(),
   /** Machines that run the same layers, each for a part of the chunks. */
   replicas: z.number().int().min(1).max(REPLICAS_MAX).default(1),
-  /** The most chunks of a wave. */
+  /** The most chunks of a micro-batch. */
   waveChunks: count.optional(),
 });
 
 /**
- * Whether files name the user's texts and the given matrix, and a release contains the texts. If absent,
- * only outputs with the header of another tool (`compat`) name a given matrix.
+ * Whether files name the user's texts and the given imatrix, and a release contains the texts. If absent, only
+ * outputs with the header of another tool (`compat`) name a given imatrix.
  */
 const shareCalibration = z.boolean().optional();
 
@@ -127,7 +127,7 @@ const shareCalibration = z.boolean().optional();
 const outputFile = z.string().regex(/^[^/\\\p{Cc}]{1,230}\.gguf$/u);
 
 const byteCount = z.number().int().min(1).max(Number.MAX_SAFE_INTEGER);
-/** That of a file; that of the file of an ftype; or the memory that runs it with so many tokens of context. */
+/** A file size in bytes; the size of an ftype's file; or the memory that runs it with this many tokens of context. */
 const mixSize = z.union([
   z.strictObject({ bytes: byteCount }),
   z.strictObject({ type: text }),
@@ -158,30 +158,30 @@ export const quantizeRequest = z.strictObject({
   tokenEmbeddingType: text.optional(),
   leaveOutputTensor: z.boolean().default(false),
   pure: z.boolean().default(false),
-  /** Whether each output gets a refined twin. */
+  /** Whether each output gets a refined counterpart. */
   refine: z.literal(true).optional(),
-  /** Whether the moments stay in the data directory after the run, for later ones. */
+  /** Whether the Gram matrices stay in the data directory after the run, for later ones. */
   keepMoments: z.literal(true).optional(),
   /** An importance matrix. */
   imatrix: namedFile.optional(),
-  /** Measures an importance matrix first. Cannot be combined with `imatrix`. */
+  /** Computes an importance matrix first. Cannot be combined with `imatrix`. */
   calibration: calibrationRequest.optional(),
   shareCalibration,
   /** Set to rebuild a release from before 0.4.0, where a fused tensor and its parts were unrelated. */
   exactNames: z.literal(true).optional(),
-  /** Uses only the matrix's entries whose names contain one of these, or all others. */
+  /** Uses only the imatrix entries whose names contain one of these, or all others. */
   includeWeights: z.array(text).max(OPTIONS_MAX).default([]),
   excludeWeights: z.array(text).max(OPTIONS_MAX).default([]),
   /** `KEY=TYPE:VALUE`, in the order of the command line. */
   overrideKv: z.array(text).max(OPTIONS_MAX).default([]),
   /**
    * An mmproj file of each type, beside the outputs. `auto`, the default of a new release: F16 if the
-   * checkpoint has towers that this version knows.
+   * checkpoint has vision or audio encoders that this version knows.
    */
   mmproj: z.union([z.literal('auto'), mmprojTypes]).optional(),
-  /** The chunks on which a release scores each output; none if absent. A plan tells how long that takes. */
+  /** The chunks on which a release scores each output; none if absent. A plan shows how long that takes. */
   scoreChunks: count.optional(),
-  /** Whether to plan only, and make nothing. */
+  /** Whether to plan only, and write nothing. */
   dryRun: z.boolean().default(false),
   /** A tool whose header the outputs should have, too. */
   compat: text.optional(),
@@ -189,12 +189,12 @@ export const quantizeRequest = z.strictObject({
   allowRequantize: z.boolean().default(false),
   /** Whether to split the outputs like the source. */
   keepSplit: z.boolean().default(false),
-  /** Splits the outputs into parts of so many tensors or bytes; one of the two. */
+  /** Splits the outputs into parts of this many tensors or bytes; one of the two. */
   splitMaxTensors: count.optional(),
   splitMaxBytes: z.number().int().min(1).max(Number.MAX_SAFE_INTEGER).optional(),
   /** Splits only outputs above this size. */
   splitAboveBytes: z.number().int().min(0).max(Number.MAX_SAFE_INTEGER).optional(),
-  /** Whether the parts of an output lie in a folder of their own; in a new release they do by default. */
+  /** Whether the parts of an output are in a folder of their own; in a new release they do by default. */
   partFolders: z.boolean().optional(),
   /** Numbers of the layers to remove, from 0. */
   pruneLayers: z.array(z.number().int().min(0)).max(PRUNED_LAYERS_MAX).default([]),
@@ -212,9 +212,9 @@ export const releaseRequest = quantizeRequest.omit({ kind: true, dryRun: true })
   dryRun: z.boolean().optional(),
   /** The checkpoint of the model's MTP head, written as `source` is. */
   mtp: text.optional(),
-  /** Markdown with the maker's own words for the model card. */
+  /** Markdown with the publisher's own text for the model card. */
   card: namedFile.optional(),
-  /** Files in which others have signed that they made the release again. */
+  /** Files in which others have signed that they reproduced the release. */
   addRebuilt: z.array(namedFile).max(FILES_MAX).optional(),
   /** Whether the types that the folder has already leave the release; their files stay. */
   replaceTypes: z.literal(true).optional(),
@@ -223,21 +223,21 @@ export const releaseRequest = quantizeRequest.omit({ kind: true, dryRun: true })
 const convertRequest = z.strictObject({
   ...common,
   kind: z.literal('convert'),
-  /** Whether to convert the towers instead of the model. */
+  /** Whether to convert the vision and audio encoders instead of the model. */
   mmproj: z.literal(true).optional(),
   type: text,
-  /** Absolute path of the file to make. */
+  /** Absolute path of the output file. */
   out: text,
 });
 
-/** Measures an importance matrix, merges those of `inFiles`, or does both and adds them. */
+/** Computes an importance matrix, merges those of `inFiles`, or does both and adds them. */
 const makeImatrixRequest = z
   .strictObject({
     ...common,
     kind: z.literal('imatrix'),
     /** Without it, `inFiles` are merged and nothing is measured. */
     calibration: calibrationRequest.optional(),
-    /** Absolute path of the file to make; without it, only the statistics of `inFiles` are shown. */
+    /** Absolute path of the output file; without it, only the statistics of `inFiles` are shown. */
     out: text.optional(),
     format: z.enum(['gguf', 'dat']).default('gguf'),
     /** Whether to write it without `.in_sum` and `.stats`. */
@@ -290,7 +290,7 @@ export const runSubmission = z.strictObject({
   request: runRequest,
   /** Whether the run is not recorded, and ends with its command. */
   isSolo: z.boolean().optional(),
-  /** Whether it runs beside others, without waiting. */
+  /** Whether it runs in parallel with others, without waiting. */
   isBeside: z.boolean().optional(),
   notify: z.strictObject({ command: text, directory: text }).optional(),
 });

@@ -1,4 +1,4 @@
-/** Faults of the local API itself, and the reading of a request's body. */
+/** Faults of the local API itself, and parsing of request bodies. */
 
 import type { Context } from 'hono';
 import { exitCodes, FaultError, type FaultKind, type FaultMessage } from '../../../proto/fault.ts';

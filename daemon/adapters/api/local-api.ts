@@ -1,5 +1,5 @@
 /**
- * Local API: serves the commands of this machine's user.
+ * The local HTTP API, which serves the commands of this machine's user.
  *
  *   socket in the data directory ──▶ proto/events/events.ts requests ──▶ LocalService (index.ts)
  *
@@ -36,7 +36,7 @@ import { type LocalOverviews, overviewRoutes } from './overview-api.ts';
 import type { PageServer } from './page-server.ts';
 import { type LocalRecipes, recipeRoutes } from './recipe-api.ts';
 
-// Above a request whose lists are all as long as allowed.
+// Larger than a request with every list at its limit.
 const BODY_BYTES_MAX = 2 * 1024 * 1024;
 
 interface ApiParts {
@@ -48,7 +48,7 @@ interface ApiParts {
   /** Called before each request, and again while its answer takes long. */
   readonly onRequest: () => Promise<void>;
   readonly endWorkForOthers: () => Promise<void>;
-  /** Ends the daemon for another one. */
+  /** Stops the daemon so that another can take over. */
   readonly end: () => void;
 }
 
@@ -128,7 +128,7 @@ async function listen(app: Hono, path: string): Promise<Server> {
   return server;
 }
 
-// Less than any daemon waits before it ends for being idle.
+// Shorter than any daemon's idle timeout.
 const BUSY_MS = 500;
 
 /** The headers of a model on a slow hub may take minutes. */
@@ -156,8 +156,7 @@ function streamRun(
 ): Response {
   context.header('content-type', 'application/x-ndjson');
   return stream(context, async (lines) => {
-    // Lines are written one after the other. Only the end waits for a slow reader, since
-    // events are few and small.
+    // Lines are written in sequence. Only the end waits for a slow reader, since events are few and small.
     let written: Promise<unknown> = Promise.resolve();
     const tell = (event: RunEvent): void => {
       const line = `${JSON.stringify({ v: EVENT_VERSION, ...event })}\n`;
@@ -174,7 +173,7 @@ function streamRun(
   });
 }
 
-// Cluster API: the routes of commands about the cluster.
+// The routes of the cluster commands.
 
 /** Routes below /v1/cluster; without a cluster each answers with a fault. */
 function clusterRoutes(

@@ -1,4 +1,4 @@
-/** Overview API: the routes of proto/reports/overview.ts. */
+/** The routes of proto/reports/overview.ts. */
 
 import { Hono } from 'hono';
 import type { Left } from '../../../proto/reports/cluster.ts';
@@ -10,7 +10,7 @@ export interface LocalOverviews {
   overview(): Promise<Overview>;
   /** @throws FaultError if the run has not stopped, paused or failed */
   continue(run: number): Promise<void>;
-  /** Takes no more tasks of other machines, and calls `leave` when the present ones are finished. */
+  /** Takes no more tasks of other machines, and calls `leave` when the current ones are finished. */
   afterTasks(leave: () => Promise<Left>): Promise<Left>;
 }
 

@@ -1,5 +1,5 @@
 /**
- * Page server: serves the page to a browser of this machine, once `quantd dashboard` has asked for it.
+ * Serves the dashboard to a local browser, once `quantd dashboard` has asked for it.
  *
  *   http://127.0.0.1:PORT/TOKEN/ ──▶ Host, Origin and token are checked ──▶ the page's files,
  *                                    the overview each second, a few actions of the local API
@@ -32,7 +32,7 @@ const STATE_MS = 1000;
 const PAGES_MAX = 16;
 // A browser has started by then, and so has a daemon that takes over.
 const SOON_MS = 60_000;
-/** In the data directory: the address of an open page, from a daemon that ends to the next one. */
+/** In the data directory: the address of an open page, handed from a stopping daemon to the next one. */
 const HANDED_FILE = 'page';
 const handed = z.object({ port: z.number().int().min(1), token: z.string().regex(/^[\w-]{32}$/) });
 
@@ -65,7 +65,7 @@ export class PageServer {
     this.#handedPath = join(dataDirectory, HANDED_FILE);
   }
 
-  /** Goes on serving a page that was open a moment ago. @param ask the local API */
+  /** Resumes serving a page that was open a moment ago. @param ask the local API */
   async begin(ask: Ask): Promise<void> {
     this.#ask = ask;
     try {
@@ -154,10 +154,10 @@ export class PageServer {
     return true;
   }
 
-  /** Its requests to the local API also keep the daemon from ending. */
+  /** Its requests to the local API also keep the daemon from exiting. */
   #stream(context: Context, port: number): Response {
     if (this.#pages.size >= PAGES_MAX) return context.text(`${PAGES_MAX} pages are open\n`, 429);
-    // Nobody would end the stream of an answer without a body.
+    // A response without a body would never close its stream.
     if (context.req.method === 'HEAD') return context.body(null);
     const page = { port };
     this.#pages.add(page);

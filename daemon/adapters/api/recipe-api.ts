@@ -1,5 +1,5 @@
 /**
- * Recipe API: the routes of commands about recipes.
+ * The routes of the recipe commands.
  *
  *   proto/requests/recipe-requests.ts ──▶ LocalRecipes ──▶ proto/reports/recipe-report.ts
  */

@@ -1,5 +1,5 @@
 /**
- * Cluster store: this machine's key and its state of the cluster, in the data directory.
+ * Stores this machine's key and cluster state in the data directory.
  *
  *   identity    32 bytes, the seed of its Ed25519 key; made once
  *   cluster     JSON, see proto/formats/cluster-file.ts
@@ -17,7 +17,7 @@ import type { ClusterStore, Identity } from '../../ports/index.ts';
 import { identityOf, SEED_BYTES } from './cryptography.ts';
 import { replaceFile, syncDirectory } from './whole-file.ts';
 
-// Enough for thousands of members; quantd writes no longer file.
+// Enough for thousands of members; quantd never writes a larger file.
 const CLUSTER_BYTES_MAX = 32 * 1024 * 1024;
 const PORT_CHARACTERS_MAX = 16;
 
@@ -35,7 +35,7 @@ export async function loadIdentity(directory: string): Promise<Identity> {
   return identityOf(made);
 }
 
-/** Renames both to `.former`, in case that no other machine has this identity. */
+/** Renames both to `.former`, in case no other machine has this identity. */
 export async function setIdentityAside(directory: string): Promise<void> {
   for (const name of ['cluster', 'identity']) {
     const path = join(directory, name);

@@ -1,5 +1,5 @@
 /**
- * Cryptography: Node's random numbers, digests and Ed25519 signatures, behind the ports of membership.
+ * Implements the Cryptography port with Node's random numbers, digests and Ed25519 signatures.
  *
  *   32 bytes of seed ──▶ identityOf ──▶ Identity (index.ts)
  */

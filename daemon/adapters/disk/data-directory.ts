@@ -1,11 +1,11 @@
 /**
- * Data directory: everything that a user's daemon stores, readable for that user alone.
+ * Opens and locks the data directory, which holds everything a daemon stores and only its user can read.
  *
  *   DIR ──▶ openDataDirectory ──▶ its lock, and notices for the user
  *
- * One number is the format of everything in it: measurements, placements, leaves, digests of
- * sources, the identity, the port (the cluster file and journals have their own). 0.1.0 has written
- * no number; its data have format 1.
+ * One format number covers everything in it: measurements, placements, leaves, digests of sources, the
+ * identity, the port (the cluster file and journals have their own). 0.1.0 wrote no number; its data has format
+ * 1.
  */
 
 import { chmod, readdir, readFile, stat } from 'node:fs/promises';
@@ -56,7 +56,7 @@ const dataFaults = inArea('disk', {
 
 interface DataDirectory {
   readonly lock: Lock;
-  /** Sentences for the user who has started the daemon. */
+  /** Notices for the user who has started the daemon. */
   readonly notices: readonly string[];
 }
 
@@ -156,7 +156,7 @@ async function checkFormat(path: string): Promise<void> {
   });
 }
 
-/** False if no number is written yet. @throws FaultError for another format than ours */
+/** False if no number is written yet. @throws FaultError for a format other than ours */
 async function hasFormat(path: string): Promise<boolean> {
   const text = await ifThere(readFile(join(path, 'version'), 'latin1'));
   if (text === undefined) return false;

@@ -1,5 +1,5 @@
 /**
- * Digest cache: remembers the SHA-256 of files, because hashing 50 GB takes minutes.
+ * Caches the SHA-256 of files, because hashing 50 GB takes minutes.
  *
  *   path, size, mtime, inode ──▶ find / remember ──▶ one JSON file
  *
@@ -62,7 +62,7 @@ export class DigestCache {
   }
 }
 
-/** If inodes change, a file is hashed again: after months nothing else tells whether it is the same. */
+/** If inodes change, a file is hashed again: after months nothing else shows whether it is the same. */
 function keyOf(path: string, { bytes, mtimeNs, inode }: Identity): string {
   return [bytes, mtimeNs, inode, path].join(' ');
 }

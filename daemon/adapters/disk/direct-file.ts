@@ -1,12 +1,12 @@
 /**
- * Direct file: writes and reads large pieces of a file past the page cache.
+ * Direct I/O: writes and reads large pieces of a file, bypassing the page cache.
  *
  *   bytes at an offset ──▶ write ──▶ whole blocks of the file, on their way to the disk
  *
- * A copy through the page cache costs more than making some of the blocks, and fills memory with bytes
- * that nobody reads. If a file system or an operating system refuses, this class does nothing
- * and the caller's own handle does all. The two never touch the same block: this class writes
- * whole blocks of one piece, and leaves the edges that two pieces may share to the caller.
+ * A copy through the page cache costs more than computing some of the blocks, and fills memory with bytes that
+ * nobody reads. If a file system or an operating system refuses, this class does nothing and the caller's own
+ * handle does all the I/O. The two never touch the same block: this class writes whole blocks of one piece, and
+ * leaves the edges that two pieces may share to the caller.
  */
 
 import { constants } from 'node:fs';
@@ -15,9 +15,9 @@ import { codeOf } from '../../../proto/system-faults.ts';
 
 /** Memory that a disk accepts directly; without it, everything goes through the page cache. */
 export interface PageMemory {
-  /** Zeroed memory that begins with a page. */
+  /** Zeroed, page-aligned memory. */
   memory?(bytes: number): ArrayBuffer;
-  /** The distance of the bytes from the beginning of their page. */
+  /** The offset of the bytes within their page. */
   pageOffset?(bytes: Uint8Array): number;
 }
 
@@ -31,8 +31,8 @@ interface Span {
 const PAGE_BYTES = 4096;
 // Smaller pieces are faster through the page cache.
 const DIRECT_BYTES_MIN = 64 * 1024;
-// Buffer for reads, and for bytes that lie otherwise in memory than in the file: large enough to keep a
-// disk busy, and small enough for a processor's cache.
+// Buffer for reads, and for bytes that are aligned differently in memory than in the file: large enough to keep
+// a disk busy, and small enough for a processor's cache.
 const BUFFER_BYTES = 1024 * 1024;
 // As many as are needed to write and verify some outputs at the same time.
 const BUFFERS_KEPT_MAX = 16;
@@ -50,7 +50,7 @@ function giveBack(buffer: Uint8Array): void {
 /** Reads step by step. Two steps may be in use at a time: the third read overwrites the first. */
 interface DirectReader {
   /**
-   * Some bytes from `offset`, but none from `end` on; an empty array at the end of the file.
+   * Some bytes from `offset`, up to `end`; an empty array at the end of the file.
    * @returns undefined if this file cannot be read directly
    */
   read(offset: number, end: number): Promise<Uint8Array | undefined>;

@@ -1,5 +1,5 @@
 /**
- * Direct hash: digests neighbouring pieces of a file from the disk, past the page cache.
+ * Hashes consecutive pieces of a file with direct I/O, bypassing the page cache.
  *
  *   DirectFile.read, one step ahead ──▶ StepHasher ──▶ PieceDigests
  *
@@ -27,14 +27,14 @@ interface PiecesStep extends WantedPieces {
   readonly progress?: Uint8Array;
 }
 
-/** More than the port, for adapters. */
+/** Extends the port, for use by adapters. */
 export interface FileHasher extends Partial<StepHasher> {
   /** The addon's own threads read the file; rejects as node:fs would, with ENODATA if it ends early. */
   sha256Pieces(pieces: FilePieces, signal?: AbortSignal): Promise<PieceDigests>;
 }
 
 export interface StepHasher {
-  /** Takes some MiB at a time; the answer has the finished pieces. */
+  /** Takes a few MiB at a time; the answer has the finished pieces. */
   sha256Step(step: PiecesStep): Promise<PieceDigests & { readonly progress: Uint8Array }>;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Durable files: small files in the data directory that survive crashes.
+ * Small files in the data directory that survive crashes.
  *
- *   DIR/<id>/<name>      written beside, synced, renamed, the directory synced
+ *   DIR/<id>/<name>      written to a temporary file, synced, renamed, the directory synced
  */
 
 import { mkdir, readFile, rename, rm } from 'node:fs/promises';
@@ -15,7 +15,7 @@ const PRIVATE = { mode: 0o700 } as const;
 // Ids are digests that quantd has made.
 const isId = (name: string): boolean => /^[0-9a-f]{32,64}$/.test(name);
 
-/** The files in the last of the folders. The first file makes these. */
+/** The files in the last of the folders. The first write creates them. */
 export function openDurableFiles(...folders: [...string[], string]): DurableFiles {
   const own = folders.at(-1) ?? '';
   const path = (name: string): string => {

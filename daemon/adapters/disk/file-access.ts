@@ -1,11 +1,11 @@
-/** File access: small functions for files that may be missing, short or large. */
+/** Helpers for files that may be missing, short or large. */
 
 import type { FileHandle } from 'node:fs/promises';
 import { readdir, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { codeOf } from '../../../proto/system-faults.ts';
 
-// An abort is noticed between two reads, so within some milliseconds.
+// An abort is noticed between two reads, so within a few milliseconds.
 const READ_BYTES_MAX = 8 << 20;
 
 /** Undefined if there is no such file. */

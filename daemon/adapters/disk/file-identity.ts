@@ -1,5 +1,5 @@
 /**
- * File identity: tells without reading whether a file has changed.
+ * Detects whether a file has changed, without reading it.
  *
  *   stat ──▶ identityOf ──▶ isUntouched: unchanged for a while      isOneFile: the same under two names
  *

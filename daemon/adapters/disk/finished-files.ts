@@ -1,10 +1,10 @@
 /**
- * Finished files: results in the data directory that later runs can reuse.
+ * A cache of results in the data directory that later runs can reuse.
  *
- *   DIR/<id>      written whole; its times of change and access tell when it was made and last used
+ *   DIR/<id>      written whole; its mtime and atime show when it was written and last used
  *
- * Nothing depends on them. If together they take too much room, those that were used longest ago are deleted,
- * and so is each that nobody has used for long.
+ * Nothing depends on them. If together they take too much space, the least recently used are deleted, and so is
+ * any that has long been unused.
  */
 
 import { mkdir, readdir, readFile, rm, stat, utimes } from 'node:fs/promises';
@@ -13,7 +13,7 @@ import type { FinishedFiles } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { replaceFile } from './whole-file.ts';
 
-// Importance matrices of dense models take some megabytes, those of the largest some hundred.
+// Importance matrices of dense models take a few megabytes, those of the largest a few hundred.
 const BYTES_MAX = 1024 * 1024 * 1024;
 const UNUSED_MS_MAX = 90 * 24 * 3600 * 1000;
 const NAME = /^[0-9a-f]{32}$/;
@@ -44,7 +44,7 @@ export function openFinishedFiles(directory: string, bytesMax: number = BYTES_MA
   };
 }
 
-/** Deletes files that are too old, and those used longest ago until the rest has at most `bytesMax`. */
+/** Deletes files that are too old, and the least recently used until the rest fits in `bytesMax`. */
 async function makeSpace(directory: string, bytesMax: number): Promise<void> {
   const files = await Promise.all(
     (await readdir(directory)).map(async (name) => {

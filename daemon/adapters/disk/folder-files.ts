@@ -1,7 +1,7 @@
 /**
- * Folder files: small files of a release, each complete or absent.
+ * Writes the small files of a release atomically.
  *
- *   DIR/<name>      written beside, synced, renamed, the folder synced
+ *   DIR/<name>      written to a temporary file, synced, renamed, the folder synced
  */
 
 import { appendFile, readFile, rm } from 'node:fs/promises';
@@ -16,7 +16,7 @@ import { replaceFile } from './whole-file.ts';
 // At most one folder deep, and nothing that leads out of it.
 const NAME = /^\.?[A-Za-z0-9][A-Za-z0-9._-]*(\/[A-Za-z0-9][A-Za-z0-9._-]*)?$/;
 
-/** The files in `directory`, which the first write makes. */
+/** The files in `directory`, which the first write creates. */
 export function openFolderFiles(directory: string): FolderFiles {
   const at = async <Result>(name: string, work: (path: string) => Promise<Result>) => {
     assert(NAME.test(name), `${name} is no name of a file in a release`);

@@ -1,6 +1,6 @@
 /**
- * Folders in use: folders of the data directory that a run of this process is using. Only one daemon
- * has the directory, so no other process can.
+ * Tracks the folders of the data directory that a run of this process is using. Only one daemon has the
+ * directory, so no other process can.
  */
 
 const inUse = new Set<string>();

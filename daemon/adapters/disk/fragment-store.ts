@@ -1,11 +1,10 @@
 /**
- * Fragment store: source bytes, states and sums on this machine's disk, for the runs of others.
+ * Stores source bytes, activations and sums on this machine's disk, for the runs of other machines.
  *
  *   DIR/<run>/<key>      one file for each piece, complete or (after a crash) torn
  *
- * Nothing is synced: readers compare digests, and torn pieces are pulled again.
- * When a run is sealed, its pieces are deleted. Others are deleted when room is needed,
- * those of the run that was used longest ago first.
+ * Nothing is synced: readers compare digests, and torn pieces are pulled again. When a run is sealed, its
+ * pieces are deleted. Others are deleted when space is needed, starting with the least recently used run.
  */
 
 import { mkdir, open, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
@@ -45,7 +44,7 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     this.#bytesMax = bytesMax;
   }
 
-  /** Opens the store of an earlier process in `directory`, which is made if needed. */
+  /** Opens the store of an earlier process in `directory`, which is created if needed. */
   static async open(directory: string, bytesMax: number): Promise<DiskFragmentStore> {
     const store = new DiskFragmentStore(directory, bytesMax);
     await mkdir(directory, { recursive: true, mode: 0o700 });
@@ -90,7 +89,7 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     const kept = this.#runs.get(run) ?? { bytes: 0, usedMs: 0 };
     kept.usedMs = Date.now();
     this.#runs.set(run, kept);
-    // Counted before the write, so that two pieces cannot both get the same room.
+    // Counted before the write, so that two pieces cannot both get the same space.
     kept.bytes += bytes;
     const partial = `${path}.${this.#temporary++}.part`;
     try {
@@ -128,7 +127,7 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     this.#reservedBytes += bytes;
   }
 
-  /** Deletes runs other than `run`, those used longest ago first, until there is room for so many bytes. */
+  /** Deletes runs other than `run`, least recently used first, until there is space for this many bytes. */
   async makeSpace(run: string, bytes: number): Promise<boolean> {
     const fits = (): boolean => this.bytes + this.#reservedBytes + bytes <= this.#bytesMax;
     const others = [...this.#runs].filter(([other]) => other !== run);

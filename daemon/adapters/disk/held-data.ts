@@ -1,5 +1,5 @@
 /**
- * Held data: lists what runs have left in the data directory, and deletes it.
+ * Lists what runs have left in the data directory, and deletes it.
  *
  *   DIR/{hub,measurements,matrices,leaves,outputs}/… ──▶ list ──▶ HeldItem[] ──▶ free
  *
@@ -13,12 +13,12 @@ import type { FragmentStore, HeldData } from '../../ports/index.ts';
 import { namesIn } from './file-access.ts';
 import { isFolderInUse } from './folders-in-use.ts';
 
-/** This file beside a source says that the user did not want to keep it: whatever is there is left over. */
+/** This file next to a source records that the user did not want to keep it: whatever is there is left over. */
 export const TEMPORARY_MARK = 'temporary';
 
 type Found = Omit<HeldItem, 'kind' | 'state'>;
 
-// While another machine's run is active, its weights and states change all the time.
+// While another machine's run is active, its weights and activations change all the time.
 const QUIET_SECONDS = 3600;
 
 /** @param store counts the files that it has for others, if there is one */

@@ -1,5 +1,5 @@
 /**
- * Held outputs: the folders in which this machine writes outputs for the runs of others.
+ * The folders in which this machine writes outputs for the runs of others.
  *
  *   DIR/<release>/<file>.part ──seal──▶ DIR/<release>/<file>      as output-files.ts
  *

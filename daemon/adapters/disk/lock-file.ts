@@ -1,13 +1,13 @@
 /**
- * Lock file: lets one process at a time use a directory, from whatever container or machine.
+ * Lets one process at a time use a directory, from whatever container or machine.
  *
  *   path ──▶ a lock of the kernel, and its last owner ──▶ Lock: check, release
  *
- * The kernel releases a lock when its owner dies, in any container. But some network drives
- * keep locks to each machine. There the file also has the owner's name, which the owner writes again
- * every few seconds: who finds another machine's name waits to see whether it still does. On SMB only the
- * owner can read a locked file, and only through the handle that has the lock; for all others its name also
- * stands in a second file. Read next: lock-owner.ts.
+ * The kernel releases a lock when its owner dies, in any container. But some network drives keep locks local to
+ * each machine. There the file also has the owner's name, which the owner rewrites every few seconds as a
+ * heartbeat: a process that finds another machine's name waits to see whether the heartbeat continues. On SMB
+ * only the owner can read a locked file, and only through the handle that has the lock; for all others its name
+ * is also in a second file. Read next: lock-owner.ts.
  */
 
 import { constants } from 'node:fs';
@@ -37,7 +37,7 @@ export interface LockOptions {
 const BEAT_MS = 5_000;
 // Longer than any owner: names of machines have at most 255 characters.
 const OWNER_BYTES_MAX = 1024;
-// A drive may be busy with other files for so long.
+// A drive may be busy with other files for this long.
 const BEATS_MISSED_MAX = 3;
 // Results of `statfs`: ext4, xfs, btrfs, f2fs, zfs, bcachefs, tmpfs, overlayfs, FAT, exFAT and NTFS. Only
 // one machine can write there at a time.
@@ -46,7 +46,7 @@ const LOCAL_TYPES: ReadonlySet<number> = new Set([
   ...[0x01021994, 0x794c7630, 0x4d44, 0x2011bab0, 0x7366746e],
 ]);
 
-// The second is what Linux says of a file on SMB.
+// The second is what Linux returns for a file on SMB.
 const LOCKED: ReadonlySet<number> = new Set([system.errno.EAGAIN, system.errno.EACCES]);
 
 /** Takes the lock at `path`, whose directory exists. Throws `diskFaults.locked` if another process has it. */
@@ -163,7 +163,7 @@ class FileLock implements Lock {
     return `${this.#path}-owner`;
   }
 
-  /** By the path, which asks the drive anew; through the handle where the path is closed. */
+  /** By the path, which queries the drive again; through the handle if the path cannot be opened. */
   async #read(): Promise<string> {
     try {
       return await readFile(this.#path, 'utf8');
@@ -183,7 +183,7 @@ class FileLock implements Lock {
     await this.#file.datasync();
   }
 
-  /** Ignores a failure to write, which the run will also meet at its outputs. */
+  /** Ignores a failure to write, which the run will also hit at its outputs. */
   #beat(): void {
     this.check()
       .then(() => this.#write())

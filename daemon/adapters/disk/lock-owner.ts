@@ -1,5 +1,5 @@
 /**
- * Lock owner: the process in a lock file: its id, its container, and the start of its machine.
+ * Identifies the owner of a lock file by process id, container and boot id.
  *
  *   whoWeAre ──▶ spell ──▶ `pid start boot namespace host` ──▶ readOwner ──▶ isAlive, if it can be looked up
  *
@@ -12,9 +12,9 @@ import { codeOf } from '../../../proto/system-faults.ts';
 
 export interface LockOwner {
   readonly pid: number;
-  /** The start of the process, in clock ticks since the machine started; '' if the system does not tell. */
+  /** The start of the process, in clock ticks since the machine started; '' if the system does not report it. */
   readonly start: string;
-  /** The kernel draws it when it starts, so it is the same in all containers of a machine. */
+  /** The kernel generates it at boot, so it is the same in all containers of a machine. */
   readonly boot: string | undefined;
   /** The namespace in which the process id is valid. */
   readonly namespace: string;
@@ -61,13 +61,13 @@ export function isAlive({ pid, start }: LockOwner): boolean {
 
 function startOf(pid: number): string {
   const stat = tryRead(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
-  // The command's name in parentheses may contain blanks: count the fields after it.
+  // The command's name in parentheses may contain spaces: count the fields after it.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   // A zombie has ended; only its parent has not noticed yet.
   return fields[0] === 'Z' ? '' : (fields[19] ?? '');
 }
 
-/** '' if the system does not tell. */
+/** '' if the system does not report it. */
 function tryRead(ask: () => string): string {
   try {
     return ask();

@@ -1,11 +1,11 @@
 /**
- * Log file: writes the daemon's log, which `quantd logs` shows.
+ * Writes the daemon's log, which `quantd logs` shows.
  *
  *   write ──▶ secrets masked ──▶ one JSON line ──▶ <data>/log/000001.log, … (proto/formats/log-entry.ts)
  *
- * Each line is written before `write` returns, so that the last lines of a dying process are there; writing to the
- * page cache takes some microseconds. A line that cannot be written is dropped and counted: no run waits for the
- * log or fails because of it.
+ * Each line is written before `write` returns, so that the last lines of a dying process are there; writing to
+ * the page cache takes a few microseconds. A line that cannot be written is dropped and counted: no run waits
+ * for the log or fails because of it.
  */
 
 import {
@@ -31,14 +31,14 @@ import {
 } from '../../../proto/formats/log-entry.ts';
 import type { Log } from '../../ports/index.ts';
 
-/** Some 40,000 lines: a long run with all its messages. */
+/** About 40,000 lines: a long run with all its messages. */
 const FILE_BYTES_MAX: number = 8 * 1024 * 1024;
 const FILES_MAX = 5;
 /** Stacks and texts of other programs may be long. */
 const TEXT_CHARACTERS_MAX = 8000;
 
 export interface LogFileOptions {
-  /** The first line makes it. */
+  /** Created with the first line. */
   readonly directory: string;
   readonly machine: string;
   readonly hasMessages: boolean;
@@ -121,7 +121,7 @@ export class LogFile implements Log {
       this.#file = this.#open(next);
       this.#removeOld(next);
     } else if (nlink === 0) {
-      // Somebody has deleted the log, so it begins again.
+      // Somebody has deleted the log, so it starts again.
       this.close();
       this.#file = this.#openLast();
     }
@@ -131,10 +131,10 @@ export class LogFile implements Log {
 
   #openLast(): { descriptor: number; number: number } {
     const { directory } = this.#options;
-    // If the data directory was removed, the log must not make it again.
+    // If the data directory was removed, the log must not recreate it.
     if (!existsSync(directory)) mkdirSync(directory, { mode: 0o700 });
     const file = this.#open(logNumbers(readdirSync(directory)).at(-1) ?? 1);
-    // A crash or a full disk may have cut the last line. Readers skip empty lines.
+    // A crash or a full disk may have truncated the last line. Readers skip empty lines.
     if (fstatSync(file.descriptor).size > 0) writeSync(file.descriptor, '\n');
     return file;
   }

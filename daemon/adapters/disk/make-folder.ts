@@ -1,5 +1,5 @@
 /**
- * Make folder: like `mkdir -p`, but a failure has the system's own reason.
+ * Like `mkdir -p`, but a failure has the system's own reason.
  *
  * Node's `recursive` reports ENOENT for every refusal, such as that of a read-only disk, and below /proc it
  * never returns.

@@ -1,5 +1,5 @@
 /**
- * Open files: keeps the last few files of SOURCE open, so that a read costs one system call.
+ * Keeps the last few files of SOURCE open, so that a read costs one system call.
  *
  *   path ──▶ OpenFiles.use(path, action) ──▶ action(handle)
  */
@@ -78,7 +78,7 @@ export class OpenFiles {
   }
 }
 
-// Whoever asked for the file got the error of opening it; closing a file that was only read loses nothing.
+// The caller has already seen any error from opening it; closing a file that was only read loses nothing.
 async function closeQuietly({ handle }: OpenFile): Promise<void> {
   await handle.then(
     (opened) => opened.close(),

@@ -1,5 +1,5 @@
 /**
- * Output files: the directory in which a run writes its outputs.
+ * Manages the output directory of a run: partial files, journals and sealing.
  *
  *   DIR/<file>.part ──seal──▶ DIR/<file>      DIR/.quantd/<file>.runs  the journal, which stays
  *   DIR/<file>.next, written the same way ──succeed──▶ DIR/<file>, with its journal
@@ -33,10 +33,10 @@ type Hasher = Pick<Kernels, 'sha256File'> &
   FileHasher &
   PageMemory & { readonly lockFile: LockDescriptor };
 
-// The journal of a million extents; quantd writes no longer one.
+// The journal of a million extents; quantd never writes a larger one.
 const JOURNAL_BYTES_MAX = 64 * 1024 * 1024;
 
-/** Opens `path` (made if needed) for one run; throws `diskFaults.locked` if another process uses it. */
+/** Opens `path` (created if needed) for one run; throws `diskFaults.locked` if another process uses it. */
 export async function openOutputDirectory(path: string, hasher: Hasher): Promise<OutputDirectory> {
   const state = join(path, '.quantd');
   let lock: Lock;
@@ -163,7 +163,7 @@ class DiskOutput implements OutputFile {
     await this.#guard(async () => {
       await this.#journal?.truncate(journalBytes);
       await this.#open().truncate(this.#bytes);
-      // The process that began the journal may have been killed before its name was durable.
+      // The process that started the journal may have been killed before its name was durable.
       await syncDirectory(dirname(this.#journalPath));
       await syncDirectory(dirname(this.#final));
     });
@@ -183,7 +183,7 @@ class DiskOutput implements OutputFile {
       await this.#write(0, header);
       await part.sync();
       await syncDirectory(dirname(this.#final));
-      // It appears with its whole head: a torn one might be taken for the journal of another run.
+      // It appears with its whole header: a torn one might be taken for the journal of another run.
       const draft = `${this.#journalPath}.new`;
       await rm(draft, { force: true });
       this.#journal = await open(draft, 'ax');
@@ -196,7 +196,7 @@ class DiskOutput implements OutputFile {
 
   async #openPart(): Promise<FileHandle> {
     await this.close();
-    // The journal goes first: an unfinished file without a journal begins again.
+    // The journal goes first: an unfinished file without a journal starts again.
     await rm(this.#journalPath, { force: true });
     await makeFolder(dirname(this.#journalPath));
     await makeFolder(dirname(this.#final));

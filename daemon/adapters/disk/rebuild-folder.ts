@@ -1,10 +1,9 @@
 /**
- * Rebuild folder: the directory in which a release is made again and compared.
+ * The directory in which a release is rebuilt and compared.
  *
  *   DIR/<Model>-GGUF/      the result      DIR/.quantd-reproducing   names the release
  *
- * quantd continues or removes only a directory whose mark names the same release.
- * such a folder is ever removed.
+ * quantd resumes or removes a directory only if its marker file names the same release.
  */
 
 import { readdir, readFile, rm, rmdir, stat, writeFile } from 'node:fs/promises';

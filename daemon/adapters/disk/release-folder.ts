@@ -1,10 +1,10 @@
 /**
- * Release folder: a finished release on a local disk, for reading only.
+ * Read-only access to a finished release on a local disk.
  *
  *   path ──▶ openReleaseFolder ──▶ ReleaseFolder (ports/release.ts): list, open, read, hash
  *
- * The real path of a file must be inside the folder: a release comes from
- * strangers, and a link in it could name any file of this machine.
+ * The real path of a file must be inside the folder: a release is untrusted, and a link in it could name any
+ * file of this machine.
  */
 
 import { constants, type Dirent } from 'node:fs';
@@ -16,7 +16,7 @@ import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../ports/releas
 import type { FileHasher } from './direct-hash.ts';
 import { fill } from './file-access.ts';
 
-// A release has some ten files for each type; a folder with so many is something else.
+// A release has about ten files for each type; a folder with this many is not a release.
 const ENTRIES_MAX = 10_000;
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Run records: stores the records of runs in the data directory (proto/formats/run-record.ts).
+ * Stores the records of runs in the data directory (proto/formats/run-record.ts).
  *
  *   DIR/runs ──▶ openRunRecords ──▶ the highest number, unfinished runs, and functions to write them
  */
@@ -17,7 +17,7 @@ import {
 import type { RunRecords } from '../../ports/queue.ts';
 import { openDurableFiles, readText } from './durable-files.ts';
 
-// Enough for some months with a run each night.
+// Enough for a few months with a run each night.
 const ENDED_MAX = 100;
 
 /** @param directory made by the first run */

@@ -1,5 +1,5 @@
 /**
- * Source directory: a checkpoint or the files of a GGUF on a local disk, for reading only.
+ * Read-only access to a checkpoint or the files of a GGUF on a local disk.
  *
  *   path ──▶ openSource ──▶ Source (index.ts): list, read, digest, checkUnchanged
  *
@@ -35,7 +35,7 @@ const DEPTH_MAX = 8;
 const OPEN_FILES_MAX = 32;
 // The files of a checkpoint or a GGUF.
 const MODEL_FILE = /\.(safetensors|gguf|json|jinja|model|txt)$/;
-// People write these while their model is being quantized; they are read whole before.
+// Users may edit these while their model is being quantized; they are read in full beforehand.
 const WORDS = /^(?:README\.md|LICENSE(?:\.\w+)?|COPYING)$/;
 
 // Some file systems round mtime to 2 s: a second change within that time would not show.
@@ -352,7 +352,7 @@ async function faultsOf<Result>(file: string, action: () => Promise<Result>): Pr
   }
 }
 
-// Unfinished downloads: finds the files that downloaders leave beside an incomplete file.
+// Finds the files that downloaders leave beside an incomplete file.
 
 // For aria2, axel and lftp: the list of finished parts, beside a file that has its name and size already.
 const PROGRESS_MARKS = ['.aria2', '.st', '.lftp-pget-status'];

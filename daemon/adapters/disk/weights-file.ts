@@ -1,4 +1,4 @@
-/** Weights file: a temporary file with made-up weights, since the kernels read weights from files. */
+/** A temporary file with synthetic weights, since the kernels read weights from files. */
 
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

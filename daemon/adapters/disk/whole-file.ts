@@ -1,14 +1,14 @@
 /**
- * Whole file: replaces a file completely or not at all.
+ * Replaces a file atomically.
  *
- *   path, bytes ──▶ replaceFile ──▶ written beside, synced, renamed, the directory synced
+ *   path, bytes ──▶ replaceFile ──▶ written to a temporary file, synced, renamed, the directory synced
  */
 
 import { open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 
 interface ReplaceOptions {
-  /** Permissions, reduced by the process's own mask; by default for everybody. */
+  /** Permissions, reduced by the umask; by default for everybody. */
   readonly mode?: number;
   /** The temporary file in the same directory; an old one is removed. */
   readonly partial?: string;

@@ -1,4 +1,4 @@
-/** Blob name: git's object id of a file: SHA-1 (or -256) of `blob <bytes>`, a zero byte and the bytes. */
+/** Computes git's object id of a file: SHA-1 (or -256) of `blob <bytes>`, a zero byte and the bytes. */
 
 import { createHash } from 'node:crypto';
 
@@ -6,7 +6,7 @@ const SHA1_DIGITS = 40;
 
 /**
  * @param parts of the content, in order, of `bytes` bytes in all
- * @param like the id to compare with: a repository has those of one kind
+ * @param like the id to compare with: a repository uses only one kind
  */
 export async function blobName(
   bytes: number,

@@ -1,5 +1,5 @@
 /**
- * Disk blob: a file as the Blob that `fetch` and the hub's library take, read when it is sent.
+ * Wraps a file as a lazily read Blob, for `fetch` and the hub's library.
  *
  *   size, read ──▶ DiskBlob ──▶ stream, slice   (read next: hub-publish.ts)
  */

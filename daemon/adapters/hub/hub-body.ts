@@ -1,15 +1,15 @@
 /**
- * Hub body: reads the body of an answer, or drops it.
+ * Reads or discards a response body.
  *
  *   Response ──▶ partsOf ──▶ parts   (read next: hub-repository.ts)
  */
 
-// Up to so many unneeded bytes are read, so that the connection can be used again.
+// Up to this many unneeded bytes are read, so that the connection can be used again.
 const UNWANTED_BYTES_MAX = 65_536;
 
 /**
- * The result of the work, or the reason of an abort, whichever comes first. Node's `fetch` knows the
- * signal too, but after an abort at the very end of a body its reader waits for ever.
+ * The result of the work, or the reason of an abort, whichever comes first. Node's `fetch` knows the signal
+ * too, but after an abort at the very end of a body its reader waits forever.
  */
 export async function orAborted<Result>(
   work: Promise<Result>,
@@ -48,12 +48,12 @@ export async function* partsOf(
   }
 }
 
-/** Reads a short rest of the body; otherwise ends the connection. */
+/** Drains the body if little is left; otherwise closes the connection. */
 export async function letGo(response: Response, signal: AbortSignal | undefined): Promise<void> {
   await readShort(response, signal);
 }
 
-/** The sentence with which an answer, such as a proxy's, refuses; not its page or its JSON. */
+/** The plain-text reason in an error response, such as a proxy's; HTML and JSON are ignored. */
 export async function sentenceIn(
   response: Response,
   signal: AbortSignal | undefined,

@@ -1,5 +1,5 @@
 /**
- * Hub cache: finds files that Hugging Face's own programs have downloaded; for reading only.
+ * Finds files that Hugging Face's own tools have downloaded; read-only.
  *
  *   models--org--name/{refs, blobs, snapshots/<commit>} ──▶ HubCache ──▶ commit, files, their paths
  *

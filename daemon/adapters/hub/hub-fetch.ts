@@ -1,5 +1,5 @@
 /**
- * Hub fetch: downloads files of a repository to this machine's disk, several ranges at once.
+ * Downloads files of a repository to this machine's disk, several ranges at once.
  *
  *   HubRepository ──▶ fetchFiles ──▶ HubStore   (read next: hub-store.ts)
  *
@@ -26,7 +26,7 @@ export interface FetchOptions {
 /**
  * Downloads the missing parts of the files and verifies each; files that are verified already
  * stay.
- * @throws FaultError the first one; the right parts stay
+ * @throws FaultError the first one; valid parts are kept
  */
 export async function fetchFiles(
   repository: HubRepository,

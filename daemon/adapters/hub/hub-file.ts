@@ -1,5 +1,5 @@
 /**
- * Hub file: what a hub says about one file of a repository, checked before use.
+ * Validates a hub's metadata for one file of a repository.
  *
  *   an entry of the hub's list, or the headers of a file ──▶ HubFile   (read next: hub-listing.ts)
  */
@@ -52,7 +52,7 @@ export function fileOfEntry({ path, size, oid, lfs }: TreeEntry): HubFile {
 }
 
 /**
- * The same from the hub's answer about the file itself: for a file in LFS, which the hub has elsewhere, the
+ * The same from the hub's response about the file itself: for a file in LFS, which the hub has elsewhere, the
  * etag is the SHA-256, for another git's object id.
  * @throws FaultError QD-2516
  */
@@ -72,12 +72,12 @@ export function badListing(file: string, why: string): FaultError {
   return new FaultError(hubFaults.badListing, { file, why });
 }
 
-/** The header from the answers to one request, starting with the last. */
+/** The header from the responses to one request, starting with the last. */
 export function firstHeader(all: readonly Headers[], name: string): string | undefined {
   return all.map((headers) => headers.get(name)).find((value) => value !== null) ?? undefined;
 }
 
-/** The value of an etag without its marks. */
+/** The value of an etag without its quotes and prefix. */
 export function bareEtag(etag: string | undefined): string | undefined {
   return etag?.replace(/^W\//, '').replaceAll('"', '');
 }

@@ -1,11 +1,11 @@
 /**
- * Hub listing: lists the files of a repository at one commit.
+ * Lists the files of a repository at one commit.
  *
  *   transport, commit ──▶ listByApi   ──▶ every file, by path
  *                     └─▶ listByNames ──▶ files with usual names, if the hub has no list
  *
- * Some companies' proxies serve a hub's files but not its API, or have an older copy of the
- * API's answers. Then each file is asked for by name. Read next: hub-file.ts, open-repository.ts.
+ * Some companies' proxies serve a hub's files but not its API, or have an older copy of the API's responses.
+ * Then each file is asked for by name. Read next: hub-file.ts, open-repository.ts.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

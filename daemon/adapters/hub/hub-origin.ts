@@ -1,5 +1,5 @@
 /**
- * Hub origin: downloads parts of a repository's files for the run of another machine.
+ * Downloads parts of a repository's files for the run of another machine.
  *
  *   the origin in a lease ──▶ openHubOrigin ──▶ reader of byte ranges, which stores nothing
  *
@@ -73,7 +73,7 @@ const CLOSED: ReadonlySet<FaultKind> = new Set([
   ...[hubFaults.licenceNotAccepted, hubFaults.forbidden],
 ]);
 
-/** Whether the hub gives a repository's weights to anybody. @throws FaultError QD-25xx if it does not say */
+/** Whether the hub gives a repository's weights to anybody. @throws FaultError QD-25xx if that cannot be determined */
 export async function isPublic(name: HubName, access: HubAccess): Promise<boolean> {
   const transport = transportOf(name.repository, withoutToken(access));
   try {

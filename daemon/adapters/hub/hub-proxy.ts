@@ -1,5 +1,5 @@
 /**
- * Hub proxy: sends requests through the proxy that the user's environment names.
+ * Sends requests through the proxy that the user's environment names.
  *
  *   HTTPS_PROXY, HTTP_PROXY, NO_PROXY ──▶ sendThrough ──▶ replaces `fetch`
  */
@@ -56,7 +56,7 @@ async function openAgent({ href }: URL, except: string): Promise<Dispatcher> {
     httpProxy: href,
     httpsProxy: href,
     noProxy: except === '*' ? except : [except, ...HERE].join(),
-    // For pages without encryption, many proxies refuse a tunnel and send the request themselves.
+    // For plain HTTP, many proxies refuse a tunnel and send the request themselves.
     proxyTunnel: false,
   });
 }

@@ -1,12 +1,11 @@
 /**
- * Hub publish: sends files to a repository of a hub, in one commit.
+ * Uploads files to a repository on a hub, in one commit.
  *
  *   org/name, access ──▶ openPublishTarget ──▶ PublishTarget (ports/publish.ts)
  *
- * The library makes the repository, asks which files go to the storage (LFS), sends those that the
- * storage lacks, and makes the commit. Its requests pass through hub-transport.ts, which tries again, and
- * gives the token to the hub alone. large-upload.ts sends files of other machines to the storage, for
- * the same commit.
+ * The library creates the repository, asks which files go to the storage (LFS), sends those that the storage
+ * lacks, and makes the commit. Its requests pass through hub-transport.ts, which retries, and gives the token
+ * to the hub alone. large-upload.ts sends files of other machines to the storage, for the same commit.
  */
 
 import { setMaxListeners } from 'node:events';
@@ -114,7 +113,7 @@ class HubTarget implements PublishTarget {
           return this.#transport.upload(input, this.#joined(input, init, far), onBytes);
         },
         abortSignal: signal,
-        // The hub's chunk protocol needs a program in WebAssembly; the storage accepts whole files too.
+        // The hub's chunk protocol needs WebAssembly; the storage accepts whole files too.
         useXet: false,
       }),
     );

@@ -1,5 +1,5 @@
 /**
- * Hub replies: what a failure means, and whether another attempt may succeed.
+ * Maps a hub's error responses to faults, and decides whether to retry.
  *
  *   Response ──▶ faultOfReply ──▶ FaultError, or Passing   (read next: hub-transport.ts)
  *
@@ -14,7 +14,7 @@ import { hubFaults } from './hub-faults.ts';
 /** A temporary failure. */
 export class Passing extends Error {
   readonly fault: FaultError;
-  /** How long to wait, if the answer says so. */
+  /** How long to wait, if the response says so. */
   readonly waitMs: number | undefined;
   /** Whether the hub has refused the request, and so not carried it out. */
   readonly isRefusal: boolean;
@@ -71,7 +71,7 @@ export function faultOfReply(response: Response, text: string, asked: Asked): Er
   return new FaultError(kind, { file: place, why, hint });
 }
 
-/** The kind where the status and the sentence count more than the code. */
+/** The kind of fault, in cases where status and message take precedence over the error code. */
 function statedKind({ status, headers }: Response, { expired }: Asked): FaultKind | undefined {
   if (status === 402) return hubFaults.allowanceUsed;
   if (/\bis disabled\b/.test(headers.get(MESSAGE) ?? '')) return hubFaults.disabled;
@@ -122,8 +122,8 @@ function sentenceOf({ headers }: Response, text: string): string {
 }
 
 /**
- * How long the answer asks to wait: in seconds, as a date, or by the hub's own `RateLimit: …;r=0;t=SECONDS`.
- * That header stands on every answer, and is the reason only where no request is left.
+ * How long the response asks to wait: in seconds, as a date, or by the hub's own `RateLimit: …;r=0;t=SECONDS`.
+ * That header is on every response, and is the reason only where no request is left.
  */
 function waitOf({ status, headers }: Response): number | undefined {
   const after = headers.get('retry-after');

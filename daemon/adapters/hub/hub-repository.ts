@@ -1,12 +1,11 @@
 /**
- * Hub repository: reads byte ranges of a repository's files at one commit.
+ * Reads byte ranges of a repository's files at one commit.
  *
  *   commit, files (open-repository.ts) ──▶ HubRepository.read ──▶ the requested bytes
  *
- * This class requests ranges itself, because the library would lose everything when a connection breaks,
- * and does not compare the answers with the request. It stores nothing, so another machine that
- * knows the commit and the file's entry can read ranges too.
- * Read next: hub-source.ts, docs/hub.md.
+ * This class requests ranges itself, because the library would lose everything when a connection breaks, and
+ * does not compare the responses with the request. It stores nothing, so another machine that knows the commit
+ * and the file's entry can read ranges too. Read next: hub-source.ts, docs/hub.md.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -36,7 +35,7 @@ interface Place {
 export class HubRepository {
   readonly commit: string;
   readonly files: ReadonlyMap<string, HubFile>;
-  /** Sentences for the user about how the files were found. */
+  /** Notices for the user about how the files were found. */
   readonly notices: readonly string[];
   readonly #transport: HubTransport;
   readonly #places = new Map<string, Promise<Place>>();
@@ -115,7 +114,7 @@ export class HubRepository {
     }
   }
 
-  /** The body of an answer, once the answer matches the request. */
+  /** The body of a response, once the response matches the request. */
   async #open(
     file: HubFile,
     range: HubRange,
@@ -141,7 +140,7 @@ export class HubRepository {
     }
   }
 
-  /** All readers of a file share one question; after a failure the next reader asks again. */
+  /** All readers of a file share one lookup; after a failure the next reader asks again. */
   #placeOf(file: HubFile, signal: AbortSignal): Promise<Place> {
     const locate = (): Promise<Place> => this.#locate(file, signal);
     const isGood = ({ untilMs }: Place): boolean => performance.now() < untilMs;
@@ -192,7 +191,7 @@ export async function readInto(
 function checkRange(file: HubFile, range: HubRange, response: Response): void {
   const encoding = response.headers.get('content-encoding') ?? 'identity';
   const isWhole = range.offset === 0 && range.bytes === file.bytes;
-  // For a range that covers the whole file, an answer without a range is right too.
+  // For a range that covers the whole file, a response without a range is right too.
   if (response.status === 200 && isWhole) return;
   if (encoding !== 'identity') {
     throw new FaultError(hubFaults.encoded, { file: file.file, why: encoding.slice(0, 40) });

@@ -1,5 +1,5 @@
 /**
- * Hub source: a repository of a hub as a checkpoint, or the files of one GGUF in it.
+ * Presents a hub repository as a Source: a checkpoint, or the files of one GGUF in it.
  *
  *   org/name@revision ──▶ openHubSource ──▶ Source (index.ts) at one commit
  *
@@ -29,16 +29,16 @@ import type { HubStore } from './hub-store.ts';
 
 // Of these files only the header is downloaded before there is a plan; all others are small.
 const TENSOR_FILE = /\.(safetensors|gguf)$/;
-// Deeper folders have the same model for other programs (onnx/, original/) or files of its
-// training, but for what sentence-transformers does with it (1_Pooling/config.json); .gitattributes
-// and the like belong to tools that manage a repository.
+// Deeper folders have the same model for other programs (onnx/, original/) or files of its training, except for
+// what sentence-transformers does with it (1_Pooling/config.json); .gitattributes and the like belong to tools
+// that manage a repository.
 const CHECKPOINT_FILE = /^(?:(?:additional_chat_templates\/)?[^./][^/]*|\d+_\w+\/config\.json)$/;
 
 interface HubSourceOptions extends SourceDirectoryOptions {
   readonly name: HubName;
   /** Whether downloaded files stay for the next run. */
   readonly keep: boolean;
-  /** The cache of Hugging Face's own programs, whose files are used in place. */
+  /** The cache of Hugging Face's own tools, whose files are used in place. */
   readonly cache?: HubCache;
 }
 
@@ -216,7 +216,7 @@ class HubSource implements Source {
       for (let fragment = first; fragment < end; fragment++) {
         const offset = fragment * FRAGMENT_BYTES;
         while (fragment < end && !(await this.#store.hasFragment(file, fragment))) fragment++;
-        // One request for all that are missing side by side.
+        // One request for each run of consecutive missing fragments.
         const bytes = Math.min(fragment * FRAGMENT_BYTES, file.bytes) - offset;
         const options = { onBytes: () => undefined, signal };
         if (bytes > 0) {
@@ -239,7 +239,7 @@ class HubSource implements Source {
     return bytes;
   }
 
-  /** Brings the files here, and compares them with the repository's digests. */
+  /** Downloads the files, and compares them with the repository's digests. */
   async #bring(files: readonly HubFile[], options: FetchOptions): Promise<void> {
     await this.#turns.run(async () => {
       const unsure = files.filter((file) => !this.#verified.has(file));

@@ -1,5 +1,5 @@
 /**
- * Hub store: the downloaded files of one commit on this machine's disk, fragment by fragment.
+ * Stores the downloaded files of one commit on this machine's disk, fragment by fragment.
  *
  *   fragments ──▶ parts/<file>.part + parts/<file>.leaves ──▶ complete and verified ──▶ files/<file>
  *
@@ -40,7 +40,7 @@ const COMMIT_FRAGMENTS = 64;
 const COMMIT_MS = 2_000;
 // The limit of a list of fragments: that of a file of 16 TiB, one number a line.
 const LIST_BYTES_MAX = 256 << 20;
-// Room for the system and for journals, as core/estimate/fit.ts reserves it for outputs.
+// Space for the system and for journals, as core/estimate/fit.ts reserves it for outputs.
 const RESERVE_BYTES = 64 << 20;
 
 type HashFile = (path: string, signal?: AbortSignal) => Promise<Uint8Array>;

@@ -1,12 +1,11 @@
 /**
- * Hub transport: sends requests to a hub, with token, redirects, pauses and repetitions.
+ * Sends requests to a hub, with token, redirects, backoff and retries.
  *
  *   URL ──▶ HubTransport.request ──▶ HubReply, or a FaultError with the reason
  *
- * It follows redirects itself, not by `fetch`, for two reasons: the token goes to the hub's
- * own origin and nowhere else, and the headers about a file (its commit, its digest) are those of
- * the redirect, not of the storage.
- * Read next: hub-replies.ts (the meaning of answers), hub-repository.ts (the requests).
+ * It follows redirects itself, not by `fetch`, for two reasons: the token goes to the hub's own origin and
+ * nowhere else, and the headers about a file (its commit, its digest) are those of the redirect, not of the
+ * storage. Read next: hub-replies.ts (the meaning of responses), hub-repository.ts (the requests).
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -39,7 +38,7 @@ interface HubRequest {
   readonly signal?: AbortSignal;
   /** The file of the request, for faults. */
   readonly file?: string;
-  /** Whether a redirect to another host is itself the answer, and is not followed. */
+  /** Whether a redirect to another host is itself the response, and is not followed. */
   readonly isForHub?: boolean;
 }
 
@@ -47,7 +46,7 @@ type SentRequest = HubRequest & { readonly body: HubBody };
 
 export interface HubReply {
   readonly response: Response;
-  /** The headers of every answer on the way, starting with the last. */
+  /** The headers of every response on the way, starting with the last. */
   readonly headers: readonly Headers[];
   /** The address that has answered, or to which the hub redirects. */
   readonly url: string;
@@ -55,7 +54,7 @@ export interface HubReply {
 
 // The hub redirects once for a file, twice in a renamed repository.
 const REDIRECTS_MAX = 5;
-// With the pauses some two minutes: longer than the restart of a router.
+// About two minutes with the backoff: longer than the restart of a router.
 const ATTEMPTS_MAX = 8;
 // If a hub has never answered, its address is wrong or there is no network, and the user wants to know.
 const FIRST_ATTEMPTS_MAX = 3;
@@ -63,11 +62,11 @@ const WAIT_MS_FIRST = 500;
 const WAIT_MS_MAX = 30_000;
 // The hub counts requests in periods of five minutes.
 const ASKED_WAIT_MS_MAX = 600_000;
-// A connection without a byte for so long is dead, even if TCP does not notice.
+// A connection without a byte for this long is dead, even if TCP does not notice.
 const SILENCE_MS_MAX = 60_000;
 // The hub answers a commit of thousands of files when it has made it.
 const COMMIT_MS_MAX = 15 * 60_000;
-// The list of ten thousand files with their digests takes some 4 MB.
+// The list of ten thousand files with their digests takes about 4 MB.
 const API_REPLY_BYTES_MAX = 64 << 20;
 const REDIRECTS = new Set([301, 302, 303, 307, 308]);
 
@@ -75,7 +74,7 @@ const REDIRECTS = new Set([301, 302, 303, 307, 308]);
 export function parseHubUrl(text: string, hasToken: boolean): URL {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url === undefined || !/^https?:$/.test(url.protocol) || url.search !== '') {
-    // A password may stand in it all the same.
+    // It may still contain a password.
     const shown = text.replace(/^(\w+:\/\/)?.*@/s, '$1…@').replace(/\?.*/s, '?…');
     throw new FaultError(hubFaults.badUrl, {
       why: `${JSON.stringify(shown)} is not a valid hub URL`,
@@ -95,7 +94,7 @@ export function parseHubUrl(text: string, hasToken: boolean): URL {
 }
 
 export class HubTransport {
-  /** Without a slash at its end, as the library needs it. */
+  /** Without a trailing slash, as the library needs it. */
   readonly hubUrl: string;
   readonly #origin: string;
   #token: string | undefined;
@@ -213,7 +212,7 @@ export class HubTransport {
   }
 
   /**
-   * One request with its redirects; the caller reads or cancels the body of the answer.
+   * One request with its redirects; the caller reads or cancels the body of the response.
    * @throws FaultError, or Passing if another attempt may succeed
    */
   async request(url: string, request: HubRequest): Promise<HubReply> {
@@ -240,7 +239,7 @@ export class HubTransport {
   }
 
   /**
-   * Repeats work after temporary failures, with longer and longer pauses.
+   * Retries work after temporary failures, with exponential backoff.
    * @param work gets a function that reports progress, after which the attempts count from the start
    */
   async persist<Result>(
@@ -324,7 +323,7 @@ export class HubTransport {
   }
 }
 
-/** Aborts after too long a silence. */
+/** Aborts when no data arrives for too long. */
 export class Silence {
   readonly signal: AbortSignal;
   readonly #controller = new AbortController();
@@ -411,7 +410,7 @@ function waitBefore(failures: number, { fault, waitMs }: Passing): number {
     throw new FaultError(fault.kind, { ...fault.detail, why });
   }
   const longest = Math.min(WAIT_MS_MAX, WAIT_MS_FIRST * 2 ** (failures - 1));
-  // Random, so that clients which were refused together do not come back together.
+  // Jitter, so that clients which were refused together do not come back together.
   return longest * (0.5 + Math.random() / 2);
 }
 

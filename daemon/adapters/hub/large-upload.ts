@@ -1,5 +1,5 @@
 /**
- * Large upload: sends files from other machines through this one to a hub's storage.
+ * Sends files from other machines through this one to a hub's storage.
  *
  *   SentFile (machine, SHA-256) ──▶ LFS batch ──▶ PUT, whole or in parts ──▶ in the storage
  *
@@ -22,7 +22,7 @@ interface LargeUpload {
   readonly signal: AbortSignal;
 }
 
-// As many as the hub's own programs send at once.
+// As many as the hub's own tools send at once.
 const OBJECTS_MAX = 100;
 const LFS_TYPE = 'application/vnd.git-lfs+json';
 

@@ -1,5 +1,5 @@
 /**
- * Open hub: opens a repository of a hub as a source.
+ * Opens a repository on a hub as a source.
  *
  *   `hf:org/name@revision` + access ──▶ openHub ──▶ Source   (read next: hub-source.ts)
  */
@@ -29,11 +29,11 @@ interface OpenHubOptions extends SourceDirectoryOptions {
   readonly access: HubAccess;
   /** Whether downloaded files stay for the next run. */
   readonly keep: boolean;
-  /** Ends the requests. */
+  /** Aborts the requests. */
   readonly signal?: AbortSignal;
 }
 
-/** Whether SOURCE names a repository. Paths in requests are absolute, so none begins like this. */
+/** Whether SOURCE names a repository. Paths in requests are absolute, so none starts like this. */
 export function isHubSource(source: string): boolean {
   return source.startsWith(HUB_PREFIX);
 }
@@ -61,7 +61,7 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
   }
 }
 
-/** If the hub cannot be reached, its cache on this machine counts, as for its own programs. */
+/** If the hub cannot be reached, its local cache is used, as Hugging Face's own tools do. */
 async function findRepository(
   name: HubName,
   cache: HubCache | undefined,
@@ -83,7 +83,7 @@ function nameOf(source: string): HubName {
   throw new FaultError(hubFaults.badName, { why: JSON.stringify(source.slice(HUB_PREFIX.length)) });
 }
 
-/** The token of now: a daemon runs for months, and a login ends after one. */
+/** The current token: a daemon runs for months, and a login expires after one. */
 function readLogin(path: string): string | undefined {
   try {
     return readFileSync(path, 'utf8').trim() || undefined;

@@ -1,5 +1,5 @@
 /**
- * Open repository: finds the commit of a revision, and the files of a repository.
+ * Finds the commit of a revision, and the files of a repository.
  *
  *   org/name, revision ──▶ openHubRepository ──▶ HubRepository   (read next: hub-repository.ts)
  *
@@ -30,7 +30,7 @@ interface CachedOptions {
 
 // Every checkpoint has one.
 const CONFIG_FILE = 'config.json';
-// Then the API has the reason, since the answer to a HEAD has no text.
+// Then the API has the reason, since the response to a HEAD has no text.
 const UNSAID: ReadonlySet<FaultKind> = new Set([
   ...[hubFaults.fileMissing, hubFaults.unexpectedReply, hubFaults.forbidden],
 ]);
@@ -81,7 +81,7 @@ export async function openPublished(
 }
 
 /**
- * Opens a repository from the cache of the hub's own programs, without a connection.
+ * Opens a repository from the cache of the hub's own tools, without a connection.
  * @param why the hub did not answer; undefined if the user wants no connection
  * @throws FaultError QD-2526, or `why`, if the cache has nothing
  */

@@ -1,4 +1,4 @@
-/** Greet hub: one request that needs no repository, and is not repeated. */
+/** Probes a hub with one request that needs no repository and is not retried. */
 
 import { reasonOf } from '../../../proto/fault.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
@@ -32,7 +32,7 @@ export async function probeHub(
       signal,
     });
     if (status >= 500 || status === 429) return { url, why: `status ${status}` };
-    // An answer from a cache is as much older as it says.
+    // A cached response states its age.
     const seconds = Date.parse(headers.get('date') ?? '') / 1000 + Number(headers.get('age'));
     return { url, status, aheadSeconds: seconds - Date.now() / 1000 };
   } catch (error) {

@@ -1,4 +1,4 @@
-/** Tagged file: the GGUF of a repository that `org/name:Q4_K_M` stands for. */
+/** Finds the GGUF in a repository that `org/name:Q4_K_M` stands for. */
 
 import { basename } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';

@@ -1,7 +1,7 @@
 /**
- * Forward: the native executor behind the port `ForwardKernels`.
+ * The native forward pass, which implements the `ForwardKernels` port.
  *
- *   Layer + placed weights ──▶ prepareLayer ──▶ PreparedLayer ──▶ run(wave) ──▶ state, sums, bad chunks
+ *   Layer + placed weights ──▶ prepareLayer ──▶ PreparedLayer ──▶ run(ubatch) ──▶ activations, sums, bad chunks
  *
  * The addon uses indexes: here registers, weights, statistics and tables get their numbers. Read
  * next: kernels/addon/layer-spec.h, which checks them.
@@ -54,7 +54,7 @@ export interface ForwardAddon extends ForwardKernels {
 }
 
 /**
- * Starts a team of threads, which do not keep the process alive. Throws the environment faults of
+ * Starts a thread pool, which does not keep the process alive. Throws the environment faults of
  * kernel-faults.ts. After `close`, running and later calls reject.
  */
 export function loadForward({ planRegisters, ...options }: ForwardOptions): ForwardAddon {
@@ -119,7 +119,7 @@ function preparedLayer(
 
 /** The addon's number for each name. */
 interface Numbers {
-  /** Registers that every wave has, in order; they come before all others. */
+  /** Registers that every micro-batch has, in order; they come before all others. */
   readonly states: readonly string[];
   readonly widths: readonly { readonly width: number; readonly at?: number }[];
   readonly scratchWidth: number;
@@ -249,7 +249,7 @@ function weightSpec({ weight, pieces }: PlacedWeight): object {
 
 const hasRows = ({ rows }: WeightPiece): boolean => rows > 0;
 
-/** The places of factors, with the rows that they belong to. */
+/** The locations of scale factors, with the rows that they belong to. */
 function factorsOf(pieces: readonly WeightPiece[]): object[] {
   const factors: object[] = [];
   let [first, end] = [0, 0];

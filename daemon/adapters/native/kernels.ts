@@ -1,10 +1,10 @@
 /**
- * Kernels: the native addon behind the port of the same name.
+ * Loads the native addon, which implements the `Kernels` port.
  *
  *   build/kernels/quantd.node ──▶ loadKernels ──▶ Kernels (index.ts)
  *
- * Before use, every kernel is compared with a stored hash: a machine that computes wrong
- * bytes must not make any. Read next: kernels/addon/addon.cpp.
+ * Before use, every kernel is compared with a stored hash: a machine that computes wrong bytes must not produce
+ * output. Read next: kernels/addon/addon.cpp.
  */
 
 import { setMaxListeners } from 'node:events';
@@ -28,7 +28,7 @@ import { kernelFaults } from './kernel-faults.ts';
 export interface KernelOptions {
   /** The path of the file that kernels/build.mjs makes. */
   readonly addonPath: string;
-  /** Number of jobs that run side by side, each on one thread; 1 to 1024. */
+  /** Number of jobs that run in parallel, each on one thread; 1 to 1024. */
   readonly threads: number;
   /** scalar, avx2, avx512 or neon; by default QUANTD_ISA of the environment, else the fastest. */
   readonly isa?: string;
@@ -38,7 +38,7 @@ export interface KernelOptions {
 interface ThreadSeconds {
   readonly compute: number;
   readonly hash: number;
-  /** The part of `hash` for blocks that were just made. */
+  /** The part of `hash` for blocks that were just computed. */
   readonly digest: number;
   /** Seconds that threads have waited for the bytes of files that they hash. */
   readonly wait: number;
@@ -129,7 +129,7 @@ export function loadFileLock(addonPath: string): LockDescriptor {
 }
 
 /**
- * Makes an object of a class in kernels/addon/addon.cpp, which has threads of its own.
+ * Instantiates a class in kernels/addon/addon.cpp, which has threads of its own.
  * @throws FaultError of kernel-faults.ts
  */
 export function construct<Native>(
@@ -162,14 +162,14 @@ function fromAddon(addonPath: string, name: string): unknown {
   return made;
 }
 
-/** Begins work that `signal` can end early; then it rejects with the signal's reason. */
+/** Starts work that `signal` can cancel; then it rejects with the signal's reason. */
 export async function cancellable<Result>(
   native: { cancel(ticket: number): void },
   signal: AbortSignal | undefined,
   begin: () => Ticketed<Result>,
 ): Promise<Result> {
   signal?.throwIfAborted();
-  // All work of a run shares one signal, so many listeners are no leak.
+  // All work of a run shares one signal, this many listeners are not a leak.
   if (signal !== undefined) setMaxListeners(0, signal);
   const { promise, ticket } = begin();
   const cancel = (): void => native.cancel(ticket);
@@ -184,7 +184,7 @@ export async function cancellable<Result>(
   }
 }
 
-/** Throws an error with the addon's `errno` and `syscall` again, in the form of node:fs. */
+/** Rethrows an error with the addon's `errno` and `syscall` in the form of node:fs. */
 const asSystemError =
   (path: string) =>
   (error: unknown): never => {

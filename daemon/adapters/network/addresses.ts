@@ -1,4 +1,4 @@
-/** Addresses: reads multiaddrs of a peer, and adds its id. */
+/** Parses the multiaddrs of a peer, and adds its id. */
 
 import type { Multiaddr } from '@multiformats/multiaddr';
 import { multiaddr } from '@multiformats/multiaddr';
@@ -6,7 +6,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { networkFaults } from './faults.ts';
 
-/** A machine has a few interfaces; a longer list would only make many calls. */
+/** A machine has a few interfaces; a longer list would only cause many dials. */
 export const ADDRESSES_MAX = 16;
 
 /**

@@ -1,10 +1,10 @@
 /**
- * Blob pull: fills memory with a blob, block by block, from several peers at once.
+ * Downloads a blob into memory, block by block, from several peers at once.
  *
  *   blocks ──▶ a lane for each source: ask, receive, compare digests ──▶ `into`
  *
- * If one source lacks a block or sends a wrong one, the others get the request. While a source is
- * disconnected, others go on. The pull fails when some block has no source left.
+ * If one source lacks a block or sends a wrong one, the others get the request. While a source is disconnected,
+ * others continue. The pull fails when some block has no source left.
  */
 
 import { setMaxListeners } from 'node:events';
@@ -16,10 +16,10 @@ import type { BlockStreamPool } from './block-stream-pool.ts';
 import { networkFaults } from './faults.ts';
 import type { Tally } from './tally.ts';
 
-/** After so many streams without a block, a source is given up. */
+/** After this many streams without a block, a source is abandoned. */
 const UNPRODUCTIVE_STREAMS_MAX = 3;
 
-/** After so many missing blocks in a row, a source probably lacks the rest too. */
+/** After this many missing blocks in a row, a source probably lacks the rest too. */
 const REFUSALS_IN_A_ROW_MAX = 4;
 
 interface PullOptions {
@@ -44,7 +44,7 @@ interface Source {
 
 /** @throws FaultError if no source has all of it; the signal's reason */
 export async function pullBlob(options: PullOptions): Promise<void> {
-  // All pulls of a run share one signal, so many listeners are no leak.
+  // All pulls of a run share one signal, this many listeners are not a leak.
   setMaxListeners(0, options.signal);
   options.signal.throwIfAborted();
   await new Pull(options).run();
@@ -197,7 +197,7 @@ class Pull {
     this.#changed();
   }
 
-  /** Ends the pull if some block has no source left. */
+  /** Fails the pull if some block has no source left. */
   #judge(): void {
     const left = this.#sources.filter(({ lost }) => lost === undefined);
     const hopeless = this.#waiting.some((block) => left.every(({ refused }) => refused.has(block)));

@@ -1,5 +1,5 @@
 /**
- * Blob server: answers requests for blocks, in order, as fast as the peer reads.
+ * Answers requests for blocks, in order, as fast as the peer reads.
  *
  *   request ──▶ provider.read ──▶ SHA-256 ──▶ reply, bytes ──▶ the peer
  *
@@ -27,7 +27,7 @@ import type { Tally } from './tally.ts';
 /** Bytes for all peers together that are read, but not sent yet. */
 const IN_FLIGHT_BYTES_MAX: number = 256 * 1024 * 1024;
 
-/** A peer that reads nothing for so long takes memory that others need. */
+/** A peer that reads nothing for this long takes memory that others need. */
 const STALL_MS_MAX = 20_000;
 
 /** A peer may ask before its hello has arrived. */
@@ -47,7 +47,7 @@ interface Block {
   readonly found:
     | { readonly bytes: Uint8Array; readonly digest: Uint8Array | undefined }
     | undefined;
-  /** Called when the bytes have left. */
+  /** Called when the bytes have been sent. */
   readonly sent: () => void;
   readonly release: () => void;
 }
@@ -150,7 +150,7 @@ class Service {
     } catch (error) {
       this.#stream.abort(error instanceof Error ? error : new Error(String(error)));
     } finally {
-      // A read that has begun counts for this peer until it ends.
+      // A read that has started counts for this peer until it ends.
       await this.#answered;
       clearTimeout(this.#timer);
     }

@@ -1,6 +1,5 @@
 /**
- * Block stream pool: keeps streams to peers open, because a new one costs two round
- * trips, and limits the blocks on their way.
+ * Keeps streams to peers open, because a new one costs two round trips, and limits the blocks in flight.
  */
 
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';

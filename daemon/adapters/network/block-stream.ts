@@ -1,5 +1,5 @@
 /**
- * Block stream: requests blocks from a peer, and puts their bytes into the caller's memory.
+ * Requests blocks from a peer, and puts their bytes into the caller's memory.
  *
  *   request ──▶   ◀── reply, bytes ──▶ the caller's memory
  *
@@ -18,7 +18,7 @@ import type { BlockRequest } from '../../../proto/peer/peer-messages.ts';
 import { assert } from '../../util/assert.ts';
 import { BLOCK_PROTOCOL, BLOCKS_ASKED_MAX } from './block-limits.ts';
 
-/** A stream with open requests that is silent for so long is dead. */
+/** A stream with open requests that is silent for this long is dead. */
 const STALL_MS_MAX = 20_000;
 
 const OPEN_MS_MAX = 5000;
@@ -29,7 +29,7 @@ type ReceivedBlock = { readonly digest: Uint8Array | undefined } | 'absent';
 interface Asked {
   readonly into: Uint8Array;
   filled: number;
-  /** The reply's fields, once its bytes begin. */
+  /** The reply's fields, once its bytes start. */
   reply: { readonly digest: Uint8Array | undefined } | undefined;
   readonly resolve: (block: ReceivedBlock) => void;
   readonly reject: (error: Error) => void;

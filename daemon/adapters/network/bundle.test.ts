@@ -28,7 +28,7 @@ const cleanups: (() => unknown)[] = [];
 /** A node that serves zeroes and tells its parent where it is. */
 const program = `
   import './daemon/polyfill.ts';
-  import { loopbackNode } from './cluster-tests/made-nodes.ts';
+  import { loopbackNode } from './cluster-tests/support/network/loopback-nodes.ts';
   const ids = JSON.parse(process.argv[2]).map(({ peer, identity }) =>
     ({ peer, identity: Buffer.from(identity, 'hex') }));
   const node = await loopbackNode(ids[1], ids);

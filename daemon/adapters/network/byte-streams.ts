@@ -1,6 +1,5 @@
 /**
- * Byte streams: reads a libp2p stream as an async iterable, and writes to one at the
- * speed at which it sends.
+ * Reads a libp2p stream as an async iterable, and writes to one at the speed at which it sends.
  *
  *   stream ──▶ received ──▶ chunks       chunks ──▶ sendAll ──▶ stream
  *

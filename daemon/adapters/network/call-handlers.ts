@@ -1,18 +1,18 @@
 /**
- * Works: runs what coordinators call for, and ends it when they no longer need it.
+ * Runs the work that coordinators request through calls, and cancels it when they no longer need it.
  *
  *   call ──▶ the work of that name, or a new one ──▶ its method ──▶ replies to every call that has joined
  *
- * This is the only rule by which a machine forgets; what methods leave on a disk stays. Read next: calls.ts.
+ * This is the only way in which a machine drops work; what methods leave on a disk stays. Read next: calls.ts.
  */
 
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { Call, PeerId, Reply, Request, Result } from '../../../proto/peer/peer-messages.ts';
 import type { Clock, ConnectedPeer, Links, Method, Methods, Work } from '../../ports/index.ts';
 
-// For so long named work outlives its link: a short break repeats nothing.
+// Named work outlives its link by this long, so that a short outage repeats nothing.
 const FORGET_MS = 2 * 60_000;
-// A caller that is back calls at once for all that it still needs. The rest holds up new work.
+// A caller that reconnects immediately repeats the calls it still needs. The rest would block new work.
 const CALL_AGAIN_MS = 500;
 // A task and its repetition join one work.
 const JOINED_MAX = 16;
@@ -20,7 +20,7 @@ const JOINED_MAX = 16;
 interface Running extends Work<Request> {
   request: Request;
   readonly name: string | undefined;
-  /** The calls on the present link. */
+  /** The calls on the current link. */
   readonly ids: Set<number>;
   readonly stop: AbortController;
   result?: Result;
@@ -56,7 +56,7 @@ export class CallHandlers {
     return this.#running.size;
   }
 
-  /** Ends all work without a word: for its callers this machine goes offline. */
+  /** Cancels all work without replying: for its callers this machine goes offline. */
   stop(): Promise<void> {
     this.#stopListening();
     return this.endAll();

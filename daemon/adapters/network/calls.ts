@@ -1,5 +1,5 @@
 /**
- * Calls: asks another machine for work, and awaits its answer.
+ * The client side of calls (RPC): requests work from another machine, and awaits its answer.
  *
  *   call ──▶ call-handlers.ts on the other machine ──▶ part, part, … answer ──▶ use ──▶ release
  *
@@ -28,7 +28,7 @@ export function withCalls(links: Links, clock: Clock): Network {
 class Calls {
   readonly #links: Links;
   readonly #clock: Clock;
-  /** Calls without an answer, by id. On a new link they are made again in this order. */
+  /** Calls without an answer, by id. On a new link they are resent in this order. */
   readonly #open = new Map<number, OpenCall>();
   #nextId = 0;
 
@@ -59,7 +59,7 @@ class Calls {
     signal?.throwIfAborted();
     const id = this.#nextId++;
     let sentMs = this.#clock.now();
-    // It goes on over short links without a reply: such a link may pass nothing but greetings.
+    // Not reset by short-lived links that bring no reply: such a link may pass nothing but greetings.
     let awaySinceMs: number | undefined;
     let stopWaiting: (() => void) | undefined;
     let release = (): void => undefined;

@@ -1,8 +1,8 @@
 /**
- * Gate: decides which peers may connect, and which protocols they may use.
+ * Decides which peers may connect, and which protocols they may use.
  *
- * Members may always connect; strangers while an invite is valid, for the protocols that are meant for them;
- * and so may a peer that this node itself is asking something.
+ * Members may always connect; non-members only while an invite is valid, and only for the protocols meant for
+ * them; and so may a peer to which this node is sending a request.
  */
 
 import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
@@ -30,7 +30,7 @@ export class Gate {
     return this.roleOf(peer) !== undefined || this.#asked.has(peer);
   }
 
-  /** Whether a peer may stay connected, whichever side has called. */
+  /** Whether a peer may stay connected, whichever side has dialled. */
   admits(peer: PeerId): boolean {
     return this.admitsInbound(peer) || this.admitsOutbound(peer);
   }

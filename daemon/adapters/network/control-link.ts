@@ -1,5 +1,5 @@
 /**
- * Control link: the one long-lived stream between two members.
+ * The control link is the one long-lived stream between two members.
  *
  *   hello, then messages ──▶ frames ──▶ stream ──▶ frames ──▶ hello, then messages
  *
@@ -19,7 +19,7 @@ import type { Hello, PeerId, PeerMessage } from '../../../proto/peer/peer-messag
 import { type Chunk, received } from './byte-streams.ts';
 import type { Way } from './link-log.ts';
 
-/** Unsent bytes for a peer that does not read: some hundred leases, then it is given up. */
+/** Unsent bytes for a peer that does not read: a few hundred leases, then it is abandoned. */
 const UNSENT_BYTES_MAX: number = 4 * 1024 * 1024;
 
 /** Frames are handled as they arrive, so only the bytes of one read of the socket wait. */
@@ -33,7 +33,7 @@ interface LinkEvents {
   passed(link: ControlLink, way: Way, message: PeerMessage, bytes: number): void;
   /** Called when anything has arrived. */
   heard(link: ControlLink): void;
-  /** Called once, as the last. `why` is set if the peer broke the protocol. */
+  /** Called once, last. `why` is set if the peer broke the protocol. */
   ended(link: ControlLink, why: string | undefined): void;
 }
 
@@ -65,7 +65,7 @@ export class ControlLink {
   send(message: PeerMessage): void {
     const frame = encodePeerMessage(message);
     if (this.#sendFrame(frame)) this.#events.passed(this, 'out', message, frame.byteLength);
-    // A message is never lost on a link that goes on.
+    // A message is never lost on a link that stays open.
     else this.close();
   }
 

@@ -1,5 +1,5 @@
 /**
- * Control links: know the connected members, and carry every message between them.
+ * Keeps a control link to each connected member, and carries every message between them.
  *
  *   connections ──▶ a control link for each peer ──▶ connected, message, disconnected ──▶ listeners
  *
@@ -29,7 +29,7 @@ const SILENCE_MS_MAX = 4500;
 /** A new connection without hello after this time will never send one. */
 const HELLO_MS_MAX = 10_000;
 
-/** Time for a stranger to make its request. */
+/** Time for a non-member to make its request. */
 const STRANGER_MS_MAX = 60_000;
 
 /** Time for our hello to reach a refused peer, which learns the reason from it. */
@@ -73,7 +73,7 @@ export class ControlLinks {
     this.#log = new LinkLog(options.log);
     options.libp2p.addEventListener('connection:open', ({ detail }) => {
       this.#tryOpen(detail);
-      // Never rejects: a twin that does not get the answer gets it the next time.
+      // Never rejects: a duplicate that does not get the answer gets it the next time.
       void this.#meetTwin(detail);
     });
     this.#timer = setInterval(() => this.#beat(), BEAT_MS);
@@ -200,7 +200,7 @@ export class ControlLinks {
     return this.#links.get(peer) === present && (this.#heard.get(peer) ?? 0) > before;
   }
 
-  /** Tells the twin the reason, and leaves the connected machine alone. */
+  /** Sends the duplicate the reason, and leaves the connected machine alone. */
   #turnAway(stream: Stream, connection: Connection, present: ControlLink): void {
     const hello = { ...this.#options.hello, twinAt: hostOf(present.connection) };
     const nothing = (): void => undefined;
@@ -325,7 +325,7 @@ export class ControlLinks {
   }
 }
 
-/** TCP connects machines in one home, or in homes whose owner has forwarded a port. */
+/** TCP connects machines on one LAN, or across the internet through a forwarded port. */
 function isOverInternet({ remoteAddr }: Connection): boolean {
   return remoteAddr.getComponents().some(({ name }) => name === 'udp' || name === 'hole');
 }

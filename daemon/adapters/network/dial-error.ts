@@ -1,5 +1,5 @@
 /**
- * Dial error: why none of a peer's addresses works, with what its owner should check.
+ * Explains why none of a peer's addresses works, and what the user should check.
  */
 
 import type { Multiaddr } from '@multiformats/multiaddr';
@@ -7,12 +7,12 @@ import { reasonOf } from '../../../proto/fault.ts';
 
 /**
  * silent: no packet comes back, as from a machine that is off or behind a firewall; closed: nothing listens;
- * noWay: no route from here; shut: a machine answers, but refuses this one; told: see WayError;
- * unasked: only a directory knows the way, and this machine was not told to ask it.
+ * noWay: no route from here; shut: a machine answers, but refuses this one; told: see WayError; unasked: only a
+ * DHT knows the route, and this machine is not set to use it.
  */
 type Obstacle = 'silent' | 'closed' | 'noWay' | 'shut' | 'told' | 'unasked';
 
-/** Thrown by a transport that knows reason and remedy itself, in words for the user. */
+/** Thrown by a transport that has its own reason and hint for the user. */
 export class WayError extends Error {
   readonly hint: string;
 
@@ -25,7 +25,7 @@ export class WayError extends Error {
 export class CallError extends Error {
   readonly address: string;
   readonly obstacle: Obstacle;
-  /** Whether a directory may still open a way to it. */
+  /** Whether hole punching may still succeed. */
   readonly isUnderWay: boolean;
 
   constructor(address: Multiaddr, isTimeout: boolean, cause: unknown) {
@@ -43,7 +43,7 @@ export class CallError extends Error {
 
 export class DialError extends Error {
   readonly obstacles: ReadonlySet<Obstacle>;
-  /** Whether the next call may continue what this one has begun. */
+  /** Whether the next dial may continue what this one has started. */
   readonly isUnderWay: boolean;
   /** The remedy, where a transport knows it. */
   readonly hint: string | undefined;

@@ -1,7 +1,7 @@
 /**
- * Discovery: finds members in the local network by mDNS.
+ * Finds members in the local network by mDNS.
  *
- *   discovery   for a machine that others may find: it announces itself, and hears the others
+ *   discovery   for a machine that others may find: it announces itself, and listens for the others
  *   Seeker      for a machine that accepts no connections and whose coordinator has moved: it only asks,
  *               and has a socket only meanwhile
  */

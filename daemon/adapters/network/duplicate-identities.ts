@@ -1,9 +1,9 @@
 /**
- * Twins: detects two machines with one identity, as after copying a data directory or a virtual machine.
+ * Detects two machines with one identity, as after copying a data directory or a virtual machine.
  *
- *   a second connection of a peer ──▶ the same process in another network, or a twin?
+ *   a second connection of a peer ──▶ the same process in another network, or a duplicate?
  *
- * Each node puts a random name into the agent of libp2p's identify, which every connection tells.
+ * Each node puts a random name into the agent version of libp2p's identify, which is sent on every connection.
  */
 
 import { randomBytes } from 'node:crypto';

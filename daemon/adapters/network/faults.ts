@@ -1,4 +1,4 @@
-/** Faults of connections, questions and pulls. */
+/** Faults of connections, requests and pulls. */
 
 import { exitCodes, inArea } from '../../../proto/fault.ts';
 

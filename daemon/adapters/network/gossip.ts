@@ -1,7 +1,7 @@
 /**
- * Gossip: announces sums to all members. Each member passes it on, and it may be lost.
+ * Announces sums to all members over gossipsub. Each member forwards a message, and it may be lost.
  *
- * Its maker signs it (StrictSign), and must be a member when it arrives.
+ * Its publisher signs it (StrictSign), and must be a member when it arrives.
  */
 
 import { type GossipSub, TopicValidatorResult } from '@libp2p/gossipsub';

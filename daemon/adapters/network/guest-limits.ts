@@ -1,7 +1,7 @@
 /**
- * Guest places: limits what guests can take of a node, so that the home always gets in.
+ * Limits the resources that guests can use, so that trusted members can always connect.
  *
- * A link for guests may stand in a forum, so all that comes with their key is counted apart.
+ * A guest invite may be posted in a forum, so everything that uses the guest key is counted separately.
  */
 
 import type { Connection, Libp2p } from '@libp2p/interface';
@@ -9,19 +9,19 @@ import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import type { NodeOptions } from './node-options.ts';
 
-/** Beside the connections of the home. */
+/** In addition to the connections of trusted members. */
 export const GUEST_CONNECTIONS_MAX = 32;
 const OWNER_CONNECTIONS_MAX = 16;
 /** Machines with the guests' key that have not joined yet. */
 const JOINERS_MAX = 8;
 
-/** Blocks that are read for guests and not sent yet: of one owner, and of all. */
+/** Blocks that are read for guests and not sent yet: per invite, and in total. */
 const OWNER_BYTES_MAX: number = 8 * 1024 * 1024;
 const GUEST_BYTES_MAX: number = 64 * 1024 * 1024;
 
 type OwnerOf = NonNullable<NodeOptions['ownerOf']>;
 
-/** Ends each new connection of a guest that has no place. */
+/** Closes each new guest connection above the limit. */
 export function limitGuests(
   libp2p: Libp2p,
   ownerOf: OwnerOf,
@@ -41,7 +41,7 @@ export function limitGuests(
   });
 }
 
-/** Memory for the blocks that guests ask for, so that one that does not read holds up only its own. */
+/** Memory for the blocks that guests ask for, so that one that does not read blocks only guests of the same invite. */
 export class GuestBudget {
   readonly #ownerOf: OwnerOf | undefined;
   readonly #all = new Semaphore(GUEST_BYTES_MAX);
@@ -51,7 +51,7 @@ export class GuestBudget {
     this.#ownerOf = ownerOf;
   }
 
-  /** As Credit.take; undefined for a machine of the home. */
+  /** As Semaphore.take; undefined for a trusted member. */
   take(peer: PeerId, bytes: number): Promise<() => void> | undefined {
     const owner = this.#ownerOf?.(peer);
     if (owner === undefined) return undefined;

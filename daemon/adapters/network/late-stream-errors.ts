@@ -1,7 +1,7 @@
 /**
- * Late stream errors: while libp2p writes queued bytes, it may find that the far end has just closed
- * the stream, and throw from an event listener, where nobody can catch the error. That is
- * no bug, so such errors are dropped. Every other one ends the process.
+ * Ignores late stream errors. While libp2p writes queued bytes, it may find that the far end has just closed
+ * the stream, and throw from an event listener, where nobody can catch the error. That is not a bug, so such
+ * errors are dropped. Every other one ends the process.
  */
 
 import { inspect } from 'node:util';
@@ -15,7 +15,7 @@ const LATE_ERRORS = new Set([
   'StreamBufferError',
   'MuxerClosedError',
   'ConnectionClosedError',
-  // From hyperdht, which calls machines in the background and does not catch all failures.
+  // From hyperdht, which dials machines in the background and does not catch all failures.
   'DHTError',
 ]);
 

@@ -1,5 +1,5 @@
 /**
- * libp2p node: libp2p with only those parts that quantd allows.
+ * Creates a libp2p node with only the components that quantd allows.
  *
  *   TCP ──▶ Noise with the network key ──▶ yamux ──▶ identify, gossip, and the protocols of quantd
  *
@@ -35,28 +35,28 @@ import { GUEST_CONNECTIONS_MAX, limitGuests } from './guest-limits.ts';
 import type { NetworkKey, NodeOptions } from './node-options.ts';
 import { RaceDial } from './race-dial.ts';
 
-/** More than the machines of a home or an office; each connection takes buffers of some MiB. */
+/** More than the machines of a home or an office; each connection takes buffers of a few MiB. */
 const CONNECTIONS_MAX = 64;
 
 /** Handshakes at a time: each takes memory for an unproven peer. */
 const PENDING_CONNECTIONS_MAX = 10;
 
-/** New connections a second from one address. Members and joiners that are refused call again. */
+/** New connections per second from one address. Members and joiners that are refused dial again. */
 const CONNECTIONS_PER_SECOND_MAX = 5;
 
-/** Strangers at a time, so that they never take the places of members. */
+/** Non-members at a time, so that they never crowd out members. */
 const STRANGERS_MAX = 8;
 
 const STREAMS_IN_MAX = 32;
 const STREAMS_OUT_MAX = 64;
 
-/** Bytes of a stream on their way: four blocks. */
+/** Bytes of a stream in flight: four blocks. */
 const WINDOW_BYTES_MAX: number = 4 * 1024 * 1024;
 
 /** Only a safeguard: senders pause long before, and a stream with more is reset. */
 const UNSENT_BYTES_MAX: number = 16 * 1024 * 1024;
 
-/** A connection without any bytes for so long is dead; heartbeats arrive each second. */
+/** A connection without any bytes for this long is dead; heartbeats arrive each second. */
 const SOCKET_SILENCE_MS_MAX = 20_000;
 
 const UPGRADE_MS_MAX = 5000;
@@ -181,7 +181,7 @@ function servicesFor(gate: Gate): Omit<NonNullable<Libp2pOptions<Services>['serv
   };
 }
 
-/** The same on both ends, since yamux does not negotiate it, and grows it only if pings measure the way. */
+/** The same on both ends, since yamux does not negotiate it, and grows it only if pings measure the round trip. */
 export const streamWindow = {
   initialStreamWindowSize: WINDOW_BYTES_MAX,
   maxStreamWindowSize: WINDOW_BYTES_MAX,
@@ -237,10 +237,9 @@ function identityOf(identity: Uint8Array): PrivateKey {
   throw new FaultError(networkFaults.badIdentity, { why: 'it is not an Ed25519 key' });
 }
 
-// Member registrar: lets a libp2p service reach members only.
-// It resets streams of others before the service sees them, and hides such peers from the
-// service. (libp2p's own middleware would not do: version 3.3.11 adds the
-// handler to the stored middleware at every stream, so that each call makes the next one longer.)
+// Lets a libp2p service reach members only. It resets streams of others before the service sees them, and hides
+// such peers from the service. (libp2p's own middleware would not do: version 3.3.11 adds the handler to the
+// stored middleware at every stream, so that each call makes the next one longer.)
 
 type Registrar = GossipSubComponents['registrar'];
 
@@ -280,9 +279,9 @@ function membersOnly(registrar: Registrar, gate: Gate): Registrar {
   };
 }
 
-// Frame guard: ends a connection if one of its multiplexer frames is longer than any that quantd sends.
-// The multiplexer reads a whole frame before it looks at it, and a header may
-// announce 4 GiB. This class reads the headers too, and stops such a frame at its first byte.
+// Closes a connection if one of its multiplexer frames is longer than any that quantd sends. The multiplexer
+// reads a whole frame before it looks at it, and a header may announce 4 GiB. This class reads the headers too,
+// and stops such a frame at its first byte.
 
 /** Yamux: version, type, flags (2), stream (4), length (4). */
 const HEADER_BYTES = 12;
@@ -331,10 +330,9 @@ function guard(connection: MessageStream, frameBytesMax: number): void {
   });
 }
 
-// Network keys: one Noise handshake for each network key.
-// A handshake fails unless both ends have the same prologue, so nobody connects without
-// the key. Each key has its own protocol name, by which two nodes agree on the newest key that both
-// have. No other encryption is offered, since TLS and plain text have no prologue.
+// One Noise handshake for each network key. A handshake fails unless both ends have the same prologue, so
+// nobody connects without the key. Each key has its own protocol name, by which two nodes agree on the newest
+// key that both have. No other encryption is offered, since TLS and plain text have no prologue.
 
 const CLUSTER_NAME = 'quantd-cluster-v1';
 

@@ -1,7 +1,7 @@
 /**
- * Link log: writes to the daemon's log what happens on control links.
+ * Logs what happens on control links.
  *
- *   members that connect and disconnect, runs that begin and end, messages ──▶ LinkLog ──▶ Log (index.ts)
+ *   members that connect and disconnect, runs that start and end, messages ──▶ LinkLog ──▶ Log (index.ts)
  *
  * Single messages are logged only with QUANTD_LOG=peers: kind, peer, size and numbers,
  * never the bytes, which may contain a network key.

@@ -1,5 +1,5 @@
 /**
- * Link meters: measure how fast bytes pass between this machine and another.
+ * Measures the throughput between this machine and another.
  *
  *   bytes that arrive and leave ──▶ the fastest of the last busy seconds ──▶ LinkSpeed
  */
@@ -11,7 +11,7 @@ import type { LinkSpeed } from '../../ports/index.ts';
 const TO_DEFAULT = 12e6;
 const FROM_DEFAULT = 5e6;
 const SPAN_MS = 1000;
-/** After such a pause nobody needed the connection. */
+/** A pause this long means that the connection was idle. */
 const PAUSE_MS = 250;
 const SPANS_KEPT = 8;
 
@@ -35,7 +35,7 @@ export class LinkMeter {
     this.#startMs = nowMs;
   }
 
-  /** Bytes a second; undefined if it was never busy for long: small messages do not show its speed. */
+  /** Bytes per second; undefined if it was never busy for long: small messages do not show its speed. */
   get rate(): number | undefined {
     return this.#rates.length < SPANS_KEPT ? undefined : Math.max(...this.#rates);
   }

@@ -1,4 +1,4 @@
-/** Node options: the options of a node, and types that its parts share. */
+/** The options of a node, and types that its parts share. */
 
 import type { ComponentLogger, Transport } from '@libp2p/interface';
 import type { Hello, MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
@@ -17,7 +17,7 @@ export interface NodeOptions {
   readonly networkKeys: readonly NetworkKey[];
   /** Multiaddrs; without any, the node accepts no connections. */
   readonly listen: readonly string[];
-  /** Transports beside TCP. */
+  /** Transports in addition to TCP. */
   readonly transports?: readonly ((components: { logger: ComponentLogger }) => Transport)[];
   readonly mdns: boolean;
   readonly serviceTag: string;
@@ -27,7 +27,7 @@ export interface NodeOptions {
   readonly roleOf: (peer: PeerId) => MemberRole | undefined;
   /** The invite that a guest came with; only for a node that has the guests' key. */
   readonly ownerOf?: (peer: PeerId) => string | undefined;
-  /** Whether strangers may connect now, and use the protocols that are open to them. */
+  /** Whether non-members may connect now, and use the protocols that are open to them. */
   readonly admitsStrangers: () => boolean;
   /** SHA-256, if possible on other threads; the bytes do not change until it resolves. */
   readonly sha256: (bytes: Uint8Array) => Promise<Uint8Array>;

@@ -1,7 +1,7 @@
 /**
- * Peer node: connects this machine with its cluster, over libp2p.
+ * Connects this machine with its cluster, over libp2p.
  *
- *   identity, network keys, members ──▶ PeerNode ──▶ the port Links, questions, gossip
+ *   identity, network keys, members ──▶ PeerNode ──▶ the Links port, requests, gossip
  *
  * Read next: proto/PROTOCOL.md (the messages), libp2p-node.ts (the limits),
  * control-links.ts (messages), blob-pull.ts (blobs).
@@ -212,7 +212,7 @@ export class PeerNode {
     return this.#connectionTo(peer)?.remoteAddr.toString();
   }
 
-  /** The address at which this node has called the peer; undefined if the peer has called. */
+  /** The address at which this node dialled the peer; undefined for an inbound connection. */
   calledAt(peer: PeerId): string | undefined {
     const connection = this.#connectionTo(peer);
     return connection?.direction === 'outbound' ? connection.remoteAddr.toString() : undefined;

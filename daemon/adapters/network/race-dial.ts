@@ -1,10 +1,10 @@
 /**
- * Race dial: calls a peer at all its addresses at once, and keeps the first connection.
+ * Dials a peer at all its addresses at once, and keeps the first connection.
  *
  *   addresses ──▶ those in this machine's networks, then the others ──▶ Connection
  *
- * A machine has addresses that others cannot reach, of a VPN, of containers and virtual machines,
- * and their names do not tell which. libp2p's own queue would try one after the other.
+ * A machine has addresses that others cannot reach, of a VPN, of containers and virtual machines, and their
+ * names do not show which. libp2p's own queue would try in sequence.
  */
 
 import { BlockList, isIPv4, isIPv6 } from 'node:net';
@@ -16,7 +16,7 @@ import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { dialable } from './addresses.ts';
 import { CallError, DialError } from './dial-error.ts';
 
-/** A machine in the same network answers in this time, and then the other addresses are not called. */
+/** A machine in the same network answers in this time, and then the other addresses are not dialled. */
 const HEAD_START_MS = 250;
 /** For all addresses together, with the handshake. */
 const RACE_MS_MAX = 5000;
@@ -34,12 +34,12 @@ export class RaceDial {
   readonly #dial: Dial;
   readonly #races = new Map<PeerId, Race>();
 
-  /** @param dial calls one address, without libp2p's queue */
+  /** @param dial dials one address, without libp2p's queue */
   constructor(dial: Dial) {
     this.#dial = dial;
   }
 
-  /** Calls a peer; a second caller gets the same connection. @throws DialError */
+  /** Dials a peer; a second caller gets the same connection. @throws DialError */
   async dial(peer: PeerId, addresses: readonly string[], signal: AbortSignal): Promise<Connection> {
     const previous = this.#races.get(peer);
     const shared = await previous?.connection.catch(() => undefined);
@@ -112,7 +112,7 @@ export function inOrder(
   const found = addresses.map((address) => {
     const parts = address.getComponents();
     const host = parts[0]?.value ?? '';
-    // TCP is several times as fast as a connection through a directory.
+    // TCP is several times as fast as a connection through the DHT.
     const isDirect = parts[1]?.name === 'tcp';
     const isNear =
       isDirect &&

@@ -1,8 +1,8 @@
 /**
- * Redial: keeps dialling members that are not connected.
+ * Keeps dialling members that are not connected.
  *
- * libp2p tries a few times and then stops, and it ignores later mDNS reports of the same peer.
- * This class does both: each member has a timer, with growing and random pauses.
+ * libp2p tries a few times and then stops, and it ignores later mDNS reports of the same peer. This class does
+ * both: each member has a timer, with exponential backoff and jitter.
  */
 
 import type { Libp2p } from '@libp2p/interface';
@@ -25,7 +25,7 @@ const PAUSE_MS_MIN = 300;
 const PAUSE_MS_MAX = 10_000;
 /** After a refusal, somebody has to change something first. */
 const REFUSED_PAUSE_MS = 30_000;
-/** How often it looks at a connected peer, in case that its end went unnoticed. */
+/** How often it looks at a connected peer, in case a disconnect went unnoticed. */
 const LOOK_MS = 2000;
 
 /** Anyone in the local network can announce addresses, so they never replace those that were given. */

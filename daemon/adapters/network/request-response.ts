@@ -1,9 +1,9 @@
 /**
- * Questions: one request and one answer on a stream of its own.
+ * Sends one request and one response on a stream of its own.
  *
  *   ask ──▶ request frame ──▶ handler ──▶ answer frame ──▶ the asker
  *
- * For requests without a control link, such as joining, when the asker is not a member yet.
+ * For requests without a control link, such as joining, when the client is not a member yet.
  */
 
 import type { Connection, Libp2p, Stream } from '@libp2p/interface';
@@ -24,10 +24,10 @@ import type { RaceDial } from './race-dial.ts';
 /** A frame, its length, and bytes that may arrive in the same packet. */
 const UNREAD_BYTES_MAX: number = 2 * FRAME_BYTES_MAX;
 
-/** The asker must send its request and read the answer within this time. */
+/** The client must send its request and read the answer within this time. */
 const REQUEST_MS_MAX = 10_000;
 
-/** Questions of one kind from one peer at a time. */
+/** Requests of one kind from one peer at a time. */
 const QUESTIONS_MAX = 8;
 
 export type Answerer = (from: PeerId, request: Uint8Array) => Promise<Uint8Array>;

@@ -1,4 +1,4 @@
-/** Tally: a sum for each peer. */
+/** A counter for each peer. */
 
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 

@@ -1,5 +1,5 @@
 /**
- * Own package: packs the running program as a tarball, which npm installs elsewhere.
+ * Packs the running program as a tarball, which npm installs elsewhere.
  *
  *   an installed package, or that of `npm run package` in a checkout ──▶ packOwn ──▶ bytes
  *

@@ -1,5 +1,5 @@
 /**
- * Package server: serves one file over HTTP, at the addresses of this machine.
+ * Serves one file over HTTP, at the addresses of this machine.
  *
  *   OwnPackage, hosts ──▶ PackageServer ──▶ http://HOST:PORT/quantd-VERSION.tgz
  *

@@ -1,5 +1,5 @@
 /**
- * Merger: joins the characters of one word into tokens, with Hugging Face's library.
+ * Applies BPE merges to one word, with Hugging Face's library.
  *
  *   tokens + merges ──▶ openMerger ──▶ merge(word) ──▶ ids
  *
@@ -10,9 +10,9 @@ import { Tokenizer } from '@huggingface/tokenizers';
 import { FaultError } from '../../../proto/fault.ts';
 import { textFaults } from './text-faults.ts';
 
-// Such a run takes some hundred milliseconds, in which the daemon does nothing else.
+// Such a run takes a few hundred milliseconds, in which the daemon does nothing else.
 export const RUN_CHARACTERS_MAX = 65_536;
-// A longer word is unlikely to come again. A full cache takes some ten megabytes.
+// A longer word is unlikely to come again. A full cache takes about ten megabytes.
 const CACHED_CHARACTERS_MAX = 64;
 const CACHED_WORDS_MAX = 100_000;
 
@@ -56,7 +56,7 @@ export function mergeParts(merge: string): readonly [string, string] {
   return [merge.slice(0, at), merge.slice(at + 1)];
 }
 
-/** Merges pairs and does nothing else: no normalization, cutting or additions. */
+/** Merges pairs and does nothing else: no normalization, pre-tokenization or added tokens. */
 function openPairMerger({ tokens, merges, of, wholeWords }: MergerOptions): Merge {
   const model = {
     type: 'BPE',

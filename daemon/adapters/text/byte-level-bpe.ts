@@ -1,5 +1,5 @@
 /**
- * Byte words: tokenizes the text between special tokens, for byte-level vocabularies (llama.cpp's kind gpt2).
+ * Tokenizes the text between special tokens, for byte-level BPE vocabularies (llama.cpp's kind gpt2).
  *
  *   text ──▶ pre-tokenizers.ts ──▶ words ──▶ merged bytes ──▶ ids
  */
@@ -18,7 +18,7 @@ import type { Words } from './words.ts';
 
 export class ByteLevelBpe implements Words {
   readonly #word: RegExp;
-  /** Places that do not cut a special token in two. */
+  /** Split points that are not inside a special token. */
   readonly #seams: TextSeams;
   readonly #merge: Merge;
 

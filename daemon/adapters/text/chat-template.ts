@@ -1,11 +1,10 @@
 /**
- * Chat template: formats conversations with a model's own template.
+ * Formats conversations with a model's own template.
  *
  *   Jinja text + names of special tokens ──▶ openChatTemplate ──▶ render(messages) ──▶ text
  *
- * The template is a stranger's program. @huggingface/jinja runs it without access to
- * this process. Its time, its ranges and its result have limits, and it has no clock, so that
- * the same messages always give the same text.
+ * The template is untrusted code. @huggingface/jinja runs it without access to this process. Its time, its
+ * ranges and its result have limits, and it has no clock, so that the same messages always give the same text.
  */
 
 import { createContext, Script } from 'node:vm';
@@ -16,7 +15,7 @@ import { textFaults } from './text-faults.ts';
 
 // Published templates take a few milliseconds; the rest is for busy machines.
 const RENDER_MS_MAX = 2000;
-// There are thousands of messages at most, and a list of so many numbers is small.
+// There are thousands of messages at most, and a list of this many numbers is small.
 const RANGE_MAX = 100_000;
 // The limit of a calibration file.
 const RENDERED_CHARACTERS_MAX = 64 * 1024 * 1024;

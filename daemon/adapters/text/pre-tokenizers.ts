@@ -1,5 +1,5 @@
 /**
- * Word rules: cut a text into words before merging, for byte-level vocabularies.
+ * Pre-tokenizers split a text into words before merging, for byte-level vocabularies.
  *
  *   `tokenizer.ggml.pre` ──▶ preTokenizers ──▶ an expression, each match of which is a word
  *
@@ -26,11 +26,11 @@ const whole = { wholeWords: true };
 
 // The same as `(?i:…)`, which Node 20 does not support.
 const ending = "'(?:[sStTmMdD]|[rR][eE]|[vV][eE]|[lL][lL])";
-/** The one character that may stand before the letters of a word. */
+/** The one character that may precede the letters of a word. */
 const front = `[^\\r\\n${letters}${digits}]?`;
 const signs = ` ?[^${blanks}${letters}${digits}]+`;
 const gaps = [`${blanks}*[\\r\\n]+`, `${blanks}+(?!${visible()})`, `${blanks}+`];
-// llama.cpp takes every other letter for both a capital and a small one.
+// llama.cpp treats every other letter as both upper and lower case.
 const capitals = `[[${letters}${marks}]--[a-z]]`;
 const smalls = `[[${letters}${marks}]--[A-Z]]`;
 const cased = [`${front}${capitals}*${smalls}+`, `${front}${capitals}+${smalls}*`];
@@ -44,7 +44,7 @@ function visible(but = ''): string {
 export const preTokenizers: Readonly<Record<Exclude<TextRule, 'gemma4' | 'llama'>, PreTokenizer>> =
   {
     'gpt-2': rule([...gpt2, ` ?${digits}+`, `${blanks}+(?!${visible()})`, `${blanks}+`], merged),
-    // Digits are cut out first, one by one, so that blanks before one stay together.
+    // Digits are cut out first, one by one, so that spaces before one stay together.
     smollm: rule([...gpt2, digits, `${blanks}+(?!${visible(digits)})`, `${blanks}+`], merged),
     'llama-bpe': rule(llama, whole),
     'smaug-bpe': rule(llama, merged),
@@ -67,8 +67,8 @@ export const preTokenizers: Readonly<Record<Exclude<TextRule, 'gemma4' | 'llama'
   };
 
 /**
- * Places where every rule begins a new word: at a character that is no letter, mark or digit behind a letter
- * or digit (except the apostrophe of `it's`), and at a space behind a visible character.
+ * Positions where every rule starts a new word: at a character that is not a letter, mark or digit and follows
+ * a letter or digit (except the apostrophe of `it's`), and at a space after a visible character.
  */
 export const seams = new RegExp(
   `(?<=[${letters}${digits}])[^${letters}${marks}${digits}']|(?<=${visible()}) `,

@@ -1,11 +1,11 @@
 /**
- * Scored words: tokenizes text between special tokens, for SentencePiece (llama.cpp's kind llama).
+ * Tokenizes text between special tokens, for SentencePiece (llama.cpp's kind llama).
  *
  *   text ──▶ SentencePiece.encode ──▶ ids
  *
- * Of all neighbours that form a token, those with the highest score are joined first; of
- * equal ones the first in the text. A character without a token becomes those of its bytes. There are no
- * words: text is cut where no token can reach across (split-points.ts), which only saves time.
+ * Of all neighbours that form a token, those with the highest score are joined first; of equal ones the first
+ * in the text. A character without a token becomes those of its bytes. There are no words: text is split where
+ * no token can reach across (split-points.ts), which only saves time.
  */
 
 import type { TextVocabulary } from '../../ports/index.ts';
@@ -13,7 +13,7 @@ import { refuseLongRun } from './bpe-merges.ts';
 import { TextSeams } from './split-points.ts';
 import type { Words } from './words.ts';
 
-// A longer word is unlikely to come again. A full cache takes some ten megabytes.
+// A longer word is unlikely to come again. A full cache takes about ten megabytes.
 const CACHED_CHARACTERS_MAX = 64;
 const CACHED_WORDS_MAX = 100_000;
 
@@ -91,11 +91,11 @@ export class SentencePiece implements Words {
   }
 }
 
-// Scored pairs: neighbours that form a token, sorted by score, then by place in the text.
+// Neighbours that form a token, sorted by score, then by position in the text.
 
 interface ScoredPair {
   readonly score: number;
-  /** The place of the left one. */
+  /** The position of the left one. */
   readonly left: number;
   /** The text of both together. */
   readonly text: string;

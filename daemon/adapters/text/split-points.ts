@@ -1,7 +1,7 @@
 /**
- * Text seams: places where a text can be cut in two without changing a token.
+ * Finds the positions where a text can be split without changing a token.
  *
- *   merges + special tokens ──▶ TextSeams ──▶ next(text, from) ──▶ a place
+ *   merges + special tokens ──▶ TextSeams ──▶ next(text, from) ──▶ a position
  *
  * A merge joins two neighbours, so the characters at its seam are neighbours in its result.
  * Two characters that are neighbours in no merge and no special token can never be in
@@ -33,7 +33,7 @@ export class TextSeams {
     this.#join(firstCharacter('\n'), firstCharacter('\n'));
   }
 
-  /** The first seam from `from` on, which is above 0; the end of the text if there is none. */
+  /** The first split point at or after `from` (which is above 0); the end of the text if there is none. */
   next(text: string, from: number): number {
     let at = from;
     while (at < text.length && !this.#isSeam(text, at)) at++;
@@ -42,7 +42,7 @@ export class TextSeams {
 
   #isSeam(text: string, at: number): boolean {
     const unit = text.charCodeAt(at);
-    // Between the two units of one character.
+    // Between the two UTF-16 units of one character.
     if (unit >= 0xdc00 && unit <= 0xdfff) return false;
     const before = text.charCodeAt(at - 1);
     const isLow = before >= 0xdc00 && before <= 0xdfff;

@@ -1,5 +1,5 @@
 /**
- * Text tokenizer: turns text into the ids that llama.cpp gives it.
+ * Turns text into the ids that llama.cpp gives it.
  *
  *   TextVocabulary ──▶ openTextTokenizer ──▶ encode(text) ──▶ ids
  *
@@ -17,7 +17,7 @@ import { SentencePiece } from './sentencepiece.ts';
 import { TextSeams } from './split-points.ts';
 import type { Words } from './words.ts';
 
-// Characters that are tokenized before other work gets its turn, in some 15 ms.
+// Characters that are tokenized before yielding to the event loop, in about 15 ms.
 const SECTION_CHARACTERS = 4096;
 
 interface TextTokenizerOptions {
@@ -48,7 +48,7 @@ class SectionTokenizer implements TextTokenizer {
   readonly #specials: SpecialTokens;
   readonly #words: Words;
   readonly #addsSpace: boolean;
-  /** Characters since other work had its turn: many short texts take as long as a long one. */
+  /** Characters since the last yield: many short texts take as long as a long one. */
   #characters = 0;
 
   constructor(
@@ -68,7 +68,7 @@ class SectionTokenizer implements TextTokenizer {
   ): Promise<Int32Array> {
     const parts: Int32Array[] = [];
     let count = 0;
-    // The beginning of the text counts as the end of a special token.
+    // The start of the text counts as the end of a special token.
     let isBehindSpecial = true;
     for (let start = 0; start < text.length && count < idsMax; ) {
       signal?.throwIfAborted();
@@ -93,13 +93,13 @@ class SectionTokenizer implements TextTokenizer {
   }
 }
 
-/** Resolves when other work of the event loop has had its turn. */
+/** Yields to the event loop. */
 function otherWork(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-// Special tokens: finds them in a text, as llama.cpp does for every kind of vocabulary.
-// It looks for the longest text first, each from left to right, in the parts where it has found no other.
+// Finds special tokens in a text, as llama.cpp does for every kind of vocabulary. It looks for the longest text
+// first, each from left to right, in the parts where it has found no other.
 
 interface Special {
   readonly id: number;
@@ -127,7 +127,7 @@ class SpecialTokens {
     }
   }
 
-  /** Cuts the tokens out one after the other, in the text that is left. */
+  /** Cuts the tokens out in sequence, in the text that is left. */
   cutOut(text: string): readonly Fragment[] {
     const met = this.#met(text);
     if (met.size === 0) return [text];
@@ -165,10 +165,9 @@ function cutBy(text: string, special: Special): Fragment[] {
     ]);
 }
 
-// Gemma words: tokenizes the text between special tokens, for vocabularies of llama.cpp's kind gemma4.
-// A group of line breaks becomes one token if the vocabulary has it, and is never merged with text. There
-// are no other words: text is cut where no merge can reach across (split-points.ts), which only saves
-// time.
+// Tokenizes the text between special tokens, for vocabularies of llama.cpp's kind gemma4. A group of line
+// breaks becomes one token if the vocabulary has it, and is never merged with text. There are no other words:
+// text is split where no merge can reach across (split-points.ts), which only saves time.
 
 class GemmaBpe implements Words {
   readonly #newlines: ReadonlyMap<string, number>;

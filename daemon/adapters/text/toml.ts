@@ -1,5 +1,5 @@
 /**
- * TOML: parses the text of a recipe into plain values.
+ * Parses the TOML of a recipe into plain values.
  *
  *   bytes ──▶ parseToml ──▶ text, plain values  (read next: core/recipe/read-recipe.ts)
  */
@@ -31,7 +31,7 @@ export function parseToml(bytes: Uint8Array, file: string): ParsedToml {
     return { text, document };
   } catch (cause) {
     if (!(cause instanceof TomlError)) throw cause;
-    // The rest of the message shows the lines around the place.
+    // The rest of the message shows the lines around the error.
     const [message = ''] = cause.message.replace(/^Invalid TOML document: /, '').split('\n');
     const why = `column ${cause.column}: ${message}`;
     throw new FaultError(tomlFaults.notToml, { file, line: cause.line, why }, { cause });

@@ -1,5 +1,5 @@
 /**
- * Unicode: defines letters, marks and digits, whatever version this Node has.
+ * Defines letters, marks and digits independently of Node's Unicode version.
  *
  *   `letters` and the like ──▶ classes for expressions with the flag `v`  (read next: pre-tokenizers.ts)
  *
@@ -9,9 +9,8 @@
  */
 
 /**
- * Every character that Unicode 15.1 does not have, and some that are never a letter, mark or digit:
- * in base 36 the distance from the end of one range to the beginning of the next, then its length
- * less 1, and so on.
+ * Every character that Unicode 15.1 does not have, and some that are never a letter, mark or digit: in base 36
+ * the distance from the end of one range to the start of the next, then its length less 1, and so on.
  */
 const later = [
   'oo 1 7 3 8 0 2 0 l 0 b2 0 13 1 1f 5 1k 7 s 3 7 a 7j 0 1p 1 2u d 1o 1 1e h t 3 c 4 w 8 6l 0 9',

@@ -1,9 +1,9 @@
-/** Words: tokenizes the text between special tokens, in the way of one kind of vocabulary. */
+/** The interface of a tokenizer for the text between special tokens; each kind of vocabulary has one. */
 
 export interface Words {
   /**
-   * The first place from `from` on, which is above 0, where a text can be cut in two without
-   * changing an id; the end of the text if there is none.
+   * The first position at or after `from` (which is above 0) where a text can be split without changing an id;
+   * the end of the text if there is none.
    */
   seam(text: string, from: number): number;
   /** Adds the ids of a text without special tokens. */

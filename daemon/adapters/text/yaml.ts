@@ -1,13 +1,13 @@
-/** YAML: parses the heads of model cards. */
+/** Parses the YAML front matter of model cards. */
 
 import { isScalar, Lexer, Parser, parseDocument, visit } from 'yaml';
 
-// The results of an evaluation in a card have some eight levels. Thousands of them end the process.
+// The results of an evaluation in a card have about eight levels. Thousands would crash the process.
 const DEPTH_MAX = 64;
 
 /**
  * Parses a text into JSON values. Anchors may not multiply their content.
- * @throws Error with the problem and its place
+ * @throws Error with the problem and its position
  */
 export function parseYaml(text: string): unknown {
   checkDepth(text);
@@ -28,7 +28,7 @@ export function parseYaml(text: string): unknown {
   return document.toJS({ maxAliasCount: 16 });
 }
 
-/** Looks at the nodes that are open after each word; unlike the rest of the package, this does not call itself. */
+/** Looks at the nodes that are open after each token; unlike the rest of the package, this is not recursive. */
 function checkDepth(text: string): void {
   const parser = new Parser();
   for (const word of new Lexer().lex(text)) {

@@ -1,8 +1,8 @@
 /**
- * Place: the directory's key for a machine, as an address of libp2p.
+ * A machine's DHT key, as a libp2p multiaddr.
  *
- *   /hole/KEY                          in the public directory
- *   /ip4/10.0.0.7/udp/49737/hole/KEY   in the directory of this node
+ *   /hole/KEY                          in the public DHT
+ *   /ip4/10.0.0.7/udp/49737/hole/KEY   in the DHT of this node
  */
 
 import { hkdfSync } from 'node:crypto';
@@ -24,7 +24,7 @@ registry.addProtocol({
   },
 });
 
-/** @param node of the user's own directory, as HOST:PORT; undefined for the public one */
+/** @param node of the user's own DHT, as HOST:PORT; undefined for the public one */
 export function placeOf(key: Uint8Array, node: string | undefined): Multiaddr {
   const [host, port] = node?.split(':') ?? [];
   const before = node === undefined ? '' : `/ip4/${host}/udp/${port}`;
@@ -35,26 +35,26 @@ export function keyIn(address: Multiaddr): string | undefined {
   return address.getComponents().find(({ name }) => name === 'hole')?.value;
 }
 
-/** The directory's node that an address names, as HOST:PORT. */
+/** The DHT's node that an address names, as HOST:PORT. */
 export function nodeIn(address: string): string | undefined {
   const [, host, port] = /^\/ip4\/([\d.]+)\/udp\/(\d+)\/hole\//.exec(address) ?? [];
   return host === undefined ? undefined : `${host}:${port}`;
 }
 
 /**
- * Seeds of the two key pairs of a machine. Neither is its identity: that signs releases, and whoever
- * knows a key can ask the directory where its holder is.
+ * Seeds of the two key pairs of a machine. Neither is its identity: that signs releases, and whoever knows a
+ * key can ask the DHT where its holder is.
  */
 export function placeSeed(identity: Uint8Array): Uint8Array {
   return derived(identity, 'quantd-hole-1');
 }
 
-/** All machines with the network key call with this key; other callers get no answer. */
+/** All machines with the network key dial with this key; other callers get no answer. */
 export function callerSeed(networkKey: Uint8Array): Uint8Array {
   return derived(networkKey, 'quantd-dial-1');
 }
 
-/** The key of the machine that shows the words, for those that call with the key above. */
+/** The key of the machine that shows the words, for those that dial with the key above. */
 export function hostSeed(key: Uint8Array): Uint8Array {
   return derived(key, 'quantd-host-1');
 }

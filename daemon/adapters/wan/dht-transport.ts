@@ -1,7 +1,7 @@
 /**
- * DHT transport: libp2p over streams that were opened through routers by hole punching.
+ * A libp2p transport over streams that hyperdht opens through NATs by hole punching.
  *
- *   /hole/KEY ──▶ directory ──▶ punch ──▶ Noise with the network key, yamux … as over TCP
+ *   /hole/KEY ──▶ DHT ──▶ punch ──▶ Noise with the network key, yamux … as over TCP
  *
  * Answering for a key proves nothing about the machine: the Noise handshake inside says which peer it is.
  */
@@ -28,23 +28,23 @@ import type { DhtServer, DhtSocket, Directory, KeyPair } from './hyperdht.ts';
 
 /** The caller speaks first, and may have kept the stream for its next dial. */
 const SILENCE_MS_MAX = 30_000;
-/** After this time the node begins without being listed, while the announcement continues. */
+/** After this time the node starts without being listed, while the announcement continues. */
 const ANNOUNCE_MS_MAX = 5000;
 /** How often a machine that is not listed tries again, as after an outage. hyperdht tries every five minutes. */
 const LOOK_MS = 5000;
-/** For the last bytes of a stream, and for withdrawing an announcement, which else expires. */
+/** For the last bytes of a stream, and for withdrawing an announcement, which otherwise expires. */
 const CLOSE_MS_MAX = 1000;
 
 interface DhtOptions {
   readonly directory: Directory;
   readonly punches: HolePunches;
-  /** The key under which the directory lists this machine. */
+  /** The key under which the DHT lists this machine. */
   readonly own: KeyPair;
-  /** The public keys with which members call. */
+  /** The public keys with which members dial. */
   readonly callers: readonly Uint8Array[];
-  /** The one of them with which guests call. */
+  /** The one of them with which guests dial. */
   readonly guests: Uint8Array | undefined;
-  /** Called with false if no node of the directory has answered, and with true once one does. */
+  /** Called with false if no node of the DHT has answered, and with true once one does. */
   readonly onHeard: (isHeard: boolean) => void;
 }
 
@@ -195,7 +195,7 @@ class DhtListener extends TypedEventEmitter<ListenerEvents> implements Listener 
   }
 }
 
-// DHT connection: gives a stream through routers the interface of a libp2p connection.
+// Gives a hole-punched stream the interface of a libp2p connection.
 
 interface DhtConnectionInit {
   readonly socket: DhtSocket;
@@ -251,7 +251,7 @@ class DhtConnection extends AbstractMultiaddrConnection {
   }
 }
 
-// DHT error: says why the directory led to no connection, and what the user can do.
+// Explains why a dial through the DHT failed, and what the user can do.
 
 const FORWARD = 'forward a TCP port on one of them, and use --listen and --announce there';
 const BLOCKED = ['hole punching between the two routers failed', FORWARD] as const;
@@ -282,8 +282,8 @@ const unanswered = [
 ] as const;
 
 /**
- * What hyperdht says, for people; anything else as it is.
- * @param isHeard whether any node of the directory has ever answered
+ * Rewords hyperdht's errors for users; other errors pass unchanged.
+ * @param isHeard whether any node of the DHT has ever answered
  */
 export function dhtError(cause: unknown, isHeard: boolean): unknown {
   const code = (cause as { readonly code?: unknown } | undefined)?.code;

@@ -1,18 +1,18 @@
 /**
- * Punches: continues a call through routers after its caller has stopped waiting.
+ * Continues hole punching after the dial that started it has timed out.
  *
- *   key ──▶ take ──▶ the stream, now or at the next call of the same place
+ *   key ──▶ take ──▶ the stream, now or at the next dial of the same address
  *
- * If a router gives each packet another port, hole punching may take half a minute; a dial has seconds.
+ * Behind a NAT that randomizes ports, hole punching may take half a minute; a dial has seconds.
  */
 
 import type { DhtSocket } from './hyperdht.ts';
 
 /** With one such router it takes up to 35 s. */
 const PUNCH_MS_MAX = 60_000;
-/** For a way that is already open; hyperdht may never report that it has failed. */
+/** For a path that is already open; hyperdht may never report that it has failed. */
 const KNOWN_WAY_MS_MAX = 3000;
-/** Behind such a router hyperdht opens one way at a time, and refuses other callers at once. */
+/** Behind such a router hyperdht opens one path at a time, and refuses other callers at once. */
 const BUSY_MS_MAX = 2000;
 const AGAIN_MS = 2000;
 /** Longer than the pause between two dials of a peer. */
@@ -20,11 +20,11 @@ const KEPT_MS_MAX = 25_000;
 
 interface PunchParts {
   /**
-   * @param isReusable uses the way that an earlier connection has opened, and leaves it open for later ones
-   * @param onBegun called if both routers allow a way, before it is opened
+   * @param isReusable uses the path that an earlier connection has opened, and leaves it open for later ones
+   * @param onBegun called if both routers allow a path, before it is opened
    */
   readonly connect: (key: string, isReusable: boolean, onBegun: () => void) => DhtSocket;
-  /** Places that were reached before, by this node or an earlier one of the same directory. */
+  /** DHT addresses that were reached before, by this node or an earlier one of the same DHT. */
   readonly known: Set<string>;
 }
 
@@ -36,7 +36,7 @@ export class HolePunches {
     this.#parts = parts;
   }
 
-  /** The stream belongs to the caller alone. @throws the directory's error, or the reason of the signal */
+  /** The stream belongs to the caller alone. @throws the DHT's error, or the reason of the signal */
   async take(key: string, signal: AbortSignal): Promise<DhtSocket> {
     signal.throwIfAborted();
     const punch = this.#open.get(key) ?? this.#begin(key);
@@ -79,7 +79,7 @@ export class HolePunches {
     return socket;
   }
 
-  /** The other machine may be opening a way for somebody else. */
+  /** The other machine may be opening a path for somebody else. */
   async #openWhenFree(key: string, isReusable: boolean): Promise<DhtSocket> {
     const endMs = performance.now() + PUNCH_MS_MAX;
     for (;;) {

@@ -1,5 +1,5 @@
 /**
- * Hyperdht: loads it and hyperswarm, and types the parts that quantd uses.
+ * Loads hyperdht and hyperswarm, and types the parts that quantd uses.
  *
  * They have native parts, which scripts/setup.mjs puts beside the bundles.
  */
@@ -36,14 +36,14 @@ export interface DhtServer {
   /** The nodes that know this machine; empty if no node has answered. */
   readonly relayAddresses: readonly object[];
   listen(keyPair: KeyPair): Promise<unknown>;
-  /** Announces this machine's present address. */
+  /** Announces this machine's current address. */
   refresh(): void;
   close(): Promise<void>;
 }
 
 export interface Directory {
   readonly stats: { readonly requests: { readonly responses: number } };
-  /** This machine's public address, if no router stands before it. */
+  /** This machine's public address, if it is not behind a NAT. */
   remoteAddress(): object | null;
   connect(
     key: Uint8Array,
@@ -52,7 +52,7 @@ export interface Directory {
       readonly reusableSocket: boolean;
       /** Whether the other machine is told the addresses in the local network; it is by default. */
       readonly localConnection?: boolean;
-      /** Called when both routers are known; whether to go on. */
+      /** Called when both routers are known; whether to continue. */
       readonly holepunch?: () => boolean;
     },
   ): DhtSocket;
@@ -87,7 +87,7 @@ interface Discovery {
 interface Swarm extends EventEmitter {
   readonly connections: ReadonlySet<DhtSocket>;
   join(topic: Buffer, sides: { server: boolean; client: boolean }): Discovery;
-  /** Also destroys its directory. */
+  /** Also destroys its DHT. */
   destroy(options: { force: boolean }): Promise<void>;
 }
 
@@ -103,7 +103,7 @@ export interface DhtPackages {
   readonly hyperswarm: Hyperswarm;
 }
 
-/** Nothing of them is in memory before. @throws FaultError `notHere` */
+/** Loaded on demand. @throws FaultError `notHere` */
 export async function loadHyperdht(): Promise<DhtPackages> {
   try {
     const { default: hyperdht } = await import('hyperdht');

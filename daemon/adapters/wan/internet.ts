@@ -1,10 +1,10 @@
 /**
- * Internet: the daemon's connection to the directory, and the nodes that use it.
+ * Manages the daemon's connection to the DHT, and the nodes that use it.
  *
- *   --internet, --dht, an address that leads through a directory ──▶ Internet ──▶ NodeOptions with a second transport
+ *   --internet, --dht, an address that leads through a DHT ──▶ Internet ──▶ NodeOptions with a second transport
  *
- * Until one of them asks for it, nothing is loaded and nothing is sent. One directory serves all nodes of the
- * daemon, one after the other: a way through routers lasts longer than a node.
+ * Until one of them asks for it, nothing is loaded and nothing is sent. One DHT serves all nodes of the daemon,
+ * in sequence: a hole-punched path lasts longer than a node.
  */
 
 import { lookup } from 'node:dns/promises';
@@ -25,14 +25,14 @@ import {
 } from './hyperdht.ts';
 import { type EndMeeting, expectOthers, sayPlace } from './rendezvous.ts';
 
-/** The pause between attempts to get through a router with changing ports; a daemon calls few machines. */
+/** The pause between attempts to get through a router with changing ports; a daemon dials few machines. */
 const PUNCH_MS = 5000;
 const CLOSE_MS_MAX = 2000;
 
 export interface InternetOptions {
   /** Whether the user asked for the internet, whatever the addresses are. */
   readonly isWanted: boolean;
-  /** Nodes of the user's own directory, as HOST:PORT; none means the public one. */
+  /** Nodes of the user's own DHT, as HOST:PORT; none means the public one. */
   readonly nodes: readonly string[];
   readonly isPublicForbidden: boolean;
   /** Informs the user before anything is sent. */
@@ -64,15 +64,15 @@ export class Internet {
   }
 
   /**
-   * Opens the directory if the user asked for it, or if the coordinator's addresses lead only
-   * through it. @throws FaultError of wanFaults
+   * Opens the DHT if the user asked for it, or if the coordinator's addresses lead only through it. @throws
+   * FaultError of wanFaults
    */
   async openFor(addresses: readonly string[]): Promise<void> {
     const isNeeded = addresses.length > 0 && addresses.every((address) => /\/hole\//.test(address));
     if (this.#options.isWanted || isNeeded) await this.open(addresses);
   }
 
-  /** @param addresses may name a directory. @throws FaultError of wanFaults */
+  /** @param addresses may name a DHT. @throws FaultError of wanFaults */
   async open(addresses: readonly string[]): Promise<void> {
     const told = addresses.map(nodeIn).find((node) => node !== undefined);
     const nodes = await Promise.all(
@@ -93,8 +93,9 @@ export class Internet {
   }
 
   /**
-   * Lets the node call through the directory, and be found there if it accepts connections.
-   * @param isMeeting its key follows from words; it has the epoch of the guests' key, but is none
+   * Lets the node dial through the DHT, and be found there if it accepts connections.
+   * @param isMeeting its key is derived from a pairing code; it has the epoch of the guests' key, but is not
+   * that key
    */
   through<T extends Pick<NodeOptions, 'identity' | 'networkKeys' | 'listen'>>(
     options: T,
@@ -169,7 +170,7 @@ export class Internet {
   }
 }
 
-/** The only function that chooses nodes of a directory: by default the package would use the public ones. */
+/** The only function that chooses nodes of a DHT: by default the package would use the public ones. */
 function openDirectory(hyperdht: Hyperdht, nodes: readonly string[]): Directory {
   const isHere = nodes.length > 0 && nodes.every((node) => node.startsWith('127.'));
   const own = nodes.map((node) => {
@@ -178,7 +179,7 @@ function openDirectory(hyperdht: Hyperdht, nodes: readonly string[]): Directory 
   });
   return new hyperdht({
     bootstrap: own.length > 0 ? own : hyperdht.BOOTSTRAP,
-    // Otherwise a machine that anyone can reach becomes a node of the directory after a while.
+    // Otherwise a machine that anyone can reach becomes a node of the DHT after a while.
     ephemeral: true,
     randomPunchInterval: PUNCH_MS,
     ...(isHere ? { host: '127.0.0.1' } : {}),

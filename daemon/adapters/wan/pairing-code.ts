@@ -1,10 +1,10 @@
 /**
- * Words: turns three words, which one user tells another, into a key that both machines have.
+ * Derives a shared key from a three-word pairing code that one user gives another.
  *
  *   drawWords ──▶ "amber fox canoe" ──▶ keyOfWords ──▶ 32 bytes
  *
- * Three of 2048 words are 33 bits, and a machine tries some ten keys a second: an observer of the
- * directory does not find them. They only let two machines meet; both owners still approve.
+ * Three of 2048 words are 33 bits, and a machine tries about ten keys a second: an observer of the DHT does not
+ * find them. They only let two machines meet; both owners still approve.
  */
 
 import { randomInt, scrypt } from 'node:crypto';

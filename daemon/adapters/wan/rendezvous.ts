@@ -1,16 +1,16 @@
 /**
- * Meeting: two machines that have the same words find each other, by a topic of the directory.
+ * Lets two machines with the same pairing code find each other through a DHT topic.
  *
- *   who waits ── lookup, "my peer id and my place" ──▶ who has told the words
+ *   the joiner ── lookup, "my peer id and DHT address" ──▶ the machine that showed the code
  *
- * Nodes of the directory see the topic, and could announce themselves there: each side speaks only to keys
- * that follow from the words. What is told here is checked later, by the Noise between the two nodes.
+ * Nodes of the DHT see the topic, and could announce themselves there: each side speaks only to keys derived
+ * from the code. What is exchanged here is verified later, by the Noise handshake between the two nodes.
  */
 
 import { callerSeed, hostSeed, topicOf } from './dht-address.ts';
 import type { DhtSocket, Directory, Hyperdht, Hyperswarm } from './hyperdht.ts';
 
-// A peer id and the address in the directory.
+// A peer id and the address in the DHT.
 const LINE = /^(\w{1,128}) ([\w./]{1,256})\n$/;
 const LINE_CHARACTERS_MAX = 400;
 /** The other machine may announce itself a moment later. */
