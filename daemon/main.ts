@@ -33,7 +33,7 @@ import { DiskFragmentStore } from './adapters/disk/fragment-store.ts';
 import { openHeldData } from './adapters/disk/held-data.ts';
 import { openHeldOutputs } from './adapters/disk/held-outputs.ts';
 import type { Lock } from './adapters/disk/lock-file.ts';
-import { LogFile, wordsOf } from './adapters/disk/log-file.ts';
+import { errorText, LogFile } from './adapters/disk/log-file.ts';
 import { openRunRecords } from './adapters/disk/run-records.ts';
 import { withWeights } from './adapters/disk/weights-file.ts';
 import { openHubOrigin, withoutToken } from './adapters/hub/hub-origin.ts';
@@ -96,7 +96,7 @@ async function main(): Promise<void> {
   const log = openLog(settings);
   for (const notice of notices) log.write('warn', notice);
   await begin(settings, lock, log, notices).catch((error: unknown) => {
-    log.write('error', `the daemon cannot start: ${wordsOf(error)}`);
+    log.write('error', `the daemon cannot start: ${errorText(error)}`);
     throw error;
   });
 }
@@ -111,7 +111,7 @@ function openLog({ dataDirectory, name, logsMessages, hub }: Settings): LogFile 
   });
   log.hide(hub.token);
   process.on('uncaughtExceptionMonitor', (error) => {
-    if (!isLateStreamError(error)) log.write('error', `the daemon crashed: ${wordsOf(error)}`);
+    if (!isLateStreamError(error)) log.write('error', `the daemon crashed: ${errorText(error)}`);
   });
   return log;
 }
@@ -256,7 +256,7 @@ function leaveAfter(stop: () => Promise<void>, log: LogFile): void {
   stop().then(
     () => process.exit(0),
     (error: unknown) => {
-      log.write('error', `the daemon could not stop cleanly: ${wordsOf(error)}`);
+      log.write('error', `the daemon could not stop cleanly: ${errorText(error)}`);
       process.stderr.write(`${printableLines(inspect(error))}\n`);
       process.exit(1);
     },
@@ -341,12 +341,12 @@ async function workForOthers(
 }
 
 // Time for the last messages, in case a reader has stopped reading.
-const LAST_WORDS_MS = 1000;
+const FLUSH_MS = 1000;
 
 async function closeServer(server: Server): Promise<void> {
   const closed = new Promise((resolve) => server.close(resolve));
   server.closeIdleConnections();
-  await Promise.race([closed, delay(LAST_WORDS_MS)]);
+  await Promise.race([closed, delay(FLUSH_MS)]);
   server.closeAllConnections();
 }
 

@@ -22,7 +22,7 @@ import { cryptography, startDigest } from './adapters/disk/cryptography.ts';
 import { openDurableFolders } from './adapters/disk/durable-files.ts';
 import { openFolderFiles } from './adapters/disk/folder-files.ts';
 import { openHeldData } from './adapters/disk/held-data.ts';
-import { type LogFile, wordsOf } from './adapters/disk/log-file.ts';
+import { errorText, type LogFile } from './adapters/disk/log-file.ts';
 import { openOutputDirectory, outputFreeSpace } from './adapters/disk/output-files.ts';
 import { openRebuildFolder } from './adapters/disk/rebuild-folder.ts';
 import { openReleaseFolder } from './adapters/disk/release-folder.ts';
@@ -227,7 +227,7 @@ export class Service implements LocalService {
     } catch (error) {
       const isWanted = error instanceof FaultError && error.kind.exit === exitCodes.interrupted;
       const level = isWanted ? 'info' : 'error';
-      this.#log.write(level, `${request.kind} has ended: ${masked(wordsOf(error))}`, { run });
+      this.#log.write(level, `${request.kind} has ended: ${masked(errorText(error))}`, { run });
       throw error;
     } finally {
       this.watches.end(run, !isTrial(request));

@@ -69,7 +69,7 @@ const kinds: Readonly<Record<string, FaultKind>> = {
 };
 
 /** The system's own message: `no space left on device (ENOSPC)`. */
-export function systemWords(error: unknown): string {
+export function systemMessage(error: unknown): string {
   const code = codeOf(error) || 'unknown';
   const words =
     error instanceof Error ? /^E[A-Z0-9]+: ([^,]+)/.exec(error.message)?.[1] : undefined;
@@ -82,7 +82,7 @@ export function systemFault(error: unknown, detail: FaultDetail = {}): FaultErro
   if (kind === undefined) return undefined;
   const path = error instanceof Error && 'path' in error ? error.path : undefined;
   const where = typeof path === 'string' ? { file: path } : {};
-  const why = systemWords(error);
+  const why = systemMessage(error);
   return new FaultError(kind, { ...where, why, ...detail }, { cause: error });
 }
 

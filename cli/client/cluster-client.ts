@@ -24,7 +24,7 @@ export function clusterClient(client: Client): ClusterClient {
     join: (token, at) => post('join', { token, at }),
     resume: (at) => post('resume', { at }),
     waitNearby: (words) => post('nearby', { words }),
-    makeWords: () => post('words'),
+    createPairingCode: () => post('words'),
     approve: (which) => post('approve', { which }),
     agree: (asked) => post('agree', asked),
     leave: (end) => post('leave', { end }),

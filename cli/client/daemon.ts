@@ -90,7 +90,7 @@ export async function findDaemon(directory: string): Promise<Found | undefined> 
 export async function connect(options: ConnectOptions): Promise<Connection> {
   const directory = dataDirectory(options.data);
   const words = wordsOf(options);
-  const manner = mannerOf(words);
+  const manner = launchDigestOf(words);
   const close = async (): Promise<void> => undefined;
   const shared = ['--resume', '--idle', String(IDLE_SECONDS), '--manner', manner];
   for (const endMs = performance.now() + START_MS_MAX; ; await delay(LOOK_MS)) {
@@ -118,7 +118,7 @@ export async function connect(options: ConnectOptions): Promise<Connection> {
  */
 export async function connectOwn(options: OwnOptions): Promise<Connection> {
   const directory = dataDirectory(options.data);
-  const other = await makeWay(directory, isBusy);
+  const other = await stopIdleDaemon(directory, isBusy);
   const own = other === undefined ? undefined : await mkdtemp(join(tmpdir(), 'quantd-'));
   const place = own ?? directory;
   const { script = bundledDaemon(), words = [] } = options;
@@ -136,7 +136,7 @@ export async function connectOwn(options: OwnOptions): Promise<Connection> {
  * @param stays decides whether such a daemon may keep the directory
  * @returns the daemon that keeps the directory, if any
  */
-export async function makeWay(
+export async function stopIdleDaemon(
   directory: string,
   stays: (found: Found) => boolean = () => false,
 ): Promise<Found | undefined> {
@@ -162,7 +162,7 @@ function wordsOf({ threads, ram }: ConnectOptions): string[] {
  * A digest of the program, its options and the environment that it reads. An idle daemon with another digest
  * is replaced.
  */
-function mannerOf(words: readonly string[]): string {
+function launchDigestOf(words: readonly string[]): string {
   const { mtimeMs } = statSync(bundledDaemon());
   const read = /^(QUANTD_ISA|QUANTD_LOG|NODE_.*|SSL_CERT_.*|(https?|no|all)_proxy)$/i;
   const environment = Object.entries(process.env).filter(([name]) => read.test(name));

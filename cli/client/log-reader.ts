@@ -28,16 +28,16 @@ export class LogReader {
       // The file that was being read may have been deleted, or the whole log may have started again.
       const number = numbers.find((each) => each >= this.#number) ?? numbers[0];
       if (number === undefined) return undefined;
-      this.#turnTo(number);
+      this.#switchTo(number);
       // Listed before reading: a file that has a successor does not grow any more.
       const next = numbers.find((each) => each > number);
       for (const line of await this.#lines()) entries.push(entryOf(line));
       if (next === undefined) return entries;
-      this.#turnTo(next);
+      this.#switchTo(next);
     }
   }
 
-  #turnTo(number: number): void {
+  #switchTo(number: number): void {
     if (number !== this.#number) this.#offset = 0;
     this.#number = number;
   }

@@ -16,7 +16,7 @@ import { LOG_FOLDER } from '../../proto/formats/log-entry.ts';
 import { placeOf, type RunRecord } from '../../proto/formats/run-record.ts';
 import { AREAS } from '../../proto/reports/doctor.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
-import { systemWords } from '../../proto/system-faults.ts';
+import { systemMessage } from '../../proto/system-faults.ts';
 import { dataDirectory } from '../client/daemon.ts';
 import { LogReader } from '../client/log-reader.ts';
 import { readRuns } from '../client/run-files.ts';
@@ -63,7 +63,7 @@ export function addBugreportCommand(program: Command): void {
     }
     await writeFile(file, report.join('\n'), { flag: 'wx', mode: 0o600 }).catch(
       (error: unknown) => {
-        throw new FaultError(commandFaults.noReport, { file, why: systemWords(error) });
+        throw new FaultError(commandFaults.noReport, { file, why: systemMessage(error) });
       },
     );
     if (json) printJson({ type: 'bugreport', file, parts });

@@ -9,7 +9,7 @@ import { FaultError } from '../../proto/fault.ts';
 import type { Left, Revoked } from '../../proto/reports/cluster.ts';
 import type { Client } from '../client/client.ts';
 import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
-import { connectOwn, dataDirectory, findDaemon, isBusy, makeWay } from '../client/daemon.ts';
+import { connectOwn, dataDirectory, findDaemon, isBusy, stopIdleDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print, printJson } from '../format.ts';
 import { collect, seconds, wholeNumber } from '../options/option-values.ts';
@@ -181,7 +181,7 @@ async function withAny(
   options: Shared,
   work: (cluster: ClusterClient, client: Client) => Promise<void>,
 ): Promise<void> {
-  const running = await makeWay(dataDirectory(options.data), isBusy);
+  const running = await stopIdleDaemon(dataDirectory(options.data), isBusy);
   if (running !== undefined) return await work(clusterClient(running.client), running.client);
   const connection = await connectOwn({ ...options, words: ['--peering', 'join'] });
   try {

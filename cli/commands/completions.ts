@@ -57,17 +57,17 @@ fish, once:  quantd completions fish > ~/.config/fish/completions/quantd.fish`,
   program
     .command('__complete', { hidden: true })
     .argument('[words...]')
-    .action((words) => {
-      const lines = complete(program, words);
+    .action((args) => {
+      const lines = complete(program, args);
       if (lines.length > 0) print(lines);
     });
 }
 
 /** `candidate` or `candidate:description` for the last argument. */
-function complete(program: CommandUnknownOpts, words: readonly string[]): string[] {
-  const last = words.at(-1) ?? '';
+function complete(program: CommandUnknownOpts, args: readonly string[]): string[] {
+  const last = args.at(-1) ?? '';
   // bash splits `--type=Q4` into three words.
-  const before = words.slice(0, -1).filter((word) => word !== '=');
+  const before = args.slice(0, -1).filter((word) => word !== '=');
   const command = before.reduce(
     (parent, word) => parent.commands.find((child) => child.name() === word) ?? parent,
     program,

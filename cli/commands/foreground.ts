@@ -85,7 +85,7 @@ export async function startForeground(
   const directory = dataDirectory(options.data);
   const words = [
     ...['--child', '--resume', '--data', directory, '--peering', begins],
-    ...machineWords(options),
+    ...machineArgs(options),
     ...(options.newIdentity === true ? ['--new-identity'] : []),
   ];
   // Not as arguments, which every user of the machine can read.
@@ -132,7 +132,7 @@ export async function startForeground(
 }
 
 /** Arguments for a daemon or `quantd up`: what this machine offers, and how others reach it. */
-export function machineWords(options: ForegroundOptions): string[] {
+export function machineArgs(options: ForegroundOptions): string[] {
   const values = ['name', 'ram', 'disk', 'threads', 'repeat', 'listen', 'announce', 'dht'] as const;
   return [
     ...[...values, ...GUEST_OPTIONS].flatMap((key) =>

@@ -10,7 +10,7 @@ import { FaultError } from '../../proto/fault.ts';
 import type { ClusterView, Joined } from '../../proto/reports/cluster.ts';
 import { GUEST_OPTIONS } from '../../proto/requests/guest-options.ts';
 import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
-import { dataDirectory, makeWay } from '../client/daemon.ts';
+import { dataDirectory, stopIdleDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print, printJson } from '../format.ts';
 import { mountedPath } from '../options/windows-path.ts';
@@ -47,7 +47,7 @@ export async function runJoin(words: readonly string[], options: JoinOptions): P
       hint: `quantd join - < ${shellWord(mounted)}`,
     });
   }
-  const running = await makeWay(dataDirectory(options.data));
+  const running = await stopIdleDaemon(dataDirectory(options.data));
   if (options.newIdentity === true) {
     const hint = whyNoNewIdentity(running !== undefined, token.trim() !== '', options);
     if (hint !== undefined) {

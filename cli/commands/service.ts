@@ -7,12 +7,12 @@
 import { existsSync, realpathSync, rmSync } from 'node:fs';
 import type { Command } from 'commander';
 import { FaultError } from '../../proto/fault.ts';
-import { dataDirectory, makeWay } from '../client/daemon.ts';
+import { dataDirectory, stopIdleDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print } from '../format.ts';
 import { managerOf } from '../service/service-manager.ts';
-import { lastingWords } from '../service/service-unit.ts';
-import { type ForegroundOptions, machineWords, withMachineOptions } from './foreground.ts';
+import { stableCommand } from '../service/service-unit.ts';
+import { type ForegroundOptions, machineArgs, withMachineOptions } from './foreground.ts';
 
 export function addServiceCommands(program: Command): void {
   const service = program.command('service').description('run quantd up as a background service');
@@ -28,7 +28,7 @@ export function addServiceCommands(program: Command): void {
       const directory = dataDirectory(options.data);
       const manager = managerOf(process.platform);
       const isOurs = existsSync(manager.path);
-      if (!isOurs && (await makeWay(directory)) !== undefined) {
+      if (!isOurs && (await stopIdleDaemon(directory)) !== undefined) {
         const hint = 'stop it first: Ctrl-C in the terminal of quantd up';
         throw new FaultError(commandFaults.alreadyRuns, { file: directory, hint });
       }
@@ -59,9 +59,9 @@ export function addServiceCommands(program: Command): void {
 function upArgs(directory: string, options: ForegroundOptions): string[] {
   // A version manager may have put a link into a directory that the next restart empties.
   const launcher = realpathSync(process.argv[1] ?? '');
-  return lastingWords(process.execPath, launcher, [
+  return stableCommand(process.execPath, launcher, [
     ...['up', '--no-invite', '--data', directory],
-    ...machineWords(options),
+    ...machineArgs(options),
     ...(options.hubUrl ? [`--hub-url=${options.hubUrl}`] : []),
   ]);
 }

@@ -37,8 +37,8 @@ class Words {
   }
 
   /** @returns whether every argument was assigned */
-  take(words: readonly string[]): boolean {
-    const rest = [...words];
+  take(args: readonly string[]): boolean {
+    const rest = [...args];
     for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
       if (!/^-[a-z-]/i.test(word)) this.#arguments.push(word);
       else if (!this.#takeOption(word, rest)) return false;
@@ -99,17 +99,17 @@ class Words {
   }
 
   /** The whole command; upper-case placeholders stand for what the error reports as missing. */
-  text(said: string): string {
+  text(errorText: string): string {
     const { options, registeredArguments } = this.#command;
     const places = registeredArguments.flatMap((argument, index) => {
       const word = this.#arguments[index];
       if (word !== undefined) return [shellWord(word)];
-      const isNeeded = argument.required || said.includes(`argument '${argument.name()}'`);
+      const isNeeded = argument.required || errorText.includes(`argument '${argument.name()}'`);
       return isNeeded ? [argument.name().toUpperCase()] : [];
     });
     const needsType = this.#optionOf('--type') !== undefined && !this.#options.has('--recipe');
     const needed = options.filter(({ mandatory, long, flags }) => {
-      const isNeeded = mandatory || said.includes(`'${flags}' not`);
+      const isNeeded = mandatory || errorText.includes(`'${flags}' not`);
       return (isNeeded || (long === '--type' && needsType)) && !this.#options.has(long ?? '');
     });
     const given = [...this.#options].flatMap(([name, values]) => {
@@ -127,29 +127,31 @@ class Words {
 }
 
 /**
- * @param words the arguments after `quantd`
- * @param said the error, which may name the command or option that is meant
+ * @param args the arguments after `quantd`
+ * @param errorText the error, which may name the command or option that is meant
  * @returns undefined if nothing better than what was typed is known
  */
 export function suggestCommand(
   program: CommandUnknownOpts,
-  words: readonly string[],
-  said: string,
+  args: readonly string[],
+  errorText: string,
 ): string | undefined {
   // A value that is wrong stays wrong in another order.
-  if (/ invalid|cannot be| is needed/.test(said)) return undefined;
-  const [, guess = ''] = /Did you mean (\S+)\?/.exec(said) ?? [];
-  const typed = program.commands.find((command) => command.name() === words[0]);
+  if (/ invalid|cannot be| is needed/.test(errorText)) return undefined;
+  const [, guess = ''] = /Did you mean (\S+)\?/.exec(errorText) ?? [];
+  const typed = program.commands.find((command) => command.name() === args[0]);
   const meant = typed ?? program.commands.find((command) => command.name() === guess);
   // A model or a type in place of a command.
-  const isModel = meant === undefined && /[/.]|^I?Q\d/i.test(words[0] ?? '');
+  const isModel = meant === undefined && /[/.]|^I?Q\d/i.test(args[0] ?? '');
   const command = isModel ? program.commands.find((each) => each.name() === 'quantize') : meant;
   if (command === undefined || command.commands.length > 0) return undefined;
-  const text = said.includes('needs --calibration') ? ['--calibration', 'default'] : [];
-  const rest = [...(isModel ? words : words.slice(1)), ...text];
+  const text = errorText.includes('needs --calibration') ? ['--calibration', 'default'] : [];
+  const rest = [...(isModel ? args : args.slice(1)), ...text];
   const found = new Words(command);
-  const wrong = guess.startsWith('--') ? rest.findIndex((word) => said.includes(`'${word}'`)) : -1;
+  const wrong = guess.startsWith('--')
+    ? rest.findIndex((word) => errorText.includes(`'${word}'`))
+    : -1;
   if (!found.take(rest.map((word, index) => (index === wrong ? guess : word)))) return undefined;
-  const right = found.text(said);
-  return right === ['quantd', ...words.map(shellWord)].join(' ') ? undefined : right;
+  const right = found.text(errorText);
+  return right === ['quantd', ...args.map(shellWord)].join(' ') ? undefined : right;
 }

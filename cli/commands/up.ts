@@ -3,7 +3,7 @@
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { ClusterView, InviteMade } from '../../proto/reports/cluster.ts';
-import { dataDirectory, isFound, makeWay } from '../client/daemon.ts';
+import { dataDirectory, isFound, stopIdleDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print, printJson } from '../format.ts';
 import { addressText, firewallLines, renderInvite, renderPeers } from '../views/cluster-view.ts';
@@ -21,7 +21,7 @@ const INVITE = { uses: 8, ttlSeconds: 86_400, role: 'worker' } as const;
 /** Resolves with the exit code when the daemon has ended. */
 export async function runUp(options: ForegroundOptions): Promise<number> {
   const directory = dataDirectory(options.data);
-  if ((await makeWay(directory)) !== undefined) {
+  if ((await stopIdleDaemon(directory)) !== undefined) {
     throw new FaultError(commandFaults.alreadyRuns, { file: directory });
   }
   const foreground = await startForeground(options, 'up');
@@ -50,7 +50,7 @@ interface Opened {
 async function open(foreground: Foreground, options: ForegroundOptions): Promise<Opened> {
   const view = await foreground.cluster.view();
   const invite = await firstInvite(foreground, view, options);
-  const made = options.word === true ? await foreground.cluster.makeWords() : undefined;
+  const made = options.word === true ? await foreground.cluster.createPairingCode() : undefined;
   return { view, invite, words: made?.words };
 }
 

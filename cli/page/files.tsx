@@ -33,7 +33,7 @@ function File({ output }: { output: OutputLine }) {
   );
 }
 
-const cellWords: Readonly<Record<string, string>> = { o: 'waiting', w: 'begun', '#': 'done' };
+const cellLabels: Readonly<Record<string, string>> = { o: 'waiting', w: 'begun', '#': 'done' };
 
 export function Tensors({ rows }: { rows: readonly MapRow[] }) {
   const all = rows.flatMap(({ cells }) => [...cells.replaceAll('.', '')]);
@@ -55,7 +55,7 @@ export function Tensors({ rows }: { rows: readonly MapRow[] }) {
       <p class="key quiet">
         {['#', 'w', 'o'].map((cell) => (
           <span key={cell}>
-            <i class={cellWords[cell]} /> {count(cell)} {cellWords[cell]}
+            <i class={cellLabels[cell]} /> {count(cell)} {cellLabels[cell]}
           </span>
         ))}
       </p>
@@ -65,13 +65,13 @@ export function Tensors({ rows }: { rows: readonly MapRow[] }) {
 
 function Row({ row: { name, cells } }: { row: MapRow }) {
   const titleOf = (cell: string, layer: number): string | undefined =>
-    cellWords[cell] && `${name}${cells.length > 1 ? `, layer ${layer}` : ''}: ${cellWords[cell]}`;
+    cellLabels[cell] && `${name}${cells.length > 1 ? `, layer ${layer}` : ''}: ${cellLabels[cell]}`;
   return (
     <>
       <span>{name}</span>
       <div>
         {[...cells].map((cell, layer) => (
-          <i key={layer} class={cellWords[cell]} title={titleOf(cell, layer)} />
+          <i key={layer} class={cellLabels[cell]} title={titleOf(cell, layer)} />
         ))}
       </div>
     </>

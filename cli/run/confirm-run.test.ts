@@ -7,7 +7,7 @@ import { PassThrough } from 'node:stream';
 import { expect, test } from 'vitest';
 import type { RunEvent } from '../../proto/events/events.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
-import { mayBegin, whyAsked } from './confirm-run.ts';
+import { confirmRun, whyAsked } from './confirm-run.ts';
 
 const quantize = { kind: 'quantize', source: '/x', types: ['Q8_0'], dryRun: false } as never;
 
@@ -54,7 +54,7 @@ async function ask({
   if (answer === undefined) input.end();
   else input.write(answer);
   const terminal = { in: input, out, err, json: json ?? false } as never;
-  const mayGoOn = await mayBegin(client, request, terminal);
+  const mayGoOn = await confirmRun(client, request, terminal);
   return { mayGoOn, asked, shown: String(out.read() ?? ''), said: String(err.read() ?? '') };
 }
 

@@ -64,7 +64,7 @@ export interface Terminal extends Screen {
  * asked.
  * @returns whether to continue
  */
-export async function mayBegin(
+export async function confirmRun(
   client: Pick<Client, 'run'>,
   request: RunRequest,
   terminal: Terminal,

@@ -278,7 +278,7 @@ class TextView implements View {
         writeLines(this.#screen.err, renderFault(event));
         break;
       default:
-        this.#lines(toldLines(event, this.#screen.out.columns || WIDTH_DEFAULT));
+        this.#lines(statelessLines(event, this.#screen.out.columns || WIDTH_DEFAULT));
     }
   }
 
@@ -333,7 +333,7 @@ class TextView implements View {
 }
 
 /** The lines of an event that can be rendered without earlier events; empty for the others. */
-function toldLines(event: RunEvent, width: number): readonly string[] {
+function statelessLines(event: RunEvent, width: number): readonly string[] {
   switch (event.type) {
     case 'accepted':
       return event.since === undefined ? [] : [`run      resuming run ${event.run}`];

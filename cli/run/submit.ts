@@ -9,7 +9,7 @@ import { clusterClient } from '../client/cluster-client.ts';
 import { type Connection, connect, connectOwn } from '../client/daemon.ts';
 import { writeLines } from '../format.ts';
 import type { OptionsOf, withQueueOptions } from '../options/shared-options.ts';
-import { mayBegin, type Terminal } from './confirm-run.ts';
+import { confirmRun, type Terminal } from './confirm-run.ts';
 import { explainFault } from './run-doctor.ts';
 import { detachRun, showRun } from './show-run.ts';
 
@@ -40,7 +40,7 @@ export async function submit(
     explain: (fault: FaultMessage) => explainFault(fault, status.dataDirectory, request),
   };
   try {
-    if (options.yes === true || (await mayBegin(client, request, terminal))) {
+    if (options.yes === true || (await confirmRun(client, request, terminal))) {
       const notify =
         options.notify === undefined
           ? undefined
@@ -78,9 +78,9 @@ async function whichDaemon({ client, status, isNew }: Connection): Promise<strin
 function otherCoordinators(own: string): string[] {
   try {
     return readdirSync('/proc').flatMap((pid) => {
-      const words = /^\d+$/.test(pid) ? wordsOf(pid) : [];
-      const after = (word: string): string | undefined => words[words.indexOf(word) + 1];
-      const isUp = words.includes('--peering') && after('--peering') === 'up';
+      const args = /^\d+$/.test(pid) ? argsOf(pid) : [];
+      const after = (word: string): string | undefined => args[args.indexOf(word) + 1];
+      const isUp = args.includes('--peering') && after('--peering') === 'up';
       const data = isUp ? after('--data') : undefined;
       return data === undefined || data === own ? [] : [data];
     });
@@ -90,7 +90,7 @@ function otherCoordinators(own: string): string[] {
 }
 
 /** The arguments of a process; none if it has ended or belongs to another user. */
-function wordsOf(pid: string): string[] {
+function argsOf(pid: string): string[] {
   try {
     // Only the owner of a process can read its folder.
     readdirSync(`/proc/${pid}/fd`);

@@ -5,7 +5,7 @@ import { cpSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } fro
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
-import { lastingWords, launchdAgent, systemdUnit, UNIT_NAME } from './service-unit.ts';
+import { launchdAgent, stableCommand, systemdUnit, UNIT_NAME } from './service-unit.ts';
 
 const words = [process.execPath, 'up', '--data', '/a folder/100% "mine" $HOME', '--name=a\\b'];
 
@@ -17,7 +17,7 @@ test.skipIf(!hasSystemd)('systemd accepts the unit', () => {
   try {
     const path = join(folder, UNIT_NAME);
     const managed = '/a folder/v22.3.0/bin/node';
-    writeFileSync(path, systemdUnit(lastingWords(process.execPath, managed, words, '22.3.0')));
+    writeFileSync(path, systemdUnit(stableCommand(process.execPath, managed, words, '22.3.0')));
     const { status, stderr } = spawnSync('systemd-analyze', ['--user', 'verify', path], {
       env: { ...process.env, XDG_RUNTIME_DIR: folder },
       encoding: 'utf8',
@@ -47,7 +47,12 @@ test('a service survives the folder of its Node', () => {
     return path;
   }) as [string, string];
   try {
-    const [command = '', ...args] = lastingWords(node, launcher, ['up', '--data', 'a b'], '22.3.0');
+    const [command = '', ...args] = stableCommand(
+      node,
+      launcher,
+      ['up', '--data', 'a b'],
+      '22.3.0',
+    );
     const said = (): string => spawnSync(command, args, { encoding: 'utf8' }).stdout;
     cpSync(inside('22.3.0', ''), inside('20.1.0', ''), { recursive: true });
     cpSync(inside('22.3.0', ''), inside('24.1.0', ''), { recursive: true });
@@ -57,7 +62,7 @@ test('a service survives the folder of its Node', () => {
   } finally {
     rmSync(home, { recursive: true });
   }
-  expect(lastingWords('/usr/bin/node', '/opt/quantd', ['up'])).toEqual([
+  expect(stableCommand('/usr/bin/node', '/opt/quantd', ['up'])).toEqual([
     ...['/usr/bin/node', '/opt/quantd', 'up'],
   ]);
 });

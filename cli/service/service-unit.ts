@@ -1,7 +1,7 @@
 /**
  * Generates the systemd unit or launchd agent that runs `quantd up`.
  *
- *   node, launcher, arguments ──▶ lastingWords ──▶ systemdUnit, launchdAgent ──▶ the text of a file
+ *   node, launcher, arguments ──▶ stableCommand ──▶ systemdUnit, launchdAgent ──▶ the text of a file
  */
 
 import { shellWord } from '../../proto/encoding/escape.ts';
@@ -19,7 +19,7 @@ const RESTART_SECONDS = 10;
  * nvm, fnm, Homebrew and others have a folder for each version, and remove it with the version. A shell
  * then takes the last of the folders beside it.
  */
-export function lastingWords(
+export function stableCommand(
   node: string,
   launcher: string,
   words: readonly string[],

@@ -8,10 +8,10 @@ import type { EventOf } from '../../proto/events/events.ts';
 import { bytesText, countedText } from '../format.ts';
 import { renderFault } from './fault-view.ts';
 
-/** @param told hints that were printed already; the finding's own is added */
-export function renderFinding(finding: EventOf<'finding'>, told: Set<string>): string[] {
-  const hint = told.has(finding.hint) ? '' : finding.hint;
-  told.add(hint);
+/** @param printedHints hints that were printed already; the finding's own is added */
+export function renderFinding(finding: EventOf<'finding'>, printedHints: Set<string>): string[] {
+  const hint = printedHints.has(finding.hint) ? '' : finding.hint;
+  printedHints.add(hint);
   const [first = '', ...rest] = renderFault({ ...finding, hint });
   return [finding.severity === 'warning' ? first.replace(/^error/, 'warning') : first, ...rest];
 }

@@ -17,7 +17,7 @@ export interface Absence {
 }
 
 // A machine that is refused tries again every half minute.
-const TWIN_MS_MAX = 90_000;
+const DUPLICATE_MS_MAX = 90_000;
 
 export class Absences {
   readonly #known = new Map<PeerId, Absence>();
@@ -39,8 +39,8 @@ export class Absences {
   /** For a connected member: something else that its owner should know. */
   of(peer: PeerId): Absence {
     const twin = this.#twins.get(peer);
-    const isThere = twin !== undefined && this.#wallClock() - twin.seenMs < TWIN_MS_MAX;
-    return this.#known.get(peer) ?? (isThere ? { why: twinText(twin.host) } : {});
+    const isThere = twin !== undefined && this.#wallClock() - twin.seenMs < DUPLICATE_MS_MAX;
+    return this.#known.get(peer) ?? (isThere ? { why: duplicateText(twin.host) } : {});
   }
 
   /** Another machine has the identity of a connected member. True if that is news. */
@@ -67,7 +67,7 @@ export class Absences {
   }
 }
 
-export function twinText(host: string): string {
+export function duplicateText(host: string): string {
   return (
     `the machine at ${host} has the same identity and is not let in: a copy of a disk or data directory ` +
     'needs one of its own, there: quantd join TOKEN --new-identity'

@@ -21,7 +21,7 @@ export const LEAVE_PROTOCOL = '/quantd/leave/1';
 
 // Time for the last messages to members before their connections close. A member that misses them gets
 // them on its next connection.
-const LAST_WORDS_MS = 250;
+const FLUSH_MS = 250;
 // If both machines dial each other at once, one connection is closed along with the request on it.
 const GOODBYES_MAX = 2;
 const GOODBYE_PAUSE_MS = 1000;
@@ -45,7 +45,7 @@ interface ClusterNodeOptions {
   readonly openPort: OpenPort;
   readonly onRefused: NonNullable<NodeOptions['onRefused']>;
   readonly onUnreachable: NonNullable<NodeOptions['onUnreachable']>;
-  readonly onTwin: NonNullable<NodeOptions['onTwin']>;
+  readonly onDuplicate: NonNullable<NodeOptions['onDuplicate']>;
   readonly onTrouble: (error: unknown) => void;
 }
 
@@ -65,7 +65,7 @@ export class ClusterNode {
     this.#options = options;
     this.#stopFollowing = options.membership.onChange(() => {
       // `begin` reports its failures itself; others go to the log.
-      if (!this.#isPaused) this.#settle(LAST_WORDS_MS).catch(options.onTrouble);
+      if (!this.#isPaused) this.#settle(FLUSH_MS).catch(options.onTrouble);
     });
   }
 
@@ -140,7 +140,7 @@ export class ClusterNode {
         admitsStrangers: () => admission.isOpen,
         onRefused: this.#options.onRefused,
         onUnreachable: this.#options.onUnreachable,
-        onTwin: this.#options.onTwin,
+        onDuplicate: this.#options.onDuplicate,
       });
     // On a guest nothing listens.
     const node = await (membership.isGuest ? start([]) : this.#options.openPort(start));

@@ -18,8 +18,8 @@ import type {
   InviteView,
   Joined,
   Left,
+  PairingCodeCreated,
   Revoked,
-  WordsMade,
 } from '../../proto/reports/cluster.ts';
 import type { AskedView } from '../../proto/reports/guests.ts';
 import type { LocalCluster } from '../../proto/reports/local-cluster.ts';
@@ -36,7 +36,7 @@ import { Admission, type Departed } from '../roles/membership/admission.ts';
 import { checkInvite } from '../roles/membership/joining.ts';
 import { MemberExchange } from '../roles/membership/member-exchange.ts';
 import type { Membership } from '../roles/membership/membership.ts';
-import { Absences, twinText } from './absences.ts';
+import { Absences, duplicateText } from './absences.ts';
 import { AddressBook } from './address-book.ts';
 import { askedAddresses } from './asked-addresses.ts';
 import { ClusterNode, type NodeBasis, type StartNode, serviceTag } from './cluster-node.ts';
@@ -119,9 +119,9 @@ export class Cluster implements LocalCluster {
         const isNews = this.#absences.refused(peer, why, version);
         if (isNews) complain(`${this.#nameOf(peer)} is offline: ${why}`);
       },
-      onTwin: (peer, host) => {
+      onDuplicate: (peer, host) => {
         const isNews = this.#absences.twin(peer, host);
-        if (isNews) complain(`${this.#nameOf(peer)}: ${twinText(host)}`);
+        if (isNews) complain(`${this.#nameOf(peer)}: ${duplicateText(host)}`);
       },
       onUnreachable: (peer, why) => {
         this.#absences.unreachable(peer, why);
@@ -331,8 +331,8 @@ export class Cluster implements LocalCluster {
     await this.#meeting.wait(words);
   }
 
-  async makeWords(): Promise<WordsMade> {
-    return { words: await this.#meeting.offerWords() };
+  async createPairingCode(): Promise<PairingCodeCreated> {
+    return { words: await this.#meeting.offerPairingCode() };
   }
 
   approve(which: string): Approved {

@@ -1,7 +1,7 @@
 /**
  * Pairs two machines without an invite, on the LAN or by a pairing code.
  *
- *   coordinator: browse, offerWords ──▶ machines that wait ──▶ approve ──▶ a token for each
+ *   coordinator: browse, offerPairingCode ──▶ machines that wait ──▶ approve ──▶ a token for each
  *   the other:   wait ──▶ coordinators that offer ──▶ approve ──▶ member
  *
  * Read next: roles/membership/nearby.ts and lobby.ts, the messages between the two.
@@ -12,7 +12,7 @@ import type { Hello, PeerId } from '../../proto/peer/peer-messages.ts';
 import type { Approved } from '../../proto/reports/cluster.ts';
 import type { PeerNode } from '../adapters/network/peer-node.ts';
 import type { Internet } from '../adapters/wan/internet.ts';
-import { drawWords, keyOfWords } from '../adapters/wan/pairing-code.ts';
+import { generatePairingCode, keyOfPairingCode } from '../adapters/wan/pairing-code.ts';
 import { isPlace, plainAddress } from '../core/membership/address.ts';
 import { clusterFaults } from '../core/membership/faults.ts';
 import { decodeToken, type InviteToken } from '../core/membership/token.ts';
@@ -97,7 +97,7 @@ export class Meeting {
       join: (token, coordinator) => joining.ask(token, coordinator),
       answered: (answer) => joining.answered(answer),
     });
-    const key = words === undefined ? undefined : await keyOfWords(words);
+    const key = words === undefined ? undefined : await keyOfPairingCode(words);
     if (key !== undefined) await internet.open([]);
     // It may wait with words that were mistyped.
     await this.close();
@@ -128,11 +128,11 @@ export class Meeting {
   }
 
   /** Resolves with words, by which machines elsewhere can find this one. */
-  async offerWords(): Promise<string> {
+  async offerPairingCode(): Promise<string> {
     if (!this.#options.membership.isOwner) throw new FaultError(clusterFaults.notCoordinator);
     const { internet } = this.#options;
-    const words = drawWords();
-    const key = await keyOfWords(words);
+    const words = generatePairingCode();
+    const key = await keyOfPairingCode(words);
     await internet.open([]);
     const browser = await this.#openBrowser(this.#options.startMember, key);
     const endMeeting = internet.meet(key, {

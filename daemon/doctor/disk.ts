@@ -7,7 +7,7 @@ import { shellWord } from '../../proto/encoding/escape.ts';
 import { hasEnded } from '../../proto/formats/run-record.ts';
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
 import { type CleanReport, cleanRequest } from '../../proto/reports/held-data.ts';
-import { systemWords } from '../../proto/system-faults.ts';
+import { systemMessage } from '../../proto/system-faults.ts';
 import { checkDataDirectory, isOpenToOthers } from '../adapters/disk/data-directory.ts';
 import { openDurableFolders } from '../adapters/disk/durable-files.ts';
 import { namesIn } from '../adapters/disk/file-access.ts';
@@ -52,7 +52,7 @@ async function* checkPlace(path: string, option: '--data' | '--out'): AsyncItera
   try {
     await access(join(nearest, '/'), constants.W_OK | constants.X_OK);
   } catch (error) {
-    yield found('not-writable', `quantd cannot write in ${nearest}: ${systemWords(error)}`, {
+    yield found('not-writable', `quantd cannot write in ${nearest}: ${systemMessage(error)}`, {
       hint: `${other}, or ask the owner of this one to let you write`,
     });
     return;

@@ -93,13 +93,13 @@ export function parseRecord(text: string): RunRecord | undefined {
 }
 
 /** Runs that keep a machine busy for hours: they are queued, so that each has the whole machine. */
-const IN_TURN: ReadonlySet<RunRequest['kind']> = new Set([
+const QUEUED_KINDS: ReadonlySet<RunRequest['kind']> = new Set([
   ...(['quantize', 'release', 'convert', 'imatrix', 'score', 'reproduce'] as const),
 ]);
 
 /** Whether a run waits for others of this kind. */
 export function takesTurns({ request, isBeside }: RunRecord): boolean {
-  return IN_TURN.has(request.kind) && !isTrial(request) && !isBeside;
+  return QUEUED_KINDS.has(request.kind) && !isTrial(request) && !isBeside;
 }
 
 /** Whether `other` comes before the run. */

@@ -10,7 +10,7 @@
  *   POST /v1/cluster/join      JoinRequest ──▶ Joined
  *   POST /v1/cluster/resume    ──▶ Joined, if this machine is a member already
  *   POST /v1/cluster/nearby    NearbyRequest ──▶ ClusterView: waits for the offer of a coordinator
- *   POST /v1/cluster/words     ──▶ WordsMade, by which others find this coordinator
+ *   POST /v1/cluster/words     ──▶ PairingCodeCreated, by which others find this coordinator
  *   POST /v1/cluster/approve   WhichRequest ──▶ Approved
  *   POST /v1/cluster/agree     AgreeRequest, on a guest
  *   POST /v1/cluster/leave     LeaveRequest ──▶ Left
@@ -150,7 +150,7 @@ export interface Joined {
   readonly seconds: number;
 }
 
-export interface WordsMade {
+export interface PairingCodeCreated {
   readonly words: string;
 }
 

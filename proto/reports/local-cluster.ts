@@ -13,8 +13,8 @@ import type {
   InviteView,
   Joined,
   Left,
+  PairingCodeCreated,
   Revoked,
-  WordsMade,
 } from './cluster.ts';
 import type { AskedView } from './guests.ts';
 
@@ -36,7 +36,7 @@ export interface LocalCluster {
   /** `words`: those that the coordinator's machine has shown; without them it is in this network. */
   waitNearby(words?: string): Promise<void>;
   /** Creates a pairing code, by which machines on other networks find this one. */
-  makeWords(): Promise<WordsMade>;
+  createPairingCode(): Promise<PairingCodeCreated>;
   approve(which: string): Approved;
   /** Lets a guest help with a model. */
   agree(asked: AskedView): Promise<void>;

@@ -28,7 +28,7 @@ import {
   whichRequest,
 } from '../../../proto/requests/cluster-requests.ts';
 import { inspectRequest, runSubmission } from '../../../proto/requests/requests.ts';
-import { systemWords } from '../../../proto/system-faults.ts';
+import { systemMessage } from '../../../proto/system-faults.ts';
 import type { LocalService, Log } from '../../ports/index.ts';
 import type { LocalRuns, Submitted } from '../../ports/queue.ts';
 import { apiFaults, messageOf, parseBody } from './api-faults.ts';
@@ -119,7 +119,7 @@ async function listen(app: Hono, path: string): Promise<Server> {
   const server = createAdaptorServer({ fetch: app.fetch }) as Server;
   await new Promise<void>((resolve, reject) => {
     server.once('error', (cause) => {
-      const why = systemWords(cause);
+      const why = systemMessage(cause);
       reject(new FaultError(apiFaults.noSocket, { file: dirname(path), why }, { cause }));
     });
     server.listen(path, resolve);
@@ -201,7 +201,7 @@ function clusterRoutes(
   app.get('/checkup', (c) => answer(c, (held) => held.checkup()));
   app.get('/invites', (c) => answer(c, (held) => held.invites()));
   app.post('/revoke-away', (c) => answer(c, (held) => held.revokeAway()));
-  app.post('/words', (c) => answer(c, (held) => held.makeWords()));
+  app.post('/words', (c) => answer(c, (held) => held.createPairingCode()));
   post('/invites', inviteRequest, (held, asked) => held.invite(asked));
   post('/revoke', whichRequest, (held, { which }) => held.revoke(which));
   post('/join', joinRequest, (held, { token, at }) => held.join(token, at));

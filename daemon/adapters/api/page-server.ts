@@ -19,7 +19,7 @@ import { streamSSE } from 'hono/streaming';
 import * as z from 'zod';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PageAddress } from '../../../proto/reports/overview.ts';
-import { systemWords } from '../../../proto/system-faults.ts';
+import { systemMessage } from '../../../proto/system-faults.ts';
 import { apiFaults } from './api-faults.ts';
 
 /** By name; scripts/page.mjs makes them. */
@@ -103,7 +103,7 @@ export class PageServer {
     const server = createAdaptorServer({ fetch: this.#routes(portOf).fetch }) as Server;
     return new Promise((resolve, reject) => {
       server.once('error', (cause) => {
-        const why = `${HOST}:${wanted}: ${systemWords(cause)}`;
+        const why = `${HOST}:${wanted}: ${systemMessage(cause)}`;
         reject(new FaultError(apiFaults.noPagePort, { why }, { cause }));
       });
       server.listen(wanted, HOST, () => {

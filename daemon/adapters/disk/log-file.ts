@@ -81,7 +81,7 @@ export class LogFile implements Log {
     } catch (error) {
       this.#linesLost++;
       this.close();
-      this.loss = wordsOf(error);
+      this.loss = errorText(error);
       if (!this.#hasComplained) this.#options.onLoss(this.loss);
       this.#hasComplained = true;
     }
@@ -153,7 +153,7 @@ export class LogFile implements Log {
 }
 
 /** The text of an error for the log; for a bug also the stack. */
-export function wordsOf(error: unknown): string {
+export function errorText(error: unknown): string {
   if (error instanceof FaultError) return error.message;
   return error instanceof Error ? (error.stack ?? error.message) : String(error);
 }

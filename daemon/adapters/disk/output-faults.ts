@@ -2,7 +2,7 @@
 
 import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
-import { systemFault, systemFaults, systemWords } from '../../../proto/system-faults.ts';
+import { systemFault, systemFaults, systemMessage } from '../../../proto/system-faults.ts';
 
 export const diskFaults = inArea('disk', {
   cannotWrite: {
@@ -33,6 +33,6 @@ export function diskFault(error: unknown, file: string): FaultError {
   const known = systemFault(error, { file });
   return (
     known ??
-    new FaultError(diskFaults.cannotWrite, { file, why: systemWords(error) }, { cause: error })
+    new FaultError(diskFaults.cannotWrite, { file, why: systemMessage(error) }, { cause: error })
   );
 }

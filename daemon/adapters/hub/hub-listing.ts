@@ -32,9 +32,9 @@ const USUAL_FILES = [
   ...['README.md', 'LICENSE', 'LICENSE.txt', 'LICENSE.md', 'COPYING'],
 ];
 const PART = /^(.*-)(\d{5})(-of-(\d{5})\.gguf)$/;
-const QUESTIONS_AT_ONCE = 6;
+const REQUESTS_AT_ONCE = 6;
 // The largest checkpoints have 200 files.
-const QUESTIONS_MAX = 1_000;
+const REQUESTS_MAX = 1_000;
 
 /** @throws FaultError QD-25xx */
 export async function listByApi(
@@ -67,11 +67,11 @@ export async function listByNames(
 ): Promise<HubFiles> {
   const files = new Map<string, HubFile>();
   const ask = async (names: readonly string[]): Promise<void> => {
-    if (names.length > QUESTIONS_MAX) {
-      throw badListing(transport.repository, `more than ${QUESTIONS_MAX} files`);
+    if (names.length > REQUESTS_MAX) {
+      throw badListing(transport.repository, `more than ${REQUESTS_MAX} files`);
     }
-    for (let at = 0; at < names.length; at += QUESTIONS_AT_ONCE) {
-      const asked = names.slice(at, at + QUESTIONS_AT_ONCE);
+    for (let at = 0; at < names.length; at += REQUESTS_AT_ONCE) {
+      const asked = names.slice(at, at + REQUESTS_AT_ONCE);
       const found = await Promise.all(
         asked.map((name) => askFile(transport, commit, name, signal)),
       );

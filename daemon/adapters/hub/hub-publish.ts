@@ -25,7 +25,7 @@ import { openPublished } from './open-repository.ts';
 type SendOptions = Parameters<PublishTarget['send']>[1];
 
 // The library only checks that there is a token; the transport adds the real one, or none.
-const TOKEN_PLACE = 'hf_';
+const TOKEN_PLACEHOLDER = 'hf_';
 
 /** @throws FaultError QD-2501, QD-2517, QD-2518 */
 export function openPublishTarget(repository: string, access: HubAccess): PublishTarget {
@@ -70,7 +70,7 @@ class HubTarget implements PublishTarget {
       createRepo({
         repo: this.#repo,
         ...(isPrivate ? { visibility: 'private' } : {}),
-        accessToken: TOKEN_PLACE,
+        accessToken: TOKEN_PLACEHOLDER,
         hubUrl: this.hubUrl,
         fetch: this.#transport.fetch,
       }),

@@ -24,10 +24,10 @@ export interface HubRange {
 type Sink = (bytes: Uint8Array) => Promise<void> | void;
 
 // Addresses of the hub's storage are valid for an hour.
-const PLACE_MS_MAX = 1_200_000;
+const LOCATION_MS_MAX = 1_200_000;
 
 /** The address of a file's bytes. */
-interface Place {
+interface Location {
   readonly url: string;
   untilMs: number;
 }
@@ -38,7 +38,7 @@ export class HubRepository {
   /** Notices for the user about how the files were found. */
   readonly notices: readonly string[];
   readonly #transport: HubTransport;
-  readonly #places = new Map<string, Promise<Place>>();
+  readonly #places = new Map<string, Promise<Location>>();
 
   constructor(
     transport: HubTransport,
@@ -120,7 +120,7 @@ export class HubRepository {
     range: HubRange,
     signal: AbortSignal,
   ): Promise<AsyncIterable<Uint8Array>> {
-    const place = await orAborted(this.#placeOf(file, signal), signal);
+    const place = await orAborted(this.#locationOf(file, signal), signal);
     const last = range.offset + range.bytes - 1;
     const headers = { range: `bytes=${range.offset}-${last}`, 'accept-encoding': 'identity' };
     try {
@@ -141,9 +141,9 @@ export class HubRepository {
   }
 
   /** All readers of a file share one lookup; after a failure the next reader asks again. */
-  #placeOf(file: HubFile, signal: AbortSignal): Promise<Place> {
-    const locate = (): Promise<Place> => this.#locate(file, signal);
-    const isGood = ({ untilMs }: Place): boolean => performance.now() < untilMs;
+  #locationOf(file: HubFile, signal: AbortSignal): Promise<Location> {
+    const locate = (): Promise<Location> => this.#locate(file, signal);
+    const isGood = ({ untilMs }: Location): boolean => performance.now() < untilMs;
     const before = this.#places.get(file.file);
     const place = before?.then((known) => (isGood(known) ? known : locate()), locate) ?? locate();
     this.#places.set(file.file, place);
@@ -151,10 +151,10 @@ export class HubRepository {
   }
 
   /** Asks without a range, because the hub signs the address for one kind of request. */
-  async #locate(file: HubFile, signal: AbortSignal): Promise<Place> {
+  async #locate(file: HubFile, signal: AbortSignal): Promise<Location> {
     const reply = await this.#transport.locate(this.commit, file.file, signal);
     this.#checkVersion(file, reply);
-    return { url: reply.url, untilMs: performance.now() + PLACE_MS_MAX };
+    return { url: reply.url, untilMs: performance.now() + LOCATION_MS_MAX };
   }
 
   /** Only the hub's own headers count; its storages have different etags for the same bytes. */

@@ -91,7 +91,7 @@ describe('members of one network', () => {
     const copied = async (one: Identity, member: Identity): Promise<void> => {
       const twins: string[] = [];
       const why: string[] = [];
-      const first = await node(one, [a, b], { onTwin: (peer) => twins.push(peer) });
+      const first = await node(one, [a, b], { onDuplicate: (peer) => twins.push(peer) });
       const second = await node(member, [a, b]);
       const seen = ears(first);
       second.keep(one.peer, first.addresses());

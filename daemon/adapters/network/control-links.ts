@@ -74,7 +74,7 @@ export class ControlLinks {
     options.libp2p.addEventListener('connection:open', ({ detail }) => {
       this.#tryOpen(detail);
       // Never rejects: a duplicate that does not get the answer gets it the next time.
-      void this.#meetTwin(detail);
+      void this.#handleDuplicate(detail);
     });
     this.#timer = setInterval(() => this.#beat(), BEAT_MS);
     this.#timer.unref();
@@ -142,8 +142,8 @@ export class ControlLinks {
       return;
     }
     // Never rejects. Messages wait in the stream meanwhile.
-    void this.#isTwin(present, connection).then((isTwin) => {
-      if (isTwin) this.#turnAway(stream, connection, present);
+    void this.#isDuplicate(present, connection).then((isDuplicate) => {
+      if (isDuplicate) this.#rejectDuplicate(stream, connection, present);
       else this.#start(stream, connection);
     });
   }
@@ -181,18 +181,18 @@ export class ControlLinks {
   }
 
   /** The peer waits for a stream from this side, which opens none on a second connection. */
-  async #meetTwin(connection: Connection): Promise<void> {
+  async #handleDuplicate(connection: Connection): Promise<void> {
     const present = this.#links.get(connection.remotePeer.toString());
     if (present === undefined || present.connection === connection || this.#self > present.peer) {
       return;
     }
-    if (!(await this.#isTwin(present, connection))) return;
+    if (!(await this.#isDuplicate(present, connection))) return;
     const signal = AbortSignal.timeout(OPEN_MS_MAX);
     const stream = await connection.newStream(CONTROL_PROTOCOL, { signal }).catch(() => undefined);
-    if (stream !== undefined) this.#turnAway(stream, connection, present);
+    if (stream !== undefined) this.#rejectDuplicate(stream, connection, present);
   }
 
-  async #isTwin(present: ControlLink, connection: Connection): Promise<boolean> {
+  async #isDuplicate(present: ControlLink, connection: Connection): Promise<boolean> {
     const { peer } = present;
     if (!(await this.#options.twins.areTwo(present.connection, connection))) return false;
     const before = performance.now();
@@ -201,7 +201,7 @@ export class ControlLinks {
   }
 
   /** Sends the duplicate the reason, and leaves the connected machine alone. */
-  #turnAway(stream: Stream, connection: Connection, present: ControlLink): void {
+  #rejectDuplicate(stream: Stream, connection: Connection, present: ControlLink): void {
     const hello = { ...this.#options.hello, twinAt: hostOf(present.connection) };
     const nothing = (): void => undefined;
     new ControlLink(stream, connection, hello, {
@@ -332,7 +332,7 @@ function isOverInternet({ remoteAddr }: Connection): boolean {
 
 /** Why two nodes cannot work together; undefined if they can. */
 function whyNot(own: Hello, other: Hello): string | undefined {
-  if (other.twinAt !== undefined) return whyTwin(other.twinAt);
+  if (other.twinAt !== undefined) return whyDuplicate(other.twinAt);
   const version = whyOtherVersion(own, other);
   if (version !== undefined) return version;
   if (own.contract !== other.contract)
@@ -340,7 +340,7 @@ function whyNot(own: Hello, other: Hello): string | undefined {
   return own.selfTests === other.selfTests ? undefined : whyOtherKernels(own, other);
 }
 
-function whyTwin(host: string): string {
+function whyDuplicate(host: string): string {
   return (
     `this machine has the same identity as the one at ${host}, probably from a copied disk or data directory; ` +
     'create its own with a new invite: quantd join TOKEN --new-identity'

@@ -7,13 +7,13 @@ import { reasonOf } from '../../../proto/fault.ts';
 
 /**
  * silent: no packet comes back, as from a machine that is off or behind a firewall; closed: nothing listens;
- * noWay: no route from here; shut: a machine answers, but refuses this one; told: see WayError; unasked: only a
+ * noWay: no route from here; shut: a machine answers, but refuses this one; told: see RouteError; unasked: only a
  * DHT knows the route, and this machine is not set to use it.
  */
 type Obstacle = 'silent' | 'closed' | 'noWay' | 'shut' | 'told' | 'unasked';
 
 /** Thrown by a transport that has its own reason and hint for the user. */
-export class WayError extends Error {
+export class RouteError extends Error {
   readonly hint: string;
 
   constructor(message: string, hint: string, cause: unknown) {
@@ -35,7 +35,7 @@ export class CallError extends Error {
     const key = parts.find(({ name }) => name === 'hole')?.value;
     if (key !== undefined) this.address = `DHT address ${key.slice(0, 8)}…`;
     else this.address = host?.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
-    const isTold = cause instanceof WayError;
+    const isTold = cause instanceof RouteError;
     this.obstacle = isTold ? 'told' : isTimeout ? 'silent' : obstacleOf(cause, this.message);
     this.isUnderWay = this.obstacle === 'silent' && key !== undefined;
   }
@@ -67,7 +67,7 @@ export class DialError extends Error {
     super(said.join('; ') || errors.map(String).join('; '));
     this.obstacles = new Set(calls.map(({ obstacle }) => obstacle));
     this.isUnderWay = calls.some(({ isUnderWay }) => isUnderWay);
-    const told = calls.map(({ cause }) => cause).find((cause) => cause instanceof WayError);
+    const told = calls.map(({ cause }) => cause).find((cause) => cause instanceof RouteError);
     this.hint = told?.hint;
   }
 }

@@ -34,7 +34,7 @@ export interface NodeOptions {
   /** Called when a member is refused: it has another version or contract, or sent invalid messages. */
   readonly onRefused?: (peer: PeerId, why: string, version?: string) => void;
   /** Called when another machine, at `host`, has the identity of a connected member; it is refused. */
-  readonly onTwin?: (peer: PeerId, host: string) => void;
+  readonly onDuplicate?: (peer: PeerId, host: string) => void;
   /** Called when a member cannot be reached, at every attempt. */
   readonly onUnreachable?: (peer: PeerId, why: string) => void;
   /** Logs members that connect and disconnect, and messages. */

@@ -35,7 +35,7 @@ import { type LoopbackNode, makeLibp2p, startLibp2p } from './libp2p-node.ts';
 import { LinkMeters } from './link-meters.ts';
 import type { Access, AskTarget, NodeCounters, NodeOptions } from './node-options.ts';
 import { Redial } from './redial.ts';
-import { type Answerer, Questions } from './request-response.ts';
+import { type Answerer, RequestResponse } from './request-response.ts';
 import { Tally } from './tally.ts';
 
 export type {
@@ -52,7 +52,7 @@ export class PeerNode {
   readonly #node: LoopbackNode;
   readonly #links: ControlLinks;
   readonly #redial: Redial;
-  readonly #questions: Questions;
+  readonly #questions: RequestResponse;
   readonly #pool: BlockStreamPool;
   readonly #server: BlobServer;
   readonly #meters = new LinkMeters();
@@ -111,13 +111,13 @@ export class PeerNode {
       speedOf: (peer) => this.#meters.speedOf(peer),
       log: options.log,
       twins: new DuplicateIdentities(libp2p),
-      twin: (peer, host) => options.onTwin?.(peer, host),
+      twin: (peer, host) => options.onDuplicate?.(peer, host),
       refused: (peer, why, version) => {
         this.#redial.refused(peer);
         options.onRefused?.(peer, why, version);
       },
     });
-    this.#questions = new Questions(libp2p, node.race, gate);
+    this.#questions = new RequestResponse(libp2p, node.race, gate);
     this.#pool = new BlockStreamPool(this.#links, this.#received);
     const guests = new GuestBudget(options.ownerOf);
     this.#server = new BlobServer({ links: this.#links, sha256, sent: this.#sent, guests });

@@ -28,11 +28,11 @@ const UNREAD_BYTES_MAX: number = 2 * FRAME_BYTES_MAX;
 const REQUEST_MS_MAX = 10_000;
 
 /** Requests of one kind from one peer at a time. */
-const QUESTIONS_MAX = 8;
+const REQUESTS_MAX = 8;
 
 export type Answerer = (from: PeerId, request: Uint8Array) => Promise<Uint8Array>;
 
-export class Questions {
+export class RequestResponse {
   readonly #libp2p: Libp2p;
   readonly #race: RaceDial;
   readonly #gate: Gate;
@@ -80,7 +80,7 @@ export class Questions {
         stream.abort(error instanceof Error ? error : new Error(String(error)));
       }
     };
-    const limits = { maxInboundStreams: QUESTIONS_MAX, maxOutboundStreams: QUESTIONS_MAX };
+    const limits = { maxInboundStreams: REQUESTS_MAX, maxOutboundStreams: REQUESTS_MAX };
     // Registered when it returns; it rejects only for a protocol that has a handler.
     void this.#libp2p.handle(protocol, handler, limits);
   }

@@ -12,14 +12,14 @@ import {
   RUN_CHARACTERS_MAX,
   refuseLongRun,
 } from './bpe-merges.ts';
-import { type PreTokenizer, seams } from './pre-tokenizers.ts';
-import { TextSeams } from './split-points.ts';
+import { type PreTokenizer, splitPoints } from './pre-tokenizers.ts';
+import { SplitPoints } from './split-points.ts';
 import type { Words } from './words.ts';
 
 export class ByteLevelBpe implements Words {
   readonly #word: RegExp;
   /** Split points that are not inside a special token. */
-  readonly #seams: TextSeams;
+  readonly #splitPoints: SplitPoints;
   readonly #merge: Merge;
 
   /** @param specials the texts of tokens that were cut out before */
@@ -29,14 +29,14 @@ export class ByteLevelBpe implements Words {
     specials: readonly string[],
   ) {
     this.#word = word;
-    this.#seams = new TextSeams([], specials);
+    this.#splitPoints = new SplitPoints([], specials);
     this.#merge = openMerger({ tokens, merges: merges.map(mergeParts), of: 'bytes', wholeWords });
   }
 
-  seam(text: string, from: number): number {
-    seams.lastIndex = from;
-    for (let found = seams.exec(text); found !== null; found = seams.exec(text)) {
-      if (this.#seams.next(text, found.index) === found.index) return found.index;
+  nextSplitPoint(text: string, from: number): number {
+    splitPoints.lastIndex = from;
+    for (let found = splitPoints.exec(text); found !== null; found = splitPoints.exec(text)) {
+      if (this.#splitPoints.next(text, found.index) === found.index) return found.index;
     }
     return text.length;
   }

@@ -20,7 +20,7 @@ const RANGE_MAX = 100_000;
 // The limit of a calibration file.
 const RENDERED_CHARACTERS_MAX = 64 * 1024 * 1024;
 // The part of a template's error that is shown.
-const SAID_CHARACTERS_MAX = 200;
+const ERROR_CHARACTERS_MAX = 200;
 
 interface ChatTemplateOptions {
   /** The texts of `bos_token` and the like. */
@@ -104,6 +104,6 @@ function bounded<Result>(
     const said = String(message ?? cause);
     if (code === 'ERR_SCRIPT_EXECUTION_TIMEOUT')
       throw new FaultError(textFaults.templateTooSlow, { why: said }, { cause });
-    throw new FaultError(refusal, { why: said.slice(0, SAID_CHARACTERS_MAX) }, { cause });
+    throw new FaultError(refusal, { why: said.slice(0, ERROR_CHARACTERS_MAX) }, { cause });
   }
 }

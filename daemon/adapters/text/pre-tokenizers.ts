@@ -70,7 +70,7 @@ export const preTokenizers: Readonly<Record<Exclude<TextRule, 'gemma4' | 'llama'
  * Positions where every rule starts a new word: at a character that is not a letter, mark or digit and follows
  * a letter or digit (except the apostrophe of `it's`), and at a space after a visible character.
  */
-export const seams = new RegExp(
+export const splitPoints = new RegExp(
   `(?<=[${letters}${digits}])[^${letters}${marks}${digits}']|(?<=${visible()}) `,
   'gv',
 );

@@ -10,7 +10,7 @@
 
 import type { TextVocabulary } from '../../ports/index.ts';
 import { refuseLongRun } from './bpe-merges.ts';
-import { TextSeams } from './split-points.ts';
+import { SplitPoints } from './split-points.ts';
 import type { Words } from './words.ts';
 
 // A longer word is unlikely to come again. A full cache takes about ten megabytes.
@@ -20,24 +20,24 @@ const CACHED_WORDS_MAX = 100_000;
 export class SentencePiece implements Words {
   readonly #ids: ReadonlyMap<string, number>;
   readonly #scores: readonly number[];
-  readonly #seams: TextSeams;
+  readonly #splitPoints: SplitPoints;
   readonly #cache = new Map<string, readonly number[]>();
 
   /** @param specials the texts of tokens that were cut out before */
   constructor({ tokens, scores = [] }: TextVocabulary, specials: readonly string[]) {
     this.#ids = new Map(tokens.map((text, id) => [text, id]));
     this.#scores = scores;
-    this.#seams = new TextSeams([], [...tokens, ...specials]);
+    this.#splitPoints = new SplitPoints([], [...tokens, ...specials]);
   }
 
-  seam(text: string, from: number): number {
-    return this.#seams.next(text, from);
+  nextSplitPoint(text: string, from: number): number {
+    return this.#splitPoints.next(text, from);
   }
 
   encode(text: string, ids: number[]): void {
     const run = text.replaceAll(' ', '▁');
     for (let start = 0; start < run.length; ) {
-      const end = this.#seams.next(run, start + 1);
+      const end = this.#splitPoints.next(run, start + 1);
       for (const id of this.#word(run.slice(start, end))) ids.push(id);
       start = end;
     }

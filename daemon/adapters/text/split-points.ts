@@ -1,7 +1,7 @@
 /**
  * Finds the positions where a text can be split without changing a token.
  *
- *   merges + special tokens ──▶ TextSeams ──▶ next(text, from) ──▶ a position
+ *   merges + special tokens ──▶ SplitPoints ──▶ next(text, from) ──▶ a position
  *
  * A merge joins two neighbours, so the characters at its seam are neighbours in its result.
  * Two characters that are neighbours in no merge and no special token can never be in
@@ -18,7 +18,7 @@ const SPACE = 0x20;
 /** The form of a space in a vocabulary; both count as the same. */
 const WRITTEN_SPACE = 0x2581;
 
-export class TextSeams {
+export class SplitPoints {
   readonly #table = new Uint8Array(TABLE_SIZE * TABLE_SIZE);
   readonly #rest = new Set<number>();
 
@@ -36,11 +36,11 @@ export class TextSeams {
   /** The first split point at or after `from` (which is above 0); the end of the text if there is none. */
   next(text: string, from: number): number {
     let at = from;
-    while (at < text.length && !this.#isSeam(text, at)) at++;
+    while (at < text.length && !this.#isSplitPoint(text, at)) at++;
     return Math.min(at, text.length);
   }
 
-  #isSeam(text: string, at: number): boolean {
+  #isSplitPoint(text: string, at: number): boolean {
     const unit = text.charCodeAt(at);
     // Between the two UTF-16 units of one character.
     if (unit >= 0xdc00 && unit <= 0xdfff) return false;

@@ -14,7 +14,7 @@ import { type Merge, mergeParts, openMerger } from './bpe-merges.ts';
 import { ByteLevelBpe } from './byte-level-bpe.ts';
 import { preTokenizers } from './pre-tokenizers.ts';
 import { SentencePiece } from './sentencepiece.ts';
-import { TextSeams } from './split-points.ts';
+import { SplitPoints } from './split-points.ts';
 import type { Words } from './words.ts';
 
 // Characters that are tokenized before yielding to the event loop, in about 15 ms.
@@ -72,7 +72,7 @@ class SectionTokenizer implements TextTokenizer {
     let isBehindSpecial = true;
     for (let start = 0; start < text.length && count < idsMax; ) {
       signal?.throwIfAborted();
-      const end = this.#words.seam(text, start + SECTION_CHARACTERS);
+      const end = this.#words.nextSplitPoint(text, start + SECTION_CHARACTERS);
       const ids: number[] = [];
       for (const fragment of this.#specials.cutOut(text.slice(start, end))) {
         const isSpecial = typeof fragment === 'number';
@@ -171,7 +171,7 @@ function cutBy(text: string, special: Special): Fragment[] {
 
 class GemmaBpe implements Words {
   readonly #newlines: ReadonlyMap<string, number>;
-  readonly #seams: TextSeams;
+  readonly #splitPoints: SplitPoints;
   readonly #merge: Merge;
 
   /** @param specials the texts of tokens that were cut out before */
@@ -180,12 +180,12 @@ class GemmaBpe implements Words {
       [...tokens.entries()].flatMap(([id, text]) => (/^\n+$/.test(text) ? [[text, id]] : [])),
     );
     const pairs = merges.map(mergeParts);
-    this.#seams = new TextSeams(pairs, specials);
+    this.#splitPoints = new SplitPoints(pairs, specials);
     this.#merge = openMerger({ tokens, merges: pairs, of: 'characters', wholeWords: false });
   }
 
-  seam(text: string, from: number): number {
-    return this.#seams.next(text, from);
+  nextSplitPoint(text: string, from: number): number {
+    return this.#splitPoints.next(text, from);
   }
 
   encode(text: string, ids: number[]): void {
@@ -198,7 +198,7 @@ class GemmaBpe implements Words {
 
   #encodeRun(run: string, ids: number[]): void {
     for (let start = 0; start < run.length; ) {
-      const end = this.#seams.next(run, start + 1);
+      const end = this.#splitPoints.next(run, start + 1);
       for (const id of this.#merge(run.slice(start, end))) ids.push(id);
       start = end;
     }

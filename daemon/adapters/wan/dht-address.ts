@@ -25,7 +25,7 @@ registry.addProtocol({
 });
 
 /** @param node of the user's own DHT, as HOST:PORT; undefined for the public one */
-export function placeOf(key: Uint8Array, node: string | undefined): Multiaddr {
+export function dhtAddressOf(key: Uint8Array, node: string | undefined): Multiaddr {
   const [host, port] = node?.split(':') ?? [];
   const before = node === undefined ? '' : `/ip4/${host}/udp/${port}`;
   return multiaddr(`${before}/hole/${Buffer.from(key).toString('hex')}`);
@@ -45,7 +45,7 @@ export function nodeIn(address: string): string | undefined {
  * Seeds of the two key pairs of a machine. Neither is its identity: that signs releases, and whoever knows a
  * key can ask the DHT where its holder is.
  */
-export function placeSeed(identity: Uint8Array): Uint8Array {
+export function addressSeed(identity: Uint8Array): Uint8Array {
   return derived(identity, 'quantd-hole-1');
 }
 

@@ -21,10 +21,10 @@ import {
 } from '@libp2p/interface';
 import { AbstractMultiaddrConnection } from '@libp2p/utils';
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr';
-import { WayError } from '../network/dial-error.ts';
+import { RouteError } from '../network/dial-error.ts';
 import { keyIn } from './dht-address.ts';
 import type { HolePunches } from './hole-punches.ts';
-import type { DhtServer, DhtSocket, Directory, KeyPair } from './hyperdht.ts';
+import type { Dht, DhtServer, DhtSocket, KeyPair } from './hyperdht.ts';
 
 /** The caller speaks first, and may have kept the stream for its next dial. */
 const SILENCE_MS_MAX = 30_000;
@@ -36,7 +36,7 @@ const LOOK_MS = 5000;
 const CLOSE_MS_MAX = 1000;
 
 interface DhtOptions {
-  readonly directory: Directory;
+  readonly directory: Dht;
   readonly punches: HolePunches;
   /** The key under which the DHT lists this machine. */
   readonly own: KeyPair;
@@ -125,7 +125,7 @@ export class DhtTransport implements Transport {
  * hyperdht names the addresses in the local network to all callers or to none, and members behind the same
  * router need them. So they are taken out of the answers to this key.
  */
-function hideLocalAddresses(server: DhtServer, directory: Directory, caller: Uint8Array): void {
+function hideLocalAddresses(server: DhtServer, directory: Dht, caller: Uint8Array): void {
   const create = server.createHandshake.bind(server);
   server.createHandshake = (...keys) => {
     const handshake = create(...keys);
@@ -290,5 +290,5 @@ export function dhtError(cause: unknown, isHeard: boolean): unknown {
   const way = typeof code === 'string' ? ways[code] : undefined;
   if (way === undefined) return cause;
   const [why, hint] = isHeard ? way : unanswered;
-  return new WayError(why, hint, cause);
+  return new RouteError(why, hint, cause);
 }

@@ -15,13 +15,13 @@ export const wanFaults = inArea('cluster', {
     what: 'QUANTD_DHT forbids the public DHT on this machine',
     hint: 'use your own DHT node: --dht HOST:PORT',
   },
-  badDirectory: {
+  badDhtNode: {
     code: 'QD-8283',
     exit: exitCodes.usage,
     what: 'the address of the DHT node cannot be resolved',
     hint: 'write it as 203.0.113.7:49737; only IPv4 is supported',
   },
-  badWords: {
+  badPairingCode: {
     code: 'QD-8284',
     exit: exitCodes.usage,
     what: 'these are not the words that the other machine showed',

@@ -11,7 +11,7 @@ import type { DhtSocket } from './hyperdht.ts';
 /** With one such router it takes up to 35 s. */
 const PUNCH_MS_MAX = 60_000;
 /** For a path that is already open; hyperdht may never report that it has failed. */
-const KNOWN_WAY_MS_MAX = 3000;
+const KNOWN_PATH_MS_MAX = 3000;
 /** Behind such a router hyperdht opens one path at a time, and refuses other callers at once. */
 const BUSY_MS_MAX = 2000;
 const AGAIN_MS = 2000;
@@ -71,7 +71,7 @@ export class HolePunches {
     const previous = isKnown
       ? await opened(
           connect(key, true, () => undefined),
-          KNOWN_WAY_MS_MAX,
+          KNOWN_PATH_MS_MAX,
         ).catch(() => undefined)
       : undefined;
     const socket = previous ?? (await this.#openWhenFree(key, !isKnown));

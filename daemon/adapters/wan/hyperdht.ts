@@ -41,7 +41,7 @@ export interface DhtServer {
   close(): Promise<void>;
 }
 
-export interface Directory {
+export interface Dht {
   readonly stats: { readonly requests: { readonly responses: number } };
   /** This machine's public address, if it is not behind a NAT. */
   remoteAddress(): object | null;
@@ -73,7 +73,7 @@ export interface Hyperdht {
     readonly ephemeral: boolean;
     readonly host?: string;
     readonly randomPunchInterval: number;
-  }): Directory;
+  }): Dht;
   keyPair(seed: Uint8Array): KeyPair;
   /** Public nodes that the authors of the package run. */
   readonly BOOTSTRAP: readonly string[];
@@ -92,7 +92,7 @@ interface Swarm extends EventEmitter {
 }
 
 export type Hyperswarm = new (options: {
-  readonly dht: Directory;
+  readonly dht: Dht;
   readonly keyPair: KeyPair;
   /** Whether connections from and to a key are refused. */
   readonly firewall: (key: Buffer) => boolean;

@@ -18,7 +18,7 @@ import {
 } from '../../../cluster-tests/support/network/loopback-nodes.ts';
 import { GUEST_EPOCH } from '../../../proto/peer/peer-messages.ts';
 import { callerSeed } from './dht-address.ts';
-import { type DhtSocket, type Directory, loadHyperdht } from './hyperdht.ts';
+import { type Dht, type DhtSocket, loadHyperdht } from './hyperdht.ts';
 import { Internet, type InternetOptions } from './internet.ts';
 
 const BLOB_BYTES = 50e6;
@@ -149,7 +149,7 @@ test('guest and coordinator tell each other no local addresses, as members do', 
   const received = vi.spyOn(prototype, 'recv');
   // As behind a router: no machine knows a public address of its own.
   const { hyperdht } = await loadHyperdht();
-  vi.spyOn(hyperdht.prototype as Directory, 'remoteAddress').mockReturnValue(null);
+  vi.spyOn(hyperdht.prototype as Dht, 'remoteAddress').mockReturnValue(null);
   onTestFinished(() => void vi.restoreAllMocks());
   const start = async (self: typeof owner, networkKeys: (typeof homeKey)[], listens: string[]) => {
     const internet = makeInternet();

@@ -12,18 +12,18 @@ import { FaultError } from '../../../proto/fault.ts';
 import { GUEST_EPOCH } from '../../../proto/peer/peer-messages.ts';
 import { assert } from '../../util/assert.ts';
 import type { NodeOptions } from '../network/peer-node.ts';
-import { callerSeed, nodeIn, placeOf, placeSeed } from './dht-address.ts';
+import { addressSeed, callerSeed, dhtAddressOf, nodeIn } from './dht-address.ts';
 import { DhtTransport } from './dht-transport.ts';
 import { wanFaults } from './faults.ts';
 import { HolePunches } from './hole-punches.ts';
 import {
+  type Dht,
   type DhtPackages,
-  type Directory,
   type Hyperdht,
   type KeyPair,
   loadHyperdht,
 } from './hyperdht.ts';
-import { type EndMeeting, expectOthers, sayPlace } from './rendezvous.ts';
+import { announceAddress, type EndMeeting, expectOthers } from './rendezvous.ts';
 
 /** The pause between attempts to get through a router with changing ports; a daemon dials few machines. */
 const PUNCH_MS = 5000;
@@ -49,7 +49,7 @@ interface Expecting {
 }
 
 interface Open extends DhtPackages {
-  readonly directory: Directory;
+  readonly directory: Dht;
   readonly nodes: readonly string[];
   /** See Punches. */
   readonly known: Set<string>;
@@ -88,7 +88,7 @@ export class Internet {
     }
     const where = nodes.length > 0 ? `the DHT at ${nodes.join(', ')}` : 'a public DHT (hyperdht)';
     this.#options.say(`${where} helps machines find each other, and learns this one's IP address`);
-    const directory = openDirectory(packages.hyperdht, nodes);
+    const directory = openDht(packages.hyperdht, nodes);
     this.#open = { ...packages, nodes, directory, known: new Set() };
   }
 
@@ -103,7 +103,7 @@ export class Internet {
   ): T & Pick<NodeOptions, 'listen' | 'transports'> {
     if (this.#open === undefined) return options;
     const { hyperdht, directory, nodes, known } = this.#open;
-    const own = hyperdht.keyPair(placeSeed(options.identity));
+    const own = hyperdht.keyPair(addressSeed(options.identity));
     const callers = options.networkKeys.map(({ key }) => hyperdht.keyPair(callerSeed(key)));
     const guests = isMeeting
       ? undefined
@@ -121,7 +121,7 @@ export class Internet {
           },
         }),
     });
-    const place = placeOf(own.publicKey, nodes[0]).toString();
+    const place = dhtAddressOf(own.publicKey, nodes[0]).toString();
     return {
       ...options,
       listen: options.listen.length > 0 ? [...options.listen, place] : [],
@@ -154,10 +154,10 @@ export class Internet {
   meet(key: Uint8Array, side: Waiting | Expecting): EndMeeting {
     assert(this.#open !== undefined, 'the directory is open before anybody is met');
     const { hyperdht, hyperswarm, nodes } = this.#open;
-    const parts = { hyperdht, hyperswarm, directory: openDirectory(hyperdht, nodes), key };
+    const parts = { hyperdht, hyperswarm, directory: openDht(hyperdht, nodes), key };
     return 'found' in side
       ? expectOthers(parts, side.found)
-      : sayPlace(parts, side.self, side.place);
+      : announceAddress(parts, side.self, side.place);
   }
 
   async close(): Promise<void> {
@@ -171,7 +171,7 @@ export class Internet {
 }
 
 /** The only function that chooses nodes of a DHT: by default the package would use the public ones. */
-function openDirectory(hyperdht: Hyperdht, nodes: readonly string[]): Directory {
+function openDht(hyperdht: Hyperdht, nodes: readonly string[]): Dht {
   const isHere = nodes.length > 0 && nodes.every((node) => node.startsWith('127.'));
   const own = nodes.map((node) => {
     const [host = '', port] = node.split(':');
@@ -186,7 +186,7 @@ function openDirectory(hyperdht: Hyperdht, nodes: readonly string[]): Directory 
   });
 }
 
-/** @throws FaultError `badDirectory` */
+/** @throws FaultError `badDhtNode` */
 async function inNumbers(node: string): Promise<string> {
   const [, name = '', port = ''] = /^([\w.-]{1,253}):(\d{1,5})$/.exec(node) ?? [];
   try {
@@ -195,6 +195,6 @@ async function inNumbers(node: string): Promise<string> {
     return `${address}:${Number(port)}`;
   } catch (cause) {
     const why = cause instanceof Error ? cause.message : String(cause);
-    throw new FaultError(wanFaults.badDirectory, { key: node.slice(0, 100), why }, { cause });
+    throw new FaultError(wanFaults.badDhtNode, { key: node.slice(0, 100), why }, { cause });
   }
 }

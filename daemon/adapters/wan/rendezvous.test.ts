@@ -6,8 +6,8 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type LocalDht, makeDirectory } from '../../../cluster-tests/support/network/local-dht.ts';
 import { topicOf } from './dht-address.ts';
-import { type DhtSocket, type Directory, loadHyperdht } from './hyperdht.ts';
-import { expectOthers, sayPlace } from './rendezvous.ts';
+import { type Dht, type DhtSocket, loadHyperdht } from './hyperdht.ts';
+import { announceAddress, expectOthers } from './rendezvous.ts';
 
 const key = new Uint8Array(32).fill(7);
 const PLACE = `/hole/${'a'.repeat(64)}`;
@@ -21,7 +21,7 @@ afterAll(() => directory.remove());
 test('words lead to who has told them, and a stranger at their topic is not called', async () => {
   const { hyperdht, hyperswarm } = await loadHyperdht();
   const [host = '', port] = directory.node.split(':');
-  const open = (): Directory =>
+  const open = (): Dht =>
     new hyperdht({
       ...{ bootstrap: [{ host, port: Number(port) }], host: '127.0.0.1' },
       ...{ ephemeral: true, randomPunchInterval: 5000 },
@@ -39,7 +39,7 @@ test('words lead to who has told them, and a stranger at their topic is not call
       ends.push(expectOthers({ ...parts, directory: open() }, (...all) => resolve(all)));
     });
     await stranger.join(Buffer.from(topicOf(key)), { server: true, client: false }).refresh();
-    ends.push(sayPlace({ ...parts, directory: open() }, 'somebody', PLACE));
+    ends.push(announceAddress({ ...parts, directory: open() }, 'somebody', PLACE));
     expect(await found).toEqual(['somebody', PLACE]);
     expect(called).toEqual([]);
   } finally {

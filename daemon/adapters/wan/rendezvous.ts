@@ -8,7 +8,7 @@
  */
 
 import { callerSeed, hostSeed, topicOf } from './dht-address.ts';
-import type { DhtSocket, Directory, Hyperdht, Hyperswarm } from './hyperdht.ts';
+import type { Dht, DhtSocket, Hyperdht, Hyperswarm } from './hyperdht.ts';
 
 // A peer id and the address in the DHT.
 const LINE = /^(\w{1,128}) ([\w./]{1,256})\n$/;
@@ -20,7 +20,7 @@ interface MeetingParts {
   readonly hyperdht: Hyperdht;
   readonly hyperswarm: Hyperswarm;
   /** Used only for this meeting, and closed with it. */
-  readonly directory: Directory;
+  readonly directory: Dht;
   /** Derived from the words. */
   readonly key: Uint8Array;
 }
@@ -51,7 +51,7 @@ export function expectOthers(
 }
 
 /** For the machine whose user types the words: says where it waits. */
-export function sayPlace(
+export function announceAddress(
   { hyperdht, hyperswarm, directory: dht, key }: MeetingParts,
   self: string,
   place: string,
