@@ -44,7 +44,7 @@ export interface Target {
   readonly name: string;
   /** The ordinary type that is nearest in size. */
   readonly ftype: Ftype;
-  /** Of all its files together. */
+  /** The total size of its files. */
   readonly bytes: number;
   readonly free: readonly FreeTensor[];
   /** The types of matrices that no token passes, such as those of an MTP layer. */

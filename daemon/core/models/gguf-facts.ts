@@ -52,7 +52,7 @@ export class GgufFacts {
     return value?.type === 'string' ? value.value : undefined;
   }
 
-  /** Of each layer, also where the file has one value for all. */
+  /** One value per layer, even if the file has one value for all. */
   numbers(key: string, layers: number): readonly number[] {
     const value = this.#find(key);
     if (value?.type !== 'array') return new Array<number>(layers).fill(this.number(key));

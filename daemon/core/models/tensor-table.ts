@@ -82,7 +82,7 @@ export const otherEncoders: LeaveOut = {
   reason: 'vision and audio encoders belong in a separate mmproj file',
 };
 
-/** Of a model that was trained with PPO. */
+/** Left over in a model that was trained with PPO. */
 const valueHead: LeaveOut = {
   pattern: /^(?:v_head|value_head)\./,
   reason: 'the value head is needed only for training',

@@ -114,7 +114,7 @@ export function leaseOf(
 // elements, and a coordinator that asks for more than this is rejected.
 const SOURCE_BYTES_MAX = 64 * 1024 * 1024;
 const RESULT_BYTES_MAX = 256 * 1024 * 1024;
-// Those of an input of 65 536 columns; the widest known has 53 248.
+// Enough for an input of 65 536 columns; the widest known has 53 248.
 const GRAM_BYTES_MAX = 2 ** 30;
 // The kernels read a row that has a form whole.
 const FORM_COLUMNS_MAX = 2 ** 20;

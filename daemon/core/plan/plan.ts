@@ -166,7 +166,7 @@ function rangeBytes({ ranges }: RowGroup): number {
 }
 
 interface DraftTask extends Task {
-  /** Those that take its extents. */
+  /** The outputs that take its extents. */
   readonly outputs: readonly OutputRequest[];
   readonly extents: TaskExtents<Extent & { readonly placements: Placement[] }>;
 }

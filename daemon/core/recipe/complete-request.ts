@@ -35,7 +35,7 @@ export interface CompleteRequest {
   readonly request: QuantizeRequest;
   /** All outputs: those of the file, then one for each type, and their twins. A release's digest covers this. */
   readonly recipe: Recipe;
-  /** Those of the file. */
+  /** The outputs of the recipe file. */
   readonly stated: readonly RecipeOutput[];
 }
 

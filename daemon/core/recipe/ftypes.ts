@@ -62,9 +62,9 @@ const rows = {
 } as const satisfies Record<string, FtypeRow>;
 
 interface ExpertTypes {
-  /** Of the down projections; gate and up have the default type. */
+  /** The type of the down projections; gate and up have the default type. */
   readonly down: BlockTypeName;
-  /** Of gate and up in the one layer that gets more bits. */
+  /** The type of gate and up in the one layer that gets more bits. */
   readonly finer?: BlockTypeName;
 }
 

@@ -16,9 +16,9 @@ export interface RebuildPaths {
   readonly mtp?: string;
   /** Absolute path of the directory that gets the folder of the release. */
   readonly out: string;
-  /** Of the calibration's texts, in the order of the lockfile. */
+  /** The paths of the calibration texts, in the order of the lockfile. */
   readonly texts: readonly string[];
-  /** Of the importance matrix, where it was given and not measured. */
+  /** The path of the imatrix, if it was given and not computed. */
   readonly imatrix: string | undefined;
 }
 

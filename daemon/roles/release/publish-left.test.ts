@@ -266,7 +266,7 @@ test('a record that tells of other outputs than the lockfile is refused', async 
       encodeRemoteOutputs({ release: RELEASE, outputs: [{ ...first, file: 'c.gguf' }] }),
     ],
     [
-      /tells 5242887/,
+      /lists 5242887/,
       encodeRemoteOutputs({ release: RELEASE, outputs: [{ ...first, bytes: 1 }, ...rest] }),
     ],
     [/twice/, encodeRemoteOutputs({ release: RELEASE, outputs: [first, first] })],

@@ -137,8 +137,8 @@ test('a check tells the types of a plan, and which patterns do nothing', async (
   expect(report.warnings).toEqual([
     'no output uses the mix spare',
     'these are the types without an importance matrix; with one, some of them differ',
-    expect.stringMatching(/"ffn_down_exps\.weight" decides nothing/),
-    expect.stringMatching(/"_norm" decides nothing/),
+    expect.stringMatching(/"ffn_down_exps\.weight" has no effect/),
+    expect.stringMatching(/"_norm" has no effect/),
     expect.stringMatching(/"no such" matches no tensor/),
   ]);
   const planned = report.outputs[0]?.planned;

@@ -24,7 +24,7 @@ const NORMED: Register = 'normed';
 /** What is added to the hidden state. */
 const BRANCH: Register = 'branch';
 
-/** Of `tablesOf`. */
+/** An index into `tablesOf`. */
 const USUAL_TABLE = 0;
 const GROWING_TABLE = 1;
 

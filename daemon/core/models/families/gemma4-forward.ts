@@ -31,7 +31,7 @@ const NORMED: Register = 'normed';
 /** What is added to the hidden state. */
 const BRANCH: Register = 'branch';
 const PER_LAYER: Register = 'per_layer_inputs';
-/** Those of all layers, one after the other. */
+/** The per-layer inputs of all layers, one after the other. */
 const ALL_INPUTS: Register = 'all_inputs';
 
 const SLIDING_TABLE = 0;

@@ -111,7 +111,7 @@ const values: Shape = (c, layer) =>
   c.keyIsValue && !c.sliding[layer] ? undefined : keys(c, layer);
 const feedForward = (c: Gemma4Config, layer: number): number => c.feedForward[layer] ?? 0;
 
-/** Of tensors that only models with experts, or only those with per-layer embeddings, have. */
+/** The shapes of tensors that only models with experts, or only those with per-layer embeddings, have. */
 const moe =
   (shape: (experts: number, width: number, hidden: number) => SourceShape): Shape =>
   (c) =>

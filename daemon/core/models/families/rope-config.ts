@@ -24,7 +24,7 @@ export interface Rope {
   readonly scaling?: Linear | Yarn;
   /** What rotated heads are multiplied by; undefined is 1. */
   readonly magnitude?: number;
-  /** Of the queries alone. */
+  /** Applies to the queries only. */
   readonly growth?: Growth;
 }
 

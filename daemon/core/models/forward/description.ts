@@ -29,7 +29,7 @@ export interface PassOptions {
   /** Tokens of a chunk. */
   readonly positions: number;
   readonly head: HeadOptions | 'score';
-  /** Of a file that is scored: the description of its source. */
+  /** For a file that is scored: the description of its source. */
   readonly against?: Uint8Array;
   /** Set in the passes of a search. With any, a source is compared with itself: see MeasuredModel. */
   readonly probes?: readonly (readonly string[])[];

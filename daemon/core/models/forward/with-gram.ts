@@ -10,7 +10,7 @@ import { exitCodes, FaultError, type FaultKind } from '../../../../proto/fault.t
 import { assert } from '../../../util/assert.ts';
 import type { Layer, Operation, Register, Statistic } from '../forward.ts';
 
-// Of the smallest blocks that can be refined.
+// The width of the smallest blocks that can be refined.
 const BLOCK_COLUMNS = 32;
 // As in kernels/refine/refine.h: wider inputs are split, so that time and memory grow only with their width.
 const SPAN_MAX = 8192;

@@ -65,7 +65,7 @@ export function findName(sources: NameSources): ModelName | undefined {
   return undefined;
 }
 
-/** Of a path or `org/name`; empty if it is not a string. */
+/** The last component of a path or `org/name`; empty if it is not a string. */
 function lastPart(name: unknown): string {
   return typeof name === 'string' ? name.replace(/^.*[/\\]/, '') : '';
 }
