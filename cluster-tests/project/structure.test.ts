@@ -238,7 +238,9 @@ describe('"Where do I change it?" in ARCHITECTURE.md', () => {
 });
 
 test('no code is left half done', () => {
-  const marks = new RegExp(['TO' + 'DO', 'FIX' + 'ME', '@ts-' + 'ignore', 'as ' + 'any'].join('|'));
+  const marks = new RegExp(
+    ['TO' + 'DO', 'FIX' + 'ME', '@ts-' + 'ignore', '\\bas ' + 'any\\b'].join('|'),
+  );
   expect(
     linesWith(
       code.filter((file) => !file.endsWith('structure.test.ts')),

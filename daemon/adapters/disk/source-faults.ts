@@ -25,7 +25,7 @@ export const sourceFaults = {
     code: 'QD-6205',
     exit: exitCodes.input,
     what: 'the model contains a broken symbolic link',
-    hint: 'the download is not complete: run it again with hf download REPO',
+    hint: 'the download is incomplete: resume it with hf download REPO',
   },
   readFailed: {
     code: 'QD-6206',
@@ -37,7 +37,7 @@ export const sourceFaults = {
     code: 'QD-6207',
     exit: exitCodes.input,
     what: 'a file of SOURCE is shorter than it should be',
-    hint: 'the download is not complete: run it again with hf download REPO --local-dir SOURCE',
+    hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
   },
   sourceChanged: {
     code: 'QD-6208',
@@ -55,7 +55,7 @@ export const sourceFaults = {
     code: 'QD-6210',
     exit: exitCodes.input,
     what: 'SOURCE has no such file',
-    hint: 'the download is not complete: run it again with hf download REPO --local-dir SOURCE',
+    hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
   },
   notFile: {
     code: 'QD-6211',

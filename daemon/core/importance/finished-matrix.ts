@@ -18,12 +18,15 @@ export type MatrixEvent = Extract<RunEvent, { type: 'coverage' | 'perplexity' }>
 
 export interface FinishedMatrix {
   readonly matrix: Omit<ImportanceMatrix, 'datasets'>;
-  readonly told: readonly MatrixEvent[];
+  readonly events: readonly MatrixEvent[];
   /** Guests' attestations of its sums, kept because a guest may be banned later. */
   readonly offloaded?: readonly Comparison[] | undefined;
 }
 
-interface Head extends Omit<FinishedMatrix['matrix'], 'entries'>, Omit<FinishedMatrix, 'matrix'> {
+/** Stored as JSON, so its keys must not be renamed. */
+interface Head extends Omit<FinishedMatrix['matrix'], 'entries'> {
+  readonly told: FinishedMatrix['events'];
+  readonly lent: FinishedMatrix['offloaded'];
   readonly entries: readonly (Omit<MatrixEntry, 'sums' | 'signed'> & {
     readonly isSigned?: true;
   })[];
@@ -31,13 +34,13 @@ interface Head extends Omit<FinishedMatrix['matrix'], 'entries'>, Omit<FinishedM
 
 const LENGTH_BYTES = 4;
 
-export function encodeFinished({ matrix, told, offloaded }: FinishedMatrix): Uint8Array {
+export function encodeFinished({ matrix, events, offloaded }: FinishedMatrix): Uint8Array {
   const { entries, chunkCount, chunkSize } = matrix;
   const heads = entries.map(
     ({ sums, signed, ...head }) => ({ ...head, isSigned: signed && true }) as const,
   );
   const numbers = entries.flatMap(({ sums, signed }) => (signed ? [sums, signed] : [sums]));
-  const head: Head = { chunkCount, chunkSize, told, offloaded, entries: heads };
+  const head: Head = { chunkCount, chunkSize, told: events, lent: offloaded, entries: heads };
   const text = new TextEncoder().encode(JSON.stringify(head));
   const length = new Uint8Array(LENGTH_BYTES);
   new DataView(length.buffer).setUint32(0, text.length, true);
@@ -48,7 +51,7 @@ export function encodeFinished({ matrix, told, offloaded }: FinishedMatrix): Uin
 export function decodeFinished(bytes: Uint8Array): FinishedMatrix {
   const end = LENGTH_BYTES + new DataView(bytes.buffer, bytes.byteOffset).getUint32(0, true);
   const text = new TextDecoder().decode(bytes.subarray(LENGTH_BYTES, end));
-  const { entries: heads, told, offloaded, ...rest }: Head = JSON.parse(text);
+  const { entries: heads, told, lent, ...rest }: Head = JSON.parse(text);
   let at = end;
   const entries = heads.map(({ isSigned, ...head }) => {
     const next = (): Float32Array => {
@@ -58,5 +61,5 @@ export function decodeFinished(bytes: Uint8Array): FinishedMatrix {
     };
     return { ...head, sums: next(), ...(isSigned && { signed: next() }) };
   });
-  return { matrix: { ...rest, entries }, told, offloaded };
+  return { matrix: { ...rest, entries }, events: told, offloaded: lent };
 }

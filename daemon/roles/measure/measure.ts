@@ -103,7 +103,7 @@ export async function measure(
   if (isWhole && offloading?.restsOn(finished.offloaded ?? []) !== false) {
     await prepared.files.drop();
     await offloading?.dropSums(prepared.id, async () => undefined);
-    for (const event of finished.told) report(event);
+    for (const event of finished.events) report(event);
     return { matrix: { ...finished.matrix, datasets }, measuredAt: finished.measuredAt, moments };
   }
   const others = ports.network?.peers().length ?? 0;
@@ -130,7 +130,7 @@ export async function measure(
   );
   const forget = async (): Promise<void> => {
     const offloaded = offloading?.comparisons.filter(({ sums }) => sums?.id === prepared.id);
-    await keepFinished(name, { matrix: measured.matrix, told: reported, offloaded }, ports);
+    await keepFinished(name, { matrix: measured.matrix, events: reported, offloaded }, ports);
     await prepared.files.drop();
   };
   return { ...measured, forget, moments: await writer?.end() };

@@ -114,9 +114,9 @@ class Search {
     const probes = probesOf([...new Set(free.map(({ tensor }) => tensor.name))]);
     const tokens = searchTokens(probes.length);
     progress.begin('search', tokens.probes + targets.length * (tokens.building + tokens.finalists));
-    const divergences = await this.#part(tokens.probes, 'score', (told) => {
-      const steps = new Progress(ports.clock, told);
-      const context = { report: told, progress: steps, drain, goesOn: false };
+    const divergences = await this.#part(tokens.probes, 'score', (reportPart) => {
+      const steps = new Progress(ports.clock, reportPart);
+      const context = { report: reportPart, progress: steps, drain, goesOn: false };
       const pool = { ...ports, network: ports.network() };
       const scoring = {
         calibration: this.#excerpt(PROBE_TOKENS),
@@ -264,10 +264,10 @@ class Search {
       return earlier ? JSON.parse(new TextDecoder().decode(earlier.bytes)) : [];
     }
     const sealed: EventOf<'output'>[] = [];
-    await this.#part(tokens.building, 'quantize', async (told) => {
+    await this.#part(tokens.building, 'quantize', async (reportPart) => {
       const report: Report = (event) =>
-        event.type === 'output' ? sealed.push(event) : told(event);
-      const context = { report, progress: new Progress(ports.clock, told) };
+        event.type === 'output' ? sealed.push(event) : reportPart(event);
+      const context = { report, progress: new Progress(ports.clock, reportPart) };
       const make = (overwrite: boolean) => {
         const request = { ...this.#request, assembly: undefined, overwrite };
         const runner = new TaskRunner(ports.kernels);
