@@ -211,7 +211,7 @@ export class Service implements LocalService {
     const masked = (text: string): string => withoutTextNames(text, [request]);
     const note = (event: RunEvent): void => {
       if (event.type === 'notice') this.#log.write('warn', masked(event.text), { run });
-      watch.tell(costs.complete(event));
+      watch.onEvent(costs.complete(event));
     };
     const startMs = performance.now();
     if ('hub' in request) this.#log.hide(request.hub?.token);

@@ -13,8 +13,8 @@ Every command with its options, as \`quantd COMMAND --help\` says them. Options 
 end. This file is made by \`node scripts/commands.mjs\` after \`npm run setup\`.
 `;
 
-async function helpOf(words) {
-  const args = ['build/cli.mjs', ...words, '--help'];
+async function helpOf(argv) {
+  const args = ['build/cli.mjs', ...argv, '--help'];
   const env = { ...process.env, NO_COLOR: '1' };
   // What a variable sets would stand there as the default.
   delete env.QUANTD_DATA;
@@ -24,15 +24,15 @@ async function helpOf(words) {
 }
 
 /** The command's own section, then those of the commands below it. */
-async function sectionsOf(words) {
-  const help = await helpOf(words);
+async function sectionsOf(argv) {
+  const help = await helpOf(argv);
   const [, list = ''] = /^Commands:\n((?: .*\n?)+)/m.exec(help) ?? [];
   const names = [...list.matchAll(/^ {2}([a-z]+)/gm)].map(([, name]) => name);
   const below = [];
   for (const name of names.filter((each) => each !== 'help')) {
-    below.push(...(await sectionsOf([...words, name])));
+    below.push(...(await sectionsOf([...argv, name])));
   }
-  return [{ words, help }, ...below];
+  return [{ words: argv, help }, ...below];
 }
 
 // An option with the further lines of its description.
@@ -43,15 +43,15 @@ const rowOf = (flags, text) =>
 
 const sections = await sectionsOf([]);
 const users = new Map();
-for (const { words, help } of sections) {
+for (const { words: argv, help } of sections) {
   for (const [, flags, text] of help.matchAll(OPTION)) {
     const row = rowOf(flags, text);
-    users.set(row, [...(users.get(row) ?? []), words.join(' ')]);
+    users.set(row, [...(users.get(row) ?? []), argv.join(' ')]);
   }
 }
 const shared = new Map([...users].filter(([, names]) => names.length >= SHARED_BY_MIN));
 
-const own = sections.map(({ words, help }) => {
+const own = sections.map(({ words: argv, help }) => {
   const named = [];
   const rest = help.replace(OPTION, (whole, flags, text) => {
     if (!shared.has(rowOf(flags, text))) return whole;
@@ -60,7 +60,7 @@ const own = sections.map(({ words, help }) => {
   });
   const block = rest.replace(/^Options:\n(\n|$(?!\n))/m, '').trimEnd();
   const also = `[Shared options](#shared-options): ${named.join(' ')}`;
-  return `## ${['quantd', ...words].join(' ')}\n\n\`\`\`\n${block}\n\`\`\`\n${also}\n`;
+  return `## ${['quantd', ...argv].join(' ')}\n\n\`\`\`\n${block}\n\`\`\`\n${also}\n`;
 });
 // The same flag may mean something else to other commands.
 const rows = [...shared].map(([row, names], _, all) => {

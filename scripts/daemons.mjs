@@ -12,12 +12,12 @@ const LOOKS_MAX = 600;
 const LOOK_MS = 100;
 
 /** Starts `quantd up` or `quantd join`; resolves with the first thing it says. */
-export async function startDaemon(name, words, data) {
-  const args = ['cli/quantd', ...words, '--name', name, '--data', data, '--json'];
+export async function startDaemon(name, argv, data) {
+  const args = ['cli/quantd', ...argv, '--name', name, '--data', data, '--json'];
   const child = spawn(process.execPath, args, { cwd: root, stdio: ['ignore', 'pipe', 'inherit'] });
   running.push(child);
   for await (const line of createInterface({ input: child.stdout })) return JSON.parse(line);
-  throw new Error(`quantd ${words[0]} ended without a word`);
+  throw new Error(`quantd ${argv[0]} ended without a word`);
 }
 
 /** What a daemon's local API answers to a GET. */

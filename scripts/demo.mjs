@@ -23,12 +23,12 @@ const releaseWords = [
   ...['--name', 'tiny-gemma4', '--overwrite'],
 ];
 
-function quantd(words, data) {
-  console.log(`\n$ quantd ${words.join(' ')}`);
+function quantd(argv, data) {
+  console.log(`\n$ quantd ${argv.join(' ')}`);
   // Set-up has told what there is to say of this Node.
-  const args = ['build/cli.mjs', ...words, '--data', data];
+  const args = ['build/cli.mjs', ...argv, '--data', data];
   const { status } = spawnSync(process.execPath, args, { cwd: root, stdio: 'inherit' });
-  if (status !== 0) throw new Error(`quantd ${words[0]} ended with ${status}`);
+  if (status !== 0) throw new Error(`quantd ${argv[0]} ended with ${status}`);
 }
 
 function fail(why) {

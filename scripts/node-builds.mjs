@@ -32,6 +32,6 @@ export function fetchNode(version, platform = `${process.platform}-${process.arc
 
 function install(home, name) {
   const flags = ['--force', '--ignore-scripts', '--no-save', '--no-audit', '--no-fund'];
-  const words = ['install', '--prefix', home, '--loglevel=error', ...flags, name];
-  runOrExit('npm', words, { stdio: ['ignore', 2, 2] });
+  const args = ['install', '--prefix', home, '--loglevel=error', ...flags, name];
+  runOrExit('npm', args, { stdio: ['ignore', 2, 2] });
 }

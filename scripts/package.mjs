@@ -22,12 +22,12 @@ const compilers = {
 };
 
 function buildKernels(architecture) {
-  const words = ['kernels/build.mjs', '--prebuilt'];
-  if (architecture === architectureOf(undefined)) return runOrExit(process.execPath, words);
+  const args = ['kernels/build.mjs', '--prebuilt'];
+  if (architecture === architectureOf(undefined)) return runOrExit(process.execPath, args);
   const [command, debian] = compilers[architecture];
   if (!provide([command], [debian])) process.exit(3);
   const env = { ...process.env, CXX: command };
-  runOrExit(process.execPath, [...words, `--target=${architecture}`], { env });
+  runOrExit(process.execPath, [...args, `--target=${architecture}`], { env });
 }
 
 const { values } = parseArgs({

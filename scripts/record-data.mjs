@@ -97,8 +97,8 @@ function enter() {
 }
 
 /** Runs `quantd words` for the machine that has its data in /srv/NAME; `hear` gets what it says. */
-async function quantd(machine, words, hear = () => undefined) {
-  const child = spawn(process.execPath, [program, ...words, '--json'], {
+async function quantd(machine, args, hear = () => undefined) {
+  const child = spawn(process.execPath, [program, ...args, '--json'], {
     cwd: '/srv',
     env: { ...process.env, QUANTD_DATA: `/srv/${machine}` },
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -112,16 +112,16 @@ async function quantd(machine, words, hear = () => undefined) {
   return { code, last };
 }
 
-async function mustQuantd(machine, words) {
-  const { code, last } = await quantd(machine, words);
-  if (code !== 0) throw new Error(`quantd ${words[0]}: ${JSON.stringify(last)}`);
+async function mustQuantd(machine, args) {
+  const { code, last } = await quantd(machine, args);
+  if (code !== 0) throw new Error(`quantd ${args[0]}: ${JSON.stringify(last)}`);
   return last;
 }
 
 /** Starts `quantd up` or `quantd join`; resolves with the first thing it says. */
-function startDaemon(name, words) {
+function startDaemon(name, args) {
   return new Promise((resolve, reject) => {
-    const ended = quantd(name, [...words, '--name', name, '--threads', '1'], resolve);
+    const ended = quantd(name, [...args, '--name', name, '--threads', '1'], resolve);
     ended.then(({ code }) => reject(new Error(`${name} ended with ${code}`)), reject);
   });
 }
@@ -132,12 +132,12 @@ function end(machine, signal) {
 }
 
 /** Runs a command, and kills its daemon when more than a share of a stage is done. */
-async function killPast(machine, stage, share, words) {
-  const { last } = await quantd(machine, words, (event) => {
+async function killPast(machine, stage, share, args) {
+  const { last } = await quantd(machine, args, (event) => {
     const isPast = event.stage === stage && event.bytesDone > share * event.bytesTotal;
     if (event.type === 'progress' && isPast) end(machine, 'SIGKILL');
   });
-  if (last.type === 'done') throw new Error(`${words[0]} was over before it was killed`);
+  if (last.type === 'done') throw new Error(`${args[0]} was over before it was killed`);
 }
 
 /** Two releases whose outputs lie on the machine of another member. */
@@ -170,7 +170,7 @@ async function leaveUnfinished() {
   // The slowest kernels, so that there is a middle to be killed in.
   process.env.QUANTD_ISA = 'scalar';
   const text = ['--calibration', 'text.txt', '--ctx', '64', '--chunks', '20'];
-  // A daemon that starts goes on with what was unfinished, so each has a machine of its own.
+  // A daemon that starts continues with what was unfinished, so each has a machine of its own.
   await killPast('shelf', 'measure', 0.5, [
     'imatrix',
     SOURCE,

@@ -50,8 +50,8 @@ export function runVitest(files, tags, args = []) {
     return 3;
   }
   const reporters = ['--reporter=default', '--reporter=./scripts/test-report.mjs'];
-  const words = [vitest, 'run', ...reporters, `--tags-filter=${tags}`, ...args, ...files];
+  const argv = [vitest, 'run', ...reporters, `--tags-filter=${tags}`, ...args, ...files];
   // What a package printed on standard error of every test hides the failures.
   const env = { ...process.env, npm_config_loglevel: 'error' };
-  return spawnSync(process.execPath, words, { cwd: root, stdio: 'inherit', env }).status ?? 1;
+  return spawnSync(process.execPath, argv, { cwd: root, stdio: 'inherit', env }).status ?? 1;
 }

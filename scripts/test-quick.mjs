@@ -8,9 +8,9 @@ import { setup } from './setup.mjs';
 import { isLong, needsBuild, runVitest, testFiles } from './test-files.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-const words = process.argv.slice(2);
-const optionsAt = words.findIndex((word) => word.startsWith('-'));
-const options = optionsAt === -1 ? [] : words.splice(optionsAt);
+const args = process.argv.slice(2);
+const optionsAt = args.findIndex((word) => word.startsWith('-'));
+const options = optionsAt === -1 ? [] : args.splice(optionsAt);
 
 /** Whether `file` is what a word names: a folder, a file, or a part of paths. */
 function isNamed(file, word) {
@@ -19,10 +19,10 @@ function isNamed(file, word) {
   return isFolder ? path === '.' || file.startsWith(`${path}/`) : file.includes(path);
 }
 
-const named = testFiles().filter((file) => words.some((word) => isNamed(file, word)));
-const files = words.length === 0 ? testFiles().filter((file) => !needsBuild(file)) : named;
+const named = testFiles().filter((file) => args.some((word) => isNamed(file, word)));
+const files = args.length === 0 ? testFiles().filter((file) => !needsBuild(file)) : named;
 if (files.length === 0) {
-  console.error(`test:quick: no test file is below ${words.join(' or ')}`);
+  console.error(`test:quick: no test file is below ${args.join(' or ')}`);
   process.exit(2);
 }
 const needing = files.filter((file) => !isLong(file) && needsBuild(file));

@@ -89,8 +89,8 @@ export async function findDaemon(directory: string): Promise<Found | undefined> 
 /** The daemon that the commands of a data directory share. The first command starts it. */
 export async function connect(options: ConnectOptions): Promise<Connection> {
   const directory = dataDirectory(options.data);
-  const words = wordsOf(options);
-  const manner = launchDigestOf(words);
+  const argv = wordsOf(options);
+  const manner = launchDigestOf(argv);
   const close = async (): Promise<void> => undefined;
   const shared = ['--resume', '--idle', String(IDLE_SECONDS), '--manner', manner];
   for (const endMs = performance.now() + START_MS_MAX; ; await delay(LOOK_MS)) {
@@ -101,7 +101,7 @@ export async function connect(options: ConnectOptions): Promise<Connection> {
     }
     await found?.client.end();
     try {
-      const status = await startShared(directory, ['--data', directory, ...words, ...shared]);
+      const status = await startShared(directory, ['--data', directory, ...argv, ...shared]);
       return { client: new Client(join(directory, 'api.sock')), status, isNew: true, close };
     } catch (error) {
       // If several commands start one at once, one daemon gets the directory and soon answers the others.
@@ -121,8 +121,8 @@ export async function connectOwn(options: OwnOptions): Promise<Connection> {
   const other = await stopIdleDaemon(directory, isBusy);
   const own = other === undefined ? undefined : await mkdtemp(join(tmpdir(), 'quantd-'));
   const place = own ?? directory;
-  const { script = bundledDaemon(), words = [] } = options;
-  const child = startDaemon(script, ['--child', '--data', place, ...wordsOf(options), ...words]);
+  const { script = bundledDaemon(), words: argv = [] } = options;
+  const child = startDaemon(script, ['--child', '--data', place, ...wordsOf(options), ...argv]);
   const status = await readiness(child);
   const close = async (): Promise<void> => {
     await stopChild(child);
@@ -162,12 +162,12 @@ function wordsOf({ threads, ram }: ConnectOptions): string[] {
  * A digest of the program, its options and the environment that it reads. An idle daemon with another digest
  * is replaced.
  */
-function launchDigestOf(words: readonly string[]): string {
+function launchDigestOf(argv: readonly string[]): string {
   const { mtimeMs } = statSync(bundledDaemon());
   const read = /^(QUANTD_ISA|QUANTD_LOG|NODE_.*|SSL_CERT_.*|(https?|no|all)_proxy)$/i;
   const environment = Object.entries(process.env).filter(([name]) => read.test(name));
   const program = [process.execPath, bundledDaemon(), mtimeMs];
-  const told = JSON.stringify([program, words, environment.sort()]);
+  const told = JSON.stringify([program, argv, environment.sort()]);
   return createHash('sha256').update(told).digest('hex').slice(0, 16);
 }
 

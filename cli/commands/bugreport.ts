@@ -109,8 +109,8 @@ async function collect(directory: string, hub: HubAccess): Promise<Part[]> {
 /** Not the whole request: it contains tokens, metadata and the user's commands. */
 function runLine({ run, asked, state, request, fault }: RunRecord): string {
   const types = 'types' in request ? request.types?.join() : undefined;
-  const words = [run, asked, request.kind, placeOf(request), types, state, fault?.code];
-  return words.filter(Boolean).join(' ');
+  const args = [run, asked, request.kind, placeOf(request), types, state, fault?.code];
+  return args.filter(Boolean).join(' ');
 }
 
 /** The home directory contains the user's name. */

@@ -106,7 +106,7 @@ function addInviteCommands(program: Command): void {
     .argument('[which]', 'id of an invite; name or fingerprint of a member')
     .option('--away', 'revoke all members that are offline')
     .action(async (which, { away, ...options }) => {
-      const tell = (revoked: Revoked): void => {
+      const show = (revoked: Revoked): void => {
         if (options.json === true) printJson({ type: 'revoked', ...revoked });
         else print(renderRevoked(revoked));
       };
@@ -116,8 +116,8 @@ function addInviteCommands(program: Command): void {
         });
       }
       if (which === undefined) {
-        await withRunning(options, async (cluster) => tell(await cluster.revokeAway()));
-      } else await withAny(options, async (cluster) => tell(await cluster.revoke(which)));
+        await withRunning(options, async (cluster) => show(await cluster.revokeAway()));
+      } else await withAny(options, async (cluster) => show(await cluster.revoke(which)));
     });
 }
 

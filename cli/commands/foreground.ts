@@ -83,7 +83,7 @@ export async function startForeground(
   begins: 'up' | 'join',
 ): Promise<Foreground> {
   const directory = dataDirectory(options.data);
-  const words = [
+  const args = [
     ...['--child', '--resume', '--data', directory, '--peering', begins],
     ...machineArgs(options),
     ...(options.newIdentity === true ? ['--new-identity'] : []),
@@ -93,7 +93,7 @@ export async function startForeground(
   const named = login === '' ? token : '';
   Object.assign(process.env, { HF_ENDPOINT: url, HF_TOKEN: named, HF_TOKEN_PATH: login });
   // In the same process group, so that Ctrl-C reaches the daemon itself.
-  const child = startDaemon(bundledDaemon(), words, false);
+  const child = startDaemon(bundledDaemon(), args, false);
   let isEnding = false;
   const ended = new Promise<number>((resolve, reject) => {
     child.once('exit', (code, signal) => {

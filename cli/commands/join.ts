@@ -15,7 +15,7 @@ import { commandFaults } from '../faults.ts';
 import { print, printJson } from '../format.ts';
 import { mountedPath } from '../options/windows-path.ts';
 import { readInput, readPasted } from '../read-stdin.ts';
-import { firewallLines, isPlace } from '../views/cluster-view.ts';
+import { firewallLines, isDhtAddress } from '../views/cluster-view.ts';
 import {
   type Foreground,
   type ForegroundOptions,
@@ -65,7 +65,7 @@ export async function runJoin(words: readonly string[], options: JoinOptions): P
     // The daemon keeps running where it was started.
     const cluster = clusterClient(running.client);
     await checkDirectory(cluster, options);
-    tell(await begin(cluster, token, options), options);
+    show(await begin(cluster, token, options), options);
     return 0;
   }
   // The coordinator can find a waiting machine only if it accepts connections.
@@ -75,7 +75,7 @@ export async function runJoin(words: readonly string[], options: JoinOptions): P
   try {
     const stopSaying = reportWaiting(options);
     const answer = await begin(foreground.cluster, token, options).finally(stopSaying);
-    tell(answer, options);
+    show(answer, options);
     view = await foreground.cluster.view();
     if ('waitsFor' in answer) void reportLater(foreground, options);
   } catch (error) {
@@ -106,7 +106,7 @@ async function checkDirectory(
 ): Promise<void> {
   if (internet !== true && dht === undefined) return;
   const { listens } = await cluster.view();
-  if (listens.some(isPlace)) return;
+  if (listens.some(isDhtAddress)) return;
   throw new FaultError(commandFaults.badUsage, {
     why: 'the running daemon was started without --internet or --dht',
     hint: 'stop it with Ctrl-C in its terminal, then run this command again',
@@ -133,7 +133,7 @@ async function reportLater({ cluster, isEnding }: Foreground, options: JoinOptio
     // The daemon is stopping, and the command exits with it.
     const answer = await cluster.resume().catch(() => undefined);
     if (answer === undefined) return;
-    if (answer.waitsFor === undefined) return tell(answer, options);
+    if (answer.waitsFor === undefined) return show(answer, options);
   }
 }
 
@@ -148,7 +148,7 @@ async function begin(
   return cluster.view();
 }
 
-function tell(answer: Joined | ClusterView, { json, word }: JoinOptions): void {
+function show(answer: Joined | ClusterView, { json, word }: JoinOptions): void {
   const isWaiting = 'state' in answer;
   const isJoined = !isWaiting && answer.waitsFor === undefined;
   if (json === true) {

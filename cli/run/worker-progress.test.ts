@@ -12,11 +12,11 @@ vi.mock('../format.ts', { spy: true });
 test('a daemon says when it begins to work for a machine, and when that is over', async () => {
   const answers: HelpView[][] = [[], [nas], [{ ...nas, steps: 480 }], []];
   const client = { status: async () => ({ helps: answers.shift() }) } as unknown as Client;
-  const said: object[] = [];
-  vi.mocked(printJson).mockImplementation((value) => said.push(value));
+  const output: object[] = [];
+  vi.mocked(printJson).mockImplementation((value) => output.push(value));
   const lines = await HelpLines.open(client, true);
   for (const _ of [...answers]) await lines.look();
-  expect(said).toEqual([
+  expect(output).toEqual([
     { type: 'helps', helps: [nas] },
     { type: 'helps', helps: [] },
   ]);

@@ -20,7 +20,7 @@ interface Manager {
    * Writes the file and starts the service; a running one is stopped first.
    * @returns what the user still has to do. @throws FaultError `noService`
    */
-  install(words: readonly string[], directory: string): Promise<string[]>;
+  install(argv: readonly string[], directory: string): Promise<string[]>;
   /** Ends the service and removes the file. @throws FaultError `noService` */
   remove(): Promise<void>;
 }
@@ -45,8 +45,8 @@ function launchd(): Manager {
   };
   return {
     path,
-    install: async (words, directory) => {
-      write(path, launchdAgent(words, join(directory, 'service.log')));
+    install: async (argv, directory) => {
+      write(path, launchdAgent(argv, join(directory, 'service.log')));
       await end();
       run('launchctl', 'bootstrap', domain, path);
       return [];
@@ -61,11 +61,11 @@ function launchd(): Manager {
 function systemd(): Manager {
   const configuration = process.env['XDG_CONFIG_HOME'] || join(homedir(), '.config');
   const path = join(configuration, 'systemd', 'user', UNIT_NAME);
-  const systemctl = (...words: string[]): void => run('systemctl', '--user', ...words);
+  const systemctl = (...argv: string[]): void => run('systemctl', '--user', ...argv);
   return {
     path,
-    install: async (words) => {
-      write(path, systemdUnit(words));
+    install: async (argv) => {
+      write(path, systemdUnit(argv));
       systemctl('daemon-reload');
       systemctl('enable', UNIT_NAME);
       systemctl('restart', UNIT_NAME);

@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
 import { launchdAgent, stableCommand, systemdUnit, UNIT_NAME } from './service-unit.ts';
 
-const words = [process.execPath, 'up', '--data', '/a folder/100% "mine" $HOME', '--name=a\\b'];
+const argv = [process.execPath, 'up', '--data', '/a folder/100% "mine" $HOME', '--name=a\\b'];
 
 const hasSystemd = spawnSync('systemd-analyze', ['--version']).status === 0;
 if (!hasSystemd) console.log('left out: systemd-analyze is not installed');
@@ -17,7 +17,7 @@ test.skipIf(!hasSystemd)('systemd accepts the unit', () => {
   try {
     const path = join(folder, UNIT_NAME);
     const managed = '/a folder/v22.3.0/bin/node';
-    writeFileSync(path, systemdUnit(stableCommand(process.execPath, managed, words, '22.3.0')));
+    writeFileSync(path, systemdUnit(stableCommand(process.execPath, managed, argv, '22.3.0')));
     const { status, stderr } = spawnSync('systemd-analyze', ['--user', 'verify', path], {
       env: { ...process.env, XDG_RUNTIME_DIR: folder },
       encoding: 'utf8',
@@ -29,7 +29,7 @@ test.skipIf(!hasSystemd)('systemd accepts the unit', () => {
 });
 
 test('words keep their blanks, quotes and signs', () => {
-  const start = /^ExecStart=(.*)$/m.exec(systemdUnit(words))?.[1];
+  const start = /^ExecStart=(.*)$/m.exec(systemdUnit(argv))?.[1];
   expect(start).toBe(
     `${process.execPath} up --data "/a folder/100%% \\"mine\\" $$HOME" "--name=a\\\\b"`,
   );
@@ -53,12 +53,12 @@ test('a service survives the folder of its Node', () => {
       ['up', '--data', 'a b'],
       '22.3.0',
     );
-    const said = (): string => spawnSync(command, args, { encoding: 'utf8' }).stdout;
+    const output = (): string => spawnSync(command, args, { encoding: 'utf8' }).stdout;
     cpSync(inside('22.3.0', ''), inside('20.1.0', ''), { recursive: true });
     cpSync(inside('22.3.0', ''), inside('24.1.0', ''), { recursive: true });
-    expect(said()).toBe(`${node} ${launcher} up --data a b\n`);
+    expect(output()).toBe(`${node} ${launcher} up --data a b\n`);
     renameSync(inside('22.3.0', ''), join(home, 'removed'));
-    expect(said()).toBe(`${node} ${launcher} up --data a b\n`.replaceAll('22.3.0', '24.1.0'));
+    expect(output()).toBe(`${node} ${launcher} up --data a b\n`.replaceAll('22.3.0', '24.1.0'));
   } finally {
     rmSync(home, { recursive: true });
   }

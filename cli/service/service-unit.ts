@@ -22,29 +22,29 @@ const RESTART_SECONDS = 10;
 export function stableCommand(
   node: string,
   launcher: string,
-  words: readonly string[],
+  args: readonly string[],
   version: string = process.versions.node,
 ): string[] {
-  if (![node, launcher].some((path) => path.includes(version))) return [node, launcher, ...words];
+  if (![node, launcher].some((path) => path.includes(version))) return [node, launcher, ...args];
   const find = (path: string): string => {
     const parts = path.split('/').map((part) => (part.includes(version) ? '*' : quoted(part)));
     return `last ${quoted(path)} ${parts.join('/')}`;
   };
   const last = 'last() { for found; do :; done; [ ! -e "$1" ] || found=$1; }';
   const script = `${last}; ${find(node)}; node=$found; ${find(launcher)}; exec "$node" "$found" "$@"`;
-  return ['/bin/sh', '-c', script, 'quantd', ...words];
+  return ['/bin/sh', '-c', script, 'quantd', ...args];
 }
 
 const quoted = (text: string): string => (text === '' ? '' : shellWord(text));
 
 /** A unit for `systemctl --user`. */
-export function systemdUnit(words: readonly string[]): string {
+export function systemdUnit(args: readonly string[]): string {
   return `# Written by quantd service install, which writes it anew.
 [Unit]
 Description=quantd, which makes GGUF files with the machines at home
 
 [Service]
-ExecStart=${words.map(systemdWord).join(' ')}
+ExecStart=${args.map(systemdWord).join(' ')}
 Restart=on-failure
 RestartSec=${RESTART_SECONDS}
 # The command tells its daemon.
@@ -63,8 +63,8 @@ function systemdWord(word: string): string {
 }
 
 /** An agent for `launchctl`. */
-export function launchdAgent(words: readonly string[], log: string): string {
-  const strings = words.map((word) => `    <string>${xmlText(word)}</string>`).join('\n');
+export function launchdAgent(args: readonly string[], log: string): string {
+  const strings = args.map((word) => `    <string>${xmlText(word)}</string>`).join('\n');
   return `<?xml version="1.0" encoding="UTF-8"?>
 <!DOCTYPE plist PUBLIC "-//Apple//DTD PLIST 1.0//EN" "http://www.apple.com/DTDs/PropertyList-1.0.dtd">
 <plist version="1.0">

@@ -67,13 +67,13 @@ function memberRow(member: MemberView): string[] {
 }
 
 /** Whether it is a DHT address. */
-export function isPlace(address: string): boolean {
+export function isDhtAddress(address: string): boolean {
   return address.includes('/hole/');
 }
 
 /** The address without the peer id, and without the machine's DHT key. */
 export function addressText(address: string): string {
-  if (isPlace(address)) return 'through the internet';
+  if (isDhtAddress(address)) return 'through the internet';
   const [, host] = /^\/ip4\/([^/]+)\/udp\//.exec(address) ?? [];
   if (host !== undefined) return `${host}, through the internet`;
   const [, kind, at = '', port] = /^\/ip([46])\/([^/]+)\/tcp\/(\d+)/.exec(address) ?? [];

@@ -49,8 +49,8 @@ function layOut() {
   const script = join(home, 'node');
   const itself = join(home, 'exec-path.cjs');
   writeFileSync(itself, `process.execPath = ${JSON.stringify(script)};\n`);
-  const words = ['qemu-aarch64', '-L', LIBRARIES, node, '--require', itself];
-  writeFileSync(script, `#!/bin/sh\nexec ${words.map(quoted).join(' ')} "$@"\n`);
+  const args = ['qemu-aarch64', '-L', LIBRARIES, node, '--require', itself];
+  writeFileSync(script, `#!/bin/sh\nexec ${args.map(quoted).join(' ')} "$@"\n`);
   chmodSync(script, 0o755);
 }
 

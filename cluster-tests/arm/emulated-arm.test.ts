@@ -14,8 +14,8 @@ import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 
-const { QUANTD_ARM_PROGRAM: told = '[]' } = process.env;
-const program = JSON.parse(told) as string[];
+const { QUANTD_ARM_PROGRAM: reported = '[]' } = process.env;
+const program = JSON.parse(reported) as string[];
 
 // A type of each family of fits, those that need an importance among them.
 const TYPES = 'Q4_K_M,Q2_K,Q6_K,Q5_0,IQ4_XS,IQ3_XXS,IQ2_XS,IQ1_M,TQ2_0';
@@ -41,14 +41,14 @@ interface TypeChoice {
   readonly calibration: readonly string[];
 }
 
-const words = ({ source, types, calibration }: TypeChoice, out: string): string[] => [
+const args = ({ source, types, calibration }: TypeChoice, out: string): string[] => [
   ...['quantize', `fixtures/${source}`, '--type', types, '--name', 'm', '--json'],
   ...['--calibration', 'default', ...calibration, '--out', join(scratch.path, out)],
 ];
 
 /** What this machine makes by itself. */
 async function alone(choice: TypeChoice, out: string): Promise<Map<string, string>> {
-  await mustRunQuantd([...words(choice, out), '--solo']);
+  await mustRunQuantd([...args(choice, out), '--solo']);
   const digests = digestsOf(join(scratch.path, out));
   expect(digests.size).toBe(1 + choice.types.split(',').length);
   return digests;
@@ -65,7 +65,7 @@ test.each([
     const reference = await alone(choice, `${source}-alone`);
     const up = ['up', '--name', 'arm', '--listen', '127.0.0.1:0'];
     const arm = await startDaemon(up, { data: join(scratch.path, `${source}-data`), program });
-    const run = startRun(words(choice, source), arm.data);
+    const run = startRun(args(choice, source), arm.data);
     expect(await run.until(({ type }) => type === 'plan')).toMatchObject({ isa: 'neon' });
     await run.done;
     expect(digestsOf(join(scratch.path, source))).toEqual(reference);
@@ -80,7 +80,7 @@ test(
     const reference = await alone(choice, 'both-alone');
     const coordinator = await startCoordinator(scratch.path);
     await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'arm', program }]);
-    const run = startRun([...words(choice, 'both'), '--replicas', '2'], coordinator.data);
+    const run = startRun([...args(choice, 'both'), '--replicas', '2'], coordinator.data);
     const { peers } = await run.done;
     expect(digestsOf(join(scratch.path, 'both'))).toEqual(reference);
     const measured = run.events.find((event) => event.type === 'measured');

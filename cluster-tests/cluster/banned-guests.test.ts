@@ -1,5 +1,5 @@
 /**
- * Goal: a guest that is put out takes back what it has signed, also of a stored matrix, and the run ends.
+ * Goal: a guest that is banned takes back what it has signed, also of a stored matrix, and the run ends.
  * Method: a daemon's service with the real kernels. The words of two guests are put among its results.
  */
 
@@ -67,9 +67,9 @@ beforeAll(async () => {
   mkdirSync(at('data'));
   const measurements = openDurableFolders(at('data', 'measurements'));
   const installed = { buildDirectory: '', addonPath, textDirectory: '', version: '99.0.0' };
-  const words = ['--data', at('data'), '--threads', '1'];
+  const args = ['--data', at('data'), '--threads', '1'];
   service = new Service({
-    settings: parseSettings(words, process.env, { ...installed, selfTests: readSelfTests() }),
+    settings: parseSettings(args, process.env, { ...installed, selfTests: readSelfTests() }),
     ...{ kernels, sha256, clock, peers: undefined, helps: () => [], guestAccess: { ledger } },
     records: await openRunRecords(at('data', 'runs')),
     log: new LogFile({ directory: at('data', 'log'), machine: 'nas', hasMessages: false, onLoss }),
@@ -108,7 +108,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-/** @param liar is put out when the outputs are open */
+/** @param liar is banned when the outputs are open */
 async function carryOut(request: RunRequest, liar?: string): Promise<RunEvent[]> {
   const events: RunEvent[] = [];
   const run = await service.runs.submit(request, {});
@@ -136,7 +136,7 @@ function wordOf(owner: string, units: Signed['units'], sums?: Comparison['sums']
   return { what: 'some work', sums, isSame: true, first: by(owner), second: by('honest') };
 }
 
-test('a stored matrix is used until a guest behind it is out', async () => {
+test('a stored matrix is used until a guest behind it is banned', async () => {
   matrices.clear();
   await offloading.keep(wordOf('a', [], { id, group: 0 }));
   expect([await quantize('first'), await quantize('second')]).toEqual([[true], [false]]);
@@ -155,7 +155,7 @@ test('a run whose matrix turns out to be wrong measures again, and replaces what
   expect(digestsOf(at('wrong'))).toEqual(digestsOf(at('right')));
 });
 
-test('a finished output with blocks of a guest that is out stays, and is named', async () => {
+test('a finished output with blocks of a guest that is banned stays, and is named', async () => {
   const asked = { kind: 'release', source, types: ['Q8_0'], out: at('release'), name: 'm' };
   await carryOut(releaseRequest.parse(asked));
   const [line = ''] = readFileSync(at('release/m-GGUF/attestations.ndjson'), 'utf8').split('\n');

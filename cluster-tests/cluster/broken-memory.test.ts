@@ -26,8 +26,8 @@ afterAll(async () => {
 
 test('if all tasks are repeated, a machine that changes one bit is named, and its work is made again', async () => {
   const at = (name: string): string => join(scratch.path, name);
-  const words = ['quantize', 'fixtures/tiny-gemma4', '--type', 'Q4_K_M', '--yes'];
-  await mustRunQuantd([...words, '--out', at('alone')]);
+  const args = ['quantize', 'fixtures/tiny-gemma4', '--type', 'Q4_K_M', '--yes'];
+  await mustRunQuantd([...args, '--out', at('alone')]);
 
   const up = ['up', '--listen', '127.0.0.1:0', '--repeat', '100', '--threads', '1'];
   const nas = await startDaemon([...up, '--name', 'nas'], { data: at('nas') });
@@ -39,7 +39,7 @@ test('if all tasks are repeated, a machine that changes one bit is named, and it
   const preload = `--require=${JSON.stringify(join(root, 'cluster-tests/support/broken-memory.cjs'))}`;
   await join_('broken', { NODE_OPTIONS: preload, BROKEN_COLUMNS: '256' });
 
-  const run = await mustRunQuantd([...words, '--out', at('together'), '--json'], {
+  const run = await mustRunQuantd([...args, '--out', at('together'), '--json'], {
     data: nas.data,
   });
   const found = parseEvents(run).filter(({ type }) => type === 'mismatch');

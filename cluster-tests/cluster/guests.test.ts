@@ -1,6 +1,6 @@
 /**
  * Goal: strangers help with a release, two of them lie, and it has the bytes of one machine alone. A guest
- * reaches nothing of the home but its coordinator, and does only what its user has agreed to.
+ * reaches nothing of the trusted cluster but its coordinator, and does only what its user has agreed to.
  * Method: real daemons and the loopback hub; the liars' kernels change one bit.
  *
  * @module-tag long
@@ -52,8 +52,8 @@ function kernels(how: string): Record<string, string> {
   return { NODE_OPTIONS: preload, KERNELS: how, ARMED: at('armed'), HELD: at('held') };
 }
 
-function visit(name: string, token: string, words: string[], environment = {}): Promise<Daemon> {
-  return startDaemon(['join', token, '--name', name, '--threads', '1', ...words], {
+function visit(name: string, token: string, args: string[], environment = {}): Promise<Daemon> {
+  return startDaemon(['join', token, '--name', name, '--threads', '1', ...args], {
     data: at(name),
     environment: { HF_ENDPOINT: hub.url, HF_TOKEN: GUESTS_TOKEN, ...environment },
   });
@@ -91,8 +91,8 @@ afterAll(async () => {
 });
 
 test('one guest lies in a unit and one in a sum: the release is right, and both are named and out', async () => {
-  const words = ['release', MODEL, '--hub-url', hub.url, '--type', 'Q4_K_M', '--yes', '--json'];
-  words.push(
+  const args = ['release', MODEL, '--hub-url', hub.url, '--type', 'Q4_K_M', '--yes', '--json'];
+  args.push(
     '--calibration',
     'fixtures/evaluation.txt',
     '--share-calibration',
@@ -102,7 +102,7 @@ test('one guest lies in a unit and one in a sum: the release is right, and both 
     '80',
     '--no-score',
   );
-  await mustRunQuantd([...words, '--out', at('alone')]);
+  await mustRunQuantd([...args, '--out', at('alone')]);
   const agreed = [...ALWAYS, '--agree', MODEL];
   const liars = [
     await visit('unit-liar', await inviteGuest(), agreed, kernels('unit')),
@@ -110,7 +110,7 @@ test('one guest lies in a unit and one in a sum: the release is right, and both 
   ];
   for (const file of ['armed', 'held']) writeFileSync(at(file), '');
 
-  const run = startRun([...words, '--out', at('together')], nas.data);
+  const run = startRun([...args, '--out', at('together')], nas.data);
   await run.until((event) => event.type === 'layers');
   const { visit: shown } = await untilCluster(
     ada,
@@ -120,7 +120,7 @@ test('one guest lies in a unit and one in a sum: the release is right, and both 
   expect(shown?.asked).toMatchObject([{ hubUrl: hub.url, repository: MODEL }]);
   expect((await ownerOf('ada'))?.machines).toMatchObject([{ done: 0 }]);
   await mustRunQuantd(['agree', MODEL], { data: ada.data });
-  // The home would not wait for them.
+  // The trusted cluster would not wait for them.
   await expect
     .poll(async () => (await ownerOf('sum-liar'))?.machines[0]?.done, { timeout: 300_000 })
     .toBeGreaterThan(0);
@@ -137,17 +137,17 @@ test('one guest lies in a unit and one in a sum: the release is right, and both 
   expect(text(together, 'SHA256SUMS')).toBe(text(alone, 'SHA256SUMS'));
   // As when a type or a rebuilder is added: nobody is forgotten.
   const offloaded = text(together, 'guests.ndjson');
-  await mustRunQuantd([...words, '--out', at('together')], { data: nas.data });
+  await mustRunQuantd([...args, '--out', at('together')], { data: nas.data });
   expect(text(together, 'guests.ndjson')).toBe(offloaded);
   await mustRunQuantd(['verify', together]);
 
   const { stdout: peers } = await mustRunQuantd(['peers'], { data: nas.data });
-  const said = run.events
+  const output = run.events
     .flatMap((event) => (event.type === 'notice' ? event.text : []))
     .join('\n');
-  for (const told of [peers, said]) {
-    expect(told).toMatch(/unit-liar signed a wrong result for rows \d+ to \d+ of /);
-    expect(told).toMatch(/sum-liar signed a wrong result for the sums of group \d+/);
+  for (const reported of [peers, output]) {
+    expect(reported).toMatch(/unit-liar signed a wrong result for rows \d+ to \d+ of /);
+    expect(reported).toMatch(/sum-liar signed a wrong result for the sums of group \d+/);
   }
   expect(await ownerOf('ada')).toMatchObject({ machines: [{ state: 'connected', waiting: 0 }] });
   expect((await nas.view()).epoch).toBe(1);
@@ -180,8 +180,8 @@ test('guests cannot help with a gated model, and are not even told its name', as
   await mustRunQuantd([...invite, MODEL], { data: nas.data });
 
   writeFileSync(at('armed'), '');
-  const words = ['quantize', 'test-org/gated', '--hub-url', hub.url, '--type', 'Q8_0', '--json'];
-  const run = startRun([...words, '--out', at('gated')], nas.data, { HF_TOKEN: TOKEN });
+  const args = ['quantize', 'test-org/gated', '--hub-url', hub.url, '--type', 'Q8_0', '--json'];
+  const run = startRun([...args, '--out', at('gated')], nas.data, { HF_TOKEN: TOKEN });
   await run.until(
     (event) => event.type === 'notice' && event.text.startsWith('guests cannot help'),
   );
@@ -202,7 +202,7 @@ test('the limits of a guest are refused with an invite that would not keep them'
   expect([code, stderr]).toEqual([2, expect.stringContaining('QD-8503')]);
 });
 
-test('a guest reaches no other machine of the home, and hears nothing about it', async () => {
+test('a guest reaches no other machine of the trusted cluster, and hears nothing about it', async () => {
   const encoder = await startDaemon(['join', nas.token, '--name', 'tower', '--threads', '0'], {
     data: at('tower'),
   });
@@ -245,7 +245,7 @@ test('a guest reaches no other machine of the home, and hears nothing about it',
       signal,
     );
     await expect(asked).rejects.toMatchObject({ cause: { obstacles: new Set(['shut']) } });
-    // News for every machine of the home.
+    // News for every machine of the trusted cluster.
     await nas.cluster.revoke('tower');
     await encoder.ended;
     await vi.waitFor(() => expect(curious.network.peers()).toHaveLength(1), 20_000);

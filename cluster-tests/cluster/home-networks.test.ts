@@ -36,8 +36,8 @@ let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let network: TestNetwork;
 let directories = 0;
 
-const start = (words: readonly string[], name: string, { prefix }: Host): Promise<Daemon> =>
-  startDaemon([...words, '--name', name, '--threads', '1'], {
+const start = (args: readonly string[], name: string, { prefix }: Host): Promise<Daemon> =>
+  startDaemon([...args, '--name', name, '--threads', '1'], {
     data: join(scratch.path, `${name}-${++directories}`),
     prefix,
   });
@@ -256,8 +256,8 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     });
     await copy.stop();
 
-    const words = ['join', coordinator.token, '--new-identity', '--name', 'cellar'];
-    const own = await startDaemon([...words, '--threads', '1'], { data, prefix: cellar.prefix });
+    const args = ['join', coordinator.token, '--new-identity', '--name', 'cellar'];
+    const own = await startDaemon([...args, '--threads', '1'], { data, prefix: cellar.prefix });
     expect(own.first).toMatchObject({ type: 'joined', coordinator: 'desk' });
     expect(connectedNames(await coordinator.view())).toEqual(['attic', 'cellar']);
   });
@@ -267,10 +267,10 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     for (const host of [desk, jumbo]) useJumboFrames(host);
     const coordinator = await start(['up', '--lan'], 'desk', desk);
     await start(['join', coordinator.token], 'jumbo', jumbo);
-    const words = ['--type', 'q4_k_m', '--calibration', 'default', '--chunks', '32', '--yes'];
+    const args = ['--type', 'q4_k_m', '--calibration', 'default', '--chunks', '32', '--yes'];
     const out = join(scratch.path, 'jumbo-out');
     const run = await runQuantd(
-      ['quantize', 'fixtures/tiny-gemma4', ...words, '--out', out, '--json'],
+      ['quantize', 'fixtures/tiny-gemma4', ...args, '--out', out, '--json'],
       { data: coordinator.data },
     );
     expect(run.code, run.stdout).toBe(0);
@@ -293,10 +293,10 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
 
     const over = new AbortController();
     const cuts = cutAgainAndAgain(attic, over.signal);
-    const words = ['--type', 'q4_k_m', '--calibration', 'default', '--chunks', '24', '--yes'];
+    const args = ['--type', 'q4_k_m', '--calibration', 'default', '--chunks', '24', '--yes'];
     const out = join(scratch.path, 'dying-out');
     const run = await runQuantd(
-      ['quantize', 'fixtures/tiny-gemma4', ...words, '--out', out, '--json'],
+      ['quantize', 'fixtures/tiny-gemma4', ...args, '--out', out, '--json'],
       { data: coordinator.data, timeoutMs: 250_000 },
     ).finally(() => over.abort());
     await cuts;
@@ -323,7 +323,7 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     const { token } = await coordinator.cluster.invite({
       ...{ uses: 1, ttlSeconds: 600, role: 'worker' },
     });
-    const told = await start(['join', token, '--at', announced], 'cellar', attic);
-    expect(connectedNames(await told.view())).toContain('nas');
+    const reported = await start(['join', token, '--at', announced], 'cellar', attic);
+    expect(connectedNames(await reported.view())).toContain('nas');
   });
 });

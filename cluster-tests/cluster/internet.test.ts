@@ -1,7 +1,7 @@
 /**
- * Goal: two homes are one cluster by one line, and nobody asks a directory who has not been told to.
+ * Goal: two homes are one cluster by one line, and nobody asks a DHT who has not been told to.
  *
- * Method: real daemons, and a directory of the test's own on 127.0.0.1. The routers between homes are in
+ * Method: real daemons, and a DHT of the test's own on 127.0.0.1. The routers between homes are in
  * nat-traversal.test.ts.
  */
 
@@ -123,7 +123,7 @@ test('nothing of it is loaded or opened by default', async () => {
   for (const daemon of [nas, attic]) expect(usedOf(daemon)).toEqual({ udp: [], isLoaded: false });
 });
 
-test('no command asks a directory, or has what it takes in memory, unless it is told to', {
+test('no command asks a DHT, or has what it takes in memory, unless it is told to', {
   tags: 'long',
 }, async () => {
   const at = (name: string): string => join(scratch.path, 'silence', name);

@@ -49,10 +49,10 @@ describe('two machines that log their messages', () => {
   let token = '';
 
   beforeAll(async () => {
-    const words = ['--threads', '1', '--listen', '127.0.0.1:0', '--name'];
-    const coordinator = await startDaemon(['up', ...words, 'nas'], { data: nas(), environment });
+    const args = ['--threads', '1', '--listen', '127.0.0.1:0', '--name'];
+    const coordinator = await startDaemon(['up', ...args, 'nas'], { data: nas(), environment });
     token = coordinator.token;
-    const worker = await startDaemon(['join', token, ...words, 'tower'], {
+    const worker = await startDaemon(['join', token, ...args, 'tower'], {
       ...{ data: encoder(), environment },
     });
     const isThere = (view: Parameters<typeof connectedNames>[0]): boolean =>
@@ -119,10 +119,10 @@ describe('two machines that log their messages', () => {
   });
 });
 
-test('quantd logs -f waits for a log and goes on with what comes', async () => {
+test('quantd logs -f waits for a log and continues with what comes', async () => {
   const data = join(scratch.path, 'followed');
-  const words = [launcher, 'logs', '-f', '--json', '--data', data];
-  const following = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'inherit'] });
+  const args = [launcher, 'logs', '-f', '--json', '--data', data];
+  const following = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
   try {
     const texts: string[] = [];
     const run = mustRunQuantd(quantizeArgs('followed-out'), { data });

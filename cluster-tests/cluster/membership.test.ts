@@ -1,6 +1,6 @@
 /**
  * Goal: who has no business in a cluster gets nowhere, who has gets in with one command, and who
- * is put out stays out while the others go on.
+ * is removed stays out while the others continue.
  *
  * Method: real processes over the loopback, as a user starts them; the strangers are nodes of our
  * own with keys that are wrong in one way each.
@@ -52,8 +52,8 @@ const join1 = (token: string, name: string, data = fresh()): Promise<Daemon> =>
   startDaemon(['join', token, '--name', name, ...CLOSED], { data });
 
 /** The code that a join with these words ends with. */
-async function refusal(words: readonly string[], data = fresh()): Promise<unknown> {
-  const run = await runQuantd(['join', ...words, ...CLOSED, '--json'], { data });
+async function refusal(args: readonly string[], data = fresh()): Promise<unknown> {
+  const run = await runQuantd(['join', ...args, ...CLOSED, '--json'], { data });
   expect(run.code, run.stdout).not.toBe(0);
   return parseEvents(run).at(-1)?.['code'];
 }
@@ -113,8 +113,8 @@ describe('a daemon', () => {
 
 test('a port that cannot be opened ends the daemon, with a reason', async () => {
   // Of the network that is reserved for documentation: no machine has it.
-  const words = ['up', '--listen', '198.51.100.7:0', '--json', ...CLOSED];
-  const run = await runQuantd(words, { data: fresh() });
+  const args = ['up', '--listen', '198.51.100.7:0', '--json', ...CLOSED];
+  const run = await runQuantd(args, { data: fresh() });
   expect(parseEvents(run)).toMatchObject([{ type: 'fault', code: 'QD-8120' }]);
   expect(run.code).toBe(3);
 });
@@ -140,7 +140,7 @@ describe('with one coordinator', () => {
     expect(peers).toMatchObject({ type: 'peers', state: 'coordinator', name: 'nas' });
     const shown = await runQuantd(['peers'], { data: encoder.data });
     expect(shown.stdout).toMatch(/nas +[0-9a-z]{4}-[0-9a-z]{4} +coordinator +connected +\w+/);
-    // The member that it is already goes on without a token.
+    // The member that it is already continues without a token.
     await encoder.stop();
     const again = await startDaemon(['join', ...CLOSED], { data: encoder.data });
     joined.push(again);
@@ -402,8 +402,8 @@ test('a machine that leaves is no longer a member, and may join again', {
   await untilCluster(nas, (view) => connectedNames(view).join() === 'tower again', 'it is back');
   // Without a daemon the coordinator is told all the same; without a coordinator it is said.
   await again.stop();
-  const told = await runQuantd(['leave', '--json'], { data: encoder.data });
-  expect(parseEvents(told)[0]).toMatchObject({ wasTold: true });
+  const reported = await runQuantd(['leave', '--json'], { data: encoder.data });
+  expect(parseEvents(reported)[0]).toMatchObject({ wasTold: true });
   const last = await join1((await invite(nas)).token, 'tower', encoder.data);
   // Members that are gone without a word are removed together; who is connected stays.
   const gone = await Promise.all(['laptop', 'attic'].map((name) => join1(nas.token, name)));

@@ -2,7 +2,7 @@
  * Goal: machines in two homes find each other through both routers, or are told why not, and stay
  * together when a provider changes an address or a link is thin.
  *
- * Method: real daemons behind routers of Linux, and a directory of the test's own between them.
+ * Method: real daemons behind routers of Linux, and a DHT of the test's own between them.
  *
  * @module-tag long
  */
@@ -71,7 +71,7 @@ describe.skipIf(requireOrSkip('routers of two homes', obstacle))('two homes', ()
     expect(stdout).toContain('attic is connected');
     expect(stdout).not.toContain('attic is disconnected');
 
-    // The links break without a word, and are there again when the directory knows the new address.
+    // The links break without a word, and are there again when the DHT knows the new address.
     const startMs = performance.now();
     homes.renumber();
     await untilCluster(desk, (view) => connectedNames(view).length === 0, 'lost');

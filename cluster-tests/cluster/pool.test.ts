@@ -86,8 +86,8 @@ async function startWorkers(coordinator: Daemon, names: readonly string[]): Prom
   // One after the other: each measures its speed as it starts, and all connect from one address.
   const workers: Daemon[] = [];
   for (const name of names) {
-    const words = ['join', coordinator.token, '--name', name, '--threads', String(THREADS)];
-    workers.push(await startDaemon(words, { data: freshData(name), environment: SLOW }));
+    const args = ['join', coordinator.token, '--name', name, '--threads', String(THREADS)];
+    workers.push(await startDaemon(args, { data: freshData(name), environment: SLOW }));
   }
   const isWhole = (view: Parameters<typeof connectedNames>[0]): boolean =>
     names.every((name) => connectedNames(view).includes(name));
@@ -201,7 +201,7 @@ test('a worker that dies in the middle costs only the leases that it held', asyn
   expect(other.leases).toBe(other.tasks);
 });
 
-test('a worker that hangs is gone without, and comes back when it goes on', async () => {
+test('a worker that hangs is gone without, and comes back when it continues', async () => {
   const coordinator = await startCoordinator();
   const [sleeper] = await startWorkers(coordinator, ['a', 'b']);
   const pid = sleeper?.pid ?? 0;
@@ -246,7 +246,7 @@ test('a run that has no worker waits for one, and says so', async () => {
   expect(digestsIn('waiting')).toEqual(reference);
 });
 
-test('a coordinator that dies goes on where it was, with what the workers still have', async () => {
+test('a coordinator that dies continues where it was, with what the workers still have', async () => {
   const coordinator = await startCoordinator();
   await startWorkers(coordinator, ['a', 'b']);
   const first = startRun(quantizeArgs('restarted'), coordinator.data);

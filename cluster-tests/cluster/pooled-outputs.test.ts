@@ -1,6 +1,6 @@
 /**
  * Goal: outputs that grow on the disks of several machines are the files of one, whatever becomes of
- * a machine that has one, and none needs the room of all; a hub gets them from where they lie.
+ * a machine that has one, and none needs the space of all; a hub gets them from where they lie.
  * Method: daemons joined over loopback, one of them killed while it assembles; the files are compared
  * with those of a run that knew of no other machine, and what lies on each disk is measured.
  *
@@ -39,7 +39,7 @@ const workers = new Map<string, Daemon>();
 beforeAll(async () => {
   scratch = await makeScratch('pooled');
   hub = await startHub();
-  await mustRunQuantd([...words('alone'), '--solo']);
+  await mustRunQuantd([...args('alone'), '--solo']);
   reference = digestsOf(join(scratch.path, 'alone'));
   expect(reference.size).toBe(OUTPUTS);
   const up = ['up', '--name', 'nas', '--threads', '0', '--listen', '127.0.0.1:0'];
@@ -52,7 +52,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-const words = (out: string, ...more: string[]): string[] => [
+const args = (out: string, ...more: string[]): string[] => [
   ...['quantize', 'fixtures/tiny-gemma4', '--type', TYPES, '--out', join(scratch.path, out)],
   ...['--name', 'tiny', '--json', ...more],
 ];
@@ -119,7 +119,7 @@ function placedBytes(run: RunningCommand): Map<string, number> {
   return placed;
 }
 
-// What a file system adds to each file: whole blocks, and room it takes ahead.
+// What a file system adds to each file: whole blocks, and space it takes ahead.
 const SLACK = 1.02;
 const SLACK_BYTES = OUTPUTS * 65_536;
 
@@ -138,7 +138,7 @@ function expectDisks(run: RunningCommand, peaks: ReadonlyMap<string, number>): v
 }
 
 test('outputs grow on all disks, one of them restarted, and are left there', async () => {
-  const run = startRun(words('out', '--leave'), coordinator.data);
+  const run = startRun(args('out', '--leave'), coordinator.data);
   const peaks = watchDisks('out', run);
   await run.until(({ type }) => type === 'assembly');
   await run.until(past(0.2));
@@ -146,19 +146,19 @@ test('outputs grow on all disks, one of them restarted, and are left there', asy
   await startWorker('a', []);
   await run.done;
   expectDisks(run, await peaks);
-  const told = eventOf(run, 'output').map(({ file, path, sha256, machine }) => {
+  const reported = eventOf(run, 'output').map(({ file, path, sha256, machine }) => {
     expect(createHash('sha256').update(readFileSync(path)).digest('hex')).toBe(sha256);
     const owner = workers.get(machine ?? '')?.data ?? join(scratch.path, 'out');
     expect(path.startsWith(owner)).toBe(true);
     return [file, sha256] as const;
   });
-  expect(new Map(told.sort())).toEqual(reference);
+  expect(new Map(reported.sort())).toEqual(reference);
   const machines = eventOf(run, 'output').map(({ machine }) => machine ?? 'nas');
   expect(machines.sort()).toEqual(['a', 'b', 'nas']);
 });
 
 const release = (...more: string[]): RunningCommand => {
-  const [, ...options] = words('release', ...more);
+  const [, ...options] = args('release', ...more);
   return startRun(['release', ...options], coordinator.data);
 };
 const publish = (...more: string[]): RunningCommand => {
@@ -172,8 +172,8 @@ const folder = (): string => join(scratch.path, 'release', 'tiny-GGUF');
 test('a release of what lies on other disks is published from there', async () => {
   const run = release('--leave');
   await run.done;
-  const told = readFileSync(join(folder(), REMOTE_OUTPUTS_FILE), 'utf8');
-  const { outputs } = remoteOutputsRecord.parse(JSON.parse(told));
+  const reported = readFileSync(join(folder(), REMOTE_OUTPUTS_FILE), 'utf8');
+  const { outputs } = remoteOutputsRecord.parse(JSON.parse(reported));
   expect(outputs.map(({ machine }) => machine).sort()).toEqual(['a', 'b']);
   expect(digestsOf(folder()).size).toBe(OUTPUTS - outputs.length);
   const sums = readFileSync(join(folder(), 'SHA256SUMS'), 'utf8');
@@ -183,11 +183,11 @@ test('a release of what lies on other disks is published from there', async () =
   const { file: lost = '', peer = '' } = outputs.find(({ machine }) => machine === 'a') ?? {};
   writeFileSync(
     join(folder(), REMOTE_OUTPUTS_FILE),
-    told.replace(peer, [...peer].reverse().join('')),
+    reported.replace(peer, [...peer].reverse().join('')),
   );
   await expect(publish('--yes').done).rejects.toThrow(new RegExp(`${lost}","why":"a: .*QD-6706`));
   expect([hub.uploads.puts, hub.uploads.repositories.size]).toEqual([[], 0]);
-  writeFileSync(join(folder(), REMOTE_OUTPUTS_FILE), told);
+  writeFileSync(join(folder(), REMOTE_OUTPUTS_FILE), reported);
   const sent = publish('--yes');
   await sent.done;
   const planned = eventOf(sent, 'publish')[0]?.files ?? [];
@@ -212,7 +212,7 @@ test('the same command without the option collects them; nothing is made twice',
 });
 
 test('parts in folders grow on other disks too', async () => {
-  const [, ...options] = words('parts', '--split-max-size', '2M');
+  const [, ...options] = args('parts', '--split-max-size', '2M');
   const parts = join(scratch.path, 'parts', 'tiny-GGUF');
   await startRun(['release', ...options, '--leave'], coordinator.data).done;
   const { outputs } = remoteOutputsRecord.parse(

@@ -1,5 +1,5 @@
 /**
- * Goal: a run goes on when the link to its only worker was down for a while.
+ * Goal: a run continues when the link to its only worker was down for a while.
  * Method: two machines on a wire of their own; the cable is pulled in the middle of a run, until
  * the coordinator has noticed, and put back.
  *

@@ -40,12 +40,12 @@ afterAll(async () => {
 });
 
 /** The publisher writes another template, and a run without other machines makes its files. */
-async function changeTemplate(words: string): Promise<ReadonlyMap<string, string>> {
+async function changeTemplate(args: string): Promise<ReadonlyMap<string, string>> {
   const path = at('model', 'tokenizer_config.json');
   const config = JSON.parse(readFileSync(path, 'utf8')) as { chat_template: string };
-  config.chat_template += `{# ${words.repeat(300)} #}`;
+  config.chat_template += `{# ${args.repeat(300)} #}`;
   writeFileSync(path, JSON.stringify(config));
-  const out = at('alone', words);
+  const out = at('alone', args);
   const made = ['quantize', at('model'), '--type', TYPES, '--name', 'tiny', '--out', out];
   await mustRunQuantd([...made, '--solo']);
   return digestsOf(out);
@@ -72,7 +72,7 @@ function elsewhere(): string[] {
 const FILES = 2;
 
 /** The digests of a run's outputs, of which so many lie elsewhere. */
-function told(run: RunningCommand): Map<string, string> {
+function reported(run: RunningCommand): Map<string, string> {
   const outputs = of(run, 'output');
   expect(outputs.filter(({ machine }) => machine !== undefined).length).toBe(2);
   for (const { file, path, sha256 } of outputs) {
@@ -85,20 +85,20 @@ test('outputs left on other machines get the new header there; those of another 
   const first = await changeTemplate('first');
   const before = start('quantize', 'left', ...named, '--leave');
   await before.done;
-  expect(told(before)).toEqual(first);
+  expect(reported(before)).toEqual(first);
 
   const second = await changeTemplate('second');
   const other = start('quantize', 'other', ...named, '--leave');
   expect((await other.done).unitsMade).toBeGreaterThan(0);
-  expect(told(other)).toEqual(second);
-  expect(told(before)).toEqual(first);
+  expect(reported(other)).toEqual(second);
+  expect(reported(before)).toEqual(first);
 
   const third = await changeTemplate('third');
   const again = start('quantize', 'left', ...named, '--leave');
   expect(await again.done).toMatchObject({ unitsMade: 0, sourceBytesRead: 0 });
-  expect(told(again)).toEqual(third);
+  expect(reported(again)).toEqual(third);
   expect(of(again, 'taken-over').length).toBe(3);
-  expect(told(other)).toEqual(second);
+  expect(reported(other)).toEqual(second);
   expect(elsewhere().length).toBe(4 * FILES);
 
   const fourth = await changeTemplate('fourth');
@@ -132,7 +132,7 @@ test('an output with the name that 0.1.0 gave it gets its new name', async () =>
   await start('quantize', 'renamed', '--name', 'gemma4', '--leave').done;
   const again = start('quantize', 'renamed', '--leave');
   expect(await again.done).toMatchObject({ unitsMade: 0 });
-  expect([...told(again).keys()].every((file) => file.startsWith('model-'))).toBe(true);
+  expect([...reported(again).keys()].every((file) => file.startsWith('model-'))).toBe(true);
   expect(elsewhere().length).toBe(2 * FILES);
   await start('quantize', 'renamed').done;
   expect(elsewhere()).toEqual([]);

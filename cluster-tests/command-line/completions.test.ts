@@ -29,8 +29,8 @@ for (const [shell, bare, load] of shells) {
     symlinkSync(launcher, join(path, 'quantd'));
     writeFileSync(join(path, 'my model.gguf'), '');
     const env = { HOME: path, SHELL: '/bin/sh', PATH: `${path}:${process.env['PATH']}` };
-    const tmux = (...words: string[]): string =>
-      spawnSync('tmux', ['-S', join(path, 'tmux'), ...words], { cwd: path, env, encoding: 'utf8' })
+    const tmux = (...args: string[]): string =>
+      spawnSync('tmux', ['-S', join(path, 'tmux'), ...args], { cwd: path, env, encoding: 'utf8' })
         .stdout;
     const shows = async (text: string): Promise<void> =>
       await expect.poll(() => tmux('capture-pane', '-p'), { timeout: 30_000 }).toContain(text);

@@ -8,8 +8,8 @@ import { expect, test } from 'vitest';
 import { root } from '../support/built.ts';
 
 test('docs/commands.md is what --help says; else run: node scripts/commands.mjs', () => {
-  const words = [join(root, 'scripts/commands.mjs'), '--print'];
-  const said = execFileSync(process.execPath, words, { encoding: 'utf8' });
-  expect(said).toContain('## quantd quantize');
-  expect(readFileSync(join(root, 'docs/commands.md'), 'utf8')).toBe(said);
+  const args = [join(root, 'scripts/commands.mjs'), '--print'];
+  const output = execFileSync(process.execPath, args, { encoding: 'utf8' });
+  expect(output).toContain('## quantd quantize');
+  expect(readFileSync(join(root, 'docs/commands.md'), 'utf8')).toBe(output);
 });

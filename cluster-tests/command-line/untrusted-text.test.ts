@@ -53,11 +53,11 @@ test('every command shows the text of a GGUF and of paths as text', async () => 
     status: ['status'],
     clean: ['clean', '--dry-run'],
   };
-  for (const [name, words] of Object.entries(commands)) {
-    const { stdout, stderr } = await runQuantd(words, { data });
-    const said = (stdout + stderr).replaceAll('\n', '');
-    expect(said, name).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
-    if (!/status|clean/.test(name)) expect(said, name).toContain('\\u{1b}');
+  for (const [name, argv] of Object.entries(commands)) {
+    const { stdout, stderr } = await runQuantd(argv, { data });
+    const output = (stdout + stderr).replaceAll('\n', '');
+    expect(output, name).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
+    if (!/status|clean/.test(name)) expect(output, name).toContain('\\u{1b}');
   }
 });
 
@@ -80,8 +80,8 @@ test.skipIf(noTerminal !== undefined)(
   'a terminal shows exactly the lines that were written',
   { tags: 'long' },
   async () => {
-    const words = ['plan', model(), '--type', 'Q8_0'];
-    const { stdout } = await mustRunQuantd(words, { data: at('data') });
+    const argv = ['plan', model(), '--type', 'Q8_0'];
+    const { stdout } = await mustRunQuantd(argv, { data: at('data') });
     writeFileSync(at('shown'), stdout);
     const tmux = (...args: string[]): string =>
       spawnSync('tmux', ['-S', at('tmux'), ...args], { encoding: 'utf8' }).stdout;
@@ -105,8 +105,8 @@ test('a type for each tensor of a large model, and the limit beyond', async () =
       file,
       Array.from({ length: lines }, (_, at) => `blk.${at}.ffn_up=q6_k\n`).join(''),
     );
-    const words = ['plan', SOURCE, '--type', 'Q4_K_M', '--tensor-type-file', file];
-    const { stdout, stderr } = await runQuantd(words, { data: at('data') });
+    const argv = ['plan', SOURCE, '--type', 'Q4_K_M', '--tensor-type-file', file];
+    const { stdout, stderr } = await runQuantd(argv, { data: at('data') });
     return stdout + stderr;
   };
   expect(await run(1500)).toContain('dry run: nothing was written');
@@ -142,8 +142,8 @@ test('metadata and cards that are nested thousands of times, or very long', asyn
 test('a password in the address of a hub is nowhere afterwards', async () => {
   const data = at('secret');
   for (const address of ['http://me:pass-word@127.0.0.1:9', 'ftp://me:pass-word@127.0.0.1:9']) {
-    const words = ['quantize', 'an-org/a-model', '--type', 'Q8_0', '--out', at('x')];
-    const { stderr, stdout } = await runQuantd([...words, '--hub-url', address], { data });
+    const argv = ['quantize', 'an-org/a-model', '--type', 'Q8_0', '--out', at('x')];
+    const { stderr, stdout } = await runQuantd([...argv, '--hub-url', address], { data });
     expect(stderr).toContain('QD-2517');
     expect(stdout + stderr).not.toContain('pass-word');
   }

@@ -122,9 +122,9 @@ const refusals: Record<string, Refusal> = {
   },
 };
 
-test.each(Object.entries(refusals))('%s', async (_, { words, exit, said }) => {
-  const run = await runQuantd(words());
-  expect(run.stderr + run.stdout).toMatch(said);
+test.each(Object.entries(refusals))('%s', async (_, { words: args, exit, said: output }) => {
+  const run = await runQuantd(args());
+  expect(run.stderr + run.stdout).toMatch(output);
   expect(run.code).toBe(exit);
   expect(existsSync(at('a')) ? readdirSync(at('a')).filter((f) => f !== '.quantd') : []).toEqual(
     [],
@@ -141,16 +141,16 @@ test('--version tells the version, and the commit where it was built in a checko
 });
 
 test('release --dry-run tells what it would make and need, and writes nothing', async () => {
-  const words = ['release', SOURCE, '--type', 'Q8_0', '--out', at('tried'), '--name', 'Tried'];
-  const { stdout } = await mustRunQuantd([...words, '--dry-run']);
+  const args = ['release', SOURCE, '--type', 'Q8_0', '--out', at('tried'), '--name', 'Tried'];
+  const { stdout } = await mustRunQuantd([...args, '--dry-run']);
   expect(stdout).toContain(`release  ${at('tried')}/Tried-GGUF · `);
   expect(stdout).toMatch(/Tried-Q8_0\.gguf[\s\S]*\ntime +about /);
   expect(existsSync(at('tried'))).toBe(false);
 });
 
 test('--max-buffer-size is a bound that a run can keep to', async () => {
-  const words = ['quantize', SOURCE, '--type', 'Q8_0', '--out', at('bounded'), '--json'];
-  const run = await mustRunQuantd([...words, '--max-buffer-size', '64MiB']);
+  const args = ['quantize', SOURCE, '--type', 'Q8_0', '--out', at('bounded'), '--json'];
+  const run = await mustRunQuantd([...args, '--max-buffer-size', '64MiB']);
   expect(parseEvents(run).at(-1)).toMatchObject({ type: 'done', outputs: 1 });
 });
 
@@ -180,7 +180,7 @@ function lockOfThisProcess(): string {
   return `${process.pid} ${stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19]}`;
 }
 
-describe('a disk without room', () => {
+describe('a disk without space', () => {
   const canMount = process.platform === 'linux' && process.getuid?.() === 0;
   const reason = 'left out: mounting a small disk needs root on Linux';
   if (!canMount) console.log(reason);

@@ -84,7 +84,7 @@ const anyKey = fc
     minLength: 1,
     maxLength: 3,
   })
-  .map((words) => words.join('.'));
+  .map((args) => args.join('.'));
 
 const allTypes = Array.from({ length: 64 }, (_, id) => blockTypeById(id)).filter(
   (type): type is BlockTypeName => type !== undefined,

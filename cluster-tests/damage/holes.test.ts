@@ -20,7 +20,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-/** As a download leaves it that reserves the room first. */
+/** As a download leaves it that reserves the space first. */
 function cut(file: string): void {
   const { size } = statSync(file);
   truncateSync(file, Math.floor(size / 3));
@@ -39,8 +39,8 @@ test('a hole in a shard or in a GGUF is named, and nothing is made', { tags: 'lo
     ['quantize', gguf, '--type', 'Q8_0', '--out', at('requantized')],
     ['split', gguf, '--out', at('part')],
   ];
-  for (const words of commands) {
-    const run = await runQuantd([...words, '--json']);
+  for (const args of commands) {
+    const run = await runQuantd([...args, '--json']);
     expect(run.code).toBe(4);
     const fault = { type: 'fault', code: 'QD-2115', tensor: expect.any(String) };
     expect(parseEvents(run).at(-1)).toMatchObject(fault);

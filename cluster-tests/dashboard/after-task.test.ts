@@ -35,8 +35,8 @@ test('a machine finishes the tasks that it has, and leaves', async () => {
   const client = new Client(join(nas.data, 'api.sock'));
   const overview = async () => (await client.ask('GET', '/v1/overview')) as Overview;
 
-  const words = ['quantize', at('source'), '--type', 'IQ3_S', '--out', at('out'), '--json'];
-  const run = startRun(words, nas.data);
+  const args = ['quantize', at('source'), '--type', 'IQ3_S', '--out', at('out'), '--json'];
+  const run = startRun(args, nas.data);
   // Before a byte is hashed, only the plan can know it.
   const first = await run.until(({ type }) => type === 'progress');
   expect(first).toMatchObject({

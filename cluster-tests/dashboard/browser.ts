@@ -43,7 +43,7 @@ export async function openPage(browser: Browser, data: string): Promise<Opened> 
   page.on('pageerror', (error) => complaints.push(error.message));
   page.on(
     'console',
-    (said) => /Content Security/.test(said.text()) && complaints.push(said.text()),
+    (output) => /Content Security/.test(output.text()) && complaints.push(output.text()),
   );
   page.on('request', (asked) => asked.url().startsWith(url) || complaints.push(asked.url()));
   await page.goto(url);

@@ -37,8 +37,8 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
   });
 
   const at = (name: string): string => join(scratch.path, name);
-  const start = (name: string, ...words: string[]): Promise<Daemon> =>
-    startDaemon([...words, '--name', name], { data: at(name) });
+  const start = (name: string, ...args: string[]): Promise<Daemon> =>
+    startDaemon([...args, '--name', name], { data: at(name) });
   const sees = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor();
 
   test('follows a run of three machines, one of which is killed, as terminal and JSON do', async () => {
@@ -56,8 +56,8 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     await sees(page, 'No run yet');
     await expectAll([[page, nas]], { machines: ['nas idle there is no run'] });
 
-    const words = ['quantize', SOURCE, '--type', 'Q4_K_M,Q8_0', '--out', at('secret'), '--json'];
-    startRun(words, nas.data);
+    const args = ['quantize', SOURCE, '--type', 'Q4_K_M,Q8_0', '--out', at('secret'), '--json'];
+    startRun(args, nas.data);
     await sees(page, /tasks are waiting for a worker, and none is connected/);
     await press(page, 'Cancel run 1');
     await sees(page, 'it was cancelled: the same command continues it');
@@ -98,8 +98,10 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     expect(used.reduce((sum, bytes) => sum + bytes, 0)).toBeGreaterThanOrEqual(total - left);
     expect(Math.max(...used)).toBeLessThanOrEqual(3 * 2 ** 20);
     expect(tensors.map(({ cells }) => cells).join('')).toMatch(/#.*o|o.*#/);
-    const told = (): unknown => run.events.findLast(({ type }) => type === 'progress');
-    await expect.poll(told, PATIENT).toMatchObject({ bytesDone: total - left, bytesTotal: total });
+    const reported = (): unknown => run.events.findLast(({ type }) => type === 'progress');
+    await expect
+      .poll(reported, PATIENT)
+      .toMatchObject({ bytesDone: total - left, bytesTotal: total });
     // The invite is used up.
     expect(await page.getByRole('textbox').count()).toBe(0);
     await look(page, 'stuck');
@@ -151,8 +153,8 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
       await expectAll([[page, cellar]], { machines });
 
       const measured = ['--calibration', 'default', '--chunks', '1', '--score-chunks', '1'];
-      const words = ['release', SOURCE, '--type', 'Q4_K_M', '--out', at('release'), ...measured];
-      const events = parseEvents(await mustRunQuantd([...words, '--json'], cellar));
+      const args = ['release', SOURCE, '--type', 'Q4_K_M', '--out', at('release'), ...measured];
+      const events = parseEvents(await mustRunQuantd([...args, '--json'], cellar));
       const score = events.find(({ type }) => type === 'score') as {
         all: { kld: { value: number } };
       };

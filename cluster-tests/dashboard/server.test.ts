@@ -75,8 +75,8 @@ test('every address is refused without the token, with a foreign Host or a forei
         ...(method === 'POST' ? [[url + path, {}] as const] : []),
       ];
       for (const [address, headers] of refused) {
-        const told = `${method} ${address} ${JSON.stringify(headers)}`;
-        expect(await statusOf(address, method, headers), told).toBe(403);
+        const reported = `${method} ${address} ${JSON.stringify(headers)}`;
+        expect(await statusOf(address, method, headers), reported).toBe(403);
       }
     }
 
@@ -103,7 +103,7 @@ test('every address is refused without the token, with a foreign Host or a forei
   }
 });
 
-test('a daemon stays while a page is open, and the next one goes on serving it', {
+test('a daemon stays while a page is open, and the next one continues serving it', {
   tags: 'long',
 }, async () => {
   const data = join(scratch.path, 'idle');

@@ -1,5 +1,5 @@
 /**
- * Goal: each problem of a single machine is found, and the printed command mends it or the hint says what to do.
+ * Goal: each problem of a single machine is found, and the printed command fixes it or the hint says what to do.
  * Method: real files, limits and processes; only a failing processor and FAT are pretended.
  *
  * @module-tag long

@@ -1,7 +1,7 @@
 /**
  * Patient: a user's shell on a machine with a problem, in which the commands that `quantd doctor` prints are typed.
  *
- *   a folder, lines that make the problem ──▶ Patient ──▶ finds, mends
+ *   a folder, lines that make the problem ──▶ Patient ──▶ finds, fixes
  */
 
 import { execFile } from 'node:child_process';
@@ -69,19 +69,19 @@ export class Patient {
   type(line: string): Promise<{ code: unknown; stdout: string; stderr: string }> {
     const program = [process.execPath, this.launcher].map(shellWord).join(' ');
     const script = [`quantd() { ${program} "$@"; }`, this.profile, line].join('\n');
-    const [command = '', ...words] = [...this.prefix, 'sh', '-c', script];
+    const [command = '', ...args] = [...this.prefix, 'sh', '-c', script];
     const PATH = `${this.home}/bin:${process.env['PATH']}`;
     const env = { PATH, HOME: this.home, QUANTD_DATA: this.data, HF_HUB_OFFLINE: '1' };
     return new Promise((resolve) => {
-      execFile(command, words, { cwd: this.home, env }, (error, stdout, stderr) =>
+      execFile(command, args, { cwd: this.home, env }, (error, stdout, stderr) =>
         resolve({ code: error?.code ?? 0, stdout, stderr }),
       );
     });
   }
 
   /** Expects exactly these problems, with what their text and hint say. */
-  async finds(words: string, wanted: Partial<Record<Problem, RegExp>>, first = ''): Promise<Found> {
-    const { code, stdout, stderr } = await this.type(`${first}\nquantd doctor ${words} --json`);
+  async finds(args: string, wanted: Partial<Record<Problem, RegExp>>, first = ''): Promise<Found> {
+    const { code, stdout, stderr } = await this.type(`${first}\nquantd doctor ${args} --json`);
     expect(stdout, stderr).not.toBe('');
     const findings = stdout
       .trim()
@@ -90,23 +90,23 @@ export class Patient {
     // The machine that runs the tests may well have its temporary files there.
     const isOwn = (problem: Problem): boolean => problem === 'disk-in-memory' && !wanted[problem];
     const wrong = findings.filter(({ problem }) => problem !== undefined && !isOwn(problem));
-    const said = wrong.map(({ problem, text, hint }) => [problem, `${text}; ${hint}`]);
+    const output = wrong.map(({ problem, text, hint }) => [problem, `${text}; ${hint}`]);
     const patterns = Object.entries(wanted).map(([key, text]) => [
       key,
       expect.stringMatching(text),
     ]);
-    expect(Object.fromEntries(said)).toEqual(Object.fromEntries(patterns));
+    expect(Object.fromEntries(output)).toEqual(Object.fromEntries(patterns));
     expect(code).toBe(wrong.some(({ level }) => level === 'fault') ? 3 : 0);
     return Object.fromEntries(wrong.map((finding) => [finding.problem, finding]));
   }
 
   /** Finds the problems, types the printed commands, and finds what is `left`. */
   async mends(
-    words: string,
+    args: string,
     wanted: Partial<Record<Problem, RegExp>>,
     left: typeof wanted = {},
   ): Promise<void> {
-    const commands = Object.values(await this.finds(words, wanted)).map(({ command }) => command);
-    await this.finds(words, left, `{\n${commands.join('\n')}\n} >&2`);
+    const commands = Object.values(await this.finds(args, wanted)).map(({ command }) => command);
+    await this.finds(args, left, `{\n${commands.join('\n')}\n} >&2`);
   }
 }

@@ -85,9 +85,9 @@ afterAll(async () => {
 
 /** A worker with a token of its own, which its user lets fetch from that hub. */
 function joinAs(name: string, hubUrl: string): Promise<Daemon> {
-  const words = ['join', coordinator.token, '--name', name, '--threads', '1'];
+  const args = ['join', coordinator.token, '--name', name, '--threads', '1'];
   const environment = { ...SLOW, HF_ENDPOINT: hubUrl, HF_TOKEN: tokenOf(name) };
-  return startDaemon(words, { data: at(name), environment });
+  return startDaemon(args, { data: at(name), environment });
 }
 
 async function untilConnected(count: number): Promise<void> {
@@ -95,11 +95,11 @@ async function untilConnected(count: number): Promise<void> {
 }
 
 function quantize(out: string, ...more: string[]): RunningCommand {
-  const words = [
+  const args = [
     ...['quantize', 'test-org/tiny', '--type', TYPES, '--out', at(out)],
     ...['--hub-url', hub.url, '--json', ...more],
   ];
-  return startRun(words, coordinator.data, { HF_TOKEN: OWN_TOKEN });
+  return startRun(args, coordinator.data, { HF_TOKEN: OWN_TOKEN });
 }
 
 function total(bytes: ReadonlyMap<string, number>): number {
@@ -199,8 +199,8 @@ test('each machine fetches its own part, once', async () => {
 
 test('measured on the way, each machine fetches its own part, once', async () => {
   const calibration = ['--calibration', 'default', '--chunks', '17', '--ctx', '32'];
-  const words = ['quantize', folder(), '--type', TYPES, ...calibration];
-  await mustRunQuantd([...words, '--out', at('alone-measured'), '--solo']);
+  const args = ['quantize', folder(), '--type', TYPES, ...calibration];
+  await mustRunQuantd([...args, '--out', at('alone-measured'), '--solo']);
   const run = quantize('measured', ...calibration);
   const { peers } = await checkShared(run, 'measured');
   // The matrix among them.

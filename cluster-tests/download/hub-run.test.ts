@@ -49,7 +49,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-const words = (out: string): string[] => [
+const args = (out: string): string[] => [
   ...['quantize', 'test-org/tiny', '--type', 'Q4_K_M,Q8_0', '--out', at(out)],
   ...['--hub-url', hub.url, '--json'],
 ];
@@ -82,7 +82,7 @@ test('killed while it fetches, then finished: the files of the directory', async
     const trouble = { kind: 'stall', afterBytes: 2 * MIB, reached } as const;
     hub.rule({ at: 'storage', path: SECOND, after: 1, trouble });
   });
-  const child = spawn(process.execPath, ['cli/quantd', ...words('outputs')], {
+  const child = spawn(process.execPath, ['cli/quantd', ...args('outputs')], {
     cwd: root,
     env: { ...process.env, ...environment, QUANTD_DATA: data },
     stdio: 'ignore',
@@ -97,7 +97,7 @@ test('killed while it fetches, then finished: the files of the directory', async
   killed.abort();
   expect(readdirSync(at('outputs')).filter((file) => file.endsWith('.gguf'))).toEqual([]);
 
-  const events = parseEvents(await mustRunQuantd(words('outputs'), { data, environment }));
+  const events = parseEvents(await mustRunQuantd(args('outputs'), { data, environment }));
   expect(events).toContainEqual(
     expect.objectContaining({ type: 'repository', repository: 'test-org/tiny', hubUrl: hub.url }),
   );
@@ -125,7 +125,7 @@ test('a plan reads headers and small files, and leaves nothing', async () => {
   const data = at('data-plan');
   const before = hub.served.get(SECOND) ?? 0;
   const more = ['--plan', '--calibration', 'default', '--chunks', '2'];
-  const run = await mustRunQuantd([...words('none'), ...more], { data, environment });
+  const run = await mustRunQuantd([...args('none'), ...more], { data, environment });
   expect(parseEvents(run).at(-1)).toMatchObject({ type: 'done', outputs: 0 });
   expect((hub.served.get(SECOND) ?? 0) - before).toBe(MIB);
   const estimate = parseEvents(run).find(({ type }) => type === 'estimate');

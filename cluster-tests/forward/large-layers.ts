@@ -1,5 +1,5 @@
 /**
- * Large layers: a checkpoint of two layers of the published mixture of experts, ready to be run.
+ * Large layers: a checkpoint of two layers of the published MoE, ready to be run.
  *
  *   directory ──▶ writeLargeLayers ──▶ checkpoint of 3.3 GB ──▶ openLayers ──▶ layers, placed weights
  *

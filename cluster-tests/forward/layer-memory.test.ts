@@ -1,7 +1,7 @@
 /**
  * Goal: a plan never promises that a layer fits where it does not.
  * Method: what the estimate says of every layer of the embedded models beside what the executor asks
- * for once it has the weights, for each instruction set of this CPU, waves and threads.
+ * for once it has the weights, for each instruction set of this CPU, micro-batches and threads.
  */
 
 import { fileURLToPath } from 'node:url';

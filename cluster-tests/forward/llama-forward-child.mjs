@@ -56,7 +56,7 @@ const contextWord = {
 const ggmlF32 = 0;
 const ggmlF16 = 1;
 const ggmlI32 = 26;
-/** What llama-imatrix asks of a plain product before it looks at it. */
+/** What llama-imatrix asks of a plain matmul before it looks at it. */
 const COLLECTED_ROWS_MIN = 16;
 
 process.on('disconnect', () => process.exit(0));
@@ -322,7 +322,7 @@ function copyTensor({ name, type, ne, nb, data }) {
   return values;
 }
 
-/** Weight and activations of a product; `experts` are the ids of its slots, token by token. */
+/** Weight and activations of a matmul; `experts` are the ids of its slots, token by token. */
 function readMatmul(op, tensor) {
   const [weight, activations, ids] = tensor.src.map((pointer) =>
     pointer === null ? undefined : koffi.decode(pointer, Tensor),
@@ -348,14 +348,14 @@ function keepInput(file, chunk, { name, shape, activations, ids }) {
   file.add({ kind: 'ids', chunk, name, shape: Array.from(ids.ne, Number) }, copyTensor(ids));
 }
 
-/** Which products llama-imatrix collects. */
+/** Which matmuls llama-imatrix collects. */
 function isCollected({ op, name, type, rows }, { processOutput }) {
   if (op === 'MUL_MAT_ID') return true;
   const named = name.startsWith('blk.') || (processOutput === true && name === 'output.weight');
   return named && type === ggmlF32 && rows >= COLLECTED_ROWS_MIN;
 }
 
-/** Adds the squares of a product's activations to the sums under its weight's name. */
+/** Adds the squares of a matmul's activations to the sums under its weight's name. */
 function collect(statistics, input) {
   const { name, shape, matrices, activations, ids } = input;
   const [columns] = shape;

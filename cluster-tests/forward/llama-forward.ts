@@ -58,7 +58,7 @@ export interface ForwardRequest {
 export interface ForwardWant {
   /** The scaled embeddings and the hidden state after every layer. */
   readonly hidden?: boolean;
-  /** Activations of the products whose weight's name this pattern matches. */
+  /** Activations of the matmuls whose weight's name this pattern matches. */
   readonly inputs?: string;
   /** Sums of squares and counts over all chunks, by the rules of llama-imatrix. */
   readonly statistics?: boolean;
@@ -92,7 +92,7 @@ export interface ForwardResult {
   readonly seconds: readonly number[];
 }
 
-/** The activations of a product, row by row. */
+/** The activations of a matmul, row by row. */
 export interface MatmulInput {
   readonly columns: number;
   /** (columns, tokens), or (columns, slots or 1, tokens) where there are experts. */
@@ -228,8 +228,8 @@ async function ask(
       },
     );
     if (answer.ok) return { ...answer, bytes: await readFile(output) };
-    const said = await readFile(spoken, 'utf8');
-    throw new Error(`${answer.error}\n${said.slice(-SPOKEN_CHARACTERS_MAX)}`);
+    const printed = await readFile(spoken, 'utf8');
+    throw new Error(`${answer.error}\n${printed.slice(-SPOKEN_CHARACTERS_MAX)}`);
   } finally {
     await rm(directory, { recursive: true, force: true });
   }

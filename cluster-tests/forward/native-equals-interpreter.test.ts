@@ -79,7 +79,7 @@ const cases: readonly Case[] = [
 
 // Goal: the kernels give the bits of DET-1.md whoever they are, and however the work is cut. Method:
 // what every layer leaves, the group's sums and the losses of the head, compared with what the
-// interpreter computes chunk by chunk; every instruction set, teams and waves of two sizes.
+// interpreter computes chunk by chunk; every instruction set, teams and micro-batches of two sizes.
 test.each(cases)('$name, $mode: bits are those of the interpreter', async ({ name, mode }) => {
   const directory = await directoryOf(name);
   const source = await loadModel(directory);
@@ -123,7 +123,7 @@ test.each(cases)('$name, $mode: bits are those of the interpreter', async ({ nam
 });
 
 // Goal: what is observed is what is computed, so that a comparison of it with llama.cpp is one of the
-// kernels. Method: inputs of products, routing and router logits against the interpreter's, as bits.
+// kernels. Method: inputs of matmuls, routing and router logits against the interpreter's, as bits.
 test.each(['tiny-gemma4-k', 'per-layer-narrow'])(
   '%s: what is in between',
   { tags: 'long' },

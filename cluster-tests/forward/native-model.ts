@@ -3,7 +3,7 @@
  *
  *   directories ──▶ openNative ──▶ NativeModel
  *   its layer + the registers it reads ──▶ runUbatch ──▶ what it leaves, group sums (as in a run)
- *                                     └──▶ observe ──▶ inputs of products, routing, logits too
+ *                                     └──▶ observe ──▶ inputs of matmuls, routing, logits too
  *
  * What is in between comes out of copies that are added to the list of operations, so that what is
  * observed is the list itself. Read next: native-run.ts, which runs whole models.
@@ -135,10 +135,10 @@ export async function lookUp(
 }
 
 /**
- * One wave through a layer, as in a measurement.
+ * One micro-batch through a layer, as in a measurement.
  *
- * @param given every register of the layer's `reads` and `inputs`, of the whole wave; left as they are
- * @param sums what the wave's are added to, in place; all zero unless told
+ * @param given every register of the layer's `reads` and `inputs`, of the whole micro-batch; left as they are
+ * @param sums what the micro-batch's are added to, in place; all zero unless told
  */
 export async function runUbatch(
   model: NativeModel,
@@ -171,7 +171,7 @@ export async function runUbatch(
   }
 }
 
-/** What the layer asks for to run each of the waves. */
+/** What the layer asks for to run each of the micro-batches. */
 export async function layerScratch(
   model: NativeModel,
   layer: Layer,

@@ -1,5 +1,5 @@
 /**
- * Native run: a native model from tokens to logits, by waves.
+ * Native run: a native model from tokens to logits, by micro-batches.
  *
  *   NativeModel + chunks of token ids ──▶ runNative ──▶ registers and group sums of every layer
  *                                     └──▶ observeNative ──▶ the same with all that is in between
@@ -50,7 +50,7 @@ interface Pass<Run> {
 }
 
 /**
- * All chunks as one wave, with all that is in between.
+ * All chunks as one micro-batch, with all that is in between.
  *
  * @param chunks of one length; the target of the last token of each is token 0
  */
@@ -61,7 +61,7 @@ export async function observeNative(
   return pass(model, chunks, (layer, ubatch, given) => observe(model, layer, ubatch, given));
 }
 
-/** Group sums and registers of every layer, over waves of at most `waveChunks` chunks. */
+/** Group sums and registers of every layer, over micro-batches of at most `waveChunks` chunks. */
 export async function runNative(
   model: NativeModel,
   chunks: readonly Int32Array[],
@@ -97,7 +97,7 @@ export async function runNative(
   };
 }
 
-/** What the layer leaves of all waves, one behind the other; the last has the sums of all. */
+/** What the layer leaves of all micro-batches, one behind the other; the last has the sums of all. */
 function joinUbatches(ubatches: readonly UbatchRun[], layer: Layer): UbatchRun {
   const last = ubatches.at(-1);
   assert(last !== undefined, 'there is a wave');

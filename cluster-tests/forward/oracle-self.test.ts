@@ -89,7 +89,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
       const slots = inputs[0]?.get(weight)?.slots ?? 1;
       expect(counts.reduce((sum, count) => sum + count, 0)).toBe(slots * 3 * 40);
     }
-    // The experts of the products are those of the router.
+    // The experts of the matmuls are those of the router.
     for (let layer = 0; layer < layers; layer++) {
       const of = inputs[1]?.get(`blk.${layer}.ffn_down_exps.weight`)?.experts;
       expect(routing[1]?.[layer]?.chosen).toEqual(of);

@@ -66,7 +66,7 @@ const unseeded: readonly Omit<CheckpointSpec, 'seed'>[] = [
     globalHeadDim: 64,
     experts: { ...experts, count: 3, width: 256 },
   },
-  // No length is a multiple of 16, and the inner lengths of two products are odd.
+  // No length is a multiple of 16, and the inner lengths of two matmuls are odd.
   {
     ...base,
     name: 'moe-odd',

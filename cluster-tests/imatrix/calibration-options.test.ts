@@ -63,9 +63,9 @@ const refusals: Record<string, Refusal> = {
   'no file to make': { words: () => ['imatrix', SOURCE], said: /--out <file>/ },
 };
 
-test.each(Object.entries(refusals))('%s', async (_, { words, said }) => {
-  const run = await runQuantd(words());
-  expect(run.stderr).toMatch(said);
+test.each(Object.entries(refusals))('%s', async (_, { words: args, said: output }) => {
+  const run = await runQuantd(args());
+  expect(run.stderr).toMatch(output);
   expect(run.code).toBe(2);
   expect([existsSync(at('m.gguf')), existsSync(at('out'))]).toEqual([false, false]);
 });

@@ -27,8 +27,8 @@ beforeAll(async () => {
 });
 afterAll(() => scratch.remove());
 
-async function run(...words: string[]): Promise<RunEvent[]> {
-  const events = parseEvents(await mustRunQuantd([...words, '--json'], { data: at('data') }));
+async function run(...args: string[]): Promise<RunEvent[]> {
+  const events = parseEvents(await mustRunQuantd([...args, '--json'], { data: at('data') }));
   return events as unknown as RunEvent[];
 }
 
@@ -41,9 +41,9 @@ test.each([
   ['as they stand', ['--no-chat'], [false, false]],
 ])('a release with conversations %s is made again', async (name, option, chats) => {
   const texts = `${at('chats.jsonl')},${at('plain.txt')}`;
-  const words = ['--type', 'Q4_K_M', '--calibration', texts, '--ctx', '64', '--chunks', '3'];
+  const args = ['--type', 'Q4_K_M', '--calibration', texts, '--ctx', '64', '--chunks', '3'];
   const out = at(name.replaceAll(' ', '-'));
-  const made = await run('release', SOURCE, ...words, ...option, '--name', 'Chats', '--out', out);
+  const made = await run('release', SOURCE, ...args, ...option, '--name', 'Chats', '--out', out);
   expect(calibrationIn(made)?.files.map(({ chat }) => chat)).toEqual(chats);
   const notices = made.flatMap((event) => (event.type === 'notice' ? [event.text] : []));
   expect(notices.some((text) => text.includes('--no-chat'))).toBe(chats[0]);

@@ -145,7 +145,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is wrong is decided as by lla
     name: string,
     type: string,
     entries: readonly Entry[],
-    words: readonly string[] = [],
+    args: readonly string[] = [],
   ): Promise<{ readonly out: string; readonly events: Record<string, unknown>[] }> {
     const directory = join(scratch.path, name.replaceAll(/\W+/g, '-'));
     await mkdir(directory, { recursive: true });
@@ -153,10 +153,10 @@ describe.skipIf(whyNoOracle() !== undefined)('what is wrong is decided as by lla
     await writeFile(file, imatrixGguf({ entries, datasets: ['text'], chunks: 3 }));
     const out = join(directory, 'out');
     const ask = ['quantize', source, '--type', type, '--out', out, '--imatrix', file, '--json'];
-    return { out, events: parseEvents(await runQuantd([...ask, ...words], options())) };
+    return { out, events: parseEvents(await runQuantd([...ask, ...args], options())) };
   }
 
-  test.each(cases)('$what as $type', async ({ what, type, change, said = [], code }) => {
+  test.each(cases)('$what as $type', async ({ what, type, change, said: output = [], code }) => {
     const entries = change(sound);
     const { out, events } = await quantize(what, type, entries);
     const theirs = `${converted}.${type}`;
@@ -180,7 +180,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is wrong is decided as by lla
     const notices = events
       .flatMap(({ type, text }) => (type === 'notice' ? [text] : []))
       .join('\n');
-    for (const word of said) expect(notices).toContain(word);
+    for (const word of output) expect(notices).toContain(word);
     expect(events.findIndex((event) => event['type'] === 'notice')).toBeLessThan(
       events.findIndex((event) => event['type'] === 'plan'),
     );
@@ -242,8 +242,8 @@ describe.skipIf(whyNoOracle() !== undefined)('what is wrong is decided as by lla
     [['--compat', 'ollama'], 'QD-4319'],
     [['--override-kv', 'a.b=7'], 'QD-4341'],
     [['--override-kv', 'general.alignment=int:64'], 'QD-4342'],
-  ])('%j: %s', async (words, code) => {
-    const { events } = await quantize('words', 'Q4_K_M', sound, words);
+  ])('%j: %s', async (args, code) => {
+    const { events } = await quantize('words', 'Q4_K_M', sound, args);
     expect(events.at(-1)).toMatchObject({ type: 'fault', code });
   });
 

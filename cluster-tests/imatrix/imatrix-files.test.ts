@@ -251,8 +251,8 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp and our file', () => {
     await mkdir(source);
     await writeCheckpoint(source, spec);
     const converted = join(directory, 'converted.gguf');
-    const words = ['convert', source, '--type', spec.dtype, '--out', converted, '--name', 'm'];
-    await mustRunQuantd(words, { data });
+    const args = ['convert', source, '--type', spec.dtype, '--out', converted, '--name', 'm'];
+    await mustRunQuantd(args, { data });
     const statistics = (await readGguf(converted)).tensors
       .filter(({ name, shape }) => shape.length > 1 && categoryOf(name) !== 'embedding')
       .map(({ name, shape: [columns = 1, , matrices = 1] }) => ({

@@ -1,7 +1,7 @@
 /**
  * Goal: whoever is lost on the way, the importance matrix has the SHA-256 that one machine gives it,
  * and what is stored is not measured again.
- * Method: daemons in stages, each with room for the layers of its own; in the middle of a run the
+ * Method: daemons in stages, each with space for the layers of its own; in the middle of a run the
  * machine of a stage is killed, or one of two that share it; one comes late, or the one with the source
  * dies.
  *

@@ -1,8 +1,8 @@
 /**
  * Goal: no machine of a cluster needs to hold the model, on disk or in memory, to measure and to
- * quantize it. Method: four layers of the published mixture of experts are measured and quantized by a
+ * quantize it. Method: four layers of the published MoE are measured and quantized by a
  * coordinator and four workers, each with 512 MiB for everything, page cache and sockets included, and
- * with room for a layer or so on its disk. All 128 experts, 6.5 GB, take minutes: they are a part of the
+ * with space for a layer or so on its disk. All 128 experts, 6.5 GB, take minutes: they are a part of the
  * soak, which sets QUANTD_SOAK; otherwise there are fewer.
  *
  * @module-tag long
@@ -96,12 +96,12 @@ test.skipIf(isLeftOut)(
     // Who is done early takes over from others, with their source, and no further than this.
     const disk = ['--disk', `${Math.floor((STORE_SHARE_MAX * sourceBytes) / 2 ** 20)}MiB`];
     for (const name of names) {
-      const words = ['join', coordinator.token, '--name', name, ...disk, ...OFFER, '1'];
-      await startDaemon(words, { data: data(name), prefix: smallMachine().prefix });
+      const args = ['join', coordinator.token, '--name', name, ...disk, ...OFFER, '1'];
+      await startDaemon(args, { data: data(name), prefix: smallMachine().prefix });
     }
     await untilCluster(coordinator, (view) => connectedNames(view).length === 4, 'whole');
-    const words = ['quantize', source, '--type', 'Q4_K_M', ...CALIBRATION, '--out', data('out')];
-    const run = startRun([...words, '--json'], data('nas'));
+    const args = ['quantize', source, '--type', 'Q4_K_M', ...CALIBRATION, '--out', data('out')];
+    const run = startRun([...args, '--json'], data('nas'));
     const peaks = await watch([...names.map(data), scratch.path], run.done);
     const poolBytes = peaks.stores.at(-1) ?? 0;
     const stores = peaks.stores.slice(0, -1);

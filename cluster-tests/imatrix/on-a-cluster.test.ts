@@ -1,7 +1,7 @@
 /**
  * Goal: an importance matrix has one SHA-256, whoever measures it and however the work is cut.
  * Method: daemons joined by real invites over loopback, with threads, instruction sets, replicas and
- * waves of all kinds; each matrix is compared with that of a run that knew of no other machine.
+ * micro-batches of all kinds; each matrix is compared with that of a run that knew of no other machine.
  *
  * @module-tag long
  */
@@ -74,7 +74,7 @@ test.each([
   expect(digest).toBe(reference);
 });
 
-test('two machines make the same matrix, in waves of any size and as replicas', async () => {
+test('two machines make the same matrix, in micro-batches of any size and as replicas', async () => {
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, named('a', 'b'));
   const two = await measureOn(coordinator, 'two', plain);
@@ -97,7 +97,7 @@ test('a machine says for whom it works, and stops with the run', async () => {
   const [worker] = await startWorkers(scratch.path, coordinator, named('a'));
   const { data } = worker ?? coordinator;
   // Minutes of work.
-  const words = [
+  const args = [
     'imatrix',
     'fixtures/tiny-gemma4',
     '--ctx',
@@ -105,12 +105,12 @@ test('a machine says for whom it works, and stops with the run', async () => {
     '--out',
     join(data, 'never.gguf'),
   ];
-  await mustRunQuantd([...words, '--detach'], { data: coordinator.data });
-  const said = async (): Promise<string> => (await mustRunQuantd(['status'], { data })).stdout;
+  await mustRunQuantd([...args, '--detach'], { data: coordinator.data });
+  const output = async (): Promise<string> => (await mustRunQuantd(['status'], { data })).stdout;
   const isMeasuring = expect.stringMatching(/works for \S+: \d+ steps measured/);
-  await expect.poll(said, { timeout: 60_000, interval: 500 }).toEqual(isMeasuring);
+  await expect.poll(output, { timeout: 60_000, interval: 500 }).toEqual(isMeasuring);
   await mustRunQuantd(['cancel', '1'], { data: coordinator.data });
-  await expect.poll(said, { timeout: 60_000, interval: 500 }).not.toContain('works for');
+  await expect.poll(output, { timeout: 60_000, interval: 500 }).not.toContain('works for');
 });
 
 test('three machines of three kinds, and the one with the source, make the same matrix', async () => {

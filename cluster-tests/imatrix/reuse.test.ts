@@ -33,8 +33,8 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-async function run(command: string, ...words: string[]): Promise<readonly RunEvent[]> {
-  const all = [command, SOURCE, ...calibration, ...words, '--json'];
+async function run(command: string, ...args: string[]): Promise<readonly RunEvent[]> {
+  const all = [command, SOURCE, ...calibration, ...args, '--json'];
   return parseEvents(await mustRunQuantd(all, { data })) as unknown as RunEvent[];
 }
 
@@ -72,7 +72,7 @@ test('a release after the quantization', async () => {
   expectReused(await run('release', '--type', 'Q4_K_M', '--out', join(scratch.path, 'release')));
 });
 
-test('other wishes are measured, and so is what the disk has damaged', {
+test('other options are measured, and so is what the disk has damaged', {
   tags: 'long',
 }, async () => {
   const out = join(scratch.path, 'other.gguf');
@@ -92,9 +92,9 @@ test('nothing is fetched of a repository for a matrix that is there', {
   tags: 'long',
 }, async () => {
   const hub = await startHub(await directoryRepository(SOURCE, { name: 'org/tiny' }));
-  const words = ['imatrix', 'org/tiny', ...calibration, '--hub-url', hub.url, '--json'];
+  const args = ['imatrix', 'org/tiny', ...calibration, '--hub-url', hub.url, '--json'];
   const measure = async (out: string): Promise<readonly RunEvent[]> => {
-    const run = await mustRunQuantd([...words, '--out', join(scratch.path, out)], { data });
+    const run = await mustRunQuantd([...args, '--out', join(scratch.path, out)], { data });
     return parseEvents(run) as unknown as RunEvent[];
   };
   // The files are those of the folder, and so is the matrix.
@@ -109,11 +109,11 @@ test('collecting what was left on other machines', { tags: 'long' }, async () =>
   const nas = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, nas, [{ name: 'a' }]);
   const out = join(scratch.path, 'left');
-  const words = ['quantize', SOURCE, ...calibration, '--type', 'Q4_K_M,Q2_K', '--out', out];
-  const left = startRun([...words, '--json', '--leave'], nas.data);
+  const args = ['quantize', SOURCE, ...calibration, '--type', 'Q4_K_M,Q2_K', '--out', out];
+  const left = startRun([...args, '--json', '--leave'], nas.data);
   await left.done;
   expect(isMeasured(left.events)).toBe(true);
-  const collected = startRun([...words, '--json'], nas.data);
+  const collected = startRun([...args, '--json'], nas.data);
   expect((await collected.done).unitsMade).toBe(0);
   expectReused(collected.events);
   expect([...digestsOf(out).keys()]).toContain('tiny-gemma4-Q2_K.gguf');

@@ -147,7 +147,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama-quantize --imat
     const ask = ['quantize', source, '--out', outputs, ...named, '--imatrix', given];
     const list = chosen[types].map(({ name }) => name).join(',');
     await mustRunQuantd(
-      [...ask, '--type', list, '--compat', 'llama-quantize', ...words(overrides)],
+      [...ask, '--type', list, '--compat', 'llama-quantize', ...args(overrides)],
       { data: data(), directory },
     );
     const differences: string[] = [];
@@ -199,6 +199,6 @@ function toolKeys({ entries, datasets, chunks }: Imatrix, given: string): KeyOve
   ];
 }
 
-function words(overrides: readonly KeyOverride[]): string[] {
+function args(overrides: readonly KeyOverride[]): string[] {
   return overrides.flatMap(({ key, type, value }) => ['--override-kv', `${key}=${type}:${value}`]);
 }

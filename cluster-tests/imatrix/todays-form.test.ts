@@ -31,8 +31,8 @@ async function read(file: string) {
   return { metadata, numbers, of: (name: string): number[] => numbers.get(name) ?? [] };
 }
 
-async function written(name: string, ...words: string[]) {
-  await mustRunQuantd(['imatrix', ...words, '--out', at(name)], { data: at('data') });
+async function written(name: string, ...args: string[]) {
+  await mustRunQuantd(['imatrix', ...args, '--out', at(name)], { data: at('data') });
   return await read(at(name));
 }
 
@@ -65,9 +65,9 @@ test('merging adds the sums with signs, and loses them if one file has none', as
 
 test('measured sums with signs are those of the inputs, for experts too', async () => {
   const model = join(published, 'qwen3-moe');
-  const words = [model, '--calibration', 'default-1', '--ctx', '32', '--chunks', '17'];
-  const { of, numbers } = await written('measured.gguf', ...words);
-  const old = await written('measured-old.gguf', ...words, '--old-imatrix');
+  const args = [model, '--calibration', 'default-1', '--ctx', '32', '--chunks', '17'];
+  const { of, numbers } = await written('measured.gguf', ...args);
+  const old = await written('measured-old.gguf', ...args, '--old-imatrix');
   const older = [...numbers].filter(([name]) => /(in_sum2|counts)$/.test(name));
   expect([...old.numbers]).toEqual(older);
   // Each token that the router sees goes to so many experts.
@@ -81,9 +81,9 @@ test('measured sums with signs are those of the inputs, for experts too', async 
     expect(parts.reduce((all, part) => all + part) / used).toBeCloseTo(sum, 3);
   }
   // From the data directory this time, and over a file of the older form.
-  expect((await written('measured-old.gguf', ...words)).numbers).toEqual(numbers);
+  expect((await written('measured-old.gguf', ...args)).numbers).toEqual(numbers);
   // The other way round, but not over another matrix.
-  expect((await written('measured.gguf', ...words, '--old-imatrix')).numbers).toEqual(old.numbers);
+  expect((await written('measured.gguf', ...args, '--old-imatrix')).numbers).toEqual(old.numbers);
   const other = written('measured-old.gguf', '--in-file', THEIRS, '--old-imatrix');
   await expect(other).rejects.toThrow('QD-6001');
 });

@@ -54,26 +54,26 @@ function isAlive(pid: number): boolean {
 }
 
 /** A process in the image, by the words that Docker would start. */
-function start(image: Image, words: readonly string[], options?: ContainerOptions): ChildProcess {
-  const [command = '', ...args] = [...prefixOf(image, options), ...words];
+function start(image: Image, argv: readonly string[], options?: ContainerOptions): ChildProcess {
+  const [command = '', ...args] = [...prefixOf(image, options), ...argv];
   return spawn(command, args, { stdio: ['ignore', 'ignore', 'inherit'] });
 }
 
 async function run(
   image: Image,
-  words: readonly string[],
+  argv: readonly string[],
   options?: ContainerOptions,
 ): Promise<{ code: number; said: string }> {
-  const [command = '', ...args] = [...prefixOf(image, options), ...words];
+  const [command = '', ...args] = [...prefixOf(image, options), ...argv];
   const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'] });
-  let said = '';
+  let output = '';
   for (const stream of [child.stdout, child.stderr]) {
     stream.setEncoding('utf8').on('data', (text: string) => {
-      said += text;
+      output += text;
     });
   }
   const [code] = (await once(child, 'close')) as [number];
-  return { code, said };
+  return { code, said: output };
 }
 
 const sha256 = async (file: string): Promise<string> =>
@@ -112,8 +112,8 @@ describe.skipIf(requireOrSkip('the image', whyNoImages()))('the image', () => {
 
   test('is of this version, and has a plain user', async (context) => {
     context.skip(leftOut);
-    const said = await run(image, [...image.entrypoint, '--version']);
-    expect(said).toEqual({ code: 0, said: `${version}\n` });
+    const output = await run(image, [...image.entrypoint, '--version']);
+    expect(output).toEqual({ code: 0, said: `${version}\n` });
     expect(await run(image, ['id', '-u'])).toEqual({ code: 0, said: `${PLAIN_USER}\n` });
     expect((await run(image, ['touch', '/opt/quantd/cli/quantd'])).code).not.toBe(0);
     expect((await run(image, ['touch', '/data/file', '/invite/file'])).code).toBe(0);
@@ -127,14 +127,18 @@ describe.skipIf(requireOrSkip('the image', whyNoImages()))('the image', () => {
   ])('makes the bytes that this machine makes, as %s', async (_who, user) => {
     if (leftOut) return;
     const data = await newVolume(image, '/data', join(scratch.path, `data-${user}`));
-    const words = ['--type', 'Q4_K_M', '--name', 'tiny'];
-    const inside = ['quantize', '/models/tiny', '--out', '/data/out', ...words];
+    const argv = ['--type', 'Q4_K_M', '--name', 'tiny'];
+    const inside = ['quantize', '/models/tiny', '--out', '/data/out', ...argv];
     const options = { mounts: { '/data': data }, isReadOnly: true };
-    const { code, said } = await run({ ...image, user }, [...image.entrypoint, ...inside], options);
-    expect(code, said).toBe(0);
-    expect(said).not.toContain('chmod');
+    const { code, said: output } = await run(
+      { ...image, user },
+      [...image.entrypoint, ...inside],
+      options,
+    );
+    expect(code, output).toBe(0);
+    expect(output).not.toContain('chmod');
     const out = join(scratch.path, `out-${user}`);
-    await mustRunQuantd(['quantize', 'fixtures/tiny-gemma4', '--out', out, ...words]);
+    await mustRunQuantd(['quantize', 'fixtures/tiny-gemma4', '--out', out, ...argv]);
     const [file = ''] = readdirSync(out).filter((name) => name.endsWith('.gguf'));
     expect(await sha256(join(data, 'out', file))).toBe(await sha256(join(out, file)));
   });
@@ -156,8 +160,8 @@ describe.skipIf(requireOrSkip('the image', whyNoImages()))('the image', () => {
     const ask = 'console.log(os.availableParallelism(), process.constrainedMemory())';
     const script = `mount --bind "$0" /sys/fs/cgroup && mount --bind "$0/own" /proc/$$/cgroup && exec "$@"`;
     const node = join(image.root, 'usr/local/bin/node');
-    const words = ['--mount', 'sh', '-c', script, limits, node, '-e', ask];
-    expect(execFileSync('unshare', words, { encoding: 'utf8' })).toBe('1 536870912\n');
+    const argv = ['--mount', 'sh', '-c', script, limits, node, '-e', ask];
+    expect(execFileSync('unshare', argv, { encoding: 'utf8' })).toBe('1 536870912\n');
   });
 
   test('is healthy while its daemon runs, and stops when it is told to', async (context) => {
@@ -188,7 +192,7 @@ describe.skipIf(requireOrSkip('the image', whyNoImages()))('the image', () => {
       if (coordinator === undefined) throw new Error('no coordinator');
       await sees(image, coordinator, 2);
 
-      // A worker that comes again goes on as the member that it is.
+      // A worker that comes again continues as the member that it is.
       const worker = composed.get('worker-1');
       if (worker === undefined) throw new Error('no worker');
       const ended = once(worker.process, 'exit');
@@ -222,7 +226,7 @@ interface Composed {
 async function compose(
   image: Image,
   scratch: string,
-  { words, volumes, isReadOnly, hasNetwork }: Service,
+  { words: argv, volumes, isReadOnly, hasNetwork }: Service,
   host: Host,
 ): Promise<Composed> {
   const mounts: Record<string, string> = {};
@@ -232,20 +236,20 @@ async function compose(
   }
   const before = hasNetwork ? host.prefix : ['unshare', '--net'];
   const options = { before, mounts, isReadOnly };
-  const process = start(image, words, options);
+  const process = start(image, argv, options);
   if (hasNetwork) {
     await until(process, async () => (await run(image, image.healthcheck, options)).code === 0);
   } else {
     expect(await once(process, 'exit')).toEqual([0, null]);
   }
-  return { process, words, options };
+  return { process, words: argv, options };
 }
 
 /** Waits until so many workers are connected to the coordinator. */
 async function sees(image: Image, coordinator: Composed, workers: number): Promise<void> {
   await until(coordinator.process, async () => {
-    const { said } = await run(image, ['quantd', 'peers', '--json'], coordinator.options);
-    const { members } = JSON.parse(said) as {
+    const { said: output } = await run(image, ['quantd', 'peers', '--json'], coordinator.options);
+    const { members } = JSON.parse(output) as {
       members: { isSelf: boolean; isConnected: boolean }[];
     };
     return members.filter(({ isSelf, isConnected }) => !isSelf && isConnected).length === workers;

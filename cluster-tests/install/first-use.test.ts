@@ -51,15 +51,11 @@ function quantize(home: string, more: object = {}): ReturnType<typeof spawnSync>
   if (!existsSync(at(home))) mkdirSync(at(home));
   chmodSync(at(home), 0o777);
   const { XDG_CACHE_HOME: _, QUANTD_DATA: __, XDG_DATA_HOME: ___, ...environment } = process.env;
-  const words = ['quantize', at('source'), '--type', 'Q8_0', '--out', at(home, 'out')];
-  return spawnSync(
-    process.execPath,
-    [at('program/cli/quantd'), ...words, '--solo', '--overwrite'],
-    {
-      ...{ cwd: at(home), env: { ...environment, HOME: at(home), ...more }, encoding: 'utf8' },
-      ...(process.getuid?.() === 0 && home !== 'root' ? { uid: PLAIN_USER, gid: PLAIN_USER } : {}),
-    },
-  );
+  const args = ['quantize', at('source'), '--type', 'Q8_0', '--out', at(home, 'out')];
+  return spawnSync(process.execPath, [at('program/cli/quantd'), ...args, '--solo', '--overwrite'], {
+    ...{ cwd: at(home), env: { ...environment, HOME: at(home), ...more }, encoding: 'utf8' },
+    ...(process.getuid?.() === 0 && home !== 'root' ? { uid: PLAIN_USER, gid: PLAIN_USER } : {}),
+  });
 }
 
 test('without a compiler the fault names the command that brings one', () => {
@@ -73,8 +69,8 @@ test('without a compiler the fault names the command that brings one', () => {
   const ask = `import(${JSON.stringify(join(root, 'kernels/toolchain.mjs'))}).then((toolchain) =>
     process.argv.slice(1).forEach((text) => console.log(toolchain.compilerCommand(text))))`;
   const releases = ['ID=ubuntu\nID_LIKE=debian', 'ID="rocky"\nID_LIKE="rhel centos fedora"'];
-  const said = execFileSync(process.execPath, ['-e', ask, ...releases], { encoding: 'utf8' });
-  expect(said).toMatch(/^(sudo )?apt-get install g\+\+\n(sudo )?dnf install gcc-c\+\+\n$/);
+  const output = execFileSync(process.execPath, ['-e', ask, ...releases], { encoding: 'utf8' });
+  expect(output).toMatch(/^(sudo )?apt-get install g\+\+\n(sudo )?dnf install gcc-c\+\+\n$/);
 });
 
 test('kernels are built once, for a user where quantd’s own folder is another’s', () => {
@@ -95,8 +91,8 @@ test('kernels are built once, for a user where quantd’s own folder is another�
 });
 
 test('hints and help name the pages where they lie', () => {
-  const run = (...words: string[]): ReturnType<typeof spawnSync> =>
-    spawnSync(process.execPath, [at('program/cli/quantd'), ...words], { encoding: 'utf8' });
+  const run = (...args: string[]): ReturnType<typeof spawnSync> =>
+    spawnSync(process.execPath, [at('program/cli/quantd'), ...args], { encoding: 'utf8' });
   const page = at('program/docs/recipe.md');
   expect(String(run('quantize', '--help').stdout).replace(/\s+/g, ' ')).toContain(page);
 });

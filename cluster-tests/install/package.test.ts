@@ -35,10 +35,10 @@ let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let reference: Map<string, string>;
 
 /** Makes the package; its path. */
-function pack(name: string, ...words: string[]): string {
+function pack(name: string, ...args: string[]): string {
   const into = join(scratch.path, name);
   const script = join(root, 'scripts/package.mjs');
-  execFileSync(process.execPath, [script, '--into', into, ...words], { stdio: 'pipe' });
+  execFileSync(process.execPath, [script, '--into', into, ...args], { stdio: 'pipe' });
   return join(into, `quantd-${version}.tgz`);
 }
 
@@ -76,14 +76,14 @@ async function useAndUninstall(user: User): Promise<void> {
 
 /** All that it has said when the pattern is in it; an error where it ends before. */
 async function untilSaid({ stdout }: Started, pattern: RegExp): Promise<string> {
-  let said = '';
+  let output = '';
   // Whose output nobody takes would end.
   const texts = stdout.setEncoding('utf8').iterator({ destroyOnReturn: false });
   for await (const text of texts) {
-    said += text;
-    if (pattern.test(said)) return said;
+    output += text;
+    if (pattern.test(output)) return output;
   }
-  throw new Error(`it ended after:\n${said}`);
+  throw new Error(`it ended after:\n${output}`);
 }
 
 describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
@@ -139,9 +139,9 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
       if (nas === undefined || laptop === undefined) throw new Error('not two users');
       await must(install(nas, pack('served', '--here')));
       const up = nas.start(['quantd', 'up', '--lan', '--name', 'nas']);
-      const said = await untilSaid(up, /In another terminal/);
-      const [, token = ''] = /^ {2}(qd1\S+)/m.exec(said) ?? [];
-      const [line = ''] = /curl .*/.exec(said) ?? [];
+      const output = await untilSaid(up, /In another terminal/);
+      const [, token = ''] = /^ {2}(qd1\S+)/m.exec(output) ?? [];
+      const [line = ''] = /curl .*/.exec(output) ?? [];
       expect(line).not.toContain(token);
       const join = laptop.start(['sh', '-c', line]);
       join.stdin.end(token);
@@ -181,8 +181,8 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
         npm_config_prefix: home,
         QUANTD_DATA: join(home, 'data'),
       };
-      const run = (command: string, ...words: string[]): string =>
-        execFileSync(command, words, { cwd: home, env, encoding: 'utf8', stdio: 'pipe' });
+      const run = (command: string, ...args: string[]): string =>
+        execFileSync(command, args, { cwd: home, env, encoding: 'utf8', stdio: 'pipe' });
       run('npm', 'install', '-g', '--allow-git=all', `git+file://${root}`);
       run('quantd', 'quantize', join(root, SOURCE), ...WORDS, '--out', 'out');
       expect(digestsOf(join(home, 'out'))).toEqual(reference);
@@ -194,8 +194,8 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
   test('the kernels run on any system that Node 22 runs on, and those for Arm pass their self-test', () => {
     pack('whole');
     for (const platform of ['linux-x64', 'linux-arm64']) {
-      const words = ['--version-info', packagedAddon(platform)];
-      const needs = execFileSync('readelf', words, { encoding: 'utf8' });
+      const args = ['--version-info', packagedAddon(platform)];
+      const needs = execFileSync('readelf', args, { encoding: 'utf8' });
       expect(needs).not.toContain('GLIBCXX');
       const minors = [...needs.matchAll(/GLIBC_2\.(\d+)/g)].map(([, minor]) => Number(minor));
       expect(Math.max(...minors)).toBeLessThanOrEqual(28);
@@ -203,11 +203,11 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
     const [, node24 = ''] = supportedNodes;
     const arm = process.arch === 'arm64';
     const emulator = arm ? [] : ['qemu-aarch64', '-L', '/usr/aarch64-linux-gnu'];
-    const [command = '', ...words] = [
+    const [command = '', ...args] = [
       ...[...emulator, fetchNode(node24, 'linux-arm64')],
       ...[join(root, 'kernels/self-test.mjs'), packagedAddon('linux-arm64')],
     ];
-    const { stdout, stderr } = spawnSync(command, words, { encoding: 'utf8' });
+    const { stdout, stderr } = spawnSync(command, args, { encoding: 'utf8' });
     expect(stdout, stderr).toBe('self-test passed: neon, scalar\n');
   });
 });

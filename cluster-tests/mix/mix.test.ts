@@ -36,8 +36,8 @@ const mixOf = (events: readonly { type?: unknown }[]): EventOf<'mix'> =>
 const tensorsOf = async (path: string): Promise<Map<string, Buffer>> =>
   new Map((await readGguf(path)).tensors.map(({ name, bytes }) => [name, bytes]));
 
-async function run(...words: string[]): Promise<Record<string, unknown>[]> {
-  return parseEvents(await mustRunQuantd([...words, '--json'], { data: at('data') }));
+async function run(...args: string[]): Promise<Record<string, unknown>[]> {
+  return parseEvents(await mustRunQuantd([...args, '--json'], { data: at('data') }));
 }
 
 /** The names of the tensors whose bytes differ. */
@@ -83,8 +83,8 @@ test('it is nearer to its model than the ordinary type, on text that it has not 
 });
 
 test('its recipe makes it again, and an ordinary type beside it keeps its blocks', async () => {
-  const words = ['--recipe', String(mix.recipe), '--type', 'Q3_K_M', '--name', 'm'];
-  await run('quantize', SOURCE, ...words, '--out', at('again'));
+  const args = ['--recipe', String(mix.recipe), '--type', 'Q3_K_M', '--name', 'm'];
+  await run('quantize', SOURCE, ...args, '--out', at('again'));
   expect(readFileSync(made('Q3_K_M_MIX', 'again')).equals(readFileSync(made('Q3_K_M_MIX')))).toBe(
     true,
   );
@@ -151,11 +151,11 @@ test.each([
   [['--size', 'Q4_K_M', '--prune-layers', '1'], /QD-5603/],
   [['--size', '3 apples'], /15GiB/],
   [['--type', 'Q8_0', '--fits-ctx', '2k'], /needs --fits/],
-])('%j is refused before anything is measured', async (words, message) => {
+])('%j is refused before anything is measured', async (args, message) => {
   const { stdout, stderr } = await runQuantd([
     'quantize',
     SMALL,
-    ...words,
+    ...args,
     '--out',
     at('no'),
     '--solo',
@@ -173,9 +173,9 @@ describe('more', { tags: 'long' }, () => {
     '%s: the probe of %s is as far as a file with them in Q4_0',
     async (source, label, pattern, off) => {
       const text = ['--ctx', '64', '--chunks', '16'];
-      const words = ['quantize', source, '--name', 'm', '--overwrite'];
+      const args = ['quantize', source, '--name', 'm', '--overwrite'];
       const searched = ['--size', 'Q5_K_M', '--calibration', 'LICENSE', ...text];
-      const { probes } = mixOf(await run(...words, ...searched, '--out', at('probed')));
+      const { probes } = mixOf(await run(...args, ...searched, '--out', at('probed')));
       const types = [
         '--type',
         'Q4_0',
@@ -184,7 +184,7 @@ describe('more', { tags: 'long' }, () => {
         '--tensor-type',
         '.=bf16',
       ];
-      await run(...words, ...types, '--out', at('probe.gguf'));
+      await run(...args, ...types, '--out', at('probe.gguf'));
       const [score] = scoresOf(
         await run('score', source, at('probe.gguf'), '--text', 'LICENSE', ...text),
       );
@@ -196,15 +196,15 @@ describe('more', { tags: 'long' }, () => {
   test('a search that is killed keeps its finalists, and replaces those of another', async () => {
     const nas = await startCoordinator(scratch.path);
     await startWorkers(scratch.path, nas, [{ name: 'a' }]);
-    const words = ['quantize', SOURCE, ...TEXT, '--size', 'Q3_K_M', '--out', at('killed')];
+    const args = ['quantize', SOURCE, ...TEXT, '--size', 'Q3_K_M', '--out', at('killed')];
     await run('quantize', SOURCE, '--type', 'Q8_0', '--out', made('finalist-1', 'killed'));
-    const running = startRun([...words, '--json'], nas.data);
+    const running = startRun([...args, '--json'], nas.data);
     await running.until(() => existsSync(made('finalist-2', 'killed')));
     await nas.kill();
     const touched: unknown[] = [];
     const watcher = watch(at('killed'), (event, file) => event === 'change' && touched.push(file));
     onTestFinished(() => watcher.close());
-    await mustRunQuantd([...words, '--solo'], { data: at('data-killed') });
+    await mustRunQuantd([...args, '--solo'], { data: at('data-killed') });
     expect(touched).toContain('m-Q3_K_M_MIX.gguf.part');
     expect(touched.filter((file) => String(file).includes('finalist-2'))).toEqual([]);
     expect(readdirSync(at('killed')).filter((file) => file.includes('finalist'))).toEqual([]);
@@ -233,8 +233,8 @@ describe('more', { tags: 'long' }, () => {
     'published/qwen3-fp8',
     'tiny-gemma4-e',
   ])('%s', async (name) => {
-    const words = [...TEXT, '--size', 'Q5_K_M', '--refine', '--out', at(name)];
-    const found = mixOf(await run('quantize', `fixtures/${name}`, ...words));
+    const args = [...TEXT, '--size', 'Q5_K_M', '--refine', '--out', at(name)];
+    const found = mixOf(await run('quantize', `fixtures/${name}`, ...args));
     expect(found.bytes).toBeLessThanOrEqual(found.bytesAsked);
     expect(found.bytes).toBeGreaterThanOrEqual(0.995 * found.bytesAsked);
     expect(found.probes.filter(({ kld }) => !(kld > 0))).toEqual([]);
@@ -248,8 +248,8 @@ describe('more', { tags: 'long' }, () => {
     onTestFinished(() => hub.close());
     const nas = await startCoordinator(scratch.path);
     await startWorkers(scratch.path, nas, [{ name: 'a' }, { name: 'b', threads: 2 }]);
-    const release = async (...words: string[]): Promise<readonly RunEvent[]> => {
-      const all = ['release', 'org/model', ...TEXT, ...words, '--out', at('pool'), '--json'];
+    const release = async (...args: string[]): Promise<readonly RunEvent[]> => {
+      const all = ['release', 'org/model', ...TEXT, ...args, '--out', at('pool'), '--json'];
       const running = startRun(all, nas.data, { HF_ENDPOINT: hub.url });
       await running.done;
       return running.events;

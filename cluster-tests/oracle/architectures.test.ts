@@ -37,7 +37,7 @@ function differencesIn(architectures: readonly string[]): string[] {
   const names = ['', 'blk.0.'].flatMap((front) =>
     knownNames().map((name) => (name.startsWith('blk.') ? name : `${front}${name}`)),
   );
-  // llama.cpp has no room for longer ones.
+  // llama.cpp has no space for longer ones.
   const tensors = [...new Set(names)]
     .map((name) => tensor(`${name}.weight`, 256, 8))
     .filter(({ name }) => name.length < 64);
@@ -67,8 +67,8 @@ async function knownArchitectures(): Promise<string[]> {
       const metadata = [{ key: 'general.architecture', value: { type: 'string' as const, value } }];
       await writeFile(input, layoutGguf({ metadata, tensors: [] }).header);
       const request = { input, output: `${input}.out`, ftype: 'Q8_0' as const };
-      const said = await oracle.quantize(request).catch(String);
-      if (!/un(?:known|supported) model architecture/.test(said ?? '')) known.push(value);
+      const output = await oracle.quantize(request).catch(String);
+      if (!/un(?:known|supported) model architecture/.test(output ?? '')) known.push(value);
     }
     return known;
   } finally {

@@ -41,7 +41,7 @@ describe('a reader that is not ours', () => {
     await scratch.remove();
   });
   const data = (): string => join(scratch.path, 'data');
-  const run = (words: readonly string[]): Promise<Run> => mustRunQuantd(words, { data: data() });
+  const run = (args: readonly string[]): Promise<Run> => mustRunQuantd(args, { data: data() });
 
   // Goal: our files say what we believe they say. Method: Hugging Face's reader and our `inspect`
   // read the same converted and quantized files.
@@ -75,8 +75,8 @@ describe('a reader that is not ours', () => {
       const named = ['--name', 'tiny'];
       await run(['convert', checkpoint, '--type', 'BF16', '--out', input, ...named]);
       await oracle.quantize({ input, output: theirs, ftype: 'Q4_K_M' });
-      const words = ['--type', 'Q4_K_M', '--out', join(dirname(input), 'outputs'), ...named];
-      await run(['quantize', checkpoint, ...words]);
+      const args = ['--type', 'Q4_K_M', '--out', join(dirname(input), 'outputs'), ...named];
+      await run(['quantize', checkpoint, ...args]);
       const ours = join(dirname(input), 'outputs', 'tiny-Q4_K_M.gguf');
       const reading = await inspect(theirs);
       expect(reading).toEqual(await readByHuggingFace(theirs));

@@ -178,9 +178,9 @@ async function start(threads: number): Promise<Running> {
     if ('ready' in answer) return ready.resolve();
     const asked = waiting.get(answer.id);
     waiting.delete(answer.id);
-    const said = spoken.sinceLastTime();
+    const printed = spoken.sinceLastTime();
     if (answer.ok) asked?.resolve(answer.value);
-    else asked?.reject(new Error(`${answer.error}\n${said}`));
+    else asked?.reject(new Error(`${answer.error}\n${printed}`));
   });
   const died = new Promise<void>((resolve) => {
     llama.on('exit', (code, signal) => {

@@ -55,8 +55,8 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
   // Goal: every output is a model. Method: llama.cpp loads it and computes; the logits are numbers
   // and still point where those of the checkpoint do, the closer the more bits there are.
   test.each(names)('%s loads and decodes in every type', { tags: 'long' }, async (name) => {
-    const words = ['--type', everyType.join(','), '--out', scratch.path, '--name', name];
-    await mustRunQuantd(['quantize', join(fixtures, name), ...words]);
+    const args = ['--type', everyType.join(','), '--out', scratch.path, '--name', name];
+    await mustRunQuantd(['quantize', join(fixtures, name), ...args]);
     const prompt = (await readGolden(name)).find(({ text }) => text === undefined);
     if (prompt?.text !== undefined || prompt === undefined) throw new Error('no logits to compare');
     for (const type of everyType) {

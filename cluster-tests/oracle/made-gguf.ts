@@ -78,7 +78,7 @@ function made(name: string, shape: Shape): MadeModel {
     'attention.layer_norm_epsilon': f32(1e-5),
     ...more,
   };
-  // A projector counts the layers of each of its towers; llama.cpp asks for no others.
+  // A projector counts the layers of each of its encoders; llama.cpp asks for no others.
   const prefix = architecture === 'clip' ? 'clip.vision' : architecture;
   const keys = {
     'general.architecture': text(architecture),

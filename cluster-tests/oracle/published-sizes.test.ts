@@ -25,7 +25,7 @@ import { openRowBytes, whyNoGgml } from './ggml.ts';
 import { ask } from './type-rules-ask.ts';
 import { gemma4Shape, gemma4Tensors, tensor } from './type-rules-models.ts';
 
-// What the page of the published model counts, without its vision tower.
+// What the page of the published model counts, without its vision encoder.
 const NAME = 'Gemma-4-26B-A4B';
 const TENSORS = 657;
 const PARAMETERS = 25_233_141_790;
@@ -109,8 +109,8 @@ test('a hub that stores nothing of it is planned from as well', { tags: 'long' }
   const hub = await startHub(repository);
   try {
     const types = ['Q8_0', 'Q2_K', 'Q4_K_M'];
-    const words = ['plan', 'test-org/large', '--type', types.join(','), '--name', NAME, '--json'];
-    const run = await runQuantd([...words, '--hub-url', hub.url]);
+    const args = ['plan', 'test-org/large', '--type', types.join(','), '--name', NAME, '--json'];
+    const run = await runQuantd([...args, '--hub-url', hub.url]);
     const [plan] = parseEvents(run).filter(({ type }) => type === 'plan');
     expect(plan).toMatchObject({
       tensors: TENSORS + 1,

@@ -50,7 +50,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
 
   /** Quantizes `input` to each type on both sides and returns where they differ. */
   async function compareTypes(input: string, choice: Choice): Promise<string[]> {
-    const { types, words = [], options = {} } = choice;
+    const { types, words: args = [], options = {} } = choice;
     const out = place('out');
     const ask = [
       'quantize',
@@ -60,7 +60,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
       '--out',
       out,
     ];
-    await mustRunQuantd([...ask, '--name', 'ours', ...words], { data: data() });
+    await mustRunQuantd([...ask, '--name', 'ours', ...args], { data: data() });
     const differences: string[] = [];
     for (const { name, id } of types) {
       const theirs = place('theirs');

@@ -81,9 +81,9 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp', () => {
   async function compareTypes(
     spec: CheckpointSpec,
     types: readonly Ftype[],
-    { words, options }: Choice,
+    { words: args, options }: Choice,
   ): Promise<string[]> {
-    const directory = join(scratch.path, `${spec.name}-${words.length}`);
+    const directory = join(scratch.path, `${spec.name}-${args.length}`);
     const checkpoint = join(directory, 'source');
     // Each run wants an output directory of its own.
     const converted = join(directory, 'converted', 'model.gguf');
@@ -95,7 +95,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp', () => {
       mustRunQuantd(['convert', checkpoint, '--type', spec.dtype, '--out', converted, ...named], {
         data: data(),
       }),
-      mustRunQuantd([...ask, ...named, ...words], { data: data() }),
+      mustRunQuantd([...ask, ...named, ...args], { data: data() }),
     ]);
     const differences: string[] = [];
     for (const type of types) {

@@ -36,7 +36,7 @@ afterAll(async () => {
 });
 const at = (...names: string[]): string => join(scratch.path, ...names);
 const data = (): string => at('data');
-const run = (...words: string[]): Promise<Run> => mustRunQuantd(words, { data: data() });
+const run = (...args: string[]): Promise<Run> => mustRunQuantd(args, { data: data() });
 const isSame = (a: string, b: string): boolean => readFileSync(a).equals(readFileSync(b));
 const partsIn = (folder: string): string[] =>
   readdirSync(at(folder))
@@ -45,8 +45,8 @@ const partsIn = (folder: string): string[] =>
     .map((name) => at(folder, name));
 
 /** The files that a run is going to make. */
-function plannedFiles(said: Run): readonly { readonly file: string; readonly bytes: number }[] {
-  const copy = parseEvents(said).find(({ type }) => type === 'copy');
+function plannedFiles(output: Run): readonly { readonly file: string; readonly bytes: number }[] {
+  const copy = parseEvents(output).find(({ type }) => type === 'copy');
   if (copy === undefined) throw new Error('nothing is planned');
   return copy['files'] as { file: string; bytes: number }[];
 }
@@ -66,12 +66,12 @@ async function keysOf(file: string) {
 }
 
 test('the parts of a model, as a reader that is not ours sees them', async () => {
-  const words = ['--split-max-size', '2M', '--no-tensor-first-split'];
+  const args = ['--split-max-size', '2M', '--no-tensor-first-split'];
   const dry = plannedFiles(
-    await run('split', whole, '--out', at('dry', 'm'), ...words, '--dry-run', '--json'),
+    await run('split', whole, '--out', at('dry', 'm'), ...args, '--dry-run', '--json'),
   );
   expect(existsSync(at('dry'))).toBe(false);
-  const events = parseEvents(await run('split', whole, '--out', at('sized/'), ...words, '--json'));
+  const events = parseEvents(await run('split', whole, '--out', at('sized/'), ...args, '--json'));
   const files = partsIn('sized');
   expect(events.filter(({ type }) => type === 'copied').map(({ path }) => path)).toEqual(files);
   const sizes = files.map((file) => ({ file: basename(file), bytes: readFileSync(file).length }));
@@ -157,13 +157,13 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
     const template = "{% for m in messages %}{{ m['content'] }}ß{% endfor %}\n";
     writeFileSync(at('template.jinja'), template);
     const out = at('retouched.gguf');
-    const words = ['--set', 'general.tags=str[]:["a","ä"]', '--set', 'general.license=str:mit'];
+    const args = ['--set', 'general.tags=str[]:["a","ä"]', '--set', 'general.license=str:mit'];
     const more = ['--name', 'Another Name', '--chat-template', at('template.jinja')];
-    await run('retouch', whole, '--out', out, ...words, ...more);
-    const said = new Map(await oracle.metadata(out));
-    expect(said.get('general.name')).toBe('Another Name');
-    expect(said.get('general.license')).toBe('mit');
-    expect(said.get('tokenizer.chat_template')).toBe(template);
+    await run('retouch', whole, '--out', out, ...args, ...more);
+    const output = new Map(await oracle.metadata(out));
+    expect(output.get('general.name')).toBe('Another Name');
+    expect(output.get('general.license')).toBe('mit');
+    expect(output.get('tokenizer.chat_template')).toBe(template);
     const { keys } = await keysOf(out);
     expect(keys['general.tags']).toMatchObject({ value: ['a', 'ä'] });
     expect(await oracle.logits(out, [ids])).toEqual(await oracle.logits(whole, [ids]));
@@ -185,8 +185,8 @@ test.each<readonly [string, () => string[], string]>([
   ],
   ['no place to go', () => ['retouch', whole, '--name', 'a'], '--in-place'],
   ['nothing to do', () => ['retouch', whole, '--in-place'], 'QD-3412'],
-])('%s is refused', async (_, words, said) => {
-  const { code, stdout, stderr } = await runQuantd(words(), { data: data() });
-  expect(stdout + stderr).toContain(said);
+])('%s is refused', async (_, args, output) => {
+  const { code, stdout, stderr } = await runQuantd(args(), { data: data() });
+  expect(stdout + stderr).toContain(output);
   expect(code).toBe(2);
 });

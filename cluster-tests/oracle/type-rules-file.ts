@@ -15,7 +15,7 @@ type Value =
   | readonly [type: 'u32' | 'f32', value: number]
   | readonly [type: 'string', value: string];
 
-/** All tensors are written as F32, their elements a smooth wave. */
+/** All tensors are written as F32, their elements a smooth micro-batch. */
 export function modelFile(shape: ModelShape, tensors: readonly RecipeTensor[]): Uint8Array {
   const metadata = metadataOf(shape);
   const infos: Buffer[] = [];

@@ -128,7 +128,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the type rules and llama.cpp', () 
     const names = ['', 'blk.0.', 'v.blk.0.', 'a.blk.0.'].flatMap((front) =>
       (front === '' ? known : layers).map((name) => tensor(`${front}${name}.weight`, 256, 8)),
     );
-    // llama.cpp has no room for longer ones.
+    // llama.cpp has no space for longer ones.
     const tensors = names.filter(({ name }) => name.length < 64);
     const request = { ftype: parseFtype(ftype), options: defaultOptions, hasImportance: false };
     const { assignments } = compare([{ ...request, shape: gemma4Shape(8, 0), tensors }]);

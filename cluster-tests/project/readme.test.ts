@@ -19,7 +19,7 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 const shown = readFileSync(join(root, 'README.md'), 'utf8')
   .split('\n')
   .flatMap((line) => /^ {4}(?:cli\/)?quantd (.*?)(?:\s+#.*)?$/.exec(line)?.[1] ?? [])
-  .map((words) => words.split(/\s+/));
+  .map((argv) => argv.split(/\s+/));
 const isOfCluster = ([command]: readonly string[]): boolean =>
   command === 'up' || command === 'join';
 
@@ -52,8 +52,8 @@ test('there are commands', () => {
   );
 });
 
-test.each(shown.filter((words) => !isOfCluster(words)))('quantd %s %s …', async (...words) => {
-  const given = words.map((word) => places[word] ?? word);
+test.each(shown.filter((argv) => !isOfCluster(argv)))('quantd %s %s …', async (...argv) => {
+  const given = argv.map((word) => places[word] ?? word);
   // Publishing asks the hub what it has, which only its own test may do.
   const local = given[0] === 'publish' ? ['verify', given[1] ?? ''] : given;
   const { code, stderr } = await runQuantd(local, { directory: scratch.path });

@@ -76,7 +76,7 @@ describe('layers', () => {
     (file) => /^daemon\/core\//.test(file) && !/\.test\.ts$/.test(file),
   );
 
-  test('the core neither waits nor throws dice', () => {
+  test('the core has no async code and no randomness', () => {
     expect(linesWith(core, /\basync\b|\bawait\b|Math\.random|\bPromise</)).toEqual([]);
   });
 
@@ -167,22 +167,21 @@ test('no folder of a module imports itself by way of others', () => {
   expect(circles((file) => (parents.has(dirname(file)) ? file : dirname(file)))).toEqual([]);
 });
 
-describe('rooms', () => {
+describe('modules', () => {
   const modules = ['daemon/roles', 'daemon/adapters'].flatMap((floor) =>
     readdirSync(join(root, floor), { withFileTypes: true })
       .filter((entry) => entry.isDirectory())
       .map(({ name }) => `${floor}/${name}`),
   );
   const head = (module: string): string => `${module}/README.md`;
-  /** The files that a room's head names as doors; undefined where every file is one. */
+  /** The files that a module's head names as entry points; undefined where every file is one. */
   const entryPointsOf = (module: string): string[] | undefined => {
-    const [, entryPoints = ''] =
-      /^(?:Doors|Entry points):(.*?)^\S/ms.exec(read(head(module))) ?? [];
+    const [, entryPoints = ''] = /^Entry points:(.*?)^\S/ms.exec(read(head(module))) ?? [];
     if (entryPoints.startsWith(' every file')) return undefined;
     return [...entryPoints.matchAll(/^ {4}(\S+\.ts) /gm)].map(([, file]) => `${module}/${file}`);
   };
 
-  test.each(modules)('%s is entered by its doors, and each of them is used', (module) => {
+  test.each(modules)('%s is entered by its entry points, and each of them is used', (module) => {
     const entries = imports.filter(
       ({ from, to }) => dirname(to) === module && dirname(from) !== module,
     );
@@ -190,21 +189,22 @@ describe('rooms', () => {
     const wrong = entries
       .filter(({ to }) => entryPoints !== undefined && !entryPoints.includes(to))
       .map(
-        ({ from, to }) => `${from} imports ${to}. Use a door of ${head(module)}, or name it there.`,
+        ({ from, to }) =>
+          `${from} imports ${to}. Use an entry point of ${head(module)}, or name it there.`,
       );
     expect(wrong).toEqual([]);
     const unused = (entryPoints ?? [])
       .filter((entryPoint) => !entries.some(({ to }) => to === entryPoint))
       .map(
-        (entryPoint) => `${entryPoint} is a door that nobody uses. Take it out of ${head(module)}.`,
+        (entryPoint) => `${entryPoint} is an unused entry point. Take it out of ${head(module)}.`,
       );
     expect(unused).toEqual([]);
   });
 });
 
 test('the glossary of ARCHITECTURE.md stays short', () => {
-  const [, words = ''] = /^## Glossary$(.*?)^## /ms.exec(read('ARCHITECTURE.md')) ?? [];
-  const lines = words
+  const [, args = ''] = /^## Glossary$(.*?)^## /ms.exec(read('ARCHITECTURE.md')) ?? [];
+  const lines = args
     .split('\n')
     .filter((line) => line.startsWith('|'))
     .slice(2);
@@ -228,7 +228,7 @@ describe('"Where do I change it?" in ARCHITECTURE.md', () => {
   test.each(lines)('%s', (line) => {
     const cells =
       /^\| [^|]+ \| \[[\w/-]+\]\(([\w/-]+)\/\) \| `([^`]+)` \| `([^`]+\.test\.ts)` \|$/.exec(line);
-    expect(cells, 'each line names one room, a file in it and a test').not.toBeNull();
+    expect(cells, 'each line names one module, a file in it and a test').not.toBeNull();
     const [, module = '', file = '', tested = ''] = cells ?? [];
     const missing = [`${module}/README.md`, `${module}/${file}`, tested].filter(
       (path) => !existsSync(join(root, path)),

@@ -93,8 +93,8 @@ test.each(forms)('$name, saved by $by, is converted as by llama.cpp', async (for
   const source = await directoryOf(form);
   for (const [type, listing] of Object.entries(form.official)) {
     const out = join(scratch.path, `${form.name}-${type}.gguf`);
-    const words = ['convert', source, '--type', type, '--out', out, '--overwrite'];
-    await mustRunQuantd(words, { data: data() });
+    const args = ['convert', source, '--type', type, '--out', out, '--overwrite'];
+    await mustRunQuantd(args, { data: data() });
     const official = JSON.parse(
       await readFile(join(published, form.name, listing), 'utf8'),
     ) as Listing;
@@ -144,8 +144,8 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
   const names = [...new Set(golden.map(({ name }) => name))];
   test.each(names)('%s as F32 gives the golden ids and logits', { tags: 'long' }, async (name) => {
     const out = join(scratch.path, `${name}-F32.gguf`);
-    const words = ['convert', join(published, name), '--type', 'F32', '--out', out];
-    await mustRunQuantd(words, { data: data() });
+    const args = ['convert', join(published, name), '--type', 'F32', '--out', out];
+    await mustRunQuantd(args, { data: data() });
     const golden = await goldenOf(name);
     expect(golden.length).toBeGreaterThan(2);
     const tolerance = name.startsWith('gemma4') ? 1e-2 : 1e-3;

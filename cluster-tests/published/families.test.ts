@@ -43,7 +43,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-const run = (words: readonly string[]): Promise<unknown> => mustRunQuantd(words, { data: data() });
+const run = (args: readonly string[]): Promise<unknown> => mustRunQuantd(args, { data: data() });
 
 const converted = new Map<string, Promise<string>>();
 /** The lossless conversion, which conversion.test.ts compares with llama.cpp's. */
@@ -181,8 +181,8 @@ test('a cluster measures every family as one machine does', { tags: 'long' }, as
       await ggufOf('llama3'),
     ]) {
       const measuring = { source, chunks: 17, ctx: 16 };
-      const words = imatrixArgs(scratch.path, 'together', measuring);
-      await startRun([...words, '--overwrite'], coordinator.data).done;
+      const args = imatrixArgs(scratch.path, 'together', measuring);
+      await startRun([...args, '--overwrite'], coordinator.data).done;
       const together = matrixDigest(scratch.path, 'together');
       expect(together, source).toBe(await measuredAlone(measuring));
     }

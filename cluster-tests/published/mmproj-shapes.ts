@@ -1,5 +1,5 @@
 /**
- * Tower shapes: checkpoints whose towers have the shapes of the published models, all of them holes.
+ * Tower shapes: checkpoints whose encoders have the shapes of the published models, all of them holes.
  *
  *   names of a tiny checkpoint + published sizes ──▶ writeEncoderShapes ──▶ a directory
  */
@@ -79,7 +79,7 @@ export async function writeEncoderShapes(
   const config = JSON.parse(await readFile(configFile, 'utf8'));
   config.text_config.hidden_size = model.text;
   Object.assign(config.vision_config, model.vision, { position_embedding_size: 10_240 });
-  // The published sound tower has the sizes that transformers takes by default.
+  // The published sound encoder has the sizes that transformers takes by default.
   if (config.audio_config?.hidden_size !== undefined) config.audio_config = {};
   await writeFile(configFile, JSON.stringify(config));
   const tensors = readSafetensors(await readFile(weights)).tensors.flatMap(({ name, shape }) => {

@@ -58,7 +58,7 @@ async function expectListed(file: string, ...listing: string[]): Promise<void> {
 }
 
 test.each(['dense', 'moe-vision', 'e-vision-audio', 'unified'])(
-  'the towers of gemma4-%s are converted as by llama.cpp',
+  'the encoders of gemma4-%s are converted as by llama.cpp',
   async (kind) => {
     for (const type of ['F16', 'BF16']) {
       const file = await made('mmproj', join(published, `gemma4-${kind}`), type);
@@ -86,7 +86,7 @@ test('softplus is that of the official file, to the last bit but one', async () 
   }
 });
 
-/** A copy of the checkpoint with both towers. */
+/** A copy of the checkpoint with both encoders. */
 async function edited(
   name: string,
   edit: (tensors: ReturnType<typeof readSafetensors>['tensors']) => typeof tensors,
@@ -116,13 +116,13 @@ test('softplus is right far from 0 too', async () => {
   expect(await softplusOf(await made('mmproj', source, 'F32'))).toEqual(Float32Array.from(wanted));
 });
 
-test('towers that lack a tensor are refused if asked for, and else left out with the cause', async () => {
+test('encoders that lack a tensor are refused if asked for, and else left out with the cause', async () => {
   const lost = 'layers.1.mlp.up_proj.input_min';
   const source = await edited('lost', (all) => all.filter(({ name }) => !name.endsWith(lost)));
-  const words = ['plan', source, '--type', 'Q8_0', '--no-score'];
-  const asked = await runQuantd([...words, '--mmproj', 'F16'], shared());
+  const args = ['plan', source, '--type', 'Q8_0', '--no-score'];
+  const asked = await runQuantd([...args, '--mmproj', 'F16'], shared());
   expect(asked).toMatchObject({ code: 4, stderr: expect.stringContaining(lost) });
-  const { stdout, stderr } = await mustRunQuantd(words, shared());
+  const { stdout, stderr } = await mustRunQuantd(args, shared());
   expect(stdout + stderr).toMatch(/there will be no mmproj file: .*up_proj\.input_min/);
   expect(stdout).not.toContain('mmproj-');
 });
@@ -130,15 +130,15 @@ test('towers that lack a tensor are refused if asked for, and else left out with
 test.each([
   ['a model without towers', [join(published, 'qwen3')], 'has no vision or audio encoder'],
   ['a type that no tower has', [BOTH, '--type', 'Q4_K_M'], 'none of F16'],
-])('%s is refused', async (_, words, why) => {
-  const run = await runQuantd(['mmproj', ...words, '--out', at('no.gguf')], shared());
+])('%s is refused', async (_, args, why) => {
+  const run = await runQuantd(['mmproj', ...args, '--out', at('no.gguf')], shared());
   expect(run).toMatchObject({ code: 4, stderr: expect.stringContaining(why) });
 });
 
 // Publishers' `general.*` keys differ by so much; the size of everything else is known to the byte.
 const METADATA_BYTES_APART = 512;
 
-test.each(publishedEncoders)('the towers of $name have the published sizes', async (model) => {
+test.each(publishedEncoders)('the encoders of $name have the published sizes', async (model) => {
   await writeEncoderShapes(at(model.name), model);
   const source = await openSourceDirectory(at(model.name), { hashFile: () => expect.fail() });
   const { checkpoint } = await openCheckpoint(source).finally(() => source.close());
@@ -155,12 +155,12 @@ test.each(publishedEncoders)('the towers of $name have the published sizes', asy
 });
 
 test.each(publishedEncoders.filter(({ name }) => name.includes('26B')))(
-  'quantd plan has the towers of $name without being asked',
+  'quantd plan has the encoders of $name without being asked',
   { tags: 'long' },
   async (model) => {
     await writeEncoderShapes(at(model.name), model);
-    const words = ['plan', at(model.name), '--type', 'F16', '--no-score', '--json'];
-    const plan = parseEvents(await runQuantd(words, shared())).find(({ type }) => type === 'plan');
+    const args = ['plan', at(model.name), '--type', 'F16', '--no-score', '--json'];
+    const plan = parseEvents(await runQuantd(args, shared())).find(({ type }) => type === 'plan');
     const bytes = expect.closeTo(1_193_058_528, -3);
     expect(plan).toMatchObject({ outputs: [{}, { file: `mmproj-${model.name}-F16.gguf`, bytes }] });
   },
@@ -170,7 +170,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
   const oracle = openOracle();
   afterAll(() => oracle.close());
 
-  test('refuses the towers as a model, and quantizes them', async () => {
+  test('refuses the encoders as a model, and quantizes them', async () => {
     const input = await made('mmproj', join(published, 'gemma4-dense'), 'F16');
     await expect(oracle.logits(input, [[2]])).rejects.toThrow();
     await oracle.quantize({ input, output: at('theirs.gguf'), ftype: 'Q8_0' });
@@ -198,8 +198,8 @@ test.skipIf(!hasMtmd)(
         ['--image', join(BOTH, 'image.png')],
         ['--audio', join(BOTH, 'sound.wav')],
       ].map((input) => {
-        const words = ['-m', model, '--mmproj', encoders, '--jinja', ...input, '-p', 'What is it?'];
-        const run = spawnSync('llama-mtmd-cli', [...words, ...drawn.split(' ')]);
+        const args = ['-m', model, '--mmproj', encoders, '--jinja', ...input, '-p', 'What is it?'];
+        const run = spawnSync('llama-mtmd-cli', [...args, ...drawn.split(' ')]);
         expect(run.status, String(run.stderr)).toBe(0);
         // On a busy machine it ends before it has written its last tokens.
         expect(run.stdout.length).toBeGreaterThan(ANSWER_BYTES);

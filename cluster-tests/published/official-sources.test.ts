@@ -29,7 +29,7 @@ const listings = tiny
     ),
   )
   .filter((path) => existsSync(join(published, path)));
-/** What no other has: a last dimension of 1, packed experts, a tower for sound. */
+/** What no other has: a last dimension of 1, packed experts, an encoder for sound. */
 const context = /^(?:qwen35-moe|gpt-oss)|mmproj/;
 
 describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOURCE', () => {
@@ -57,8 +57,8 @@ describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOU
       data: join(scratch.path, 'data'),
     });
     const notice = `${packed} expert tensors are already MXFP4 and are kept`;
-    const told = parseEvents(run).some(({ text }) => String(text).includes(notice));
-    expect(told).toBe(packed > 0);
+    const reported = parseEvents(run).some(({ text }) => String(text).includes(notice));
+    expect(reported).toBe(packed > 0);
     for (const [type, ftype] of Object.entries(types)) {
       const output = `${input}-theirs`;
       // It refuses packed experts, unless it is told to leave them.

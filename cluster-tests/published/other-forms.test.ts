@@ -23,8 +23,8 @@ type Change = (tensors: readonly Tensor[]) => readonly Tensor[];
 const SHORT = ['--chunks=2', '--ctx=32'];
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 const at = (name: string): string => join(scratch.path, name);
-const quantd = (...words: string[]) => mustRunQuantd(words, { data: at('data') });
-const refusal = async (...words: string[]) => (await runQuantd(words, { data: at('data') })).stderr;
+const quantd = (...args: string[]) => mustRunQuantd(args, { data: at('data') });
+const refusal = async (...args: string[]) => (await runQuantd(args, { data: at('data') })).stderr;
 
 beforeAll(async () => {
   scratch = await makeScratch('other-forms');
@@ -195,10 +195,10 @@ test('refusals name the matrix as it was typed, and what a quantized source rule
 }, async () => {
   const [source, matrix] = [await converted('qwen2'), at('of-base.gguf')];
   await quantd('imatrix', join(published, 'qwen35'), '--out', matrix, ...SHORT);
-  const words = ['--imatrix', matrix, '--out', at('none')];
-  expect(await refusal('quantize', source, '--type=Q4_0', ...words)).toMatch(/QD-4315.*of-base/s);
+  const args = ['--imatrix', matrix, '--out', at('none')];
+  expect(await refusal('quantize', source, '--type=Q4_0', ...args)).toMatch(/QD-4315.*of-base/s);
   await quantd('quantize', source, '--type=Q8_0', '--out', at('q8.gguf'));
-  expect(await refusal('quantize', at('q8.gguf'), '--size=Q4_0', ...words)).toMatch(
+  expect(await refusal('quantize', at('q8.gguf'), '--size=Q4_0', ...args)).toMatch(
     /QD-5305.*need an unquantized source/,
   );
 });

@@ -31,8 +31,8 @@ test('an embedding model of a hub, whose head repeats its embedding, is download
   const hub = await startHub(await directoryRepository(folder, { name: 'test-org/vectors' }));
   try {
     const out = join(scratch.path, 'vectors.gguf');
-    const words = ['convert', 'test-org/vectors', '--type', 'F16', '--out', out];
-    await mustRunQuantd([...words, '--hub-url', hub.url]);
+    const args = ['convert', 'test-org/vectors', '--type', 'F16', '--out', out];
+    await mustRunQuantd([...args, '--hub-url', hub.url]);
     const { keys, tensors } = await listGguf(out);
     expect(keys['qwen3.pooling_type']?.value).toBe(2);
     expect(tensors.map(({ name }) => name)).not.toContain('output.weight');

@@ -52,8 +52,8 @@ describe.skipIf(await isWithoutRealModel('a real model'))('a real model', () => 
     scratch = await makeScratch('real-model');
     data = at('data');
     const types = ['--type', ['BF16', ...TYPES].join(',')];
-    const words = ['quantize', REAL_MODEL, ...types, '--out', at('plain'), '--keep-source'];
-    await mustRunQuantd(words, { data, timeoutMs: 10 * MINUTES });
+    const args = ['quantize', REAL_MODEL, ...types, '--out', at('plain'), '--keep-source'];
+    await mustRunQuantd(args, { data, timeoutMs: 10 * MINUTES });
   }, 10 * MINUTES);
   afterAll(() => scratch.remove());
 
@@ -71,8 +71,8 @@ describe.skipIf(await isWithoutRealModel('a real model'))('a real model', () => 
     async ({ prefix, folder }) => {
       if (folder === 'weighted') {
         const matrix = ['--imatrix', join(golden, 'imatrix.gguf'), '--keep-source'];
-        const words = ['quantize', REAL_MODEL, '--type', TYPES.join(','), '--out', at(folder)];
-        await mustRunQuantd([...words, ...matrix], { data, timeoutMs: 5 * MINUTES });
+        const args = ['quantize', REAL_MODEL, '--type', TYPES.join(','), '--out', at(folder)];
+        await mustRunQuantd([...args, ...matrix], { data, timeoutMs: 5 * MINUTES });
       }
       const official = await readJson<Quantized>('official-quantized.json');
       for (const type of TYPES) {
@@ -89,18 +89,18 @@ describe.skipIf(await isWithoutRealModel('a real model'))('a real model', () => 
   test(
     'gives one importance matrix and one file on three machines and on one',
     async () => {
-      const words = (out: string): string[] => [
+      const args = (out: string): string[] => [
         ...['quantize', REAL_MODEL, '--type', 'Q3_K_M', '--out', at(out), '--yes', '--json'],
         ...['--calibration', 'default', '--chunks', '3', '--ctx', '128'],
       ];
       const coordinator = await startCoordinator(scratch.path, 1);
       const workers = await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b' }]);
       try {
-        await startRun(words('three'), coordinator.data).done;
+        await startRun(args('three'), coordinator.data).done;
       } finally {
         for (const machine of [...workers, coordinator]) await machine.stop();
       }
-      await mustRunQuantd([...words('one'), '--solo'], { data, timeoutMs: 5 * MINUTES });
+      await mustRunQuantd([...args('one'), '--solo'], { data, timeoutMs: 5 * MINUTES });
       expect(digestsOf(at('three'))).toEqual(digestsOf(at('one')));
     },
     10 * MINUTES,
@@ -136,14 +136,14 @@ describe.skipIf(await isWithoutRealModel('a real model'))('a real model', () => 
       );
       const gguf = model('plain', 'Q4_K_M');
       const [answer = []] = await oracle.tokenize(gguf, ['The capital of France is Paris.']);
-      const said: number[] = [];
-      while (said.length < answer.length) {
+      const output: number[] = [];
+      while (output.length < answer.length) {
         const [logits = new Float32Array()] = await oracle.logits(gguf, [
-          [...(asked?.ids ?? []), ...said],
+          [...(asked?.ids ?? []), ...output],
         ]);
-        said.push(logits.indexOf(logits.reduce((most, logit) => Math.max(most, logit))));
+        output.push(logits.indexOf(logits.reduce((most, logit) => Math.max(most, logit))));
       }
-      expect(said).toEqual(answer);
+      expect(output).toEqual(answer);
     });
   });
 });

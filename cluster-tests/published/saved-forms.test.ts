@@ -23,8 +23,8 @@ beforeAll(async () => {
   const spec = drawSpec(7);
   await writeCheckpoint(at('plain'), spec);
   await writeCheckpoint(at('whole'), { ...spec, shards: 1, vision: false });
-  const said = await describe('plain');
-  template = String(said.keys.get('tokenizer.chat_template'));
+  const output = await describe('plain');
+  template = String(output.keys.get('tokenizer.chat_template'));
   expect(template).toContain('<|turn>');
 });
 afterAll(() => scratch.remove());

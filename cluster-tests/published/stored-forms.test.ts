@@ -152,9 +152,9 @@ describe('whole runs', { tags: 'long' }, () => {
 
   let outputs = 0;
   /** The file that a command writes. */
-  const made = async (...words: readonly string[]): Promise<string> => {
+  const made = async (...args: readonly string[]): Promise<string> => {
     const out = at(`${outputs++}.gguf`);
-    await mustRunQuantd([...words, '--out', out], { data: at('data') });
+    await mustRunQuantd([...args, '--out', out], { data: at('data') });
     return out;
   };
   const calibration = [

@@ -29,8 +29,8 @@ afterAll(async () => {
 const at = (...names: string[]): string => join(scratch.path, ...names);
 
 /** In the folder of the checkpoint, as most people do. */
-const quantd = (...words: string[]): Promise<Run> =>
-  mustRunQuantd(words, { data: at('data'), directory: scratch.path });
+const quantd = (...args: string[]): Promise<Run> =>
+  mustRunQuantd(args, { data: at('data'), directory: scratch.path });
 
 async function typesIn(file: string): Promise<Map<string, unknown>> {
   const { metadata, tensors } = JSON.parse((await quantd('inspect', file, '--json')).stdout);
@@ -64,8 +64,8 @@ test('--out FILE.gguf names the only output; a folder stays one', async () => {
 
 test('--tensor-type-file, and retouch with the types of other tools and a JSON', async () => {
   await writeFile(at('types.txt'), '# mine\nattn_q=q6_k  attn_v=q5_k\n');
-  const words = ['--type', 'q4_k_m', '--tensor-type-file', 'types.txt', '--out', 'typed.gguf'];
-  await quantd('quantize', '.', ...words);
+  const args = ['--type', 'q4_k_m', '--tensor-type-file', 'types.txt', '--out', 'typed.gguf'];
+  await quantd('quantize', '.', ...args);
   const typed = await typesIn('typed.gguf');
   expect(typed.get('blk.0.attn_q.weight')).toBe('Q6_K');
   expect(typed.get('blk.0.attn_v.weight')).toBe('Q5_K');

@@ -53,19 +53,19 @@ test('4 GB are quantized within 512 MiB', { timeout: 300_000 }, async () => {
   const why = whyNoMemoryGroups();
   const group = why === undefined ? makeMemoryGroup(LIMIT_BYTES) : undefined;
   if (why !== undefined) console.log(`resident memory is sampled instead: ${why}`);
-  const [command = '', ...words] = [
+  const [command = '', ...args] = [
     ...(group?.prefix ?? []),
     ...[process.execPath, 'cli/quantd', 'quantize', source, '--type', 'Q4_0', '--json'],
     ...['--out', join(scratch.path, 'out'), '--name', 'big', '--solo'],
   ];
-  const run = spawn(command, words, {
+  const run = spawn(command, args, {
     cwd: root,
     env: { ...process.env, QUANTD_DATA: join(scratch.path, 'data') },
     stdio: ['ignore', 'pipe', 'inherit'],
   });
-  let said = '';
+  let output = '';
   run.stdout.on('data', (text) => {
-    said += text;
+    output += text;
   });
   let sampledPeak = 0;
   const sampler = setInterval(() => {
@@ -75,7 +75,7 @@ test('4 GB are quantized within 512 MiB', { timeout: 300_000 }, async () => {
   clearInterval(sampler);
 
   expect(code).toBe(0);
-  const done = JSON.parse(said.trim().split('\n').at(-1) ?? '{}') as Record<string, number>;
+  const done = JSON.parse(output.trim().split('\n').at(-1) ?? '{}') as Record<string, number>;
   expect(done['sourceBytesRead']).toBe(done['sourceBytes']);
   expect(done['sourceBytesRead']).toBeGreaterThan(3.5e9);
   expect(sampledPeak).toBeGreaterThan(0);

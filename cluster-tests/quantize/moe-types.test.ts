@@ -46,7 +46,7 @@ describe.skipIf(whyNoOracle() !== undefined)('quantd recipe from', () => {
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   let daemon: Awaited<ReturnType<typeof connectQuantd>>;
   const at = (...names: string[]): string => join(scratch.path, ...names);
-  const quantd = (...words: string[]) => mustRunQuantd(words, { data: at('data') });
+  const quantd = (...args: string[]) => mustRunQuantd(args, { data: at('data') });
   beforeAll(async () => {
     scratch = await makeScratch('mixes');
     daemon = await connectQuantd(at('data'));

@@ -41,18 +41,10 @@ const estimateOf = (run: Run): RunEstimate => eventOf(run, 'estimate') as never;
 test('the sizes of a plan are those of the files', async () => {
   // The name of the text and the number of its chunks stand in the header.
   const measured = ['--calibration', 'default', '--chunks', '2', '--ctx', '64'];
-  const words = [
-    SOURCE,
-    '--type',
-    'IQ2_XS,Q3_K_M,Q8_0',
-    ...measured,
-    '--out',
-    at('made'),
-    '--json',
-  ];
-  const planned = await mustRunQuantd(['plan', ...words]);
+  const args = [SOURCE, '--type', 'IQ2_XS,Q3_K_M,Q8_0', ...measured, '--out', at('made'), '--json'];
+  const planned = await mustRunQuantd(['plan', ...args]);
   expect(existsSync(at('made'))).toBe(false);
-  await mustRunQuantd(['quantize', ...words]);
+  await mustRunQuantd(['quantize', ...args]);
   const made = outputsOf(planned).map(({ file }) => ({
     file,
     bytes: statSync(at('made', file)).size,
@@ -67,10 +59,10 @@ test('the sizes of a plan are those of the files', async () => {
   expect(peers).toMatchObject([{ isLocal: true, share: 1, fetchBytes: 0 }]);
 });
 
-test('a cluster with too little room is told what it lacks, and the plan ends with 3', async () => {
+test('a cluster with too little space is told what it lacks, and the plan ends with 3', async () => {
   const coordinator = await startCoordinator(scratch.path);
-  const words = ['plan', SOURCE, '--type', 'Q8_0', '--out', at('none'), '--json'];
-  const plan = (): Promise<Run> => runQuantd(words, { data: coordinator.data });
+  const args = ['plan', SOURCE, '--type', 'Q8_0', '--out', at('none'), '--json'];
+  const plan = (): Promise<Run> => runQuantd(args, { data: coordinator.data });
   const alone = await plan();
   expect(estimateOf(alone)).toMatchObject({ seconds: null, faults: [{ code: 'QD-6403' }] });
   expect(alone.code).toBe(3);

@@ -42,8 +42,8 @@ afterAll(async () => {
 });
 
 /** The fault of a run that must not have begun with anything long. */
-async function refusal(command: string, ...words: string[]): Promise<Record<string, unknown>> {
-  const run = await runQuantd([command, SOURCE, ...calibration, ...words, '--json'], { data });
+async function refusal(command: string, ...args: string[]): Promise<Record<string, unknown>> {
+  const run = await runQuantd([command, SOURCE, ...calibration, ...args, '--json'], { data });
   const events = parseEvents(run);
   const stages = new Set(events.flatMap(({ stage }) => (stage === undefined ? [] : [stage])));
   // Its digests tell what has been measured before: they are remembered.
@@ -104,21 +104,21 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
     });
   });
 
-  test('one disk for the source and the outputs, with room for either', {
+  test('one disk for the source and the outputs, with space for either', {
     tags: 'long',
   }, async () => {
     const hub = await startHub(await directoryRepository(SOURCE, { name: 'test-org/tiny' }));
     // 64 MiB stay free; the source has 9.3 MiB and the output 3.4.
     await withSmallDisk(at('shared'), '75m', async (disk) => {
       const out = ['--type', 'Q4_K_M', '--out', join(disk.path, 'out')];
-      const words = ['quantize', 'test-org/tiny', ...out, '--hub-url', hub.url, '--json'];
-      const run = await runQuantd(words, { data: join(disk.path, 'data') });
+      const args = ['quantize', 'test-org/tiny', ...out, '--hub-url', hub.url, '--json'];
+      const run = await runQuantd(args, { data: join(disk.path, 'data') });
       const fault = parseEvents(run).at(-1);
       expect(fault).toMatchObject({ code: 'QD-6003', why: expect.stringContaining('of SOURCE') });
       // Two headers, of a fragment each.
       const fetched = [...hub.served].filter(([file]) => file.endsWith('.safetensors'));
       expect(fetched.map(([, bytes]) => bytes)).toEqual([2 ** 20, 2 ** 20]);
-      await mustRunQuantd(words, { data: at('data-elsewhere') });
+      await mustRunQuantd(args, { data: at('data-elsewhere') });
     });
     await hub.close();
   });

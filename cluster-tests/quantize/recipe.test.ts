@@ -36,7 +36,7 @@ afterAll(async () => {
 
 const SOURCE = 'fixtures/tiny-gemma4-k';
 const at = (...parts: string[]): string => join(scratch.path, ...parts);
-const must = (...words: string[]) => mustRunQuantd(words, { data: at('data') });
+const must = (...args: string[]) => mustRunQuantd(args, { data: at('data') });
 const bytes = (...path: string[]) => readFileSync(join(...path));
 
 const two = `
@@ -84,9 +84,9 @@ test('a release by a recipe holds it, and is made again with what it holds', asy
   const release = ['release', 'fixtures/tiny-gemma4', '--name', 'k', '--json', '--calibration'];
   mkdirSync(at('first'));
   mkdirSync(at('again'));
-  const words = [at('text.txt'), '--recipe', at('measured.toml'), '--out', at('first')];
-  words.push('--share-calibration');
-  await must(...release, ...words);
+  const args = [at('text.txt'), '--recipe', at('measured.toml'), '--out', at('first')];
+  args.push('--share-calibration');
+  await must(...release, ...args);
   const folder = at('first', 'k-GGUF');
   const locked = bytes(folder, 'quantd.lock.json').toString();
   const { lock } = lockFile.parse(JSON.parse(locked));

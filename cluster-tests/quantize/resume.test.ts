@@ -22,7 +22,7 @@ const SOURCE = 'fixtures/tiny-gemma4';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let reference: Map<string, string>;
-const words = (out: string, ...more: string[]): string[] => [
+const args = (out: string, ...more: string[]): string[] => [
   ...['quantize', SOURCE, '--type', TYPES, '--out', join(scratch.path, out)],
   ...['--name', 'tiny', '--json', ...more],
 ];
@@ -48,7 +48,7 @@ const lastEvent = (events: Record<string, unknown>[]): Record<string, unknown> =
 
 beforeAll(async () => {
   scratch = await makeScratch('resume');
-  const done = lastEvent(parseEvents(await mustRunQuantd(words('reference'))));
+  const done = lastEvent(parseEvents(await mustRunQuantd(args('reference'))));
   // Each source byte is read once, whatever the number of outputs.
   expect(done['sourceBytesRead']).toBe(done['sourceBytes']);
   reference = digests('reference');
@@ -62,7 +62,7 @@ async function startUntil(
   data: string,
   when: (event: RunEvent) => boolean,
 ): Promise<ChildProcess> {
-  const child = spawn(process.execPath, ['cli/quantd', ...words(out, '--threads', '1')], {
+  const child = spawn(process.execPath, ['cli/quantd', ...args(out, '--threads', '1')], {
     cwd: root,
     // The slowest kernels, so that there is a middle to be killed in; the bytes are the same.
     env: { ...process.env, QUANTD_DATA: data, QUANTD_ISA: 'scalar' },
@@ -100,14 +100,14 @@ test('killed again and again, then finished: the same bytes, and finished work i
     await ended(child);
     expect(digests('killed').size).toBe(0);
   }
-  const run = await mustRunQuantd(words('killed', '--threads', '1'), { data });
+  const run = await mustRunQuantd(args('killed', '--threads', '1'), { data });
   const plan = parseEvents(run).find(({ type }) => type === 'plan') ?? {};
   const done = lastEvent(parseEvents(run));
   expect(digests('killed')).toEqual(reference);
   expect(Number(done['unitsMade'])).toBeLessThan(Number(plan['units']));
 });
 
-test('outputs, data and model may be moved while nothing runs: it goes on where they are', async () => {
+test('outputs, data and model may be moved while nothing runs: it continues where they are', async () => {
   const data = join(scratch.path, 'data-moved');
   const child = await startUntil('moved', data, quantized(0.5));
   child.kill('SIGINT');
@@ -117,20 +117,20 @@ test('outputs, data and model may be moved while nothing runs: it goes on where 
   for (const name of ['moved', 'data-moved']) {
     renameSync(join(scratch.path, name), join(scratch.path, 'elsewhere', name));
   }
-  const moved = words(join('elsewhere', 'moved')).map((word) => (word === SOURCE ? model : word));
+  const moved = args(join('elsewhere', 'moved')).map((word) => (word === SOURCE ? model : word));
   const run = await mustRunQuantd(moved, { data: join(scratch.path, 'elsewhere', 'data-moved') });
   const plan = parseEvents(run).find(({ type }) => type === 'plan') ?? {};
   expect(digests(join('elsewhere', 'moved'))).toEqual(reference);
   expect(Number(lastEvent(parseEvents(run))['unitsMade'])).toBeLessThan(Number(plan['units']));
 });
 
-test('Ctrl-C once finishes what is under way, keeps it and says how to go on', async () => {
+test('Ctrl-C once finishes what is under way, keeps it and says how to continue', async () => {
   const data = join(scratch.path, 'data-interrupted');
   const child = await startUntil('interrupted', data, quantized(0.3));
   child.kill('SIGINT');
   expect(await ended(child)).toBe(130);
   expect(digests('interrupted').size).toBe(0);
-  const run = await mustRunQuantd(words('interrupted'), { data });
+  const run = await mustRunQuantd(args('interrupted'), { data });
   const plan = parseEvents(run).find(({ type }) => type === 'plan') ?? {};
   const outputs = plan['outputs'] as { bytesDone: number }[];
   expect(outputs.every(({ bytesDone }) => bytesDone > 0)).toBe(true);
@@ -138,16 +138,16 @@ test('Ctrl-C once finishes what is under way, keeps it and says how to go on', a
 });
 
 test('a finished run repeated makes nothing and says that everything is there', async () => {
-  const done = lastEvent(parseEvents(await mustRunQuantd(words('reference'))));
+  const done = lastEvent(parseEvents(await mustRunQuantd(args('reference'))));
   expect(done).toMatchObject({ type: 'done', unitsMade: 0, sourceBytesRead: 0, outputs: 17 });
 });
 
 test('threads, memory and instruction set change no byte', { tags: 'long' }, async () => {
-  await mustRunQuantd(words('one', '--threads', '1', '--ram', '64MiB'), {
+  await mustRunQuantd(args('one', '--threads', '1', '--ram', '64MiB'), {
     environment: { QUANTD_ISA: 'scalar' },
   });
   expect(digests('one')).toEqual(reference);
-  await mustRunQuantd(words('many', '--threads', '7'));
+  await mustRunQuantd(args('many', '--threads', '7'));
   expect(digests('many')).toEqual(reference);
 });
 
@@ -161,19 +161,19 @@ test('a flipped byte in a growing file is found and made again', { tags: 'long' 
   // Somewhere in the tensors that came first, and in the header.
   for (const at of [Math.floor(bytes.length * 0.3), 40]) bytes[at] = (bytes[at] ?? 0) ^ 1;
   writeFileSync(part, bytes);
-  await mustRunQuantd(words('flipped'), { data });
+  await mustRunQuantd(args('flipped'), { data });
   expect(digests('flipped')).toEqual(reference);
 });
 
 test('a finished file that someone changed is refused, not trusted', { tags: 'long' }, async () => {
-  await mustRunQuantd(words('changed'));
+  await mustRunQuantd(args('changed'));
   const file = join(scratch.path, 'changed', 'tiny-Q8_0.gguf');
   const bytes = readFileSync(file);
   bytes[bytes.length - 100] = (bytes[bytes.length - 100] ?? 0) ^ 1;
   writeFileSync(file, bytes);
-  const run = await runQuantd(words('changed'));
+  const run = await runQuantd(args('changed'));
   expect(run.code).toBe(6);
   expect(lastEvent(parseEvents(run))).toMatchObject({ code: 'QD-6005', file: 'tiny-Q8_0.gguf' });
-  await mustRunQuantd(words('changed', '--overwrite'));
+  await mustRunQuantd(args('changed', '--overwrite'));
   expect(digests('changed')).toEqual(reference);
 });

@@ -26,7 +26,7 @@ let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let reference: Map<string, string>;
 beforeAll(async () => {
   scratch = await makeScratch('measure-quantize');
-  await mustRunQuantd([...words('alone'), ...calibration, '--solo']);
+  await mustRunQuantd([...args('alone'), ...calibration, '--solo']);
   reference = digestsOf(join(scratch.path, 'alone'));
 });
 afterAll(async () => {
@@ -34,7 +34,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-const words = (out: string): string[] => [
+const args = (out: string): string[] => [
   ...['quantize', SOURCE, '--type', TYPES.join(), '--name', 'm', '--json'],
   ...['--out', join(scratch.path, out)],
 ];
@@ -42,7 +42,7 @@ const words = (out: string): string[] => [
 test('the matrix by itself makes the same files', async () => {
   expect([...reference.keys()]).toEqual(['m-Q2_K.gguf', 'm-Q4_K_M.gguf', 'm-imatrix.gguf']);
   const imatrix = join(scratch.path, 'alone', 'm-imatrix.gguf');
-  await mustRunQuantd([...words('given'), '--imatrix', imatrix]);
+  await mustRunQuantd([...args('given'), '--imatrix', imatrix]);
   const given = digestsOf(join(scratch.path, 'given'));
   for (const type of TYPES) {
     expect(given.get(`m-${type}.gguf`)).toBe(reference.get(`m-${type}.gguf`));
@@ -53,11 +53,11 @@ test('layers that the outputs leave out are measured with the others', {
   tags: 'long',
 }, async () => {
   const pruned = ['--prune-layers', '1'];
-  await mustRunQuantd([...words('pruned'), ...pruned, ...calibration]);
+  await mustRunQuantd([...args('pruned'), ...pruned, ...calibration]);
   const made = digestsOf(join(scratch.path, 'pruned'));
   expect(made.get('m-imatrix.gguf')).toBe(reference.get('m-imatrix.gguf'));
   const imatrix = join(scratch.path, 'alone', 'm-imatrix.gguf');
-  await mustRunQuantd([...words('pruned-given'), ...pruned, '--imatrix', imatrix]);
+  await mustRunQuantd([...args('pruned-given'), ...pruned, '--imatrix', imatrix]);
   const given = digestsOf(join(scratch.path, 'pruned-given'));
   for (const type of TYPES) {
     expect(made.get(`m-${type}.gguf`)).toBe(given.get(`m-${type}.gguf`));
@@ -73,7 +73,7 @@ test('three workers make the same files, and no weight is sent twice', async () 
     coordinator,
     names.map((name) => ({ name })),
   );
-  const run = startRun([...words('three'), ...calibration], coordinator.data);
+  const run = startRun([...args('three'), ...calibration], coordinator.data);
   const done = await run.done;
   expect(digestsOf(join(scratch.path, 'three'))).toEqual(reference);
   expect(done.unitsMade).toBeGreaterThanOrEqual(unitsOf(run.events));

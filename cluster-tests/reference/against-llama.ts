@@ -72,7 +72,7 @@ export function interpreted(model: Model): Runnable {
 export interface LayerFigures {
   /** Root mean square of what it leaves, of tokens that got the same experts. */
   readonly hidden: number;
-  /** The largest of inputs of products that no gate has gone into. */
+  /** The largest of inputs of matmuls that no gate has gone into. */
   readonly inputs: number;
   /** Router logits; 0 where there are none. */
   readonly router: number;

@@ -4,7 +4,7 @@ import { fma, fromBits, toBits } from './binary32.ts';
 
 const SUBNORMAL_EXPONENT = -149;
 
-/** A finite binary32 number as a whole number of 2^-149. */
+/** A finite binary32 number as an integer of 2^-149. */
 function scaled(value: number): bigint {
   const bits = toBits(value);
   const exponent = (bits >>> 23) & 255;
@@ -51,7 +51,7 @@ const anySmall = fc
   .map(({ sign, low }) => fromBits((low | (sign ? 1 << 31 : 0)) >>> 0));
 const anyOperand = fc.oneof(anyBits, anyNear, anySmall);
 
-// Goal: one rounding, also among subnormal numbers and at the halves. Method: whole numbers.
+// Goal: one rounding, also among subnormal numbers and at the halves. Method: integers.
 test('fma is the nearest binary32 number to a·b + c', () => {
   fc.assert(
     fc.property(anyOperand, anyOperand, anyOperand, (a, b, c) => {

@@ -188,7 +188,7 @@ const hashElements: Operation = (samples, hash) => {
   }
 };
 
-/** Whether all sums are good, and then the whole numbers of 128 bits. */
+/** Whether all sums are good, and then the integers of 128 bits. */
 function hashFixedPoint(hash: Add, sums: Float64Array): void {
   const fixed = [...sums].map(det1.fixedPoint);
   const good = fixed.filter((whole) => whole !== undefined);

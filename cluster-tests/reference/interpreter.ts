@@ -1,5 +1,5 @@
 /**
- * Slow layer: a layer's list of operations over a wave, number by number.
+ * Reference interpreter: a layer's list of operations over a micro-batch, number by number.
  *
  *   Layer + weights as numbers ──▶ interpretLayer ──▶ state, sums, bad chunks: what kernels/executor/executor.cpp gives
  *
@@ -44,9 +44,9 @@ const at = (numbers: ArrayLike<number>, index: number): number => numbers[index]
 /** What a layer computed. */
 export interface LayerRun {
   readonly registers: ReadonlyMap<Register, Float32Array>;
-  /** For each of the layer's statistics, over the whole wave. */
+  /** For each of the layer's statistics, over the whole micro-batch. */
   readonly statistics: readonly ChunkSums[];
-  /** Inputs of products by the first name of their statistic; those of experts are not kept. */
+  /** Inputs of matmuls by the first name of their statistic; those of experts are not kept. */
   readonly inputs: ReadonlyMap<TensorName, Float32Array>;
   /** (tokens, slots): the experts of each token, ascending; empty where there are none. */
   readonly experts: readonly number[];

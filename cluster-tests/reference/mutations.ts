@@ -14,7 +14,7 @@ interface Listed {
   readonly forward: Forward;
 }
 
-/** All products in mode A, as on an F32 GGUF of the model. */
+/** All matmuls in mode A, as on an F32 GGUF of the model. */
 export function inF32<Model extends Listed>(model: Model): Model {
   const widened = (weight: Weight): Weight => ({ ...weight, type: 'F32' });
   return mapLayers(model, (layer) => ({ ...layer, weights: layer.weights.map(widened) }));

@@ -32,7 +32,7 @@ const anyNumber = anyBits.map(numberOf).filter(Number.isFinite);
 /** What every finite binary32 is a whole multiple of, to the power of -1. */
 const LEAST_BITS = 149n;
 
-/** A finite binary32 as a whole number of 2^-149. */
+/** A finite binary32 as an integer of 2^-149. */
 function whole(x: number): bigint {
   const bits = new Uint32Array(Float32Array.of(x).buffer)[0] ?? 0;
   const exponent = (bits >>> 23) & 0xff;
@@ -58,7 +58,7 @@ function nearest(value: bigint): number {
   return Math.fround(sign * Number(kept + up) * 2 ** scale);
 }
 
-// Goal: one rounding. Method: whole numbers of any size, rounded once.
+// Goal: one rounding. Method: integers of any size, rounded once.
 test('fma is exact but for one rounding', () => {
   fc.assert(
     fc.property(anyNumber, anyNumber, anyNumber, (a, b, c) => {

@@ -59,7 +59,7 @@ afterAll(() => {
   for (const kernels of [fastest, ...opened]) kernels.close();
 });
 
-/** Plain blocks without moments. */
+/** Plain blocks without Gram matrices. */
 async function make(
   type: BlockTypeName,
   given: Uint8Array | undefined,
@@ -117,12 +117,12 @@ describe.each(types)('%s', (type) => {
     }
   });
 
-  test('moments of zeros leave every bit of the plain blocks', async () => {
+  test('Gram matrices of zeros leave every bit of the plain blocks', async () => {
     const made = await make(type, new Uint8Array(moments.length));
     expect(made.equals(await make(type, undefined))).toBe(true);
   });
 
-  test('whatever bytes the moments are, the blocks stand for numbers', async () => {
+  test('whatever bytes the Gram matrices are, the blocks stand for numbers', async () => {
     const source = await make(
       type,
       moments.map(() => random.bits()),
@@ -152,7 +152,7 @@ test('a wide row is refined span by span, to its last short run', async () => {
   expect(whole.equals(await make('Q4_0', undefined, { values, columns }))).toBe(false);
 });
 
-test('a job that does not fit its moments is refused', async () => {
+test('a job that does not fit its Gram matrices is refused', async () => {
   await expect(make('Q8_0', moments)).rejects.toThrow('type cannot be refined');
   await expect(make('Q4_K', new Uint8Array(squareBytes(256)))).rejects.toThrow('wrong length');
 });

@@ -1,5 +1,5 @@
 /**
- * Goal: the moments of a layer are Σ x xᵀ of the weighted tokens, with the same bits for any threads, waves
+ * Goal: the Gram matrices of a layer are Σ x xᵀ of the weighted tokens, with the same bits for any threads, micro-batches
  * and instruction sets.
  * Method: the sums are computed here once more, in binary64.
  */
@@ -25,7 +25,7 @@ const random = new Random(44);
 const bells = (length: number): Float32Array => Float32Array.from({ length }, () => random.bell());
 type Opened = Awaited<ReturnType<typeof openLayers>>;
 
-/** @param wave chunks at a time */
+/** @param micro-batch chunks at a time */
 async function sumsOf(
   layer: Layer,
   state: Readonly<Record<string, Float32Array>>,
@@ -107,7 +107,7 @@ test.each([96, 1056, 8192 + 96])('%i columns', async (columns) => {
   expect(at).toBe(found.length);
 });
 
-test('a layer with experts: the same bits everywhere, and all else as without moments', async () => {
+test('a layer with experts: the same bits everywhere, and all else as without Gram matrices', async () => {
   const model = await openLayers(`${root}/fixtures/published/qwen35-moe`, POSITIONS);
   const [plain] = model.forward.layers;
   if (plain === undefined) throw new Error('the model has layers');
@@ -150,7 +150,7 @@ test('a layer with experts: the same bits everywhere, and all else as without mo
 const published = ['llama3', 'ministral3-fp8', 'mistral', 'qwen2', 'qwen3', 'qwen3-moe', 'smollm3'];
 const sources = ['tiny-gemma4', 'tiny-gemma4-e', ...published.map((name) => `published/${name}`)];
 
-test.each(sources)('%s: every matrix that is quantized has moments', async (name) => {
+test.each(sources)('%s: every matrix that is quantized has Gram matrices', async (name) => {
   const { forward } = await openLayers(`${root}/fixtures/${name}`, POSITIONS);
   for (const layer of [...forward.layers, forward.head]) {
     const matrices = layer.weights.filter(
@@ -162,7 +162,7 @@ test.each(sources)('%s: every matrix that is quantized has moments', async (name
   }
 });
 
-test('moments that no file could hold are refused', () => {
+test('Gram matrices that no file could hold are refused', () => {
   const layer: Layer = {
     ...layerOf(2 ** 17),
     operations: [{ kind: 'collect', from: 'x', statistic: 0 }],

@@ -29,11 +29,11 @@ const MEASURE = ['--chunks', '56', '--ctx', '64'];
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let reference: Map<string, string>;
 const at = (...names: string[]): string => join(scratch.path, ...names);
-const words = (out: string, source = SOURCE, type = 'Q3_K_M'): string[] => [
+const args = (out: string, source = SOURCE, type = 'Q3_K_M'): string[] => [
   ...['quantize', source, '--type', type, '--name', 'm', '--json', '--out', at(out)],
 ];
-const refining = (...given: Parameters<typeof words>): string[] => [
-  ...words(...given),
+const refining = (...given: Parameters<typeof args>): string[] => [
+  ...args(...given),
   '--refine',
   ...MEASURE,
 ];
@@ -69,7 +69,7 @@ async function changedIn(out: string, type = 'Q3_K_M'): Promise<string[]> {
 }
 
 test('the plain file and the matrix are those of a run without --refine', async () => {
-  await mustRunQuantd([...words('plain'), '--calibration', 'default', ...MEASURE]);
+  await mustRunQuantd([...args('plain'), '--calibration', 'default', ...MEASURE]);
   const plain = digestsOf(at('plain'));
   expect([...reference.keys()]).toEqual(['m-Q3_K_M.gguf', 'm-Q3_K_M_R.gguf', 'm-imatrix.gguf']);
   expect([...reference].filter(([file]) => !file.includes('_R'))).toEqual([...plain]);
@@ -100,7 +100,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
   });
 });
 
-test('kept moments spare the next run its measurement, unless they are damaged', async () => {
+test('kept Gram matrices spare the next run its measurement, unless they are damaged', async () => {
   const data = at('data');
   const measures = async (out: string): Promise<boolean> => {
     const events = parseEvents(await mustRunQuantd([...refining(out)], { data }));
@@ -121,7 +121,7 @@ test('kept moments spare the next run its measurement, unless they are damaged',
 
 test('what cannot be refined is refused with the way out', async () => {
   const given = await runQuantd([
-    ...words('no'),
+    ...args('no'),
     '--refine',
     '--imatrix',
     at('alone', 'm-imatrix.gguf'),
@@ -193,7 +193,7 @@ test('a release names the method and its gain; it verifies and reproduces', {
   await mustRunQuantd(['reproduce', folder, '--source', SOURCE]);
   const later = await runQuantd([
     'release',
-    ...words('release', SOURCE, 'Q8_0').slice(1),
+    ...args('release', SOURCE, 'Q8_0').slice(1),
     '--calibration',
     'default',
     ...MEASURE,

@@ -1,5 +1,5 @@
 /**
- * Timed layer: measures the moments of one layer and refines all its matrices, on one thread.
+ * Timed layer: measures the Gram matrices of one layer and refines all its matrices, on one thread.
  * For scripts/bench/bench-refine.mjs.
  */
 

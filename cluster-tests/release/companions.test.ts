@@ -71,7 +71,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-test('a notice names the towers that stay although --mmproj leaves them out', async () => {
+test('a notice names the encoders that stay although --mmproj leaves them out', async () => {
   copy('told');
   const text = expect.stringContaining(`keeps ${MMPROJ_FILE}`);
   const notice = expect.objectContaining({ text });
@@ -79,7 +79,7 @@ test('a notice names the towers that stay although --mmproj leaves them out', as
   expect(await release('told', { mmproj: ['F16'] })).not.toContainEqual(notice);
 });
 
-test('a release of the first format gets towers only on request', async () => {
+test('a release of the first format gets encoders only on request', async () => {
   await release('older', { mmproj: [] });
   const older = lockOf('older');
   older.lock.schema = 1;
@@ -142,7 +142,7 @@ test('the estimate has the head, and a file in its way is refused first', async 
 
 const hasNoDisk = requireOrSkip('small disks', whyNoRoot());
 
-test.skipIf(hasNoDisk)('a disk with room for the model or the head is refused first', async () => {
+test.skipIf(hasNoDisk)('a disk with space for the model or the head is refused first', async () => {
   await withSmallDisk(at('small'), '72m', async (disk) => {
     disk.fill(RESERVE_BYTES + allBytes() - 100_000);
     const events = await release('small', { mtp: HEAD, dryRun: true });

@@ -1,5 +1,5 @@
 /**
- * Goal: a release of Gemma 4 has its towers, its MTP head and Ollama's files, keeps them, and is made again
+ * Goal: a release of Gemma 4 has its encoders, its MTP head and Ollama's files, keeps them, and is made again
  * with them, also by a cluster from a hub.
  * Method: real daemons, the tiny published checkpoints, the loopback hub, and Go's own templates.
  *
@@ -70,11 +70,11 @@ test('every quantd command of the card and of REPRODUCE.md runs', async () => {
   expect(lines.filter((line) => line.includes('--mtp "$HEAD"'))).toHaveLength(2);
   for (const line of lines) {
     const filled = line.replace('"$SOURCE"', MODEL).replace('"$HEAD"', HEAD);
-    const words = filled
+    const args = filled
       .replace(/--out \S+/, `--out ${at('again')}`)
       .split(' ')
       .slice(1);
-    await mustRunQuantd(words, { data: at('data'), directory: at('whole', 'Tiny-GGUF') });
+    await mustRunQuantd(args, { data: at('data'), directory: at('whole', 'Tiny-GGUF') });
   }
   expect(lockOf('again')).toEqual(lockOf('whole'));
 });
@@ -92,13 +92,13 @@ test('a release keeps its companions until their files are deleted', async () =>
   expect(read('kept', 'README.md')).toContain('Text only');
 });
 
-test('the plan names towers and head, and the head of another model is refused first', async () => {
+test('the plan names encoders and head, and the head of another model is refused first', async () => {
   const events = await release('plan', '--type', 'Q8_0', '--no-score', '--dry-run', '--mtp', HEAD);
   const outputs = ['Tiny-Q8_0.gguf', COMPANIONS[1], COMPANIONS[2]].map((file) => ({ file }));
   expect(events.find(({ type }) => type === 'plan')).toMatchObject({ outputs });
   const other = join(published, 'gemma4-e-vision-audio');
-  const words = wordsOf(other, 'plan', '--type', 'Q8_0', '--mtp', HEAD);
-  const run = await runQuantd(words, { data: at('data') });
+  const args = wordsOf(other, 'plan', '--type', 'Q8_0', '--mtp', HEAD);
+  const run = await runQuantd(args, { data: at('data') });
   expect(parseEvents(run).at(-1)).toMatchObject({ code: 'QD-2312' });
   expect(readdirSync(scratch.path)).not.toContain('plan');
 });
@@ -129,7 +129,7 @@ test.skipIf(!hasGo)("Go makes of Ollama's template what Jinja makes of the model
   expect(JSON.parse(read('whole', 'params'))).toEqual(params);
 });
 
-test('machines that download their own parts make the same towers', async () => {
+test('machines that download their own parts make the same encoders', async () => {
   const unified = join(published, 'gemma4-unified');
   const hub = await startHub(
     await directoryRepository(unified, { name: 'test-org/tiny' }),

@@ -43,8 +43,8 @@ const workersOf = (peers: readonly { name: string; units: number }[]): string[] 
 
 test('three daemons make it', async () => {
   const calibration = ['--calibration', 'default', '--chunks', '4', '--ctx', '64'];
-  const words = ['release', SOURCE, '--type', 'Q4_K_M,Q2_K', '--name', 'Tiny', '--json'];
-  const run = startRun([...words, ...calibration, '--out', scratch.path], coordinator.data);
+  const args = ['release', SOURCE, '--type', 'Q4_K_M,Q2_K', '--name', 'Tiny', '--json'];
+  const run = startRun([...args, ...calibration, '--out', scratch.path], coordinator.data);
   await run.done;
   const placed = run.events.find((event) => event.type === 'placement');
   expect(placed?.peers.map(({ name }) => name)).toEqual(expect.arrayContaining(['a', 'b']));
@@ -60,8 +60,8 @@ test('every machine that made something has signed it', () => {
 });
 
 test('one machine makes it again by another instruction set', async () => {
-  const words = ['reproduce', join(folder, 'quantd.lock.json'), '--source', SOURCE, '--solo'];
-  const run = await mustRunQuantd(words, { environment: { QUANTD_ISA: otherIsa() } });
+  const args = ['reproduce', join(folder, 'quantd.lock.json'), '--source', SOURCE, '--solo'];
+  const run = await mustRunQuantd(args, { environment: { QUANTD_ISA: otherIsa() } });
   expect(run.stdout).toMatch(/^reproduced: Tiny is the same/m);
 });
 
@@ -72,8 +72,8 @@ function otherIsa(): string {
 
 test('five daemons make it again, interrupted and gone on with', async () => {
   await startWorkers(scratch.path, coordinator, [{ name: 'c' }, { name: 'd' }]);
-  const words = ['reproduce', folder, '--source', SOURCE, '--json'];
-  const first = startRun(words, coordinator.data);
+  const args = ['reproduce', folder, '--source', SOURCE, '--json'];
+  const first = startRun(args, coordinator.data);
   const accepted = await first.until(({ type }) => type === 'accepted');
   await first.until(({ type }) => type === 'layers' || type === 'plan');
   const number = accepted.type === 'accepted' ? accepted.run : 0;
@@ -82,7 +82,7 @@ test('five daemons make it again, interrupted and gone on with', async () => {
   const begun = readdirSync(scratch.path).filter((name) => name.startsWith('.quantd-reproduce-'));
   expect(begun.length).toBe(1);
 
-  const second = startRun(words, coordinator.data);
+  const second = startRun(args, coordinator.data);
   const { peers } = await second.done;
   // Which of them, and whether all, is for their speeds to say.
   expect(workersOf(peers).length).toBeGreaterThan(1);
@@ -125,7 +125,7 @@ describe('every command as it is printed', () => {
     }
   });
 
-  /** There is no llama-cli in the registry: its library loads the file and goes on with the text. */
+  /** There is no llama-cli in the registry: its library loads the file and continues with the text. */
   async function completeWithLlama(command: string): Promise<void> {
     const [, file = '', text = ''] = /^llama-\w+ -m (\S+) .* -p "([^"]+)"$/.exec(command) ?? [];
     expect(text).not.toBe('');

@@ -75,8 +75,8 @@ const cases = [
   },
 ];
 
-for (const { what, words, tags } of cases) {
-  test(`of a release with ${what}`, { tags }, () => follow(what, words()));
+for (const { what, words: args, tags } of cases) {
+  test(`of a release with ${what}`, { tags }, () => follow(what, args()));
 }
 
 async function follow(what: string, given: readonly string[]): Promise<void> {
@@ -100,9 +100,9 @@ async function follow(what: string, given: readonly string[]): Promise<void> {
   ]);
   for (const step of steps) {
     const run = promisify(execFile)('sh', ['-c', step], { cwd: folder, env: environment });
-    const { stdout: told } = await run.catch((error: { stdout: string; stderr: string }) => {
+    const { stdout: reported } = await run.catch((error: { stdout: string; stderr: string }) => {
       throw new Error(`${step}\n${error.stdout}\n${error.stderr}`);
     });
-    if (step.startsWith('cd')) expect(told).toContain('.gitattributes: OK');
+    if (step.startsWith('cd')) expect(reported).toContain('.gitattributes: OK');
   }
 }

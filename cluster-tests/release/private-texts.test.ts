@@ -29,8 +29,8 @@ beforeAll(async () => {
 });
 afterAll(() => scratch.remove());
 
-async function run(...words: string[]): Promise<RunEvent[]> {
-  const events = parseEvents(await mustRunQuantd([...words, '--json'], { data: at('data') }));
+async function run(...args: string[]): Promise<RunEvent[]> {
+  const events = parseEvents(await mustRunQuantd([...args, '--json'], { data: at('data') }));
   return events as unknown as RunEvent[];
 }
 
@@ -58,8 +58,8 @@ const lockIn = (folder: string): LockFile['lock'] =>
 const texts = (): string[] => ['--calibration', `${at(`${NAME}.txt`)},${at(`${NAME}-2.txt`)}`];
 
 test('a release has the digests of private texts and nothing else of them', async () => {
-  const words = ['release', SOURCE, '--type', 'Q4_K_M', '--name', 'Own', ...measuring];
-  await run(...words, ...texts(), '--out', at('own'));
+  const args = ['release', SOURCE, '--type', 'Q4_K_M', '--name', 'Own', ...measuring];
+  await run(...args, ...texts(), '--out', at('own'));
   expect(context('own/Own-GGUF')).toEqual([]);
   const { calibration } = lockIn('own/Own-GGUF');
   const digests = [`${NAME}.txt`, `${NAME}-2.txt`].map((file) => sha256Hex(readFileSync(at(file))));
@@ -69,23 +69,23 @@ test('a release has the digests of private texts and nothing else of them', asyn
   );
 
   // The same command with the option puts them in, and without it takes them out again.
-  await run(...words, ...texts(), '--share-calibration', '--out', at('own'));
+  await run(...args, ...texts(), '--share-calibration', '--out', at('own'));
   const files = ['README.md', 'REPRODUCE.md', 'SHA256SUMS', 'quantd.intoto.jsonl'];
   const shared = context('own').map((file) => file.replace('Own-GGUF/', ''));
   expect(shared).toEqual(expect.arrayContaining([...files, `calibration/${NAME}.txt`]));
   expect(shared).toEqual(expect.arrayContaining(['Own-Q4_K_M.gguf', 'Own-imatrix.gguf']));
-  await run(...words, ...texts(), '--out', at('own'));
+  await run(...args, ...texts(), '--out', at('own'));
   expect(context('own/Own-GGUF')).toEqual([]);
 });
 
 test('whoever has the texts makes it again, anybody else is told what is missing', async () => {
-  const words = ['reproduce', at('own/Own-GGUF'), '--source', SOURCE];
-  const refused = await runQuantd(words, { data: at('stranger') });
+  const args = ['reproduce', at('own/Own-GGUF'), '--source', SOURCE];
+  const refused = await runQuantd(args, { data: at('stranger') });
   expect([refused.code, refused.stderr]).toEqual([2, expect.stringContaining('--calibration')]);
-  const made = await run(...words, ...texts());
+  const made = await run(...args, ...texts());
   expect(made.find(({ type }) => type === 'reproduced')).toMatchObject({ isSame: true });
   const swapped = `${at(`${NAME}-2.txt`)},${at(`${NAME}.txt`)}`;
-  const other = await runQuantd([...words, '--calibration', swapped], { data: at('data') });
+  const other = await runQuantd([...args, '--calibration', swapped], { data: at('data') });
   expect([other.code, other.stderr]).toEqual([6, expect.stringContaining('QD-6531')]);
 });
 
@@ -139,9 +139,9 @@ test.each(['gguf', 'dat'])('a release names no text of a given matrix (%s)', asy
   const matrix = { entries, datasets: [`${NAME}.txt`, 'second.txt'], chunks: 7 };
   const bytes = form === 'gguf' ? imatrixGguf(matrix) : imatrixDat(matrix);
   writeFileSync(at(`${NAME}.${form}`), bytes);
-  const words = ['--imatrix', at(`${NAME}.${form}`), '--compat', 'llama-quantize'];
+  const args = ['--imatrix', at(`${NAME}.${form}`), '--compat', 'llama-quantize'];
   const out = ['--name', form, '--out', at(form)];
-  await run('release', SOURCE, '--type', 'Q4_K_M', ...words, ...out);
+  await run('release', SOURCE, '--type', 'Q4_K_M', ...args, ...out);
   expect(context(form)).toEqual([]);
   const folder = at(form, `${form}-GGUF`);
   const verified = await run('verify', folder, '--source', SOURCE);

@@ -63,7 +63,7 @@ const release = (type: string) => ({
 const publish = () => ({ kind: 'publish', folder: at(), repository: REPOSITORY, confirmed: true });
 const verify = () => ({ kind: 'verify', release: at(), seed: 1 });
 
-test('own words stand above the tables, and a warning names the option that mends it', async () => {
+test('own words stand above the tables, and a warning names the option that fixes it', async () => {
   const path = join(scratch.path, 'ABOUT.md');
   const options = { ...release('Q8_0'), metadata: undefined, card: { path, given: 'ABOUT.md' } };
   await run(options, 'QD-6606');

@@ -44,8 +44,8 @@ beforeAll(async () => {
     }),
   );
   const given = ['--calibration', files.join(','), '--share-calibration'];
-  const words = [...options, ...given, '--name', 'Tiny-1.0'];
-  const run = await mustRunQuantd(['release', source, ...words, '--out', scratch.path, '--json']);
+  const args = [...options, ...given, '--name', 'Tiny-1.0'];
+  const run = await mustRunQuantd(['release', source, ...args, '--out', scratch.path, '--json']);
   const made = parseEvents(run).find(({ type }) => type === 'release');
   folder = String(made?.['path']);
   lock = lockFile.parse(JSON.parse(await readFile(join(folder, 'quantd.lock.json'), 'utf8')));
@@ -126,7 +126,7 @@ test('a text whose name cannot stand in a folder is refused before anything is m
   await mkdir(other);
   await writeFile(join(other, 'text-0.txt'), 'x');
   const twice = [join(scratch.path, 'text-0.txt'), join(other, 'text-0.txt')].join(',');
-  const words = [
+  const args = [
     'release',
     source,
     ...options,
@@ -137,7 +137,7 @@ test('a text whose name cannot stand in a folder is refused before anything is m
     other,
     '--json',
   ];
-  const { code, stdout } = await runQuantd(words);
+  const { code, stdout } = await runQuantd(args);
   expect(code).toBe(2);
   expect(stdout).toContain('QD-6602');
   expect(stdout).not.toContain('"progress"');
@@ -157,19 +157,19 @@ test('every unit is attested once, signed by its maker', async () => {
   expect(units.length).toBe(lock.run.peers.reduce((sum, { units: made }) => sum + made, 0));
   for (const line of lines) {
     expect(line.peer).toBe(peer);
-    const told = line.units.map(([unit, digest]) => `${unit} ${digest}\n`).join('');
-    const message = Buffer.from(`quantd attestation 1\n${told}`);
+    const reported = line.units.map(([unit, digest]) => `${unit} ${digest}\n`).join('');
+    const message = Buffer.from(`quantd attestation 1\n${reported}`);
     expect(verify(null, message, publicKey, Buffer.from(line.signature, 'base64'))).toBe(true);
   }
 });
 
 test('parts of an output are those that quantd split cuts of the whole', async () => {
-  const words = ['quantize', source, '--type', 'Q4_K_M', '--name', 'cut'];
+  const args = ['quantize', source, '--type', 'Q4_K_M', '--name', 'cut'];
   const whole = join(scratch.path, 'whole');
   const parts = join(scratch.path, 'parts');
   const again = join(scratch.path, 'again');
-  await mustRunQuantd([...words, '--out', whole]);
-  await mustRunQuantd([...words, '--split-max-size', '1M', '--out', parts]);
+  await mustRunQuantd([...args, '--out', whole]);
+  await mustRunQuantd([...args, '--split-max-size', '1M', '--out', parts]);
   await mkdir(again);
   const file = join(whole, 'cut-Q4_K_M.gguf');
   const prefix = join(again, 'cut-Q4_K_M');

@@ -14,17 +14,17 @@ const run = promisify(execFile);
 /** Every command of the program that `launcher` starts, by its words. */
 export async function commandsOf(
   launcher: string,
-  words: readonly string[] = ['quantd'],
-): Promise<{ readonly [words: string]: Shape }> {
-  const { stdout } = await run(process.execPath, [launcher, ...words.slice(1), '--help']);
+  args: readonly string[] = ['quantd'],
+): Promise<{ readonly [args: string]: Shape }> {
+  const { stdout } = await run(process.execPath, [launcher, ...args.slice(1), '--help']);
   const flags = entriesOf(stdout, 'Options').flatMap(({ head, text }) => flagsOf(head, text));
   const commands = {
-    [words.join(' ')]: { arguments: countOf(stdout), ...Object.fromEntries(flags) },
+    [args.join(' ')]: { arguments: countOf(stdout), ...Object.fromEntries(flags) },
   };
   // One after the other: a test has no more than its share of the machine.
   for (const { head } of entriesOf(stdout, 'Commands')) {
     const [name = ''] = head.split(' ');
-    if (name !== 'help') Object.assign(commands, await commandsOf(launcher, [...words, name]));
+    if (name !== 'help') Object.assign(commands, await commandsOf(launcher, [...args, name]));
   }
   return commands;
 }

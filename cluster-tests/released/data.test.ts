@@ -1,5 +1,5 @@
 /**
- * Goal: what a released version has left on people's disks goes on with this one.
+ * Goal: what a released version has left on people's disks continues with this one.
  * Method: the data of scripts/record-data.mjs is unpacked and used as its owner would: recipes, releases,
  * runs that were killed, a cluster with what it left on another machine, an invite.
  */
@@ -95,9 +95,9 @@ describe.each(versions)('data of %s', (version) => {
   });
 
   /** Runs a command that must end with 0 where the data lies; the events of one type, by it. */
-  async function run(machine: string, ...words: string[]) {
+  async function run(machine: string, ...args: string[]) {
     const options = { data: at(machine), directory: scratch.path };
-    const events = parseEvents(await mustRunQuantd([...words, '--json'], options));
+    const events = parseEvents(await mustRunQuantd([...args, '--json'], options));
     for (const event of events) expect(event).toMatchObject({ v: 1, type: expect.any(String) });
     return <Type extends RunEvent['type']>(type: Type): EventOf<Type>[] =>
       events.filter((event) => event['type'] === type) as unknown as EventOf<Type>[];
@@ -111,7 +111,7 @@ describe.each(versions)('data of %s', (version) => {
     await run('desk', 'recipe', 'check', file);
   });
 
-  test('an output whose making was killed goes on where its journal ends', async () => {
+  test('an output whose making was killed continues where its journal ends', async () => {
     const journal = at('unfinished', '.quantd', 'Measured-one-bit.gguf.runs');
     const stored = (statSync(journal).size - JOURNAL_HEAD_BYTES) / JOURNAL_RECORD_BYTES;
     expect(stored).toBeGreaterThan(0);
@@ -122,12 +122,12 @@ describe.each(versions)('data of %s', (version) => {
     expect(await tensorsOf(at('unfinished', output?.file ?? ''))).toEqual(lockedTensors(output));
   });
 
-  test('a measurement that was killed goes on with the sums it has', async () => {
+  test('a measurement that was killed continues with the sums it has', async () => {
     const text = ['--calibration', 'text.txt', '--ctx', '64', '--chunks', '20'];
     const measure = async (machine: string, ...more: string[]): Promise<string | undefined> => {
       const out = at('matrices', machine);
-      const words = ['imatrix', SOURCE, ...text, ...more, '--out', join(out, 'matrix.gguf')];
-      const events = await run(machine, ...words);
+      const args = ['imatrix', SOURCE, ...text, ...more, '--out', join(out, 'matrix.gguf')];
+      const events = await run(machine, ...args);
       const { bytesDone, bytesTotal } = events('progress').at(-1) ?? {};
       expect(bytesDone).toBe(bytesTotal);
       return digestsOf(out).get('matrix.gguf');
@@ -147,8 +147,8 @@ describe.each(versions)('data of %s', (version) => {
   // 0.1.0 stores none.
   test.skipIf(version === '0.1.0')('a finished matrix is reused, and keeps its form', async () => {
     cpSync(at('nas', 'matrices'), at('upgraded', 'matrices'), { recursive: true });
-    const words = ['release', SOURCE, ...measured, '--no-score', '--out', 'reused'];
-    const events = await run('upgraded', ...words);
+    const args = ['release', SOURCE, ...measured, '--no-score', '--out', 'reused'];
+    const events = await run('upgraded', ...args);
     expect(events('imatrix')).toMatchObject([{ measuredAt: expect.any(String) }]);
     const lock = at('reused', 'Measured-GGUF', LOCK_FILE);
     const { imatrix } = (JSON.parse(readFileSync(lock, 'utf8')) as LockFile).lock;
@@ -232,10 +232,10 @@ describe.each(versions)('data of %s', (version) => {
     const why = whyNoNamespaces();
     let network: TestNetwork | undefined;
     let nas: Daemon;
-    const start = (machine: string, ...words: string[]): Promise<Daemon> => {
+    const start = (machine: string, ...args: string[]): Promise<Daemon> => {
       const [host] = network?.hosts ?? [];
       const named = ['--name', machine, '--threads', '1'];
-      return startDaemon([...words, ...named], { data: at(machine), prefix: host?.prefix ?? [] });
+      return startDaemon([...args, ...named], { data: at(machine), prefix: host?.prefix ?? [] });
     };
     beforeAll(async () => {
       if (why === undefined) network = await makeNetwork(1);

@@ -49,25 +49,25 @@ function changedSource(fixture: string): string {
   return copy;
 }
 
-async function run(...words: string[]): Promise<Record<string, unknown>[]> {
+async function run(...args: string[]): Promise<Record<string, unknown>[]> {
   const options = { data: at('desk'), directory: scratch.path };
-  return parseEvents(await mustRunQuantd([...words, '--json'], options));
+  return parseEvents(await mustRunQuantd([...args, '--json'], options));
 }
 const of = (events: Record<string, unknown>[], wanted: string): Record<string, unknown>[] =>
   events.filter(({ type }) => type === wanted);
 
-test('an output that 0.1.0 was killed over goes on under the new header', async () => {
+test('an output that 0.1.0 was killed over continues under the new header', async () => {
   const source = changedSource('tiny-gemma4-e');
   const requested = [source, ...'--recipe every-field.toml --calibration text.txt'.split(' ')];
-  const words = ['quantize', ...requested, '--name', 'Measured', '--out'];
+  const args = ['quantize', ...requested, '--name', 'Measured', '--out'];
   const journal = at('unfinished', '.quantd', 'Measured-one-bit.gguf.runs');
   const runs = (statSync(journal).size - JOURNAL_HEAD_BYTES) / JOURNAL_RECORD_BYTES;
-  const events = await run(...words, 'unfinished');
+  const events = await run(...args, 'unfinished');
   const file = 'Measured-one-bit.gguf';
   expect(of(events, 'taken-over')).toMatchObject([{ file, from: file, runs, isWhole: false }]);
   const units = Number(of(events, 'plan')[0]?.['units']);
   expect(of(events, 'done')).toMatchObject([{ unitsMade: units - runs }]);
-  await run(...words, 'anew');
+  await run(...args, 'anew');
   expect(digestsOf(at('unfinished')).get(file)).toBe(digestsOf(at('anew')).get(file));
 });
 
@@ -92,14 +92,14 @@ test('it gets its present name if nobody had chosen one', async () => {
 });
 
 test('finished outputs get the new header, also when the taking over is killed', async () => {
-  const words = ['--name', 'Tiny', '--type', TYPES, '--out'];
-  await run('quantize', join(root, 'fixtures', 'tiny-gemma4'), ...words, 'finished');
+  const args = ['--name', 'Tiny', '--type', TYPES, '--out'];
+  await run('quantize', join(root, 'fixtures', 'tiny-gemma4'), ...args, 'finished');
   const source = changedSource('tiny-gemma4');
   const before = digestsOf(at('finished'));
 
   const child = spawn(
     process.execPath,
-    [join(root, 'cli/quantd'), 'quantize', source, ...words, at('finished'), '--json'],
+    [join(root, 'cli/quantd'), 'quantize', source, ...args, at('finished'), '--json'],
     { env: { ...process.env, QUANTD_DATA: at('desk') }, stdio: ['ignore', 'pipe', 'ignore'] },
   );
   for await (const line of createInterface({ input: child.stdout })) {
@@ -108,14 +108,14 @@ test('finished outputs get the new header, also when the taking over is killed',
   // The daemon's process id stands first in the lock of its data directory.
   process.kill(Number(readFileSync(at('desk', 'lock'), 'utf8').split(' ')[0]), 'SIGKILL');
   child.kill('SIGKILL');
-  await run('quantize', source, ...words, 'fresh');
+  await run('quantize', source, ...args, 'fresh');
   const wanted = digestsOf(at('fresh'));
   // Each file is as it was, or whole under its new header.
   for (const [file, digest] of digestsOf(at('finished'))) {
     expect([before.get(file), wanted.get(file)], file).toContain(digest);
   }
 
-  const events = await run('quantize', source, ...words, 'finished');
+  const events = await run('quantize', source, ...args, 'finished');
   expect(of(events, 'done')).toMatchObject([{ unitsMade: 0, sourceBytesRead: 0 }]);
   expect(digestsOf(at('finished'))).toEqual(wanted);
 });

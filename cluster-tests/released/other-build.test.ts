@@ -50,9 +50,9 @@ beforeAll(async () => {
 afterAll(() => scratch.remove());
 
 /** Runs the other build on one slow thread, and kills it when so much of the stage is done. */
-async function killAt(stage: string, share: number, words: readonly string[]): Promise<void> {
+async function killAt(stage: string, share: number, args: readonly string[]): Promise<void> {
   const program = at('program', 'cli', 'quantd');
-  const run = spawn(process.execPath, [program, ...words, '--threads', '1', '--json'], {
+  const run = spawn(process.execPath, [program, ...args, '--threads', '1', '--json'], {
     env: { ...process.env, QUANTD_DATA: at('data'), QUANTD_ISA: 'scalar' },
     stdio: ['ignore', 'pipe', 'inherit'],
   });
@@ -72,11 +72,11 @@ const noticesOf = (events: readonly Record<string, unknown>[]): unknown[] =>
 
 test('a measurement is begun again, and its matrix is that of this build', async () => {
   await mustRunQuantd([...MEASURE, '--out', at('alone', 'matrix.gguf')]);
-  const words = [...MEASURE, '--out', at('matrices', 'matrix.gguf')];
-  await killAt('measure', 0.7, words);
+  const args = [...MEASURE, '--out', at('matrices', 'matrix.gguf')];
+  await killAt('measure', 0.7, args);
   const [begun = ''] = readdirSync(at('data', 'measurements'));
   expect(readdirSync(at('data', 'measurements', begun)).length).toBeGreaterThan(0);
-  const run = await mustRunQuantd([...words, '--json'], { data: at('data') });
+  const run = await mustRunQuantd([...args, '--json'], { data: at('data') });
   expect(noticesOf(parseEvents(run))).toContainEqual(
     expect.stringContaining('restarting the measurement'),
   );
@@ -85,10 +85,10 @@ test('a measurement is begun again, and its matrix is that of this build', async
 });
 
 test('outputs are begun again, and a finished one is not said to be done', async () => {
-  const words = [...QUANTIZE, '--out', at('out')];
+  const args = [...QUANTIZE, '--out', at('out')];
   await mustRunQuantd([...QUANTIZE, '--out', at('reference')]);
-  await killAt('quantize', 0.6, words);
-  const run = await mustRunQuantd([...words, '--json'], { data: at('data') });
+  await killAt('quantize', 0.6, args);
+  const run = await mustRunQuantd([...args, '--json'], { data: at('data') });
   expect(noticesOf(parseEvents(run))).toContainEqual(
     expect.stringContaining('computes different blocks'),
   );

@@ -20,8 +20,8 @@ beforeAll(async () => {
   scratch = await makeScratch('headers');
   data = join(scratch.path, 'data');
   const key = ['--override-kv', 'general.url=str:https://example.org'];
-  const words = [SOURCE, '--type', 'Q8_0,Q4_0', '--name', 'Tiny', '--out', scratch.path, ...key];
-  await mustRunQuantd(['release', ...words], { data });
+  const args = [SOURCE, '--type', 'Q8_0,Q4_0', '--name', 'Tiny', '--out', scratch.path, ...key];
+  await mustRunQuantd(['release', ...args], { data });
 });
 afterAll(() => scratch.remove());
 
@@ -63,8 +63,10 @@ test('if the header rules differ, every tensor is compared, and differences of t
   expect(parseEvents(reproduced)).toContainEqual(expect.objectContaining(header));
   const report = parseEvents(reproduced).find(({ type }) => type === 'reproduced');
   expect(report).toMatchObject({ isSame: true, headersBy: expect.stringMatching(/^\d/) });
-  const told = await runQuantd(['reproduce', copy, '--source', SOURCE], { data });
-  expect(told.stdout).toMatch(/reproduced: Tiny is the same .* which quantd .* wrote differently/);
+  const reported = await runQuantd(['reproduce', copy, '--source', SOURCE], { data });
+  expect(reported.stdout).toMatch(
+    /reproduced: Tiny is the same .* which quantd .* wrote differently/,
+  );
 });
 
 test('if the header rules are the same, a different header is a fault', async () => {

@@ -1,5 +1,5 @@
 /**
- * Goal: whoever has written a script, a recipe or a reader of our files for a released version can go on
+ * Goal: whoever has written a script, a recipe or a reader of our files for a released version can continue
  * with this one.
  * Method: what the program takes, prints and writes is compared with the record of each release.
  */
@@ -91,8 +91,8 @@ describe('a later version', () => {
       '"tokenizer?":["string"]',
       'release.quantd.lock.json.lock.tokenizer was string and is ["string"]',
     ],
-  ])('that has %s as %s breaks a promise', (from, to, told) => {
-    expect(brokenWith(from, to)).toEqual([told]);
+  ])('that has %s as %s breaks a promise', (from, to, reported) => {
+    expect(brokenWith(from, to)).toEqual([reported]);
   });
 
   test.each([

@@ -64,8 +64,8 @@ function leave(name: string, days: Partial<Record<Left, number>>): string {
 const thereIn = (data: string): Left[] =>
   (Object.keys(left) as Left[]).filter((which) => existsSync(join(data, left[which])));
 
-async function clean(data: string, ...words: string[]): Promise<CleanReport> {
-  const run = await mustRunQuantd(['clean', ...words, '--json'], { data });
+async function clean(data: string, ...args: string[]): Promise<CleanReport> {
+  const run = await mustRunQuantd(['clean', ...args, '--json'], { data });
   return parseEvents(run).at(-1) as unknown as CleanReport;
 }
 
@@ -86,8 +86,8 @@ test('tells, frees by age, and leaves what is wanted or nowhere else', async () 
 
   await clean(data, '--older-than', '7d');
   expect(thereIn(data)).toEqual(['fetched', 'kept', 'matrix', 'finished']);
-  const told = await mustRunQuantd(['clean'], { data });
-  expect(told.stdout).toMatch(/^to be freed in .*\n(.*\n)+freed /m);
+  const reported = await mustRunQuantd(['clean'], { data });
+  expect(reported.stdout).toMatch(/^to be freed in .*\n(.*\n)+freed /m);
   expect(thereIn(data)).toEqual(['kept', 'matrix', 'finished']);
   await clean(data, '--all');
   expect(thereIn(data)).toEqual(['finished']);
@@ -126,8 +126,8 @@ test('a source that a run is fetching is in use until that has ended', {
   });
   const data = join(scratch.path, 'fetching');
   const daemon = await connectQuantd(data);
-  const words = ['quantize', 'org/tiny', '--type', 'Q4_K_M', '--hub-url', hub.url, '--json'];
-  const run = startRun([...words, '--out', join(scratch.path, 'out')], data);
+  const args = ['quantize', 'org/tiny', '--type', 'Q4_K_M', '--hub-url', hub.url, '--json'];
+  const run = startRun([...args, '--out', join(scratch.path, 'out')], data);
   await stalled;
   const { freed, stays } = await clean(data, '--all');
   expect(freed).toEqual([]);
@@ -155,8 +155,8 @@ test('a machine that leaves its cluster gives back what it held for it', {
   await run.done.catch(() => undefined);
   const pieces = (): string[] => readdirSync(join(data, 'leaves'));
   expect(pieces().length).toBeGreaterThan(0);
-  const told = parseEvents(await mustRunQuantd(['leave', '--json'], { data })).at(-1);
-  expect(told?.['freed']).toMatchObject([{ kind: 'pieces' }]);
+  const reported = parseEvents(await mustRunQuantd(['leave', '--json'], { data })).at(-1);
+  expect(reported?.['freed']).toMatchObject([{ kind: 'pieces' }]);
   expect(pieces()).toEqual([]);
   expect(readFileSync(join(data, 'version'), 'utf8')).toBe('1\n');
 });

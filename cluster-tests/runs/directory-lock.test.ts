@@ -27,9 +27,9 @@ interface Contained {
 }
 
 function quantize(out: string, data: string): Contained {
-  const words = ['fixtures/tiny-gemma4', '--type', TYPES, '--out', out, '--name', 'tiny'];
+  const argv = ['fixtures/tiny-gemma4', '--type', TYPES, '--out', out, '--name', 'tiny'];
   const [command = '', ...args] = [
-    ...[...container, process.execPath, launcher, 'quantize', ...words],
+    ...[...container, process.execPath, launcher, 'quantize', ...argv],
     ...['--threads', '1', '--json'],
   ];
   const run = spawn(command, args, {
@@ -71,7 +71,7 @@ describe.skipIf(requireOrSkip('two containers with one directory', why))(
     });
     afterAll(() => scratch.remove());
 
-    test('one has the outputs and the data; when it is killed, the next goes on', async () => {
+    test('one has the outputs and the data; when it is killed, the next continues', async () => {
       const first = quantize(at('shared'), at('data'));
       for await (const event of first.events) {
         if (event.type === 'progress' && event.stage === 'quantize' && event.bytesDone > 0) break;

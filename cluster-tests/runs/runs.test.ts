@@ -21,14 +21,14 @@ const SLOW = { QUANTD_ISA: 'scalar' };
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let reference: Map<string, string>;
 const at = (name: string): string => join(scratch.path, name);
-const words = (out: string): string[] => [
+const args = (out: string): string[] => [
   ...['quantize', 'fixtures/tiny-gemma4', '--type', TYPES, '--out', at(out), '--name', 'tiny'],
   ...['--threads', '1', '--json'],
 ];
 
 beforeAll(async () => {
   scratch = await makeScratch('runs');
-  await mustRunQuantd(words('reference'));
+  await mustRunQuantd(args('reference'));
   reference = digestsOf(at('reference'));
 });
 afterAll(() => scratch.remove());
@@ -103,7 +103,7 @@ test.each(['SIGHUP', 'SIGKILL'] as const)(
 );
 
 test.each(['imatrix', 'quantize', 'release'])(
-  '%s --detach returns while its run goes on',
+  '%s --detach returns while its run continues',
   async (kind) => {
     const data = at(`detached-${kind}`);
     // Minutes of work.
@@ -119,7 +119,7 @@ test.each(['imatrix', 'quantize', 'release'])(
 
 test('the command reports that its daemon was killed, and the next daemon continues', async () => {
   const data = at('killed');
-  const first = await start(data, words('killed-out'));
+  const first = await start(data, args('killed-out'));
   const [pid = ''] = readFileSync(join(data, 'lock'), 'utf8').split(' ');
   process.kill(Number(pid), 'SIGKILL');
   expect(await first.ended).toBe(3);
@@ -137,11 +137,11 @@ test('the command reports that its daemon was killed, and the next daemon contin
 
 test('SIGTERM pauses a run; the same command continues it', { tags: 'long' }, async () => {
   const data = at('paused');
-  const first = await start(data, words('paused-out'));
+  const first = await start(data, args('paused-out'));
   first.process.kill('SIGTERM');
   expect(await first.ended).toBe(130);
   expect(await runsOf(data)).toMatchObject([{ run: first.run, state: 'paused' }]);
-  const again = parseEvents(await mustRunQuantd(words('paused-out'), { data }));
+  const again = parseEvents(await mustRunQuantd(args('paused-out'), { data }));
   expect(again[0]).toMatchObject({ type: 'accepted', run: first.run });
   expect(digestsOf(at('paused-out'))).toEqual(reference);
   expect(await runsOf(data)).toMatchObject([{ run: first.run, state: 'done', share: 1 }]);
@@ -177,8 +177,8 @@ test('--overwrite replaces what others made, and continues what the same run has
   tags: 'long',
 }, async () => {
   const data = at('replaced');
-  const overwrite = [...words('replaced-out'), '--overwrite'];
-  await mustRunQuantd([...words('replaced-out'), '--pure'], { data });
+  const overwrite = [...args('replaced-out'), '--overwrite'];
+  await mustRunQuantd([...args('replaced-out'), '--pure'], { data });
   const first = await start(data, overwrite);
   first.process.kill('SIGINT');
   expect(await first.ended).toBe(130);

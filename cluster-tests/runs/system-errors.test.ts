@@ -36,19 +36,19 @@ beforeAll(async () => {
 });
 afterAll(() => scratch.remove());
 
-const words = (out: string): string[] => [
+const args = (out: string): string[] => [
   ...['quantize', 'fixtures/tiny-gemma4', '--type', 'Q4_K_M', '--out', out, '--json'],
 ];
 
 /** The fault that a run in this data directory ends with. */
 async function faultOf(data: string, out: string): Promise<Record<string, unknown>> {
-  const run = await runQuantd(words(out), { data });
+  const run = await runQuantd(args(out), { data });
   expect(run.stderr).not.toContain('    at ');
   return parseEvents(run).at(-1) ?? {};
 }
 
 describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limits', () => {
-  test('a data directory on a full disk: it can still be cleaned, then all goes on', async () => {
+  test('a data directory on a full disk: it can still be cleaned, then all continues', async () => {
     await withSmallDisk(at('full'), '1m', async (disk) => {
       const data = join(disk.path, 'data');
       const parts = join(data, 'hub/org--name', 'a'.repeat(40), 'parts');
@@ -56,7 +56,7 @@ describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limit
       writeFileSync(join(parts, 'model.safetensors.part'), new Uint8Array(500_000));
       disk.fill();
       expect((await mustRunQuantd(['clean'], { data })).stdout).toMatch(/^freed 49\d KiB$/m);
-      await mustRunQuantd(words(at('out')), { data });
+      await mustRunQuantd(args(at('out')), { data });
     });
   });
 

@@ -19,8 +19,8 @@ test.skipIf(isLeftOut)('Q4_K_M and Q3_K_M', { timeout: timeoutMs }, async () => 
   const at = (type: string): string => join(scratch.path, `m-${type}.gguf`);
   const made = ['--type', 'BF16,Q4_K_M,Q3_K_M', '--name', 'm', '--out', scratch.path, '--solo'];
   await mustRunQuantd(['quantize', REAL_MODEL, ...made], { timeoutMs });
-  const words = ['score', REAL_MODEL, at('Q4_K_M'), at('Q3_K_M'), '--solo', '--json'];
-  const scores = scoresOf(parseEvents(await mustRunQuantd(words, { timeoutMs })));
+  const args = ['score', REAL_MODEL, at('Q4_K_M'), at('Q3_K_M'), '--solo', '--json'];
+  const scores = scoresOf(parseEvents(await mustRunQuantd(args, { timeoutMs })));
   const figures = await besideLlama(at('BF16'), scores, { chunks: 16, ctx: 512 });
   console.table(figures);
   expect(figures).toHaveLength(2 * 7 * 5);

@@ -32,12 +32,12 @@ const figuresOf = (scores: readonly EventOf<'score'>[]): object[] =>
   scores.map(({ all, kinds }) => ({ all, kinds }));
 
 async function quantize(source: string, name: string, ...more: string[]): Promise<string> {
-  const words = ['--type', 'BF16,Q3_K_M', '--name', name, '--out', at('made')];
-  return (await mustRunQuantd(['quantize', source, ...words, ...more])).stdout;
+  const args = ['--type', 'BF16,Q3_K_M', '--name', name, '--out', at('made')];
+  return (await mustRunQuantd(['quantize', source, ...args, ...more])).stdout;
 }
 
-async function score(...words: string[]): Promise<EventOf<'score'>[]> {
-  return scoresOf(parseEvents(await mustRunQuantd(['score', ...SHORT, ...words, '--json'])));
+async function score(...args: string[]): Promise<EventOf<'score'>[]> {
+  return scoresOf(parseEvents(await mustRunQuantd(['score', ...SHORT, ...args, '--json'])));
 }
 
 beforeAll(async () => {
@@ -112,11 +112,11 @@ test('a file of another model is refused', async () => {
 test('a damaged file is named, and the next run has the pass through the source', async () => {
   const bytes = readFileSync(file('Q3_K_M'));
   writeFileSync(at('damaged.gguf'), bytes.fill(255, bytes.length - 4096));
-  const words = ['score', SOURCE, ...SHORT];
-  const { stderr } = await runQuantd([...words, at('damaged.gguf')], { data: at('data') });
+  const args = ['score', SOURCE, ...SHORT];
+  const { stderr } = await runQuantd([...args, at('damaged.gguf')], { data: at('data') });
   expect(stderr).toMatch(/QD-5105.*of the file.*\n.*damaged.gguf/);
   const events = parseEvents(
-    await mustRunQuantd([...words, file('Q3_K_M'), '--json'], { data: at('data') }),
+    await mustRunQuantd([...args, file('Q3_K_M'), '--json'], { data: at('data') }),
   );
   const [, begun] = events.filter(({ stage }) => stage === 'score');
   expect(begun?.['bytesDone']).toBe(Number(begun?.['bytesTotal']) / 2);
@@ -126,8 +126,8 @@ test('a damaged file is named, and the next run has the pass through the source'
 describe('on a pool', { tags: 'long' }, () => {
   let nas: Daemon;
   let hub: LoopbackHub;
-  const run = async (...words: string[]): Promise<readonly RunEvent[]> => {
-    const running = startRun([...words, '--json'], nas.data, { HF_ENDPOINT: hub.url });
+  const run = async (...args: string[]): Promise<readonly RunEvent[]> => {
+    const running = startRun([...args, '--json'], nas.data, { HF_ENDPOINT: hub.url });
     await running.done;
     return running.events;
   };
@@ -142,11 +142,11 @@ describe('on a pool', { tags: 'long' }, () => {
   afterAll(() => hub.close());
 
   test('files of a hub get the figures of one machine, once', async () => {
-    const words = ['score', 'org/ggufs/m-BF16.gguf', 'org/ggufs/m-Q3_K_M.gguf', ...SHORT];
-    const events = await run(...words);
+    const args = ['score', 'org/ggufs/m-BF16.gguf', 'org/ggufs/m-Q3_K_M.gguf', ...SHORT];
+    const events = await run(...args);
     expect(figuresOf(scoresOf(events))).toEqual(figuresOf(alone.slice(1)));
     expect(events.filter(({ type }) => type === 'measured')).toHaveLength(2);
-    const again = await run(...words);
+    const again = await run(...args);
     expect(figuresOf(scoresOf(again))).toEqual(figuresOf(alone.slice(1)));
     expect(again.filter(({ type }) => type === 'measured')).toEqual([]);
     for (const folder of ['hub', 'measurements'])
@@ -154,7 +154,7 @@ describe('on a pool', { tags: 'long' }, () => {
   });
 
   test('a release scores parts on other machines, and one machine makes it again', async () => {
-    const words = [
+    const args = [
       'release',
       'org/model',
       '--type',
@@ -165,9 +165,9 @@ describe('on a pool', { tags: 'long' }, () => {
       '--out',
       at('out'),
     ];
-    const estimate = (await run(...words, '--dry-run')).find((event) => event.type === 'estimate');
+    const estimate = (await run(...args, '--dry-run')).find((event) => event.type === 'estimate');
     expect(estimate?.stages.at(-1)).toEqual({ stage: 'score', seconds: expect.any(Number) });
-    const scores = figuresOf(scoresOf(await run(...words)));
+    const scores = figuresOf(scoresOf(await run(...args)));
     const path = at('out/model-GGUF/quantd.lock.json');
     const { outputs } = lockFile.parse(JSON.parse(readFileSync(path, 'utf8'))).lock;
     expect(scores).toHaveLength(2);

@@ -41,7 +41,7 @@ export class Account {
   /** What is to be told of one machine's disk. */
   witnessOf(disk: string): Pick<DiskWitness, 'named' | 'cut' | 'removed'> {
     return {
-      named: (...told) => this.#seeNamed(disk, ...told),
+      named: (...reported) => this.#seeNamed(disk, ...reported),
       // The power failed: what still has its name is told next.
       cut: () => {
         this.named.delete(disk);

@@ -7,7 +7,7 @@ import { beforeEach, expect, test } from 'vitest';
 import { CallHandlers } from '../../daemon/adapters/network/call-handlers.ts';
 import { withCalls } from '../../daemon/adapters/network/calls.ts';
 import type { CallOptions, Network, Work } from '../../daemon/ports/index.ts';
-import { AwayError, RefusedError } from '../../proto/peer/peer-faults.ts';
+import { OfflineError, RefusedError } from '../../proto/peer/peer-faults.ts';
 import type { MemberRole, Run } from '../../proto/peer/peer-messages.ts';
 import { FakeNetwork, peerIdOf, peerOf } from './fakes/network.ts';
 import { rngOf } from './rng.ts';
@@ -73,7 +73,7 @@ test('the end of a link rejects a call, and a patient one joins its work again',
   await world.pass(1000);
   breakFor(60_000);
   await world.pass(80_000);
-  expect([ended, begun.length, works.size]).toEqual([[expect.any(AwayError), 'done'], 2, 0]);
+  expect([ended, begun.length, works.size]).toEqual([[expect.any(OfflineError), 'done'], 2, 0]);
 });
 
 test('both ends give up after two minutes', async () => {
@@ -83,14 +83,14 @@ test('both ends give up after two minutes', async () => {
   await world.pass(120_000);
   expect([ended, works.size]).toEqual([[], 1]);
   await world.pass(20_000);
-  expect([ended, works.size]).toEqual([[expect.any(AwayError)], 0]);
+  expect([ended, works.size]).toEqual([[expect.any(OfflineError)], 0]);
 });
 
 test('links that pass nothing but greetings use up the patience', async () => {
   links.trouble = { ...links.trouble, lostMessages: 1 };
   call(1, { timeoutMs: 120_000 });
   await world.pass(160_000);
-  expect(ended).toEqual([expect.any(AwayError)]);
+  expect(ended).toEqual([expect.any(OfflineError)]);
 });
 
 test('an amendment changes running work and begins none', async () => {

@@ -3,7 +3,7 @@
  *
  *   liars, jobs, seed ──▶ the real Twice, Lending and GuestLedger; machines that only sign ──▶ wrong results
  *
- * Without disks and networks, so that runs of thousands of jobs are quick. The home is one of the twenty.
+ * Without disks and networks, so that runs of thousands of jobs are quick. The trusted cluster is one of the twenty.
  */
 
 import { attestedBytes } from '../../daemon/core/plan/attestation.ts';
@@ -12,7 +12,7 @@ import { CrossCheck, type Job } from '../../daemon/roles/guests/cross-check.ts';
 import { GuestLedger } from '../../daemon/roles/guests/ledger.ts';
 import { Offloading } from '../../daemon/roles/guests/offloading.ts';
 import { Deferred } from '../../daemon/util/deferred.ts';
-import { AwayError, RefusedError } from '../../proto/peer/peer-faults.ts';
+import { OfflineError, RefusedError } from '../../proto/peer/peer-faults.ts';
 import type { Lease, MadeUnit } from '../../proto/peer/peer-messages.ts';
 import { falseSignature, isSigned } from './daemons.ts';
 import { keptFiles } from './fakes/durable-files.ts';
@@ -30,7 +30,7 @@ export interface Liars {
   readonly fail?: 'silence' | 'leaving' | 'refusal' | 'no bytes';
   /** In place of chance. */
   readonly draws?: number;
-  /** Of a job; some 100 otherwise. */
+  /** Of a job; about 100 otherwise. */
   readonly jobMs?: number;
 }
 
@@ -42,7 +42,7 @@ const madeOf = (job: number, lie: number): MadeUnit[] => [
   { unit: job.toString(16).padStart(64, '0'), digest: Uint8Array.of(lie) },
 ];
 
-/** @returns the wrong results that nobody has withdrawn, and why each owner is out */
+/** @returns the wrong results that nobody has withdrawn, and why each owner is banned */
 export async function playLiars(
   liars: Liars,
   jobs: number,
@@ -148,7 +148,7 @@ function guestsOf(world: World, { count, isGang, lies, fail, jobMs = 100 }: Liar
     if (asked.kind !== 'lease') return {};
     if (Number(to) < count && fail === 'silence') await new Deferred(signal).promise;
     if (Number(to) < count && (fail === 'leaving' || fail === 'refusal')) {
-      throw new (fail === 'leaving' ? AwayError : RefusedError)('no');
+      throw new (fail === 'leaving' ? OfflineError : RefusedError)('no');
     }
     const made = madeOf(asked.task, lieOf(Number(to), asked.task));
     await new Promise<void>((done) =>

@@ -240,7 +240,7 @@ export class Cluster {
 
   /**
    * Memory for some tasks at least, seldom for all. Where the coordinator makes nothing itself, the
-   * last worker alive must have room for the whole source.
+   * last worker alive must have space for the whole source.
    */
   #inventMachine(name: string, isCoordinator: boolean): Pick<Life, 'speed' | 'offer'> {
     const rng = this.#rng;

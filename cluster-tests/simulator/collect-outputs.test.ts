@@ -1,6 +1,6 @@
 /**
  * Goal: what is collected is what its machine has sealed, whole, or has no name.
- * Method: the real role over a false disk; the other machine is a function that gives bytes.
+ * Method: the real role over a fake disk; the other machine is a function that gives bytes.
  */
 
 import { expect, test } from 'vitest';

@@ -1,6 +1,6 @@
 /**
  * Goal: nothing wrong of a guest is sealed without a gang; with one, only as often as docs/trust.md says.
- * Method: the real roles with lying kernels, in calm and with all misfortunes; each defence is switched off once.
+ * Method: the real roles with lying kernels, in calm and with all failures; each defence is switched off once.
  *
  * @module-tag long
  */
@@ -65,7 +65,7 @@ describe.each([false, true])('measuring: %s', (measures) => {
     expect(await complaint(2, { guests, measures })).toBeUndefined();
   });
 
-  test('a liar is out with both signed lines', async () => {
+  test('a liar is banned with both signed lines', async () => {
     const guests = [...HONEST, liar('once')];
     const { violation, simulatedGuests } = await simulateGuests(measures ? 4 : 3, {
       guests,
@@ -105,7 +105,7 @@ function swapping(right: WeakMap<Uint8Array, Uint8Array>): Undo {
   };
 }
 
-/** A run ends when a guest is put out, and the next one finds no words. */
+/** A run ends when a guest is banned, and the next one finds no words. */
 const losingWords: Undo = ({ offloading }) => {
   const onNotice = (text: string): void => {
     if (text.includes('are banned')) throw new FaultError(outputFaults.notEnoughDisk);

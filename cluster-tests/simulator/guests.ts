@@ -1,7 +1,7 @@
 /**
- * Visitors: the guests of a simulated run, honest or not, and what the coordinator has for them.
+ * Simulated guests: the guests of a simulated run, honest or not, and what the coordinator has for them.
  *
- *   Visitor[] ──▶ the last machines of a Cluster ──▶ who was put out and why, what was confirmed
+ *   Visitor[] ──▶ the last machines of a Cluster ──▶ who was banned and why, what was confirmed
  *
  * A liar is the real worker with kernels that change a bit, so it signs and sends its lie as its own.
  */
@@ -58,7 +58,7 @@ export class SimulatedGuests {
   readonly #visits: Visits;
   readonly #owners = new Map<PeerId, string>();
   readonly #ledger = new Map<string, Uint8Array>();
-  readonly #words = new Map<string, Uint8Array>();
+  readonly #args = new Map<string, Uint8Array>();
   /** By what is computed: whether the gang has lied in it. Nobody begins a lie as a second maker. */
   readonly #seen = new Map<number, boolean>();
   readonly #lied = new Set<SimulatedGuest>();
@@ -84,7 +84,7 @@ export class SimulatedGuests {
     return this.#owners.has(peer);
   }
 
-  /** The home is slow, so that there is something to help with. */
+  /** The trusted cluster is slow, so that there is something to help with. */
   equip(
     machine: number,
     name: PeerId,
@@ -113,13 +113,13 @@ export class SimulatedGuests {
     const ledger = await GuestLedger.open(keptFiles(this.#ledger, stepOf(process, 'book', 10)));
     this.entries = ledger.entries;
     const guestNetwork = this.#guestNetwork(process, network);
-    const words = keptFiles(this.#words, stepOf(process, 'words', 10));
+    const args = keptFiles(this.#args, stepOf(process, 'words', 10));
     const offloading = new Offloading({
       ...{
         guestAccess: { ledger, guestNetwork },
         clock,
         sha256,
-        measurements: { open: async () => words },
+        measurements: { open: async () => args },
       },
       onNotice: (text) => this.#world.tell(() => `${process.name} says: ${text}`),
     });

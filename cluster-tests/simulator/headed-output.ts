@@ -26,11 +26,11 @@ export interface Made {
 }
 
 /** @param kind of the blocks: those of one kind are the same */
-export function outputWith(file: string, words: string, { kind = 'a', order = names } = {}): Made {
+export function outputWith(file: string, args: string, { kind = 'a', order = names } = {}): Made {
   const { header, fileBytes, tensors } = layoutGguf({
     metadata: [
       { key: 'general.architecture', value: { type: 'string', value: 'gemma4' } },
-      { key: 'tokenizer.chat_template', value: { type: 'string', value: words } },
+      { key: 'tokenizer.chat_template', value: { type: 'string', value: args } },
     ],
     tensors: order.map((name) => ({ name, shape: [64, ROWS], type: 'F32' })),
   });

@@ -23,29 +23,32 @@ testSeeds(WHAT, { from: 5, to: 40, tags: 'long' }, simulateMeasure, AGAIN);
 
 // Goal: who stops a long measurement neither waits for the group that is under way nor loses it.
 // Method: two groups, each of 112 s in seven layers; a layer of 16 s ends before the machine stops.
-test.each([0, 1])('with %i workers it stops at once and goes on where it was', async (workers) => {
-  const misfortunes = [100_000, 200_000].map((atMs) => {
-    return { atMs, machine: 0, what: { kind: 'interrupt' } as const };
-  });
-  const scenario: Partial<MeasureScenario> = {
-    ...{ kind: 'troubled', workers, coordinatorWorks: true, startsMs: [0], calmFromMs: 300_000 },
-    ...{ chunks: 32, chunkMs: 1000, waveChunks: 0, isStreamed: false, replicas: 1, misfortunes },
-    ...{ frail: undefined, slow: undefined, far: undefined, older: undefined, hub: undefined },
-    ...{ deathAtDisk: undefined, badAt: new Map(), quantizes: false, network: calmNetwork },
-  };
-  // With some seeds the layers move between the two machines, and a group that was begun begins again.
-  const outcome = await simulateMeasure(5, { scenario, traced: true });
-  expect(outcome.violation).toBeUndefined();
-  const at = (what: string): number[] =>
-    outcome.trace.filter((line) => line.includes(what)).map((line) => Number.parseFloat(line));
-  const ends = at('coordinator ends: QD-1301');
-  expect(ends).toHaveLength(2);
-  for (const [index, begin] of at('is interrupted').entries()) {
-    expect((ends[index] ?? 0) - begin).toBeLessThan(17);
-  }
-  // Each time the last half minute and a layer.
-  expect(outcome.passed).toBeLessThanOrEqual(32 * LAYERS + 2 * 3 * 16);
-});
+test.each([0, 1])(
+  'with %i workers it stops at once and continues where it was',
+  async (workers) => {
+    const misfortunes = [100_000, 200_000].map((atMs) => {
+      return { atMs, machine: 0, what: { kind: 'interrupt' } as const };
+    });
+    const scenario: Partial<MeasureScenario> = {
+      ...{ kind: 'troubled', workers, coordinatorWorks: true, startsMs: [0], calmFromMs: 300_000 },
+      ...{ chunks: 32, chunkMs: 1000, waveChunks: 0, isStreamed: false, replicas: 1, misfortunes },
+      ...{ frail: undefined, slow: undefined, far: undefined, older: undefined, hub: undefined },
+      ...{ deathAtDisk: undefined, badAt: new Map(), quantizes: false, network: calmNetwork },
+    };
+    // With some seeds the layers move between the two machines, and a group that was begun begins again.
+    const outcome = await simulateMeasure(5, { scenario, traced: true });
+    expect(outcome.violation).toBeUndefined();
+    const at = (what: string): number[] =>
+      outcome.trace.filter((line) => line.includes(what)).map((line) => Number.parseFloat(line));
+    const ends = at('coordinator ends: QD-1301');
+    expect(ends).toHaveLength(2);
+    for (const [index, begin] of at('is interrupted').entries()) {
+      expect((ends[index] ?? 0) - begin).toBeLessThan(17);
+    }
+    // Each time the last half minute and a layer.
+    expect(outcome.passed).toBeLessThanOrEqual(32 * LAYERS + 2 * 3 * 16);
+  },
+);
 
 describe('of five machines and 100 chunks', { tags: 'long' }, () => {
   const quiet: Partial<MeasureScenario> = {
@@ -118,7 +121,7 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
     expect(measuredMs).toBeLessThan(100_000);
   });
 
-  test('machines that move go on where they are, also without a way to each other', async () => {
+  test('machines that move continue where they are, also without a way to each other', async () => {
     const what = { kind: 'move' } as const;
     const misfortunes = [1, 2, 3].map((machine) => ({ atMs: 2_500 * machine, machine, what }));
     const outcome = await simulateMeasure(1, { scenario: { ...home, misfortunes } });

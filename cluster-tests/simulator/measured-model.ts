@@ -4,7 +4,7 @@
  *   CheckpointSpec ──▶ loadModel ──▶ WorldModel      chunks, bad chunks ──▶ expectedMatrix
  *
  * The expectation is made chunk by chunk and layer by layer in a plain loop: it knows of no groups,
- * waves, stages or machines.
+ * micro-batches, stages or machines.
  */
 
 import { readdirSync, readFileSync } from 'node:fs';

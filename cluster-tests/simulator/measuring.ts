@@ -73,7 +73,7 @@ export class Measuring {
     return expectedEntries({ ...this.#model, salt }, chunks, new Set(badAt.keys()));
   }
 
-  /** All have room for all: what is short is time. */
+  /** All have space for all: what is short is time. */
   inventMachine(isCoordinator: boolean): Pick<Life, 'speed' | 'offer'> {
     const sourceBytes = [...this.#model.files.values()].reduce(
       (sum, { length }) => sum + length,
@@ -145,7 +145,7 @@ export class Measuring {
         isNamed: !!own.offloading,
       },
       ports,
-      { report, progress, drain, goesOn: quantizes },
+      { report, progress, drain, resumes: quantizes },
     );
     assert(measured.measuredAt === undefined, 'nothing was finished before');
     this.#world.tell(() => `${process.name} has measured all`);

@@ -1,7 +1,7 @@
 /**
  * Model: a made-up model with its source bytes, its importance and the outputs wanted of it.
  *
- *   dice ──▶ inventModel ──▶ tensors, source files, outputs ──▶ planRun
+ *   rng ──▶ inventModel ──▶ tensors, source files, outputs ──▶ planRun
  *
  * Small, so that thousands fit in a minute, but with all that plans differ by: layers, experts in
  * several parts and files, generated numbers, blocks that are copied, types shared by outputs.

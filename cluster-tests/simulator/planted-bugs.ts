@@ -48,7 +48,7 @@ export const plantedBugs: readonly PlantedBug[] = [
         assembler.write = (extent, bytes) => write(extent, bytes, sha256(bytes));
       },
       coordinator: ({ network, kernels }) => {
-        const said = new Map<string, Uint8Array>();
+        const output = new Map<string, Uint8Array>();
         const trust = new Trust(kernels);
         return {
           kernels: trust.kernels,
@@ -57,12 +57,12 @@ export const plantedBugs: readonly PlantedBug[] = [
             listen: (listener) =>
               listenTo(network, listener, (message) => {
                 if (message.kind !== 'reply' || message.result?.kind !== 'lease') return message;
-                for (const { unit, digest } of message.result.made) said.set(unit, digest);
+                for (const { unit, digest } of message.result.made) output.set(unit, digest);
                 return message;
               }),
             pull: async (sources, blob, into, options) => {
               await network.pull(sources, blob, into, options);
-              if (blob.kind === 'extent') trust.believe(into, said.get(blob.unit));
+              if (blob.kind === 'extent') trust.believe(into, output.get(blob.unit));
             },
           },
         };

@@ -1,5 +1,5 @@
 /**
- * Dice: everything that chance decides in a simulated run, thrown from its seed.
+ * RNG: everything that chance decides in a simulated run, thrown from its seed.
  *
  *   seed ──▶ rngOf ──▶ chance, between, pick, bytes
  */

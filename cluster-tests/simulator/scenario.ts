@@ -1,7 +1,7 @@
 /**
  * Scenario: what goes wrong in one simulated run, and how large the run is.
  *
- *   dice ──▶ inventScenario ──▶ trouble shares, misfortunes with their times ──▶ simulate.ts
+ *   rng ──▶ inventScenario ──▶ trouble shares, failures with their times ──▶ simulate.ts
  *
  * Each kind of trouble is off in many runs, so that the others show what they do alone.
  */
@@ -61,11 +61,11 @@ export interface Scenario {
   readonly deathAtDisk: DeathAtDisk | undefined;
   /** Whether outputs grow on workers' disks, and whether they stay there; undefined: on none. */
   readonly outputs: 'left' | 'collected' | undefined;
-  /** One of the machines that are to have outputs has no room for any. */
+  /** One of the machines that are to have outputs has no space for any. */
   readonly tightDisk: boolean;
   /** The coordinator's disk is full for this write, counted over all its lives. */
   readonly fullAtWrite: number | undefined;
-  /** All machines begin with this program, and go on with the newest once they have been down. */
+  /** All machines begin with this program, and continue with the newest once they have been down. */
   readonly older: OlderBuild | undefined;
   /** When each worker starts. */
   readonly startsMs: readonly number[];

@@ -66,7 +66,7 @@ function pooled(seed: number): Partial<QuantizeScenario> {
   const { workers, startsMs, deathAtDisk, coordinatorWorks } = inventScenario(rngOf(seed));
   return {
     isLarge: false,
-    // Some other machine that stays alive has room for the source.
+    // Some other machine that stays alive has space for the source.
     tightDisk: seed % 5 === 0 && (coordinatorWorks || workers > 2),
     outputs: seed % 2 === 0 ? 'left' : 'collected',
     workers: Math.max(1, workers),

@@ -1,6 +1,6 @@
 /**
  * Goal: under a new header an output has every block that it had, whenever the process dies.
- * Method: the real role over a false disk. Each step of it is once the last, with and without a power cut,
+ * Method: the real role over a fake disk. Each step of it is once the last, with and without a power cut,
  * and then the header may change again before the next run.
  */
 

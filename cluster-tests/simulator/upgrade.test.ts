@@ -9,13 +9,13 @@ import { simulate } from './simulate.ts';
 const scenario = { kind: 'troubled', older: 'named' } as const;
 
 test('unfinished outputs of the older version are started again, and finished ones replaced on demand', async () => {
-  const told = new Set<string>();
-  for (let seed = 1; seed <= 40 && told.size < 2; seed++) {
+  const reported = new Set<string>();
+  for (let seed = 1; seed <= 40 && reported.size < 2; seed++) {
     const { trace, violation } = await simulate(seed, { scenario, traced: true });
     expect(violation).toBeUndefined();
     for (const event of ['QD-6001', 'it was started by a version of quantd']) {
-      if (trace.some((line) => line.includes(event))) told.add(event);
+      if (trace.some((line) => line.includes(event))) reported.add(event);
     }
   }
-  expect(told.size).toBe(2);
+  expect(reported.size).toBe(2);
 });

@@ -3,7 +3,7 @@
  *
  *   World.at(ms, process, work) ──▶ queue ──▶ run: the next event, then all that follows of it
  *
- * Roles wait for promises, so after each event everything that can go on goes on until it waits
+ * Roles wait for promises, so after each event everything that can continue continues until it waits
  * again; nothing but an event of the queue ends such a wait. One seed is therefore one course of
  * events. A process that has died gets no event any more: what it awaited never comes. One that
  * stands still gets its events later, in their order. Read next: network.ts, simulate.ts.

@@ -12,8 +12,8 @@ const FORMED = ['3ed4e69', '45e286f1c-dirty', 'f'.repeat(64), 'a-b/c.d_e', 'QD-5
 
 function anyValue({ type, of = '', min = 0, max = 0, like }: FieldTable): fc.Arbitrary<unknown> {
   const bytes = () => fc.uint8Array({ minLength: min, maxLength: Math.min(max, 200) });
-  const words = [...FORMED, ...(like?.match(/[a-z-]+/g) ?? [])];
-  if (like !== undefined) return fc.constantFrom(...words.filter((text) => text.match(like)));
+  const args = [...FORMED, ...(like?.match(/[a-z-]+/g) ?? [])];
+  if (like !== undefined) return fc.constantFrom(...args.filter((text) => text.match(like)));
   if (type === 'message') return anyOf(of);
   if (type === 'string') return fc.string({ minLength: min, maxLength: 16, unit: 'grapheme' });
   if (type === 'bytes') return bytes();

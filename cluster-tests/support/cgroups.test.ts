@@ -27,12 +27,12 @@ async function runIn(
 ): Promise<{ signal: unknown; said: string }> {
   const [command = '', ...args] = [...group.prefix, process.execPath, '-e', program];
   const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'inherit'] });
-  let said = '';
+  let output = '';
   child.stdout.setEncoding('utf8').on('data', (text: string) => {
-    said += text;
+    output += text;
   });
   const [, signal] = await once(child, 'close');
-  return { signal, said };
+  return { signal, said: output };
 }
 
 describe.skipIf(requireOrSkip('memory groups', whyNoMemoryGroups()))('a memory group', () => {

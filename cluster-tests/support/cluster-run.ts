@@ -25,11 +25,11 @@ export interface RunningCommand {
 
 /** Starts `quantd words`, which must ask for JSON, on the daemon in the data directory. */
 export function startRun(
-  words: readonly string[],
+  args: readonly string[],
   data: string,
   environment: Readonly<Record<string, string>> = {},
 ): RunningCommand {
-  const child = spawn(process.execPath, [launcher, ...words], {
+  const child = spawn(process.execPath, [launcher, ...args], {
     cwd: root,
     env: { ...process.env, QUANTD_DATA: data, ...environment },
     stdio: ['ignore', 'pipe', 'inherit'],

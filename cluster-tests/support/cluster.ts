@@ -56,12 +56,12 @@ const running = new Set<ChildProcess>();
  * @throws Error with everything it said, where it ends before
  */
 export async function startDaemon(
-  words: readonly string[],
+  args: readonly string[],
   options: DaemonOptions,
 ): Promise<Daemon> {
   const { data, prefix = [], environment = {}, input } = options;
   const { program = [process.execPath, launcher] } = options;
-  const [command = '', ...rest] = [...prefix, ...program, ...words, '--json'];
+  const [command = '', ...rest] = [...prefix, ...program, ...args, '--json'];
   const child = spawn(command, rest, {
     cwd: root,
     env: { ...process.env, NO_COLOR: '1', QUANTD_DATA: data, ...environment },
@@ -71,7 +71,7 @@ export async function startDaemon(
   const ended = new Promise<void>((resolve) => child.once('close', () => resolve()));
   void ended.then(() => running.delete(child));
   child.stdin.end(input ?? '');
-  const first = JSON.parse(await firstLine(child, words, ended)) as Record<string, unknown>;
+  const first = JSON.parse(await firstLine(child, args, ended)) as Record<string, unknown>;
   const client = new Client(join(data, 'api.sock'));
   const cluster = clusterClient(client);
   const { pid } = await client.status();
@@ -96,23 +96,23 @@ export async function startDaemon(
 
 function firstLine(
   child: ChildProcess,
-  words: readonly string[],
+  args: readonly string[],
   ended: Promise<void>,
 ): Promise<string> {
   return new Promise((resolve, reject) => {
-    let said = '';
+    let output = '';
     let complained = '';
     child.stderr?.setEncoding('utf8').on('data', (text: string) => {
       complained += text;
     });
     child.stdout?.setEncoding('utf8').on('data', (text: string) => {
-      said += text;
-      const end = said.indexOf('\n');
-      if (end >= 0 && said.startsWith('{"v":1,"type":"fault"')) reject(new Error(said));
-      else if (end >= 0) resolve(said.slice(0, end));
+      output += text;
+      const end = output.indexOf('\n');
+      if (end >= 0 && output.startsWith('{"v":1,"type":"fault"')) reject(new Error(output));
+      else if (end >= 0) resolve(output.slice(0, end));
     });
     void ended.then(() =>
-      reject(new Error(`quantd ${words[0]} ended with ${child.exitCode}\n${said}\n${complained}`)),
+      reject(new Error(`quantd ${args[0]} ended with ${child.exitCode}\n${output}\n${complained}`)),
     );
   });
 }

@@ -1,5 +1,5 @@
 /**
- * Disk use: what directories take on disk, by allocated blocks, while something goes on.
+ * Disk use: what directories take on disk, by allocated blocks, while something continues.
  *
  *   directories, promise ──▶ watchDisk ──▶ the most of each, in bytes
  */

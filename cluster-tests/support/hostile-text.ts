@@ -1,4 +1,4 @@
-/** Nasty text: what a stranger can put into a name, a path or a value, to be written as text everywhere. */
+/** Hostile text: what a stranger can put into a name, a path or a value, to be written as text everywhere. */
 
 import MarkdownIt, { type Token } from 'markdown-it';
 

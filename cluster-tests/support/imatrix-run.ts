@@ -55,8 +55,8 @@ export async function measureAlone(
   measuring: Measuring,
   environment: Readonly<Record<string, string>> = {},
 ): Promise<{ digest: string; events: Record<string, unknown>[] }> {
-  const words = [...imatrixArgs(scratch, out, measuring), '--solo'];
-  const run = await mustRunQuantd(words, { environment });
+  const args = [...imatrixArgs(scratch, out, measuring), '--solo'];
+  const run = await mustRunQuantd(args, { environment });
   return { digest: matrixDigest(scratch, out), events: parseEvents(run) };
 }
 
@@ -64,8 +64,8 @@ export async function measureAlone(
 export function startCoordinator(scratch: string, threads = 0, data?: string): Promise<Daemon> {
   // Tests count what each machine gets: nothing is repeated to check one.
   const offer = ['--threads', String(threads), '--repeat', '0'];
-  const words = ['up', '--name', 'nas', ...offer, '--listen', '127.0.0.1:0'];
-  return startDaemon(words, { data: data ?? join(scratch, `data-${daemons++}`) });
+  const args = ['up', '--name', 'nas', ...offer, '--listen', '127.0.0.1:0'];
+  return startDaemon(args, { data: data ?? join(scratch, `data-${daemons++}`) });
 }
 
 /** Machines that join a coordinator, connected when it resolves. */
@@ -77,10 +77,10 @@ export async function startWorkers(
   const workers: Daemon[] = [];
   // One after the other: a coordinator takes only a few connections a second from one address.
   for (const { name, threads = 1, isa, program } of options) {
-    const words = ['join', coordinator.token, '--name', name, '--threads', String(threads)];
+    const args = ['join', coordinator.token, '--name', name, '--threads', String(threads)];
     const data = join(scratch, `data-${name}-${daemons++}`);
     const environment: Record<string, string> = isa === undefined ? {} : { QUANTD_ISA: isa };
-    workers.push(await startDaemon(words, { data, program, environment }));
+    workers.push(await startDaemon(args, { data, program, environment }));
   }
   await untilConnected(
     coordinator,

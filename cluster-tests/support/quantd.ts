@@ -41,16 +41,16 @@ interface RunOptions {
  * Runs `quantd` and waits until it exits. Without `data` the command sees no stored results of other commands, and
  * never the user's own daemon.
  */
-export async function runQuantd(words: readonly string[], options: RunOptions = {}): Promise<Run> {
-  if (options.data !== undefined) return await run(words, options.data, options);
+export async function runQuantd(args: readonly string[], options: RunOptions = {}): Promise<Run> {
+  if (options.data !== undefined) return await run(args, options.data, options);
   const pool = process.env[DAEMON_POOL];
   // These would replace the daemon, or leave it busy.
   const needsOwn =
-    options.environment ?? options.signal ?? words.some((word) => OWN_DAEMON.test(word));
-  if (pool !== undefined && !needsOwn) return await runInPool(pool, words, options);
+    options.environment ?? options.signal ?? args.some((word) => OWN_DAEMON.test(word));
+  if (pool !== undefined && !needsOwn) return await runInPool(pool, args, options);
   const data = await makeScratch('data');
   try {
-    return await run(words, data.path, options);
+    return await run(args, data.path, options);
   } finally {
     await data.remove();
   }
@@ -60,18 +60,14 @@ const OWN_DAEMON = /^--(solo|detach|threads|ram)\b/;
 const busy = new Set<string>();
 
 /** Starting a daemon takes longer than most commands, so each test process keeps some and clears their caches. */
-async function runInPool(
-  pool: string,
-  words: readonly string[],
-  options: RunOptions,
-): Promise<Run> {
+async function runInPool(pool: string, args: readonly string[], options: RunOptions): Promise<Run> {
   const slotOf = (slot: number): string => join(pool, `${process.env['VITEST_POOL_ID']}-${slot}`);
   let slot = 0;
   while (busy.has(slotOf(slot))) slot++;
   const data = slotOf(slot);
   busy.add(data);
   try {
-    return await run(words, data, options);
+    return await run(args, data, options);
   } finally {
     const daemon = await findDaemon(data);
     const isReusable = daemon !== undefined && !isBusy(daemon);
@@ -82,13 +78,13 @@ async function runInPool(
   }
 }
 
-function run(words: readonly string[], data: string, options: RunOptions): Promise<Run> {
+function run(args: readonly string[], data: string, options: RunOptions): Promise<Run> {
   const { directory = root, environment = {}, signal, timeoutMs = RUN_MS_MAX } = options;
   // Node parses these certificates at every start, and only the real hub needs them.
-  const certificates = words.some((word) => word.includes(REAL_MODEL))
+  const certificates = args.some((word) => word.includes(REAL_MODEL))
     ? {}
     : { NODE_EXTRA_CA_CERTS: undefined };
-  const quantd = spawn(process.execPath, [launcher, ...words], {
+  const quantd = spawn(process.execPath, [launcher, ...args], {
     cwd: directory,
     env: { ...process.env, ...certificates, NO_COLOR: '1', QUANTD_DATA: data, ...environment },
     stdio: ['ignore', 'pipe', 'pipe'],
@@ -111,13 +107,13 @@ function run(words: readonly string[], data: string, options: RunOptions): Promi
 
 /** As `runQuantd`, for runs that must succeed: anything else is an error with all that was said. */
 export async function mustRunQuantd(
-  words: readonly string[],
+  args: readonly string[],
   options: RunOptions = {},
 ): Promise<Run> {
-  const result = await runQuantd(words, options);
+  const result = await runQuantd(args, options);
   const { code, signal, stdout, stderr } = result;
   if (code === 0) return result;
-  throw new Error(`quantd ${words.join(' ')} ended with ${signal ?? code}\n${stdout}\n${stderr}`);
+  throw new Error(`quantd ${args.join(' ')} ended with ${signal ?? code}\n${stdout}\n${stderr}`);
 }
 
 /** The objects that a run with --json prints, a line each. */
@@ -138,6 +134,6 @@ export async function makeScratch(
 }
 
 /** A daemon of the test's own in the data directory `data`, and a client of it. */
-export function connectQuantd(data: string, words: readonly string[] = []): Promise<Connection> {
-  return connectOwn({ data, words, script: daemonScript });
+export function connectQuantd(data: string, args: readonly string[] = []): Promise<Connection> {
+  return connectOwn({ data, words: args, script: daemonScript });
 }

@@ -1,5 +1,5 @@
 /**
- * Sample until: looks at something again and again while something else goes on.
+ * Sample until: looks at something again and again while something else continues.
  *
  *   promise, look ──▶ sampleUntil ──▶ as many looks as it takes
  */

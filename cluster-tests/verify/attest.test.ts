@@ -39,8 +39,8 @@ function statementIn(line: string): { subject: unknown; predicate: unknown } {
 }
 
 test('a release counts the keys that have made it again', { tags: 'long' }, async () => {
-  const release = (type: string, ...words: string[]): ReturnType<typeof runQuantd> =>
-    runQuantd(['release', SOURCE, '--type', type, '--out', at(type), '--yes', ...words], {
+  const release = (type: string, ...args: string[]): ReturnType<typeof runQuantd> =>
+    runQuantd(['release', SOURCE, '--type', type, '--out', at(type), '--yes', ...args], {
       data: at('publisher'),
     });
   expect((await release('Q8_0')).code).toBe(0);

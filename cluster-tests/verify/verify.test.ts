@@ -39,9 +39,9 @@ beforeAll(async () => {
   writeFileSync(text, 'Words of all kinds, one after the other. '.repeat(200));
   data = join(scratch.path, 'data');
   daemon = await connectQuantd(data);
-  const words = ['--type', 'Q4_K_M,Q2_K', '--calibration', text, '--ctx', '64', '--chunks', '3'];
+  const args = ['--type', 'Q4_K_M,Q2_K', '--calibration', text, '--ctx', '64', '--chunks', '3'];
   const out = ['--share-calibration', '--out', scratch.path, '--name', 'Tiny', '--json'];
-  await mustRunQuantd(['release', SOURCE, ...words, ...out], { data });
+  await mustRunQuantd(['release', SOURCE, ...args, ...out], { data });
   folder = join(scratch.path, 'Tiny-GGUF');
 });
 afterAll(async () => {
@@ -188,10 +188,10 @@ describe('made again', () => {
     const text = join(scratch.path, 'renamed.txt');
     copyFileSync(join(folder, 'calibration', 'text.txt'), text);
     const out = join(scratch.path, 'kept');
-    const words = ['--source', SOURCE, '--calibration', text, '--out', out, '--keep', '--solo'];
+    const args = ['--source', SOURCE, '--calibration', text, '--out', out, '--keep', '--solo'];
     const { isas } = await daemon.client.status();
     const environment = { QUANTD_ISA: isas.includes('avx2') ? 'avx2' : 'scalar' };
-    const run = await mustRunQuantd(['reproduce', lockOf(folder), ...words], { environment });
+    const run = await mustRunQuantd(['reproduce', lockOf(folder), ...args], { environment });
     expect(run.stdout).toContain('reproduced: Tiny is the same in all of its 6 files');
     for (const file of ['Tiny-Q2_K.gguf', 'Tiny-imatrix.gguf', 'README.md', 'SHA256SUMS']) {
       const made = readFileSync(join(out, 'Tiny-GGUF', file));

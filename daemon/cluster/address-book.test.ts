@@ -52,15 +52,15 @@ test('the address that worked comes first, and none that leads to this machine',
 });
 
 test('connected members are told the addresses of this machine, and again when they change', () => {
-  const { said, object, own, connect } = addressBook('/ip4/127.0.0.1/tcp/1');
+  const { said: output, object, own, connect } = addressBook('/ip4/127.0.0.1/tcp/1');
   object.refresh();
   connect();
   object.refresh();
-  const first = said.length;
+  const first = output.length;
   own.unshift('/ip4/10.0.0.7/tcp/7421');
   object.refresh();
   object.refresh();
-  expect(said.slice(first)).toEqual([{ kind: 'meet', peer: 'worker', addresses: own }]);
+  expect(output.slice(first)).toEqual([{ kind: 'meet', peer: 'worker', addresses: own }]);
 });
 
 test('a coordinator is looked for where it was in a home, and no other member is', () => {

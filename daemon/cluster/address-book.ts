@@ -33,7 +33,7 @@ export class AddressBook {
     this.#options = options;
     this.#stopListening = options.network.listen({
       connected: ({ peer }) => {
-        this.#tell(peer);
+        this.#send(peer);
         this.#learn(peer, []);
         if (peer === options.membership.state?.cluster) options.node()?.endSeeking();
       },
@@ -48,7 +48,7 @@ export class AddressBook {
   /** Called after a look at this machine's networks: sends changed addresses to everybody. */
   refresh(): void {
     if (this.#options.own().join() === this.#told) return;
-    for (const { peer } of this.#options.network.peers()) this.#tell(peer);
+    for (const { peer } of this.#options.network.peers()) this.#send(peer);
   }
 
   /** If the coordinator was in a local network, mDNS looks for its new address there. */
@@ -59,7 +59,7 @@ export class AddressBook {
     if (known.some((address) => isPrivate(hostOf(address)))) node()?.seek();
   }
 
-  #tell(to: PeerId): void {
+  #send(to: PeerId): void {
     const { membership, network, own } = this.#options;
     const addresses = own();
     this.#told = addresses.join();

@@ -25,7 +25,7 @@ import type { AskedView } from '../../proto/reports/guests.ts';
 import type { LocalCluster } from '../../proto/reports/local-cluster.ts';
 import type { InviteRequest } from '../../proto/requests/cluster-requests.ts';
 import type { Internet } from '../adapters/wan/internet.ts';
-import { isPlace, plainAddress } from '../core/membership/address.ts';
+import { isDhtAddress, plainAddress } from '../core/membership/address.ts';
 import { clusterFaults } from '../core/membership/faults.ts';
 import { isOpenToHome } from '../core/membership/ledger.ts';
 import { fingerprintOf } from '../core/membership/peer-id.ts';
@@ -243,7 +243,7 @@ export class Cluster implements LocalCluster {
     await this.#offerPackage();
     const served = role === 'guest' ? undefined : this.#options.offer?.view;
     const view = viewInvite(invite, this.#membership.inviteContext());
-    const needsInternet = addresses.some(isPlace) && !addresses.every(isPlace);
+    const needsInternet = addresses.some(isDhtAddress) && !addresses.every(isDhtAddress);
     return {
       ...view,
       token,
@@ -276,7 +276,7 @@ export class Cluster implements LocalCluster {
     }
     const here = new Set([state.cluster, ...this.#network.peers().map(({ peer }) => peer)]);
     const away = roster.members().filter(({ peer, role }) => !here.has(peer) && role !== 'guest');
-    if (away.length === 0) throw new FaultError(clusterFaults.nobodyAway);
+    if (away.length === 0) throw new FaultError(clusterFaults.nobodyOffline);
     return this.#revokeMembers(away);
   }
 

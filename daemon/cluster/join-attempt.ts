@@ -10,7 +10,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { FaultError, reasonOf } from '../../proto/fault.ts';
 import { DialError } from '../adapters/network/dial-error.ts';
 import type { PeerNode } from '../adapters/network/peer-node.ts';
-import { isPlace } from '../core/membership/address.ts';
+import { isDhtAddress } from '../core/membership/address.ts';
 import { joinFaults } from '../core/membership/faults.ts';
 import type { AdmitRecord } from '../core/membership/records.ts';
 import type { InviteToken } from '../core/membership/token.ts';
@@ -85,7 +85,7 @@ async function askRepeatedly(
 function timeoutAfter(error: unknown, token: InviteToken): { most: number; pauseMs: number } {
   const cause = error instanceof Error ? error.cause : undefined;
   const dialled = cause instanceof DialError ? cause : undefined;
-  if (dialled?.isUnderWay ?? token.addresses.some(isPlace))
+  if (dialled?.isUnderWay ?? token.addresses.some(isDhtAddress))
     return { most: PUNCH_ATTEMPTS_MAX, pauseMs: PAUSE_MS };
   if (!dialled?.obstacles.has('shut')) return { most: ATTEMPTS_MAX, pauseMs: PAUSE_MS };
   // With jitter, so that those refused together do not come back together.
@@ -101,7 +101,7 @@ function unreachable(error: unknown, { addresses }: InviteToken): FaultError {
     return new FaultError(joinFaults.unreachable, { why: `${where}: ${why}` });
   }
   const { obstacles } = cause;
-  if (addresses.every(isPlace)) {
+  if (addresses.every(isDhtAddress)) {
     const { hint = 'is that machine online? If it is, try again' } = cause;
     return new FaultError(joinFaults.unreachable, { why: cause.message, hint }, { cause });
   }

@@ -13,7 +13,7 @@ import type { Approved } from '../../proto/reports/cluster.ts';
 import type { PeerNode } from '../adapters/network/peer-node.ts';
 import type { Internet } from '../adapters/wan/internet.ts';
 import { generatePairingCode, keyOfPairingCode } from '../adapters/wan/pairing-code.ts';
-import { isPlace, plainAddress } from '../core/membership/address.ts';
+import { isDhtAddress, plainAddress } from '../core/membership/address.ts';
 import { clusterFaults } from '../core/membership/faults.ts';
 import { decodeToken, type InviteToken } from '../core/membership/token.ts';
 import type { Clock } from '../ports/index.ts';
@@ -108,7 +108,7 @@ export class Meeting {
       node
         .addresses()
         .map(plainAddress)
-        .find((each) => each && isPlace(each)) ?? '';
+        .find((each) => each && isDhtAddress(each)) ?? '';
     const endMeeting = key && internet.meet(key, { self: node.self, place });
     this.#waiting = {
       words,
@@ -136,7 +136,7 @@ export class Meeting {
     await internet.open([]);
     const browser = await this.#openBrowser(this.#options.startMember, key);
     const endMeeting = internet.meet(key, {
-      found: (peer, place) => isPlace(place) && browser.nearby.discovered(peer, [place]),
+      found: (peer, place) => isDhtAddress(place) && browser.nearby.discovered(peer, [place]),
     });
     this.#browsers.add('words', {
       nearby: browser.nearby,

@@ -46,13 +46,13 @@ export function watchPauses(
 ): () => void {
   let before = processorTimes();
   let isOnBattery = false;
-  const tell = (othersShare: number): void =>
+  const notify = (othersShare: number): void =>
     pause(whyPause(options, { hour: new Date().getHours(), isOnBattery, othersShare }));
   const look = async (othersShare: number): Promise<void> => {
     isOnBattery = await onBattery();
-    tell(othersShare);
+    notify(othersShare);
   };
-  tell(0);
+  notify(0);
   if (isGuest()) void look(0);
   return every(clock, LOOK_MS, () => {
     const [now, last] = [processorTimes(), before];

@@ -10,7 +10,7 @@ import { networkInterfaces } from 'node:os';
 import { FaultError } from '../../proto/fault.ts';
 import { readPeerPort, writePeerPort } from '../adapters/disk/cluster-store.ts';
 import type { PeerNode } from '../adapters/network/peer-node.ts';
-import { isPlace, plainAddress } from '../core/membership/address.ts';
+import { isDhtAddress, plainAddress } from '../core/membership/address.ts';
 import { TOKEN_ADDRESSES_MAX } from '../core/membership/token.ts';
 import type { OpenPort } from './cluster-node.ts';
 import { hostOf, isLoopback, likeliestFirst, listenAddresses } from './listen-addresses.ts';
@@ -83,7 +83,7 @@ export class Reachability {
       ),
     );
     const plain = (node?.addresses() ?? []).flatMap((address) => plainAddress(address) ?? []);
-    const places = plain.filter(isPlace);
+    const places = plain.filter(isDhtAddress);
     const found = likeliestFirst([...new Set(plain)].filter((each) => present.has(hostOf(each))));
     const outer = found.filter((address) => !isLoopback(address));
     const near = outer.length + places.length > 0 ? outer : found;

@@ -61,7 +61,7 @@ export class Exchange {
   tick(): void {
     const usage = JSON.stringify(this.#parts.usage());
     for (const { peer, role } of this.#parts.links.peers()) {
-      if (role === 'coordinator' && this.#told.get(peer) !== usage) this.#tell(peer, false);
+      if (role === 'coordinator' && this.#told.get(peer) !== usage) this.#send(peer, false);
     }
   }
 
@@ -78,11 +78,11 @@ export class Exchange {
       };
       const cancel = this.#parts.clock.after(ANSWER_MS_MAX, end);
       this.#waiting.add(hear);
-      this.#tell(peer, true);
+      this.#send(peer, true);
     });
   }
 
-  #tell(peer: PeerId, wantsOverview: boolean): void {
+  #send(peer: PeerId, wantsOverview: boolean): void {
     const usage = this.#parts.usage();
     this.#told.set(peer, JSON.stringify(usage));
     this.#parts.links.send(peer, { kind: 'usage', ...usage, wantsOverview });

@@ -67,7 +67,7 @@ export class RunWatch implements Watch {
   }
 
   /** Reports the event; progress with the time left of the whole run. */
-  tell(event: RunEvent): void {
+  onEvent(event: RunEvent): void {
     this.history.note(event);
     if (event.type !== 'progress') {
       this.#parts.report(event);

@@ -13,7 +13,7 @@ export interface CallOptions<Asked extends Request> {
 }
 
 export interface Calling {
-  /** @throws AwayError, RefusedError, the reason of the signal, or what `use` throws */
+  /** @throws OfflineError, RefusedError, the reason of the signal, or what `use` throws */
   call<Asked extends Request>(
     to: PeerId,
     request: Asked,

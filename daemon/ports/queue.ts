@@ -16,7 +16,7 @@ export interface RunRecords {
   /** Uses up a number without a record. */
   spend(run: number): Promise<void>;
   /** Stores events of a run. */
-  tell(run: number, events: readonly RunEvent[]): Promise<void>;
+  appendHistory(run: number, events: readonly RunEvent[]): Promise<void>;
 }
 
 export interface QueuePorts {

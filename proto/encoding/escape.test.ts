@@ -1,4 +1,4 @@
-/** The same nasty text through every form that quantd writes, and back by programs that read them. */
+/** The same hostile text through every form that quantd writes, and back by programs that read them. */
 
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';

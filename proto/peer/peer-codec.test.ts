@@ -61,10 +61,10 @@ describe('what is said is understood', () => {
 
   test('every request for a block and both replies', () => {
     fc.assert(
-      fc.property(anyBlob, fc.option(anyDigest), fc.maxSafeNat(), (blob, told, place) => {
+      fc.property(anyBlob, fc.option(anyDigest), fc.maxSafeNat(), (blob, reported, place) => {
         const bytes = Math.min(FRAGMENT_BYTES, blob.bytes);
-        const isDigestKnown = told === null;
-        const digest = told ?? undefined;
+        const isDigestKnown = reported === null;
+        const digest = reported ?? undefined;
         const request = { blob, offset: place % (blob.bytes - bytes + 1), bytes, isDigestKnown };
         expect(decodeBlockRequest(encodeBlockRequest(request))).toEqual(request);
         const reply = { digest, bytes };

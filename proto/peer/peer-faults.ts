@@ -26,7 +26,7 @@ export const peerFaults = inArea('cluster', {
 });
 
 /** The machine was offline for longer than the patience of a call. */
-export class AwayError extends Error {}
+export class OfflineError extends Error {}
 
 /** The work of a call has failed on the other machine. The message is that machine's text. */
 export class RefusedError extends Error {

@@ -28,8 +28,8 @@ try {
   await untilMembers(data('nas'), names.length);
   // Each answer tells of the time since the one before.
   for (const name of names) await ask(data(name), '/v1/status');
-  const words = ['quantize', source.path, '--type', 'Q4_K_M', '--out', data('out')];
-  const run = await runQuantd([...words, '--name', 'bench'], data('nas'));
+  const args = ['quantize', source.path, '--type', 'Q4_K_M', '--out', data('out')];
+  const run = await runQuantd([...args, '--name', 'bench'], data('nas'));
   const done = eventsOf(run).at(-1);
   const { seconds } = done.stages.find(({ stage }) => stage === 'quantize');
   const rate = (done.sourceBytes / 1e6 / seconds).toFixed(0);

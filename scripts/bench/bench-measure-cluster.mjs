@@ -5,7 +5,7 @@
 // or `small`, with a third of the weights and less than half as much for each byte. Each worker is held
 // to a core of its own; the coordinator computes nothing. What is timed is from the first step to the
 // last, without the weights' way to the workers. In turns: one worker; two as replicas of all layers;
-// two as stages, at least 32 waves long.
+// two as stages, at least 32 micro-batches long.
 
 import { execFileSync } from 'node:child_process';
 import { availableParallelism, tmpdir } from 'node:os';
@@ -64,10 +64,10 @@ function pinTo(core, pid) {
 }
 
 /** Seconds from the first step to the last. */
-async function timeRun(source, out, data, words) {
+async function timeRun(source, out, data, args) {
   // A matrix that an earlier turn has measured would be taken as it is.
   await runQuantd(['clean', '--all', '--yes'], data);
-  const all = ['imatrix', source, '--out', out, '--ctx', String(CTX), '--overwrite', ...words];
+  const all = ['imatrix', source, '--out', out, '--ctx', String(CTX), '--overwrite', ...args];
   const events = eventsOf(await runQuantd(all, data));
   const steps = events.filter(({ type, stage }) => type === 'progress' && stage === 'measure');
   const first = steps.find(({ bytesDone }) => bytesDone > 0);
@@ -111,9 +111,9 @@ try {
   const seconds = ways.map(() => []);
   const digests = new Set();
   for (let turn = 0; turn < (smoke ? 1 : Number(turns)); turn++) {
-    for (const [index, { data, words }] of ways.entries()) {
+    for (const [index, { data, words: args }] of ways.entries()) {
       const out = join(scratch, `${turn}-${index}.gguf`);
-      const run = await timeRun(source, out, data, words);
+      const run = await timeRun(source, out, data, args);
       seconds[index].push(run.seconds);
       digests.add(run.sha256);
     }

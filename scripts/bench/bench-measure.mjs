@@ -25,8 +25,8 @@ const large = await load('forward/large-layers.ts');
 const folder = scratchIn();
 const [checkpoint, gguf, data] = ['model', 'model.gguf', 'data'].map((name) => join(folder, name));
 await large.writeLargeLayers(checkpoint, values.smoke);
-const words = ['--type', 'BF16', '--out', gguf, '--name', 'bench', '--solo'];
-await runQuantd(['convert', checkpoint, ...words], data);
+const args = ['--type', 'BF16', '--out', gguf, '--name', 'bench', '--solo'];
+await runQuantd(['convert', checkpoint, ...args], data);
 const positions = values.smoke ? 64 : 512;
 const chunks = large.drawChunks(values.smoke ? 320 : 2048, { count, tokens: positions });
 
@@ -39,7 +39,7 @@ const layers = await Promise.all(
 const tokens = Int32Array.from(chunks.flatMap((chunk) => [...chunk]));
 const state = new Map([['hidden', new Float32Array(tokens.length * forward.hiddenWidth)]]);
 const scratchBytes = Math.max(...layers.map((layer) => layer.scratchBytes(count, positions)));
-// Touched before: a measurement uses the same memory for all of its waves.
+// Touched before: a measurement uses the same memory for all of its micro-batches.
 const scratch = new Uint8Array(scratchBytes).fill(1);
 const sums = forward.layers.map(({ statistics }) => new Uint8Array(large.sumsBytes(statistics)));
 

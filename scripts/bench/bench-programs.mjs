@@ -46,8 +46,8 @@ export async function timed(work, pid = 'self') {
 }
 
 /** Runs `quantd` as a whole process. `data` is the daemon's data directory. */
-export function runQuantd(words, data) {
-  const all = ['cli/quantd', ...words, '--data', data, '--json'];
+export function runQuantd(args, data) {
+  const all = ['cli/quantd', ...args, '--data', data, '--json'];
   return timed(() => promisify(execFile)(process.execPath, all, { cwd: root, maxBuffer: 2 ** 28 }));
 }
 

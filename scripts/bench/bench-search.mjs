@@ -15,9 +15,9 @@ const { writeLargeLayers } = await load('forward/large-layers.ts');
 const folder = scratchIn();
 const [model, matrix, data] = ['model', 'matrix.gguf', 'data'].map((name) => join(folder, name));
 await writeLargeLayers(model, process.argv.includes('--smoke'));
-const run = (...words) => runQuantd([...words, '--solo'], data);
-const quantize = (...words) =>
-  run('quantize', model, '--imatrix', matrix, '--name', 'bench', ...words);
+const run = (...args) => runQuantd([...args, '--solo'], data);
+const quantize = (...args) =>
+  run('quantize', model, '--imatrix', matrix, '--name', 'bench', ...args);
 const measured = await run(
   'imatrix',
   model,

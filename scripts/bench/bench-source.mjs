@@ -3,7 +3,7 @@
 //
 //   bytes ──▶ sparse checkpoint ──▶ filled ──▶ `quantd convert` ──▶ GGUF, imatrix file, its weights
 //
-// Its shapes are those of the published mixture of experts (cluster-tests/support/checkpoints/generate.ts),
+// Its shapes are those of the published MoE (cluster-tests/support/checkpoints/generate.ts),
 // so that both kinds of rows are in it: whole super-blocks, and 704 columns that are not.
 
 import {

@@ -26,7 +26,7 @@ const { values, positionals } = parseArgs({
 const scratch = mkdtempSync(join(tmpdir(), 'quantd-time-'));
 const data = (index) => join(scratch, `data-${index}`);
 const quantd = fileURLToPath(new URL('../../cli/quantd', import.meta.url));
-const words = [quantd, ...positionals, '--out', join(scratch, 'out'), '--data', data(0), '--json'];
+const args = [quantd, ...positionals, '--out', join(scratch, 'out'), '--data', data(0), '--json'];
 const groups = [];
 
 /** With a high weight, so that it gets its share whatever else runs. */
@@ -60,7 +60,7 @@ async function startCluster(count) {
 
 /** What the run has said when, and how long it took. */
 async function follow() {
-  const run = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'inherit'] });
+  const run = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
   const told = [];
   let startMs;
   for await (const line of createInterface({ input: run.stdout })) {
@@ -111,7 +111,7 @@ function report({ told, real, stages }, plan) {
 
 try {
   const pids = await startCluster(1 + Number(values.workers));
-  const planned = spawnSync(process.execPath, [...words, '--dry-run'], { encoding: 'utf8' }).stdout;
+  const planned = spawnSync(process.execPath, [...args, '--dry-run'], { encoding: 'utf8' }).stdout;
   const plan = JSON.parse(planned.split('\n').find((line) => line.includes('"estimate"')));
   if (values.share !== undefined) for (const pid of pids) holdTo(pid, Number(values.share));
   const kill = () => process.kill(pids.at(-1), 'SIGKILL');

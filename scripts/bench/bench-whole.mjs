@@ -42,10 +42,10 @@ function setCache(cache) {
 
 /** One run of quantd; the outputs are removed. A new data directory knows no digest. */
 async function timeQuantd(types, cache, out, data) {
-  const words = ['quantize', source.path, '--type', types.join(), '--out', out, '--name', 'bench'];
+  const args = ['quantize', source.path, '--type', types.join(), '--out', out, '--name', 'bench'];
   const alike = ['--imatrix', source.imatrix.path, '--compat', 'llama-quantize'];
   setCache(cache);
-  const ran = await runQuantd([...words, ...alike, '--solo', '--threads', threads], data);
+  const ran = await runQuantd([...args, ...alike, '--solo', '--threads', threads], data);
   rmSync(out, { recursive: true });
   const events = eventsOf(ran);
   const digests = events.filter(({ type }) => type === 'output').map(({ sha256 }) => sha256);

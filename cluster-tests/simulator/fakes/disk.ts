@@ -1,5 +1,5 @@
 /**
- * False disk: the output directory of one machine, with what crashes leave of it.
+ * Fake disk: the output directory of one machine, with what crashes leave of it.
  *
  *   <file>.part + journal ──seal──▶ <file>      as adapters/disk/output-files.ts, step by step
  *

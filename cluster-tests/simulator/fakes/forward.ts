@@ -1,9 +1,9 @@
 /**
- * False forward: a layer that depends on every bit of its weights and of what a chunk brings.
+ * Fake forward: a layer that depends on every bit of its weights and of what a chunk brings.
  *
  *   weights + state of a chunk ──▶ passLayer ──▶ the state behind the layer, its sums
  *
- * Chunk by chunk, as the real kernels: how chunks are cut into waves must not change a byte. The
+ * Chunk by chunk, as the real kernels: how chunks are cut into micro-batches must not change a byte. The
  * first number of each token stays the token's id through all layers, so that a layer knows its
  * chunk: the second token of a chunk is its number.
  */

@@ -1,5 +1,5 @@
 /**
- * False fragment store: source bytes on the disk of one machine, never synced.
+ * Fake fragment store: source bytes on the disk of one machine, never synced.
  *
  * After a power cut some of them are gone and some are torn, and nothing says which.
  */
@@ -15,7 +15,7 @@ export class FragmentDisk {
   readonly runs: Map<string, Map<string, Uint8Array>> = new Map();
   readonly bytesMax: number;
   fullUntilMs = 0;
-  /** The most that was ever kept, and how often there was no room for more. */
+  /** The most that was ever kept, and how often there was no space for more. */
   bytesPeak = 0;
   refusals = 0;
   /** Of what is offered, taken by outputs. */

@@ -1,5 +1,5 @@
 /**
- * False held outputs: what one machine's disk holds of other machines' outputs, as
+ * Fake held outputs: what one machine's disk holds of other machines' outputs, as
  * adapters/disk/held-outputs.ts has it.
  */
 

@@ -1,7 +1,7 @@
 /**
- * False hub: a repository with the files of the made-up model, and what machines fetch of it.
+ * Fake hub: a repository with the files of the made-up model, and what machines fetch of it.
  *
- *   files, misfortunes ──▶ FakeHub ──▶ readers by ranges, remote files; a flipped bit now and then
+ *   files, failures ──▶ FakeHub ──▶ readers by ranges, remote files; a flipped bit now and then
  *
  * What comes as a whole is verified by the real adapter, and right. A range that one machine fetches
  * by itself may have a wrong bit until all is calm: the roles have to find it.

@@ -1,5 +1,5 @@
 /**
- * False kernels: blocks that depend on every bit of the rows they are made of, after a while.
+ * Fake kernels: blocks that depend on every bit of the rows they are made of, after a while.
  *
  *   source rows, type, importance ──▶ fakeBlocks ──▶ as many bytes as the type has a row
  *

@@ -1,5 +1,5 @@
 /**
- * False network: the machines of a cluster, the links between them and what can go wrong on those.
+ * Fake network: the machines of a cluster, the links between them and what can go wrong on those.
  *
  *   Endpoint.send ──▶ link: in order, late, or it breaks ──▶ NetworkListener.message
  *   Endpoint.pull ──▶ block requests ──▶ BlobProvider.read ──▶ lost, wrong, or the bytes

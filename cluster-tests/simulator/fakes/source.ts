@@ -1,5 +1,5 @@
 /**
- * False source: the bytes of a made-up model, as a directory that takes time to read.
+ * Fake source: the bytes of a made-up model, as a directory that takes time to read.
  */
 
 import type { Source } from '../../../daemon/ports/index.ts';

@@ -78,7 +78,7 @@ interface HeaderEntry {
 }
 
 // Goal: a large checkpoint costs no disk. Method: compare length and blocks of its files.
-test('a sparse checkpoint has the bytes asked for and takes no room', async () => {
+test('a sparse checkpoint has the bytes asked for and takes no space', async () => {
   const directory = join(scratch, 'sparse');
   const wanted = 4e9;
   const bytes = await writeSparseCheckpoint(directory, wanted);

@@ -46,7 +46,7 @@ export async function writeCheckpoint(
     await writeJson(directory, 'model.safetensors.index.json', indexOf(shards));
 }
 
-/** Shapes of the published mixture of experts, where only the number of experts is free. */
+/** Shapes of the published MoE, where only the number of experts is free. */
 const large = {
   name: 'large',
   seed: 1,
@@ -66,7 +66,7 @@ const large = {
 
 /**
  * Fills `directory` with a checkpoint of the published model's text part, every tensor a hole: it
- * takes no room on disk but for a tokenizer of as many tokens.
+ * takes no space on disk but for a tokenizer of as many tokens.
  */
 export async function writePublishedCheckpoint(directory: string): Promise<void> {
   const spec: CheckpointSpec = {
@@ -84,9 +84,9 @@ export async function writePublishedCheckpoint(directory: string): Promise<void>
 
 /**
  * Fills `directory` with a checkpoint of about `bytes` bytes whose tensor files are holes: it
- * takes no room on disk, and every weight is zero.
+ * takes no space on disk, and every weight is zero.
  *
- * @param bytes at least half a GB: fewer leave no room for the shapes
+ * @param bytes at least half a GB: fewer leave no space for the shapes
  * @returns the bytes of its tensors
  */
 export async function writeSparseCheckpoint(directory: string, bytes: number): Promise<number> {

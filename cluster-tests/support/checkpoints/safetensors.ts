@@ -61,7 +61,7 @@ export interface TensorPiece {
 }
 
 /**
- * Writes one file of which only some parts take room on disk.
+ * Writes one file of which only some parts take space on disk.
  *
  * @param piecesOf the parts of a tensor that are not zero
  */

@@ -17,15 +17,15 @@ const BLOCK = 64;
 
 export function goOn(state: Uint8Array, more: Uint8Array): Uint8Array {
   const view = new DataView(state.buffer, state.byteOffset, STATE_BYTES);
-  const words = Array.from({ length: 8 }, (_, index) => view.getUint32(4 * index));
+  const args = Array.from({ length: 8 }, (_, index) => view.getUint32(4 * index));
   const count = Number(view.getBigUint64(32));
   const waiting = state.subarray(40, 40 + (count % BLOCK));
   const bytes = Buffer.concat([waiting, more]);
   const end = bytes.length - (bytes.length % BLOCK);
-  for (let at = 0; at < end; at += BLOCK) compress(words, bytes.subarray(at, at + BLOCK));
+  for (let at = 0; at < end; at += BLOCK) compress(args, bytes.subarray(at, at + BLOCK));
   const next = new Uint8Array(STATE_BYTES);
   const into = new DataView(next.buffer);
-  for (const [index, word] of words.entries()) into.setUint32(4 * index, word);
+  for (const [index, word] of args.entries()) into.setUint32(4 * index, word);
   into.setBigUint64(32, BigInt(count + more.length));
   next.set(bytes.subarray(end), 40);
   return next;
@@ -56,7 +56,7 @@ export function finish(state: Uint8Array): Uint8Array {
   return goOn(state, tail).slice(0, 32);
 }
 
-function compress(words: number[], block: Uint8Array): void {
+function compress(args: number[], block: Uint8Array): void {
   const view = new DataView(block.buffer, block.byteOffset, BLOCK);
   const w = Array.from({ length: 16 }, (_, index) => view.getUint32(4 * index));
   for (let t = 16; t < 64; t++) {
@@ -65,7 +65,7 @@ function compress(words: number[], block: Uint8Array): void {
     const s0 = turn(c, 7) ^ turn(c, 18) ^ (c >>> 3);
     w.push((s1 + b + s0 + d) >>> 0);
   }
-  let [a = 0, b = 0, c = 0, d = 0, e = 0, f = 0, g = 0, h = 0] = words;
+  let [a = 0, b = 0, c = 0, d = 0, e = 0, f = 0, g = 0, h = 0] = args;
   for (let t = 0; t < 64; t++) {
     const s1 = turn(e, 6) ^ turn(e, 11) ^ turn(e, 25);
     const t1 = (h + s1 + ((e & f) ^ (~e & g)) + (ROUNDS[t] ?? 0) + (w[t] ?? 0)) >>> 0;
@@ -74,7 +74,7 @@ function compress(words: number[], block: Uint8Array): void {
     [h, g, f, e, d, c, b, a] = [g, f, e, (d + t1) >>> 0, c, b, a, (t1 + t2) >>> 0];
   }
   for (const [index, more] of [a, b, c, d, e, f, g, h].entries()) {
-    words[index] = ((words[index] ?? 0) + more) >>> 0;
+    args[index] = ((args[index] ?? 0) + more) >>> 0;
   }
 }
 

@@ -47,7 +47,7 @@ interface Instruction {
 
 type Stage = { -readonly [Key in keyof Image]: Image[Key] };
 
-/** Debian's mirror does not answer: nothing that a change of ours could mend. */
+/** Debian's mirror does not answer: nothing that a change of ours could fix. */
 export class MirrorError extends Error {
   override readonly name = 'MirrorError';
 }
@@ -76,8 +76,8 @@ export function parseDockerfile(text: string): Instruction[] {
     .map((line) => line.trim())
     .filter((line) => line !== '')
     .map((line) => {
-      const [name = '', ...words] = line.split(/\s+/);
-      return { name, text: words.join(' ') };
+      const [name = '', ...argv] = line.split(/\s+/);
+      return { name, text: argv.join(' ') };
     });
 }
 
@@ -202,8 +202,8 @@ async function follow({ name, text }: Instruction, stage: Stage): Promise<void> 
 
 /** Words as the Dockerfile has them: `["quantd", "up"]`. */
 function parseWords(text: string): string[] {
-  const words: unknown = JSON.parse(text);
-  if (Array.isArray(words) && words.every((word) => typeof word === 'string')) return words;
+  const argv: unknown = JSON.parse(text);
+  if (Array.isArray(argv) && argv.every((word) => typeof word === 'string')) return argv;
   throw new Error(`not a list of words: ${text}`);
 }
 
@@ -218,10 +218,10 @@ async function copy(
   stages: ReadonlyMap<string, Stage>,
   { context, ignore, prepare }: ImageSources,
 ): Promise<void> {
-  const words = text.split(' ');
+  const argv = text.split(' ');
   const option = (name: string): string | undefined =>
-    words.find((word) => word.startsWith(`--${name}=`))?.slice(name.length + 3);
-  const [source = '', target = '', ...more] = words.filter((word) => !word.startsWith('--'));
+    argv.find((word) => word.startsWith(`--${name}=`))?.slice(name.length + 3);
+  const [source = '', target = '', ...more] = argv.filter((word) => !word.startsWith('--'));
   const from = option('from');
   if (more.length > 0 || (from === undefined && source !== '.')) {
     throw new Error(`not known in a Dockerfile: COPY ${text}`);
@@ -258,9 +258,9 @@ async function bootstrap(suite: string, version: string, root: string): Promise<
   try {
     await execute(['debootstrap', '--variant=minbase', suite, root]);
   } catch (error) {
-    const said = error instanceof Error ? error.message : '';
-    if (!/Failed getting release file|Couldn't download/.test(said)) throw error;
-    throw new MirrorError(`Debian's mirror does not answer: ${said}`);
+    const output = error instanceof Error ? error.message : '';
+    if (!/Failed getting release file|Couldn't download/.test(output)) throw error;
+    throw new MirrorError(`Debian's mirror does not answer: ${output}`);
   }
   const local = join(root, 'usr/local');
   await cp(fetchNode(version), join(local, 'bin/node'));
@@ -289,24 +289,24 @@ async function packageSettings(): Promise<Record<string, string>> {
 }
 
 /** What a command printed; an error with the end of all it said when it fails. */
-function execute(words: readonly string[]): Promise<string> {
-  const [command = '', ...args] = words;
+function execute(argv: readonly string[]): Promise<string> {
+  const [command = '', ...args] = argv;
   const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'] });
   let printed = '';
-  let said = '';
+  let output = '';
   child.stdout.setEncoding('utf8').on('data', (text: string) => {
     printed += text;
-    said += text;
+    output += text;
   });
   child.stderr.setEncoding('utf8').on('data', (text: string) => {
-    said += text;
+    output += text;
   });
   return new Promise((resolve, reject) => {
     child.on('error', reject);
     child.on('close', (code, signal) => {
       if (code === 0) return resolve(printed);
-      const end = said.slice(-SAID_CHARACTERS_MAX);
-      reject(new Error(`${words.join(' ')} ended with ${code ?? signal}\n${end}`));
+      const end = output.slice(-SAID_CHARACTERS_MAX);
+      reject(new Error(`${argv.join(' ')} ended with ${code ?? signal}\n${end}`));
     });
   });
 }

@@ -21,9 +21,9 @@ const RUN_MS_MAX = 500_000;
 export interface User {
   readonly home: string;
   /** A command by its name or path; `npm` and `quantd` are found where they were installed. */
-  run(words: readonly string[], environment?: Readonly<Record<string, string>>): Promise<Run>;
+  run(argv: readonly string[], environment?: Readonly<Record<string, string>>): Promise<Run>;
   /** The same, and who calls talks with it. */
-  start(words: readonly string[]): Started;
+  start(argv: readonly string[]): Started;
   /** Gives a copy of a file or a folder to the user. */
   give(path: string, name: string): string;
   remove(): Promise<void>;
@@ -89,17 +89,17 @@ export async function makeUser(
     npm_config_prefix: prefix,
     npm_config_update_notifier: 'false',
   };
-  const full = (words: readonly string[], more = {}): readonly string[] => {
+  const full = (argv: readonly string[], more = {}): readonly string[] => {
     const variables = Object.entries({ ...environment, ...more });
     // What changes user and network is not in this PATH.
     const clean = ['/usr/bin/env', '-i', ...variables.map(([name, value]) => `${name}=${value}`)];
-    return [...before, ...clean, ...words];
+    return [...before, ...clean, ...argv];
   };
   return {
     home,
-    run: (words, more) => run(full(words, more), home),
-    start: (words) => {
-      const [command = '', ...args] = full(words);
+    run: (argv, more) => run(full(argv, more), home),
+    start: (argv) => {
+      const [command = '', ...args] = full(argv);
       return spawn(command, args, { cwd: home, stdio: ['pipe', 'pipe', 'inherit'] });
     },
     give: (path, name) => {

@@ -1,5 +1,5 @@
 /**
- * Lent objects: kernels that this machine's compiler made, lent to the same compiler elsewhere.
+ * Shared objects: kernels that this machine's compiler made, shared to the same compiler elsewhere.
  *
  *   build/kernels/objects ──▶ shareObjects ──▶ the same directory of the sources in an image
  *                         ──▶ shareCompiler ──▶ a g++ that makes only what is not there

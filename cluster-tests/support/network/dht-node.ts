@@ -1,5 +1,5 @@
 /**
- * Placed node: a machine that is found through a directory alone, as a process of its own.
+ * DHT node: a machine that is found through a DHT alone, as a process of its own.
  *
  *   PlacedTask as its argument ──▶ connected ──▶ blobs pulled, and messages there and back meanwhile ──▶ JSON
  *

@@ -1,5 +1,5 @@
 /**
- * Placed nodes: two machines that know of each other by a directory alone, one of which pulls from the other.
+ * DHT nodes: two machines that know of each other by a DHT alone, one of which pulls from the other.
  *
  *   PlacedPull ──▶ pullFromPlaced ──▶ what it was like, once both processes have ended by themselves
  */
@@ -61,22 +61,22 @@ async function pullWith(
     return { peer, identity: Buffer.from(identity).toString('hex') };
   });
   const start = (how: Spawn, task: PlacedTask): ChildProcess => {
-    const words = [program, JSON.stringify(task)];
-    const child = how(process.execPath, words, { stdio: ['pipe', 'pipe', 'inherit'] });
+    const argv = [program, JSON.stringify(task)];
+    const child = how(process.execPath, argv, { stdio: ['pipe', 'pipe', 'inherit'] });
     children.push(child);
     return child;
   };
   const serving = start(one, { ...requested, members: members.toReversed() });
-  const addresses = await said<string[]>(serving);
+  const addresses = await output<string[]>(serving);
   const pulling = start(other, { ...requested, members, addresses });
-  const report = await said<PlacedReport>(pulling);
+  const report = await output<PlacedReport>(pulling);
   await ended(pulling);
   serving.stdin?.end();
   await ended(serving);
   return report;
 }
 
-async function said<Line>({ stdout }: ChildProcess): Promise<Line> {
+async function output<Line>({ stdout }: ChildProcess): Promise<Line> {
   if (stdout === null) throw new Error('it has an output');
   for await (const line of createInterface({ input: stdout })) return JSON.parse(line) as Line;
   throw new Error('it ended without a word');

@@ -1,7 +1,7 @@
 /**
  * Home routers: two homes behind routers of their own, and a small internet between them.
  *
- *   makeNetwork ──▶ makeHomes ──▶ a machine in each home, and a directory that both reach
+ *   makeNetwork ──▶ makeHomes ──▶ a machine in each home, and a DHT that both reach
  *
  * Routers translate addresses as those of homes do, and let nothing in that nobody inside has called.
  * *Even* ones keep a machine's port for all it calls, *uneven* ones take another for each.

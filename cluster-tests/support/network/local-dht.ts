@@ -1,5 +1,5 @@
 /**
- * Directory: a hash table of the tests' own on 127.0.0.1, by which nodes find each other.
+ * Local DHT: a hash table of the tests' own on 127.0.0.1, by which nodes find each other.
  *
  * The public one is never asked: QUANTD_DHT=none, which vitest.config.ts sets, forbids it to the program.
  */

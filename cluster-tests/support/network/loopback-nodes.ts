@@ -1,4 +1,4 @@
-/** Made nodes: peers in this process on 127.0.0.1 that know each other, for tests. */
+/** Loopback nodes: peers in this process on 127.0.0.1 that know each other, for tests. */
 
 import { createHash } from 'node:crypto';
 import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from '@libp2p/crypto/keys';

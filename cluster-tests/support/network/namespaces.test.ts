@@ -178,8 +178,8 @@ describe.skipIf(requireOrSkip('daemons nearby', whyNoNamespaces()))('two daemons
     try {
       const [attic, cellar] = hosts;
       if (attic === undefined || cellar === undefined) throw new Error('not two hosts');
-      const start = (words: readonly string[], name: string, { prefix }: Host): Promise<Daemon> =>
-        startDaemon([...words, '--lan', '--name', name, '--threads', '1'], {
+      const start = (args: readonly string[], name: string, { prefix }: Host): Promise<Daemon> =>
+        startDaemon([...args, '--lan', '--name', name, '--threads', '1'], {
           data: join(scratch.path, name),
           prefix,
         });

@@ -20,7 +20,7 @@ export interface Host {
   /** What stands before a command so that it runs on this host. It keeps its process id. */
   readonly prefix: readonly string[];
   /** Runs a command on this host to its end, such as `ip route add …`. */
-  run(words: string): void;
+  run(argv: string): void;
   spawn(command: string, args: readonly string[], options?: SpawnOptions): ChildProcess;
   /** Pulls the cable: packets are lost, and neither side is told. */
   linkDown(): void;
@@ -75,7 +75,7 @@ export async function makeNetwork(hostCount: number): Promise<TestNetwork> {
   }
 }
 
-type Execute = (words: string) => void;
+type Execute = (argv: string) => void;
 
 const enter = ({ pid }: ChildProcess): string[] => ['nsenter', `--target=${pid}`, '--net'];
 
@@ -92,8 +92,8 @@ async function makeNamespace(holders: ChildProcess[]): Promise<Execute> {
     }),
   ]);
   const [command = '', ...args] = enter(holder);
-  return (words) => {
-    execFileSync(command, [...args, ...words.split(' ')], { stdio: ['ignore', 'ignore', 'pipe'] });
+  return (argv) => {
+    execFileSync(command, [...args, ...argv.split(' ')], { stdio: ['ignore', 'ignore', 'pipe'] });
   };
 }
 

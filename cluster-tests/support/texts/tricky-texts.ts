@@ -1,4 +1,4 @@
-/** Nasty texts: short ones on which tokenizers part, whatever their vocabulary. */
+/** Hostile texts: short ones on which tokenizers part, whatever their vocabulary. */
 
 export const trickyTexts = [
   ...['', ' ', '\n', '\n\n', '\n\n\n', '\n\n\n\n\n', ' \n \n\n ', '\r\n\r\n', 'a\r\nb', '\t\n\t'],

@@ -158,7 +158,7 @@ function streamRun(
   return stream(context, async (lines) => {
     // Lines are written in sequence. Only the end waits for a slow reader, since events are few and small.
     let written: Promise<unknown> = Promise.resolve();
-    const tell = (event: RunEvent): void => {
+    const send = (event: RunEvent): void => {
       const line = `${JSON.stringify({ v: EVENT_VERSION, ...event })}\n`;
       written = written.then(() => lines.write(line)).catch(() => undefined);
     };
@@ -167,8 +167,8 @@ function streamRun(
       gone.abort();
       if (isFleeting) runs.stop(run).catch(() => undefined);
     });
-    tell({ type: 'accepted', run, since });
-    await follow(tell, gone.signal);
+    send({ type: 'accepted', run, since });
+    await follow(send, gone.signal);
     await written;
   });
 }

@@ -1,5 +1,5 @@
 /**
- * Goal: finished results take no more room than they may, and the ones that are used stay.
+ * Goal: finished results take no more space than they may, and the ones that are used stay.
  * Method: files with times of use that the test sets.
  */
 

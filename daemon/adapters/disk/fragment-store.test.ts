@@ -42,7 +42,7 @@ test('a piece put twice counts once', async () => {
   expect(readdirSync(join(directory, run))).toHaveLength(1);
 });
 
-test('a run has no more than was offered, and older runs make room for it', async () => {
+test('a run has no more than was offered, and older runs make space for it', async () => {
   const store = await DiskFragmentStore.open(directory, 250);
   await store.put(other, key('1'), bytes(100, 1));
   await store.put(run, key('1'), bytes(100, 1));

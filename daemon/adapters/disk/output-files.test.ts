@@ -1,5 +1,5 @@
 /**
- * Goal: whatever a crash leaves of the beginning of an output, the same command can go on.
+ * Goal: whatever a crash leaves of the beginning of an output, the same command can continue.
  * Method: the files that each step of the beginning leaves, made by hand.
  */
 

@@ -39,7 +39,7 @@ export async function openRunRecords(directory: string): Promise<RunRecords> {
     unfinished: records.filter((record) => !hasEnded(record)),
     write: (record) => write(recordFileName(record.run), `${JSON.stringify(record)}\n`),
     spend: (run) => write(LAST_RUN_FILE, `${run}\n`),
-    tell: (run, events) => write(historyFileName(run), linesOf(events)),
+    appendHistory: (run, events) => write(historyFileName(run), linesOf(events)),
   };
 }
 

@@ -273,7 +273,7 @@ test('no more files stay open than allowed, and none is closed under a reader', 
 });
 
 // Method: one reader waits between its two reads until all other files have been opened.
-test('a file that waits for its reader is not closed to make room', async () => {
+test('a file that waits for its reader is not closed to make space', async () => {
   const paths = ['0', '1', '2', '3'].map((name) => join(dir, name));
   await Promise.all(paths.map((path) => writeFile(path, 'abc')));
   const files = new OpenFiles(2, async () => undefined);

@@ -198,7 +198,7 @@ describe('the token', () => {
     await expect(readAll('an-org/open', TOKEN)).rejects.toThrow(/QD-2509/);
   });
 
-  test('does not follow a list that goes on elsewhere', async () => {
+  test('does not follow a list that continues elsewhere', async () => {
     const elsewhere = await startHub();
     const link = `<${elsewhere.url}/api/models/an-org/open/tree/x>; rel="next"`;
     hub.rule({

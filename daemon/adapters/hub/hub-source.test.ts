@@ -318,7 +318,7 @@ describe('trouble that passes', () => {
     expect(waits).toEqual([milliseconds]);
   });
 
-  test('a fetch that was aborted goes on where it was', async () => {
+  test('a fetch that was aborted continues where it was', async () => {
     let letGo = (): void => undefined;
     const until = new Promise<void>((resolve) => {
       letGo = resolve;

@@ -85,9 +85,9 @@ test('every set and every team gives the bits of the page', async () => {
   }
 });
 
-// Goal: what is computed together changes nothing. Method: the same six chunks in waves of other
+// Goal: what is computed together changes nothing. Method: the same six chunks in micro-batches of other
 // sizes, for several lengths; sums of all must agree, and each chunk's state.
-test('waves of any size give the same state and the same sums', async () => {
+test('micro-batches of any size give the same state and the same sums', async () => {
   const prepared = await prepare(forward);
   for (const positions of [1, 7, 66]) {
     const runs = [[6], [1, 1, 1, 1, 1, 1], [2, 3, 1]].map(async (cut) => {
@@ -221,7 +221,7 @@ test('a signal ends what runs and what waits; closing ends the rest', async () =
 });
 
 // Goal: no argument reaches a kernel unchecked. Method: one wrong field at a time in a good job.
-test('a wave with a wrong argument is rejected with a TypeError', async () => {
+test('a micro-batch with a wrong argument is rejected with a TypeError', async () => {
   const prepared = await prepare(forward);
   const good = (): LayerJob => jobOf(prepared, ubatchOf(2, 3));
   expect(await prepared.run(good())).toEqual({ bad: [] });
@@ -379,7 +379,7 @@ test('weights that are not finite, missing or cut off are faults with their plac
   });
 });
 
-test('a file that becomes shorter between two waves is a fault, not a crash', async () => {
+test('a file that becomes shorter between two micro-batches is a fault, not a crash', async () => {
   const shrinking = mkdtempSync(join(directory, 'shrinking-'));
   const prepared = await prepare(forward, writeSmallLayer(shrinking));
   await prepared.run(jobOf(prepared, ubatchOf(1, 2)));

@@ -230,7 +230,7 @@ test('SHA-256 of bytes and of files is that of node:crypto', async () => {
     }),
     { numRuns: 40 },
   );
-  // Longer than one read, and not a whole number of them.
+  // Longer than one read, and not an integer of them.
   const long = new Uint8Array(5_300_001).fill(170);
   writeFileSync(file, long);
   const expected = createHash('sha256').update(long).digest();
@@ -446,7 +446,7 @@ test('a process or worker ends with jobs in flight', () => {
 });
 
 // Goal: kernels leave the event loop and libuv's threads alone. Method: while every thread of the
-// pool works, timers and file reads go on.
+// pool works, timers and file reads continue.
 test('the event loop turns while all threads compute', async () => {
   const source = new Uint8Array(8 << 20);
   const jobs = Array.from({ length: 4 }, () =>

@@ -1,6 +1,6 @@
 /**
  * Goal: the state of SHA-256 that machines hand to each other is the same bytes on all of them, and
- * goes on from any cut.
+ * continues from any cut.
  * Method: a stored state, made once by the steps of FIPS 180-4 in TypeScript (which knows nothing of
  * the kernels' words); then the same steps and the kernels in turn, over random cuts.
  */
@@ -43,7 +43,7 @@ test('after the bytes 0 to 149 it is what was stored', async () => {
   );
 });
 
-test('kernels and the plain steps go on with each other’s states', async () => {
+test('kernels and the plain steps continue with each other’s states', async () => {
   const anyBoundaries = fc.array(fc.tuple(fc.nat(200), fc.boolean()), {
     minLength: 1,
     maxLength: 6,

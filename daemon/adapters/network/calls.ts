@@ -7,7 +7,7 @@
  */
 
 import { resultKindOf } from '../../../proto/peer/peer-codec.ts';
-import { AwayError, RefusedError } from '../../../proto/peer/peer-faults.ts';
+import { OfflineError, RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type { PeerId, Reply, Request, ResultOf } from '../../../proto/peer/peer-messages.ts';
 import type { CallOptions, Clock, Links, Network } from '../../ports/index.ts';
 
@@ -89,7 +89,7 @@ class Calls {
           const now = this.#clock.now();
           if (awaySinceMs === undefined || now - sentMs >= timeoutMs) awaySinceMs = now;
           const leftMs = awaySinceMs + timeoutMs - now;
-          const giveUp = (): void => fail(new AwayError('it is offline'));
+          const giveUp = (): void => fail(new OfflineError('it is offline'));
           if (leftMs > 0) stopWaiting = this.#clock.after(leftMs, giveUp);
           else giveUp();
         },

@@ -279,9 +279,9 @@ describe('whoever does not belong gets nowhere', () => {
   test.each(['/noise', '/tls/1.0.0', '/plaintext/2.0.0'])('%s is not offered', async (name) => {
     const [a, b] = await pair();
     const target = await node(b, [a, b]);
-    const said = await negotiate(target, name);
-    expect(said).toContain('na\n');
-    expect(said).not.toContain(`${name}\n`);
+    const output = await negotiate(target, name);
+    expect(output).toContain('na\n');
+    expect(output).not.toContain(`${name}\n`);
   });
 
   test('the handshake with the key is, as this test knows how to ask', async () => {

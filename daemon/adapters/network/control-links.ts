@@ -107,7 +107,7 @@ export class ControlLinks {
 
   /** Gossip, which other members may have passed on. */
   hinted(from: PeerId, message: SumsHeld): void {
-    this.#tell((listener) => listener.hint?.(from, message));
+    this.#notify((listener) => listener.hint?.(from, message));
   }
 
   /** Any byte from the peer shows that its connection lives. */
@@ -252,7 +252,7 @@ export class ControlLinks {
     };
     this.#connected.set(link.peer, peer);
     this.#log.came(peer);
-    this.#tell((listener) => listener.connected?.(peer));
+    this.#notify((listener) => listener.connected?.(peer));
     this.#waiting.wake(link.peer);
     return true;
   }
@@ -265,7 +265,7 @@ export class ControlLinks {
       link.connection.abort(new Error('it left the cluster'));
       return;
     }
-    this.#tell((listener) => listener.message?.({ ...peer, role }, message));
+    this.#notify((listener) => listener.message?.({ ...peer, role }, message));
   }
 
   #ended(link: ControlLink, why: string | undefined): void {
@@ -282,14 +282,14 @@ export class ControlLinks {
   #disconnect(peer: PeerId): void {
     if (!this.#connected.delete(peer)) return;
     this.#log.went(peer);
-    this.#tell((listener) => listener.disconnected?.(peer));
+    this.#notify((listener) => listener.disconnected?.(peer));
   }
 
   /** An error of a listener is a bug here, and must not look like a mistake of the peer. */
-  #tell(tell: (listener: NetworkListener) => void): void {
+  #notify(notify: (listener: NetworkListener) => void): void {
     for (const { listener } of [...this.#listeners]) {
       try {
-        tell(listener);
+        notify(listener);
       } catch (error) {
         queueMicrotask(() => {
           throw error;

@@ -24,7 +24,7 @@ const sumsOf = (layer: number): SumsHeld => ({
 
 // Goal: a hint reaches members that are not neighbours, and what a peer that left the cluster
 // says is dropped even where a member still passes it on. Method: three nodes in a row.
-test('hints go on through members, and only theirs are heard', async () => {
+test('hints continue through members, and only theirs are heard', async () => {
   const ids = await madeIdentities(3);
   const [a, b, c] = ids;
   if (!a || !b || !c) throw new Error('three identities');

@@ -1,4 +1,4 @@
-/** Goal: however many guests call, the home gets in, and a guest learns no address from the node. */
+/** Goal: however many guests call, the trusted cluster gets in, and a guest learns no address from the node. */
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, test } from 'vitest';
@@ -52,11 +52,11 @@ test('joiners and each owner have their own places', { tags: 'long' }, async () 
       await expect.poll(() => caller.getConnections().length).toBe(places);
     }
     const asked = known.getConnections().at(-1)?.newStream('/ipfs/id/1.0.0');
-    const told = asked?.then(async (stream) => {
+    const reported = asked?.then(async (stream) => {
       for await (const _ of stream) return true;
       return false;
     });
-    expect(await told?.catch(() => false)).toBe(false);
+    expect(await reported?.catch(() => false)).toBe(false);
     home.keep(nas.peer, node.addresses());
     await connected(home, nas.peer);
   } finally {

@@ -338,13 +338,13 @@ describe('under the protocols', () => {
     hold();
     const records = [new Uint8Array(10_000), new Uint8Array(10_000)];
     const before = process.memoryUsage().arrayBuffers;
-    let said = 0;
-    while (first.network.peers().length > 0 && said < 5000) {
+    let output = 0;
+    while (first.network.peers().length > 0 && output < 5000) {
       first.network.send(second.self, { kind: 'members', records });
-      said += 1;
-      if (said % 50 === 0) await pause(1);
+      output += 1;
+      if (output % 50 === 0) await pause(1);
     }
-    expect(said).toBeLessThan(5000);
+    expect(output).toBeLessThan(5000);
     expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(64 * 1024 * 1024);
   });
 

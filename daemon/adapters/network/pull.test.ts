@@ -213,7 +213,7 @@ describe('a source that goes away', () => {
     expect(served).toBeGreaterThanOrEqual(4);
   });
 
-  test('alone, it goes on where it stopped once it is back', async () => {
+  test('alone, it continues where it stopped once it is back', async () => {
     const ids = await madeIdentities(2);
     const [a, b] = ids;
     if (!a || !b) throw new Error('two identities');

@@ -19,7 +19,7 @@ afterEach(async () => {
 
 const soon = (): AbortSignal => AbortSignal.timeout(5000);
 const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
-const bytes = (said: string): Uint8Array => new TextEncoder().encode(said);
+const bytes = (output: string): Uint8Array => new TextEncoder().encode(output);
 
 /** A stranger `asker`, which knows the target but is unknown to it. */
 async function strangers(admits: () => boolean): Promise<{ asker: PeerNode; target: PeerNode }> {

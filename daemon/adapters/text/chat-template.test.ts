@@ -44,8 +44,8 @@ test.each([
   ['{% macro f() %}{{ f() }}{% endmacro %}{{ f() }}', 'QD-8433'],
   ['{{ messages.constructor.constructor("return process")() }}', 'QD-8433'],
   ['{{ bos_token.__proto__.x() }}', 'QD-8433'],
-])('%s is refused', (template, said) => {
-  expect(() => render(template)).toThrow(said);
+])('%s is refused', (template, output) => {
+  expect(() => render(template)).toThrow(output);
 });
 
 test('a template that does not end is ended', () => {

@@ -1,6 +1,6 @@
 /**
- * Goal: two machines find each other by a key alone, strangers learn nothing, and nobody asks a directory
- * that the user has not named. Method: real nodes and a directory of the test's own, all on 127.0.0.1.
+ * Goal: two machines find each other by a key alone, strangers learn nothing, and nobody asks a DHT
+ * that the user has not named. Method: real nodes and a DHT of the test's own, all on 127.0.0.1.
  */
 
 import { createSocket } from 'node:dgram';
@@ -22,7 +22,7 @@ import { type Dht, type DhtSocket, loadHyperdht } from './hyperdht.ts';
 import { Internet, type InternetOptions } from './internet.ts';
 
 const BLOB_BYTES = 50e6;
-// Who is let in is connected in some 40 ms.
+// Who is let in is connected in about 40 ms.
 const REFUSED_MS = 2000;
 
 let directory: LocalDht;
@@ -76,7 +76,7 @@ test('two machines connect within two seconds', { tags: 'long' }, async () => {
   expect(Math.min(...times)).toBeLessThan(2000);
 });
 
-test('a machine that begins before its directory is found soon after that', {
+test('a machine that begins before its DHT is found soon after that', {
   tags: 'long',
 }, async () => {
   const [member] = await madeIdentities(1);
@@ -85,16 +85,18 @@ test('a machine that begins before its directory is found soon after that', {
   await once(socket, 'listening');
   const { port } = socket.address();
   socket.close();
-  const said: string[] = [];
-  const internet = makeInternet({ nodes: [`127.0.0.1:${port}`], say: (text) => said.push(text) });
+  const output: string[] = [];
+  const internet = makeInternet({ nodes: [`127.0.0.1:${port}`], say: (text) => output.push(text) });
   await internet.openFor([]);
   const options = { identity: member.identity, networkKeys: [{ epoch: 1, key: madeKey(1) }] };
   const { listen, transports = [] } = internet.through({ ...options, listen: ['none'] });
   const node = await loopbackNode(member, [member], { listen: listen.slice(1), transports });
-  expect(said.at(-1)).toContain('the DHT does not answer yet');
+  expect(output.at(-1)).toContain('the DHT does not answer yet');
   const late = await makeDirectory(port);
   try {
-    await vi.waitFor(() => expect(said.at(-1)).toContain('is reachable now'), { timeout: 60_000 });
+    await vi.waitFor(() => expect(output.at(-1)).toContain('is reachable now'), {
+      timeout: 60_000,
+    });
   } finally {
     await node.stop();
     await internet.close();
@@ -163,30 +165,30 @@ test('guest and coordinator tell each other no local addresses, as members do', 
     return node;
   };
   const coordinator = await start(owner, [homeKey, guestKey], ['none']);
-  const told = async (self: typeof owner, key: typeof homeKey): Promise<Set<boolean>> => {
+  const reported = async (self: typeof owner, key: typeof homeKey): Promise<Set<boolean>> => {
     received.mockClear();
     const node = await start(self, [key], []);
     node.keep(owner.peer, coordinator.addresses());
     await connected(node, owner.peer);
     return new Set(received.mock.results.map(({ value }) => value.addresses4.length > 0));
   };
-  expect(await told(guest, guestKey)).toEqual(new Set([false]));
-  expect(await told(member, homeKey)).toEqual(new Set([true]));
+  expect(await reported(guest, guestKey)).toEqual(new Set([false]));
+  expect(await reported(member, homeKey)).toEqual(new Set([true]));
 });
 
-test('the public directory is not asked where it is forbidden, nor any where nobody wants it', async () => {
+test('the public DHT is not asked where it is forbidden, nor any where nobody wants it', async () => {
   expect(process.env['QUANTD_DHT']).toBe('none');
-  const said: string[] = [];
-  const say = (sentence: string): number => said.push(sentence);
+  const output: string[] = [];
+  const say = (sentence: string): number => output.push(sentence);
   const forbidden = makeInternet({ nodes: [], say });
   await expect(forbidden.openFor([])).rejects.toMatchObject({ kind: { code: 'QD-8282' } });
   const unwanted = makeInternet({ isWanted: false, nodes: [], say });
   const place = `/hole/${'a'.repeat(64)}`;
   await unwanted.openFor([]);
   await unwanted.openFor(['/ip4/192.168.1.10/tcp/7421', place]);
-  expect(said).toEqual([]);
+  expect(output).toEqual([]);
   // Where no other address leads it is needed, and that is said.
   await expect(unwanted.openFor([place])).rejects.toMatchObject({ kind: { code: 'QD-8282' } });
   await unwanted.openFor([`/ip4/127.0.0.1/udp/${directory.node.split(':')[1]}${place}`]);
-  expect(said).toEqual([expect.stringContaining(`the DHT at ${directory.node}`)]);
+  expect(output).toEqual([expect.stringContaining(`the DHT at ${directory.node}`)]);
 });

@@ -1,6 +1,6 @@
 /**
  * Goal: who waits with words is heard by who has told them, and by nobody else who sees where they meet.
- * Method: a directory of the test's own, in which a stranger announces itself at the same topic.
+ * Method: a DHT of the test's own, in which a stranger announces itself at the same topic.
  */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';

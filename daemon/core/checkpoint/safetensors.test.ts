@@ -282,7 +282,7 @@ test.each(lengthCases)('a header length of %s', (_, length, fileBytes, expected)
   expect(code === 'no fault' ? result : code).toBe(expected);
 });
 
-test('a file without room for a header length, and a Git LFS pointer', () => {
+test('a file without space for a header length, and a Git LFS pointer', () => {
   expect(codeOf(() => readHeaderLength(new Uint8Array(7), 'a', 7))).toBe('QD-2101');
   expect(codeOf(() => readHeaderLength(text('version '), 'a', 130))).toBe('QD-2207');
 });

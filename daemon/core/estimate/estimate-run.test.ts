@@ -132,7 +132,7 @@ function requestOf({
 const anyRequest = anyChoice.map(requestOf);
 const RUNS = { numRuns: 40 };
 
-test('the parts of the machines are the whole, where there is room for it', () => {
+test('the parts of the machines are the whole, where there is space for it', () => {
   fc.assert(
     fc.property(anyRequest, (request) => {
       const estimate = estimateRun(request);
@@ -284,7 +284,7 @@ test('a full disk is told, and what is to be left out', () => {
   ]);
 });
 
-test('outputs that are left on all disks need room on some, and not on this one', () => {
+test('outputs that are left on all disks need space on some, and not on this one', () => {
   const [nas = one.offers[0]] = one.offers;
   if (nas === undefined) throw new Error('there is a machine');
   const box = { ...nas, diskBytes: 100 * MIB };

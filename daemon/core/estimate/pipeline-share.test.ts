@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { pipelineShare } from './pipeline-share.ts';
 
-test('two machines and two waves take three turns', () => {
+test('two machines and two micro-batches take three turns', () => {
   const after = (...passed: number[]): number => {
     const layers = passed.map((each) => ({ multiplications: 5, passed: each }));
     return pipelineShare({ chunks: 32, waveChunks: 16, layers, starts: [0, 1] });

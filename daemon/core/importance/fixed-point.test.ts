@@ -123,7 +123,7 @@ describe('binary64 to fixed point', () => {
     [Infinity, 2, 'tensor a.weight): Infinity in column 2 of matrix 0'],
     [SUM_END, 4, 'tensor b.weight, c.weight): 4611686018427388000 in column 1 of matrix 0'],
     [-1, 5, 'tensor b.weight, c.weight): -1 in column 0 of matrix 1'],
-  ])('refuses %d by name', (sum, index, said) => {
+  ])('refuses %d by name', (sum, index, output) => {
     const sums = new Float64Array(7);
     sums[index] = sum;
     try {
@@ -131,7 +131,7 @@ describe('binary64 to fixed point', () => {
       expect.unreachable();
     } catch (error) {
       expect((error as FaultError).kind.code).toBe('QD-4321');
-      expect((error as FaultError).message).toContain(said);
+      expect((error as FaultError).message).toContain(output);
     }
   });
 });

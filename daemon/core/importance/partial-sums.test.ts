@@ -139,7 +139,7 @@ describe('merging', () => {
   });
 });
 
-/** Sums and counts of several groups, added as whole numbers of any size. */
+/** Sums and counts of several groups, added as integers of any size. */
 function plainSum(parts: readonly Uint8Array[]): Uint8Array {
   const bytes = new Uint8Array(sumsBytes(statistics));
   const end = countsOffset(statistics);

@@ -26,7 +26,7 @@ interface Address {
 }
 
 /** Whether this is a DHT address. */
-export function isPlace(text: string): boolean {
+export function isDhtAddress(text: string): boolean {
   return parsePlace(text) !== undefined;
 }
 

@@ -206,7 +206,7 @@ export const clusterFaults = inArea('cluster', {
     what: 'this daemon has just started, and members may still be reconnecting',
     hint: 'run the same command again in a minute; quantd peers shows who is offline',
   },
-  nobodyAway: {
+  nobodyOffline: {
     code: 'QD-8246',
     exit: exitCodes.usage,
     what: 'every member is connected',

@@ -188,7 +188,7 @@ describe('the ledger', () => {
     expect(codeOf(() => spendInvite(spent, other, isMemberNow))).toBe('QD-8212');
   });
 
-  test('old and closed invites make room for new ones', () => {
+  test('old and closed invites make space for new ones', () => {
     const many = Array.from({ length: 400 }, (_, n) => ({
       ...invite,
       id: n.toString(16).padStart(16, '0'),

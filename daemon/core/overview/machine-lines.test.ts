@@ -41,7 +41,7 @@ test('a worker without word of its coordinator does not claim that there is no r
   ]);
 });
 
-test('guests are listed until they leave or are put out', () => {
+test('guests are listed until they leave or are removed', () => {
   const machines = (['connected', 'away', 'left', 'out'] as const).map((state) => {
     return { name: state, fingerprint: state, state, done: 3, confirmed: 2, waiting: 1 };
   });

@@ -1,4 +1,4 @@
-/** Goal: outputs lie whole, on machines that have room for them, and on all of those. */
+/** Goal: outputs lie whole, on machines that have space for them, and on all of those. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -9,7 +9,7 @@ const anyRooms = fc
   .array(fc.nat(300), { maxLength: 6 })
   .map((spaces) => spaces.map((bytes, index) => ({ peer: `machine-${index}`, bytes })));
 
-test('no machine gets more than it has room for, and what fits somewhere alone is not refused all', () => {
+test('no machine gets more than it has space for, and what fits somewhere alone is not refused all', () => {
   fc.assert(
     fc.property(anyOutputs, anyRooms, (outputs, spaces) => {
       const placed = placeOutputs(outputs, spaces);
@@ -21,7 +21,7 @@ test('no machine gets more than it has room for, and what fits somewhere alone i
         expect(bytes).toBeGreaterThanOrEqual(0);
         left.set(peer, bytes);
       });
-      // Nothing is refused for which there is room in the end.
+      // Nothing is refused for which there is space in the end.
       const most = Math.max(-1, ...left.values());
       placed.forEach((peer, output) => {
         if (peer === undefined) expect(outputs[output]?.bytes ?? 0).toBeGreaterThan(most);
@@ -31,7 +31,7 @@ test('no machine gets more than it has room for, and what fits somewhere alone i
   );
 });
 
-test('if there is room for all, a machine without its smallest output has no more than any other', () => {
+test('if there is space for all, a machine without its smallest output has no more than any other', () => {
   fc.assert(
     fc.property(anyOutputs, fc.integer({ min: 1, max: 6 }), (outputs, count) => {
       const spaces = Array.from({ length: count }, (_, index) => {

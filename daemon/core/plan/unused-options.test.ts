@@ -12,7 +12,7 @@ const model = {
   tensors: names.map((name) => ({ name, shape: name.includes('norm') ? [256] : [256, 256] })),
 } as unknown as Model;
 
-function told(options: object): string[] {
+function reported(options: object): string[] {
   const request = quantizeRequest.parse({
     ...{ kind: 'quantize', source: '/s', out: '/o', types: ['Q4_K_M'] },
     ...options,
@@ -42,5 +42,5 @@ test.each<[object, string[]]>([
     ['an importance matrix has no effect on these types'],
   ],
 ])('%o', (options, texts) => {
-  expect(told(options)).toEqual(texts);
+  expect(reported(options)).toEqual(texts);
 });

@@ -261,8 +261,8 @@ test.each([
   ['recipe = 1\n[output]\nftype = "F16"', 'QD-5404 2 output'],
   ['recipe = 1\n[[output]]\nftype = 1979-05-27', 'QD-5404 3 output[0].ftype'],
   ['recipe = 1\n[[output]]\nftype = "F16"\nrules = "mine"', 'QD-5404 4 output[0].rules'],
-])('%j', (text, told) => {
-  expect(wrong(text).join()).toBe(told);
+])('%j', (text, reported) => {
+  expect(wrong(text).join()).toBe(reported);
 });
 
 test('mistyped keys are answered with those that are near', () => {
@@ -323,6 +323,6 @@ test.each<[string, object, string | undefined, RegExp]>([
     measuring.replace('chunks = 50', 'default = true'),
     /"default":true/,
   ],
-])('beside a recipe: %s', (_, options, file, told) => {
-  expect(codeOf(options, file)).toMatch(told);
+])('beside a recipe: %s', (_, options, file, reported) => {
+  expect(codeOf(options, file)).toMatch(reported);
 });

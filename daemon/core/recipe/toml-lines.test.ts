@@ -58,12 +58,20 @@ test('the line of a key has the key in it', () => {
 
 test('the line of an entry of a list is where it begins', () => {
   const lineOf = linesOf('a = [\n  1,\n  [2,\n   3],\n  { b = [\n4] } ]\n[[o]]\n[[o]]\nx.y = 1');
-  const told = (...path: (string | number)[]) => lineOf(path);
-  expect([told('a', 0), told('a', 1), told('a', 1, 1), told('a', 2, 'b', 0)]).toEqual([2, 3, 4, 6]);
-  expect([told('o', 0), told('o', 1), told('o', 1, 'x', 'y'), told('o', 1, 'z')]).toEqual([
-    7, 8, 9, 8,
-  ]);
-  expect(told('nowhere')).toBeUndefined();
+  const reported = (...path: (string | number)[]) => lineOf(path);
+  expect([
+    reported('a', 0),
+    reported('a', 1),
+    reported('a', 1, 1),
+    reported('a', 2, 'b', 0),
+  ]).toEqual([2, 3, 4, 6]);
+  expect([
+    reported('o', 0),
+    reported('o', 1),
+    reported('o', 1, 'x', 'y'),
+    reported('o', 1, 'z'),
+  ]).toEqual([7, 8, 9, 8]);
+  expect(reported('nowhere')).toBeUndefined();
 });
 
 test('texts that no parser accepts are walked through too', () => {

@@ -16,13 +16,13 @@ test('it lists the sums of SHA256SUMS, wherever the lockfile has the matrix', ()
 });
 
 test.each(HOSTILE)('names of machines and files, and options, are text (%#)', (text) => {
-  const pageWith = (said: string): string => {
-    const source = { files: [{ file: said, bytes: 1, sha256: 'ab'.repeat(32) }] };
-    const options = { ...lock.lock.wishes, overrideKv: [`general.description=str:${said}`] };
-    const peer = { name: said, tasks: 1, units: 1, sourceBytes: 1, resultBytes: 1 };
+  const pageWith = (output: string): string => {
+    const source = { files: [{ file: output, bytes: 1, sha256: 'ab'.repeat(32) }] };
+    const options = { ...lock.lock.wishes, overrideKv: [`general.description=str:${output}`] };
+    const peer = { name: output, tasks: 1, units: 1, sourceBytes: 1, resultBytes: 1 };
     const run = { ...lock.run, peers: [peer] };
     return reproducePageOf({ ...lock.lock, source, wishes: options }, run, {
-      title: said,
+      title: output,
       isNamed: false,
     });
   };

@@ -41,7 +41,7 @@ test('who goes with its work again and again and brings nothing is gone on witho
   expect(measurement.stages.map(({ peers }) => peers)).toEqual([['a']]);
   expect(leasesOf(joins('b', 4000)).join()).not.toContain(' b');
   expect(measurement.stages.flatMap(({ peers }) => peers)).toEqual(['a']);
-  // Its owner may have mended it: it is tried again, and works.
+  // Its owner may have fixed it: it is tried again, and works.
   measurement.step({ kind: 'tick' }, 70_000);
   expect(measurement.stages.flatMap(({ peers }) => peers)).toContain('b');
 });
@@ -140,7 +140,7 @@ test('a bad chunk voids what its group had', () => {
   expect(kindsOf(empty)).toEqual(['cancel', 'finished']);
 });
 
-test('a lease that waits for a state goes on where another peer makes the state again', () => {
+test('a lease that waits for a state continues where another peer makes the state again', () => {
   const measurement = new Measurement(rowOf(4, 1));
   measurement.step({ kind: 'peers-joined', peers: [peer('a'), peer('b')] }, 0);
   const effects = measurement.step({ kind: 'peers-joined', peers: [peer('c'), peer('a')] }, 1);
@@ -187,7 +187,7 @@ test('a peer that runs a lease after it has lost its stage gets the stage again'
   expect(leasesOf(measurement.step({ kind: 'tick' }, 22_000))).not.toEqual([]);
 });
 
-test('layers for which nobody has room are named, and those before them are measured', () => {
+test('layers for which nobody has space are named, and those before them are measured', () => {
   const measurement = new Measurement(rowOf(4, 9));
   const small = peer('a', { spaceBytes: 3 });
   const effects = measurement.step({ kind: 'peers-joined', peers: [small] }, 0);
@@ -298,7 +298,7 @@ test('layers of a peer that is much slower than it said go to others, with what 
   expect(leasesOf(next)).toEqual(['1: 3-4 a', '1: 4-6 c']);
 });
 
-test('a slow peer keeps layers for which nobody else has room', () => {
+test('a slow peer keeps layers for which nobody else has space', () => {
   const measurement = new Measurement({ ...rowOf(9, 9), mayCut: (at) => at % 3 === 0 });
   const peers = ['a', 'b', 'c'].map((name) => peer(name, { spaceBytes: 3 }));
   measurement.step({ kind: 'peers-joined', peers }, 0);

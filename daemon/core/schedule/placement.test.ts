@@ -67,7 +67,7 @@ test('equal machines hold equal parts, to one layer or row group, and layers sta
   );
 });
 
-test('no peer is given more than it has room for, and nothing waits while somebody has room', () => {
+test('no peer is given more than it has space for, and nothing waits while somebody has space', () => {
   fc.assert(
     fc.property(
       anyModel,

@@ -14,7 +14,7 @@ const peersOf = (...peers: readonly Partial<StagePeer>[]): StagePeer[] =>
   peers.map((peer, index) => ({ ...anyPeer, peer: 'abcdefghij'[index] ?? '', ...peer }));
 const equalLayers = (count: number): StageRequest['layers'] =>
   Array.from({ length: count }, () => ({ sourceBytes: 10, multiplications: 10 }));
-const told = (stages: readonly Stage[]): string[] =>
+const reported = (stages: readonly Stage[]): string[] =>
   stages.map(({ from, to, peers }) => `${from}-${to} ${peers.join('')}`);
 const heldIn =
   (from: number, to: number) =>
@@ -59,7 +59,7 @@ const bytesOf = ({ layers }: StageRequest, from: number, to: number): number =>
 const workOf = ({ layers }: StageRequest, from: number, to: number): number =>
   sum(layers.slice(from, to).map(({ multiplications }) => multiplications));
 
-test('stages follow one another, cut where it is allowed, each peer once and with room', () => {
+test('stages follow one another, cut where it is allowed, each peer once and with space', () => {
   fc.assert(
     fc.property(anyRequest, (request) => {
       const { stages, unplaced } = placeStages(request);
@@ -130,7 +130,7 @@ test('of all ways the furthest is taken, and no stage is slower than the best wa
 
 test('equal peers get equal parts, one twice as fast twice as much', () => {
   const place = (...peers: readonly Partial<StagePeer>[]): string[] =>
-    told(
+    reported(
       placeStages({ layers: equalLayers(12), mayCut: everywhere, peers: peersOf(...peers) }).stages,
     );
   expect(place({}, { speed: 1.4 }, {})).toEqual(['0-4 a', '4-8 b', '8-12 c']);
@@ -140,7 +140,7 @@ test('equal peers get equal parts, one twice as fast twice as much', () => {
 
 test('replicas: two to a stage, or everything at everybody; who is over helps the slowest', () => {
   const place = (replicas: number, layers: number, count: number): string[] =>
-    told(
+    reported(
       placeStages({
         layers: equalLayers(layers),
         mayCut: everywhere,
@@ -155,7 +155,7 @@ test('replicas: two to a stage, or everything at everybody; who is over helps th
   expect(place(1, 2, 3)).toEqual(['0-1 a', '1-2 b']);
 });
 
-test('replicas that have no room for so large a stage make smaller ones', () => {
+test('replicas that have no space for so large a stage make smaller ones', () => {
   const peers = peersOf({ spaceBytes: 60 }, { spaceBytes: 60 });
   const { stages } = placeStages({
     layers: equalLayers(12),
@@ -163,7 +163,7 @@ test('replicas that have no room for so large a stage make smaller ones', () => 
     peers,
     replicas: 2,
   });
-  expect(told(stages)).toEqual(['0-6 a', '6-12 b']);
+  expect(reported(stages)).toEqual(['0-6 a', '6-12 b']);
 });
 
 test('layers that fit nowhere are named', () => {
@@ -186,7 +186,7 @@ test('when a peer goes the others keep what they hold, and one that comes takes 
     { holds: heldIn(8, 12) },
   );
   const place = (...peers: readonly (StagePeer | undefined)[]): string[] =>
-    told(
+    reported(
       placeStages({ layers, mayCut: everywhere, peers: peers.flatMap((peer) => peer ?? []) })
         .stages,
     );
@@ -212,11 +212,11 @@ test('a machine behind a slow link stands where the cut is small', () => {
   const link = { toBytesPerSecond: 1, fromBytesPerSecond: 1 };
   const peers = peersOf({ spaceBytes: 90, link }, {});
   const { stages } = placeStages({ layers, mayCut: everywhere, peers });
-  expect(told(stages)).toEqual(['0-5 b', '5-12 a']);
+  expect(reported(stages)).toEqual(['0-5 b', '5-12 a']);
 });
 
 test('what is held already never makes a stage more than a quarter slower', () => {
   const peers = peersOf({ holds: heldIn(0, 12) }, {});
   const { stages } = placeStages({ layers: equalLayers(12), mayCut: everywhere, peers });
-  expect(told(stages)).toEqual(['0-7 a', '7-12 b']);
+  expect(reported(stages)).toEqual(['0-7 a', '7-12 b']);
 });

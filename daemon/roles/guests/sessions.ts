@@ -5,7 +5,7 @@
  */
 
 import { reasonOf } from '../../../proto/fault.ts';
-import { AwayError, RefusedError } from '../../../proto/peer/peer-faults.ts';
+import { OfflineError, RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type { Ask, Hello, PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import { cleanName } from '../../core/membership/names.ts';
 import type { Clock, ConnectedPeer, LinkSpeed } from '../../ports/index.ts';
@@ -66,7 +66,7 @@ export class Sessions {
         // Ends with the link.
         if (guest.hello.threads > 0) this.#visit(guest, visit.signal).catch(() => undefined);
       },
-      disconnected: (peer) => this.#visits.get(peer)?.abort(new AwayError('it is offline')),
+      disconnected: (peer) => this.#visits.get(peer)?.abort(new OfflineError('it is offline')),
     });
   }
 

@@ -19,7 +19,7 @@ interface Mixing {
   readonly chunkTokens: number;
   readonly chunksMax: number;
   /** Whether the other kinds continue when one is used up. */
-  readonly goesOn: boolean;
+  readonly continues: boolean;
 }
 
 export interface Mixed {
@@ -48,7 +48,7 @@ export async function mixChunks(samples: AsyncIterable<Sample>, mixing: Mixing):
     }
     streams.delete(kind);
     inProportion ??= chunks.length;
-    if (!mixing.goesOn && chunks.length >= CHUNKS_MIN) break;
+    if (!mixing.continues && chunks.length >= CHUNKS_MIN) break;
   }
   return { ids: joinNumbers(chunks), kinds, inProportion: inProportion ?? chunks.length };
 }

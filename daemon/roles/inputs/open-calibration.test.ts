@@ -204,12 +204,15 @@ test('conversations are recognized where nobody has said what a file is', async 
 });
 
 test('an export is measured like the conversations in it', async () => {
-  const said = [
+  const output = [
     { sender: 'human', text: 'What is a whale?' },
     { sender: 'assistant', text: whale },
   ];
-  const messages = said.map(({ text }, at) => ({ role: ['user', 'assistant'][at], content: text }));
-  const exported = write('export.json', JSON.stringify([{ uuid: 'a', chat_messages: said }]));
+  const messages = output.map(({ text }, at) => ({
+    role: ['user', 'assistant'][at],
+    content: text,
+  }));
+  const exported = write('export.json', JSON.stringify([{ uuid: 'a', chat_messages: output }]));
   const { calibration } = await open([write('said.jsonl', JSON.stringify({ messages }))], {
     chat: true,
   });
@@ -218,11 +221,11 @@ test('an export is measured like the conversations in it', async () => {
 
 test('a model without a template measures what was said', async () => {
   const file = write('c.jsonl', lines);
-  const said = `${question.content}\n\nSo it was.`;
+  const output = `${question.content}\n\nSo it was.`;
   const bare = await open([file], { chat: true }, withTemplate(undefined));
-  expect(bare.files[0]?.tokens).toBe(3 * (1 + (await idsOf(said)).length));
+  expect(bare.files[0]?.tokens).toBe(3 * (1 + (await idsOf(output)).length));
   expect(bare.notices).toEqual([expect.stringContaining('no chat template')]);
-  const texts = write('t.jsonl', `${JSON.stringify({ text: said })}\n`.repeat(3));
+  const texts = write('t.jsonl', `${JSON.stringify({ text: output })}\n`.repeat(3));
   for (const of of [model, withTemplate(undefined)]) {
     const { calibration } = await open([texts], { recognize: true }, of);
     expect(calibration.digest).toEqual(bare.calibration.digest);

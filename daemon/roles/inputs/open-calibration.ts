@@ -235,7 +235,7 @@ class Reading {
           encode: async ({ content, label }) => (await this.#encode(content, idsMax, label)).ids,
           chunkTokens: ctx,
           chunksMax: idsMax / ctx,
-          goesOn: chunks !== undefined,
+          continues: chunks !== undefined,
         },
       );
       const isUneven = inProportion < Math.min(kinds.length, fromChunk + (chunks ?? 0));

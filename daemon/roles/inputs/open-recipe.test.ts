@@ -31,9 +31,9 @@ test.each<[string, string | Uint8Array, RegExp]>([
   ['too large', '#'.repeat(1024 * 1024 + 1), /^QD-5416 .*1048577 bytes, the limit is 1048576/],
   ['nothing', '', /^QD-5405 .*key recipe/],
   ['tables as deep as the file', `[${'a.'.repeat(100_000)}b]\nx = 1`, /^QD-5405 .*key recipe/],
-])('%s', async (_, content, said) => {
+])('%s', async (_, content, output) => {
   writeFileSync(path, content);
-  await expect(openRecipe(asked(), ports)).rejects.toThrow(said);
+  await expect(openRecipe(asked(), ports)).rejects.toThrow(output);
 });
 
 test('a file that is not there, and a directory', async () => {
@@ -45,9 +45,9 @@ test('a file that is not there, and a directory', async () => {
 
 test('if a recipe has several faults, quantd reports the first, and the command that lists all', async () => {
   writeFileSync(path, `${right}puer = true\nfast = 1`);
-  const told = await openRecipe(asked(), ports).catch((error) => error.toMessage());
-  expect(told).toMatchObject({ code: 'QD-5403', line: 4, key: 'output[0].puer' });
-  expect(told.hint).toMatch(/; 1 more: quantd recipe check given\/r\.toml$/);
+  const reported = await openRecipe(asked(), ports).catch((error) => error.toMessage());
+  expect(reported).toMatchObject({ code: 'QD-5403', line: 4, key: 'output[0].puer' });
+  expect(reported.hint).toMatch(/; 1 more: quantd recipe check given\/r\.toml$/);
 });
 
 test('a recipe as plain values is that of the file', async () => {

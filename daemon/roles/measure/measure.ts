@@ -160,7 +160,7 @@ export async function measureAll(
   guests?: Guests,
 ): Promise<Omit<Measured, 'forget'>> {
   const { run, model, calibration, fragments } = of;
-  const { report, drain, goesOn } = context;
+  const { report, drain, resumes } = context;
   const coordinator = new MeasureCoordinator(of, ports, context, guests);
   let isSealed: boolean | undefined = false;
   try {
@@ -179,7 +179,7 @@ export async function measureAll(
     if (experts.length > 0) report(coverageEvent(experts, of.options.minExpertTokens));
     const perplexity = losses && perplexityOf(losses);
     if (perplexity !== undefined) report({ type: 'perplexity', ...perplexity });
-    isSealed = goesOn ? undefined : true;
+    isSealed = resumes ? undefined : true;
     const { leftOut, holds, stateBytes, machines } = coordinator;
     const { datasets, chunkTokens: chunkSize } = calibration;
     const matrix = {

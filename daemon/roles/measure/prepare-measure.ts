@@ -103,7 +103,7 @@ export interface MeasureContext {
   readonly progress: Progress;
   readonly drain: AbortSignal;
   /** Whether quantizing follows, for which other machines keep the weights. */
-  readonly goesOn: boolean;
+  readonly resumes: boolean;
 }
 
 export interface Prepared extends Pass {
@@ -257,7 +257,7 @@ export async function openFetching(
   request: Pick<MeasureRequest, 'source' | 'described' | 'fileDigests' | 'keepSource'>,
   { id, fields, files, weights, front, model }: Prepared,
   ports: MeasurePorts,
-  { progress, drain, goesOn }: MeasureContext,
+  { progress, drain, resumes }: MeasureContext,
 ): Promise<Fetching> {
   const { source, described, fileDigests, keepSource } = request;
   const store = await SumsStore.open(files, model.statistics, ports.sha256);
@@ -270,7 +270,7 @@ export async function openFetching(
     files: described.files,
     layers: weights.map((layer) => layer.flatMap(({ pieces }) => pieces)),
     front: front.flatMap(({ pieces }) => pieces),
-    all: goesOn ? tensorPieces(modelRead(described).tensors, fileDigests) : [],
+    all: resumes ? tensorPieces(modelRead(described).tensors, fileDigests) : [],
     store,
   };
   const chains = await openMeasuredChains(wanted, ports);

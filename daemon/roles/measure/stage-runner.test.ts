@@ -1,7 +1,7 @@
 /**
- * Goal: a machine computes as long as it has a wave to compute: the next one is fetched meanwhile, the
+ * Goal: a machine computes as long as it has a micro-batch to compute: the next one is fetched meanwhile, the
  * last one kept, and no more of them are in memory than planned.
- * Method: one layer, a chunk a wave; everything that the runner waits for ends when the test says so.
+ * Method: one layer, a chunk a micro-batch; everything that the runner waits for ends when the test says so.
  */
 
 import { expect, test } from 'vitest';
@@ -88,7 +88,7 @@ class Stages {
 const expectUnder = (stages: Stages, ...names: string[]): Promise<void> =>
   expect.poll(() => stages.under).toEqual(names);
 
-test('while a wave is computed the next is fetched, each time', async () => {
+test('while a micro-batch is computed the next is fetched, each time', async () => {
   const stages = new Stages(['fetch', 'compute']);
   const result = stages.run([0, 1, 2, 3]);
   await expectUnder(stages, 'fetch 0');
@@ -112,14 +112,14 @@ test('a finished lease is stored for an interruption, unless it is quickly made 
   }
 });
 
-test('while a wave is kept the next is computed', async () => {
+test('while a micro-batch is kept the next is computed', async () => {
   const stages = new Stages(['compute', 'keep']);
   const result = stages.run([0, 1, 2]);
   await expectUnder(stages, 'compute 0');
   stages.end('compute 0');
   await expectUnder(stages, 'compute 1', 'keep 0');
   stages.end('compute 1');
-  // Kept in order; and the third wave has no room in memory before the first is gone.
+  // Kept in order; and the third micro-batch has no space in memory before the first is gone.
   await expectUnder(stages, 'keep 0');
   expect(stages.begun).not.toContain('fetch 2');
   stages.end('keep 0');
@@ -131,7 +131,7 @@ test('while a wave is kept the next is computed', async () => {
   await result;
 });
 
-test('two leases have a wave each, and one of them a second', async () => {
+test('two leases have a micro-batch each, and one of them a second', async () => {
   const stages = new Stages(['compute']);
   const results = Promise.all([stages.run([0, 1, 2]), stages.run([3, 4, 5])]);
   const fetched = (): number => stages.begun.filter((name) => name.startsWith('fetch')).length;

@@ -45,7 +45,7 @@ class Files implements DurableFiles {
   }
 }
 
-test('moments are added in the order of their groups, however they arrive and are joined', async () => {
+test('Gram matrices are added in the order of their groups, however they arrive and are joined', async () => {
   const moments = { tensors: ['a'], matrices: 1 };
   const layers = [[{ names: [], matrices: 0, columns: 1, moments }]];
   // In binary32 most other orders give another sum.

@@ -55,7 +55,7 @@ test('a plan keeps to the memory, and only what cannot fit is refused', () => {
   );
 });
 
-test('whole groups are one wave, or the largest that fits', () => {
+test('whole groups are one micro-batch, or the largest that fits', () => {
   const sizes = {
     ...{ chunks: 16, positions: 512, stateBytes: MIB, scratchBytes: (n: number) => n * MIB },
     ...{ sumsBytesLargest: MIB, sumsBytes: 4 * MIB, memoryBytes: 200 * MIB, ubatchChunksMax: 16 },
@@ -78,13 +78,13 @@ test('a machine that offers too little memory is told how much is needed, and th
     /^QD-5301 .*: a chunk of 512 tokens needs (\d+) bytes, but only 67108864 are offered$/;
   const refused = (): unknown => planUbatches({ ...sizes, memoryBytes: 64 * MIB });
   expect(refused).toThrow(refusal);
-  let said = '';
+  let output = '';
   try {
     refused();
   } catch (error) {
-    said = error instanceof Error ? error.message : '';
+    output = error instanceof Error ? error.message : '';
   }
-  const memoryBytes = Number(refusal.exec(said)?.[1]);
+  const memoryBytes = Number(refusal.exec(output)?.[1]);
   expect(() => planUbatches({ ...sizes, memoryBytes })).not.toThrow();
   expect(() => planUbatches({ ...sizes, memoryBytes: memoryBytes - 1 })).toThrow(
     refusal.source.slice(1, 8),

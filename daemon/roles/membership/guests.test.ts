@@ -1,4 +1,4 @@
-/** Goal: guests come and go without any effect on the home, and no coordinator can make a guest something else. */
+/** Goal: guests come and go without any effect on the trusted cluster, and no coordinator can make a guest something else. */
 
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
@@ -57,7 +57,7 @@ test('putting an owner out ends its invite and its machines, and nothing else', 
   const worker = await own.join();
   expect(keyOf(worker)).toEqual(before);
   await expect(friend.join(worker)).rejects.toThrow(/QD-8504/);
-  // Nor does a new key of the home end the invites of guests.
+  // Nor does a new key of the trusted cluster end the invites of guests.
   await admission.revokeMembers([worker.self]);
   const removed = await friend.join();
   await admission.release(removed.self);

@@ -151,10 +151,10 @@ test('all records are told to who comes, what is new to who is there, in message
   const records = peers.map((peer, n) => seal(admits(peer, n + 1)));
   const { network } = await member(records);
   network.connect(cluster);
-  const told = network.said.flatMap(({ message }) =>
+  const reported = network.said.flatMap(({ message }) =>
     message.kind === 'members' ? message.records : [],
   );
-  expect(told).toHaveLength(records.length);
+  expect(reported).toHaveLength(records.length);
   const before = network.said.length;
   const news = seal({ kind: 'revoke', cluster, sequence: 99, peer: other });
   network.hear(network.connect(peers[5] ?? ''), { kind: 'members', records: [news, news] });

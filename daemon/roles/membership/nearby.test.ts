@@ -53,7 +53,7 @@ async function settled(): Promise<void> {
 }
 
 const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
-const bytes = (said: string): Uint8Array => new TextEncoder().encode(said);
+const bytes = (output: string): Uint8Array => new TextEncoder().encode(output);
 
 function pair(clock: HandClock): {
   lobby: Lobby;

@@ -170,11 +170,11 @@ test('blocks that were read ahead are not read again, and are checked all the sa
         await assembler.commit();
         await assembler.readAhead(signal);
       }
-      const told: number[] = [];
-      const lost = await assembler.verify((bytes) => told.push(bytes), signal);
+      const reported: number[] = [];
+      const lost = await assembler.verify((bytes) => reported.push(bytes), signal);
       expect(lost).toEqual([hit]);
       // The first is what had been read; the padding behind the last extent may stand there already.
-      expect(told).toEqual([expected.length]);
+      expect(reported).toEqual([expected.length]);
       const right = sha256(extents[hit] ?? new Uint8Array(0));
       await assembler.write(hit, extents[hit] ?? new Uint8Array(0), right);
       await assembler.commit();

@@ -36,7 +36,7 @@ export const assemblyFaults = {
     what: 'another run is writing the same outputs on other machines',
     hint: 'wait for it to finish; quantd status shows what is running',
   },
-  leftAway: {
+  remoteOutputOffline: {
     code: 'QD-6706',
     areas: ['cluster'],
     exit: exitCodes.network,

@@ -8,7 +8,7 @@
  */
 
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
-import { AwayError, RefusedError } from '../../../proto/peer/peer-faults.ts';
+import { OfflineError, RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type {
   Assemble,
   OutputPlace,
@@ -254,7 +254,7 @@ export class RemoteAssembler implements OutputAssembler {
     } catch (error) {
       // A sealed file stays on its machine, connected or not.
       if (signal.aborted || this.isSealed) return;
-      const isAway = error instanceof AwayError;
+      const isAway = error instanceof OfflineError;
       const why = isAway ? this.name : `${this.name}: ${reasonOf(error)}`;
       const kind = isAway ? assemblyFaults.away : assemblyFaults.declined;
       this.#over.abort(new FaultError(kind, { file: this.output.file, why }));

@@ -104,7 +104,7 @@ async function recorded(): Promise<ReturnType<typeof filesInMemory>> {
   return files;
 }
 
-test('of a run that goes on otherwise only what is of the source’s bytes stays', async () => {
+test('of a run that continues otherwise only what is of the source’s bytes stays', async () => {
   const files = await recorded();
   const { assembler, forgotten } = assemblerOf();
   await settle(files, assembler);

@@ -6,7 +6,7 @@ import { PieceRecords } from './piece-records.ts';
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 
 // Goal: whoever has waited for the records knows that all of them are on the disk. Method: the disk is
-// full when they are written by themselves, and has room again when somebody waits for them.
+// full when they are written by themselves, and has space again when somebody waits for them.
 test('records that could not be written are written with the next', async () => {
   const files = new Map<string, Uint8Array>();
   let isFull = false;

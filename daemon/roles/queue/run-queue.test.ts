@@ -31,7 +31,7 @@ class Life {
       unfinished: [...disk.values()].filter(({ state }) => !/done|failed/.test(state)),
       write: async (record) => void disk.set(record.run, record),
       spend: async () => undefined,
-      tell: async () => undefined,
+      appendHistory: async () => undefined,
     };
     this.queue = new RunQueue({
       records,
@@ -62,12 +62,12 @@ class Life {
 
   /** The events of a run, each with what the record said when it came. */
   async follow(run: Submitted): Promise<[string, string | undefined][]> {
-    const told: [string, string | undefined][] = [];
+    const reported: [string, string | undefined][] = [];
     await run.follow(
-      ({ type }) => told.push([type, this.#disk.get(run.run)?.state]),
+      ({ type }) => reported.push([type, this.#disk.get(run.run)?.state]),
       new AbortController().signal,
     );
-    return told;
+    return reported;
   }
 }
 
@@ -82,9 +82,9 @@ test('long runs take turns; others, and what is to run beside, begin at once', a
   await life.queue.submit(verify, {});
   await settled();
   expect([...life.running.keys()].sort()).toEqual(['', '/a', '/c', '/d']);
-  const told = life.follow(first);
+  const reported = life.follow(first);
   life.running.get('/a')?.end();
-  expect(await told).toEqual([['done', 'done']]);
+  expect(await reported).toEqual([['done', 'done']]);
   await settled();
   expect(life.running.has('/b')).toBe(true);
 });
@@ -95,9 +95,9 @@ test('the same request finds its run, and continues it where it was stopped', as
   expect((await life.queue.submit(request('/a'), {})).run).toBe(first.run);
   const other = await life.queue.submit(request('/a', { pure: true }), { isBeside: true });
   expect(other.run).toBe(2);
-  const told = life.follow(first);
+  const reported = life.follow(first);
   await life.queue.stop(first.run);
-  expect(await told).toEqual([
+  expect(await reported).toEqual([
     ['progress', 'runs'],
     ['fault', 'stopped'],
   ]);
@@ -118,7 +118,7 @@ test('a release of 0.2.0 ends with its default text, and without scores', async 
   expect((await queue.submit(typed({ calibration, scoreChunks: 16 }), {})).run).toBe(before.run);
 });
 
-test('a run that was begun before conversations were recognized goes on without', async () => {
+test('a run that was begun before conversations were recognized continues without', async () => {
   const life = new Life(new Map());
   const typed = (source: string, more: object): RunRequest =>
     request(source, { calibration: { files: [{ path: '/c', given: 'c' }], ...more } });
@@ -139,12 +139,12 @@ test('a run that is being stopped says so everywhere until it has ended', async 
   report({ ...progress, bytesDone: 62, bytesPerSecond: 1, secondsLeft: 38 });
   const stopping = { stage: 'stopping', bytesDone: 61, bytesTotal: 100 };
   expect(life.queue.records[0]?.progress).toEqual(stopping);
-  const told: RunEvent[] = [];
-  const over = run.follow((event) => told.push(event), new AbortController().signal);
-  expect(told).toEqual([{ type: 'progress', ...stopping, bytesPerSecond: 0 }]);
+  const reported: RunEvent[] = [];
+  const over = run.follow((event) => reported.push(event), new AbortController().signal);
+  expect(reported).toEqual([{ type: 'progress', ...stopping, bytesPerSecond: 0 }]);
   end();
   await over;
-  expect(told.map(({ type }) => type)).toEqual(['progress', 'done']);
+  expect(reported.map(({ type }) => type)).toEqual(['progress', 'done']);
 });
 
 test('the next daemon continues what was cut off or paused, and nothing that was stopped', async () => {

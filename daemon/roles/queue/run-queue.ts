@@ -219,7 +219,7 @@ export class RunQueue implements LocalRuns {
     // A run that its user has stopped does not become paused when the daemon ends.
     held.ending ??= ending;
     if (!isWaiting && !held.drain.signal.aborted) {
-      held.history.tell({ type: 'progress', ...stopping(held.record), bytesPerSecond: 0 });
+      held.history.appendHistory({ type: 'progress', ...stopping(held.record), bytesPerSecond: 0 });
     }
     held.drain.abort();
     if (isWaiting) await this.#end(held, held.ending, this.#faultOfEnding(held.ending));
@@ -247,7 +247,7 @@ export class RunQueue implements LocalRuns {
     const behind = ahead.map(({ run }) => run);
     if (behind.join() === held.behind) return;
     held.behind = behind.join();
-    held.history.tell({ type: 'waits', behind });
+    held.history.appendHistory({ type: 'waits', behind });
   }
 
   /** Never rejects: the record has the result. */
@@ -260,7 +260,7 @@ export class RunQueue implements LocalRuns {
     const report = (event: RunEvent): void => {
       if (event.type === 'progress' && held.ending !== undefined) return;
       if (event.type === 'done') done = event;
-      else held.history.tell(event);
+      else held.history.appendHistory(event);
       if (event.type === 'progress') this.#noteProgress(held, event);
       if (event.type === 'plan') {
         this.#change(held, { hasReplaced: true });
@@ -301,13 +301,13 @@ export class RunQueue implements LocalRuns {
     const { record, history, isRecorded } = held;
     if (isRecorded) {
       const events = last === undefined ? history.events : [...history.events, last];
-      await this.#ports.records.tell(record.run, events).catch(() => undefined);
+      await this.#ports.records.appendHistory(record.run, events).catch(() => undefined);
       await this.#write(held);
       if (!hasEnded(record)) this.#resting.set(record.run, record);
       if (state !== 'paused') this.#ports.notify(record);
     }
     this.#held.delete(record.run);
-    if (last !== undefined) history.tell(last);
+    if (last !== undefined) history.appendHistory(last);
     history.end();
     this.#beginNext();
   }
@@ -326,7 +326,7 @@ export class RunQueue implements LocalRuns {
         // The run continues without it, and says so.
         const why = reasonOf(error);
         const text = `this run could not be recorded, so a crash of the daemon would lose it: ${why}`;
-        if (isFirst) held.history.tell({ type: 'notice', text });
+        if (isFirst) held.history.appendHistory({ type: 'notice', text });
       });
     return held.written;
   }
@@ -423,7 +423,7 @@ class RunHistory {
     return this.#events;
   }
 
-  tell(event: RunEvent): void {
+  appendHistory(event: RunEvent): void {
     if (event.type === 'progress') this.#progress = event;
     else if (this.#events.length < EVENTS_MAX) this.#events.push(event);
     for (const listener of this.#listeners.keys()) listener(event);

@@ -42,7 +42,7 @@ const STEP_BYTES: number = 4 * 1024 * 1024;
 
 /**
  * Reads the outputs in parallel.
- * @throws FaultError changed or leftOther if a file is not the sealed one; leftAway
+ * @throws FaultError changed or leftOther if a file is not the sealed one; remoteOutputOffline
  */
 export async function digestTensors(request: DigestRequest): Promise<LockedOutput[]> {
   const { outputs, progress } = request;

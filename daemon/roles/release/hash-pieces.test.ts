@@ -32,7 +32,7 @@ test('any pieces', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(size, { minLength: 1, maxLength: 30 }), async (sizes) => {
       const calls: Call[] = [];
-      const told: number[] = [];
+      const reported: number[] = [];
       let bytesTold = 0;
       const digest = await hashPieces(
         fileOf(calls),
@@ -40,7 +40,7 @@ test('any pieces', async () => {
         {
           onPieces: (pieces, digests) => {
             expect(digests.map((each) => each[1])).toEqual([...pieces.keys()]);
-            told.push(...pieces.map(({ bytes }) => bytes));
+            reported.push(...pieces.map(({ bytes }) => bytes));
           },
           onBytes: (bytes) => {
             bytesTold += bytes;
@@ -48,7 +48,7 @@ test('any pieces', async () => {
           signal,
         },
       );
-      expect(told).toEqual(sizes);
+      expect(reported).toEqual(sizes);
       expect([...digest]).toEqual([calls.length]);
       let end = 0;
       for (const [index, call] of calls.entries()) {

@@ -217,7 +217,7 @@ test('a machine that is away is named before anything is sent; a list alone tell
   expect(hub.asked.filter(({ method }) => method !== 'GET')).toEqual([]);
 });
 
-test('a machine that goes away in the midst of it ends it; later it goes on', async () => {
+test('a machine that goes away in the midst of it ends it; later it continues', async () => {
   onPull = (blob) => {
     if (blob.offset < 2 * MIB || hex(blob.id) !== idOf('a-large.gguf') || blob.bytes === 1) return;
     away.add('a');

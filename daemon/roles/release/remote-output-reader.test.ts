@@ -42,7 +42,7 @@ test('any places in any order; a pull in so many fails', async () => {
         });
         let end = 0;
         for (const { offset, bytes } of places) {
-          // Most readers go on where they were.
+          // Most readers continue where they were.
           const at = follow ? Math.min(end, content.length - 1) : offset;
           const into = new Uint8Array(Math.min(bytes, content.length - at));
           await reader.read(at, into, signal);

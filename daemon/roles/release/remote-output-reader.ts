@@ -47,7 +47,7 @@ export class RemoteOutputReader {
     this.#ports = ports;
   }
 
-  /** @throws FaultError leftAway if its machine is offline, or no longer has the output */
+  /** @throws FaultError remoteOutputOffline if its machine is offline, or no longer has the output */
   async check(signal: AbortSignal): Promise<void> {
     const { peer } = this.#left;
     const { network, clock } = this.#ports;
@@ -60,7 +60,7 @@ export class RemoteOutputReader {
 
   /**
    * Fills `into` from `offset`.
-   * @throws FaultError leftAway
+   * @throws FaultError remoteOutputOffline
    */
   async read(offset: number, into: Uint8Array, signal: AbortSignal): Promise<void> {
     for (let done = 0; done < into.length; ) {
@@ -113,6 +113,10 @@ export class RemoteOutputReader {
 
   #away(why: string, cause?: unknown): FaultError {
     const { file, machine } = this.#left;
-    return new FaultError(assemblyFaults.leftAway, { file, why: `${machine}: ${why}` }, { cause });
+    return new FaultError(
+      assemblyFaults.remoteOutputOffline,
+      { file, why: `${machine}: ${why}` },
+      { cause },
+    );
   }
 }

@@ -70,5 +70,5 @@ export async function missingOf(
   if (missing.length <= 1) return missing[0];
   const file = missing.map(({ detail }) => detail.file).join(', ');
   const why = [...new Set(missing.map(({ detail }) => detail.why))].join('; ');
-  return new FaultError(assemblyFaults.leftAway, { file, why });
+  return new FaultError(assemblyFaults.remoteOutputOffline, { file, why });
 }

@@ -219,10 +219,10 @@ describe('an output that was left on another machine', () => {
   const [away] = wholeLock.lock.outputs;
   const { file = '', bytes = 0, sha256: digest = '' } = away ?? {};
   const where = { id: digest, machine: 'box', peer: 'peer', path: '/there/x.gguf' };
-  const leaving = (told: { bytes: number }): Files => {
+  const leaving = (reported: { bytes: number }): Files => {
     const files = new Map(whole);
     files.delete(file);
-    const outputs = [{ file, sha256: digest, ...where, ...told }];
+    const outputs = [{ file, sha256: digest, ...where, ...reported }];
     files.set(REMOTE_OUTPUTS_FILE, encodeRemoteOutputs({ release: '0'.repeat(32), outputs }));
     return files;
   };

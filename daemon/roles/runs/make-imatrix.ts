@@ -40,7 +40,7 @@ export async function makeImatrix(
   for (const { path } of request.inFiles) {
     files.push(await readMatrix(ports.openFile, { path, file: ports.splitPath(path).file }));
   }
-  const context = { report, drain, progress: new Progress(ports.clock, report), goesOn: false };
+  const context = { report, drain, progress: new Progress(ports.clock, report), resumes: false };
   const { calibration } = out ? await keepDefaultText(request, out, ports, report) : request;
   const place = { ...request, signal: drain };
   const source = calibration && (await ports.openSource(request.source, place));
@@ -70,7 +70,7 @@ async function measureAlone(
   request: MakeImatrixRequest & { readonly calibration: CalibrationRequest; readonly out: string },
   source: Source,
   ports: RunPorts,
-  context: RunContext & { readonly goesOn: boolean },
+  context: RunContext & { readonly resumes: boolean },
 ): Promise<Measured | Reused> {
   const { report, progress, drain } = context;
   const described = await describeSource(source, request, ports, drain);

@@ -150,11 +150,11 @@ test('a check tells the types of a plan, and which patterns do nothing', async (
   const [plan] = plansOf(model, recipe);
   expect(planned?.bytes).toBe(plan?.layout.fileBytes);
   expect(planned?.files).toEqual([`${model.name}-mine.gguf`]);
-  const told = (planned?.groups ?? []).flatMap(({ name, type, layers }) =>
+  const reported = (planned?.groups ?? []).flatMap(({ name, type, layers }) =>
     layersOf(layers).map((layer) => [name.replace('*', layer), type] as const),
   );
-  expect(told.length).toBe(plan?.types.size);
-  expect(new Map(told)).toEqual(plan?.types);
+  expect(reported.length).toBe(plan?.types.size);
+  expect(new Map(reported)).toEqual(plan?.types);
   const sum = (key: 'tensors' | 'bytes') =>
     planned?.types.reduce((total, entry) => total + entry[key], 0);
   expect(sum('tensors')).toBe(plan?.types.size);

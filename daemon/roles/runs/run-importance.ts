@@ -64,8 +64,8 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   }
   const calibrated = { ...request, calibration };
   // A search sends the weights to the machines again, from a source that is all here.
-  const goesOn = !isSearched(request);
-  const context = { report, progress, drain, goesOn };
+  const resumes = !isSearched(request);
+  const context = { report, progress, drain, resumes };
   const matrices = ports.offloading?.matrices;
   // A run that starts again finds its own file, which may have withdrawn sums.
   const overwrite = request.overwrite || (matrices?.size ?? 0) > 0;
@@ -82,7 +82,7 @@ export async function importanceOf(run: Run): Promise<Weighed> {
     await forecast(run, unmeasured, { request: calibration, chunks });
   };
   const fileDigests = await run.digests();
-  if (!goesOn) await fetchSource(source, described, progress, drain);
+  if (!resumes) await fetchSource(source, described, progress, drain);
   const measured = await measureSource(calibrated, described, fileDigests, source, {
     ports,
     context,
@@ -95,7 +95,7 @@ export async function importanceOf(run: Run): Promise<Weighed> {
     report(written);
     const importance = await use(matrix, request, described, ports);
     if (measured.measuredAt !== undefined) return { importance, moments };
-    if (goesOn) return { importance, moments, measured };
+    if (resumes) return { importance, moments, measured };
     await measured.forget();
     return { importance, moments };
   } catch (error) {

@@ -116,7 +116,7 @@ class Search {
     progress.begin('search', tokens.probes + targets.length * (tokens.building + tokens.finalists));
     const divergences = await this.#part(tokens.probes, 'score', (reportPart) => {
       const steps = new Progress(ports.clock, reportPart);
-      const context = { report: reportPart, progress: steps, drain, goesOn: false };
+      const context = { report: reportPart, progress: steps, drain, resumes: false };
       const pool = { ...ports, network: ports.network() };
       const scoring = {
         calibration: this.#excerpt(PROBE_TOKENS),

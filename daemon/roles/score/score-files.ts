@@ -34,7 +34,7 @@ import { openReference, type Reference, type ScoredSource } from './reference.ts
 
 export type { Scored } from './pass.ts';
 
-type Context = Omit<MeasureContext, 'goesOn'>;
+type Context = Omit<MeasureContext, 'resumes'>;
 
 type Text = Pick<OpenedCalibration, 'calibration' | 'kinds' | 'notices'>;
 
@@ -76,7 +76,7 @@ export async function scoreFiles(
   );
   for (const notice of notices) report({ type: 'notice', text: notice });
   const steps = new Progress(ports.clock, report);
-  const scoring = { calibration, isQuick, ports, steps, context: { ...context, goesOn: false } };
+  const scoring = { calibration, isQuick, ports, steps, context: { ...context, resumes: false } };
   const first = await source.use(
     (open) => prepareScored({ ...source, source: open }, scoring),
     false,

@@ -1,6 +1,6 @@
 /**
- * Goal: machines are compared by the fastest of some products, in multiplications a second.
- * Method: kernels whose products take as long as the test says, on a clock that only they turn.
+ * Goal: machines are compared by the fastest of some matmuls, in multiplications a second.
+ * Method: kernels whose matmuls take as long as the test says, on a clock that only they turn.
  */
 
 import { expect, test } from 'vitest';
@@ -51,7 +51,7 @@ function kernelsOf(
   return Object.assign(made, { kernels });
 }
 
-test('the least time of some products counts', async () => {
+test('the least time of some matmuls counts', async () => {
   const made = kernelsOf([6, 2, ...Array.from({ length: 18 }, () => 3)]);
   const speed = await benchmarkMultiplying('weights', made.kernels, made.clock);
   expect(speed).toBe((MULTIPLICATIONS * 1000) / 2);

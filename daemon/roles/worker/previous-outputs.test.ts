@@ -1,5 +1,5 @@
 /**
- * Goal: what this machine holds of an output goes on under its new header, in the room that it had.
+ * Goal: what this machine holds of an output continues under its new header, in the space that it had.
  * Method: real folders, in which an earlier plan has left a part, or a finished file.
  */
 

@@ -62,7 +62,7 @@ test('outputs and fragments share what is offered, also after a restart', async 
   await expect(store.put(RUN, OTHER, new Uint8Array(1))).rejects.toThrow('QD-8302');
   await begin();
   await expect(store.put(RUN, OTHER, new Uint8Array(1))).rejects.toThrow('QD-8302');
-  // What it has already needs no more room; fragments of its own run are not dropped for another.
+  // What it has already needs no more space; fragments of its own run are not dropped for another.
   await folders.requireSpace(wanted('one.gguf', 600));
   await expect(folders.requireSpace(wanted('two.gguf', 1))).rejects.toThrow('QD-6003');
 });
@@ -73,7 +73,7 @@ test('fragments that another run left give way', async () => {
   expect(store.bytes).toBe(0);
 });
 
-test('a deleted output gives its room back, and its folder goes with the last', async () => {
+test('a deleted output gives its space back, and its folder goes with the last', async () => {
   const one = await grow('one.gguf', 500);
   const two = await grow('two.gguf', 500);
   await folders.remove(RELEASE, 'one.gguf');

@@ -126,19 +126,19 @@ describe('published models', () => {
 
   test('E2B says its double-wide layers and no experts', () => {
     const { parameters } = describeModel(fakeGemma4(published.E2B, dense), 'x');
-    const said = new Map(parameters.map((entry) => [entry.key, entry]));
+    const output = new Map(parameters.map((entry) => [entry.key, entry]));
     const widths = Array.from({ length: 35 }, (_, layer) => (layer < 15 ? 6144 : 12_288));
-    expect(said.get('gemma4.feed_forward_length')?.value).toEqual({
+    expect(output.get('gemma4.feed_forward_length')?.value).toEqual({
       type: 'array',
       of: 'i32',
       value: widths,
     });
-    expect(said.get('gemma4.attention.head_count_kv')?.value).toEqual({ type: 'u32', value: 1 });
-    expect(said.get('gemma4.attention.shared_kv_layers')?.value).toEqual({
+    expect(output.get('gemma4.attention.head_count_kv')?.value).toEqual({ type: 'u32', value: 1 });
+    expect(output.get('gemma4.attention.shared_kv_layers')?.value).toEqual({
       type: 'u32',
       value: 20,
     });
-    expect(said.has('gemma4.expert_count')).toBe(false);
+    expect(output.has('gemma4.expert_count')).toBe(false);
   });
 });
 
@@ -313,7 +313,7 @@ describe('the output head', () => {
   });
 });
 
-test('towers for images and sound are left out and counted', () => {
+test('encoders for images and sound are left out and counted', () => {
   const [one] = list(moe);
   if (one === undefined) throw new Error('the fixture has no tensors');
   const encoders = [

@@ -54,7 +54,7 @@ test.each(['trainer', 'trainer_output', 'models', 'home', 'checkpoint-5'])(
   'neither a folder %s around it, nor such a word in the card',
   (word) => {
     const config = { _name_or_path: `/data/${word}`, model_type: 'llama' };
-    const said = { card: { model_name: word }, folder: 'checkpoint-500', parent: word, config };
-    expect(findName({ ...nothing, ...said })).toMatchObject({ id: 'llama', isGuess: true });
+    const output = { card: { model_name: word }, folder: 'checkpoint-500', parent: word, config };
+    expect(findName({ ...nothing, ...output })).toMatchObject({ id: 'llama', isGuess: true });
   },
 );

@@ -37,7 +37,7 @@ const CONTAINER_FOLDERS =
   /^(?:models?|train(?:ed|er|ing)?(?:_output)?|runs?|results?|saves?|experiments?|work(?:space)?|data|disk|mnt|media|home|root|users?|opt|srv|var|te?mp|content|hf|hub|llms?|downloads?|desktop|documents)$/i;
 
 /** Whether a folder's name says nothing of the model in it. */
-export function isPlace(name: string): boolean {
+export function isGenericFolder(name: string): boolean {
   return LOCATION_NAMES.test(name) || CONTAINER_FOLDERS.test(name);
 }
 
@@ -72,7 +72,7 @@ function lastPart(name: unknown): string {
 
 function unlessPlace(name: unknown): string {
   const part = lastPart(name);
-  return isPlace(part) ? '' : part;
+  return isGenericFolder(part) ? '' : part;
 }
 
 function cardName(card: unknown): unknown {

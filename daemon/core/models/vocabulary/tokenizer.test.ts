@@ -61,10 +61,10 @@ const codeOf = (checkpoint: Checkpoint, rows = ROWS): string => {
 };
 
 describe('the keys', () => {
-  const said = describeFixture(fixture);
+  const output = describeFixture(fixture);
 
   test('stand in their order and types', () => {
-    const typed = [...said].map(([key, value]) => [
+    const typed = [...output].map(([key, value]) => [
       key,
       value.type === 'array' ? `${value.of}[${value.value.length}]` : `${value.type}`,
     ]);
@@ -86,12 +86,12 @@ describe('the keys', () => {
     ]);
   });
   test('hold the values', () => {
-    expect(said.get('model')?.value).toBe('gemma4');
-    expect(said.get('add_bos_token')?.value).toBe(true);
-    expect(said.get('add_space_prefix')?.value).toBe(false);
+    expect(output.get('model')?.value).toBe('gemma4');
+    expect(output.get('add_bos_token')?.value).toBe(true);
+    expect(output.get('add_space_prefix')?.value).toBe(false);
     expect(new Set(listOf(fixture, 'scores'))).toEqual(new Set([-1000]));
     const ids = ['bos', 'eos', 'unknown', 'padding', 'mask'].map(
-      (name) => said.get(`${name}_token_id`)?.value,
+      (name) => output.get(`${name}_token_id`)?.value,
     );
     expect(ids).toEqual([2, 1, 3, 0, 4]);
     const tokens = listOf(fixture, 'tokens');
@@ -236,13 +236,13 @@ describe('special ids', () => {
   });
 
   test('come from config.json where tokenizer_config.json does not name them', () => {
-    const said = describeFixture(idsOnly({ bos_token_id: 7, mask_token_id: [4, 5] }));
-    expect(said.get('bos_token_id')?.value).toBe(7);
-    expect(said.has('mask_token_id')).toBe(false);
+    const output = describeFixture(idsOnly({ bos_token_id: 7, mask_token_id: [4, 5] }));
+    expect(output.get('bos_token_id')?.value).toBe(7);
+    expect(output.has('mask_token_id')).toBe(false);
   });
   test('may be written as objects', () => {
-    const said = describeFixture(withTokenizerConfig({ eos_token: { content: '<turn|>' } }));
-    expect(said.get('eos_token_id')?.value).toBe(6);
+    const output = describeFixture(withTokenizerConfig({ eos_token: { content: '<turn|>' } }));
+    expect(output.get('eos_token_id')?.value).toBe(6);
   });
   test('without bos, or beyond the vocabulary, are refused', () => {
     expect(codeOf(idsOnly({}))).toBe('QD-2405');
@@ -256,8 +256,8 @@ test('named chat templates have keys of their own', () => {
     { name: 'default', text: 'D' },
     { name: 'tool-use', text: 'T' },
   ];
-  const said = describeVocabulary({ ...fixture, chatTemplates }, ROWS, kind);
-  const templates = said.filter(({ key }) => key.startsWith('tokenizer.chat_template'));
+  const output = describeVocabulary({ ...fixture, chatTemplates }, ROWS, kind);
+  const templates = output.filter(({ key }) => key.startsWith('tokenizer.chat_template'));
   expect(templates.map(({ key, value }) => [key, value.value])).toEqual([
     ['tokenizer.chat_template.tool_use', 'T'],
     ['tokenizer.chat_templates', ['tool_use']],
@@ -292,10 +292,10 @@ test('262144 tokens and 514906 merges are read quickly', () => {
   const checkpoint = withModel({ vocab, merges });
   const rows = Object.keys(vocab).length;
   const before = process.cpuUsage();
-  const said = describeFixture(checkpoint, rows);
+  const output = describeFixture(checkpoint, rows);
   const { user, system } = process.cpuUsage(before);
   const took = (user + system) / 1000;
   console.info(`${rows} tokens, ${merges.length} merges: ${took.toFixed(0)} ms`);
-  expect(said.get('tokens')).toBeDefined();
+  expect(output.get('tokens')).toBeDefined();
   expect(took).toBeLessThan(5000);
 });

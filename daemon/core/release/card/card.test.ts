@@ -252,17 +252,17 @@ test('whatever a source says of itself stays a text in the head', () => {
 test.each(HOSTILE)(
   'what a source, a recipe or a lockfile says is text in the body, too (%#)',
   (text) => {
-    const cardWith = (said: string): string => {
+    const cardWith = (printed: string): string => {
       const source: SourceCard = {
-        ...{ license: 'other', licenseName: said, licenseLink: said, languages: ['en'] },
-        author: said,
-        base: { models: [said], relation: 'quantized' },
-        gating: [['extra_gated_prompt', said]],
+        ...{ license: 'other', licenseName: printed, licenseLink: printed, languages: ['en'] },
+        author: printed,
+        base: { models: [printed], relation: 'quantized' },
+        gating: [['extra_gated_prompt', printed]],
       };
-      const output = [{ name: 'Q8_0', ftype: 'Q8_0', note: said }];
+      const output = [{ name: 'Q8_0', ftype: 'Q8_0', note: printed }];
       const options = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
-      const lock = { ...facts.lock, wishes: options, source: { repository: said, files: [] } };
-      return cardOf({ ...facts, source, lock, chatFormat: said });
+      const lock = { ...facts.lock, wishes: options, source: { repository: printed, files: [] } };
+      return cardOf({ ...facts, source, lock, chatFormat: printed });
     };
     const card = cardWith(text);
     expect(card.replaceAll('\n', '')).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
@@ -278,8 +278,8 @@ test('a release can be published, whatever the card of its source says', () => {
   const value = fc.oneof(fc.constantFrom(...texts), fc.string(), fc.array(fc.string()), fc.nat());
   const keys = ['license', 'license_name', 'license_link', 'language', 'pipeline_tag', 'tags'];
   fc.assert(
-    fc.property(fc.dictionary(fc.constantFrom(...keys), value), (said) => {
-      const card = cardOf({ ...facts, source: sourceCardOf(said) });
+    fc.property(fc.dictionary(fc.constantFrom(...keys), value), (printed) => {
+      const card = cardOf({ ...facts, source: sourceCardOf(printed) });
       const found = lintCard(parseDocument(cardHead(card) ?? '').toJS());
       expect(found.filter(({ severity }) => severity === 'fault')).toEqual([]);
     }),

@@ -30,11 +30,11 @@ test.each([
   [{ ...right, language: 'English' }, 'language'],
   [{ ...right, tags: 'a,b'.split(',').concat('') }, 'tags'],
   [{ ...right, pipeline_tag: 3 }, 'pipeline_tag'],
-])('%j: %s', (head, said) => {
+])('%j: %s', (head, output) => {
   const found = lintCard(head);
   expect(found).toHaveLength(1);
   expect(found[0]?.severity).toBe('fault');
-  expect(JSON.stringify(found)).toContain(said);
+  expect(JSON.stringify(found)).toContain(output);
 });
 
 test('a control character that only some readers of YAML take', () => {

@@ -10,7 +10,7 @@
 
 import { FaultError } from '../../../../proto/fault.ts';
 import { parseHubName } from '../../../../proto/hub-name.ts';
-import { isPlace } from '../../models/metadata/model-name.ts';
+import { isGenericFolder } from '../../models/metadata/model-name.ts';
 import { makeFaults } from '../make-faults.ts';
 import { wrongValue } from './lint-card.ts';
 
@@ -70,7 +70,7 @@ function isOnHub(text: string): boolean {
   if (/^https?:\/\/[^/]/.test(text)) return true;
   const named = parseHubName(text);
   if (named === undefined || named.file !== undefined) return false;
-  return !named.repository.split('/').some(isPlace);
+  return !named.repository.split('/').some(isGenericFolder);
 }
 
 /** Old ones on the hub have no organization. */

@@ -90,9 +90,9 @@ describe('made again by other header rules', () => {
 
   test('a release is the same where its tensors are, and who wrote the headers is told once', () => {
     const why = expect.stringContaining('quantd 0.1.0 wrote them by version 1 of the rules');
-    const told = [{ severity: 'warning', kind: { code: 'QD-6543' }, detail: { why } }];
-    expect(compareLocks(lock, made)).toMatchObject(told);
-    expect(compareLocks(ruled(1), made)).toMatchObject(told);
+    const reported = [{ severity: 'warning', kind: { code: 'QD-6543' }, detail: { why } }];
+    expect(compareLocks(lock, made)).toMatchObject(reported);
+    expect(compareLocks(ruled(1), made)).toMatchObject(reported);
     expect(compareLocks(lock, ruled(2))).toEqual([]);
     expect(compareLocks(ruled(2), made).map(({ severity }) => severity)).toContain('fault');
   });
