@@ -27,6 +27,10 @@ const isolatedTests = [
   'cluster-tests/{cluster,doctor}/**/*.test.ts',
   'cluster-tests/oracle/left-out-sets.test.ts',
 ];
+// These download from a hub or a registry.
+const onlineTests = ['cluster-tests/{install,arm}/*.test.ts', 'cluster-tests/*/real-*.test.ts'];
+// Node parses these certificates whenever a process starts, and the other tests stay on loopback.
+const env = { NODE_EXTRA_CA_CERTS: '' };
 const exclude = [...configDefaults.exclude, ...soakTests];
 
 const config: ViteUserConfig = defineConfig({
@@ -43,13 +47,15 @@ const config: ViteUserConfig = defineConfig({
     pool: 'forks',
     maxWorkers: 2,
     projects: [
-      { extends: true, test: { name: 'isolated', include: isolatedTests, exclude } },
+      { extends: true, test: { name: 'online', include: onlineTests, exclude } },
+      { extends: true, test: { name: 'isolated', include: isolatedTests, exclude, env } },
       {
         extends: true,
         test: {
           name: 'shared',
           include: ['{proto,cli,daemon,cluster-tests}/**/*.test.ts'],
-          exclude: [...exclude, ...isolatedTests],
+          exclude: [...exclude, ...onlineTests, ...isolatedTests],
+          env,
           isolate: false,
         },
       },

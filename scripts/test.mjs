@@ -26,7 +26,8 @@ if (long) {
 let status = 1;
 await part('vitest', () => {
   const files = testFiles().filter((file) => (long ? hasLong(file) : !isLong(file)));
-  status = runVitest(files, long ? 'long' : '!long');
+  // Many long tests wait for timeouts, which leaves a core free.
+  status = long ? runVitest(files, 'long', ['--maxWorkers=3']) : runVitest(files, '!long');
 });
 for (const [name, seconds] of times) console.log(`time  ${name.padEnd(14)} ${seconds} s`);
 process.exit(status);

@@ -1,6 +1,8 @@
 /**
  * Goal: a guest that is banned takes back what it has signed, also of a stored matrix, and the run ends.
  * Method: a daemon's service with the real kernels. The words of two guests are put among its results.
+ *
+ * @module-tag long
  */
 
 import { createHash } from 'node:crypto';

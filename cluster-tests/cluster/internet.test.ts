@@ -3,6 +3,8 @@
  *
  * Method: real daemons, and a DHT of the test's own on 127.0.0.1. The routers between homes are in
  * nat-traversal.test.ts.
+ *
+ * @module-tag long
  */
 
 import { cpSync, existsSync, readFileSync } from 'node:fs';
@@ -86,9 +88,7 @@ function everyCommand(at: (name: string) => string): string[][] {
   ];
 }
 
-test('a machine that joined over the internet makes what one alone makes', {
-  tags: 'long',
-}, async () => {
+test('a machine that joined over the internet makes what one alone makes', async () => {
   // Two groups of chunks, which the coordinator without threads leaves to the other.
   const measured = ['--calibration', 'default', '--chunks', '17'];
   const words = ['quantize', 'fixtures/tiny-gemma4', '--type', 'IQ3_XXS', ...measured, '--yes'];
@@ -123,9 +123,7 @@ test('nothing of it is loaded or opened by default', async () => {
   for (const daemon of [nas, attic]) expect(usedOf(daemon)).toEqual({ udp: [], isLoaded: false });
 });
 
-test('no command asks a DHT, or has what it takes in memory, unless it is told to', {
-  tags: 'long',
-}, async () => {
+test('no command asks a DHT, or has what it takes in memory, unless it is told to', async () => {
   const at = (name: string): string => join(scratch.path, 'silence', name);
   const seen = join(scratch.path, 'seen');
   const watch = `--require=${JSON.stringify(join(root, 'cluster-tests/support/udp-watch.cjs'))}`;
@@ -159,9 +157,7 @@ test('no command asks a DHT, or has what it takes in memory, unless it is told t
   expect(readFileSync(seen, 'utf8')).toContain('hyperdht');
 });
 
-test('an invite with other addresses, too, leads from another home with --internet alone', {
-  tags: 'long',
-}, async () => {
+test('an invite with other addresses, too, leads from another home with --internet alone', async () => {
   // Where nothing listens, as at the address of a home in all others.
   const announce = ['--announce', '127.0.0.1:1'];
   const nas = await start('shed', 'up', '--internet', '--dht', directory.node, ...announce);
@@ -171,9 +167,7 @@ test('an invite with other addresses, too, leads from another home with --intern
   expect(hut.first).toMatchObject({ type: 'joined' });
 });
 
-test('the program alone, without any package, has what the internet takes', {
-  tags: 'long',
-}, async () => {
+test('the program alone, without any package, has what the internet takes', async () => {
   const copy = join(scratch.path, 'a copy');
   const filter = (file: string): boolean => !file.includes('/build/package');
   for (const part of ['cli/quantd', 'package.json', 'build']) {
@@ -186,9 +180,7 @@ test('the program alone, without any package, has what the internet takes', {
   expect(usedOf(daemon)).toMatchObject({ isLoaded: true });
 });
 
-test('two owners who share three words bring their machines together', {
-  tags: 'long',
-}, async () => {
+test('two owners who share three words bring their machines together', async () => {
   const dht = ['--dht', directory.node, '--threads', '1'];
   const nas = await start('cellar', 'up', '--internet', '--word', ...dht);
   const words = String(nas.first['words']);

@@ -1,6 +1,8 @@
 /**
  * Goal: `quantd logs` tells what happened on a machine of a cluster, and no secret with it.
  * Method: two real daemons on the loopback that log every message; one run, then one of them leaves.
+ *
+ * @module-tag long
  */
 
 import { spawn } from 'node:child_process';

@@ -4,6 +4,8 @@
  *
  * Method: real processes over the loopback, as a user starts them; the strangers are nodes of our
  * own with keys that are wrong in one way each.
+ *
+ * @module-tag long
  */
 
 import { randomBytes } from 'node:crypto';
@@ -149,9 +151,7 @@ describe('with one coordinator', () => {
     await untilCluster(nas, (view) => connectedNames(view).includes('tower'), 'tower is back');
   });
 
-  test('a token in capitals and lines, on standard input, is as good', {
-    tags: 'long',
-  }, async () => {
+  test('a token in capitals and lines, on standard input, is as good', async () => {
     const { token } = await invite(nas);
     const wrapped = token.toUpperCase().replace(/.{40}/g, '$&\n    ');
     const daemon = await startDaemon(['join', '-', '--name', 'wrapped', ...CLOSED], {
@@ -162,9 +162,7 @@ describe('with one coordinator', () => {
     expect(daemon.first).toMatchObject({ type: 'joined', coordinator: 'nas' });
   });
 
-  test('an invite lets in as many as it says, each as often as it asks', {
-    tags: 'long',
-  }, async () => {
+  test('an invite lets in as many as it says, each as often as it asks', async () => {
     const { token, id } = await invite(nas);
     const first = await join1(token, 'first');
     await first.stop();
@@ -207,7 +205,7 @@ describe('with one coordinator', () => {
     expect((await nas.view()).members.map(({ name }) => name)).not.toContain('stranger');
   });
 
-  test('text that is no token is refused before anyone is called', { tags: 'long' }, async () => {
+  test('text that is no token is refused before anyone is called', async () => {
     const stranger = await waitingDaemon();
     const { token } = await invite(nas);
     expect(await refusalBy(stranger, token.slice(0, -9))).toBe('QD-8204');
@@ -278,9 +276,7 @@ describe('with one coordinator', () => {
   });
 });
 
-test('a revoked member is dropped by all and cannot come back; the others continue', {
-  tags: 'long',
-}, async () => {
+test('a revoked member is dropped by all and cannot come back; the others continue', async () => {
   const nas = await up('nas');
   const [encoder, laptop, away] = await Promise.all([
     join1(nas.token, 'tower'),
@@ -337,9 +333,7 @@ test('a revoked member is dropped by all and cannot come back; the others contin
 });
 
 // A coordinator ends so the sixth connection in a second from one address, as of containers that start together.
-test('a machine whose first connections are ended at once still joins', {
-  tags: 'long',
-}, async () => {
+test('a machine whose first connections are ended at once still joins', async () => {
   const nas = await up('nas');
   const token = decodeToken(nas.token, sha256, Date.now());
   const port = Number(token.addresses[0]?.split('/')[4]);
@@ -384,9 +378,7 @@ test('a machine is a member until all of its leaving is done', async () => {
   expect([...seen]).toEqual(['member']);
 });
 
-test('a machine that leaves is no longer a member, and may join again', {
-  tags: 'long',
-}, async () => {
+test('a machine that leaves is no longer a member, and may join again', async () => {
   const nas = await up('nas');
   const encoder = await join1(nas.token, 'tower');
   await untilCluster(nas, (view) => connectedNames(view).join() === 'tower', 'tower is there');

@@ -1,6 +1,8 @@
 /**
  * Goal: names and texts of strangers stay text on the terminal, whatever command shows them, and what is too
  * large or too deep is refused at once, by its limit.
+ *
+ * @module-tag long
  */
 
 import { spawnSync } from 'node:child_process';
@@ -78,7 +80,6 @@ if (noTerminal !== undefined) console.log(`a terminal: left out, ${noTerminal}`)
 
 test.skipIf(noTerminal !== undefined)(
   'a terminal shows exactly the lines that were written',
-  { tags: 'long' },
   async () => {
     const argv = ['plan', model(), '--type', 'Q8_0'];
     const { stdout } = await mustRunQuantd(argv, { data: at('data') });

@@ -86,7 +86,7 @@ test('a run that fails says what the checks find, and its report has no secret',
   const chat = JSON.stringify({ messages: [{ role: 'user', content: 'Dear diary. '.repeat(40) }] });
   patient.write('x.js', chat);
   const plan = await patient.type(`quantd plan ${source} --type Q4_0 -c 16 --calibration x.js`);
-  expect(plan.stdout).toContain('x.js has conversations');
+  expect(plan.stdout).toContain('x.js contains conversations');
   const score = await patient.type(`quantd score ${source} f.gguf --text /letters/${text}-2.txt`);
   expect(score.stderr).toContain('/letters');
   const logged = await patient.type('quantd logs');

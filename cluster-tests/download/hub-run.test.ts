@@ -2,6 +2,8 @@
  * Goal: a repository of a hub gives the files that its directory gives, fetched once, also after a
  * kill half-way; a release of it is published as it is.
  * Method: whole processes against the loopback hub, which counts what it serves.
+ *
+ * @module-tag long
  */
 
 import { spawn } from 'node:child_process';

@@ -1,3 +1,5 @@
+/** @module-tag long */
+
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -124,34 +126,30 @@ test.each(cases)('$name, $mode: bits are those of the interpreter', async ({ nam
 
 // Goal: what is observed is what is computed, so that a comparison of it with llama.cpp is one of the
 // kernels. Method: inputs of matmuls, routing and router logits against the interpreter's, as bits.
-test.each(['tiny-gemma4-k', 'per-layer-narrow'])(
-  '%s: what is in between',
-  { tags: 'long' },
-  async (name) => {
-    const directory = await directoryOf(name);
-    const model = await loadModel(directory);
-    const chunks = drawChunks(model.forward.vocabulary, { count: 2, tokens: POSITIONS });
-    const [ids = new Int32Array(), other = new Int32Array()] = chunks;
-    const runs = [runChunk(model, ids), runChunk(model, other)];
-    const kernels = openKernels();
-    const observed = await observeNative(await openNative(kernels, directory), chunks);
-    kernels.close();
-    for (const [n, ours] of observed.layers.entries()) {
-      const theirs = runs.map((run) => run.layers[n]);
-      expect(ours.experts).toEqual(theirs.flatMap((run) => run?.experts ?? []));
-      expect([...ours.inputs.keys()]).toEqual([...(theirs[0]?.inputs.keys() ?? [])]);
-      for (const [input, numbers] of ours.inputs) {
-        const parts = theirs.map((run) => run?.inputs.get(input) ?? new Float32Array());
-        expect(digestOf(bytesOf(numbers)), input).toBe(digestOf(bytesOf(joined(parts))));
-      }
-      const router = theirs.map((run) => run?.registers.get('router'));
-      if (router[0] !== undefined) {
-        const parts = router.map((part) => part ?? new Float32Array());
-        expect(ours.registers.get('router')).toEqual(joined(parts));
-      }
+test.each(['tiny-gemma4-k', 'per-layer-narrow'])('%s: what is in between', async (name) => {
+  const directory = await directoryOf(name);
+  const model = await loadModel(directory);
+  const chunks = drawChunks(model.forward.vocabulary, { count: 2, tokens: POSITIONS });
+  const [ids = new Int32Array(), other = new Int32Array()] = chunks;
+  const runs = [runChunk(model, ids), runChunk(model, other)];
+  const kernels = openKernels();
+  const observed = await observeNative(await openNative(kernels, directory), chunks);
+  kernels.close();
+  for (const [n, ours] of observed.layers.entries()) {
+    const theirs = runs.map((run) => run.layers[n]);
+    expect(ours.experts).toEqual(theirs.flatMap((run) => run?.experts ?? []));
+    expect([...ours.inputs.keys()]).toEqual([...(theirs[0]?.inputs.keys() ?? [])]);
+    for (const [input, numbers] of ours.inputs) {
+      const parts = theirs.map((run) => run?.inputs.get(input) ?? new Float32Array());
+      expect(digestOf(bytesOf(numbers)), input).toBe(digestOf(bytesOf(joined(parts))));
     }
-    const logits = joined(runs.map(({ head }) => head.logits));
-    const apart = observed.head.logits.map((z, place) => Math.abs(z - (logits[place] ?? 99)));
-    expect(Math.max(...apart)).toBeLessThan(1e-5);
-  },
-);
+    const router = theirs.map((run) => run?.registers.get('router'));
+    if (router[0] !== undefined) {
+      const parts = router.map((part) => part ?? new Float32Array());
+      expect(ours.registers.get('router')).toEqual(joined(parts));
+    }
+  }
+  const logits = joined(runs.map(({ head }) => head.logits));
+  const apart = observed.head.logits.map((z, place) => Math.abs(z - (logits[place] ?? 99)));
+  expect(Math.max(...apart)).toBeLessThan(1e-5);
+});

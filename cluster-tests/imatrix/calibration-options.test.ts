@@ -48,7 +48,7 @@ const refusals: Record<string, Refusal> = {
   },
   'no number of chunks': {
     words: () => imatrix('--chunks', 'many'),
-    said: /--chunks <n>.*whole number of at least 1/,
+    said: /--chunks <n>.*integer of at least 1/,
   },
   'no chunks': { words: () => imatrix('--chunks', '0'), said: /of at least 1/ },
   'a part of a chunk': { words: () => imatrix('--from-chunk', '1.5'), said: /of at least 0/ },

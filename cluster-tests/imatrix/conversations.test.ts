@@ -1,6 +1,8 @@
 /**
  * Goal: conversations are measured as such without being asked for, and a release says which of its texts
  * were. Method: releases of the same texts, made again from their lockfiles.
+ *
+ * @module-tag long
  */
 
 import { readFileSync, writeFileSync } from 'node:fs';

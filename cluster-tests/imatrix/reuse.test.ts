@@ -2,6 +2,8 @@
  * Goal: what has been measured once is not measured again, whichever command wants it next, and it is the
  * same matrix.
  * Method: one run measures; others after it, with the same data directory, must pass no chunk through a layer.
+ *
+ * @module-tag long
  */
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -72,9 +74,7 @@ test('a release after the quantization', async () => {
   expectReused(await run('release', '--type', 'Q4_K_M', '--out', join(scratch.path, 'release')));
 });
 
-test('other options are measured, and so is what the disk has damaged', {
-  tags: 'long',
-}, async () => {
+test('other options are measured, and so is what the disk has damaged', async () => {
   const out = join(scratch.path, 'other.gguf');
   expect(isMeasured(await run('imatrix', '--out', out, '--from-chunk', '1'))).toBe(true);
   const matrices = join(data, 'matrices');
@@ -88,9 +88,7 @@ test('other options are measured, and so is what the disk has damaged', {
   expect(eventOf(again, 'imatrix')?.sha256).toBe(eventOf(first, 'imatrix')?.sha256);
 });
 
-test('nothing is fetched of a repository for a matrix that is there', {
-  tags: 'long',
-}, async () => {
+test('nothing is fetched of a repository for a matrix that is there', async () => {
   const hub = await startHub(await directoryRepository(SOURCE, { name: 'org/tiny' }));
   const args = ['imatrix', 'org/tiny', ...calibration, '--hub-url', hub.url, '--json'];
   const measure = async (out: string): Promise<readonly RunEvent[]> => {
@@ -105,7 +103,7 @@ test('nothing is fetched of a repository for a matrix that is there', {
   await hub.close();
 });
 
-test('collecting what was left on other machines', { tags: 'long' }, async () => {
+test('collecting what was left on other machines', async () => {
   const nas = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, nas, [{ name: 'a' }]);
   const out = join(scratch.path, 'left');

@@ -1,6 +1,8 @@
 /**
  * Goal: an importance matrix has what today's llama-imatrix writes, and the older form on request.
  * Method: a file of llama-imatrix is read and written again; measured sums are compared with what they must be.
+ *
+ * @module-tag long
  */
 
 import { join } from 'node:path';

@@ -1,5 +1,7 @@
 /**
  * That the compose files are such, and agree with the Dockerfile, as far as can be seen without Docker.
+ *
+ * @module-tag long
  */
 
 import { spawnSync } from 'node:child_process';

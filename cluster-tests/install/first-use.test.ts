@@ -24,7 +24,7 @@ const build = `
 import { copyFileSync } from 'node:fs';
 const [, into] = process.argv[2].split('=');
 console.log('compiling');
-copyFileSync(new URL('../../spare', import.meta.url), into + '/' + 'quantd' + '.node');
+copyFileSync(new URL('../spare', import.meta.url), into + '/' + 'quantd' + '.node');
 `;
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
@@ -84,7 +84,7 @@ test('kernels are built once, for a user where quantdâ€™s own folder is anotherâ
     const first = quantize(home);
     expect(first.stderr).toContain('compiling\n');
     expect(first.stdout).not.toContain('compiling');
-    expect(first.status).toBe(0);
+    expect(first.status, String(first.stderr)).toBe(0);
     expect(readdirSync(place, { recursive: true }).join()).toContain(basename(addonPath));
     expect(quantize(home).stderr).not.toContain('compiling');
   }

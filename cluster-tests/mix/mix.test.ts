@@ -1,6 +1,8 @@
 /**
  * Goal: `--size` and `--fits` make a file of that size, better than the ordinary type, which its recipe makes again.
  * Method: whole processes on small trained models. llama.cpp makes the same tensors of the recipe's types.
+ *
+ * @module-tag long
  */
 
 import { existsSync, readdirSync, readFileSync, statSync, watch, writeFileSync } from 'node:fs';
@@ -164,7 +166,7 @@ test.each([
   expect(stdout).not.toMatch(/^measure/m);
 });
 
-describe('more', { tags: 'long' }, () => {
+describe('more', () => {
   // A probe multiplies in BF16 and a score in binary32, which sends a few tokens to other experts.
   test.each([
     [SMALL, 'token_embd', '^token_embd', 0.005],

@@ -2,6 +2,8 @@
  * Goal: the published model is planned to the byte before there is any of it.
  * Method: a checkpoint of its shapes, all of it holes. What its outputs will take is compared with
  * sums over llama.cpp's type rules and row sizes; the headers are read by a reader that is not ours.
+ *
+ * @module-tag long
  */
 
 import { createHash } from 'node:crypto';
@@ -101,7 +103,7 @@ test('the checkpoint has the tensors and the parameters of the published one', (
 
 // Goal: whoever has nothing of the model yet knows what it will take. Method: a hub that makes every byte
 // of a weight when it is asked for it; the sizes are those of the plans that are compared below.
-test('a hub that stores nothing of it is planned from as well', { tags: 'long' }, async () => {
+test('a hub that stores nothing of it is planned from as well', async () => {
   const directory = join(scratch.path, 'checkpoint');
   const repository = generatedRepository(await generatedFiles(directory), {
     name: 'test-org/large',

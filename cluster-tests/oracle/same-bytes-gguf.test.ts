@@ -1,3 +1,5 @@
+/** @module-tag long */
+
 import { readFile, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -98,31 +100,27 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
   };
   const models = madeModels.map((model) => [model.name, model] as const);
   test.each(models.slice(0, 1))('%s', sameBytes);
-  test.each(models.slice(1))('%s', { tags: 'long' }, sameBytes);
+  test.each(models.slice(1))('%s', sameBytes);
 
   /** Q1_0 refuses rows that are no whole blocks of it; every other type has a fallback. */
   const fitting = (model: MadeModel): Ftype[] =>
     makeable.filter(({ name }) => !(model.name === 'tied rows of 160' && name === 'Q1_0'));
 
   // What convert makes of a checkpoint has a tokenizer and everything else that a real file has.
-  test.each(['tiny-gemma4', 'tiny-gemma4-e', 'tiny-gemma4-k'])(
-    '%s, converted',
-    { tags: 'long' },
-    async (name) => {
-      for (const dtype of ['BF16', 'F16', 'F32']) {
-        const input = join(place('converted'), 'model.gguf');
-        const ask = ['convert', `fixtures/${name}`, '--type', dtype, '--out', input];
-        await mustRunQuantd(ask, { data: data() });
-        // Rows of these models are no whole blocks of Q1_0, which alone has no fallback.
-        const every = makeable.filter((ftype) => ftype.name !== 'Q1_0');
-        // All of them on each model are a part of the soak, which sets the variable.
-        const isWhole = name === 'tiny-gemma4' || process.env['QUANTD_SOAK'] !== undefined;
-        const all = isWhole ? every : every.filter((_, index) => index % 4 === 1);
-        const types = dtype === 'BF16' ? all : named('Q4_K_M', 'BF16');
-        expect(await compareTypes(input, { types }), dtype).toEqual([]);
-      }
-    },
-  );
+  test.each(['tiny-gemma4', 'tiny-gemma4-e', 'tiny-gemma4-k'])('%s, converted', async (name) => {
+    for (const dtype of ['BF16', 'F16', 'F32']) {
+      const input = join(place('converted'), 'model.gguf');
+      const ask = ['convert', `fixtures/${name}`, '--type', dtype, '--out', input];
+      await mustRunQuantd(ask, { data: data() });
+      // Rows of these models are no whole blocks of Q1_0, which alone has no fallback.
+      const every = makeable.filter((ftype) => ftype.name !== 'Q1_0');
+      // All of them on each model are a part of the soak, which sets the variable.
+      const isWhole = name === 'tiny-gemma4' || process.env['QUANTD_SOAK'] !== undefined;
+      const all = isWhole ? every : every.filter((_, index) => index % 4 === 1);
+      const types = dtype === 'BF16' ? all : named('Q4_K_M', 'BF16');
+      expect(await compareTypes(input, { types }), dtype).toEqual([]);
+    }
+  });
 
   test.each<readonly [string, Omit<Choice, 'types'>]>([
     ['--pure', { words: ['--pure'], options: { pure: true } }],
@@ -158,7 +156,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
         options: { prunedLayers: [0, 4], tensorTypes: [{ pattern: 'blk\\.4\\.', type: 8 }] },
       },
     ],
-  ])('%s', { tags: 'long' }, async (_, choice) => {
+  ])('%s', async (_, choice) => {
     for (const name of ['llama', 'eight experts']) {
       const input = place(`${name}.gguf`);
       await writeMadeGguf(input, modelNamed(name), 'BF16');
@@ -172,7 +170,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
     'with a first part without tensors': [0, 104],
     'in one part': [104],
   };
-  test.each(Object.entries(sizes))('split %s', { tags: 'long' }, async (_, parts) => {
+  test.each(Object.entries(sizes))('split %s', async (_, parts) => {
     const model = modelNamed('llama');
     expect(model.tensors).toHaveLength(parts.reduce((sum, size) => sum + size, 0));
     const files = await writeMadeParts(place('split'), model, 'F16', parts);
@@ -198,7 +196,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
     }
   });
 
-  test('--keep-split of a whole GGUF', { tags: 'long' }, async () => {
+  test('--keep-split of a whole GGUF', async () => {
     const input = place('whole.gguf');
     await writeMadeGguf(input, modelNamed('many experts'), 'F16');
     const choice: Choice = {
@@ -229,7 +227,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
     }
   });
 
-  test('importance knows a pruned model by its old numbers', { tags: 'long' }, async () => {
+  test('importance knows a pruned model by its old numbers', async () => {
     const model = modelNamed('eight experts');
     const input = place('plain.gguf');
     await writeMadeGguf(input, model, 'F16');
@@ -260,7 +258,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
 
   // Goal: an alignment is kept to where llama.cpp states it and does not. Method: the same tensors
   // byte for byte, in a file that our strict reader takes.
-  test.each([8, 64, 4096])('general.alignment %i', { tags: 'long' }, async (alignment) => {
+  test.each([8, 64, 4096])('general.alignment %i', async (alignment) => {
     const { metadata, ...rest } = modelNamed('tied rows of 160');
     const key = 'general.alignment';
     const stated = { key, value: { type: 'u32' as const, value: alignment } };
@@ -293,7 +291,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
   const readable = (Object.keys(blockTypes) as BlockTypeName[]).filter(
     (name) => blockTypes[name].quantized && isReadable(name),
   );
-  test.each(readable)('--allow-requantize, from %s', { tags: 'long' }, async (type) => {
+  test.each(readable)('--allow-requantize, from %s', async (type) => {
     const input = place('quantized.gguf');
     await writeMadeGguf(input, modelNamed('many experts'), type);
     const choice: Choice = {

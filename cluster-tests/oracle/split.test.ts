@@ -2,6 +2,8 @@
  * Goal: parts and retouched files are what llama.cpp reads and writes. Method: llama.cpp quantizes the
  * same model whole and in our parts, and runs one from our parts and from our retouched file; Hugging
  * Face's reader says what their headers hold.
+ *
+ * @module-tag long
  */
 
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';

@@ -2,6 +2,8 @@
  * Goal: texts are cut into words as llama.cpp does it, whatever Unicode this Node has, by every name
  * that a rule has. Method: a vocabulary whose ids tell where a word ends, and characters from each end
  * of every range of letters, marks, digits, blanks and what is none of them.
+ *
+ * @module-tag long
  */
 
 import { join } from 'node:path';

@@ -1,3 +1,5 @@
+/** @module-tag long */
+
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts';
@@ -96,7 +98,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama_model_quantize'
   const first = ['qwen3-moe', 'qwen3-fp8'];
   const others = [...names, ...eightBitNames].filter((name) => !first.includes(name));
   test.each(first)('%s', isTheirs);
-  test.each(others)('%s', { tags: 'long' }, isTheirs);
+  test.each(others)('%s', isTheirs);
 });
 
 /** SHA-256 of the matrix that one machine measures. */
@@ -147,7 +149,7 @@ describe('the matrix of a GGUF is that of its checkpoint', () => {
     if (ours === undefined || theirs === undefined) throw new Error('two files');
     expect(compareGguf({ ours, theirs })).toEqual([]);
   });
-  test.each(others)('%s', { tags: 'long' }, isAlike);
+  test.each(others)('%s', isAlike);
 });
 
 // Goal: experts in FP8 are those of a BF16 copy. Method: the same file and the same matrix of either.
@@ -172,7 +174,7 @@ test('experts in FP8 give what a BF16 copy of them gives', async () => {
 });
 
 // Goal: several machines measure what one does. Method: the same matrix, byte for byte.
-test('a cluster measures every family as one machine does', { tags: 'long' }, async () => {
+test('a cluster measures every family as one machine does', async () => {
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b' }]);
   try {

@@ -128,8 +128,8 @@ test('encoders that lack a tensor are refused if asked for, and else left out wi
 });
 
 test.each([
-  ['a model without towers', [join(published, 'qwen3')], 'has no vision or audio encoder'],
-  ['a type that no tower has', [BOTH, '--type', 'Q4_K_M'], 'none of F16'],
+  ['a model without encoders', [join(published, 'qwen3')], 'has no vision or audio encoder'],
+  ['a type that no encoder has', [BOTH, '--type', 'Q4_K_M'], 'is not one of F16'],
 ])('%s is refused', async (_, args, why) => {
   const run = await runQuantd(['mmproj', ...args, '--out', at('no.gguf')], shared());
   expect(run).toMatchObject({ code: 4, stderr: expect.stringContaining(why) });

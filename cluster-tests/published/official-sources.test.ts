@@ -2,6 +2,8 @@
  * Goal: the GGUF of any family, as llama.cpp's own converter writes it, is quantized to the very file that
  * llama.cpp makes of it. Method: such headers, to the last key and tensor, with random weights; both
  * programs quantize them.
+ *
+ * @module-tag long
  */
 
 import { existsSync, readdirSync } from 'node:fs';
@@ -70,7 +72,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOU
     }
   };
   test.each(listings.filter((path) => context.test(path)))('%s', isTheirs);
-  test.each(listings.filter((path) => !context.test(path)))('%s', { tags: 'long' }, isTheirs);
+  test.each(listings.filter((path) => !context.test(path)))('%s', isTheirs);
 });
 
 /** @returns how many of the tensors are packed */

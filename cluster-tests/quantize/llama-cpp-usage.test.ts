@@ -1,6 +1,8 @@
 /**
  * Goal: what people type for llama.cpp's tools works here, in folders that hold more than a model.
  * Method: commands in a copy of a fixture, with one daemon, and what lies there afterwards.
+ *
+ * @module-tag long
  */
 
 import { createWriteStream } from 'node:fs';

@@ -1,6 +1,8 @@
 /**
  * Goal: a mix for experts has the types of its table, and the recipe of any file makes that file again.
  * Method: the shapes of the published 26B, and files that llama.cpp has quantized.
+ *
+ * @module-tag long
  */
 
 import { writeFile } from 'node:fs/promises';
@@ -103,6 +105,6 @@ describe.skipIf(whyNoOracle() !== undefined)('quantd recipe from', () => {
     const options = { data: at('data') };
     expect((await runQuantd(['recipe', 'from', MODEL], options)).stderr).toContain('QD-4110');
     const { stderr } = await runQuantd(['plan', dense, '--type', 'Q4_K_M_MOE'], options);
-    expect(stderr).toMatch(/QD-4109.*take Q4_K_M/s);
+    expect(stderr).toMatch(/QD-4109.*use Q4_K_M/s);
   });
 });

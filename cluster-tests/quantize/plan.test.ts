@@ -2,6 +2,8 @@
  * Goal: what a plan says is what is then made, and it makes nothing itself.
  * Method: plans of embedded models beside the files of the same run, to the byte; what a
  * cluster lacks, without another machine and with one that offers too little.
+ *
+ * @module-tag long
  */
 
 import { existsSync, readdirSync, statSync } from 'node:fs';

@@ -1,6 +1,8 @@
 /**
  * Goal: what can be refused is refused before anything is measured or fetched.
  * Method: folders and disks that a run cannot write to, for runs that would measure first.
+ *
+ * @module-tag long
  */
 
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
@@ -63,7 +65,7 @@ test('a file that quantd did not make, and one of another model', async () => {
   expect(await refusal('quantize', ...quantized('other'))).toMatchObject({ code: 'QD-6001' });
 });
 
-test('an importance matrix of another measurement', { tags: 'long' }, async () => {
+test('an importance matrix of another measurement', async () => {
   const fewer = ['--calibration', 'default', '--ctx', '32', '--chunks', '2'];
   mkdirSync(at('measured'));
   const matrix = at('measured/tiny-gemma4-imatrix.gguf');
@@ -104,9 +106,7 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
     });
   });
 
-  test('one disk for the source and the outputs, with space for either', {
-    tags: 'long',
-  }, async () => {
+  test('one disk for the source and the outputs, with space for either', async () => {
     const hub = await startHub(await directoryRepository(SOURCE, { name: 'test-org/tiny' }));
     // 64 MiB stay free; the source has 9.3 MiB and the output 3.4.
     await withSmallDisk(at('shared'), '75m', async (disk) => {

@@ -3,6 +3,8 @@
  * Method: whole runs on the tiny fixture, files compared by byte; that --type and --tensor-type
  * give llama.cpp's bytes is the matter of oracle/same-bytes.test.ts, what is wrong with a recipe
  * that of roles/inputs/open-recipe.test.ts.
+ *
+ * @module-tag long
  */
 
 import { once } from 'node:events';
@@ -144,7 +146,7 @@ test('choose names the best type that fits, and a command that makes a file of t
   expect(bytes(at('chosen'), file).length).toBeCloseTo(first?.bytes ?? 0, -3);
 });
 
-test('a daemon is not idle while it waits for a slow hub', { tags: 'long' }, async () => {
+test('a daemon is not idle while it waits for a slow hub', async () => {
   const slow = createServer((_, response) => {
     setTimeout(() => response.writeHead(404, { 'x-error-code': 'RepoNotFound' }).end(), 6000);
   });

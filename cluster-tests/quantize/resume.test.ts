@@ -1,6 +1,8 @@
 /**
  * Goal: a run that is killed, interrupted or repeated ends in the bytes of one that was not.
  * Method: whole processes, killed at moments that a seed chooses; the files are compared.
+ *
+ * @module-tag long
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -142,7 +144,7 @@ test('a finished run repeated makes nothing and says that everything is there', 
   expect(done).toMatchObject({ type: 'done', unitsMade: 0, sourceBytesRead: 0, outputs: 17 });
 });
 
-test('threads, memory and instruction set change no byte', { tags: 'long' }, async () => {
+test('threads, memory and instruction set change no byte', async () => {
   await mustRunQuantd(args('one', '--threads', '1', '--ram', '64MiB'), {
     environment: { QUANTD_ISA: 'scalar' },
   });
@@ -151,7 +153,7 @@ test('threads, memory and instruction set change no byte', { tags: 'long' }, asy
   expect(digests('many')).toEqual(reference);
 });
 
-test('a flipped byte in a growing file is found and made again', { tags: 'long' }, async () => {
+test('a flipped byte in a growing file is found and made again', async () => {
   const data = join(scratch.path, 'data-flipped');
   const child = await startUntil('flipped', data, quantized(0.5));
   child.kill('SIGINT');
@@ -165,7 +167,7 @@ test('a flipped byte in a growing file is found and made again', { tags: 'long' 
   expect(digests('flipped')).toEqual(reference);
 });
 
-test('a finished file that someone changed is refused, not trusted', { tags: 'long' }, async () => {
+test('a finished file that someone changed is refused, not trusted', async () => {
   await mustRunQuantd(args('changed'));
   const file = join(scratch.path, 'changed', 'tiny-Q8_0.gguf');
   const bytes = readFileSync(file);

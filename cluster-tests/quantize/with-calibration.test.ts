@@ -3,6 +3,8 @@
  * machine and on several, and no weight is sent twice on the way.
  * Method: whole files are compared: of a run alone, of one with three workers, of one that is given
  * the matrix of the first, and of llama_model_quantize.
+ *
+ * @module-tag long
  */
 
 import { join } from 'node:path';
@@ -49,9 +51,7 @@ test('the matrix by itself makes the same files', async () => {
   }
 });
 
-test('layers that the outputs leave out are measured with the others', {
-  tags: 'long',
-}, async () => {
+test('layers that the outputs leave out are measured with the others', async () => {
   const pruned = ['--prune-layers', '1'];
   await mustRunQuantd([...args('pruned'), ...pruned, ...calibration]);
   const made = digestsOf(join(scratch.path, 'pruned'));

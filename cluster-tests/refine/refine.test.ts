@@ -2,6 +2,8 @@
  * Goal: `--refine` makes files of the same size with less error, for every family; any machines make the same
  * bytes of them, and a release of them can be checked.
  * Method: whole processes on small models; llama.cpp's logits tell the error.
+ *
+ * @module-tag long
  */
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -132,9 +134,7 @@ test('what cannot be refined is refused with the way out', async () => {
   expect(roomy.stdout).toContain('QD-5421');
 });
 
-test('a cluster makes the same bytes, though its coordinator is killed twice', {
-  tags: 'long',
-}, async () => {
+test('a cluster makes the same bytes, though its coordinator is killed twice', async () => {
   let coordinator = await startCoordinator(scratch.path);
   const workers = [{ name: 'a' }, { name: 'b', isa: 'scalar' }];
   await startWorkers(scratch.path, coordinator, workers);
@@ -156,9 +156,7 @@ test('a cluster makes the same bytes, though its coordinator is killed twice', {
   expect(readdirSync(join(coordinator.data, 'measurements'))).toEqual([]);
 });
 
-test('a release names the method and its gain; it verifies and reproduces', {
-  tags: 'long',
-}, async () => {
+test('a release names the method and its gain; it verifies and reproduces', async () => {
   const [, ...requested] = refining('release');
   const data = at('publisher');
   await mustRunQuantd(['release', ...requested, '--score-chunks', '2', '--keep-moments'], {
@@ -206,7 +204,6 @@ test('a release names the method and its gain; it verifies and reproduces', {
 
 test.each(['qwen35', 'qwen35-moe', 'gpt-oss'])(
   '%s: every matrix that can be is refined',
-  { tags: 'long' },
   async (name) => {
     const source = `fixtures/published/${name}`;
     await mustRunQuantd([...refining(name, source, 'Q4_0')]);

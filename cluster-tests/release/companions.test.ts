@@ -1,6 +1,8 @@
 /**
  * Goal: a command that is repeated adds no companion unasked, and signs no MTP head that is not the release's.
  * Method: one daemon, and copies of one release of the tiny published checkpoints.
+ *
+ * @module-tag long
  */
 
 import {

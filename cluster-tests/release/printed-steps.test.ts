@@ -2,6 +2,8 @@
  * Goal: whoever follows the steps that a release prints gets the same bytes.
  * Method: a stranger, whose SOURCE lies in a folder of another name, takes each line out of the pages and
  * gives it to a shell, in a copy of the release.
+ *
+ * @module-tag long
  */
 
 import { execFile } from 'node:child_process';

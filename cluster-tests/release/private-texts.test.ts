@@ -2,6 +2,8 @@
  * Goal: nothing that a user publishes says what his calibration texts say, or what they are called, unless
  * he has asked for that.
  * Method: every file that the commands make is searched for the text's words and for its name.
+ *
+ * @module-tag long
  */
 
 import { execFileSync } from 'node:child_process';

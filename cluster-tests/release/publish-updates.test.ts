@@ -1,6 +1,8 @@
 /**
  * Goal: whatever a publisher does to a release in a week, the hub has exactly the release, with the
  * publisher's words. Method: one folder and one daemon, day after day, against the hub on loopback.
+ *
+ * @module-tag long
  */
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -153,7 +155,7 @@ test('with --prune the hub has exactly the second release', async () => {
   expect(other).toEqual(['README.md']);
 });
 
-test('parts that lie flat stay so', { tags: 'long' }, async () => {
+test('parts that lie flat stay so', async () => {
   await run({ ...release('Q8_0'), partFolders: false });
   expect((await run(release('Q8_0'))).at(-1)).toMatchObject({ unitsMade: 0 });
   expect(existsSync(at('tiny-Q8_0'))).toBe(false);

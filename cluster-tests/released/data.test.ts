@@ -2,6 +2,8 @@
  * Goal: what a released version has left on people's disks continues with this one.
  * Method: the data of scripts/record-data.mjs is unpacked and used as its owner would: recipes, releases,
  * runs that were killed, a cluster with what it left on another machine, an invite.
+ *
+ * @module-tag long
  */
 
 import { execFileSync } from 'node:child_process';
@@ -182,7 +184,7 @@ describe.each(versions)('data of %s', (version) => {
       await run('studio', 'recipe', 'check', release('recipe.toml'));
     });
 
-    test('are verified, and made again with the same scores', { tags: 'long' }, async () => {
+    test('are verified, and made again with the same scores', async () => {
       // The archive leaves out the text that comes with quantd.
       const text = 'quantd-default-2.jsonl';
       cpSync(join(root, 'daemon', 'texts', text), release('calibration', text));

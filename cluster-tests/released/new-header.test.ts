@@ -2,6 +2,8 @@
  * Goal: a new chat template costs no block that was made, by a released version or by this one.
  * Method: a checkpoint whose template has changed, and what was begun or finished before it did. The
  * bytes are compared with those of a run that began with the new template.
+ *
+ * @module-tag long
  */
 
 import { execFileSync, spawn } from 'node:child_process';

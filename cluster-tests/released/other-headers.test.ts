@@ -2,6 +2,8 @@
  * Goal: a release whose headers were written by other rules is still known to be what its source gives.
  * Method: a release with a key of the user's own, whose lockfile forgets that the key was asked for and
  * names other rules: what is planned of it today has another header, and the same tensors.
+ *
+ * @module-tag long
  */
 
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,6 +1,8 @@
 /**
  * Goal: a run outlives its command, its terminal and its daemon, and `quantd runs` tells how it stands.
  * Method: whole processes that are killed in the middle of a run; the files are compared.
+ *
+ * @module-tag long
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -135,7 +137,7 @@ test('the command reports that its daemon was killed, and the next daemon contin
   expect(digestsOf(at('killed-out'))).toEqual(reference);
 });
 
-test('SIGTERM pauses a run; the same command continues it', { tags: 'long' }, async () => {
+test('SIGTERM pauses a run; the same command continues it', async () => {
   const data = at('paused');
   const first = await start(data, args('paused-out'));
   first.process.kill('SIGTERM');
@@ -159,9 +161,7 @@ test('a daemon ends when its data directory is gone', async () => {
   expect(existsSync(data.path)).toBe(false);
 });
 
-test('ten commands that start at once finish ten runs, one after the other', {
-  tags: 'long',
-}, async () => {
+test('ten commands that start at once finish ten runs, one after the other', async () => {
   const data = at('ten');
   const names = Array.from({ length: 10 }, (_, index) => `n${index}`);
   const quantize = ['quantize', 'fixtures/tiny-gemma4', '--type', 'Q8_0', '--out', at('ten-out')];
@@ -173,9 +173,7 @@ test('ten commands that start at once finish ten runs, one after the other', {
   );
 });
 
-test('--overwrite replaces what others made, and continues what the same run has begun', {
-  tags: 'long',
-}, async () => {
+test('--overwrite replaces what others made, and continues what the same run has begun', async () => {
   const data = at('replaced');
   const overwrite = [...args('replaced-out'), '--overwrite'];
   await mustRunQuantd([...args('replaced-out'), '--pure'], { data });

@@ -2,6 +2,8 @@
  * Goal: what a system refuses on an ordinary day is said in plain words, with what to do and exit code 3; it
  * is never called a bug.
  * Method: the real conditions: full and read-only disks, limits, other users, folders that disappear.
+ *
+ * @module-tag long
  */
 
 import { execFileSync, spawnSync } from 'node:child_process';
@@ -126,7 +128,7 @@ test('a pipe that is closed ends it without a word', () => {
   expect(run.stderr).toBe('');
 });
 
-test('sums that somebody deletes while they are measured', { tags: 'long' }, async () => {
+test('sums that somebody deletes while they are measured', async () => {
   const data = at('data-deleted');
   const daemon = await connectQuantd(data, ['--threads', '1']);
   const run = startRun(imatrixArgs(scratch.path, 'deleted', { chunks: 64, ctx: 64 }), data);
@@ -139,7 +141,7 @@ test('sums that somebody deletes while they are measured', { tags: 'long' }, asy
   await daemon.close();
 });
 
-test('a data directory that is moved away under a run', { tags: 'long' }, async () => {
+test('a data directory that is moved away under a run', async () => {
   const data = at('data-moved');
   const run = startRun(imatrixArgs(scratch.path, 'moved', { chunks: 64, ctx: 256 }), data);
   await run.until(measuredPast(0.1));
@@ -153,7 +155,7 @@ const noExfat =
   whyFails('which', 'mount.exfat-fuse', 'mkfs.exfat') ??
   whyFails('test', '-e', '/dev/fuse', '-a', '-e', '/dev/loop-control');
 if (noExfat !== undefined) console.log(`a drive without sockets: left out, ${noExfat}`);
-test.skipIf(noExfat !== undefined)('a drive without sockets', { tags: 'long' }, async () => {
+test.skipIf(noExfat !== undefined)('a drive without sockets', async () => {
   const [image, drive] = [at('image'), at('drive')];
   execFileSync('truncate', ['-s', '64M', image]);
   execFileSync('mkfs.exfat', [image]);

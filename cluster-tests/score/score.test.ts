@@ -114,7 +114,7 @@ test('a damaged file is named, and the next run has the pass through the source'
   writeFileSync(at('damaged.gguf'), bytes.fill(255, bytes.length - 4096));
   const args = ['score', SOURCE, ...SHORT];
   const { stderr } = await runQuantd([...args, at('damaged.gguf')], { data: at('data') });
-  expect(stderr).toMatch(/QD-5105.*of the file.*\n.*damaged.gguf/);
+  expect(stderr).toMatch(/QD-5105.*a weight is infinite.*\n.*damaged.gguf/);
   const events = parseEvents(
     await mustRunQuantd([...args, file('Q3_K_M'), '--json'], { data: at('data') }),
   );

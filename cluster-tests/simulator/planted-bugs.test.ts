@@ -2,6 +2,8 @@
  * Goal: the simulator sees it when a defence is lost.
  * Method: the real roles with one defence undone, and the trouble that it is there for; the same
  * seed without the bug must pass.
+ *
+ * @module-tag long
  */
 
 import { expect, test } from 'vitest';

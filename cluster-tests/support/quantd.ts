@@ -14,7 +14,6 @@ import process from 'node:process';
 import { type Connection, connectOwn, findDaemon, isBusy } from '../../cli/client/daemon.ts';
 import { daemonScript, launcher, root } from './built.ts';
 import { DAEMON_POOL } from './daemon-pool.ts';
-import { REAL_MODEL } from './real-model.ts';
 
 /** Longer than any run of the tests; a run that hangs must not hold up the others for ever. */
 const RUN_MS_MAX = 110_000;
@@ -80,13 +79,9 @@ async function runInPool(pool: string, args: readonly string[], options: RunOpti
 
 function run(args: readonly string[], data: string, options: RunOptions): Promise<Run> {
   const { directory = root, environment = {}, signal, timeoutMs = RUN_MS_MAX } = options;
-  // Node parses these certificates at every start, and only the real hub needs them.
-  const certificates = args.some((word) => word.includes(REAL_MODEL))
-    ? {}
-    : { NODE_EXTRA_CA_CERTS: undefined };
   const quantd = spawn(process.execPath, [launcher, ...args], {
     cwd: directory,
-    env: { ...process.env, ...certificates, NO_COLOR: '1', QUANTD_DATA: data, ...environment },
+    env: { ...process.env, NO_COLOR: '1', QUANTD_DATA: data, ...environment },
     stdio: ['ignore', 'pipe', 'pipe'],
     timeout: timeoutMs,
     ...(signal !== undefined && { signal }),

@@ -1,4 +1,8 @@
-/** Goal: a release of a repository is verified and made again from the hub, and from a copy of it alike. */
+/**
+ * Goal: a release of a repository is verified and made again from the hub, and from a copy of it alike.
+ *
+ * @module-tag long
+ */
 
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';

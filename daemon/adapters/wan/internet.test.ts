@@ -1,6 +1,8 @@
 /**
  * Goal: two machines find each other by a key alone, strangers learn nothing, and nobody asks a DHT
  * that the user has not named. Method: real nodes and a DHT of the test's own, all on 127.0.0.1.
+ *
+ * @module-tag long
  */
 
 import { createSocket } from 'node:dgram';
@@ -65,7 +67,7 @@ test('two machines connect by a key alone, 50 MB come over right, and both leave
   expect(await pullFromPlaced(pull)).toMatchObject({ isRight: true, losses: 0 });
 });
 
-test('two machines connect within two seconds', { tags: 'long' }, async () => {
+test('two machines connect within two seconds', async () => {
   const times: number[] = [];
   // The best of three: other tests have the processors, too.
   for (let turn = 0; turn < 3; turn++) {
@@ -76,9 +78,7 @@ test('two machines connect within two seconds', { tags: 'long' }, async () => {
   expect(Math.min(...times)).toBeLessThan(2000);
 });
 
-test('a machine that begins before its DHT is found soon after that', {
-  tags: 'long',
-}, async () => {
+test('a machine that begins before its DHT is found soon after that', async () => {
   const [member] = await madeIdentities(1);
   if (member === undefined) throw new Error('not one');
   const socket = createSocket('udp4').bind(0, '127.0.0.1');

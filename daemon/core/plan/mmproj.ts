@@ -38,7 +38,7 @@ export function planMmproj(encoders: Model, file: string, typeName: string): Out
   const ftype = parseFtype(typeName);
   if (!MMPROJ_TYPES.some((type) => type === ftype.name)) {
     const why = `${ftype.name} is not one of ${MMPROJ_TYPES.join(', ')}`;
-    throw new FaultError(modelFaults.noEncoders, { why, hint: 'take F16' });
+    throw new FaultError(modelFaults.noEncoders, { why, hint: 'use F16' });
   }
   const tensors = encoders.tensors.map((tensor) => ({
     name: tensor.name,
