@@ -41,17 +41,14 @@ const overrides = ['--override-kv', `general.url=str:it's "$HOME" \\ here`];
 
 const cases = [
   {
-    tags: [],
     what: 'its name from the folder, metadata and a private text',
     words: () => ['--metadata', at('metadata.json'), '--calibration', at('own text.txt')],
   },
   {
-    tags: 'long' as const,
     what: 'a name, overrides, a recipe and the text of quantd',
     words: () => ['--name', 'My Own (2)', '--recipe', at('mixed.toml'), '--calibration', 'default'],
   },
   {
-    tags: 'long' as const,
     what: 'shared texts, and parts',
     words: () => {
       const parts = ['--split-max-tensors', '40', '--ppl', '--from-chunk', '1'];
@@ -59,7 +56,6 @@ const cases = [
     },
   },
   {
-    tags: 'long' as const,
     what: 'a given matrix',
     words: () => [
       '--imatrix',
@@ -71,14 +67,13 @@ const cases = [
     ],
   },
   {
-    tags: 'long' as const,
     what: 'a given matrix with its name',
     words: () => ['--imatrix', at('chats.gguf'), '--share-calibration', '--pure'],
   },
 ];
 
-for (const { what, words: args, tags } of cases) {
-  test(`of a release with ${what}`, { tags }, () => follow(what, args()));
+for (const { what, words: args } of cases) {
+  test(`of a release with ${what}`, () => follow(what, args()));
 }
 
 async function follow(what: string, given: readonly string[]): Promise<void> {

@@ -1,9 +1,9 @@
 /**
- * Lets kernels built on a new system run on an older glibc, as Node itself does.
+ * Older glibc: lets kernels that a new system has built run on an older one, as Node itself does.
  *
- * glibc occasionally gives a function a new symbol version. A program linked against it does not
- * load on a system that has only the old one, though both do the same for quantd. These symbols
- * take precedence over glibc's; only the prebuilt addon has them.
+ * glibc gives some functions a new version now and then. A program linked with the new one does not load
+ * on a system that has only the old one, though both do the same for quantd. These names come before
+ * those of glibc; only the addon of a package has them.
  */
 
 #include <sys/syscall.h>
