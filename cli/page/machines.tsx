@@ -65,7 +65,7 @@ function Space({ name, space }: { name: string; space: MachineLine['memory'] }) 
   const { offered = Number.POSITIVE_INFINITY, needed = 0 } = space;
   if (spaceText(space) === '') return null;
   return (
-    <p class={needed > offered ? 'room short' : 'room'}>
+    <p class={needed > offered ? 'usage short' : 'usage'}>
       <span>{name}</span> {spaceText(space)}
     </p>
   );

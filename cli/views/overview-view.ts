@@ -102,11 +102,11 @@ export function renderOverview({ machines, run, from }: Overview): string[] {
 
 function machineLines(head: string, machine: MachineLine | undefined): string[] {
   if (machine === undefined) return [];
-  const rooms = (['memory', 'disk'] as const).flatMap((key) => {
+  const usage = (['memory', 'disk'] as const).flatMap((key) => {
     return spaceText(machine[key]) === '' ? [] : `${key} ${spaceText(machine[key])}`;
   });
   const approval = machine.mayApprove ? `: quantd approve ${machine.fingerprint}` : '';
-  const below = rooms.length === 0 ? [] : [`      ${rooms.join(' · ')}`];
+  const below = usage.length === 0 ? [] : [`      ${usage.join(' · ')}`];
   return [`${head}  ${whyText(machine)}${approval}`, ...below];
 }
 

@@ -138,7 +138,7 @@ export class SimulatedGuests {
     const { process, network, machine } = life;
     const simulatedGuest = this.#all[machine - this.#first] ?? { owner: '' };
     const guest = await GuestWorker.open({
-      ...{ wishes: { agreed: ['org/world'] }, isGuest: () => true, clock: process.clock, sha256 },
+      ...{ options: { agreed: ['org/world'] }, isGuest: () => true, clock: process.clock, sha256 },
       sign: (message) => falseSignature(network.self, message),
       files: keptFiles(new Map()),
       checkHub: () => undefined,

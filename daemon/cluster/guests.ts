@@ -34,7 +34,7 @@ interface GuestsParts {
   readonly membership: Membership;
   readonly ledger: GuestLedger;
   readonly worker: GuestWorker;
-  readonly wishes: PauseOptions & { readonly isGiven: boolean };
+  readonly options: PauseOptions & { readonly isGiven: boolean };
   readonly hub: HubAccess;
   readonly version: string;
   readonly clock: Clock;
@@ -51,7 +51,7 @@ export class Guests {
   readonly #parts: GuestsParts;
 
   constructor(parts: GuestsParts) {
-    const { membership, worker, wishes: options, hub, version, clock } = parts;
+    const { membership, worker, options, hub, version, clock } = parts;
     const { identity, cryptography } = membership.ports;
     this.#parts = parts;
     this.worker = worker;
@@ -118,7 +118,7 @@ export class Guests {
 
   /** A user who sets the limits of a guest must not become a member that has none. */
   checkRole(isGuest: boolean): void {
-    if (this.#parts.wishes.isGiven && !isGuest) throw new FaultError(guestFaults.noGuest);
+    if (this.#parts.options.isGiven && !isGuest) throw new FaultError(guestFaults.noGuest);
   }
 }
 

@@ -134,12 +134,12 @@ async function openGuests(
 ): Promise<Guests> {
   const { asGuest: requested, hub, version, dataDirectory } = settings;
   const worker = await GuestWorker.open({
-    ...{ wishes: requested, clock, sha256, files: openDurableFiles(dataDirectory) },
+    ...{ options: requested, clock, sha256, files: openDurableFiles(dataDirectory) },
     isGuest: () => membership.isGuest,
     sign: (message) => membership.ports.identity.sign(message),
     checkHub: (origin) => transportFor(origin, withoutToken(hub)),
   });
-  return new Guests({ membership, ledger, worker, wishes: requested, hub, version, clock });
+  return new Guests({ membership, ledger, worker, options: requested, hub, version, clock });
 }
 
 function cpuSeconds(): number {

@@ -75,7 +75,7 @@ export async function run(
   drain: AbortSignal,
   hooks: RunHooks = {},
 ): Promise<void> {
-  const { request, wishes: requested } = await check(asked, ports, hooks.complete === undefined);
+  const { request, requested } = await check(asked, ports, hooks.complete === undefined);
   if (request.kind === 'imatrix') return await makeImatrix(request, ports, report, drain);
   const startMs = ports.clock.now();
   const source = await ports.openSource(request.source, { ...request, signal: drain });
@@ -131,12 +131,12 @@ async function check(
   asked: ModelRequest,
   ports: RunPorts,
   isWhole: boolean,
-): Promise<{ readonly request: ModelRequest; readonly wishes?: ReleaseOptions }> {
+): Promise<{ readonly request: ModelRequest; readonly requested?: ReleaseOptions }> {
   const read = asked.kind === 'quantize' ? await openRecipe(asked, ports) : undefined;
   const request = read?.request ?? asked;
   checkRunRequest(request);
   if (read !== undefined) checkRefined(read, isWhole);
-  return { request, wishes: read && { ...read, options: optionsOf(read.request) } };
+  return { request, requested: read && { ...read, options: optionsOf(read.request) } };
 }
 
 /** Reads the headers of the source, and finds the directory of the outputs. */
@@ -152,7 +152,7 @@ async function open(
   const { place, previous, previousNames } = placesOf(request, found, source, ports, hooks.place);
   const completed = await hooks.complete?.(place, found);
   const matrix = `${place}/${matrixName(found.name)}`;
-  const stated = completed ? (await check(completed, ports, true)).wishes : asked;
+  const stated = completed ? (await check(completed, ports, true)).requested : asked;
   const requested = stated && {
     ...stated,
     request: await keepDefaultText(stated.request, matrix, ports, report),
@@ -169,7 +169,7 @@ async function open(
         if (request.mmproj) return [planMmproj(model, file, request.type)];
         return [planConversion(model, file, parseFtype(request.type))];
       }
-      assert(wanted !== undefined, 'a quantization has its wishes');
+      assert(wanted !== undefined, 'a quantization has its options');
       const options = { ...wanted.options, previousNames, importance };
       // The header of a refined twin is longer, and must fit too.
       const { refine } = wanted.request;

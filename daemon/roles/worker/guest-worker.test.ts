@@ -21,7 +21,7 @@ async function guestWith(
 ) {
   const world = new World(rngOf(1));
   const guest = await GuestWorker.open({
-    ...{ wishes: { agreed: [], ...options }, isGuest: () => true, sha256, files: keptFiles(kept) },
+    ...{ options: { agreed: [], ...options }, isGuest: () => true, sha256, files: keptFiles(kept) },
     ...{ clock: new Process(world, 'guest').clock, sign: sha256, checkHub: () => undefined },
   });
   const methods = guest.methods({ lease: endless, assemble: endless, write: endless });

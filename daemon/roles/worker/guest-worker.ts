@@ -27,7 +27,7 @@ export interface GuestOptions {
 }
 
 interface GuestWorkerParts {
-  readonly wishes: GuestOptions;
+  readonly options: GuestOptions;
   readonly isGuest: () => boolean;
   readonly clock: Clock;
   readonly sha256: Sha256;
@@ -62,8 +62,8 @@ export class GuestWorker {
   private constructor(parts: GuestWorkerParts, agreed: Map<string, number>) {
     this.#parts = parts;
     this.#agreed = agreed;
-    this.#up = new Pace(parts.clock, parts.wishes.upload);
-    this.#down = new Pace(parts.clock, parts.wishes.download);
+    this.#up = new Pace(parts.clock, parts.options.upload);
+    this.#down = new Pace(parts.clock, parts.options.download);
   }
 
   static async open(parts: GuestWorkerParts): Promise<GuestWorker> {
@@ -182,7 +182,7 @@ export class GuestWorker {
 
   /** Answers when the user has agreed, and the machine is not paused. */
   async #answer(work: Work<Ask>): Promise<void> {
-    const { wishes: requested, checkHub } = this.#parts;
+    const { options: requested, checkHub } = this.#parts;
     const { request: ask } = work;
     const { origin, bytes } = ask;
     checkHub(origin);
