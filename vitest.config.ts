@@ -36,7 +36,13 @@ const exclude = [...configDefaults.exclude, ...soakTests];
 const config: ViteUserConfig = defineConfig({
   test: {
     // On a test, or for all of a file in its first comment: `@module-tag long`. See CONTRIBUTING.md.
-    tags: [{ name: 'long', description: 'run by npm run test:long', timeout: 600_000 }],
+    tags: [
+      { name: 'long', description: 'run by npm run test:long', timeout: 600_000 },
+      {
+        name: 'packaging',
+        description: 'long tests that run when scripts/packaging-tests.mjs says so',
+      },
+    ],
     // No test asks the public DHT: those of the internet make one of their own.
     // Releases are scored only where a test asks for it.
     env: { QUANTD_DHT: 'none', QUANTD_SCORE_CHUNKS: '0' },

@@ -40,7 +40,11 @@ export function inArea<const Kinds extends Record<string, FaultKind>>(
   area: FaultArea,
   kinds: Kinds,
 ): Kinds {
-  const entries = Object.entries(kinds).map(([name, kind]) => [name, { areas: [area], ...kind }]);
+  // A kind from another table keeps its identity, which handlers compare.
+  const entries = Object.entries(kinds).map(([name, kind]) => [
+    name,
+    kind.areas ? kind : { ...kind, areas: [area] },
+  ]);
   return Object.fromEntries(entries);
 }
 

@@ -30,7 +30,7 @@ export default class TestReport {
             test.fullName,
           ]),
       ]);
-    const name = `${this.#tags === 'long' ? 'long-' : ''}test-times.tsv`;
+    const name = `${this.#tags.startsWith('long') ? 'long-' : ''}test-times.tsv`;
     const lines = rows.map(([time, ...names]) => `${[time.toFixed(1), ...names].join('\t')}\n`);
     writeFileSync(new URL(`../build/${name}`, import.meta.url), lines.join(''));
     const slow = modules.filter((module) => seconds(module) >= SLOW_SECONDS);
@@ -43,13 +43,13 @@ export default class TestReport {
     }
     const { passed, failed, skipped, left } = counts;
     console.log(`${passed} passed, ${failed} failed, ${skipped} skipped`);
-    const other = this.#tags === 'long' ? 'npm test' : 'npm run test:long';
+    const other = this.#tags.startsWith('long') ? 'npm test' : 'npm run test:long';
     if (left > 0) console.log(`${left} others of these files are left to ${other}`);
   }
 
   /** Whether its tag is why it did not run; a test that skips itself prints the reason. */
   #isLeft(test) {
     if (this.#tags === '' || test.result().state !== 'skipped') return false;
-    return test.tags.includes('long') !== (this.#tags === 'long');
+    return test.tags.includes('long') !== this.#tags.startsWith('long');
   }
 }

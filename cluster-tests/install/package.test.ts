@@ -33,12 +33,15 @@ const reason = process.platform === 'linux' ? undefined : 'the package is made o
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let reference: Map<string, string>;
+let lastPacked: string | undefined;
 
-/** Makes the package; its path. */
+/** Makes the package, unless the last call made the same one; returns its path. */
 function pack(name: string, ...args: string[]): string {
   const into = join(scratch.path, name);
   const script = join(root, 'scripts/package.mjs');
-  execFileSync(process.execPath, [script, '--into', into, ...args], { stdio: 'pipe' });
+  if (lastPacked !== name)
+    execFileSync(process.execPath, [script, '--into', into, ...args], { stdio: 'pipe' });
+  lastPacked = name;
   return join(into, `quantd-${version}.tgz`);
 }
 
@@ -137,7 +140,7 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
       }
       const [nas, laptop] = users;
       if (nas === undefined || laptop === undefined) throw new Error('not two users');
-      await must(install(nas, pack('served', '--here')));
+      await must(install(nas, pack('here', '--here')));
       const up = nas.start(['quantd', 'up', '--lan', '--name', 'nas']);
       const output = await untilSaid(up, /In another terminal/);
       const [, token = ''] = /^ {2}(qd1\S+)/m.exec(output) ?? [];
@@ -156,17 +159,19 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
     (node, index) => [node, supportedNpms[index] ?? ''] as const,
   );
   describe.each(supported)('with Node %s and npm %s', (nodeVersion, npmVersion) => {
-    test('installs from the whole tarball', async () => {
+    const installs = async (tarball: string): Promise<void> => {
       const user = await makeUser(fetchNode(nodeVersion), { npm: fetchNpm(npmVersion) });
       try {
-        await must(install(user, pack('whole')));
+        await must(install(user, tarball));
         await useAndUninstall(user);
       } finally {
         await user.remove();
       }
-    });
+    };
+    test("installs from this machine's tarball", () => installs(pack('here', '--here')));
+    test('installs from the whole tarball', { tags: 'packaging' }, () => installs(pack('whole')));
 
-    test('installs from a git URL', async () => {
+    test('installs from a git URL', { tags: 'packaging' }, async () => {
       // Like people who build programs: with git, a compiler, and a cache of npm's.
       const home = join(scratch.path, `Zoë Müller ${nodeVersion}`);
       const tools = join(home, 'tools');
@@ -191,7 +196,9 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
     });
   });
 
-  test('the kernels run on any system that Node 22 runs on, and those for Arm pass their self-test', () => {
+  test('the kernels run on any system that Node 22 runs on, and those for Arm pass their self-test', {
+    tags: 'packaging',
+  }, () => {
     pack('whole');
     for (const platform of ['linux-x64', 'linux-arm64']) {
       const args = ['--version-info', packagedAddon(platform)];

@@ -11,7 +11,6 @@ import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as wait } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import { afterAll, describe, expect, test } from 'vitest';
 import { connectedNames, type Daemon, endDaemons, startDaemon, untilCluster } from '../cluster.ts';
@@ -19,7 +18,6 @@ import { requireOrSkip } from '../privileges.ts';
 import { makeScratch } from '../quantd.ts';
 import { type Host, makeNetwork, whyNoNamespaces } from './namespaces.ts';
 
-const root = fileURLToPath(new URL('../../..', import.meta.url));
 // Longer, and a person doubts that it works.
 const FOUND_MS_MAX = 5_000;
 
@@ -156,7 +154,7 @@ async function startCrashing(script: string): Promise<ChildProcess> {
         console.log(hosts[0].spawn('sleep', ['1000'], { stdio: 'ignore' }).pid);
         setInterval(() => undefined, 1000);
       `,
-      resolveDir: join(root, 'cluster-tests'),
+      resolveDir: import.meta.dirname,
       loader: 'ts',
     },
     outfile: script,
