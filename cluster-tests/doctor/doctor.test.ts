@@ -90,7 +90,7 @@ test('a run that fails says what the checks find, and its report has no secret',
   const score = await patient.type(`quantd score ${source} f.gguf --text /letters/${text}-2.txt`);
   expect(score.stderr).toContain('/letters');
   const logged = await patient.type('quantd logs');
-  expect(logged.stdout).toContain('… has conversations');
+  expect(logged.stdout).toContain('… contains conversations');
   for (const name of [text, 'x.js', '/letters']) expect(logged.stdout).not.toContain(name);
   const crash = `crash \u001b[2J ${token} http://me:x@${password}@proxy ${patient.home}/a ${invite} ${text}-2.txt`;
   patient.write("it's data/daemon.err", crash);
