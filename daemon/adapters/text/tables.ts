@@ -33,13 +33,22 @@ export async function* readTable(table: Table): AsyncGenerator<TableRow> {
     yield* format.name === 'CSV' ? csvRows(table, format.delimiter) : parquetRows(table);
   } catch (cause) {
     if (cause instanceof FaultError) throw cause;
-    // The messages of csv-parse quote the text, which may be private.
-    const reason =
-      cause instanceof CsvError
-        ? `line ${cause['lines']}: ${cause.code.replace('CSV_', '').replaceAll('_', ' ').toLowerCase()}`
-        : reasonOf(cause);
-    throw new FaultError(faults.badTable, { file, why: `${format.name}: ${reason}` }, { cause });
+    throw new FaultError(
+      faults.badTable,
+      { file, why: `${format.name}: ${describe(cause)}` },
+      { cause },
+    );
   }
+}
+
+function describe(error: unknown): string {
+  // The messages of csv-parse quote the text, which may be private.
+  if (error instanceof CsvError) {
+    return `line ${error['lines']}: ${error.code.replace('CSV_', '').replaceAll('_', ' ').toLowerCase()}`;
+  }
+  // That is how hyparquet fails on garbage.
+  if (error instanceof TypeError || error instanceof RangeError) return 'the file is damaged';
+  return reasonOf(error);
 }
 
 function csvRows(table: Table, delimiter: string): AsyncIterable<TableRow> {

@@ -418,6 +418,7 @@ describe('data sets', () => {
 
   test.each([
     ['QD-8416', /only id, label/, () => fixture('no-text.parquet')],
+    ['QD-8416', /damaged$/, () => write('bad.parquet', `PAR1\x15\x04${'\0'.repeat(64)}PAR1`)],
     ['QD-8416', /codec: LZ4/, () => fixture('texts-lz4.parquet')],
     [
       'QD-8416',
