@@ -97,7 +97,7 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
 
   test.each([
     ['whole groups', 1e9],
-    ['no part', 1],
+    ['is not used for measuring', 1],
   ])('a machine in another home has %s: each chunk passes each layer once', async (what, speed) => {
     const link = { toBytesPerSecond: speed, fromBytesPerSecond: speed };
     const scenario = { ...quiet, far: { machine: 2, link } };
