@@ -154,6 +154,7 @@ async function openWork(settings: Settings, log: LogFile) {
     records: await openRunRecords(join(settings.dataDirectory, RUNS_FOLDER)),
     peers: opened && {
       network: () => (opened.cluster.isCoordinator ? network : undefined),
+      probed: () => opened.cluster.probed(),
       bytesPerSecond: opened.hello.bytesPerSecond,
       multiplicationsPerSecond: opened.hello.multiplicationsPerSecond,
     },

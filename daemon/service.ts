@@ -78,6 +78,8 @@ interface ServiceOptions {
 interface ServicePeers {
   /** The network for this machine's runs; undefined if it may not give leases. */
   readonly network: () => Network | undefined;
+  /** Resolves when the speeds of the present links are known. */
+  readonly probed: () => Promise<void>;
   readonly bytesPerSecond: number;
   readonly multiplicationsPerSecond: number;
 }
@@ -91,11 +93,13 @@ export class Service implements LocalService {
   readonly #log: LogFile;
   readonly #helps: ServiceOptions['helps'];
   readonly #ports: StartPorts;
+  readonly #peers: ServicePeers | undefined;
   readonly #delay = monitorEventLoopDelay({ resolution: DELAY_RESOLUTION_MS });
 
   constructor(options: ServiceOptions) {
     const { settings, kernels, sha256, clock, peers, tools, log, helps } = options;
     this.#helps = helps;
+    this.#peers = peers;
     this.#settings = settings;
     this.#kernels = kernels;
     this.#log = log;
@@ -221,6 +225,7 @@ export class Service implements LocalService {
       report({ type: 'notice', text: `the log cannot be written: ${loss}` });
     }
     try {
+      await this.#peers?.probed();
       await startRun(request, { ...this.#ports, ...costs.ports, watch }, note, drain);
       const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
       this.#log.write('info', `${request.kind} is done after ${seconds} s`, { run });

@@ -169,7 +169,7 @@ export class Cluster {
       const named = {
         ...peer,
         hello: { ...hello, selfTests: String(build.salt) },
-        ...(far?.machine === index && { link: () => far.link }),
+        ...(far?.machine === index && { isFar: true, link: () => far.link }),
       };
       const life: Life = {
         ...{ process, build, disk, fragments, offer, machine: index },

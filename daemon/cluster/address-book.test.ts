@@ -5,6 +5,7 @@
 
 import { expect, test } from 'vitest';
 import { madeHello } from '../../cluster-tests/support/network/loopback-nodes.ts';
+import { nearLink } from '../../cluster-tests/support/network/near-link.ts';
 import type { PeerMessage } from '../../proto/peer/peer-messages.ts';
 import type { NetworkListener } from '../ports/index.ts';
 import { AddressBook } from './address-book.ts';
@@ -25,7 +26,7 @@ function addressBook(reached: string, known: readonly string[] = []) {
         return () => undefined;
       },
       send: (_: string, message: PeerMessage) => seen.said.push(message),
-      peers: () => [{ peer: 'desk', role: 'coordinator', hello: madeHello }],
+      peers: () => [{ peer: 'desk', role: 'coordinator', ...nearLink, hello: madeHello }],
     } as never,
     node: () => ({
       addressOf: () => reached,
@@ -38,7 +39,7 @@ function addressBook(reached: string, known: readonly string[] = []) {
       throw error;
     },
   });
-  const desk = { peer: 'desk', role: 'coordinator', hello: madeHello } as const;
+  const desk = { peer: 'desk', role: 'coordinator', hello: madeHello, ...nearLink } as const;
   const hear = (peer: string, addresses: string[]): void =>
     listener.message?.(desk, { kind: 'meet', peer, addresses });
   return { ...seen, seen, object, own, hear, connect: () => listener.connected?.(desk) };

@@ -39,7 +39,7 @@ export function viewInvite(invite: Invite, context: InviteContext): InviteView {
 export function viewMembers(
   membership: Membership,
   connected: readonly ConnectedPeer[],
-  own: Omit<ConnectedPeer, 'role'>,
+  own: Pick<ConnectedPeer, 'peer' | 'hello'>,
   knownOf: (peer: PeerId) => Absence & Pick<MemberView, 'addresses'>,
 ): MemberView[] {
   const { state } = membership;

@@ -164,6 +164,11 @@ export class Cluster implements LocalCluster {
     return this.#membership.roleOf(this.#membership.self) === 'coordinator';
   }
 
+  /** Resolves when the speeds of the present links are known. */
+  async probed(): Promise<void> {
+    await this.#clusterNode.node?.probed();
+  }
+
   /** Starts as a coordinator, or as the member that this machine is already. */
   async up(): Promise<void> {
     if (this.#membership.state === undefined) {

@@ -109,7 +109,7 @@ export interface Kernels {
    * kernel, importance missing where the type requires it.
    */
   quantize(job: QuantizeJob): Promise<QuantizeResult>;
-  /** SHA-256 on the addon's own threads. */
+  /** SHA-256 on threads that run no kernels. */
   sha256(bytes: Uint8Array): Promise<Uint8Array>;
   /** SHA-256 of a whole file, read on the addon's own threads; `onDone` is called periodically with the progress. */
   sha256File(
@@ -275,8 +275,10 @@ export interface ConnectedPeer {
   /** As its signed record says, whatever it claims. */
   readonly role: MemberRole;
   readonly hello: Hello;
-  /** The speed of a connection over the internet; undefined in a local network, which is faster. */
-  readonly link?: () => LinkSpeed;
+  /** Whether it is connected over the internet, not in the local network. */
+  readonly isFar: boolean;
+  /** The speed of its link while no other peer uses this machine's: probed, then taken from transfers. */
+  readonly link: () => LinkSpeed;
 }
 
 export interface NetworkListener {

@@ -18,6 +18,7 @@ import type {
   PeerId,
   PeerMessage,
 } from '../../../proto/peer/peer-messages.ts';
+import { nearLink } from '../../support/network/near-link.ts';
 import type { Rng } from '../rng.ts';
 import type { Process, World } from '../world.ts';
 import { Endpoint } from './endpoint.ts';
@@ -245,6 +246,7 @@ export function peerOf(
   return {
     peer,
     role,
+    ...nearLink,
     hello: {
       ...{ kind: 'hello', version, contract, name: peer, isa: 'scalar', ...offer },
       // Layers take as long as row groups do.

@@ -90,10 +90,13 @@ export function loadKernels(options: KernelOptions): Addon {
     native.close();
     throw new FaultError(kernelFaults.selfTestFailed, { why: `${native.info.isa} ${wrong}` });
   }
+  // Other machines wait for these digests, so they must not queue behind the kernels.
+  const threads = Math.min(options.threads, HASH_THREADS_MAX);
+  const hasher = construct<NativeKernels>('Kernels', { ...options, threads });
   return {
     info: native.info,
     quantize: async (job) => native.quantize(job),
-    sha256: (bytes) => native.sha256(bytes),
+    sha256: (bytes) => hasher.sha256(bytes),
     sha256File: (path, signal, onDone) =>
       cancellable(native, signal, () => followed(native, native.sha256File(path), onDone)).catch(
         asSystemError(path),
@@ -105,11 +108,17 @@ export function loadKernels(options: KernelOptions): Addon {
     sha256Step: (step) => native.sha256Step(step),
     memory: (bytes) => native.memory(bytes),
     pageOffset: (bytes) => native.pageOffset(bytes),
-    spent: () => native.spent,
+    spent: () => ({ ...native.spent, hash: native.spent.hash + hasher.spent.hash }),
     lockFile: loadFileLock(options.addonPath),
-    close: () => native.close(),
+    close: () => {
+      native.close();
+      hasher.close();
+    },
   };
 }
+
+// Enough for 10 Gbit/s.
+const HASH_THREADS_MAX = 4;
 
 // As often as a progress bar moves.
 const LOOK_MS = 200;

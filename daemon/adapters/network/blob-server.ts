@@ -22,6 +22,7 @@ import { BLOCK_STREAMS_MAX, BLOCKS_ASKED_MAX } from './block-limits.ts';
 import { type Chunk, received, sendAll } from './byte-streams.ts';
 import type { ControlLinks } from './control-links.ts';
 import type { GuestBudget } from './guest-limits.ts';
+import type { LinkMeter } from './link-meters.ts';
 import type { Tally } from './tally.ts';
 
 /** Bytes for all peers together that are read, but not sent yet. */
@@ -39,6 +40,7 @@ interface ServerOptions {
   readonly links: ControlLinks;
   readonly sha256: (bytes: Uint8Array) => Promise<Uint8Array>;
   readonly sent: Tally;
+  readonly meter: LinkMeter;
   readonly guests?: GuestBudget;
 }
 
@@ -92,7 +94,13 @@ export class BlobServer {
   /** @throws if the peer may have nothing at all */
   async read(peer: PeerId, request: BlockRequest): Promise<Block> {
     const { blob, offset, bytes, isDigestKnown } = request;
-    const release = await (this.#options.guests?.take(peer, bytes) ?? this.#budget.take(bytes));
+    const { guests, meter } = this.#options;
+    const giveBack = await (guests?.take(peer, bytes) ?? this.#budget.take(bytes));
+    const release = (): void => {
+      giveBack();
+      meter.end(peer);
+    };
+    meter.begin(peer);
     try {
       const to = await this.#member(peer);
       for (const { provider } of this.#providers) {
@@ -101,6 +109,7 @@ export class BlobServer {
         if (found.length !== bytes) throw new Error('a provider returned the wrong length');
         const sent = (): void => {
           this.#options.sent.add(peer, bytes);
+          meter.add(peer, bytes);
           provider.sent?.(to, blob, bytes);
         };
         const digest = isDigestKnown ? undefined : await this.#options.sha256(found);

@@ -7,6 +7,7 @@ import { Waiters } from '../../util/waiters.ts';
 import { BLOCK_STREAMS_MAX, BLOCK_STREAMS_TOTAL_MAX } from './block-limits.ts';
 import { BlockStream } from './block-stream.ts';
 import type { ControlLinks } from './control-links.ts';
+import type { LinkMeter } from './link-meters.ts';
 import type { Tally } from './tally.ts';
 
 /** A peer that disconnects may come back within this time. */
@@ -23,11 +24,13 @@ interface Streams {
 export class BlockStreamPool {
   readonly #links: ControlLinks;
   readonly #received: Tally;
+  readonly #meter: LinkMeter;
   readonly #peers = new Map<PeerId, Streams>();
   readonly #waiting = new Waiters();
   #busy = 0;
 
-  constructor(links: ControlLinks, received: Tally) {
+  constructor(links: ControlLinks, received: Tally, meter: LinkMeter) {
+    this.#meter = meter;
     this.#links = links;
     this.#received = received;
   }
@@ -73,6 +76,7 @@ export class BlockStreamPool {
         this.#peers.set(peer, streams);
         streams.busy += 1;
         this.#busy += 1;
+        this.#meter.begin(peer);
         return streams;
       }
       await this.#waiting.wait('stream', signal);
@@ -86,12 +90,14 @@ export class BlockStreamPool {
     return BlockStream.open(connection, signal, (bytes) => {
       this.#links.heard(peer);
       this.#received.add(peer, bytes);
+      this.#meter.add(peer, bytes);
     });
   }
 
   #done(peer: PeerId, streams: Streams): void {
     streams.busy -= 1;
     this.#busy -= 1;
+    this.#meter.end(peer);
     if (streams.busy === 0 && streams.idle.length === 0) this.#peers.delete(peer);
     this.#waiting.wake('stream');
   }

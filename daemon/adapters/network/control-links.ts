@@ -44,8 +44,7 @@ interface LinksOptions {
   readonly libp2p: Libp2p;
   readonly gate: Gate;
   readonly hello: Hello;
-  /** The speed of a peer's connection over the internet. */
-  readonly speedOf?: (peer: PeerId) => LinkSpeed;
+  readonly speedOf: (peer: PeerId, isFar: boolean) => LinkSpeed;
   readonly twins: DuplicateIdentities;
   readonly refused: (peer: PeerId, why: string, version?: string) => void;
   /** A second machine, at `host`, has the identity of a connected member. */
@@ -242,13 +241,13 @@ export class ControlLinks {
       return false;
     }
     if (this.#links.get(link.peer) !== link) return false;
-    const speed = this.#options.speedOf;
     const isFar = isOverInternet(link.connection);
     const peer: ConnectedPeer = {
       peer: link.peer,
       role,
       hello,
-      ...(isFar && speed && { link: () => speed(link.peer) }),
+      isFar,
+      link: () => this.#options.speedOf(link.peer, isFar),
     };
     this.#connected.set(link.peer, peer);
     this.#log.came(peer);

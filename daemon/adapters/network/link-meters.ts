@@ -1,68 +1,103 @@
 /**
- * Measures the throughput between this machine and another.
+ * Tracks the speed of the link to each peer, in both directions.
  *
- *   bytes that arrive and leave ──▶ the fastest of the last busy seconds ──▶ LinkSpeed
+ *   a probe (link-probe.ts), then spans of real transfers ──▶ the fastest of the last samples ──▶ LinkSpeed
+ *
+ * All peers share this machine's link. So a span in which others moved bytes too can only raise an estimate.
  */
 
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import type { LinkSpeed } from '../../ports/index.ts';
 
-/** 40 Mbit/s up and 100 down, as in many homes: assumed until something has been measured. */
-const TO_DEFAULT = 12e6;
-const FROM_DEFAULT = 5e6;
 const SPAN_MS = 1000;
-/** A pause this long means that the connection was idle. */
-const PAUSE_MS = 250;
-const SPANS_KEPT = 8;
+/** Blocks are counted when they are complete, so fewer give a rough figure. */
+const SPAN_BYTES = 4 * 1024 * 1024;
+const SAMPLES_KEPT = 8;
+/** With more of the bytes than this, a peer had the link to itself. */
+const ALONE_SHARE = 0.9;
 
+/** The start of a measurement. */
+interface Mark {
+  readonly atMs: number;
+  /** Bytes of all peers until then. */
+  readonly allBytes: number;
+}
+
+interface Transfers {
+  open: number;
+  since: Mark;
+  bytes: number;
+  /** The first span also fills the buffers of the connection. */
+  isFirst: boolean;
+}
+
+/** Measures one direction. */
 export class LinkMeter {
-  readonly #rates: number[] = [];
-  #bytes = 0;
-  #startMs = 0;
-  #lastMs = Number.NEGATIVE_INFINITY;
+  readonly #now: () => number;
+  readonly #samples = new Map<PeerId, number[]>();
+  readonly #transfers = new Map<PeerId, Transfers>();
+  #allBytes = 0;
 
-  add(bytes: number, nowMs: number): void {
-    if (nowMs - this.#lastMs > PAUSE_MS) {
-      this.#bytes = 0;
-      this.#startMs = nowMs;
-    } else this.#bytes += bytes;
-    this.#lastMs = nowMs;
-    const milliseconds = nowMs - this.#startMs;
-    if (milliseconds < SPAN_MS) return;
-    this.#rates.push((1000 * this.#bytes) / milliseconds);
-    if (this.#rates.length > SPANS_KEPT) this.#rates.shift();
-    this.#bytes = 0;
-    this.#startMs = nowMs;
+  constructor(now: () => number = () => performance.now()) {
+    this.#now = now;
   }
 
-  /** Bytes per second; undefined if it was never busy for long: small messages do not show its speed. */
-  get rate(): number | undefined {
-    return this.#rates.length < SPANS_KEPT ? undefined : Math.max(...this.#rates);
-  }
-}
-
-export class LinkMeters {
-  readonly #to = new Map<PeerId, LinkMeter>();
-  readonly #from = new Map<PeerId, LinkMeter>();
-
-  sent(peer: PeerId, bytes: number): void {
-    meterOf(this.#to, peer).add(bytes, performance.now());
+  /** Bytes per second; undefined before the first sample. */
+  rate(peer: PeerId): number | undefined {
+    const samples = this.#samples.get(peer);
+    return samples && Math.max(...samples);
   }
 
-  received(peer: PeerId, bytes: number): void {
-    meterOf(this.#from, peer).add(bytes, performance.now());
+  get isIdle(): boolean {
+    return this.#transfers.size === 0;
   }
 
-  speedOf(peer: PeerId): LinkSpeed {
-    return {
-      toBytesPerSecond: this.#to.get(peer)?.rate ?? TO_DEFAULT,
-      fromBytesPerSecond: this.#from.get(peer)?.rate ?? FROM_DEFAULT,
-    };
+  /** Only the time in which some transfer is open counts: a peer that asks for little is not slow. */
+  begin(peer: PeerId): void {
+    const transfers = this.#transfers.get(peer);
+    if (transfers !== undefined) transfers.open++;
+    else this.#transfers.set(peer, { open: 1, since: this.#mark(), bytes: 0, isFirst: true });
   }
-}
 
-function meterOf(meters: Map<PeerId, LinkMeter>, peer: PeerId): LinkMeter {
-  const meter = meters.get(peer) ?? new LinkMeter();
-  meters.set(peer, meter);
-  return meter;
+  end(peer: PeerId): void {
+    const transfers = this.#transfers.get(peer);
+    if (transfers !== undefined && --transfers.open === 0) this.#transfers.delete(peer);
+  }
+
+  add(peer: PeerId, bytes: number): void {
+    this.#allBytes += bytes;
+    const transfers = this.#transfers.get(peer);
+    if (transfers === undefined) return;
+    transfers.bytes += bytes;
+    const { since, isFirst, bytes: own } = transfers;
+    const milliseconds = this.#now() - since.atMs;
+    if (milliseconds < SPAN_MS || own < SPAN_BYTES) return;
+    Object.assign(transfers, { since: this.#mark(), bytes: 0, isFirst: false });
+    if (isFirst) return;
+    const rate = (1000 * own) / milliseconds;
+    const samples = this.#samples.get(peer) ?? [];
+    const isAlone = own >= ALONE_SHARE * (this.#allBytes - since.allBytes);
+    if (isAlone || rate > (this.rate(peer) ?? Number.POSITIVE_INFINITY))
+      this.#samples.set(peer, [...samples, rate].slice(-SAMPLES_KEPT));
+  }
+
+  /**
+   * Replaces the samples with the result of a probe.
+   * @returns false if other transfers may have slowed the probe
+   */
+  async probe(peer: PeerId, measure: () => Promise<number>): Promise<boolean> {
+    const before = this.#allBytes;
+    const rate = await measure();
+    const isAlone = this.#allBytes === before;
+    this.assume(peer, isAlone ? rate : Math.max(rate, this.rate(peer) ?? 0));
+    return isAlone;
+  }
+
+  /** Replaces the samples, until real transfers show another speed. */
+  assume(peer: PeerId, rate: number): void {
+    this.#samples.set(peer, [rate]);
+  }
+
+  #mark(): Mark {
+    return { atMs: this.#now(), allBytes: this.#allBytes };
+  }
 }

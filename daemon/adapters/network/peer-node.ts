@@ -32,7 +32,7 @@ import { gossip, onGossip } from './gossip.ts';
 import { GuestBudget } from './guest-limits.ts';
 import { guardLateStreamErrors } from './late-stream-errors.ts';
 import { type LoopbackNode, makeLibp2p, startLibp2p } from './libp2p-node.ts';
-import { LinkMeters } from './link-meters.ts';
+import { LinkProbes, PROBE_PROTOCOL } from './link-probe.ts';
 import type { Access, AskTarget, NodeCounters, NodeOptions } from './node-options.ts';
 import { Redial } from './redial.ts';
 import { type Answerer, RequestResponse } from './request-response.ts';
@@ -55,9 +55,12 @@ export class PeerNode {
   readonly #questions: RequestResponse;
   readonly #pool: BlockStreamPool;
   readonly #server: BlobServer;
-  readonly #meters = new LinkMeters();
-  readonly #sent = new Tally((peer, bytes) => this.#meters.sent(peer, bytes));
-  readonly #received = new Tally((peer, bytes) => this.#meters.received(peer, bytes));
+  readonly #probes = new LinkProbes(
+    (peer) => this.#links.connectionTo(peer),
+    (peer) => this.#links.heard(peer),
+  );
+  readonly #sent = new Tally();
+  readonly #received = new Tally();
   readonly #refused = new Tally();
   readonly #discovered: Set<Discovered>;
   readonly #hasMdns: boolean;
@@ -108,7 +111,7 @@ export class PeerNode {
       libp2p,
       gate,
       hello: options.hello,
-      speedOf: (peer) => this.#meters.speedOf(peer),
+      speedOf: (peer, isFar) => this.#probes.speedOf(peer, isFar),
       log: options.log,
       twins: new DuplicateIdentities(libp2p),
       twin: (peer, host) => options.onDuplicate?.(peer, host),
@@ -118,9 +121,10 @@ export class PeerNode {
       },
     });
     this.#questions = new RequestResponse(libp2p, node.race, gate);
-    this.#pool = new BlockStreamPool(this.#links, this.#received);
+    this.#pool = new BlockStreamPool(this.#links, this.#received, this.#probes.from);
     const guests = new GuestBudget(options.ownerOf);
-    this.#server = new BlobServer({ links: this.#links, sha256, sent: this.#sent, guests });
+    const [links, sent, meter] = [this.#links, this.#sent, this.#probes.to];
+    this.#server = new BlobServer({ links, sha256, sent, meter, guests });
     discovered.add((peer, addresses) => this.#redial.discovered(peer, addresses));
     const once = { maxInboundStreams: 2, maxOutboundStreams: 2 };
     // Both protocols are registered when `handle` returns; it rejects only for a protocol that has a handler.
@@ -140,7 +144,13 @@ export class PeerNode {
       },
       bulk,
     );
+    this.#probeLinks(gate);
     this.network = this.#port(sha256);
+  }
+
+  /** Resolves when the links that are up now have been measured. */
+  probed(): Promise<void> {
+    return this.#probes.ended();
   }
 
   /** The multiaddrs of this node, with /p2p/. */
@@ -233,6 +243,23 @@ export class PeerNode {
     this.#pool.stop();
     await this.#node.libp2p.stop();
     this.#unguard();
+  }
+
+  /** Only a coordinator plans with the speeds of links. Guests state their own limits. */
+  #probeLinks(gate: Gate): void {
+    const answer = (stream: Stream, { remotePeer }: Connection): void => {
+      const peer = remotePeer.toString();
+      if (gate.roleOf(peer) === 'coordinator') void this.#probes.answer(stream, peer);
+      else refuse(stream);
+    };
+    void this.#node.libp2p.handle(PROBE_PROTOCOL, answer, { maxInboundStreams: 2 });
+    this.#links.listen({
+      connected: ({ peer, role, isFar }) => {
+        if (role === 'guest' || gate.roleOf(this.self) !== 'coordinator') return;
+        if (!isFar && isLoopback(this.addressOf(peer) ?? '')) this.#probes.assumeLoopback(peer);
+        else this.#probes.add(peer);
+      },
+    });
   }
 
   #connectionTo(peer: PeerId): Connection | undefined {

@@ -4,11 +4,6 @@ import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 
 export class Tally {
   readonly #sums = new Map<PeerId, number>();
-  readonly #onAdded: (peer: PeerId, amount: number) => void;
-
-  constructor(onAdded: (peer: PeerId, amount: number) => void = () => undefined) {
-    this.#onAdded = onAdded;
-  }
 
   get sums(): ReadonlyMap<PeerId, number> {
     return this.#sums;
@@ -16,6 +11,5 @@ export class Tally {
 
   add(peer: PeerId, amount: number): void {
     this.#sums.set(peer, (this.#sums.get(peer) ?? 0) + amount);
-    this.#onAdded(peer, amount);
   }
 }

@@ -4,7 +4,7 @@
  *   layers + speed of a link ──▶ seconds that activations, sums and weights are on their way ──▶ stages.ts
  */
 
-/** The measured speed of a link over the internet. */
+/** The measured speed of a link. */
 export interface LinkSpeed {
   readonly toBytesPerSecond: number;
   readonly fromBytesPerSecond: number;

@@ -111,7 +111,8 @@ export class Sessions {
   /** Rejects with the reason why the guest got no session, or lost it. */
   async #join(connected: ConnectedPeer, guest: Guest, ask: Ask, visit: AbortSignal): Promise<void> {
     const { guestNetwork, run, onChange } = this.#parts;
-    const { peer, hello, link = () => DEFAULT_BANDWIDTH } = connected;
+    const { peer, hello, isFar } = connected;
+    const link = isFar ? connected.link : () => DEFAULT_BANDWIDTH;
     const { credit, upload, download } = await guestNetwork.network.call(peer, ask, {
       signal: visit,
     });

@@ -448,10 +448,10 @@ class FarLinks {
   readonly #links = new Map<PeerId, { readonly now: () => LinkSpeed; reported: LinkSpeed }>();
 
   /** @returns the speed; undefined for a machine on the local network */
-  joined({ peer, link }: ConnectedPeer): LinkSpeed | undefined {
+  joined({ peer, link, isFar }: ConnectedPeer): LinkSpeed | undefined {
     // The machine may have been on another network before.
     this.#links.delete(peer);
-    if (link === undefined) return undefined;
+    if (!isFar) return undefined;
     const reported = link();
     this.#links.set(peer, { now: link, reported });
     return reported;

@@ -4,6 +4,7 @@
  */
 
 import { expect, test } from 'vitest';
+import { nearLink } from '../../../cluster-tests/support/network/near-link.ts';
 import type { PeerMessage } from '../../../proto/peer/peer-messages.ts';
 import { cryptography, identityOf } from '../../adapters/disk/cryptography.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
@@ -56,7 +57,8 @@ class ListNetwork implements Links {
   connect(peer: string): ConnectedPeer {
     const connected: ConnectedPeer = {
       peer,
-      role: 'worker',
+      role: 'worker' as const,
+      ...nearLink,
       hello: {
         ...{ kind: 'hello', version: '1', contract: 'det-1', name: 'x', isa: 'scalar' },
         ...{

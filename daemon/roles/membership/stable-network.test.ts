@@ -1,6 +1,7 @@
 /** Goal: whoever listens sees one network, whatever nodes come and go behind it. */
 
 import { expect, test } from 'vitest';
+import { nearLink } from '../../../cluster-tests/support/network/near-link.ts';
 import type { BlobProvider, ConnectedPeer, Links, NetworkListener } from '../../ports/index.ts';
 import { StableNetwork } from './stable-network.ts';
 
@@ -12,7 +13,12 @@ class FakeNetwork implements Links {
   readonly #peers: ConnectedPeer[];
 
   constructor(...names: string[]) {
-    this.#peers = names.map((peer) => ({ peer, role: 'worker', hello: helloOf(peer) }));
+    this.#peers = names.map((peer) => ({
+      peer,
+      role: 'worker' as const,
+      ...nearLink,
+      hello: helloOf(peer),
+    }));
   }
 
   peers(): readonly ConnectedPeer[] {

@@ -8,15 +8,17 @@ import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { type FilePiece, pieceKey } from '../../core/plan/file-segments.ts';
 import type { Kernels, Source } from '../../ports/index.ts';
-import { Mutex } from '../../util/mutex.ts';
+import { Semaphore } from '../../util/semaphore.ts';
+
+// Enough to read some fragments while others are hashed.
+const FRAGMENTS_AT_ONCE = 8;
 
 export class FragmentDigests {
   readonly #source: Pick<Source, 'read'>;
   readonly #kernels: Pick<Kernels, 'sha256'>;
   readonly #known = new Map<string, Promise<Uint8Array[]>>();
-  /** Reads one piece at a time, fragment by fragment. */
-  readonly #hashing = new Mutex();
-  readonly #buffer = new Uint8Array(FRAGMENT_BYTES);
+  readonly #turns = new Semaphore(FRAGMENTS_AT_ONCE);
+  readonly #buffers: Uint8Array[] = [];
 
   constructor(source: Pick<Source, 'read'>, kernels: Pick<Kernels, 'sha256'>) {
     this.#source = source;
@@ -27,19 +29,26 @@ export class FragmentDigests {
     const key = pieceKey(piece);
     const known = this.#known.get(key);
     if (known !== undefined) return known;
-    const digests = this.#hashing.run(() => this.#hash(piece));
+    const digests = Promise.all(
+      Array.from({ length: Math.ceil(piece.bytes / FRAGMENT_BYTES) }, (_, index) =>
+        this.#hash(piece, index * FRAGMENT_BYTES),
+      ),
+    );
     this.#known.set(key, digests);
     return digests;
   }
 
-  async #hash({ file, offset, bytes }: FilePiece): Promise<Uint8Array[]> {
-    const digests: Uint8Array[] = [];
-    for (let at = 0; at < bytes; at += FRAGMENT_BYTES) {
-      const fragment = this.#buffer.subarray(0, Math.min(FRAGMENT_BYTES, bytes - at));
+  async #hash({ file, offset, bytes }: FilePiece, at: number): Promise<Uint8Array> {
+    const release = await this.#turns.take(1);
+    const buffer = this.#buffers.pop() ?? new Uint8Array(FRAGMENT_BYTES);
+    try {
+      const fragment = buffer.subarray(0, bytes - at);
       await this.#source.read(file, offset + at, fragment);
-      digests.push(await this.#kernels.sha256(fragment));
+      return await this.#kernels.sha256(fragment);
+    } finally {
+      this.#buffers.push(buffer);
+      release();
     }
-    return digests;
   }
 }
 

@@ -8,31 +8,27 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { RefusedError } from '../../../proto/peer/peer-faults.ts';
-import type { BlobName, Lease, LeaseAnswer, PeerId } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../../core/ids/unit-id.ts';
-import { numberBytes } from '../../core/importance/weights.ts';
+import type { Lease, LeaseAnswer, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import type { OutputExtentIndex, TaskExtentIndex } from '../../core/plan/extent-list.ts';
-import { type FilePiece, pieceKey, taskPieces } from '../../core/plan/file-segments.ts';
-import { leaseOf } from '../../core/plan/leased-task.ts';
 import type { Task } from '../../core/plan/plan.ts';
 import { Schedule, type ScheduleEffect, type ScheduleEvent } from '../../core/schedule/schedule.ts';
-import type { BlobProvider, Work } from '../../ports/index.ts';
+import type { Work } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { TaskGroup } from '../../util/task-group.ts';
 import { COMMIT_BYTES } from '../outputs/assembler.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
-import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import { every } from '../shared/interval.ts';
-import { Machines, partOf, type Share } from '../shared/machines.ts';
+import { Machines, type Share } from '../shared/machines.ts';
 import { LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 import { OffloadedTasks } from './offloaded-tasks.ts';
 import { QuantizeSnapshot } from './quantize-snapshot.ts';
 import { Rechecks } from './rechecks.ts';
 import { type Made, Results } from './results.ts';
+import { TaskLeases } from './task-leases.ts';
 
 export type { CoordinatorParts, OwnWork } from './coordinator-parts.ts';
 
@@ -418,58 +414,5 @@ export class Coordinator {
     if (!assembler.isSealed && (await this.#taints(output))) return;
     onSealed(output, await assembler.seal());
     this.#feed({ kind: 'sealed', output });
-  }
-}
-
-// Describes a task to another machine, and serves the bytes that it needs.
-
-class TaskLeases implements BlobProvider {
-  readonly #parts: CoordinatorParts;
-  readonly #fragments: FragmentDigests;
-  readonly #pieces = new Map<string, FilePiece>();
-  readonly #weights = new Map<string, Float32Array>();
-
-  constructor(parts: CoordinatorParts) {
-    this.#parts = parts;
-    this.#fragments = parts.fragments ?? new FragmentDigests(parts.source, parts.kernels);
-  }
-
-  async leaseFor(peer: PeerId, index: number, extents: readonly TaskExtentIndex[]): Promise<Lease> {
-    const { plan, cluster, proof, assemblers } = this.#parts;
-    const { importance, extents: all } = plan.tasks[index] ?? {};
-    if (importance !== undefined) this.#weights.set(hex(importance.digest), importance.values);
-    const fragments: (readonly Uint8Array[])[] = [];
-    // This machine reads the source itself, and needs no digests of it.
-    for (const piece of peer === LOCAL_PEER ? [] : taskPieces(plan, index)) {
-      fragments.push((await (proof ? proof.chains.kept(piece) : this.#fragments.of(piece))) ?? []);
-      this.#pieces.set(pieceKey(piece), piece);
-    }
-    const placements = extents.flatMap((extent) => all?.[extent]?.placements ?? []);
-    return leaseOf(plan, index, extents, {
-      run: cluster?.run ?? '',
-      sources: [cluster?.network.self ?? LOCAL_PEER],
-      fragments,
-      origin: proof?.chains.origin,
-      assemblers: [...new Set(placements.flatMap(({ output }) => assemblers[output]?.peer ?? []))],
-    });
-  }
-
-  async read(
-    _: unknown,
-    blob: BlobName,
-    offset: number,
-    bytes: number,
-  ): Promise<Uint8Array | undefined> {
-    const { proof, source } = this.#parts;
-    const weights = blob.kind === 'importance' && this.#weights.get(hex(blob.digest));
-    if (weights) return partOf(numberBytes(weights), blob.bytes, offset, bytes);
-    if (blob.kind === 'importance')
-      return this.#parts.moments?.read(hex(blob.digest), offset, bytes);
-    const piece = blob.kind === 'source' && this.#pieces.get(pieceKey(blob));
-    if (!piece) return undefined;
-    const into = new Uint8Array(bytes);
-    if (proof === undefined) await source.read(piece.file, piece.offset + offset, into);
-    else await proof.chains.relay(piece.file, piece.offset + offset, into);
-    return into;
   }
 }

@@ -21,7 +21,7 @@ test.each([
   const [toBytesPerSecond = 0, fromBytesPerSecond = 0] = speeds ?? [];
   const connected: ConnectedPeer = {
     ...{ peer: 'attic', role: 'worker', hello },
-    ...(speeds && { link: () => ({ toBytesPerSecond, fromBytesPerSecond }) }),
+    ...{ isFar: speeds !== undefined, link: () => ({ toBytesPerSecond, fromBytesPerSecond }) },
   };
   expect(offerOf(connected).speed).toBeCloseTo(expected, -3);
 });

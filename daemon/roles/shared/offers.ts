@@ -46,8 +46,8 @@ const MADE_SHARE = 0.53;
 /**
  * Source bytes a second that a machine can quantize, limited by its connection.
  */
-function speedOf({ hello, link }: ConnectedPeer): number {
-  if (link === undefined) return hello.bytesPerSecond;
+function speedOf({ hello, link, isFar }: ConnectedPeer): number {
+  if (!isFar) return hello.bytesPerSecond;
   const { toBytesPerSecond, fromBytesPerSecond } = link();
   return Math.min(hello.bytesPerSecond, toBytesPerSecond, fromBytesPerSecond / MADE_SHARE);
 }

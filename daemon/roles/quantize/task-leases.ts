@@ -1,0 +1,64 @@
+/** Describes a task to another machine, and serves the bytes that it needs. */
+
+import type { BlobName, Lease, PeerId } from '../../../proto/peer/peer-messages.ts';
+import { hex } from '../../core/ids/unit-id.ts';
+import { numberBytes } from '../../core/importance/weights.ts';
+import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
+import { type FilePiece, pieceKey, taskPieces } from '../../core/plan/file-segments.ts';
+import { leaseOf } from '../../core/plan/leased-task.ts';
+import type { BlobProvider } from '../../ports/index.ts';
+import { FragmentDigests } from '../proof/fragment-digests.ts';
+import { partOf } from '../shared/machines.ts';
+import { LOCAL_PEER } from '../shared/offers.ts';
+import type { CoordinatorParts } from './coordinator-parts.ts';
+
+export class TaskLeases implements BlobProvider {
+  readonly #parts: CoordinatorParts;
+  readonly #fragments: FragmentDigests;
+  readonly #pieces = new Map<string, FilePiece>();
+  readonly #weights = new Map<string, Float32Array>();
+
+  constructor(parts: CoordinatorParts) {
+    this.#parts = parts;
+    this.#fragments = parts.fragments ?? new FragmentDigests(parts.source, parts.kernels);
+  }
+
+  async leaseFor(peer: PeerId, index: number, extents: readonly TaskExtentIndex[]): Promise<Lease> {
+    const { plan, cluster, proof, assemblers } = this.#parts;
+    const { importance, extents: all } = plan.tasks[index] ?? {};
+    if (importance !== undefined) this.#weights.set(hex(importance.digest), importance.values);
+    const fragments: (readonly Uint8Array[])[] = [];
+    // This machine reads the source itself, and needs no digests of it.
+    for (const piece of peer === LOCAL_PEER ? [] : taskPieces(plan, index)) {
+      fragments.push((await (proof ? proof.chains.kept(piece) : this.#fragments.of(piece))) ?? []);
+      this.#pieces.set(pieceKey(piece), piece);
+    }
+    const placements = extents.flatMap((extent) => all?.[extent]?.placements ?? []);
+    return leaseOf(plan, index, extents, {
+      run: cluster?.run ?? '',
+      sources: [cluster?.network.self ?? LOCAL_PEER],
+      fragments,
+      origin: proof?.chains.origin,
+      assemblers: [...new Set(placements.flatMap(({ output }) => assemblers[output]?.peer ?? []))],
+    });
+  }
+
+  async read(
+    _: unknown,
+    blob: BlobName,
+    offset: number,
+    bytes: number,
+  ): Promise<Uint8Array | undefined> {
+    const { proof, source } = this.#parts;
+    const weights = blob.kind === 'importance' && this.#weights.get(hex(blob.digest));
+    if (weights) return partOf(numberBytes(weights), blob.bytes, offset, bytes);
+    if (blob.kind === 'importance')
+      return this.#parts.moments?.read(hex(blob.digest), offset, bytes);
+    const piece = blob.kind === 'source' && this.#pieces.get(pieceKey(blob));
+    if (!piece) return undefined;
+    const into = new Uint8Array(bytes);
+    if (proof === undefined) await source.read(piece.file, piece.offset + offset, into);
+    else await proof.chains.relay(piece.file, piece.offset + offset, into);
+    return into;
+  }
+}
