@@ -46,6 +46,9 @@ function arithmetics(checkpoint: Checkpoint): Record<string, string> {
   );
 }
 
+/** By fixture: the config that is read back from its GGUF, whose text is hashed into the name of its sums too. */
+const configs: Record<string, string> = {};
+
 async function digestsOf(name: string): Promise<object> {
   const checkpoint = await readCheckpoint(join(fixtures, name));
   const { general, parameters, vocabulary, tensors } = describeModel(checkpoint, 'model');
@@ -74,7 +77,9 @@ async function digestsOf(name: string): Promise<object> {
   }
   const gguf = join(scratch, 'model.gguf');
   writeFileSync(gguf, bytes);
-  const fromGguf = arithmetics((await openModel(gguf)).checkpoint);
+  const { checkpoint: ofGguf } = await openModel(gguf);
+  configs[name] = short(JSON.stringify(ofGguf.config));
+  const fromGguf = arithmetics(ofGguf);
   return { ...described, fromCheckpoint: arithmetics(checkpoint), fromGguf };
 }
 
@@ -89,5 +94,8 @@ test('every fixture has the digests that it had in 0.3.0', async () => {
   for (const name of names.sort()) digests[name] = await digestsOf(name);
   await expect(`${JSON.stringify(digests, undefined, 1)}\n`).toMatchFileSnapshot(
     join(fixtures, 'model-digests.json'),
+  );
+  await expect(`${JSON.stringify(configs, undefined, 1)}\n`).toMatchFileSnapshot(
+    join(fixtures, 'model-configs.json'),
   );
 });
