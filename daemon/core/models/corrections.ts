@@ -9,8 +9,8 @@
 
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../checkpoint/config.ts';
-import { textConfig } from './families/decoder-config.ts';
-import { ropeNotices } from './families/rope-config.ts';
+import { textConfig } from './kit/hparams.ts';
+import { ropeNotices } from './kit/rope-config.ts';
 import { quoted } from './quoted.ts';
 import { ruleNotices } from './vocabulary/pre-tokenizer.ts';
 import { tokensWithoutRow } from './vocabulary/token-table.ts';

@@ -1,7 +1,7 @@
 /**
  * Finds the model family that handles a checkpoint.
  *
- *   config.json's architectures[0] ──▶ describeModel ──▶ Model  (read next: gemma4.ts)
+ *   config.json's architectures[0] ──▶ describeModel ──▶ Model  (read next: families/qwen3.ts)
  *
  * Adding a family is one file and one entry of the list below.
  */

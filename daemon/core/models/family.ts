@@ -4,7 +4,7 @@
  *   Checkpoint ──▶ ModelFamily.describe ──▶ Model ──▶ recipe/, gguf/layout.ts, plan/
  *              ──▶ ModelFamily.forward ──▶ Forward (forward.ts)
  *
- * Each family has a file (gemma4.ts); families.ts lists them.
+ * kit/define-family.ts makes one of a family's file in families/; families.ts lists them.
  */
 
 import type {
@@ -110,6 +110,10 @@ export interface ModelFamily {
   readonly architecture: string;
   /** The entries of config.json's `architectures` that this file understands. */
   readonly classes: readonly string[];
+  /** Set if another family has the same architecture: whether a GGUF is of this one. */
+  readonly claims?: (facts: GgufFacts) => boolean;
+  /** RoPE settings of config.json that only this family reads, so that no notice calls them ignored. */
+  readonly ropeSettings?: readonly string[];
   /** @throws FaultError if a tensor is missing, left over or has a different shape from what config.json says */
   describe(checkpoint: Checkpoint, options?: DescribeOptions): Described;
   /**

@@ -5,7 +5,7 @@
  *
  * A register holds a fixed number of values per token (row-major: token after token, binary32). Operations are
  * carried out in order; what each one computes, to the bit, is kernels/DET-1.md (the paragraphs named below).
- * Read next: gemma4-forward.ts, which writes such lists.
+ * Read next: kit/layer-builder.ts, with which a family writes such lists.
  */
 
 import type { BlockTypeName } from '../gguf/block-types.ts';

@@ -39,6 +39,11 @@ export class GgufFacts {
     return this.#shapes.get('token_embd.weight')?.[1] ?? 0;
   }
 
+  get headDim(): number {
+    const even = this.number('embedding_length') / this.number('attention.head_count');
+    return this.number('attention.key_length', even);
+  }
+
   /** @param key without the architecture prefix */
   number(key: string, otherwise?: number): number {
     const value = this.#find(key)?.value ?? otherwise;

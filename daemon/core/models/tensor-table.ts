@@ -4,7 +4,7 @@
  *   table + config ──▶ expectTensors ──▶ Expected[]
  *   Expected[] + source tensors ──▶ matchTensors ──▶ ModelTensor[] + the ones left over
  *
- * A family writes its table as rows of data (gemma4.ts); nothing here knows a family. Matching is strict in
+ * A text model's table follows from its layers (kit/layer-builder.ts), an encoder's from rows. Matching is strict in
  * both directions: a tensor that is missing, of another shape, or not understood ends the run, since a GGUF
  * with a silently dropped weight loads and produces garbage.
  */
@@ -24,43 +24,38 @@ import { quoted } from './quoted.ts';
 /** Shapes are as the checkpoint writes them: slowest dimension first. */
 export type SourceShape = readonly number[];
 
-/** One row of a family's table. In names, `{N}` is the layer and `{E}` the expert. */
-export interface TensorRow<Config> {
-  /** Name in the checkpoint, without the family's prefixes. */
-  readonly source: string;
-  readonly name: string;
-  /** Undefined if this model, or this layer of it, has no such tensor. */
-  readonly shape: (config: Config, layer: number) => SourceShape | undefined;
-  readonly keepF32: boolean;
-  /** Whether a checkpoint may leave it out. */
-  readonly optional?: (config: Config, layer: number) => boolean;
-  /**
-   * Names of the same tensor stored expert by expert, in the order their rows are stacked inside
-   * one expert; they share the second dimension evenly.
-   */
-  readonly perExpert?: readonly string[];
-  /** As in ModelTensor. */
-  readonly headRows?: (config: Config) => number;
-  /** What a conversion makes of the checkpoint's tensor, if not a copy: see stored-form.ts. */
-  readonly convert?: Convert;
-}
-
-type Convert = (tensor: ModelTensor) => ModelTensor;
-
-interface Expected {
+/** A tensor that a model has. */
+export interface Expected {
+  /** Name in the checkpoint, without the prefixes of wrappers. */
   readonly source: string;
   readonly name: string;
   readonly shape: SourceShape;
   readonly keepF32: boolean;
-  readonly optional: boolean;
-  readonly perExpert: readonly string[];
-  readonly headRows: number | undefined;
-  readonly convert: Convert | undefined;
+  /** Whether a checkpoint may leave it out. */
+  readonly optional?: boolean;
+  /**
+   * Names of the same tensor stored expert by expert, with `{E}` for the expert, in the order their rows are
+   * stacked inside one expert; they share the second dimension evenly.
+   */
+  readonly perExpert?: readonly string[];
+  /** A tensor with gate and up of all experts, of which this one is the first or the second half in each. */
+  readonly joined?: { readonly source: string; readonly half: number };
+  /** As in ModelTensor. */
+  readonly headRows?: number;
+  /** What a conversion makes of the checkpoint's tensor, if not a copy: see stored-form.ts. */
+  readonly convert?: (tensor: ModelTensor) => ModelTensor | readonly ModelTensor[];
   readonly parts?: ModelTensor['parts'];
 }
 
+/** One row of an encoder's table. In names, `{N}` is the layer. */
+export interface TensorRow<Config>
+  extends Pick<Expected, 'source' | 'name' | 'keepF32' | 'convert'> {
+  /** Undefined if this model, or this layer of it, has no such tensor. */
+  readonly shape: (config: Config, layer: number) => SourceShape | undefined;
+}
+
 /** Unused tensors that an output does not need, and why. */
-interface LeaveOut {
+export interface LeaveOut {
   readonly pattern: RegExp;
   readonly reason: string;
 }
@@ -109,7 +104,7 @@ export interface Matched {
   readonly leftOut: readonly { readonly count: number; readonly reason: string }[];
 }
 
-export type Sources = Pick<Checkpoint, 'isGguf' | 'tensors' | 'unusable'>;
+type Sources = Pick<Checkpoint, 'isGguf' | 'tensors' | 'unusable'>;
 
 interface Held {
   readonly tensor: SourceTensor | UnusableTensor;
@@ -119,11 +114,6 @@ interface Held {
 
 /** How many names a fault spells out before it counts the rest: enough to see the pattern. */
 const NAMES_SHOWN_MAX = 3;
-
-/** The same rows for a GGUF, which has every tensor whole, under its own name. */
-export function inGguf<Config>(table: readonly TensorRow<Config>[]): readonly TensorRow<Config>[] {
-  return table.map(({ perExpert, headRows, convert, ...row }) => ({ ...row, source: row.name }));
-}
 
 /** Every tensor that a model of this config has: the table's rows, those with `{N}` per layer. */
 export function expectTensors<Config>(
@@ -138,16 +128,7 @@ export function expectTensors<Config>(
       const shape = row.shape(config, layer);
       if (shape === undefined) continue;
       const inLayer = (name: string): string => name.replace('{N}', String(layer));
-      expected.push({
-        source: inLayer(row.source),
-        name: inLayer(row.name),
-        shape,
-        keepF32: row.keepF32,
-        optional: row.optional?.(config, layer) ?? false,
-        perExpert: (row.perExpert ?? []).map(inLayer),
-        headRows: row.headRows?.(config),
-        convert: row.convert,
-      });
+      expected.push({ ...row, source: inLayer(row.source), name: inLayer(row.name), shape });
     }
   }
   return expected;
@@ -182,10 +163,8 @@ export function matchTensors(
       parts: wanted.parts,
       source,
     };
-    found.push({
-      tensor: convert?.(tensor) ?? tensor,
-      position: parts.reduce((least, { position }) => Math.min(least, position), Infinity),
-    });
+    const position = parts.reduce((least, part) => Math.min(least, part.position), Infinity);
+    for (const each of [convert?.(tensor) ?? tensor].flat()) found.push({ tensor: each, position });
   }
   found.sort((one, other) => one.position - other.position);
   return {
@@ -195,7 +174,7 @@ export function matchTensors(
 }
 
 /** GGUF dimensions of a source shape: fastest first, without trailing ones. */
-function ggufShape(shape: SourceShape): number[] {
+export function ggufShape(shape: SourceShape): number[] {
   const reversed = [...shape].reverse();
   while (reversed.length > 1 && reversed.at(-1) === 1) reversed.pop();
   return reversed;
@@ -222,6 +201,8 @@ function holdByName({ isGguf, tensors, unusable }: Sources): Map<string, Held> {
 
 /** Takes the source tensors of one expected tensor out of `unused`; undefined if it may be absent. */
 function takeParts(wanted: Expected, unused: Map<string, Held>): Held[] | undefined {
+  const halves = takeHalves(wanted, unused);
+  if (halves !== undefined) return halves;
   const whole = unused.get(wanted.source);
   if (whole !== undefined) {
     checkShape(whole.tensor, wanted.shape);
@@ -229,23 +210,39 @@ function takeParts(wanted: Expected, unused: Map<string, Held>): Held[] | undefi
     return [whole];
   }
   // The first expert shows which form the checkpoint has, without building a million names.
-  if (wanted.perExpert.some((name) => unused.has(expertName(name, 0)))) {
+  if (wanted.perExpert?.some((name) => unused.has(expertName(name, 0)))) {
     return takeExperts(wanted, unused);
   }
   if (wanted.optional) return undefined;
   throw missing(wanted.source, wanted);
 }
 
+/** One half of each expert's rows; the second half takes the tensor out of `unused`. */
+function takeHalves({ joined, shape }: Expected, unused: Map<string, Held>): Held[] | undefined {
+  const both = joined && unused.get(joined.source);
+  if (joined === undefined || both === undefined) return undefined;
+  const [experts = 0, rows = 0, columns = 0] = shape;
+  checkShape(both.tensor, [experts, 2 * rows, columns]);
+  const tensor = usable(both.tensor);
+  if (joined.half === 1) unused.delete(joined.source);
+  const bytes = tensor.bytes / (2 * experts);
+  return Array.from({ length: experts }, (_, expert) => {
+    const offset = tensor.offset + (2 * expert + joined.half) * bytes;
+    return { ...both, tensor: { ...tensor, shape: [rows, columns], offset, bytes } };
+  });
+}
+
 function takeExperts(wanted: Expected, unused: Map<string, Held>): Held[] {
+  const { perExpert = [] } = wanted;
   const [experts, rows, columns] = wanted.shape;
   assert(
     experts !== undefined && rows !== undefined && columns !== undefined,
     `${wanted.name} is stacked from experts but has no three dimensions`,
   );
-  const partShape = [rows / wanted.perExpert.length, columns];
+  const partShape = [rows / perExpert.length, columns];
   const parts: Held[] = [];
   for (let expert = 0; expert < experts; expert++) {
-    for (const pattern of wanted.perExpert) {
+    for (const pattern of perExpert) {
       const name = expertName(pattern, expert);
       const part = unused.get(name);
       if (part === undefined) throw missing(name, { ...wanted, shape: partShape });

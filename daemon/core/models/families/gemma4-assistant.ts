@@ -1,91 +1,71 @@
 /**
  * Gemma 4's assistants: draft heads of a few layers that propose the model's next tokens (MTP).
  *
- *   Checkpoint ──▶ the table and keys of gemma4.ts, and two projections ──▶ Model
+ *   Checkpoint ──▶ the layers and keys of gemma4.ts, and two projections ──▶ Model
  *
  * A head reads the hidden state and the keys and values of its model, so it has no forward pass of its own.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
-import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../../checkpoint/config.ts';
-import type { Described, Model, ModelFamily } from '../family.ts';
+import type { Model, ModelFamily } from '../family.ts';
 import { modelFaults } from '../faults.ts';
 import { u32 } from '../key-values.ts';
-import { expectTensors, type Matched, matchTensors, tiedHead } from '../tensor-table.ts';
-import { describeVocabulary } from '../vocabulary/tokenizer.ts';
-import { parameters, ropeFactors, tensorTable, tokenizerKind } from './gemma4.ts';
-import { type Gemma4Config, readGemma4Config } from './gemma4-config.ts';
+import { defineFamily } from '../kit/define-family.ts';
+import { derived, type Hparam, type ValuesOf, WIDTH_MAX } from '../kit/hparams.ts';
+import { gemma4Parts } from './gemma4.ts';
+import { type Gemma4, gemma4Hparams } from './gemma4-hparams.ts';
 
 const ARCHITECTURE = 'gemma4-assistant';
-const WIDTH_MAX = 2 ** 20;
 
-export const gemma4Assistant: ModelFamily = {
-  architecture: ARCHITECTURE,
-  classes: ['Gemma4AssistantForCausalLM', 'Gemma4UnifiedAssistantForCausalLM'],
-  describe,
-  forward: refuseAlone,
-  configOf: refuseAlone,
-  tensors: (checkpoint) => tensorsOf(configOf(checkpoint), checkpoint).tensors,
+/** Whatever config.json says, all layers use the keys and values of the model, and none is twice as wide. */
+const sharedLayers: Hparam<number, Pick<Gemma4, 'layers'>> = {
+  read: () => 0,
+  write: (_, h) => [u32('attention.shared_kv_layers', h.layers)],
 };
 
-function refuseAlone(): never {
-  throw new FaultError(modelFaults.headAlone);
-}
+/** The hidden size of the model that it belongs to. */
+const backbone: Hparam<number> = {
+  read: ({ file }, _, { config }) =>
+    new ConfigReader(file, config).integer('backbone_hidden_size', { min: 1, max: WIDTH_MAX }),
+  write: (size) => [u32('embedding_length_out', size)],
+};
 
-interface HeadConfig extends Gemma4Config {
-  /** The hidden size of the model that it belongs to. */
-  readonly backbone: number;
-}
-
-function configOf({ config: root }: Checkpoint): HeadConfig {
-  const file = new ConfigReader('config.json', root);
-  // All its layers share the keys and values of the model.
-  const text = { ...file.object('text_config').values, num_kv_shared_layers: 0 };
-  const config = readGemma4Config({ ...root, text_config: text });
-  const backbone = file.integer('backbone_hidden_size', { min: 1, max: WIDTH_MAX });
-  return { ...config, sharedLayers: config.layers, backbone };
-}
+const hparams = {
+  ...gemma4Hparams,
+  // llama.cpp does not soft-cap a head's logits.
+  softcap: { read: gemma4Hparams.softcap.read },
+  sharedLayers,
+  backbone,
+  mtpLayers: derived('nextn_predict_layers', (h: Gemma4) => h.layers),
+};
 
 const searchTables = {
   pattern: /^masked_embedding\./,
   reason: 'llama.cpp does not use the tables for a faster search of the best token',
 };
 
-function tensorsOf(config: HeadConfig, checkpoint: Checkpoint): Matched {
-  const { hidden, backbone, layers, tied } = config;
-  const projection = (name: string, shape: readonly number[]) => {
-    const source = `${name}_projection.weight`;
-    return { source, name: `nextn.${source}`, shape: () => shape, keepF32: false };
-  };
-  const table = [
-    ...tensorTable,
-    projection('pre', [hidden, 2 * backbone]),
-    projection('post', [backbone, hidden]),
-  ];
-  const unused = tied ? [searchTables, tiedHead] : [searchTables];
-  const { tensors, leftOut } = matchTensors(
-    expectTensors(table, config, layers),
-    checkpoint,
-    unused,
-  );
-  return { tensors: [ropeFactors(config), ...tensors], leftOut };
-}
+export const gemma4Assistant: ModelFamily = {
+  ...defineFamily<ValuesOf<typeof hparams>>({
+    architecture: ARCHITECTURE,
+    classes: ['Gemma4AssistantForCausalLM', 'Gemma4UnifiedAssistantForCausalLM'],
+    hparams,
+    ...gemma4Parts,
+    config: (root) => root.object('text_config'),
+    embed(l, h) {
+      l.tensor('pre_projection.weight', 'nextn.pre_projection.weight', [h.hidden, 2 * h.backbone]);
+      l.tensor('post_projection.weight', 'nextn.post_projection.weight', [h.backbone, h.hidden]);
+      gemma4Parts.embed(l, h);
+    },
+    layer: (l, h, n) => gemma4Parts.layer(l, { ...h, sharedLayers: h.layers }, n),
+    leaveOut: () => [searchTables],
+  }),
+  forward: refuseAlone,
+  configOf: refuseAlone,
+};
 
-function describe(checkpoint: Checkpoint): Described {
-  const config = configOf(checkpoint);
-  const { layers, heads, kvHeads } = config;
-  return {
-    shape: { architecture: ARCHITECTURE, layers, heads, kvHeads: kvHeads[0] ?? 0, experts: 0 },
-    ...tensorsOf(config, checkpoint),
-    parameters: [
-      // llama.cpp does not soft-cap a head's logits.
-      ...parameters(config, ARCHITECTURE).filter(({ key }) => !key.endsWith('softcapping')),
-      u32(`${ARCHITECTURE}.embedding_length_out`, config.backbone),
-      u32(`${ARCHITECTURE}.nextn_predict_layers`, layers),
-    ],
-    vocabulary: describeVocabulary(checkpoint, config.vocabulary, tokenizerKind),
-  };
+function refuseAlone(): never {
+  throw new FaultError(modelFaults.headAlone);
 }
 
 /** @throws FaultError QD-2312 unless `head` can read the hidden state and KV cache of `model` */

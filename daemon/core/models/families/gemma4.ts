@@ -1,352 +1,184 @@
 /**
- * Gemma 4: names, shapes and metadata of its three variants: MoE (26B-A4B), dense (31B, 12B) and per-layer
- * embeddings with shared keys and values (E2B, E4B).
+ * Gemma 4 in its three variants: MoE (26B-A4B), dense (31B, 12B), and per-layer embeddings with shared keys and
+ * values (E2B, E4B).
  *
- *   Checkpoint ──▶ readGemma4Config ──▶ tensorTable + parameters + vocabulary ──▶ Model
- *
- * Source of every fact: docs/formats/gemma4.md. No weight is changed on the way: norms get no +1 (unlike
- * Gemma 1 to 3), q and k are not permuted. Read next: gemma4-config.ts, the
- * values of config.json; gemma4-forward.ts, its layers as operations; tensor-table.ts, which
- * matches the table against a checkpoint, and vocabulary/tokenizer.ts.
+ * docs/formats/gemma4.md is its specification. No weight is changed on the way: norms get no +1 (unlike Gemma 1
+ * to 3), and q and k are not permuted. Read next: gemma4-hparams.ts.
  */
 
-import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
+import { ConfigReader } from '../../checkpoint/config.ts';
 import type { JsonObject } from '../../checkpoint/json.ts';
-import type { KeyValue } from '../../gguf/metadata.ts';
-import type { Described, ModelFamily, ModelTensor } from '../family.ts';
-import type { Forward } from '../forward.ts';
-import type { GgufFacts } from '../gguf-facts.ts';
-import { bools, f32, i32s, u32 } from '../key-values.ts';
-import {
-  expectTensors,
-  inGguf,
-  type Matched,
-  matchTensors,
-  otherEncoders,
-  type SourceShape,
-  type TensorRow,
-  tiedHead,
-} from '../tensor-table.ts';
-import {
-  describeVocabulary,
-  suppressedTokens,
-  type TokenizerKind,
-} from '../vocabulary/tokenizer.ts';
-import { type Gemma4Config, readGemma4Config } from './gemma4-config.ts';
+import type { ModelFamily } from '../family.ts';
+import type { Register } from '../forward.ts';
+import { defineFamily, type FamilyDefinition } from '../kit/define-family.ts';
+import { embedding, logits } from '../kit/ends.ts';
+import { mlp, softmaxRouter } from '../kit/feed-forward.ts';
+import { readHparams } from '../kit/hparams.ts';
+import { BRANCH, HIDDEN, type LayerBuilder, NORMED } from '../kit/layer-builder.ts';
+import { describeVocabulary, suppressedTokens } from '../vocabulary/tokenizer.ts';
 import { describeGemma4Encoders } from './gemma4-encoders.ts';
-import { gemma4Forward } from './gemma4-forward.ts';
+import { type Gemma4, gemma4Hparams } from './gemma4-hparams.ts';
 
-const ARCHITECTURE = 'gemma4';
 const UNIFIED_CLASS = 'Gemma4UnifiedForConditionalGeneration';
+const PER_LAYER: Register = 'per_layer_inputs';
+/** The per-layer inputs of all layers, one after the other. */
+const ALL_INPUTS: Register = 'all_inputs';
+
+/** The embedding and, in models with per-layer embeddings, each layer's share of them. */
+function embed(l: LayerBuilder, h: Gemma4): void {
+  const { hidden, perLayerWidth: width } = h;
+  embedding(l, h, Math.sqrt(hidden));
+  if (width === 0) return;
+  const all = h.layers * width;
+  const matrix = (source: string, name: string, shape: number[]) =>
+    l.tensor(`model.${source}.weight`, `per_layer_${name}.weight`, shape);
+  const table = matrix('embed_tokens_per_layer', 'token_embd', [h.vocabulary, all]);
+  l.lookup('token_inputs', table, Math.sqrt(width));
+  // llama-imatrix has no entry for this matmul.
+  const projection = matrix('per_layer_model_projection', 'model_proj', [all, hidden]);
+  l.ops.matmul(ALL_INPUTS, HIDDEN, projection);
+  l.ops.scale(ALL_INPUTS, 1 / Math.fround(Math.sqrt(hidden)));
+  l.norm('model.per_layer_projection_norm', 'per_layer_proj_norm', { from: ALL_INPUTS, width });
+  l.ops.add(ALL_INPUTS, ALL_INPUTS, 'token_inputs');
+  l.ops.scale(ALL_INPUTS, Math.SQRT1_2);
+  l.ops.leave(ALL_INPUTS);
+  l.slices = { from: ALL_INPUTS, into: PER_LAYER, width };
+}
+
+function layer(l: LayerBuilder, h: Gemma4, n: number): void {
+  const attended = attention(l, l.norm('input_layernorm', 'attn_norm'), h, n);
+  l.residual(l.norm('post_attention_layernorm', 'post_attention_norm', { from: attended }));
+
+  const y = l.norm('pre_feedforward_layernorm', 'ffn_norm');
+  const from = mlp(l, y, h.feedForward[n] ?? 0, { activation: 'gelu' });
+  if (h.experts > 0) {
+    l.norm('post_feedforward_layernorm_1', 'post_ffw_norm_1', { from });
+    l.ops.add(from, from, moe(l, h));
+  }
+  l.residual(l.norm('post_feedforward_layernorm', 'post_ffw_norm', { from }));
+
+  if (h.perLayerWidth > 0) l.residual(perLayerInput(l, h));
+  l.ops.multiply(HIDDEN, l.tensor('layer_scalar', 'layer_output_scale.weight', [1]));
+}
+
+function attention(l: LayerBuilder, x: Register, h: Gemma4, n: number): Register {
+  const angles = h.sliding[n] ? h.rope.sliding : h.rope.full;
+  const { width } = angles;
+  const queries = project(l, x, 'q', 'queries', h.heads * width);
+  l.norm('self_attn.q_norm', 'attn_q_norm', { from: queries, width });
+  l.ops.rope(queries, width, l.table(angles));
+  const [keys, values] = keysAndValues(l, x, h, n);
+  const window = h.sliding[n] ? h.window : 0;
+  l.ops.attention({ into: queries, queries, keys, values, width, window, scale: 1 });
+  return l.linear(queries, 'self_attn.o_proj', 'attn_output', { into: BRANCH, rows: h.hidden });
+}
+
+function project(l: LayerBuilder, x: Register, part: string, into: Register, rows: number) {
+  return l.linear(x, `self_attn.${part}_proj`, `attn_${part}`, { into, rows });
+}
+
+/** The layer's own, or those of the last layer of its kind that has its own. */
+function keysAndValues(l: LayerBuilder, x: Register, h: Gemma4, n: number): [Register, Register] {
+  const sliding = h.sliding[n] === true;
+  const angles = sliding ? h.rope.sliding : h.rope.full;
+  const { width } = angles;
+  const rows = (h.layerKvHeads[n] ?? 0) * width;
+  const parts = h.keyIsValue && !sliding ? ['k'] : ['k', 'v'];
+  const own = h.layers - h.sharedLayers;
+  const source = h.sliding.lastIndexOf(sliding, own - 1);
+  const shared: [Register, Register] = [`keys.${source}`, `values.${source}`];
+  if (n >= own) {
+    for (const register of shared) l.ops.read(register, rows);
+    // Published files carry these although nothing reads them.
+    for (const part of parts) {
+      const shape = [rows, h.hidden];
+      l.tensor(`self_attn.${part}_proj.weight`, `attn_${part}.weight`, shape, { optional: true });
+    }
+    l.normWeight('self_attn.k_norm', 'attn_k_norm', width, true);
+    return shared;
+  }
+  const isReadLater = n === source && h.sliding.includes(sliding, own);
+  const [keys, values] = isReadLater ? shared : ['keys', 'values'];
+  project(l, x, 'k', keys, rows);
+  // Where there is no V, it is K as it was before its own norm and RoPE.
+  const unnormed = parts.includes('v') ? project(l, x, 'v', values, rows) : keys;
+  l.ops.norm(values, unnormed, { width, epsilon: h.epsilon });
+  l.norm('self_attn.k_norm', 'attn_k_norm', { from: keys, width });
+  l.ops.rope(keys, width, l.table(angles));
+  for (const register of isReadLater ? shared : []) l.ops.leave(register);
+  return [keys, values];
+}
+
+/** The router and the experts read the hidden state, not what the dense part reads. */
+function moe(l: LayerBuilder, h: Gemma4): Register {
+  const { experts, expertWidth: width, hidden } = h;
+  l.ops.norm(NORMED, HIDDEN, { epsilon: h.epsilon });
+  l.ops.scale(NORMED, 1 / Math.fround(Math.sqrt(hidden)));
+  l.ops.multiply(NORMED, l.tensor('router.scale', 'ffn_gate_inp.scale', [hidden]));
+  l.tensor('router.per_expert_scale', 'ffn_down_exps.scale', [experts]);
+  const routing = softmaxRouter(l, NORMED, h, { source: 'router.proj' });
+
+  const from = l.norm('pre_feedforward_layernorm_2', 'pre_ffw_norm_2');
+  l.tensor('experts.gate_up_proj', 'ffn_gate_up_exps.weight', [experts, 2 * width, hidden], {
+    perExpert: ['experts.{E}.gate_proj.weight', 'experts.{E}.up_proj.weight'],
+  });
+  l.tensor('experts.down_proj', 'ffn_down_exps.weight', [experts, hidden, width], {
+    perExpert: ['experts.{E}.down_proj.weight'],
+  });
+  l.ops.experts({ into: 'mixture', from, routing, used: h.expertsUsed, activation: 'gelu' });
+  return l.norm('post_feedforward_layernorm_2', 'post_ffw_norm_2', { from: 'mixture' });
+}
+
+function perLayerInput(l: LayerBuilder, { perLayerWidth: rows, hidden }: Gemma4): Register {
+  l.ops.input(PER_LAYER, rows);
+  const gate = l.linear(HIDDEN, 'per_layer_input_gate', 'inp_gate', { into: 'input_gate', rows });
+  l.ops.gate(gate, gate, PER_LAYER, 'gelu');
+  const from = l.linear(gate, 'per_layer_projection', 'proj', { into: BRANCH, rows: hidden });
+  return l.norm('post_per_layer_input_norm', 'post_norm', { from });
+}
+
+// Markers that a chat program must see in the output, so they are not CONTROL.
+const userDefined = new Set([
+  ...['<|channel>', '<channel|>', '<|tool_call>', '<tool_call|>'],
+  ...['<|tool_response>', '<tool_response|>', '<|"|>'],
+]);
+
+/** What the assistants have too. */
+export const gemma4Parts = {
+  config: (root) => (root.has('text_config') ? root.object('text_config') : root),
+  embed,
+  layer,
+  head: (l, h) => logits(l, h, { softcap: h.softcap }),
+  tables: (h) => [h.rope.sliding, h.rope.full],
+  shape: (h) => ({ kvHeads: h.layerKvHeads[0] ?? 0 }),
+  vocabulary: (checkpoint, rows) =>
+    describeVocabulary(checkpoint, rows, { model: 'gemma4', userDefined }),
+} satisfies Partial<FamilyDefinition<Gemma4>>;
+
+const text = defineFamily<Gemma4>({
+  architecture: 'gemma4',
+  classes: ['Gemma4ForConditionalGeneration', 'Gemma4ForCausalLM', UNIFIED_CLASS],
+  hparams: gemma4Hparams,
+  ...gemma4Parts,
+  encoders: (checkpoint, processor) => {
+    const config = gemma4Parts.config(new ConfigReader('config.json', checkpoint.config));
+    const textWidth = readHparams<Gemma4>(gemma4Hparams, config, checkpoint).hidden;
+    const model = { isUnified: isUnified(checkpoint.config), textWidth };
+    return describeGemma4Encoders(checkpoint, model, processor);
+  },
+});
 
 export const gemma4: ModelFamily = {
-  architecture: ARCHITECTURE,
-  classes: ['Gemma4ForConditionalGeneration', 'Gemma4ForCausalLM', UNIFIED_CLASS],
-  describe,
-  forward,
-  configOf: (facts) => gemma4ConfigOf(facts, 'Gemma4ForCausalLM'),
-  tensors: (checkpoint) => tensorsOf(readGemma4Config(checkpoint.config), checkpoint).tensors,
-  encoders: (checkpoint, processor) => {
-    const { config } = checkpoint;
-    const model = { isUnified: isUnified(config), textWidth: readGemma4Config(config).hidden };
-    return describeGemma4Encoders(checkpoint, model, processor);
+  ...text,
+  describe(checkpoint) {
+    const described = text.describe(checkpoint);
+    if (!isUnified(checkpoint.config)) return described;
+    const rows = described.tensors.find(({ name }) => name === 'token_embd.weight')?.shape[1] ?? 1;
+    const parameters = [...described.parameters, ...suppressedTokens(checkpoint, rows)];
+    return { ...described, parameters };
   },
 };
 
-/** The frequency divisor for pairs that full attention does not rotate: it makes the angle 0. */
-const NO_ROPE = 1e30;
-
-function describe(checkpoint: Checkpoint): Described {
-  const config = readGemma4Config(checkpoint.config);
-  const { tensors, leftOut } = tensorsOf(config, checkpoint);
-  const experts = config.moe?.experts ?? 0;
-  const kvHeads = config.kvHeads[0] ?? 0;
-  return {
-    shape: {
-      architecture: ARCHITECTURE,
-      layers: config.layers,
-      heads: config.heads,
-      kvHeads,
-      experts,
-    },
-    tensors,
-    parameters: [
-      ...parameters(config, ARCHITECTURE),
-      ...(isUnified(checkpoint.config) ? suppressedTokens(checkpoint, config.vocabulary) : []),
-    ],
-    vocabulary: describeVocabulary(checkpoint, config.vocabulary, tokenizerKind),
-    leftOut,
-  };
-}
-
-function forward(checkpoint: Checkpoint): Forward {
-  const config = readGemma4Config(checkpoint.config);
-  return gemma4Forward(config, tensorsOf(config, checkpoint).tensors);
-}
-
-function tensorsOf(config: Gemma4Config, checkpoint: Checkpoint): Matched {
-  const { tensors, leftOut } = matchTensors(
-    expectTensors(checkpoint.isGguf ? inGguf(tensorTable) : tensorTable, config, config.layers),
-    checkpoint,
-    config.tied ? [otherEncoders, tiedHead] : [otherEncoders],
-  );
-  return { tensors: [ropeFactors(config), ...tensors], leftOut };
-}
-
 function isUnified({ architectures }: JsonObject): boolean {
   return Array.isArray(architectures) && architectures[0] === UNIFIED_CLASS;
-}
-
-// ── Tensors ─────────────────────────────────────────────────────────────────────────────────────
-
-type Row = TensorRow<Gemma4Config>;
-type Shape = Row['shape'];
-
-const hidden: Shape = (c) => [c.hidden];
-const headDim = (c: Gemma4Config, layer: number): number =>
-  c.sliding[layer] ? c.headDimSliding : c.headDimFull;
-const queries = (c: Gemma4Config, layer: number): number => c.heads * headDim(c, layer);
-const keys: Shape = (c, layer) => [(c.kvHeads[layer] ?? 0) * headDim(c, layer), c.hidden];
-const values: Shape = (c, layer) =>
-  c.keyIsValue && !c.sliding[layer] ? undefined : keys(c, layer);
-const feedForward = (c: Gemma4Config, layer: number): number => c.feedForward[layer] ?? 0;
-
-/** The shapes of tensors that only models with experts, or only those with per-layer embeddings, have. */
-const moe =
-  (shape: (experts: number, width: number, hidden: number) => SourceShape): Shape =>
-  (c) =>
-    c.moe === null ? undefined : shape(c.moe.experts, c.moe.width, c.hidden);
-const perLayer =
-  (shape: (width: number, c: Gemma4Config) => SourceShape): Shape =>
-  (c) =>
-    c.perLayerWidth === 0 ? undefined : shape(c.perLayerWidth, c);
-const moeHidden: Shape = moe((_experts, _width, size) => [size]);
-
-// Published files carry the K and V of sharing layers although nothing reads them.
-const shared = (c: Gemma4Config, layer: number): boolean => layer >= c.layers - c.sharedLayers;
-
-const matrix = (source: string, name: string, shape: Shape): Row => {
-  return { source, name, shape, keepF32: false };
-};
-const kept = (source: string, name: string, shape: Shape): Row => {
-  return { source, name, shape, keepF32: true };
-};
-const layer = (row: Row): Row => {
-  const source = `model.layers.{N}.${row.source}`;
-  const perExpert = row.perExpert?.map((name) => `model.layers.{N}.${name}`) ?? [];
-  return { ...row, source, name: `blk.{N}.${row.name}`, perExpert };
-};
-
-/** Kept in F32: what has one dimension, the router, and what does not end in `.weight`. */
-export const tensorTable: readonly Row[] = [
-  matrix('model.embed_tokens.weight', 'token_embd.weight', (c) => [c.vocabulary, c.hidden]),
-  matrix('lm_head.weight', 'output.weight', (c) => (c.tied ? undefined : [c.vocabulary, c.hidden])),
-  kept('model.norm.weight', 'output_norm.weight', hidden),
-  matrix(
-    'model.embed_tokens_per_layer.weight',
-    'per_layer_token_embd.weight',
-    perLayer((width, c) => [c.vocabulary, c.layers * width]),
-  ),
-  matrix(
-    'model.per_layer_model_projection.weight',
-    'per_layer_model_proj.weight',
-    perLayer((width, c) => [c.layers * width, c.hidden]),
-  ),
-  kept(
-    'model.per_layer_projection_norm.weight',
-    'per_layer_proj_norm.weight',
-    perLayer((width) => [width]),
-  ),
-  ...[
-    kept('input_layernorm.weight', 'attn_norm.weight', hidden),
-    matrix('self_attn.q_proj.weight', 'attn_q.weight', (c, n) => [queries(c, n), c.hidden]),
-    { ...matrix('self_attn.k_proj.weight', 'attn_k.weight', keys), optional: shared },
-    { ...matrix('self_attn.v_proj.weight', 'attn_v.weight', values), optional: shared },
-    matrix('self_attn.o_proj.weight', 'attn_output.weight', (c, n) => [c.hidden, queries(c, n)]),
-    kept('self_attn.q_norm.weight', 'attn_q_norm.weight', (c, n) => [headDim(c, n)]),
-    {
-      ...kept('self_attn.k_norm.weight', 'attn_k_norm.weight', (c, n) => [headDim(c, n)]),
-      optional: shared,
-    },
-    kept('post_attention_layernorm.weight', 'post_attention_norm.weight', hidden),
-
-    kept('pre_feedforward_layernorm.weight', 'ffn_norm.weight', hidden),
-    matrix('mlp.gate_proj.weight', 'ffn_gate.weight', (c, n) => [feedForward(c, n), c.hidden]),
-    matrix('mlp.up_proj.weight', 'ffn_up.weight', (c, n) => [feedForward(c, n), c.hidden]),
-    matrix('mlp.down_proj.weight', 'ffn_down.weight', (c, n) => [c.hidden, feedForward(c, n)]),
-    kept('post_feedforward_layernorm.weight', 'post_ffw_norm.weight', hidden),
-
-    kept('post_feedforward_layernorm_1.weight', 'post_ffw_norm_1.weight', moeHidden),
-    kept('pre_feedforward_layernorm_2.weight', 'pre_ffw_norm_2.weight', moeHidden),
-    kept('post_feedforward_layernorm_2.weight', 'post_ffw_norm_2.weight', moeHidden),
-    kept(
-      'router.proj.weight',
-      'ffn_gate_inp.weight',
-      moe((experts, _width, size) => [experts, size]),
-    ),
-    kept('router.scale', 'ffn_gate_inp.scale', moeHidden),
-    kept(
-      'router.per_expert_scale',
-      'ffn_down_exps.scale',
-      moe((experts) => [experts]),
-    ),
-    {
-      ...matrix(
-        'experts.gate_up_proj',
-        'ffn_gate_up_exps.weight',
-        moe((experts, width, size) => [experts, 2 * width, size]),
-      ),
-      perExpert: ['experts.{E}.gate_proj.weight', 'experts.{E}.up_proj.weight'],
-    },
-    {
-      ...matrix(
-        'experts.down_proj',
-        'ffn_down_exps.weight',
-        moe((experts, width, size) => [experts, size, width]),
-      ),
-      perExpert: ['experts.{E}.down_proj.weight'],
-    },
-
-    matrix(
-      'per_layer_input_gate.weight',
-      'inp_gate.weight',
-      perLayer((width, c) => [width, c.hidden]),
-    ),
-    matrix(
-      'per_layer_projection.weight',
-      'proj.weight',
-      perLayer((width, c) => [c.hidden, width]),
-    ),
-    kept(
-      'post_per_layer_input_norm.weight',
-      'post_norm.weight',
-      perLayer((_width, c) => [c.hidden]),
-    ),
-    kept('layer_scalar', 'layer_output_scale.weight', () => [1]),
-  ].map(layer),
-];
-
-/**
- * The RoPE frequency divisors of full attention, one number per pair of dimensions: 1 for the rotated part,
- * then NO_ROPE. Loaders reject a file without it.
- */
-export function ropeFactors({ headDimFull, rotatedFraction }: Gemma4Config): ModelTensor {
-  const pairs = headDimFull / 2;
-  const rotated = Math.floor((headDimFull * rotatedFraction) / 2);
-  const factors = new Float32Array(pairs).fill(1, 0, rotated).fill(NO_ROPE, rotated);
-  return {
-    name: 'rope_freqs.weight',
-    shape: [pairs],
-    keepF32: true,
-    source: { kind: 'generated', values: factors },
-  };
-}
-
-// ── Metadata ────────────────────────────────────────────────────────────────────────────────────
-
-/** In the order of llama.cpp's own converter. */
-export function parameters(config: Gemma4Config, architecture: string): KeyValue[] {
-  const key = (name: string): string => `${architecture}.${name}`;
-  const { moe } = config;
-  const ofExperts = (keys: (experts: NonNullable<typeof moe>) => KeyValue[]): KeyValue[] =>
-    moe === null ? [] : keys(moe);
-  return [
-    u32(key('block_count'), config.layers),
-    u32(key('context_length'), config.context),
-    u32(key('embedding_length'), config.hidden),
-    config.doubleWide
-      ? i32s(key('feed_forward_length'), config.feedForward)
-      : u32(key('feed_forward_length'), config.feedForward[0] ?? 0),
-    u32(key('attention.head_count'), config.heads),
-    config.kvHeadsPerLayer
-      ? i32s(key('attention.head_count_kv'), config.kvHeads)
-      : u32(key('attention.head_count_kv'), config.kvHeads[0] ?? 0),
-    f32(key('rope.freq_base'), config.ropeBaseFull),
-    f32(key('rope.freq_base_swa'), config.ropeBaseSliding),
-    f32(key('attention.layer_norm_rms_epsilon'), config.epsilon),
-    ...ofExperts(({ experts, used }) => [
-      u32(key('expert_count'), experts),
-      u32(key('expert_used_count'), used),
-    ]),
-    u32(key('attention.key_length'), config.headDimFull),
-    u32(key('attention.value_length'), config.headDimFull),
-    // llama.cpp assumes 30 if the key is missing, so a model without a cap must say 0.
-    f32(key('final_logit_softcapping'), config.softcap),
-    u32(key('attention.sliding_window'), config.window),
-    u32(key('attention.shared_kv_layers'), config.sharedLayers),
-    u32(key('embedding_length_per_layer_input'), config.perLayerWidth),
-    bools(key('attention.sliding_window_pattern'), config.sliding),
-    u32(key('attention.key_length_swa'), config.headDimSliding),
-    u32(key('attention.value_length_swa'), config.headDimSliding),
-    ...ofExperts(({ width }) => [u32(key('expert_feed_forward_length'), width)]),
-    // The whole head: rope_freqs.weight determines which part is rotated.
-    u32(key('rope.dimension_count'), config.headDimFull),
-    u32(key('rope.dimension_count_swa'), config.headDimSliding),
-  ];
-}
-
-export const tokenizerKind: TokenizerKind = {
-  model: ARCHITECTURE,
-  // Markers that a chat program must see in the output, so they are not CONTROL.
-  userDefined: new Set([
-    '<|channel>',
-    '<channel|>',
-    '<|tool_call>',
-    '<tool_call|>',
-    '<|tool_response>',
-    '<tool_response|>',
-    '<|"|>',
-  ]),
-};
-
-// Reads the values of gemma4-config.ts from a GGUF.
-
-function gemma4ConfigOf(facts: GgufFacts, architecture: string): JsonObject {
-  const layers = facts.number('block_count');
-  const sliding = facts.flags('attention.sliding_window_pattern', layers);
-  const keyHeads = facts.numbers('attention.head_count_kv', layers);
-  const feedForward = facts.numbers('feed_forward_length', layers);
-  const full = sliding.indexOf(false);
-  const fullHeads = keyHeads[full] ?? 1;
-  const width = Math.min(...feedForward);
-  const experts = facts.number('expert_count', 0);
-  const { factors = [] } = facts;
-  return {
-    architectures: [architecture],
-    num_hidden_layers: layers,
-    max_position_embeddings: facts.number('context_length'),
-    hidden_size: facts.number('embedding_length'),
-    vocab_size: facts.vocabulary,
-    layer_types: sliding.map((slides) => (slides ? 'sliding_attention' : 'full_attention')),
-    sliding_window: facts.number('attention.sliding_window'),
-    num_attention_heads: facts.number('attention.head_count'),
-    num_key_value_heads: keyHeads[sliding.indexOf(true)] ?? fullHeads,
-    num_global_key_value_heads: fullHeads,
-    head_dim: facts.number('attention.key_length_swa'),
-    global_head_dim: facts.number('attention.key_length'),
-    attention_k_eq_v:
-      full >= 0 && !['v', 'qkv'].some((name) => facts.has(`blk.${full}.attn_${name}.weight`)),
-    num_kv_shared_layers: facts.number('attention.shared_kv_layers', 0),
-    intermediate_size: width,
-    use_double_wide_mlp: feedForward.some((each) => each !== width),
-    hidden_size_per_layer_input: facts.number('embedding_length_per_layer_input', 0),
-    rms_norm_eps: facts.number('attention.layer_norm_rms_epsilon'),
-    final_logit_softcapping: facts.number('final_logit_softcapping', 0),
-    tie_word_embeddings: !facts.has('output.weight'),
-    rope_parameters: {
-      sliding_attention: { rope_type: 'default', rope_theta: facts.number('rope.freq_base_swa') },
-      full_attention: {
-        rope_type: 'proportional',
-        rope_theta: facts.number('rope.freq_base'),
-        partial_rotary_factor:
-          factors.filter((factor) => factor === 1).length / Math.max(1, factors.length),
-      },
-    },
-    ...(experts > 0 && {
-      enable_moe_block: true,
-      num_experts: experts,
-      top_k_experts: facts.number('expert_used_count'),
-      moe_intermediate_size: facts.number('expert_feed_forward_length'),
-    }),
-  };
 }

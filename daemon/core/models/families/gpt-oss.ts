@@ -6,163 +6,113 @@
  * alternate.
  */
 
-import { type Checkpoint, sourceDtypes } from '../../checkpoint/checkpoint.ts';
-import { ConfigReader } from '../../checkpoint/config.ts';
+import { sourceDtypes } from '../../checkpoint/checkpoint.ts';
 import type { ModelTensor } from '../family.ts';
-import { u32 } from '../key-values.ts';
+import { attention } from '../kit/attention.ts';
+import { type Decoder, decoder, epsilon, expertCounts, headDim } from '../kit/decoder-hparams.ts';
+import { defineFamily } from '../kit/define-family.ts';
+import { softmaxRouter } from '../kit/feed-forward.ts';
+import { derived, fixed, type Hparam, integer, refuse, type ValuesOf } from '../kit/hparams.ts';
+import { BRANCH, type LayerBuilder } from '../kit/layer-builder.ts';
+import { rope } from '../kit/rope-hparams.ts';
 import { TRANSPOSED_BYTES_MAX, withForm } from '../stored-form.ts';
-import { expectTensors, foreignMtp, inGguf, type Matched, matchTensors } from '../tensor-table.ts';
-import {
-  type DecoderConfig,
-  decoderParameters,
-  readDecoderConfig,
-  refuse,
-} from './decoder-config.ts';
-import { customDecoder } from './decoder-family.ts';
-import { plainForward } from './decoder-forward.ts';
-import { decoderConfigOf } from './decoder-hparams.ts';
-import {
-  attentionRows,
-  bias,
-  endRows,
-  layer,
-  matrix,
-  needless,
-  norm,
-  type Row,
-} from './decoder-tensors.ts';
-
-const CLASS = 'GptOssForCausalLM';
-// As long as the longest context.
-const WINDOW_MAX = 2 ** 24;
-
-interface GptOssConfig extends DecoderConfig {
-  readonly window: number;
-}
-
-export const gptOss = customDecoder<GptOssConfig>({
-  architecture: 'gpt-oss',
-  classes: [CLASS],
-  read,
-  match,
-  parameters: (c) =>
-    decoderParameters('gpt-oss', c).toSpliced(
-      -1,
-      0,
-      u32('gpt-oss.attention.sliding_window', c.window),
-    ),
-  forward: (c, tensors) =>
-    plainForward(c, tensors, {
-      activation: 'clamped',
-      windowOf: (n) => (slides(n) ? c.window : 0),
-    }),
-  configOf: (facts) => ({
-    ...decoderConfigOf(facts, CLASS),
-    intermediate_size: facts.number('expert_feed_forward_length'),
-    sliding_window: facts.number('attention.sliding_window'),
-  }),
-});
 
 const slides = (n: number): boolean => n % 2 === 0;
 
-function read({ config }: Checkpoint): GptOssConfig {
-  const values = {
-    rms_norm_eps: 1e-5,
-    rope_theta: 150_000,
-    ...config,
-    norm_topk_prob: true,
-    moe_intermediate_size: config['intermediate_size'] ?? null,
-    // llama.cpp always needs an output matrix.
-    tie_word_embeddings: false,
-  };
-  const common = readDecoderConfig(values, { headDim: 64, hasExperts: true });
-  const file = new ConfigReader('config.json', config);
-  for (const [key, fixed] of Object.entries({ swiglu_limit: 7, swiglu_alpha: 1.702 })) {
-    if (file.number(key, { default: fixed }) !== fixed)
-      refuse(file, key, `llama.cpp assumes ${fixed}`);
-  }
-  const kinds = file.strings('layer_types', { lengthMax: common.layers, default: [] });
-  if (kinds.some((kind, n) => kind !== (slides(n) ? 'sliding_attention' : 'full_attention'))) {
-    refuse(file, 'layer_types', 'llama.cpp uses a sliding window in exactly the even layers');
-  }
-  const window = file.integer('sliding_window', { min: 1, max: WINDOW_MAX, default: 128 });
-  return { ...common, window };
-}
+const layerTypes: Hparam<void, Decoder> = {
+  read: (config, h) => {
+    const kinds = config.strings('layer_types', { lengthMax: h.layers, default: [] });
+    if (kinds.some((kind, n) => kind !== (slides(n) ? 'sliding_attention' : 'full_attention'))) {
+      refuse(config, 'layer_types', 'llama.cpp uses a sliding window in exactly the even layers');
+    }
+  },
+};
 
-function match(c: GptOssConfig, checkpoint: Checkpoint): Matched {
-  const experts = c.moe?.experts ?? 0;
-  const rows: Row[] = [
-    norm('input_layernorm', 'attn_norm'),
-    ...attentionRows({}),
-    bias('self_attn.o_proj', 'attn_output', () => [c.hidden], false),
-    { source: 'self_attn.sinks', name: 'attn_sinks.weight', shape: () => [c.heads], keepF32: true },
-    norm('post_attention_layernorm', 'post_attention_norm'),
-    { ...matrix('mlp.router', 'ffn_gate_inp', () => [experts, c.hidden]), keepF32: true },
-    bias('mlp.router', 'ffn_gate_inp', () => [experts], false),
-    ...(checkpoint.isGguf
-      ? ['gate', 'up'].flatMap((part) =>
-          expertRows(checkpoint, part, [experts, c.feedForward, c.hidden]),
-        )
-      : expertRows(checkpoint, 'gate_up', [experts, 2 * c.feedForward, c.hidden])),
-    ...expertRows(checkpoint, 'down', [experts, c.hidden, c.feedForward]),
-  ];
-  const table = [...endRows, ...rows.map(layer)];
-  const expected = expectTensors(checkpoint.isGguf ? inGguf(table) : table, c, c.layers);
-  const { tensors, leftOut } = matchTensors(expected, checkpoint, [...needless, foreignMtp]);
-  return { tensors: checkpoint.isGguf ? tensors : tensors.flatMap(gateAndUp), leftOut };
-}
+const expertWidth: Hparam<number, Decoder> = {
+  ...derived('expert_feed_forward_length', (h: Decoder) => h.feedForward),
+  readBack: (facts) => {
+    const width = facts.number('expert_feed_forward_length');
+    return { intermediate_size: width, moe_intermediate_size: width };
+  },
+};
 
-/** One projection of all experts, in the form that the checkpoint has, and their biases. */
-function expertRows(
-  { isGguf, unusable }: Checkpoint,
-  part: string,
-  [experts, rows, columns]: readonly [number, number, number],
-): Row[] {
-  const source = `mlp.experts.${part}_proj`;
-  const name = `ffn_${part}_exps`;
-  const weight = matrix(source, name, () => [experts, rows, columns]);
-  const biases = {
-    source: `${source}_bias`,
-    name: `${name}.bias`,
-    shape: () => [experts, rows],
-    keepF32: true,
-  };
-  if (isGguf) return [weight, biases];
-  const shape = [columns, rows, experts];
-  if ([...unusable.keys()].some((each) => each.endsWith(`${source}_blocks`))) {
-    const convert = (tensor: ModelTensor): ModelTensor => ({ ...tensor, shape });
-    return [
-      {
-        ...weight,
-        source: `${source}_blocks`,
-        shape: () => [experts, rows, columns / 32, 16],
-        convert,
-      },
-      biases,
-    ];
-  }
-  if (rows * columns * sourceDtypes.F32 > TRANSPOSED_BYTES_MAX) {
-    const most = TRANSPOSED_BYTES_MAX / sourceDtypes.F32;
-    refuse(
-      { file: 'config.json' },
-      'intermediate_size',
-      `quantd transposes experts of up to ${most} numbers`,
-    );
-  }
-  const convert = (tensor: ModelTensor): ModelTensor =>
-    withForm({ ...tensor, shape }, { isTransposed: true });
-  return [{ ...weight, source, shape: () => [experts, columns, rows], convert }, biases];
-}
-
-/** Splits a fused tensor into gate and up. */
-function gateAndUp(tensor: ModelTensor): ModelTensor[] {
-  if (!tensor.name.includes('gate_up')) return [tensor];
-  const isBias = tensor.name.endsWith('.bias');
-  const shape = tensor.shape.map((size, axis) => (axis === (isBias ? 0 : 1) ? size / 2 : size));
-  return ['gate', 'up'].map((part) =>
-    withForm(
-      { ...tensor, name: tensor.name.replace('gate_up', part), shape },
-      { alternating: isBias ? 'columns' : 'rows', isOdd: part === 'up' },
+/** The projections whose experts the checkpoint has in MXFP4. */
+const packed: Hparam<string[]> = {
+  read: (_config, _h, { unusable }) =>
+    ['gate_up', 'down'].filter((part) =>
+      [...unusable.keys()].some((name) => name.endsWith(`mlp.experts.${part}_proj_blocks`)),
     ),
-  );
+};
+
+const hparams = {
+  ...decoder,
+  ...expertCounts(['num_experts', 'num_local_experts']),
+  headDim: headDim({ default: 64 }),
+  epsilon: epsilon(1e-5),
+  rope: rope({ base: 150_000, lacksFactors: true }),
+  // llama.cpp always needs an output matrix.
+  tied: { ...decoder.tied, read: () => false },
+  limit: fixed('swiglu_limit', 7, 'llama.cpp assumes 7'),
+  alpha: fixed('swiglu_alpha', 1.702, 'llama.cpp assumes 1.702'),
+  layerTypes,
+  window: integer('sliding_window', 'attention.sliding_window', { max: 2 ** 24, default: 128 }),
+  expertWidth,
+  packed,
+};
+type GptOss = ValuesOf<typeof hparams>;
+
+export const gptOss = defineFamily({
+  architecture: 'gpt-oss',
+  classes: ['GptOssForCausalLM'],
+  hparams,
+  layer(l, h, n) {
+    const x = l.norm('input_layernorm', 'attn_norm');
+    const window = slides(n) ? h.window : 0;
+    l.residual(attention(l, x, h, { window, sinks: true, outputBias: true }));
+
+    const y = l.norm('post_attention_layernorm', 'post_attention_norm');
+    const routing = softmaxRouter(l, y, h, { source: 'mlp.router', bias: true });
+    projections(l, h, ['gate', 'up'], [h.expertWidth, h.hidden]);
+    projections(l, h, ['down'], [h.hidden, h.expertWidth]);
+    l.ops.experts({ into: BRANCH, from: y, routing, used: h.expertsUsed, activation: 'clamped' });
+    l.residual(BRANCH);
+  },
+});
+
+/** Declares the weights and biases of projections that share a tensor of the checkpoint. */
+function projections(
+  l: LayerBuilder,
+  { experts, packed: inBlocks }: GptOss,
+  parts: readonly string[],
+  [rows, columns]: readonly [number, number],
+): void {
+  const source = `mlp.experts.${parts.join('_')}_proj`;
+  const isPacked = inBlocks.includes(parts.join('_'));
+  const allRows = parts.length * rows;
+  const most = TRANSPOSED_BYTES_MAX / sourceDtypes.F32;
+  if (!isPacked && !l.isGguf && allRows * columns > most) {
+    const why = `quantd transposes experts of up to ${most} numbers`;
+    refuse({ file: 'config.json' }, 'intermediate_size', why);
+  }
+  const apart = (tensor: ModelTensor, alternating: 'rows' | 'columns'): ModelTensor[] => {
+    if (parts.length === 1) return [tensor];
+    const up = { ...tensor, name: tensor.name.replace('gate', 'up') };
+    return [tensor, up].map((each) => withForm(each, { alternating, isOdd: each === up }));
+  };
+  for (const part of parts) {
+    // The conversion of the first part yields the second too.
+    const from = (suffix: string) => (part === parts[0] ? `${source}${suffix}` : undefined);
+    l.tensor(from(isPacked ? '_blocks' : ''), `ffn_${part}_exps.weight`, [experts, rows, columns], {
+      sourceShape: isPacked ? [experts, allRows, columns / 32, 16] : [experts, columns, allRows],
+      convert: (stored) => {
+        const tensor = { ...stored, shape: [columns, rows, experts] };
+        return apart(isPacked ? tensor : withForm(tensor, { isTransposed: true }), 'rows');
+      },
+    });
+    l.tensor(from('_bias'), `ffn_${part}_exps.bias`, [experts, rows], {
+      keepF32: true,
+      sourceShape: [experts, allRows],
+      convert: (stored) => apart({ ...stored, shape: stored.shape.with(0, rows) }, 'columns'),
+    });
+  }
 }

@@ -1,26 +1,25 @@
-/** Mistral 3: Small 3.1 and later, Ministral 3, Devstral Small 2. */
+/** Mistral 3: Small 3.1 and later, Ministral 3, Devstral Small 2. Its layers are those of Llama. */
 
-import type { KeyValue } from '../../gguf/metadata.ts';
-import { f32, u32 } from '../key-values.ts';
-import { decoderFamily } from './decoder-family.ts';
-import type { Rope } from './rope-config.ts';
+import { f32 } from '../key-values.ts';
+import { type Decoder, llamaDecoder } from '../kit/decoder-hparams.ts';
+import { defineFamily } from '../kit/define-family.ts';
+import type { Hparam } from '../kit/hparams.ts';
+import { llamaLayer } from './llama.ts';
 
-export const mistral3 = decoderFamily({
+const longContext: Hparam<Decoder['rope'], Decoder> = {
+  read: (_, h) => h.rope,
+  write: ({ scaling, growth }) => {
+    if (scaling?.type !== 'yarn') return [];
+    return [
+      f32('rope.scaling.yarn_log_multiplier', scaling.logMultiplier ?? 0),
+      ...(growth === undefined ? [] : [f32('attention.temperature_scale', growth.rate)]),
+    ];
+  },
+};
+
+export const mistral3 = defineFamily({
   architecture: 'mistral3',
   classes: ['Mistral3ForConditionalGeneration', 'Ministral3ForCausalLM'],
-  isRopeInterleaved: true,
-  mayHaveMoreBiases: true,
-  parameters: ({ vocabulary, headDim, rope }) => [
-    u32('mistral3.vocab_size', vocabulary),
-    u32('mistral3.rope.dimension_count', headDim),
-    ...longContext(rope),
-  ],
+  hparams: { ...llamaDecoder, longContext },
+  layer: llamaLayer,
 });
-
-function longContext({ scaling, growth }: Rope): KeyValue[] {
-  if (scaling?.type !== 'yarn') return [];
-  return [
-    f32('mistral3.rope.scaling.yarn_log_multiplier', scaling.logMultiplier ?? 0),
-    ...(growth === undefined ? [] : [f32('mistral3.attention.temperature_scale', growth.rate)]),
-  ];
-}

@@ -1,58 +1,161 @@
 /**
  * Qwen3.5, 3.6 and 3.8, dense and with experts; the text part.
  *
- * Most layers have linear attention (linear-attention.ts); in the others RoPE applies to part of each head, and
- * a gate follows. Read next: qwen35-config.ts, qwen35-tensors.ts.
+ * Most layers have linear attention; in the others RoPE applies to part of each head, and a gate follows.
  */
 
-import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
-import { countMtp, inputProblem, withoutMtp } from '../../checkpoint/mtp.ts';
-import type { ModelFamily } from '../family.ts';
-import type { Matched } from '../tensor-table.ts';
-import { customDecoder } from './decoder-family.ts';
-import { plainForward } from './decoder-forward.ts';
+import { countMtp } from '../../checkpoint/mtp.ts';
+import type { Register } from '../forward.ts';
+import type { GgufFacts } from '../gguf-facts.ts';
+import { bools, u32 } from '../key-values.ts';
+import { attention } from '../kit/attention.ts';
+import { type Decoder, decoder, headDim, qwenExperts } from '../kit/decoder-hparams.ts';
+import { defineFamily, type FamilyDefinition } from '../kit/define-family.ts';
+import { mlp, moe } from '../kit/feed-forward.ts';
 import {
-  type Qwen35Config,
-  qwen35ConfigOf,
-  qwen35Parameters,
-  readQwen35,
-} from './qwen35-config.ts';
-import { matchQwen35 } from './qwen35-tensors.ts';
+  allButEvery,
+  derived,
+  fixed,
+  type Hparam,
+  integer,
+  LAYERS_MAX,
+  refuse,
+  type ValuesOf,
+  WIDTH_MAX,
+} from '../kit/hparams.ts';
+import type { LayerBuilder } from '../kit/layer-builder.ts';
+import { linearAttention, linearHparams } from '../kit/linear-attention.ts';
+import { mropeSections, rope } from '../kit/rope-hparams.ts';
 
-function familyOf(architecture: string, stem: string, hasExperts: boolean): ModelFamily {
-  const textOnly = `${stem}ForCausalLM`;
-  return customDecoder({
-    architecture,
-    classes: [`${stem}ForConditionalGeneration`, textOnly],
-    read: (checkpoint) => read(checkpoint, hasExperts),
-    match,
-    parameters: (c) => qwen35Parameters(architecture, c),
-    forward: (c, tensors) =>
-      plainForward({ ...c, layers: c.textLayers }, tensors, {
-        hasGatedHeads: true,
-        linear: c.linear,
-      }),
-    configOf: (facts) => qwen35ConfigOf(facts, textOnly),
-  });
+/** Every fourth layer has full attention. */
+const USUAL_INTERVAL = 4;
+const LINEAR = 'linear_attention';
+const FULL = 'full_attention';
+
+type Counts = { readonly layers: number; readonly mtpLayers: number };
+
+const textLayersOf = (facts: GgufFacts): number =>
+  facts.number('block_count') - facts.number('nextn_predict_layers', 0);
+
+/** Without the MTP layer, which drafts a further token and has no part in a forward pass. */
+const layers: Hparam<number, Counts> = {
+  read: decoder.layers.read,
+  write: (count, h) => [u32('block_count', count + h.mtpLayers)],
+  readBack: (facts) => ({ num_hidden_layers: textLayersOf(facts) }),
+};
+
+const mtpLayers: Hparam<number> = {
+  // transformers saves no MTP layer, but keeps mtp_num_hidden_layers.
+  read: (_config, _h, checkpoint) => Math.min(1, countMtp(checkpoint)),
+  write: (count) => (count === 0 ? [] : [u32('nextn_predict_layers', count)]),
+};
+
+const isLinear: Hparam<boolean[], Counts> = {
+  read: (config, { layers: count }) => {
+    if (!config.has('layer_types')) {
+      const range = { min: 1, max: WIDTH_MAX, default: USUAL_INTERVAL };
+      return allButEvery(config.integer('full_attention_interval', range), count);
+    }
+    const kinds = config.strings('layer_types', { lengthMin: count, lengthMax: count });
+    if (kinds.some((kind) => kind !== LINEAR && kind !== FULL)) {
+      refuse(config, 'layer_types', `supported: ${LINEAR} and ${FULL}`);
+    }
+    return kinds.map((kind) => kind === LINEAR);
+  },
+  write: (list, h) => [
+    bools('attention.recurrent_layers', h.mtpLayers === 0 ? list : [...list, false]),
+    // Written regardless of the layers, as llama.cpp's converter does: llama.cpp uses the list.
+    u32('full_attention_interval', USUAL_INTERVAL),
+  ],
+  // Older files have no list.
+  readBack: (facts) => ({
+    layer_types: Array.from({ length: Math.min(textLayersOf(facts), LAYERS_MAX) }, (_, n) =>
+      facts.has(`blk.${n}.ssm_a`) ? LINEAR : FULL,
+    ),
+  }),
+};
+
+const rotated: Hparam<number, Decoder> = {
+  ...derived('rope.dimension_count', (h: Decoder) => h.rope.width ?? h.headDim),
+  readBack: (facts) => {
+    const size = facts.number('attention.key_length');
+    return { partial_rotary_factor: facts.number('rope.dimension_count', size) / size };
+  },
+};
+
+const dense = {
+  ...decoder,
+  layers,
+  headDim: headDim({ default: 256 }),
+  rope: rope({ share: 0.25, lacksFactors: true }),
+  sections: mropeSections([11, 11, 10]),
+  gated: fixed('attn_output_gate', true, 'llama.cpp gates the output of every head'),
+  mtpLayers,
+  ...linearHparams,
+  isLinear,
+  rotated,
+};
+type Dense = ValuesOf<typeof dense>;
+
+const sparse = {
+  ...qwenExperts(true),
+  sharedWidth: integer('shared_expert_intermediate_size', 'expert_shared_feed_forward_length'),
+  ...dense,
+  // No layer has an MLP of this width.
+  feedForward: { read: () => 0, readBack: decoder.feedForward.readBack },
+};
+
+type FeedForward<H> = (l: LayerBuilder, x: Register, h: H) => Register;
+
+function common<H extends Dense>(feedForward: FeedForward<H>) {
+  const layer = (l: LayerBuilder, h: H, n: number): void => {
+    const x = l.norm('input_layernorm', 'attn_norm');
+    l.residual(
+      h.isLinear[n] ? linearAttention(l, x, h) : attention(l, x, h, { qkNorm: true, gated: true }),
+    );
+    l.residual(feedForward(l, l.norm('post_attention_layernorm', 'post_attention_norm'), h));
+  };
+  return {
+    hasZeroCenteredNorms: true,
+    layer,
+    mtp(builderAt, h) {
+      if (h.mtpLayers === 0) return;
+      layer(builderAt({ source: 'mtp.layers.0.', name: `blk.${h.layers}.` }), h, h.layers);
+      const l = builderAt({ source: 'mtp.', name: `blk.${h.layers}.nextn.` });
+      l.tensor('fc.weight', 'eh_proj.weight', [h.hidden, 2 * h.hidden]);
+      l.normWeight('pre_fc_norm_embedding', 'enorm', h.hidden);
+      l.normWeight('pre_fc_norm_hidden', 'hnorm', h.hidden);
+      l.normWeight('norm', 'shared_head_norm', h.hidden);
+    },
+    // In a GGUF.
+    leaveOut: (h) => [
+      { pattern: new RegExp(`^blk\\.${h.layers}\\.`), reason: 'the MTP layer does not run' },
+    ],
+    shape: (h) => ({ layers: h.layers + h.mtpLayers }),
+  } satisfies Partial<FamilyDefinition<H>>;
 }
 
-/** Without the MTP layer if the tensors do not match with it. A fault elsewhere is raised again in `match`. */
-function read(checkpoint: Checkpoint, hasExperts: boolean): Qwen35Config {
-  const config = readQwen35(checkpoint, hasExperts);
-  try {
-    if (config.layers > config.textLayers) matchQwen35(config, checkpoint);
-    return config;
-  } catch (error) {
-    return { ...readQwen35(withoutMtp(checkpoint), hasExperts), mtpProblem: inputProblem(error) };
-  }
-}
+export const qwen35 = defineFamily({
+  architecture: 'qwen35',
+  classes: ['Qwen3_5ForConditionalGeneration', 'Qwen3_5ForCausalLM'],
+  hparams: dense,
+  ...common<Dense>((l, x, h) => mlp(l, x, h.feedForward)),
+});
 
-function match(config: Qwen35Config, checkpoint: Checkpoint): Matched {
-  if (config.mtpProblem === undefined) return matchQwen35(config, checkpoint);
-  const { tensors, leftOut } = matchQwen35(config, withoutMtp(checkpoint));
-  const reason = `the MTP layer cannot be used, and the model runs without it (${config.mtpProblem})`;
-  return { tensors, leftOut: [...leftOut, { count: countMtp(checkpoint), reason }] };
-}
-
-export const qwen35: ModelFamily = familyOf('qwen35', 'Qwen3_5', false);
-export const qwen35Moe: ModelFamily = familyOf('qwen35moe', 'Qwen3_5Moe', true);
+export const qwen35Moe = defineFamily({
+  architecture: 'qwen35moe',
+  classes: ['Qwen3_5MoeForConditionalGeneration', 'Qwen3_5MoeForCausalLM'],
+  hparams: sparse,
+  ...common<ValuesOf<typeof sparse>>((l, x, h) => {
+    const routed = moe(l, x, h, h.expertWidth);
+    const share = l.linear(x, 'mlp.shared_expert_gate', 'ffn_gate_inp_shexp', {
+      ...{ into: 'share', rows: 1, keepF32: true },
+      // llama.cpp's converter keeps this dimension of 1.
+      convert: (tensor) => ({ ...tensor, shape: [h.hidden, 1] }),
+    });
+    const names = { source: 'mlp.shared_expert', suffix: '_shexp', into: 'shared' };
+    l.ops.gate('gated shared', share, mlp(l, x, h.sharedWidth, names), 'sigmoid');
+    l.ops.add(routed, routed, 'gated shared');
+    return routed;
+  }),
+});

@@ -1,7 +1,7 @@
 /**
  * Builds one layer's list of operations, and tracks its registers, weights and sums.
  *
- *   a family's calls, in order ──▶ LayerWriter ──▶ Layer  (read next: forward.ts, gemma4-forward.ts)
+ *   kit/layer-builder.ts ──▶ LayerWriter ──▶ Layer  (read next: forward.ts)
  *
  * Widths follow from the weights' shapes and are checked as the list is built, so a finished list is
  * consistent.
@@ -23,10 +23,8 @@ import type {
 import { fusionsOf } from '../fused-tensors.ts';
 import { scaleName } from '../gguf-forms.ts';
 
-export type Weights = ReadonlyMap<TensorName, Weight>;
-
 /** The weights of a checkpoint, by the names that layers call them. */
-export function weightsOf(tensors: readonly ModelTensor[]): Weights {
+export function weightsOf(tensors: readonly ModelTensor[]): Map<TensorName, Weight> {
   const weights = new Map<TensorName, Weight>();
   for (const { name, shape, keepF32, parts, source } of tensors) {
     if (source.kind !== 'checkpoint') continue;
@@ -68,7 +66,6 @@ interface AttentionOptions {
   /** 0 means none. */
   readonly window: number;
   readonly scale: number;
-  /** Used if the model has this tensor. */
   readonly sinks?: TensorName;
 }
 
@@ -77,11 +74,6 @@ interface ExpertsOptions {
   readonly from: Register;
   readonly routing: Register;
   readonly used: number;
-  readonly down: TensorName;
-  /** These are used if the model has the tensors. */
-  readonly gateBias?: TensorName;
-  readonly upBias?: TensorName;
-  readonly downBias?: TensorName;
   readonly activation: Activation;
 }
 
@@ -95,12 +87,15 @@ interface LossOptions {
 
 /** The largest logit, the sum of exp over all of them, the target's logit. */
 const LOSS_NUMBERS = 3;
+const GATE_UP = ['ffn_gate_exps.weight', 'ffn_up_exps.weight'];
+const DOWN = 'ffn_down_exps.weight';
 
 export class LayerWriter {
   readonly #weights: ReadonlyMap<TensorName, Weight>;
   readonly #prefix: string;
   readonly #operations: Operation[] = [];
-  readonly #used = new Map<TensorName, Weight>();
+  /** With the index of the first operation that needs each. */
+  readonly #used = new Map<TensorName, { readonly weight: Weight; readonly at: number }>();
   readonly #statistics: Statistic[] = [];
   readonly #widths = new Map<Register, number>();
   readonly #reads: ActivationRegister[] = [];
@@ -119,6 +114,13 @@ export class LayerWriter {
     return this.#weights.has(`${this.#prefix}${name}`);
   }
 
+  /** Numbers per token. */
+  width(register: Register): number {
+    const width = this.#widths.get(register);
+    assert(width !== undefined, `nothing has been put into ${register}`);
+    return width;
+  }
+
   /** A register that the layers before this one have left. */
   read(register: Register, width: number): void {
     this.#reads.push({ register, width });
@@ -133,11 +135,11 @@ export class LayerWriter {
 
   /** Says that layers after this one read the register, as it is at the end. */
   leave(register: Register): void {
-    this.#leaves.push({ register, width: this.#width(register) });
+    this.#leaves.push({ register, width: this.width(register) });
   }
 
   norm(into: Register, from: Register, { epsilon, weight, width: some }: NormOptions): void {
-    const all = this.#width(from);
+    const all = this.width(from);
     const width = some ?? all;
     assert(all % width === 0, `${from} is no whole number of runs of ${width}`);
     this.#holds(into, all);
@@ -152,19 +154,19 @@ export class LayerWriter {
   }
 
   scale(into: Register, factor: number): void {
-    this.#width(into);
+    this.width(into);
     this.#operations.push({ kind: 'scale', into, factor: Math.fround(factor) });
   }
 
   multiply(into: Register, name: TensorName): void {
     const weight = this.#weight(name);
     const [numbers] = weight.shape;
-    assert(numbers === 1 || numbers === this.#width(into), `${weight.tensor} does not fit ${into}`);
+    assert(numbers === 1 || numbers === this.width(into), `${weight.tensor} does not fit ${into}`);
     this.#operations.push({ kind: 'multiply', into, weight: weight.tensor });
   }
 
   bias(into: Register, name: TensorName): void {
-    const weight = this.#weight(name, [this.#width(into)]);
+    const weight = this.#weight(name, [this.width(into)]);
     this.#operations.push({ kind: 'bias', into, weight: weight.tensor });
   }
 
@@ -189,7 +191,7 @@ export class LayerWriter {
           kind: 'take',
           into,
           from: fused,
-          run: this.#width(fused),
+          run: this.width(fused),
           first,
           width,
         });
@@ -201,7 +203,7 @@ export class LayerWriter {
   #matmul(into: Register, from: Register, name: TensorName): void {
     const weight = this.#weight(name);
     const [columns = 0, rows = 1] = weight.shape;
-    assert(columns === this.#width(from), `${weight.tensor} does not fit ${from}`);
+    assert(columns === this.width(from), `${weight.tensor} does not fit ${from}`);
     assert(into !== from, `${weight.tensor} would overwrite what it reads`);
     this.#holds(into, rows);
     this.#multiplications += columns * rows;
@@ -211,25 +213,37 @@ export class LayerWriter {
     if (!weight.isKeptF32 && scale !== name && this.has(scale)) this.multiply(into, scale);
   }
 
-  /** Says that `from` is about to be multiplied by these tensors. */
-  collect(from: Register, matrices: readonly TensorName[]): void {
-    const names = this.#holders(matrices);
-    // The order of the weights is hashed into the ids of stored sums.
-    for (const name of names) this.#weight(name);
-    const statistic = this.#statistic(names);
-    assert(this.#width(from) === this.#statistics.at(-1)?.columns, `${names} do not fit ${from}`);
-    this.#operations.push({ kind: 'collect', from, statistic });
+  /** Says that `from` is about to be multiplied by a matrix. Matrices with the same input share a statistic. */
+  collect(from: Register, matrix: TensorName): void {
+    const name = this.#holder(matrix);
+    const weight = this.#find(name);
+    assert(this.width(from) === weight.shape[0], `${weight.tensor} does not fit ${from}`);
+    const at = this.#operations.findLastIndex((each) =>
+      each.kind === 'collect' ? each.from === from : 'into' in each && each.into === from,
+    );
+    const last = this.#operations[at];
+    const index = last?.kind === 'collect' ? last.statistic : -1;
+    const shared = this.#statistics[index];
+    // A router, which stays in F32, has a statistic of its own.
+    const isRouter = (tensor: TensorName) => this.#weights.get(tensor)?.isKeptF32;
+    if (shared === undefined || [weight.tensor, ...shared.names].some(isRouter)) {
+      this.#use(weight);
+      this.#operations.push({ kind: 'collect', from, statistic: this.#statistic([name]) });
+      return;
+    }
+    this.#use(weight, at);
+    this.#statistics[index] = { ...shared, names: [...new Set([...shared.names, weight.tensor])] };
   }
 
   rope(into: Register, width: number, table: number, rotated?: number): void {
-    assert(this.#width(into) % width === 0, `${into} is no whole number of heads of ${width}`);
+    assert(this.width(into) % width === 0, `${into} is no whole number of heads of ${width}`);
     this.#operations.push({ kind: 'rotate', into, width, table, rotated });
   }
 
   /** @param parts the widths of the registers that each run of `from` is cut into, in their order */
   split(from: Register, parts: Readonly<Record<Register, number>>): void {
     const run = Object.values(parts).reduce((sum, width) => sum + width, 0);
-    const runs = this.#width(from) / run;
+    const runs = this.width(from) / run;
     assert(Number.isInteger(runs), `${from} is no whole number of runs of ${run}`);
     let first = 0;
     for (const [into, width] of Object.entries(parts)) {
@@ -241,59 +255,58 @@ export class LayerWriter {
 
   convolve(into: Register, name: TensorName): void {
     const weight = this.#weight(name);
-    assert(weight.shape[1] === this.#width(into), `${weight.tensor} does not fit ${into}`);
+    assert(weight.shape[1] === this.width(into), `${weight.tensor} does not fit ${into}`);
     this.#operations.push({ kind: 'convolve', into, weight: weight.tensor });
   }
 
   delta(options: Omit<Extract<Operation, { kind: 'delta' }>, 'kind'>): void {
     const { into, width } = options;
-    const weight = this.#weight(options.weight, [this.#width(into) / width]);
+    const weight = this.#weight(options.weight, [this.width(into) / width]);
     // Each number of the state is read, decays, is written and is read again.
-    this.#multiplications += 4 * width * this.#width(into);
+    this.#multiplications += 4 * width * this.width(into);
     this.#operations.push({ kind: 'delta', ...options, weight: weight.tensor });
   }
 
   unpair(into: Register, from: Register, width: number): void {
     assert(into !== from, `${into} would overwrite what it reads`);
-    this.#holds(into, this.#width(from));
+    this.#holds(into, this.width(from));
     this.#operations.push({ kind: 'unpair', into, from, width });
   }
 
   attention(options: AttentionOptions): void {
     const { into, queries, keys, values, width } = options;
-    const heads = this.#width(queries) / width;
-    const keyHeads = this.#width(keys) / width;
+    const heads = this.width(queries) / width;
+    const keyHeads = this.width(keys) / width;
     assert(Number.isInteger(heads / keyHeads), `${queries} does not divide among ${keys}`);
-    assert(this.#width(values) === this.#width(keys), `${values} does not fit ${keys}`);
+    assert(this.width(values) === this.width(keys), `${values} does not fit ${keys}`);
     this.#holds(into, heads * width);
     const sinks = this.#optional(options.sinks);
     this.#operations.push({ kind: 'attention', ...options, heads, keyHeads, sinks });
   }
 
   gate(into: Register, gate: Register, up: Register, activation: Activation): void {
-    assert([1, this.#width(up)].includes(this.#width(gate)), `${gate} does not fit ${up}`);
-    this.#holds(into, this.#width(up));
+    assert([1, this.width(up)].includes(this.width(gate)), `${gate} does not fit ${up}`);
+    this.#holds(into, this.width(up));
     this.#operations.push({ kind: 'gate', into, gate, up, activation });
   }
 
-  /** @param scales of the experts, where the model has some */
-  route(into: Register, logits: Register, used: number, scales?: TensorName): void {
-    const weight =
-      scales === undefined ? undefined : this.#weight(scales, [this.#width(logits)]).tensor;
+  /** Softmax routing. If the results of the experts have scales, they go into the weights. */
+  route(into: Register, logits: Register, used: number): void {
+    const scales = this.#optional('ffn_down_exps.scale');
     this.#holds(into, 2 * used);
-    this.#operations.push({ kind: 'route', into, logits, used, scales: weight });
+    this.#operations.push({ kind: 'route', into, logits, used, scales });
   }
 
-  /** The matmuls of the selected experts, with what they collect. */
+  /** The matmuls of the selected experts, with what they collect, and the biases and scales that they have. */
   experts(options: ExpertsOptions): void {
     const { into, from, used } = options;
-    const names = this.#holders(['ffn_gate_exps.weight', 'ffn_up_exps.weight']);
+    const names = [...new Set(GATE_UP.map((name) => this.#holder(name)))];
     const [name = '', other] = names;
     const gateUp = other === undefined ? this.#weight(name) : this.#joined(name, other);
-    const down = this.#weight(options.down);
+    const down = this.#weight(DOWN);
     const [columns = 0, bothRows = 0, experts = 1] = gateUp.shape;
     const [middle = 0, rows = 0] = down.shape;
-    assert(columns === this.#width(from) && bothRows === 2 * middle, `${gateUp.tensor} is no pair`);
+    assert(columns === this.width(from) && bothRows === 2 * middle, `${gateUp.tensor} is no pair`);
     assert((down.shape[2] ?? 1) === experts, `${down.tensor} has other experts`);
     this.#holds(into, rows);
     this.#multiplications += used * (columns * bothRows + middle * rows);
@@ -302,26 +315,26 @@ export class LayerWriter {
       ...options,
       gateUp: gateUp.tensor,
       down: down.tensor,
-      gateBias: this.#optional(options.gateBias),
-      upBias: this.#optional(options.upBias),
-      downBias: this.#optional(options.downBias),
+      gateBias: this.#optional('ffn_gate_exps.bias'),
+      upBias: this.#optional('ffn_up_exps.bias'),
+      downBias: this.#optional('ffn_down_exps.bias'),
       gateScale: this.#optional(scaleName(name)),
       upScale: this.#optional(scaleName(other ?? name)),
-      statistics: [this.#statistic(names), this.#statistic([options.down])],
+      statistics: [this.#statistic(names), this.#statistic([DOWN])],
     });
   }
 
   add(into: Register, left: Register, right: Register): void {
-    assert(this.#width(left) === this.#width(right), `${left} does not fit ${right}`);
-    this.#holds(into, this.#width(left));
+    assert(this.width(left) === this.width(right), `${left} does not fit ${right}`);
+    this.#holds(into, this.width(left));
     this.#operations.push({ kind: 'add', into, left, right });
   }
 
   loss(options: LossOptions): void {
     const weight = this.#weight(options.weight);
     const [columns = 0, rows = 1] = weight.shape;
-    assert(columns === this.#width(options.from), `${weight.tensor} does not fit ${options.from}`);
-    assert(this.#width(options.targets) === 1, 'a token has one target');
+    assert(columns === this.width(options.from), `${weight.tensor} does not fit ${options.from}`);
+    assert(this.width(options.targets) === 1, 'a token has one target');
     this.#holds(options.into, LOSS_NUMBERS);
     this.#multiplications += columns * rows;
     const softcap = Math.fround(options.softcap);
@@ -335,7 +348,8 @@ export class LayerWriter {
     }
     return {
       operations: this.#operations,
-      weights: [...this.#used.values()],
+      // Their order is hashed into the ids of stored sums.
+      weights: [...this.#used.values()].sort((a, b) => a.at - b.at).map(({ weight }) => weight),
       statistics: this.#statistics,
       registers,
       reads: this.#reads,
@@ -354,13 +368,12 @@ export class LayerWriter {
     return fusion?.fused.slice(this.#prefix.length) ?? name;
   }
 
-  #holders(names: readonly TensorName[]): TensorName[] {
-    return [...new Set(names.map((name) => this.#holder(name)))];
+  #weight(name: TensorName, shape?: readonly number[]): Weight {
+    return this.#use(this.#find(name, shape));
   }
 
-  #weight(name: TensorName, shape?: readonly number[]): Weight {
-    const weight = this.#find(name, shape);
-    this.#used.set(weight.tensor, weight);
+  #use(weight: Weight, at = this.#operations.length): Weight {
+    if (!this.#used.has(weight.tensor)) this.#used.set(weight.tensor, { weight, at });
     return weight;
   }
 
@@ -378,8 +391,7 @@ export class LayerWriter {
     const [blocks, joinedBlocks] = [first, second].map((each) => each.blocks ?? each.type);
     const mixed = blocks !== joinedBlocks && ({ type: 'F32', blocks, joinedBlocks } as const);
     const both = { ...first, ...mixed, joined: second.tensor, shape: [columns, 2 * rows, ...more] };
-    this.#used.set(first.tensor, both);
-    return both;
+    return this.#use(both);
   }
 
   #find(name: TensorName, shape?: readonly number[]): Weight {
@@ -401,12 +413,6 @@ export class LayerWriter {
     return (
       this.#statistics.push({ names: tensors.map(({ tensor }) => tensor), matrices, columns }) - 1
     );
-  }
-
-  #width(register: Register): number {
-    const width = this.#widths.get(register);
-    assert(width !== undefined, `nothing has been put into ${register}`);
-    return width;
   }
 
   /** A register has one width throughout. */

@@ -7,12 +7,11 @@
  * to either, so it takes precedence. Read next: rope-angles.ts, which computes the cosines and sines.
  */
 
-import { FaultError } from '../../../../proto/fault.ts';
 import type { ConfigReader } from '../../checkpoint/config.ts';
-import { modelFaults } from '../faults.ts';
 import { frequenciesOf, ln } from '../forward/rope-angles.ts';
 import type { Growth } from '../forward.ts';
 import { quoted } from '../quoted.ts';
+import { refuse } from './hparams.ts';
 
 export interface Rope {
   /** Set for partial RoPE: how many leading dimensions of a head are rotated. */
@@ -73,29 +72,40 @@ export function holderOf(config: ConfigReader, key: string): ConfigReader {
   return partsOf(config).find((part) => part.has(key)) ?? config;
 }
 
-/**
- * @param usualShare the rotated fraction of a head, in a family for which llama.cpp supports partial RoPE
- * @throws FaultError QD-2307 for a kind that no GGUF of such a model can express
- */
-export function readRope(config: ConfigReader, headDim: number, usualShare?: number): Rope {
+export interface RopeDefaults {
+  /** 10000 if absent. */
+  readonly base?: number;
+  /** The rotated fraction of a head, in a family for which llama.cpp supports partial RoPE. */
+  readonly share?: number;
+}
+
+/** @throws FaultError QD-2307 for a kind that no GGUF of such a model can express */
+export function readRope(config: ConfigReader, headDim: number, usual: RopeDefaults): Rope {
+  const width = readRotated(config, headDim, usual.share);
+  const base = readBase(config, usual.base);
+  return { ...readAngles(config, base, width ?? headDim), ...(width !== undefined && { width }) };
+}
+
+/** As Rope.width. */
+export function readRotated(config: ConfigReader, headDim: number, usualShare?: number) {
   const key = 'partial_rotary_factor';
   const share = holderOf(config, key).number(key, { default: usualShare ?? 1 });
-  if (share === 1) return readAngles(config, headDim);
+  if (share === 1) return undefined;
   if (usualShare === undefined) refuse(config, key, 'partial RoPE');
   const width = Math.floor(Math.fround(share * headDim));
   if (width < 2 || width > headDim || width % 2 !== 0) {
     config.wrong(key, `${width} of ${headDim} dimensions cannot be rotated in pairs`);
   }
-  return { ...readAngles(config, width), width };
+  return width;
 }
 
-function readAngles(config: ConfigReader, width: number): Rope {
-  const parts = partsOf(config);
-  // As a GGUF has it: both must give the same imatrix.
-  const base = Math.fround(
-    holderOf(config, 'rope_theta').number('rope_theta', { ...BASE, default: 10_000 }),
-  );
-  const [scaling] = parts;
+/** Rounded as a GGUF has it: both must give the same imatrix. */
+export function readBase(config: ConfigReader, otherwise = 10_000, name = 'rope_theta'): number {
+  return Math.fround(holderOf(config, name).number(name, { ...BASE, default: otherwise }));
+}
+
+function readAngles(config: ConfigReader, base: number, width: number): Rope {
+  const [scaling] = partsOf(config);
   const type = typeOf(scaling);
   if (scaling === undefined || type === 'default') return { base };
   // If not stated, this is the model's current context length.
@@ -126,10 +136,6 @@ function readAngles(config: ConfigReader, width: number): Rope {
 }
 
 const ORIGINAL = 'original_max_position_embeddings';
-
-function refuse({ file }: ConfigReader, key: string, why: string): never {
-  throw new FaultError(modelFaults.unsupportedConfig, { file, key, why });
-}
 
 const everywhere = ['rope_type', 'type', 'rope_theta', 'partial_rotary_factor'];
 /** What `readRope` takes from the object, by type. */

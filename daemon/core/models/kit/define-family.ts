@@ -1,0 +1,211 @@
+/**
+ * Turns the definition of a family into its tensor table, GGUF keys and forward pass.
+ *
+ *   hparams (hparams.ts) + layer (layer-builder.ts) ──▶ defineFamily ──▶ ModelFamily
+ *
+ * docs/adding-a-family.md is the guide, and families/qwen3.ts the shortest example.
+ */
+
+import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
+import { ConfigReader } from '../../checkpoint/config.ts';
+import { countMtp, inputProblem, withoutMtp } from '../../checkpoint/mtp.ts';
+import type { KeyValue } from '../../gguf/metadata.ts';
+import type { DescribeOptions, ModelFamily, ModelShape } from '../family.ts';
+import { weightsOf } from '../forward/layer-writer.ts';
+import type { ActivationRegister, Forward, InputStage, Layer, RopeTable } from '../forward.ts';
+import {
+  type Expected,
+  foreignMtp,
+  type LeaveOut,
+  type Matched,
+  matchTensors,
+  otherEncoders,
+  tiedHead,
+} from '../tensor-table.ts';
+import { describeByteLevel } from '../vocabulary/byte-level.ts';
+import { describeSentencePiece, isSentencePiece } from '../vocabulary/sentence-piece.ts';
+import { type EndSizes, embedding, logits } from './ends.ts';
+import {
+  generatedTensors,
+  type Hparams,
+  readBack,
+  readHparams,
+  textConfig,
+  writeHparams,
+} from './hparams.ts';
+import { type Build, HIDDEN, LayerBuilder, type Prefixes } from './layer-builder.ts';
+import { asReleased } from './released-configs.ts';
+
+interface Sizes extends EndSizes {
+  readonly layers: number;
+  readonly heads: number;
+  readonly kvHeads: number;
+  readonly epsilon: number;
+  readonly experts?: number;
+}
+
+export interface FamilyDefinition<H>
+  extends Pick<ModelFamily, 'architecture' | 'classes' | 'claims' | 'ropeSettings' | 'encoders'> {
+  readonly hparams: Hparams<H>;
+  /** The part of config.json that the rows read; by default the root, with `text_config` on top. */
+  readonly config?: (root: ConfigReader) => ConfigReader;
+  /** Whether a checkpoint stores the weights of norms minus one. */
+  readonly hasZeroCenteredNorms?: boolean;
+  /** The input stage; `embedding` by default. */
+  readonly embed?: (l: LayerBuilder, h: NoInfer<H>) => void;
+  /** Layer n, from 0. It reads the hidden state and updates it. */
+  readonly layer: (l: LayerBuilder, h: NoInfer<H>, n: number) => void;
+  /** The output head; `logits` by default. */
+  readonly head?: (l: LayerBuilder, h: NoInfer<H>) => void;
+  /** Tables of angles that get the first numbers, whichever layer uses them first. */
+  readonly tables?: (h: H) => readonly RopeTable[];
+  /**
+   * Declares the MTP layers, which are converted but never run. A checkpoint whose MTP layers do not match is
+   * read without them.
+   */
+  readonly mtp?: (builderAt: (prefixes: Prefixes) => LayerBuilder, h: H) => void;
+  /** Other tensors that a checkpoint or GGUF may have, and no output needs. */
+  readonly leaveOut?: (h: H) => readonly LeaveOut[];
+  /** For the rules of recipes, where the rows of these names do not apply. */
+  readonly shape?: (h: H) => Partial<ModelShape>;
+  /** The `tokenizer.*` keys; `tokenizerKeys` by default. */
+  readonly vocabulary?: typeof tokenizerKeys;
+}
+
+/** @param rows of the embedding table */
+export function tokenizerKeys(
+  checkpoint: Checkpoint,
+  rows: number,
+  { preTokenizer }: DescribeOptions,
+): KeyValue[] {
+  return isSentencePiece(checkpoint)
+    ? describeSentencePiece(checkpoint, rows)
+    : describeByteLevel(checkpoint, rows, preTokenizer);
+}
+
+export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): ModelFamily {
+  const { architecture, classes, claims, ropeSettings, encoders, hparams } = family;
+  return {
+    ...{ architecture, classes, claims, ropeSettings, encoders },
+    describe: (checkpoint, options = {}) => {
+      const { h, config, tensors, leftOut } = open(family, checkpoint);
+      const { layers, heads, kvHeads, experts = 0 } = h;
+      return {
+        shape: { architecture, layers, heads, kvHeads, experts, ...family.shape?.(h) },
+        tensors,
+        parameters: writeHparams(hparams, h, config).map(({ key, value }) => {
+          return { key: `${architecture}.${key}`, value };
+        }),
+        vocabulary: (family.vocabulary ?? tokenizerKeys)(checkpoint, h.vocabulary, options),
+        leftOut,
+      };
+    },
+    forward: (checkpoint) => {
+      const { h, tensors } = open(family, checkpoint);
+      return run(family, h, { ...buildOf(family, h, checkpoint), weights: weightsOf(tensors) });
+    },
+    configOf: (facts) =>
+      asReleased(architecture, { architectures: classes.slice(0, 1), ...readBack(hparams, facts) }),
+    tensors: (checkpoint) => open(family, checkpoint).tensors,
+  };
+}
+
+interface Opened<H> extends Matched {
+  readonly h: H;
+  readonly config: ConfigReader;
+}
+
+function open<H extends Sizes>(family: FamilyDefinition<H>, checkpoint: Checkpoint): Opened<H> {
+  const count = family.mtp === undefined ? 0 : countMtp(checkpoint);
+  try {
+    return match(family, checkpoint);
+  } catch (error) {
+    if (count === 0) throw error;
+    const reason = `the MTP layer cannot be used, and the model runs without it (${inputProblem(error)})`;
+    // A fault outside the MTP layer is raised again here.
+    const opened = match(family, withoutMtp(checkpoint));
+    return { ...opened, leftOut: [...opened.leftOut, { count, reason }] };
+  }
+}
+
+const needless: readonly LeaveOut[] = [
+  // Old exports contain tensors that follow from the config.
+  { pattern: /\.rotary_emb\.inv_freq$/, reason: 'RoPE frequencies are derived from config.json' },
+  { pattern: /_proj\.activation_scale$/, reason: 'llama.cpp does not use activation scales' },
+];
+
+function match<H extends Sizes>(family: FamilyDefinition<H>, checkpoint: Checkpoint): Opened<H> {
+  const config =
+    family.config?.(new ConfigReader('config.json', checkpoint.config)) ??
+    new ConfigReader('config.json', textConfig(checkpoint.config));
+  const h = readHparams(family.hparams, config, checkpoint);
+  const expected: Expected[] = [];
+  const build = { ...buildOf(family, h, checkpoint), expected };
+  run(family, h, build);
+  family.mtp?.((prefixes) => startLayer(build, h, prefixes), h);
+  const { tensors, leftOut } = matchTensors(expected, checkpoint, [
+    ...(family.leaveOut?.(h) ?? []),
+    ...needless,
+    ...(family.mtp === undefined ? [foreignMtp] : []),
+    otherEncoders,
+    ...(h.tied ? [tiedHead] : []),
+  ]);
+  return { h, config, tensors: [...generatedTensors(family.hparams, h), ...tensors], leftOut };
+}
+
+function buildOf<H extends Sizes>(family: FamilyDefinition<H>, h: H, from: Checkpoint): Build {
+  return {
+    isGguf: from.isGguf === true,
+    epsilon: h.epsilon,
+    hasZeroCenteredNorms: family.hasZeroCenteredNorms === true,
+    weights: new Map(),
+    tables: [...(family.tables?.(h) ?? [])],
+  };
+}
+
+function startLayer(build: Build, { hidden }: Sizes, prefixes?: Prefixes): LayerBuilder {
+  const l = new LayerBuilder(build, prefixes);
+  l.ops.read(HIDDEN, hidden);
+  return l;
+}
+
+function run<H extends Sizes>(family: FamilyDefinition<H>, h: H, build: Build): Forward {
+  const front = new LayerBuilder(build);
+  (family.embed ?? embedding)(front, h);
+  const { lookups, slices } = front;
+  const head = startLayer(build, h);
+  (family.head ?? logits)(head, h);
+  const layers = Array.from({ length: h.layers }, (_, n) => {
+    const l = startLayer(build, h, { source: `model.layers.${n}.`, name: `blk.${n}.` });
+    l.ops.leave(HIDDEN);
+    family.layer(l, h, n);
+    return l.ops.finish();
+  });
+  return {
+    hiddenWidth: h.hidden,
+    vocabulary: h.vocabulary,
+    front: { lookups, layer: front.ops.finish(), ...(slices && { slices }) },
+    layers,
+    head: head.ops.finish(),
+    tables: build.tables,
+    boundaries: boundariesOf(layers, { register: HIDDEN, width: h.hidden }, slices),
+  };
+}
+
+/** As Forward.boundaries: a register crosses those between the layer that leaves it and its last reader. */
+function boundariesOf(
+  layers: readonly Layer[],
+  hidden: ActivationRegister,
+  slices: InputStage['slices'],
+): ActivationRegister[][] {
+  const lastReader = new Map(
+    layers.flatMap(({ reads }, n) => reads.map(({ register }) => [register, n] as const)),
+  );
+  let alive: ActivationRegister[] = [];
+  return Array.from({ length: layers.length + 1 }, (_, n) => {
+    const left = layers[n - 1]?.leaves.slice(1) ?? [];
+    alive = [...alive, ...left].filter(({ register }) => (lastReader.get(register) ?? -1) >= n);
+    const width = (layers.length - n) * (slices?.width ?? 0);
+    return [hidden, ...alive, ...(slices && width > 0 ? [{ register: slices.from, width }] : [])];
+  });
+}

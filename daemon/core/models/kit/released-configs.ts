@@ -1,0 +1,39 @@
+/**
+ * Keeps the config that is read back from a GGUF as released versions wrote it.
+ *
+ * Its JSON text is hashed into the ids of stored sums and matrices (forward/description.ts), so the order of its
+ * keys counts. Only the families of 0.3.0 are listed: the config of a later one has the order of its rows, which
+ * cluster-tests/released/model-digests.test.ts pins too.
+ */
+
+import type { JsonObject } from '../../checkpoint/json.ts';
+
+const DECODER_ORDER =
+  `architectures num_hidden_layers max_position_embeddings hidden_size vocab_size
+  num_attention_heads num_key_value_heads head_dim rms_norm_eps rope_parameters tie_word_embeddings
+  intermediate_size num_experts num_experts_per_tok moe_intermediate_size norm_topk_prob sliding_window layer_types
+  partial_rotary_factor linear_conv_kernel_dim linear_num_key_heads linear_num_value_heads linear_key_head_dim
+  linear_value_head_dim shared_expert_intermediate_size`.split(/\s+/);
+
+const GEMMA4_ORDER =
+  `architectures num_hidden_layers max_position_embeddings hidden_size vocab_size layer_types
+  sliding_window num_attention_heads num_key_value_heads num_global_key_value_heads head_dim global_head_dim
+  attention_k_eq_v num_kv_shared_layers intermediate_size use_double_wide_mlp hidden_size_per_layer_input
+  rms_norm_eps final_logit_softcapping tie_word_embeddings rope_parameters enable_moe_block num_experts
+  top_k_experts moe_intermediate_size`.split(/\s+/);
+
+/** The entries that differ from those of a family's rows. */
+const released: Readonly<Record<string, JsonObject>> = {
+  ...{ llama: {}, mistral3: {}, smollm3: {}, qwen2: {}, qwen3: {}, qwen3moe: {} },
+  'gpt-oss': { norm_topk_prob: true },
+  gemma4: { architectures: ['Gemma4ForCausalLM'] },
+  qwen35: { architectures: ['Qwen3_5ForCausalLM'], shared_expert_intermediate_size: 0 },
+  qwen35moe: { architectures: ['Qwen3_5MoeForCausalLM'] },
+};
+
+export function asReleased(architecture: string, config: JsonObject): JsonObject {
+  if (!Object.hasOwn(released, architecture)) return config;
+  const order = architecture === 'gemma4' ? GEMMA4_ORDER : DECODER_ORDER;
+  const entries = Object.entries({ ...config, ...released[architecture] });
+  return Object.fromEntries(entries.sort(([a], [b]) => order.indexOf(a) - order.indexOf(b)));
+}
