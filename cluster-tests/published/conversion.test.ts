@@ -1,3 +1,4 @@
+import { readdirSync } from 'node:fs';
 import { copyFile, mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -32,9 +33,19 @@ const byFour = {
 const card = { 'README.md': 'README.md' };
 const byGoogle = { ...asSaved, 'config.json': 'config-5.5.json' };
 
+function formsAsPublished(name: string): Form[] {
+  const files = Object.fromEntries(readdirSync(join(published, name)).map((file) => [file, file]));
+  const official = { BF16: 'official.json' };
+  return [
+    { name, by: 'its publisher', files, official },
+    { name, by: 'transformers 5', files: { ...files, 'config.json': 'config-5.json' }, official },
+  ];
+}
+
 const forms: readonly Form[] = [
   ...models.flatMap(
-    ({ name, hasPieceModel, hasTemplateFile, isNew, listing = 'official.json' }) => {
+    ({ name, hasPieceModel, hasTemplateFile, isNew, isAsPublished, listing = 'official.json' }) => {
+      if (isAsPublished) return formsAsPublished(name);
       const official = { BF16: listing };
       const pieces = hasPieceModel && { 'tokenizer.model': 'tokenizer.model' };
       // Its older tokenizer_config.json says more, which sentence-piece.test.ts looks at.
@@ -100,6 +111,7 @@ test.each(forms)('$name, saved by $by, is converted as by llama.cpp', async (for
     ) as Listing;
     const ours = await listGguf(out);
     expect(differences(ours, official), type).toEqual([]);
+    if (models.some((model) => model.name === form.name && model.hasOwnKeyOrder)) continue;
     expect(Object.keys(ours.keys), type).toEqual(Object.keys(official.keys));
   }
 });
@@ -148,7 +160,7 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
     await mustRunQuantd(args, { data: data() });
     const golden = await goldenOf(name);
     expect(golden.length).toBeGreaterThan(2);
-    const tolerance = name.startsWith('gemma4') ? 1e-2 : 1e-3;
+    const tolerance = name.startsWith('gemma') ? 1e-2 : 1e-3;
     for (const { text, add_special_tokens: addBos, ids, textIds = ids, logits } of golden) {
       expect(await oracle.tokenize(out, [text], { addBos }), text).toEqual([textIds]);
       const [ours = new Float32Array()] = await oracle.logits(out, [ids]);

@@ -64,7 +64,7 @@ function ggufOf(name: string): Promise<string> {
 // Goal: a calibration text is measured with the tokens that the model was trained on. Method: the
 // ids that the checkpoint's own tokenizer gives.
 test.each(models)('$name cuts text into the golden ids', async (model) => {
-  const described = describeModel(await readCheckpoint(join(published, model.name)), 'x');
+  const described = describeModel(await readCheckpoint(join(published, model.name)), model.name);
   const vocabulary = vocabularyOf(described);
   const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: true });
   for (const prompt of await promptsOf(model)) {
@@ -74,6 +74,25 @@ test.each(models)('$name cuts text into the golden ids', async (model) => {
     expect([...bos, ...(await tokenizer.encode(text))], text).toEqual(textIds);
   }
 });
+
+// Goal: a chat of Phi-3 is measured with the tokens that llama.cpp will see, which depend on the model's name.
+// Method: its ids for white space behind each kind of special token, and across the end of a section.
+test.skipIf(whyNoOracle() !== undefined).each(['Phi-3-mini', 'phi3', 'Phi 3 Mini'])(
+  'white space behind the special tokens of %s',
+  async (name) => {
+    const [source, gguf] = [join(published, 'phi3'), join(scratch.path, `named-${name}.gguf`)];
+    await run(['convert', source, '--type', 'BF16', '--out', gguf, '--name', name]);
+    const vocabulary = vocabularyOf(describeModel(await readCheckpoint(source), name));
+    const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: true });
+    const texts = ['<unk>', '<s>', '</s>', '<|endoftext|>', '<|end|>'].flatMap((token) =>
+      ['', ' \n\t\r\v\f', '\u00a0', '\t'.repeat(5000)].map((gap) => `a ${token}${gap}b${token} `),
+    );
+    const ours = await Promise.all(texts.map(async (text) => [...(await tokenizer.encode(text))]));
+    const oracle = openOracle();
+    const theirs = await oracle.tokenize(gguf, texts, { addBos: false }).finally(oracle.close);
+    expect(ours).toEqual(theirs);
+  },
+);
 
 // Goal: a quantized model is llama.cpp's, to the last byte. Method: llama_model_quantize makes the same
 // types of the lossless conversion.

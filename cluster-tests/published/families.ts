@@ -18,6 +18,10 @@ export interface PublishedModel {
   readonly name: string;
   /** transformers 4 cannot save it. */
   readonly isNew?: true;
+  /** Its files are as its publisher has them, and config-5.json is what transformers 5 saves. */
+  readonly isAsPublished?: true;
+  /** llama.cpp's converter writes its keys in an order of their own, which quantd does not copy. */
+  readonly hasOwnKeyOrder?: true;
   /** In place of official.json, whose file has joined tensors that older readers refuse. */
   readonly listing?: string;
   /** transformers 4 saved its chat template in a file of its own already. */
@@ -38,6 +42,12 @@ export const models: readonly PublishedModel[] = [
   { name: 'gpt-oss', hasTemplateFile: true },
   { name: 'mistral', hasPieceModel: true },
   { name: 'ministral3', isNew: true },
+  { name: 'mixtral', isAsPublished: true, hasPieceModel: true },
+  { name: 'granite', isAsPublished: true },
+  { name: 'granite-moe', isAsPublished: true },
+  { name: 'gemma3', isAsPublished: true },
+  { name: 'phi3', isAsPublished: true, hasOwnKeyOrder: true },
+  { name: 'phi4', isAsPublished: true, hasOwnKeyOrder: true },
 ];
 
 /** Two of them in FP8: Qwen has a factor for each block of a matrix, Mistral one for all of it. */

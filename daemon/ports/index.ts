@@ -231,6 +231,8 @@ export interface TextVocabulary {
   readonly specials: readonly {
     readonly id: number;
     readonly text: string;
+    /** Set if the ASCII white space that follows it is dropped. */
+    readonly stripsAfter?: true;
     /** Whether it is cut out of any text, or only if special tokens are parsed. */
     readonly always: boolean;
   }[];

@@ -69,17 +69,13 @@ class SectionTokenizer implements TextTokenizer {
     const parts: Int32Array[] = [];
     let count = 0;
     // The start of the text counts as the end of a special token.
-    let isBehindSpecial = true;
+    let previous: Special | undefined = START;
     for (let start = 0; start < text.length && count < idsMax; ) {
       signal?.throwIfAborted();
       const end = this.#words.nextSplitPoint(text, start + SECTION_CHARACTERS);
       const ids: number[] = [];
       for (const fragment of this.#specials.cutOut(text.slice(start, end))) {
-        const isSpecial = typeof fragment === 'number';
-        if (isSpecial) ids.push(fragment);
-        else
-          this.#words.encode(this.#addsSpace && isBehindSpecial ? ` ${fragment}` : fragment, ids);
-        isBehindSpecial = isSpecial;
+        previous = this.#encodeFragment(fragment, previous, ids);
       }
       parts.push(Int32Array.from(ids));
       count += ids.length;
@@ -90,6 +86,21 @@ class SectionTokenizer implements TextTokenizer {
       await otherWork();
     }
     return joinNumbers(parts);
+  }
+
+  /**
+   * @param previous the special token that the fragment follows directly, if any
+   * @returns the same for the next fragment
+   */
+  #encodeFragment(fragment: Fragment, previous: Special | undefined, ids: number[]) {
+    if (typeof fragment !== 'string') {
+      ids.push(fragment.id);
+      return fragment;
+    }
+    const text = previous?.stripsAfter ? fragment.replace(/^[ \t-\r]+/, '') : fragment;
+    if (text === '') return previous;
+    this.#words.encode(this.#addsSpace && previous !== undefined ? ` ${text}` : text, ids);
+    return undefined;
   }
 }
 
@@ -104,10 +115,13 @@ function otherWork(): Promise<void> {
 interface Special {
   readonly id: number;
   readonly text: string;
+  readonly stripsAfter?: true;
 }
 
-/** A part of a text: text to search, or the id of a token that was found. */
-type Fragment = string | number;
+const START: Special = { id: -1, text: '' };
+
+/** A part of a text: text to search, or a token that was found. */
+type Fragment = string | Special;
 
 class SpecialTokens {
   /** Sorted by length, the longest first; of equal ones the lower id. */
@@ -135,7 +149,7 @@ class SpecialTokens {
     for (const special of this.#order) {
       if (!met.has(special)) continue;
       fragments = fragments.flatMap((fragment) =>
-        typeof fragment === 'number' ? [fragment] : cutBy(fragment, special),
+        typeof fragment === 'string' ? cutBy(fragment, special) : [fragment],
       );
     }
     return fragments;
@@ -160,7 +174,7 @@ function cutBy(text: string, special: Special): Fragment[] {
   return text
     .split(special.text)
     .flatMap((part, index): Fragment[] => [
-      ...(index === 0 ? [] : [special.id]),
+      ...(index === 0 ? [] : [special]),
       ...(part === '' ? [] : [part]),
     ]);
 }

@@ -118,11 +118,18 @@ export function cacheBytes(
   return bytes;
 }
 
+/** In these architectures llama.cpp gives a window to all layers but the last of every so many. */
+const BUILT_IN_PATTERNS: ReadonlyMap<string, number> = new Map([
+  ['gpt-oss', 2],
+  ['gemma3', 6],
+]);
+
 /** An unknown pattern counts as no sliding window, which can only overestimate memory. */
 function isSliding(model: Sized, layer: number): boolean {
   const pattern = valueAt(model, 'attention.sliding_window_pattern');
   if (pattern?.type === 'array') return pattern.value.at(layer) === true;
-  return model.shape.architecture === 'gpt-oss' && layer % 2 === 0;
+  const interval = BUILT_IN_PATTERNS.get(model.shape.architecture) ?? 1;
+  return (layer + 1) % interval !== 0;
 }
 
 /** Fitted to what llama.cpp reserves: for each token of a batch its logits or its mask, and some states. */

@@ -32,6 +32,7 @@ export const byteRules: ReadonlyMap<string, TextRule> = new Map([
   ['megrez', 'qwen2'],
   ['qwen35', 'qwen35'],
   ['smaug-bpe', 'smaug-bpe'],
+  ['dbrx', 'smaug-bpe'],
   ['smollm', 'smollm'],
   ['refact', 'smollm'],
   ['starcoder', 'smollm'],

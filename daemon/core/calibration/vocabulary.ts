@@ -38,13 +38,17 @@ export function vocabularyOf(model: Keyed): Vocabulary {
   const { rule, addsBos } = ruleOf(read);
   const tokens = read.texts('tokenizer.ggml.tokens');
   const hasScores = rule === 'llama';
+  const specials = specialsOf(
+    tokens,
+    read.numbers('tokenizer.ggml.token_type', 'i32', tokens.length),
+  );
   return {
     rule,
     tokens,
     merges: hasScores ? [] : read.texts('tokenizer.ggml.merges'),
     scores: hasScores ? read.numbers('tokenizer.ggml.scores', 'f32', tokens.length) : [],
     addsSpace: hasScores && (read.flag('tokenizer.ggml.add_space_prefix') ?? true),
-    specials: specialsOf(tokens, read.numbers('tokenizer.ggml.token_type', 'i32', tokens.length)),
+    specials: stripsBlanks(read) ? specials.map(stripping) : specials,
     bos: addsBos ? read.id('bos', tokens.length) : undefined,
     chatTemplate: read.text('tokenizer.chat_template'),
     namedTexts: namedTexts(tokens, read),
@@ -155,6 +159,19 @@ interface SpecialToken {
   readonly text: string;
   /** Whether it is matched in any text, or only if special tokens are parsed. */
   readonly always: boolean;
+  /** Set if the ASCII white space that follows it is dropped. */
+  readonly stripsAfter?: true;
+}
+
+/** llama.cpp recognizes the special tokens of Phi-3 by the name of the model. */
+function stripsBlanks(read: Keys): boolean {
+  const isNamed = /phi-?3/i.test(read.text('general.name') ?? '');
+  return isNamed && read.text('general.architecture') === 'phi3';
+}
+
+function stripping(special: SpecialToken): SpecialToken {
+  const keeps = ['<unk>', '<s>', '<|endoftext|>'].includes(special.text);
+  return keeps ? special : { ...special, stripsAfter: true };
 }
 
 /** Special types of `tokenizer.ggml.token_type`. */

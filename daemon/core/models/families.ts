@@ -10,11 +10,15 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { CalledModel, GivenMetadata } from '../../../proto/requests/requests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import type { ConfigReader } from '../checkpoint/config.ts';
+import { gemma3 } from './families/gemma3.ts';
 import { gemma4 } from './families/gemma4.ts';
 import { gemma4Assistant } from './families/gemma4-assistant.ts';
 import { gptOss } from './families/gpt-oss.ts';
+import { granite, graniteMoe } from './families/granite.ts';
 import { llama } from './families/llama.ts';
 import { mistral3 } from './families/mistral3.ts';
+import { mixtral } from './families/mixtral.ts';
+import { phi3 } from './families/phi3.ts';
 import { qwen2 } from './families/qwen2.ts';
 import { qwen3 } from './families/qwen3.ts';
 import { qwen3Moe } from './families/qwen3-moe.ts';
@@ -23,6 +27,7 @@ import { smollm3 } from './families/smollm3.ts';
 import type { Described, DescribeOptions, Model, ModelFamily, ModelTensor } from './family.ts';
 import { modelFaults } from './faults.ts';
 import type { Forward } from './forward.ts';
+import type { GgufFacts } from './gguf-facts.ts';
 import { generalKeys } from './metadata/general-keys.ts';
 import { purposeOf, withPurpose, withQuestion } from './metadata/model-task.ts';
 import { countElements, sizeLabel } from './metadata/size-label.ts';
@@ -30,11 +35,16 @@ import { quoted } from './quoted.ts';
 import { otherEncoders } from './tensor-table.ts';
 
 const families: readonly ModelFamily[] = [
+  gemma3,
   gemma4,
   gemma4Assistant,
   gptOss,
+  granite,
+  graniteMoe,
   llama,
   mistral3,
+  mixtral,
+  phi3,
   smollm3,
   qwen2,
   qwen3,
@@ -132,9 +142,18 @@ export function tensorsOf(checkpoint: Checkpoint): readonly ModelTensor[] {
   return familyOf(checkpoint).tensors(checkpoint);
 }
 
-/** The family of a GGUF's architecture. */
-export function familyNamed(architecture: string): ModelFamily | undefined {
-  return families.find((family) => family.architecture === architecture);
+/** The family of a GGUF's architecture; `facts` decide between several. */
+export function familyNamed(architecture: string, facts?: GgufFacts): ModelFamily | undefined {
+  const named = families.filter((family) => family.architecture === architecture);
+  return (
+    named.find(({ claims }) => facts && claims?.(facts)) ?? named.find(({ claims }) => !claims)
+  );
+}
+
+/** As ModelFamily.ropeSettings; none for an unknown family. */
+export function ropeSettingsOf({ config: { architectures } }: Checkpoint): readonly string[] {
+  const [name] = Array.isArray(architectures) ? architectures : [];
+  return families.find(({ classes }) => classes.includes(name))?.ropeSettings ?? [];
 }
 
 function familyOf({ config }: Checkpoint): ModelFamily {

@@ -17,7 +17,7 @@ interface ReadModel {
 }
 
 export class GgufFacts {
-  /** The values of rope_freqs.weight, where the file has it. */
+  /** The divisors of the RoPE frequencies, where a tensor holds them. */
   readonly factors: readonly number[] | undefined;
   readonly #architecture: string;
   readonly #values: ReadonlyMap<string, MetadataValue>;

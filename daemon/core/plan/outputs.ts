@@ -212,9 +212,9 @@ export function planConversion(model: Model, file: string, ftype: Ftype): Output
   return outputPlan(file, ftype, model.tensors, assignments, metadata);
 }
 
-/** The position of the key in files of llama.cpp's own converter: after those about norms and heads. */
+/** The position of the key in files of llama.cpp's own converter: after those about norms, experts and heads. */
 function withFileType(parameters: readonly KeyValue[], type: KeyValue): KeyValue[] {
-  const before = /\.attention\.(?:layer_norm_rms_epsilon|value_length)$/;
+  const before = /\.(?:attention\.(?:layer_norm_rms_epsilon|value_length)|expert_used_count)$/;
   const at = parameters.findLastIndex(({ key }) => before.test(key)) + 1;
   return [...parameters.slice(0, at), type, ...parameters.slice(at)];
 }

@@ -197,7 +197,7 @@ export async function checkpointOfGguf(
   source: Source,
   signal: AbortSignal,
 ): Promise<() => Checkpoint> {
-  const stored = model.tensors.find(({ name }) => name === ROPE_FACTORS)?.source;
+  const stored = model.tensors.find(({ name }) => ROPE_FACTORS.includes(name))?.source;
   const [range] = stored?.kind === 'gguf' && stored.dtype === 'F32' ? stored.parts : [];
   if (range === undefined || range.bytes > 4 * FACTORS_MAX)
     return () => ggufCheckpoint(model, files, undefined);

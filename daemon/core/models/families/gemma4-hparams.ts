@@ -4,12 +4,13 @@
  * The text model's values are in `text_config`, or at the root of text-only exports. Read next: gemma4.ts.
  */
 
-import { ConfigReader } from '../../checkpoint/config.ts';
+import type { ConfigReader } from '../../checkpoint/config.ts';
 import type { RopeTable } from '../forward.ts';
 import type { GgufFacts } from '../gguf-facts.ts';
 import { bools, f32, i32s, u32 } from '../key-values.ts';
 import {
   expertCounts,
+  gemmaTied,
   HEAD_DIM_MAX,
   HEADS_MAX,
   readHeadDim,
@@ -267,16 +268,6 @@ function ofType(part: ConfigReader, type: string): ConfigReader {
   if (found === type && part.number('factor', { default: 1 }) === 1) return part;
   return refuse(part, 'rope_parameters', `a RoPE type other than ${type} without a factor`);
 }
-
-/** In all Gemmas the default is true, and the root of config.json overrides the text model. */
-export const gemmaTied: Hparam<boolean> = {
-  ...sizes.tied,
-  read: (config, _, checkpoint) => {
-    const inText = config.boolean('tie_word_embeddings', { default: true });
-    const root = new ConfigReader(config.file, checkpoint.config);
-    return root.boolean('tie_word_embeddings', { default: inText });
-  },
-};
 
 const none = { min: 0, default: 0, ggufDefault: 0 };
 

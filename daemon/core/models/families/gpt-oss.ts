@@ -9,24 +9,20 @@
 import { sourceDtypes } from '../../checkpoint/checkpoint.ts';
 import type { ModelTensor } from '../family.ts';
 import { attention } from '../kit/attention.ts';
-import { type Decoder, decoder, epsilon, expertCounts, headDim } from '../kit/decoder-hparams.ts';
+import {
+  type Decoder,
+  decoder,
+  epsilon,
+  expertCounts,
+  headDim,
+  slidingLayers,
+} from '../kit/decoder-hparams.ts';
 import { defineFamily } from '../kit/define-family.ts';
 import { softmaxRouter } from '../kit/feed-forward.ts';
 import { derived, fixed, type Hparam, integer, refuse, type ValuesOf } from '../kit/hparams.ts';
 import { BRANCH, type LayerBuilder } from '../kit/layer-builder.ts';
 import { rope } from '../kit/rope-hparams.ts';
 import { TRANSPOSED_BYTES_MAX, withForm } from '../stored-form.ts';
-
-const slides = (n: number): boolean => n % 2 === 0;
-
-const layerTypes: Hparam<void, Decoder> = {
-  read: (config, h) => {
-    const kinds = config.strings('layer_types', { lengthMax: h.layers, default: [] });
-    if (kinds.some((kind, n) => kind !== (slides(n) ? 'sliding_attention' : 'full_attention'))) {
-      refuse(config, 'layer_types', 'llama.cpp uses a sliding window in exactly the even layers');
-    }
-  },
-};
 
 const expertWidth: Hparam<number, Decoder> = {
   ...derived('expert_feed_forward_length', (h: Decoder) => h.feedForward),
@@ -54,7 +50,7 @@ const hparams = {
   tied: { ...decoder.tied, read: () => false },
   limit: fixed('swiglu_limit', 7, 'llama.cpp assumes 7'),
   alpha: fixed('swiglu_alpha', 1.702, 'llama.cpp assumes 1.702'),
-  layerTypes,
+  sliding: { read: slidingLayers(2).read },
   window: integer('sliding_window', 'attention.sliding_window', { max: 2 ** 24, default: 128 }),
   expertWidth,
   packed,
@@ -67,7 +63,7 @@ export const gptOss = defineFamily({
   hparams,
   layer(l, h, n) {
     const x = l.norm('input_layernorm', 'attn_norm');
-    const window = slides(n) ? h.window : 0;
+    const window = h.sliding[n] ? h.window : 0;
     l.residual(attention(l, x, h, { window, sinks: true, outputBias: true }));
 
     const y = l.norm('post_attention_layernorm', 'post_attention_norm');

@@ -23,7 +23,7 @@ function modelOf(architecture: string, dtype: 'BF16' | 'Q8_0', keys = general): 
 }
 
 test('a GGUF that cannot be measured says why', () => {
-  expect(whyNotMeasured(modelOf('phi3', 'BF16'))).toBe('unsupported architecture phi3');
+  expect(whyNotMeasured(modelOf('falcon', 'BF16'))).toBe('unsupported architecture falcon');
   expect(whyNotMeasured(modelOf('qwen3', 'Q8_0'))).toBe('token_embd.weight is Q8_0');
   expect(whyNotMeasured(modelOf('qwen3', 'BF16'))).toBeUndefined();
 });

@@ -22,8 +22,9 @@ import { modelFaults } from '../faults.ts';
 import { GgufFacts } from '../gguf-facts.ts';
 import { ggufModelFaults } from '../gguf-faults.ts';
 
-/** With a checkpoint, this tensor is derived from the config. */
-export const ROPE_FACTORS = 'rope_freqs.weight';
+/** The tensors with the RoPE factors that a forward pass uses; with a checkpoint they follow from the config. */
+export const ROPE_FACTORS: readonly string[] = ['rope_freqs.weight', 'rope_factors_short.weight'];
+const DERIVED = [...ROPE_FACTORS, 'rope_factors_long.weight'];
 
 /** Why a GGUF cannot be measured; undefined if it can. */
 export function whyNotMeasured({ shape: { architecture }, tensors }: Model): string | undefined {
@@ -45,8 +46,9 @@ export function ggufCheckpoint(
   factors: Float32Array | undefined,
 ): Checkpoint {
   checkForm(model);
-  const config = familyNamed(model.shape.architecture)?.configOf(new GgufFacts(model, factors));
-  const stored = model.tensors.filter(({ name }) => name !== ROPE_FACTORS).flatMap(storedTensor);
+  const facts = new GgufFacts(model, factors);
+  const config = familyNamed(model.shape.architecture, facts)?.configOf(facts);
+  const stored = model.tensors.filter(({ name }) => !DERIVED.includes(name)).flatMap(storedTensor);
   const { tensors, unusable } = mergeShards([stored], undefined);
   return {
     isGguf: true,

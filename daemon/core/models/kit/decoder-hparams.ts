@@ -4,10 +4,11 @@
  * A family spreads `decoder` into its own rows, and replaces those that differ.
  */
 
-import type { ConfigReader } from '../../checkpoint/config.ts';
+import { ConfigReader } from '../../checkpoint/config.ts';
 import type { GgufFacts } from '../gguf-facts.ts';
 import { u32 } from '../key-values.ts';
 import {
+  allButEvery,
   CONTEXT_MAX,
   derived,
   fixed,
@@ -94,6 +95,16 @@ const tied: Hparam<boolean> = {
   readBack: (facts) => ({ tie_word_embeddings: !facts.has('output.weight') }),
 };
 
+/** In all Gemmas the default is true, and the root of config.json overrides the text model. */
+export const gemmaTied: Hparam<boolean> = {
+  ...tied,
+  read: (config, _, checkpoint) => {
+    const inText = config.boolean('tie_word_embeddings', { default: true });
+    const root = new ConfigReader(config.file, checkpoint.config);
+    return root.boolean('tie_word_embeddings', { default: inText });
+  },
+};
+
 const feedForward: Hparam<number> = {
   ...integer('intermediate_size', 'feed_forward_length'),
   readBack: (facts) => ({
@@ -137,6 +148,27 @@ export const llamaDecoder = {
   vocabularyKey: derived('vocab_size', (h: Decoder) => h.vocabulary),
   rotatedKey: derived('rope.dimension_count', (h: Decoder) => h.headDim),
 };
+
+/** Whether each layer has a sliding window, where llama.cpp assumes one in all but the last of every `interval`. */
+export function slidingLayers(interval: number): Hparam<boolean[], { readonly layers: number }> {
+  const why = `llama.cpp uses a sliding window in all layers but the last of every ${interval}`;
+  const pattern = fixed(
+    'sliding_window_pattern',
+    interval,
+    why,
+    'attention.sliding_window_pattern',
+  );
+  return {
+    read: (config, h, checkpoint) => {
+      const usual = allButEvery(interval, h.layers);
+      if (!config.has('layer_types')) pattern.read(config, h, checkpoint);
+      const kinds = config.strings('layer_types', { lengthMax: h.layers, default: [] });
+      const fits = kinds.every((kind, n) => kind === `${usual[n] ? 'sliding' : 'full'}_attention`);
+      return fits ? usual : refuse(config, 'layer_types', why);
+    },
+    readBack: pattern.readBack,
+  };
+}
 
 /** The number of experts, and of those that each token uses. */
 export function expertCounts(name: Names, usedName = 'num_experts_per_tok') {

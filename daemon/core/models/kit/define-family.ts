@@ -34,7 +34,7 @@ import {
   writeHparams,
 } from './hparams.ts';
 import { type Build, HIDDEN, LayerBuilder, type Prefixes } from './layer-builder.ts';
-import { asReleased } from './released-configs.ts';
+import { asReleased, isReleased } from './released-families.ts';
 
 interface Sizes extends EndSizes {
   readonly layers: number;
@@ -76,15 +76,16 @@ export interface FamilyDefinition<H>
 export function tokenizerKeys(
   checkpoint: Checkpoint,
   rows: number,
-  { preTokenizer }: DescribeOptions,
+  { preTokenizer, asIn030 }: DescribeOptions & { readonly asIn030: boolean },
 ): KeyValue[] {
   return isSentencePiece(checkpoint)
-    ? describeSentencePiece(checkpoint, rows)
+    ? describeSentencePiece(checkpoint, rows, asIn030)
     : describeByteLevel(checkpoint, rows, preTokenizer);
 }
 
 export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): ModelFamily {
   const { architecture, classes, claims, ropeSettings, encoders, hparams } = family;
+  const [firstClass = ''] = classes;
   return {
     ...{ architecture, classes, claims, ropeSettings, encoders },
     describe: (checkpoint, options = {}) => {
@@ -96,7 +97,10 @@ export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): Mode
         parameters: writeHparams(hparams, h, config).map(({ key, value }) => {
           return { key: `${architecture}.${key}`, value };
         }),
-        vocabulary: (family.vocabulary ?? tokenizerKeys)(checkpoint, h.vocabulary, options),
+        vocabulary: (family.vocabulary ?? tokenizerKeys)(checkpoint, h.vocabulary, {
+          ...options,
+          asIn030: isReleased(firstClass),
+        }),
         leftOut,
       };
     },
@@ -105,7 +109,7 @@ export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): Mode
       return run(family, h, { ...buildOf(family, h, checkpoint), weights: weightsOf(tensors) });
     },
     configOf: (facts) =>
-      asReleased(architecture, { architectures: classes.slice(0, 1), ...readBack(hparams, facts) }),
+      asReleased(firstClass, { architectures: [firstClass], ...readBack(hparams, facts) }),
     tensors: (checkpoint) => open(family, checkpoint).tensors,
   };
 }

@@ -57,7 +57,7 @@ export interface ExpertNames {
   readonly down: Projection;
 }
 
-type Projection = { readonly all: string; readonly each?: string };
+type Projection = { readonly all?: string; readonly each?: string };
 
 const usual = (part: string): Projection => ({
   all: `mlp.experts.${part}_proj`,
@@ -81,17 +81,19 @@ export function moe(
 ): Register {
   const routing = softmaxRouter(l, x, h, { source: names.router });
   const hidden = l.ops.width(x);
-  const { gateUp } = names;
-  for (const [half, part] of (['gate', 'up'] as const).entries()) {
-    const { all = gateUp, each } = names[part] ?? {};
-    l.tensor(all, `ffn_${part}_exps.weight`, [h.experts, width, hidden], {
-      perExpert: each === undefined ? undefined : [each],
-      joined: gateUp === undefined ? undefined : { source: gateUp, half },
+  const declare = (part: 'gate' | 'up' | 'down', shape: number[], half?: number): void => {
+    const { all, each } = names[part] ?? {};
+    const { gateUp: source } = names;
+    const joined = half === undefined || source === undefined ? undefined : { source, half };
+    const perExpert = each === undefined ? undefined : [each];
+    l.tensor(all ?? each ?? source, `ffn_${part}_exps.weight`, [h.experts, ...shape], {
+      perExpert,
+      joined,
     });
-  }
-  const { all, each } = names.down;
-  const perExpert = each === undefined ? undefined : [each];
-  l.tensor(all, 'ffn_down_exps.weight', [h.experts, hidden, width], { perExpert });
+  };
+  declare('gate', [width, hidden], 0);
+  declare('up', [width, hidden], 1);
+  declare('down', [hidden, width]);
   l.ops.experts({ into: BRANCH, from: x, routing, used: h.expertsUsed, activation: 'silu' });
   return BRANCH;
 }

@@ -78,8 +78,16 @@ export function derived<H>(key: string, of: (h: H) => number): Hparam<number, H>
   return { read: (_, h) => of(h), write: (value) => [u32(key, value)] };
 }
 
-/** A setting that llama.cpp has built in, so that config.json may only repeat it. */
-export function fixed(name: string, value: string | number | boolean, why: string): Hparam<void> {
+/**
+ * A setting of which only one value is supported, usually because llama.cpp has it built in.
+ * @param key set if a GGUF of another program may state a different number
+ */
+export function fixed(
+  name: string,
+  value: string | number | boolean,
+  why: string,
+  key?: string,
+): Hparam<void> {
   const stated = (config: ConfigReader): typeof value => {
     if (typeof value === 'string') return config.string(name, { default: value });
     if (typeof value === 'number') return config.number(name, { default: value });
@@ -89,6 +97,7 @@ export function fixed(name: string, value: string | number | boolean, why: strin
     read: (config) => {
       if (stated(config) !== value) refuse(config, name, why);
     },
+    readBack: (facts) => (key === undefined ? {} : { [name]: facts.number(key, Number(value)) }),
   };
 }
 

@@ -67,6 +67,8 @@ function typeOf(part: ConfigReader | undefined): string {
   return part?.string('rope_type', { default: type }) ?? type;
 }
 
+export const ropeType = (config: ConfigReader): string => typeOf(partsOf(config)[0]);
+
 /** The object that has a RoPE setting, else config.json itself. */
 export function holderOf(config: ConfigReader, key: string): ConfigReader {
   return partsOf(config).find((part) => part.has(key)) ?? config;
@@ -154,8 +156,11 @@ const used: ReadonlyMap<string, readonly string[]> = new Map([
 // Keys that other model classes put outside of the object.
 const beside = /^(?:rope_(?!theta$|scaling$|parameters$)|rotary|original_max_position)/;
 
-/** Notices about RoPE settings that quantd or llama.cpp ignores. */
-export function ropeNotices(config: ConfigReader): readonly string[] {
+/**
+ * Notices about RoPE settings that quantd or llama.cpp ignores.
+ * @param own the settings that the model's family reads itself
+ */
+export function ropeNotices(config: ConfigReader, own: readonly string[]): readonly string[] {
   const parts = partsOf(config);
   const [scaling, other] = parts;
   const type = typeOf(scaling);
@@ -172,7 +177,10 @@ export function ropeNotices(config: ConfigReader): readonly string[] {
     .keys()
     .filter((key) => beside.test(key) || (key === 'rope_theta' && !(isFlat && isSame)))
     .filter((key) => config.has(key) && config.values[key] !== false);
-  const ignored = [...unknown, ...around].map(quoted).join(', ');
+  const ignored = [...unknown, ...around]
+    .filter((key) => !own.includes(key))
+    .map(quoted)
+    .join(', ');
   return [
     ...(other !== undefined && typeOf(other) !== type
       ? [

@@ -21,6 +21,8 @@ interface Rule {
   readonly expression?: string;
   /** Digits are split off first, one at a time. */
   readonly digits?: boolean;
+  /** The Split keeps the matches and removes the rest, which cuts the same. */
+  readonly inverted?: boolean;
   readonly nfc?: boolean;
   /** Whether a word that is in the vocabulary bypasses the merges. */
   readonly wholeWords?: boolean;
@@ -38,11 +40,18 @@ const small = '[\\p{Ll}\\p{Lm}\\p{Lo}\\p{M}]';
 const others = ' ?[^\\s\\p{L}\\p{N}]+[\\r\\n]*';
 const blanks = '\\s*[\\r\\n]+|\\s+(?!\\S)|\\s+';
 
+const llama3Words = `${contraction}|${before}\\p{L}+|\\p{N}{1,3}|${others}|${blanks}`;
+const gpt4oWords = [
+  `${before}${capital}*${small}+${contraction}?`,
+  `${before}${capital}+${small}*${contraction}?`,
+  `\\p{N}{1,3}| ?[^\\s\\p{L}\\p{N}]+[\\r\\n/]*|${blanks}`,
+].join('|');
+
 /** As published tokenizer.json files have them. */
 const rules: readonly KnownRule[] = [
   {
     type: 'llama-bpe',
-    expression: `${contraction}|${before}\\p{L}+|\\p{N}{1,3}|${others}|${blanks}`,
+    expression: llama3Words,
     wholeWords: true,
     mark: /^<\|(?:begin_of_text|reserved_special_token_\d+)\|>$/,
   },
@@ -59,11 +68,7 @@ const rules: readonly KnownRule[] = [
   },
   {
     type: 'gpt-4o',
-    expression: [
-      `${before}${capital}*${small}+${contraction}?`,
-      `${before}${capital}+${small}*${contraction}?`,
-      `\\p{N}{1,3}| ?[^\\s\\p{L}\\p{N}]+[\\r\\n/]*|${blanks}`,
-    ].join('|'),
+    expression: gpt4oWords,
     wholeWords: true,
     mark: /^<\|(?:startoftext|reserved_\d{6})\|>$/,
   },
@@ -75,12 +80,15 @@ const rules: readonly KnownRule[] = [
     ].join('|'),
     wholeWords: true,
   },
+  // Phi-4-mini, and Phi-4.
+  { type: 'gpt-4o', expression: gpt4oWords, inverted: true },
+  { type: 'dbrx', expression: llama3Words, inverted: true },
   { type: 'smollm', digits: true },
   { type: 'gpt-2' },
 ];
 
 /** The types whose rules are known, for messages. */
-const preTokenizers: readonly string[] = rules.map(({ type }) => type);
+const preTokenizers: readonly string[] = [...new Set(rules.map(({ type }) => type))];
 const MISTRAL = 'tekken';
 
 /**
@@ -171,7 +179,7 @@ function typesOf(tokenizer: ConfigReader): Types {
 }
 
 function isSame(one: Omit<Rule, 'type'>, other: Omit<Rule, 'type'>): boolean {
-  const switches = ['digits', 'nfc', 'wholeWords'] as const;
+  const switches = ['digits', 'inverted', 'nfc', 'wholeWords'] as const;
   return (
     one.expression === other.expression &&
     switches.every((name) => (one[name] ?? false) === (other[name] ?? false))
@@ -195,14 +203,15 @@ function readRule(tokenizer: ConfigReader): Omit<Rule, 'type'> | undefined {
   if (first['type'] === 'Digits' && first['individual_digits'] === true && hasOwnRule) {
     return { ...common, digits: true };
   }
-  const expression = first['type'] === 'Split' && !hasOwnRule ? splitBy(first) : undefined;
-  return expression === undefined ? undefined : { ...common, expression };
+  const split = first['type'] === 'Split' && !hasOwnRule ? splitBy(first) : undefined;
+  return split && { ...common, ...split };
 }
 
-function splitBy({ pattern, behavior, invert }: JsonObject): string | undefined {
+function splitBy({ pattern, behavior, invert }: JsonObject): Omit<Rule, 'type'> | undefined {
   const { Regex: expression } = isJsonObject(pattern) ? pattern : {};
-  const isPlain = behavior === 'Isolated' && invert !== true;
-  return isPlain && typeof expression === 'string' ? expression : undefined;
+  const inverted = invert === true;
+  const keepsMatches = behavior === (inverted ? 'Removed' : 'Isolated');
+  return keepsMatches && typeof expression === 'string' ? { expression, inverted } : undefined;
 }
 
 /** A step alone, or those of a sequence. */

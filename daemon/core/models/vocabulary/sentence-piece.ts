@@ -11,7 +11,7 @@
 import { FaultError } from '../../../../proto/fault.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
-import type { Json } from '../../checkpoint/json.ts';
+import type { Json, JsonObject } from '../../checkpoint/json.ts';
 import { type Piece, parsePieceModel } from '../../checkpoint/sentencepiece-model.ts';
 import type { KeyValue } from '../../gguf/metadata.ts';
 import { tokenizerFaults } from '../faults.ts';
@@ -30,6 +30,7 @@ import {
 
 /** Of tokens that no merge makes. */
 const ADDED_SCORE = -1000;
+const PADDING_SCORE = -10_000;
 const LAST_SCORE = -1e9;
 
 /** Whether tokenizer.json is of this kind, and not byte-level. */
@@ -40,18 +41,25 @@ export function isSentencePiece({ tokenizer }: Checkpoint): boolean {
 
 /**
  * @param rows of the embedding table: llama.cpp needs exactly as many tokens
+ * @param asIn030 keeps the bytes of the families that 0.3.0 knew, which differ from llama.cpp's converter in the
+ *   score of padding, in the key that says that no EOS is added, and in the spaces of user-defined pieces
  * @throws FaultError QD-2228, QD-2401 to QD-2409; QD-2205 and QD-2206 for single values
  */
-export function describeSentencePiece(checkpoint: Checkpoint, rows: number): KeyValue[] {
+export function describeSentencePiece(
+  checkpoint: Checkpoint,
+  rows: number,
+  asIn030: boolean,
+): KeyValue[] {
   const tokenizer = new ConfigReader('tokenizer.json', checkpoint.tokenizer);
   const config = new ConfigReader('tokenizer_config.json', checkpoint.tokenizerConfig);
   const spaces = checkKind(tokenizer);
   const table = readTokens(tokenizer, config, rows);
   const pieces = readPieces(checkpoint) ?? piecesOf(tokenizer, table);
   const listed = config.has('added_tokens_decoder') ? table.added : new Map<string, number>();
+  const padding = asIn030 ? LAST_SCORE : PADDING_SCORE;
   const found = Array.from({ length: rows }, (_, id): Omit<Piece, 'text'> => {
     const text = table.tokens[id];
-    if (text === undefined) return { score: LAST_SCORE, type: tokenTypes.unused };
+    if (text === undefined) return { score: padding, type: tokenTypes.unused };
     const piece = listed.has(text) ? undefined : pieces.get(text);
     const { score, type } = piece ?? { score: ADDED_SCORE, type: tokenTypes.userDefined };
     return { score, type: type === tokenTypes.userDefined ? addedType(text, table.special) : type };
@@ -59,13 +67,20 @@ export function describeSentencePiece(checkpoint: Checkpoint, rows: number): Key
   const types = found.map(({ type }) => type);
   const frame = readFrame(tokenizer);
   const addsBos = frame?.before ?? config.boolean('add_bos_token', { default: true });
+  const deniesEos = !asIn030 && frame?.after !== true && config.has('add_eos_token');
+  // llama.cpp looks for user-defined tokens in the text before it replaces its spaces.
+  const tokens = paddedTokens(table, types).map((text, id) =>
+    !asIn030 && listed.has(text) && types[id] === tokenTypes.userDefined
+      ? text.replaceAll('▁', ' ')
+      : text,
+  );
   return [
     ...(spaces.areAdded || config.has('add_prefix_space')
       ? []
       : [bool('tokenizer.ggml.add_space_prefix', false)]),
     str('tokenizer.ggml.model', 'llama'),
     str('tokenizer.ggml.pre', 'default'),
-    strings('tokenizer.ggml.tokens', paddedTokens(table, types)),
+    strings('tokenizer.ggml.tokens', tokens),
     f32s(
       'tokenizer.ggml.scores',
       found.map(({ score }) => score),
@@ -77,6 +92,7 @@ export function describeSentencePiece(checkpoint: Checkpoint, rows: number): Key
     bool('tokenizer.ggml.add_bos_token', addsBos),
     ...(frame?.after === true ? [bool('tokenizer.ggml.add_eos_token', true)] : []),
     ...(frame === undefined ? [] : separatorKeys(frame)),
+    ...(deniesEos ? [bool('tokenizer.ggml.add_eos_token', false)] : []),
     ...templateKeys(checkpoint),
     ...(config.has('clean_up_tokenization_spaces')
       ? [bool('tokenizer.ggml.clean_spaces', config.boolean('clean_up_tokenization_spaces'))]
@@ -101,7 +117,7 @@ function checkKind(tokenizer: ConfigReader): Spaces {
   };
   if (tokenizer.object('model').string('type') !== 'BPE') refuse('model.type', 'it must be BPE');
   const { normalizer, pre_tokenizer: preTokenizer } = tokenizer.values;
-  if (isJsonObject(preTokenizer)) {
+  if (isJsonObject(preTokenizer) && !splitsAtNothing(preTokenizer, normalizer)) {
     if (preTokenizer['type'] !== 'Metaspace' || normalizer !== null) {
       refuse('pre_tokenizer', 'it must be Metaspace, without a normalizer');
     }
@@ -113,6 +129,12 @@ function checkKind(tokenizer: ConfigReader): Spaces {
   const known = steps.filter((type) => type === 'Prepend' || type === 'Replace');
   if (known.length < steps.length) refuse('normalizer', 'it must do nothing but write spaces as ▁');
   return { areAdded: steps.includes('Prepend') };
+}
+
+/** Gemma splits at spaces, after its normalizer has replaced them all. */
+function splitsAtNothing({ type, pattern }: JsonObject, normalizer: Json | undefined): boolean {
+  const atSpaces = type === 'Split' && isJsonObject(pattern) && pattern['String'] === ' ';
+  return atSpaces && stepsOf(normalizer).includes('Replace');
 }
 
 function stepsOf(normalizer: Json | undefined): readonly (Json | undefined)[] {

@@ -22,18 +22,28 @@ const GEMMA4_ORDER =
   rms_norm_eps final_logit_softcapping tie_word_embeddings rope_parameters enable_moe_block num_experts
   top_k_experts moe_intermediate_size`.split(/\s+/);
 
-/** The entries that differ from those of a family's rows. */
+/** By the first class of a family: the entries that differ from those of its rows. */
 const released: Readonly<Record<string, JsonObject>> = {
-  ...{ llama: {}, mistral3: {}, smollm3: {}, qwen2: {}, qwen3: {}, qwen3moe: {} },
-  'gpt-oss': { norm_topk_prob: true },
-  gemma4: { architectures: ['Gemma4ForCausalLM'] },
-  qwen35: { architectures: ['Qwen3_5ForCausalLM'], shared_expert_intermediate_size: 0 },
-  qwen35moe: { architectures: ['Qwen3_5MoeForCausalLM'] },
+  LlamaForCausalLM: {},
+  Mistral3ForConditionalGeneration: {},
+  SmolLM3ForCausalLM: {},
+  Qwen2ForCausalLM: {},
+  Qwen3ForCausalLM: {},
+  Qwen3MoeForCausalLM: {},
+  GptOssForCausalLM: { norm_topk_prob: true },
+  Gemma4ForConditionalGeneration: { architectures: ['Gemma4ForCausalLM'] },
+  Qwen3_5ForConditionalGeneration: {
+    architectures: ['Qwen3_5ForCausalLM'],
+    shared_expert_intermediate_size: 0,
+  },
+  Qwen3_5MoeForConditionalGeneration: { architectures: ['Qwen3_5MoeForCausalLM'] },
 };
 
-export function asReleased(architecture: string, config: JsonObject): JsonObject {
-  if (!Object.hasOwn(released, architecture)) return config;
-  const order = architecture === 'gemma4' ? GEMMA4_ORDER : DECODER_ORDER;
-  const entries = Object.entries({ ...config, ...released[architecture] });
+export const isReleased = (firstClass: string): boolean => Object.hasOwn(released, firstClass);
+
+export function asReleased(firstClass: string, config: JsonObject): JsonObject {
+  if (!isReleased(firstClass)) return config;
+  const order = firstClass.startsWith('Gemma4') ? GEMMA4_ORDER : DECODER_ORDER;
+  const entries = Object.entries({ ...config, ...released[firstClass] });
   return Object.fromEntries(entries.sort(([a], [b]) => order.indexOf(a) - order.indexOf(b)));
 }

@@ -1,0 +1,72 @@
+/** Granite 3 and 4.1, dense and with experts: a Llama with factors on the embedding, scores, branches and logits. */
+
+import type { Register } from '../forward.ts';
+import { str } from '../key-values.ts';
+import { attention } from '../kit/attention.ts';
+import { expertCounts, headDim, llamaDecoder } from '../kit/decoder-hparams.ts';
+import { defineFamily, type FamilyDefinition } from '../kit/define-family.ts';
+import { embedding, logits } from '../kit/ends.ts';
+import { type ExpertNames, mlp, moe } from '../kit/feed-forward.ts';
+import { float, type Hparam, type ValuesOf } from '../kit/hparams.ts';
+import type { LayerBuilder } from '../kit/layer-builder.ts';
+import { llamaVocabulary } from './llama.ts';
+
+/** Rounded as a GGUF has it: both must give the same imatrix. */
+function factor(name: string, key: string): Hparam<number> {
+  const row = float(name, key, { min: 1e-6, max: 1e6, default: 1 });
+  return { ...row, read: (...all) => Math.fround(row.read(...all)) };
+}
+
+const dense = {
+  ...llamaDecoder,
+  headDim: headDim({ isImplicit: true }),
+  attentionScale: factor('attention_multiplier', 'attention.scale'),
+  embeddingScale: factor('embedding_multiplier', 'embedding_scale'),
+  residualScale: factor('residual_multiplier', 'residual_scale'),
+  logitDivisor: factor('logits_scaling', 'logit_scale'),
+};
+type Dense = ValuesOf<typeof dense>;
+
+function common<H extends Dense>(feedForward: (l: LayerBuilder, x: Register, h: H) => Register) {
+  return {
+    embed: (l, h) => embedding(l, h, h.embeddingScale),
+    layer(l, h) {
+      const x = l.norm('input_layernorm', 'attn_norm');
+      const scale = h.attentionScale;
+      const attended = attention(l, x, h, { interleaved: true, scale, outputBias: 'optional' });
+      l.residual(attended, h.residualScale);
+      const y = l.norm('post_attention_layernorm', 'ffn_norm');
+      l.residual(feedForward(l, y, h), h.residualScale);
+    },
+    head: (l, h) => logits(l, h, { scale: 1 / h.logitDivisor }),
+    // The vocabulary of Granite 3 has the rule of GPT-2, but llama.cpp's converter names it `refact`.
+    vocabulary: (checkpoint, rows, options) =>
+      llamaVocabulary(checkpoint, rows, options).map((entry) =>
+        entry.key === 'tokenizer.ggml.pre' && entry.value.value === 'gpt-2'
+          ? str(entry.key, options.preTokenizer ?? 'refact')
+          : entry,
+      ),
+  } satisfies Partial<FamilyDefinition<H>>;
+}
+
+export const granite = defineFamily({
+  architecture: 'granite',
+  classes: ['GraniteForCausalLM'],
+  hparams: dense,
+  ...common<Dense>((l, x, h) => mlp(l, x, h.feedForward, { bias: 'optional' })),
+});
+
+const sparse = { ...dense, ...expertCounts('num_local_experts') };
+
+const names: ExpertNames = {
+  router: 'block_sparse_moe.router.layer',
+  gateUp: 'block_sparse_moe.input_linear.weight',
+  down: { all: 'block_sparse_moe.output_linear.weight' },
+};
+
+export const graniteMoe = defineFamily({
+  architecture: 'granitemoe',
+  classes: ['GraniteMoeForCausalLM'],
+  hparams: sparse,
+  ...common<ValuesOf<typeof sparse>>((l, x, h) => moe(l, x, h, h.feedForward, names)),
+});
