@@ -18,6 +18,7 @@ if (process.env['QUANTD_SOAK'] === undefined) {
   soakTests.push('cluster-tests/forward/matrix-gains.test.ts');
   // Minutes too; small models are compared in every run.
   soakTests.push('cluster-tests/score/real-model.test.ts');
+  soakTests.push('cluster-tests/published/real-experts.test.ts');
 }
 
 // These mock modules, timers or the environment, or watch their process, so each needs its own. The

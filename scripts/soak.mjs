@@ -61,6 +61,12 @@ const parts = [
     'run',
     'cluster-tests/score/real-model.test.ts',
   ],
+  [
+    'a real mixture of experts against llama.cpp',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/published/real-experts.test.ts',
+  ],
 ];
 
 const page = `${root}/docs/soak.md`;

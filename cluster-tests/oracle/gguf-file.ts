@@ -6,7 +6,7 @@
  * It holds the whole file in memory and believes what it reads: for files of the tests only.
  */
 
-import { readFile } from 'node:fs/promises';
+import { createReadStream } from 'node:fs';
 
 export interface GgufFile {
   readonly metadata: readonly GgufEntry[];
@@ -68,8 +68,13 @@ const blocks: Readonly<Record<number, readonly [number, number]>> = {
 const stringType = 8;
 const arrayType = 9;
 
+/** `readFile` refuses files of 2 GiB and more. */
+async function readWhole(file: string): Promise<Buffer> {
+  return Buffer.concat(await createReadStream(file, { highWaterMark: 2 ** 22 }).toArray());
+}
+
 export async function readGguf(file: string): Promise<GgufFile> {
-  const bytes = await readFile(file);
+  const bytes = await readWhole(file);
   const cursor = new Cursor(bytes);
   if (cursor.text(4) !== 'GGUF') throw new Error(`${file} is no GGUF`);
   const version = cursor.scalar(4);

@@ -22,8 +22,8 @@ import { connectQuantd, makeScratch, mustRunQuantd, parseEvents } from '../suppo
 import { published } from './families.ts';
 import type { Listing } from './listing.ts';
 
-// The whole SmolLM2 is large: real-model.test.ts.
-const tiny = readdirSync(published).filter((name) => !name.startsWith('SmolLM2'));
+// Whole models are large: real-model.test.ts, real-experts.test.ts.
+const tiny = readdirSync(published).filter((name) => !/^(?:SmolLM2|granite-3)/.test(name));
 const listings = tiny
   .flatMap((name) =>
     ['official.json', 'official-BF16.json', 'mmproj-official-F16.json'].map((file) =>

@@ -8,6 +8,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { registerFields, weightFields } from '../../../proto/operands.ts';
 import type {
   ForwardKernels,
   Layer,
@@ -206,15 +207,6 @@ function numberTables(
   });
   return { operations: numbered, tables };
 }
-
-const registerFields = [
-  ...['into', 'from', 'queries', 'keys', 'values', 'gate', 'up', 'logits', 'routing'],
-  ...['left', 'right', 'targets', 'decays', 'strengths', 'sourceFrom', 'hidden'],
-];
-const weightFields = [
-  ...['weight', 'scales', 'sinks', 'sourceWeight', 'gateUp', 'down'],
-  ...['gateBias', 'upBias', 'downBias', 'gateScale', 'upScale'],
-];
 
 /** The fields of an operation, with numbers in place of names. */
 function numberOperation(operation: Operation, named: Numbers): object {

@@ -7,6 +7,7 @@
  * never overlap, even within one operation: none may write over what it still reads.
  */
 
+import { registerFields } from '../../../../proto/operands.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Layer, Operation, Register } from '../forward.ts';
 
@@ -74,43 +75,7 @@ function lowestGap(
 
 /** The registers that an operation reads or writes. */
 export function registersOf(operation: Operation): readonly Register[] {
-  switch (operation.kind) {
-    case 'norm':
-    case 'product':
-    case 'unpair':
-    case 'take':
-      return [operation.from, operation.into];
-    case 'collect':
-      return [operation.from];
-    case 'moments':
-      return [operation.from, operation.hidden ?? operation.from];
-    case 'scale':
-    case 'multiply':
-    case 'bias':
-    case 'rotate':
-    case 'convolve':
-      return [operation.into];
-    case 'attention':
-      return [operation.queries, operation.keys, operation.values, operation.into];
-    case 'delta':
-      return [
-        operation.queries,
-        operation.keys,
-        operation.decays,
-        operation.strengths,
-        operation.into,
-      ];
-    case 'gate':
-      return [operation.gate, operation.up, operation.into];
-    case 'route':
-      return [operation.logits, operation.into];
-    case 'experts':
-      return [operation.from, operation.routing, operation.into];
-    case 'add':
-      return [operation.left, operation.right, operation.into];
-    case 'compare':
-      return [operation.from, operation.sourceFrom, operation.targets, operation.into];
-    case 'loss':
-      return [operation.from, operation.targets, operation.into];
-  }
+  return Object.entries(operation).flatMap(([field, value]) =>
+    registerFields.includes(field) && typeof value === 'string' ? [value] : [],
+  );
 }
