@@ -114,6 +114,8 @@ export interface ModelFamily {
   readonly claims?: (facts: GgufFacts) => boolean;
   /** RoPE settings of config.json that only this family reads, so that no notice calls them ignored. */
   readonly ropeSettings?: readonly string[];
+  /** The tensors of RoPE factors, if not rope_freqs.weight. A forward pass of a GGUF uses the first. */
+  readonly ropeTensors?: readonly string[];
   /** @throws FaultError if a tensor is missing, left over or has a different shape from what config.json says */
   describe(checkpoint: Checkpoint, options?: DescribeOptions): Described;
   /**

@@ -16,7 +16,7 @@ import { describeModel } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import {
   ggufCheckpoint,
-  ROPE_FACTORS,
+  ropeTensorsOf,
   whyNotMeasured,
 } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { describeGguf, fileStem } from '../../core/models/from-gguf/gguf-model.ts';
@@ -197,7 +197,8 @@ export async function checkpointOfGguf(
   source: Source,
   signal: AbortSignal,
 ): Promise<() => Checkpoint> {
-  const stored = model.tensors.find(({ name }) => ROPE_FACTORS.includes(name))?.source;
+  const [factors] = ropeTensorsOf(model);
+  const stored = model.tensors.find(({ name }) => name === factors)?.source;
   const [range] = stored?.kind === 'gguf' && stored.dtype === 'F32' ? stored.parts : [];
   if (range === undefined || range.bytes > 4 * FACTORS_MAX)
     return () => ggufCheckpoint(model, files, undefined);

@@ -1,7 +1,9 @@
 /** Phi-3, Phi-3.5 and Phi-4: a Llama with fused projections, and LongRoPE in the models with a long context. */
 
 import type { ConfigReader } from '../../checkpoint/config.ts';
+import type { JsonObject } from '../../checkpoint/json.ts';
 import { ln } from '../forward/rope-angles.ts';
+import type { GgufFacts } from '../gguf-facts.ts';
 import { f32, u32 } from '../key-values.ts';
 import { attend } from '../kit/attention.ts';
 import { type Decoder, decoder, epsilon, headDim } from '../kit/decoder-hparams.ts';
@@ -54,16 +56,19 @@ const rope: Hparam<LongRope, Pick<Decoder, 'headDim' | 'context'>> = {
   readBack: (facts) => ({
     rope_theta: facts.number('rope.freq_base', 10_000),
     partial_rotary_factor: facts.number('rope.dimension_count', facts.headDim) / facts.headDim,
-    ...(facts.factors !== undefined && {
-      rope_scaling: {
-        rope_type: 'longrope',
-        // The forward pass never uses the long ones.
-        ...{ short_factor: facts.factors, long_factor: facts.factors },
-        attention_factor: facts.number('rope.scaling.attn_factor', 1),
-      },
-    }),
+    rope_scaling: scalingOf(facts),
   }),
 };
+
+function scalingOf(facts: GgufFacts): JsonObject {
+  const { factors } = facts;
+  const type = facts.text('rope.scaling.type') ?? 'none';
+  const rope_type = type === 'none' ? (factors ? 'longrope' : 'default') : type;
+  if (factors === undefined) return { rope_type };
+  const attention_factor = facts.number('rope.scaling.attn_factor', 1);
+  // The forward pass never uses the long ones.
+  return { rope_type, short_factor: factors, long_factor: factors, attention_factor };
+}
 
 const none = { min: 0, max: CONTEXT_MAX, default: 0, ggufDefault: 0 };
 
@@ -71,6 +76,7 @@ export const phi3 = defineFamily({
   architecture: 'phi3',
   classes: ['Phi3ForCausalLM'],
   ropeSettings: [ORIGINAL, 'long_factor', 'short_factor', 'factor', 'attention_factor'],
+  ropeTensors: ['rope_factors_short.weight', 'rope_factors_long.weight'],
   hparams: {
     ...decoder,
     headDim: headDim({ isImplicit: true }),

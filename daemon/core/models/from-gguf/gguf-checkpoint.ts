@@ -22,9 +22,10 @@ import { modelFaults } from '../faults.ts';
 import { GgufFacts } from '../gguf-facts.ts';
 import { ggufModelFaults } from '../gguf-faults.ts';
 
-/** The tensors with the RoPE factors that a forward pass uses; with a checkpoint they follow from the config. */
-export const ROPE_FACTORS: readonly string[] = ['rope_freqs.weight', 'rope_factors_short.weight'];
-const DERIVED = [...ROPE_FACTORS, 'rope_factors_long.weight'];
+/** As ModelFamily.ropeTensors. */
+export function ropeTensorsOf({ shape }: Model): readonly string[] {
+  return familyNamed(shape.architecture)?.ropeTensors ?? ['rope_freqs.weight'];
+}
 
 /** Why a GGUF cannot be measured; undefined if it can. */
 export function whyNotMeasured({ shape: { architecture }, tensors }: Model): string | undefined {
@@ -48,7 +49,8 @@ export function ggufCheckpoint(
   checkForm(model);
   const facts = new GgufFacts(model, factors);
   const config = familyNamed(model.shape.architecture, facts)?.configOf(facts);
-  const stored = model.tensors.filter(({ name }) => !DERIVED.includes(name)).flatMap(storedTensor);
+  const derived = ropeTensorsOf(model);
+  const stored = model.tensors.filter(({ name }) => !derived.includes(name)).flatMap(storedTensor);
   const { tensors, unusable } = mergeShards([stored], undefined);
   return {
     isGguf: true,

@@ -45,7 +45,10 @@ interface Sizes extends EndSizes {
 }
 
 export interface FamilyDefinition<H>
-  extends Pick<ModelFamily, 'architecture' | 'classes' | 'claims' | 'ropeSettings' | 'encoders'> {
+  extends Pick<
+    ModelFamily,
+    'architecture' | 'classes' | 'claims' | 'ropeSettings' | 'ropeTensors' | 'encoders'
+  > {
   readonly hparams: Hparams<H>;
   /** The part of config.json that the rows read; by default the root, with `text_config` on top. */
   readonly config?: (root: ConfigReader) => ConfigReader;
@@ -84,10 +87,10 @@ export function tokenizerKeys(
 }
 
 export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): ModelFamily {
-  const { architecture, classes, claims, ropeSettings, encoders, hparams } = family;
+  const { architecture, classes, claims, ropeSettings, ropeTensors, encoders, hparams } = family;
   const [firstClass = ''] = classes;
   return {
-    ...{ architecture, classes, claims, ropeSettings, encoders },
+    ...{ architecture, classes, claims, ropeSettings, ropeTensors, encoders },
     describe: (checkpoint, options = {}) => {
       const { h, config, tensors, leftOut } = open(family, checkpoint);
       const { layers, heads, kvHeads, experts = 0 } = h;
