@@ -202,7 +202,7 @@ function withOutputOptions(command: Command) {
     )
     .option(
       '--mmproj <types>',
-      'types for the vision and audio encoders: F16,BF16,F32,Q8_0 or none (release and plan default to F16)',
+      'types for the vision and audio encoders: F16,BF16,F32,Q8_0 or none (release and plan default to F16 for Gemma 4)',
       mmprojTypes,
     )
     .option('--compat <tool>', 'llama-quantize: also write the same header as that tool');

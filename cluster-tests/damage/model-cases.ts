@@ -109,7 +109,7 @@ const q = 'layers.0.self_attn.q_proj.weight';
 
 const configRows: Row[] = [
   ['an architecture nobody knows', 'QD-2301', root({ architectures: ['MambaForCausalLM'] })],
-  ['no architecture', 'QD-2301', root({ architectures: [] })],
+  ['no architecture', 'QD-2301', root({ architectures: [], model_type: 'mamba' })],
   ['a number for an architecture', 'QD-2301', root({ architectures: [4] })],
   [
     'an architecture that turns the text',

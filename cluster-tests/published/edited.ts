@@ -27,11 +27,16 @@ const WEIGHTS = 'model.safetensors';
 // What transformers 5 saves.
 const SAVED = /^(?!golden|official|ids-|.*-4\.json)/;
 
-export async function openPublished(name: string): Promise<Edited> {
+/** @param overlay a folder whose files replace the model's */
+export async function openPublished(name: string, overlay?: string): Promise<Edited> {
   const folder = join(published, name);
   const names = (await readdir(folder)).filter((file) => SAVED.test(file));
   const read = async (file: string) => [file, await readFile(join(folder, file))] as const;
-  return new Edited(name, new Map(await Promise.all(names.map(read))));
+  const files = new Map<string, Uint8Array>(await Promise.all(names.map(read)));
+  for (const file of overlay === undefined ? [] : await readdir(overlay)) {
+    files.set(file, await readFile(join(overlay ?? '', file)));
+  }
+  return new Edited(name, files);
 }
 
 export class Edited {

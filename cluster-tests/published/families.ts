@@ -37,6 +37,7 @@ export const models: readonly PublishedModel[] = [
   { name: 'qwen2' },
   { name: 'qwen3' },
   { name: 'qwen3-moe' },
+  { name: 'qwen3-vl', isAsPublished: true, hasOwnKeyOrder: true },
   { name: 'qwen35', listing: 'official-apart.json' },
   { name: 'qwen35-moe' },
   { name: 'gpt-oss', hasTemplateFile: true },

@@ -4,11 +4,11 @@
  */
 
 import { spawnSync } from 'node:child_process';
-import { cp, readFile, writeFile } from 'node:fs/promises';
+import { cp, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
-import { imageProcessor } from '../../daemon/core/models/families/gemma4-encoders.ts';
+import { imageProcessor } from '../../daemon/core/models/encoders/encoder-table.ts';
 import { describeEncoders } from '../../daemon/core/models/families.ts';
 import { planMmproj } from '../../daemon/core/plan/mmproj.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
@@ -66,6 +66,55 @@ test.each(['dense', 'moe-vision', 'e-vision-audio', 'unified'])(
     }
   },
 );
+
+test.each(['qwen3-vl', 'qwen35', 'qwen35-moe'])(
+  'the vision encoder of %s is converted as by llama.cpp',
+  async (name) => {
+    for (const type of ['F16', 'BF16']) {
+      const file = await made('mmproj', join(published, name), type);
+      await expectListed(file, name, `mmproj-official-${type}.json`);
+    }
+  },
+);
+
+const QWEN = join(published, 'qwen3-vl');
+
+test('a release of Qwen has an mmproj file only with the option, and names it otherwise', async () => {
+  const out = at('qwen', 'x-GGUF');
+  const args = [
+    'release',
+    QWEN,
+    '--type',
+    'Q8_0',
+    '--no-score',
+    '--name',
+    'x',
+    '--out',
+    at('qwen'),
+  ];
+  const { stdout, stderr } = await mustRunQuantd(args, shared());
+  expect(stdout + stderr).toContain('add --mmproj F16');
+  expect((await readdir(out)).join()).not.toContain('mmproj');
+  await mustRunQuantd([...args, '--mmproj', 'F16'], shared());
+  expect(await readFile(join(out, 'README.md'), 'utf8')).toContain(
+    '--mmproj mmproj-x-F16.gguf --jinja --image',
+  );
+  await mustRunQuantd(['verify', out, '--source', QWEN], shared());
+});
+
+test.each<[string, object]>([
+  ['spatial_merge_size', { spatial_merge_size: 1 }],
+  ['temporal_patch_size', { temporal_patch_size: 1 }],
+  ['deepstack_visual_indexes', { deepstack_visual_indexes: [3, 1] }],
+  ['deepstack_merger_list', { deepstack_visual_indexes: [1] }],
+  ['preprocessor_config.json', {}],
+])("Qwen's encoder is refused because of %s", async (why, values) => {
+  const source = await openSourceDirectory(QWEN, { hashFile: () => expect.fail() });
+  const { checkpoint } = await openCheckpoint(source).finally(() => source.close());
+  const vision = { ...(checkpoint.config['vision_config'] as object), ...values };
+  const changed = { ...checkpoint, config: { ...checkpoint.config, vision_config: vision } };
+  expect(() => describeEncoders(changed, 'x', { processor: imageProcessor() })).toThrow(why);
+});
 
 test('an MTP head is converted as by llama.cpp', async () => {
   const file = await made('convert', join(published, 'gemma4-assistant'), 'BF16');
@@ -186,18 +235,20 @@ const ANSWER_BYTES = 100;
 const hasMtmd = spawnSync('llama-mtmd-cli', ['--version']).status === 0;
 if (!hasMtmd) console.warn('Pictures and sound in llama.cpp: left out, no llama-mtmd-cli in PATH');
 
-test.skipIf(!hasMtmd)(
-  'llama-mtmd-cli answers to a picture and a sound as with the official file',
+const PICTURE = ['--image', join(BOTH, 'image.png')];
+
+test.skipIf(!hasMtmd).each([
+  { name: 'a picture and a sound', source: BOTH, other: ['--audio', join(BOTH, 'sound.wav')] },
+  { name: 'two pictures in Qwen3-VL', source: QWEN, other: ['--image', join(QWEN, 'image.png')] },
+])(
+  'llama-mtmd-cli answers to $name as with the official file',
   { tags: 'long' },
-  async () => {
-    const model = await made('convert', BOTH, 'F32');
+  async ({ source, other }) => {
+    const model = await made('convert', source, 'F32');
     // The likeliest token of a random model is the one before it, whatever it has seen.
     const drawn = '--temp 1.5 --seed 1 --top-k 0 --top-p 1 --min-p 0 --ignore-eos -n 200 -t 1';
     const answers = (encoders: string): string[] =>
-      [
-        ['--image', join(BOTH, 'image.png')],
-        ['--audio', join(BOTH, 'sound.wav')],
-      ].map((input) => {
+      [PICTURE, other].map((input) => {
         const args = ['-m', model, '--mmproj', encoders, '--jinja', ...input, '-p', 'What is it?'];
         const run = spawnSync('llama-mtmd-cli', [...args, ...drawn.split(' ')]);
         expect(run.status, String(run.stderr)).toBe(0);
@@ -205,8 +256,8 @@ test.skipIf(!hasMtmd)(
         expect(run.stdout.length).toBeGreaterThan(ANSWER_BYTES);
         return run.stdout.toString('latin1', 0, ANSWER_BYTES);
       });
-    const official = answers(OFFICIAL);
+    const official = answers(join(source, 'mmproj-official-F16.gguf'));
     expect(new Set(official).size).toBe(2);
-    expect(answers(await made('mmproj', BOTH, 'F16'))).toEqual(official);
+    expect(answers(await made('mmproj', source, 'F16'))).toEqual(official);
   },
 );

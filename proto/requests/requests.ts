@@ -176,7 +176,7 @@ export const quantizeRequest = z.strictObject({
   overrideKv: z.array(text).max(OPTIONS_MAX).default([]),
   /**
    * An mmproj file of each type, beside the outputs. `auto`, the default of a new release: F16 if the
-   * checkpoint has vision or audio encoders that this version knows.
+   * checkpoint has the vision or audio encoders of Gemma 4.
    */
   mmproj: z.union([z.literal('auto'), mmprojTypes]).optional(),
   /** The chunks on which a release scores each output; none if absent. A plan shows how long that takes. */

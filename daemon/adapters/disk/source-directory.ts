@@ -42,15 +42,15 @@ const WORDS = /^(?:README\.md|LICENSE(?:\.\w+)?|COPYING)$/;
 const MTIME_GRAIN_MS = 2_000;
 
 /**
- * Opens a directory as a checkpoint, or a file as a GGUF. A .safetensors file stands for the checkpoint that
- * it is in.
+ * Opens a directory as a checkpoint, or a file as a GGUF. A .safetensors file or pytorch_model.bin stands for
+ * the checkpoint that it is in.
  * @param path as the user gave it
  * @throws FaultError if it is missing, or neither
  */
 export async function openSource(path: string, options: SourceDirectoryOptions): Promise<Source> {
   const found = await statOf(path, path, sourceFaults.sourceMissing);
   if (!found.isFile()) return openSourceDirectory(path, options);
-  if (!path.endsWith(WEIGHTS)) return openParts(path, options);
+  if (!WEIGHTS.test(basename(path))) return openParts(path, options);
   const folder = await faultsOf(path, () => realpath(dirname(path)));
   return openSourceDirectory(folder, options, (file) => isBeside(file, basename(path)));
 }
@@ -255,13 +255,13 @@ function tooMany(): FaultError {
   return new FaultError(sourceFaults.tooManyFiles, { why: `it has more than ${FILES_MAX}` });
 }
 
-const WEIGHTS = '.safetensors';
-const SHARD_NUMBER = /-\d+(?=-of-\d+\.safetensors$)/;
+const WEIGHTS = /\.safetensors$|^pytorch_model[\w.-]*\.bin$/;
+const SHARD_NUMBER = /-\d+(?=-of-\d+\.(?:safetensors|bin)$)/;
 
-/** Whether a file can belong to the checkpoint of a named .safetensors file: any other, or one of its shards. */
+/** Whether a file can belong to the checkpoint of a named tensor file: any other, or one of its shards. */
 export function isBeside(file: string, named: string): boolean {
   const shard = file.replace(SHARD_NUMBER, '');
-  return !file.endsWith(WEIGHTS) || shard === named.replace(SHARD_NUMBER, '');
+  return !WEIGHTS.test(file) || shard === named.replace(SHARD_NUMBER, '');
 }
 
 // llama.cpp's names for the parts of a split GGUF: model-00001-of-00003.gguf.
@@ -372,8 +372,12 @@ async function checkDownloads(
   has: (file: string) => boolean | Promise<boolean>,
 ): Promise<string[]> {
   const notices: string[] = [];
-  for (const file of files) {
-    if (!WEIGHTS_FILE.test(file)) continue;
+  const all = [...files];
+  // PyTorch files are not read beside safetensors.
+  const read = all.some((file) => file.endsWith('.safetensors'))
+    ? []
+    : all.filter((file) => WEIGHTS.test(file));
+  for (const file of [...read, ...all.filter((each) => WEIGHTS_FILE.test(each))]) {
     for (const mark of PROGRESS_MARKS) {
       if (await has(file + mark))
         throw new FaultError(sourceFaults.unfinished, { file: file + mark });

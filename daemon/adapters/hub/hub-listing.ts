@@ -28,9 +28,11 @@ const USUAL_FILES = [
   ...['tokenizer.json', 'tokenizer_config.json', 'special_tokens_map.json', 'added_tokens.json'],
   ...['tokenizer.model', 'vocab.json', 'merges.txt', 'chat_template.jinja', 'chat_template.json'],
   ...['additional_chat_templates/tool_use.jinja', 'additional_chat_templates/rag.jinja'],
+  ...['preprocessor_config.json', 'processor_config.json'],
   ...['modules.json', '1_Pooling/config.json', '1_LogitScore/config.json'],
   ...['README.md', 'LICENSE', 'LICENSE.txt', 'LICENSE.md', 'COPYING'],
 ];
+const PYTORCH_INDEX = 'pytorch_model.bin.index.json';
 const PART = /^(.*-)(\d{5})(-of-(\d{5})\.gguf)$/;
 const REQUESTS_AT_ONCE = 6;
 // The largest checkpoints have 200 files.
@@ -81,7 +83,9 @@ export async function listByNames(
     }
   };
   await ask(named === undefined ? USUAL_FILES : partsOfName(named));
-  const index = files.get(INDEX_FILE);
+  const hasWeights = files.has('model.safetensors') || files.has(INDEX_FILE);
+  if (files.has('config.json') && !hasWeights) await ask(['pytorch_model.bin', PYTORCH_INDEX]);
+  const index = files.get(INDEX_FILE) ?? files.get(PYTORCH_INDEX);
   if (index !== undefined) {
     const repository = new HubRepository(transport, commit, files);
     await ask(await shardsOf(repository, index, signal));
@@ -114,7 +118,7 @@ async function shardsOf(
   const bytes = new Uint8Array(index.bytes);
   await readInto(repository, index, 0, bytes, signal);
   const text = new TextDecoder().decode(bytes);
-  return [...new Set(text.match(/(?<=:\s*")[\w.-]+\.safetensors(?=")/g))];
+  return [...new Set(text.match(/(?<=:\s*")[\w.-]+\.(?:safetensors|bin)(?=")/g))];
 }
 
 /** The names of all parts of the split GGUF that `named` belongs to. */

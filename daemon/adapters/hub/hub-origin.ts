@@ -78,7 +78,9 @@ export async function isPublic(name: HubName, access: HubAccess): Promise<boolea
   const transport = transportOf(name.repository, withoutToken(access));
   try {
     const { commit, files } = await openHubRepository(transport, name);
-    const weights = [...files.keys()].find((file) => /\.(safetensors|gguf)$/.test(file));
+    const weights = [...files.keys()].find((file) =>
+      /\.(safetensors|gguf)$|^pytorch_model.*\.bin$/.test(file),
+    );
     await transport.head(commit, name.file ?? weights ?? 'config.json', undefined);
     return true;
   } catch (error) {

@@ -28,7 +28,7 @@ import { type HubRepository, readInto } from './hub-repository.ts';
 import type { HubStore } from './hub-store.ts';
 
 // Of these files only the header is downloaded before there is a plan; all others are small.
-const TENSOR_FILE = /\.(safetensors|gguf)$/;
+const TENSOR_FILE = /\.(safetensors|gguf|bin)$/;
 // Deeper folders have the same model for other programs (onnx/, original/) or files of its training, except for
 // what sentence-transformers does with it (1_Pooling/config.json); .gitattributes and the like belong to tools
 // that manage a repository.

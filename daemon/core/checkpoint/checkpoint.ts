@@ -23,8 +23,31 @@ export interface SourceRange {
   readonly bytes: number;
 }
 
+/** The rows and columns of a matrix that share a scale factor. */
+export interface Block {
+  readonly rows: number;
+  readonly columns: number;
+}
+
+/** How a file differs from the tensor that normalize/ presents. `withForm` skips the steps that are done. */
+interface Saved {
+  /** The name in the file. */
+  readonly name: string;
+  /** The ranges that hold the elements, in place of `file` and `offset`. */
+  readonly pieces?: readonly SourceRange[];
+  /** 1 has been added to each value. */
+  readonly isPlusOne?: boolean;
+  /** Each matrix has been transposed. */
+  readonly isTransposed?: boolean;
+  /** The two pieces are the even and the odd rows or columns. */
+  readonly isSplit?: boolean;
+  /** Set for the scale factors of an FP8 matrix. */
+  readonly block?: Block;
+}
+
 /** One tensor of a safetensors file: row-major, little endian, without gaps. */
 export interface SourceTensor extends SourceRange {
+  readonly saved?: Saved;
   readonly name: string;
   readonly dtype: SourceDtype;
   /** Slowest dimension first, as safetensors writes it; [] is a scalar of one element. */
@@ -33,6 +56,7 @@ export interface SourceTensor extends SourceRange {
 
 /** A tensor whose dtype cannot be converted; a fault only if the model needs it. */
 export interface UnusableTensor extends SourceRange {
+  readonly saved?: Saved;
   readonly name: string;
   readonly dtype: string;
   readonly shape: readonly number[];

@@ -167,7 +167,7 @@ export const checkpointFaults = {
   shardNameWrong: {
     code: 'QD-2212',
     exit,
-    what: 'the index names a file that is not a plain .safetensors file beside it',
+    what: 'the index names a file that is not a plain tensor file beside it',
     hint: 'do not use this checkpoint: its index points outside of it',
   },
   shardMissing: {
@@ -210,19 +210,19 @@ export const checkpointFaults = {
   noTensorFiles: {
     code: 'QD-2221',
     exit,
-    what: 'SOURCE has no .safetensors files',
+    what: 'SOURCE has neither .safetensors files nor pytorch_model.bin',
     hint: 'pass the directory created by hf download REPO --local-dir SOURCE',
   },
   pickleOnly: {
     code: 'QD-2222',
     exit,
-    what: 'SOURCE stores its tensors as Python pickles, which can run code when they are loaded',
-    hint: 'use a release of this model with .safetensors files',
+    what: 'SOURCE stores its tensors in a Python pickle that quantd cannot read as plain data',
+    hint: 'use a release with .safetensors files; if you trust this one, load it with transformers (from_pretrained) and save it again (save_pretrained)',
   },
   severalWithoutIndex: {
     code: 'QD-2223',
     exit,
-    what: 'SOURCE has several .safetensors files, and nothing says which one is the model',
+    what: 'SOURCE has several tensor files, and nothing says which one is the model',
     hint: 'name it: SOURCE/FILE.safetensors; or fetch the index: hf download REPO model.safetensors.index.json --local-dir SOURCE',
   },
   alreadyGguf: {
@@ -278,5 +278,11 @@ export const checkpointFaults = {
     exit,
     what: 'SOURCE is a .safetensors file, which is only a part of a model',
     hint: 'give its repository: org/name',
+  },
+  pytorchDamaged: {
+    code: 'QD-2233',
+    exit,
+    what: 'a PyTorch file is damaged or incomplete',
+    hint: again,
   },
 } as const satisfies Record<string, FaultKind>;

@@ -28,7 +28,7 @@ export const TENSORS_PER_FILE_MAX = 100_000;
 export const TENSOR_NAME_BYTES_MAX = 512;
 const METADATA_KEY = '__metadata__';
 // GGUF has 4; convolutions and stacked experts stay below 8.
-const DIMENSIONS_MAX = 8;
+export const DIMENSIONS_MAX = 8;
 // Its entry, dtype, shape with all dimensions, and list of two offsets add up to 14.
 const VALUES_PER_TENSOR_MAX = 16;
 // 2^47 elements of 64 bits are 2^53 bits: below it every size is exact in a number.
@@ -55,7 +55,7 @@ const UTF8_BYTES_PER_UNIT_MAX = 3;
 // Control and format characters and unpaired surrogates: they can hide a name or reverse text in a terminal.
 const unprintable = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u;
 // "version " of a Git LFS pointer, read as the header's length.
-const LFS_POINTER_START = 'version ';
+export const LFS_POINTER_START = 'version ';
 
 /**
  * The header's length in bytes, from the first 8 bytes of a file of `fileBytes` bytes.
@@ -101,15 +101,51 @@ export function parseSafetensorsHeader(
   header: Uint8Array,
 ): (SourceTensor | UnusableTensor)[] {
   const dataStart = HEADER_LENGTH_BYTES + header.length;
+  const tensors = parseEntries(file, header, dataStart);
+  checkCoverage(file, tensors, dataStart, fileBytes);
+  return tensors;
+}
+
+export function isPytorchFile(file: string): boolean {
+  return file.endsWith('.bin');
+}
+
+/** The same for any tensor file; the header of a PyTorch file is what pytorch/state-dict.ts makes of it. */
+export function parseTensorHeader(
+  file: string,
+  fileBytes: number,
+  header: Uint8Array,
+): (SourceTensor | UnusableTensor)[] {
+  if (!isPytorchFile(file)) return parseSafetensorsHeader(file, fileBytes, header);
+  const tensors = parseEntries(file, header, 0);
+  let last: UnusableTensor | undefined;
+  for (const tensor of tensors.filter(({ bytes }) => bytes > 0)) {
+    const { name, offset, bytes, dtype, shape } = tensor;
+    if (offset + bytes > fileBytes)
+      throw new FaultError(faults.pytorchDamaged, { file, tensor: name });
+    // Tied weights are one tensor under two names.
+    const isTied =
+      last?.offset === offset && last.dtype === dtype && `${last.shape}` === `${shape}`;
+    if (last !== undefined && offset < last.offset + last.bytes && !isTied) {
+      throw new FaultError(faults.pickleOnly, {
+        file,
+        tensor: name,
+        why: `it overlaps ${last.name}`,
+      });
+    }
+    last = tensor;
+  }
+  return tensors;
+}
+
+function parseEntries(file: string, header: Uint8Array, dataStart: number): UnusableTensor[] {
   const json = parseHeaderJson(file, header);
   const names = Object.keys(json).filter((name) => name !== METADATA_KEY);
   if (names.length > TENSORS_PER_FILE_MAX) throw new FaultError(faults.tooManyTensors, { file });
   const metadata = json[METADATA_KEY];
   if (metadata !== undefined) checkMetadata(file, metadata);
   const tensors = names.map((tensor) => parseTensor({ file, tensor }, json[tensor], dataStart));
-  tensors.sort((a, b) => a.offset - b.offset || a.bytes - b.bytes);
-  checkCoverage(file, tensors, dataStart, fileBytes);
-  return tensors;
+  return tensors.sort((a, b) => a.offset - b.offset || a.bytes - b.bytes);
 }
 
 /** Whether a text can be shown and stored as a name of at most `bytesMax` bytes. */

@@ -16,10 +16,13 @@ import { checkpointFaults as faults } from './faults.ts';
 import type { JsonObject } from './json.ts';
 import { parseJson } from './json.ts';
 import { MTP_TENSOR } from './mtp.ts';
-import { isPlainName, isUsable, TENSOR_NAME_BYTES_MAX } from './safetensors.ts';
+import { isPlainName, isPytorchFile, isUsable, TENSOR_NAME_BYTES_MAX } from './safetensors.ts';
 
 export const INDEX_FILE = 'model.safetensors.index.json';
 export const SINGLE_FILE = 'model.safetensors';
+const PYTORCH_INDEX = 'pytorch_model.bin.index.json';
+const PYTORCH_SINGLE = 'pytorch_model.bin';
+const pytorchName = /^pytorch_model[\w.-]*\.bin$/;
 // The index of a model with 150000 tensors takes 15 MB.
 export const INDEX_BYTES_MAX = 32_000_000;
 const INDEX_TENSORS_MAX = 250_000;
@@ -28,14 +31,16 @@ const FILE_NAME_BYTES_MAX = 255;
 
 // Letters, digits and three punctuation marks: no path, drive, stream, control or bidi character can hide in
 // it.
-const plainShardName = /^[A-Za-z0-9_][A-Za-z0-9_.-]*\.safetensors$/;
+const plainShardName = /^[A-Za-z0-9_][A-Za-z0-9_.-]*\.(?:safetensors|bin)$/;
 // model-00001-of-00002.safetensors; some tools write more or fewer digits.
-const numberedShardName = /^(.*-)([0-9]{1,6})(-of-([0-9]{1,6})\.safetensors)$/;
+const numberedShardName = /^(.*-)([0-9]{1,6})(-of-([0-9]{1,6})\.(?:safetensors|bin))$/;
 const pickleName = /\.(?:bin|pt|pth|pkl|ckpt)$/;
 // A trainer's own state, beside the weights.
 const stateName = /^(?:training_args|optimizer|scheduler|scaler|rng_state)/;
 
 export interface ShardIndex {
+  /** Its own file. */
+  readonly name: string;
   /** The file of each tensor. */
   readonly fileOf: ReadonlyMap<string, string>;
   /** Every file with a tensor, by name. */
@@ -51,6 +56,21 @@ interface TensorFiles {
   readonly notices: readonly string[];
 }
 
+const isSafetensorsModel = (name: string): boolean =>
+  name.endsWith('.safetensors') && !name.startsWith('adapter');
+
+export function isModelFile(name: string): boolean {
+  return isSafetensorsModel(name) || pytorchName.test(name);
+}
+
+/** The index that would belong to the tensor files. PyTorch files count only where there are no others. */
+export function indexName(names: readonly string[]): string {
+  const isPytorch = names.some((name) => pytorchName.test(name) || name === PYTORCH_INDEX);
+  const hasOwn = names.some(isSafetensorsModel);
+  const isExpected = names.includes(INDEX_FILE) && !names.some(isModelFile);
+  return isPytorch && !hasOwn && !isExpected ? PYTORCH_INDEX : INDEX_FILE;
+}
+
 /**
  * The files to read: those that the index names; without one, or if some of them are missing, those whose
  * names say that they are a whole model.
@@ -58,7 +78,13 @@ interface TensorFiles {
  * @throws FaultError when there are none, one is missing, or several could be meant
  */
 export function chooseTensorFiles(names: readonly string[], listed?: ShardIndex): TensorFiles {
-  const present = names.filter((name) => name.endsWith('.safetensors')).sort();
+  const indexFile = indexName(names);
+  const indexed = new Set(listed?.files);
+  const isTensorFile = (name: string): boolean =>
+    indexFile === INDEX_FILE
+      ? name.endsWith('.safetensors')
+      : pytorchName.test(name) || indexed.has(name);
+  const present = names.filter(isTensorFile).sort();
   const there = new Set(present);
   const [missing] = listed?.files.filter((file) => !there.has(file)) ?? [];
   const index = missing === undefined ? listed : undefined;
@@ -66,19 +92,20 @@ export function chooseTensorFiles(names: readonly string[], listed?: ShardIndex)
   const [first] = files;
   if (first === undefined) {
     if (missing === undefined) return refuseWithoutTensors(names);
-    throw new FaultError(faults.shardMissing, { file: missing, why: `${INDEX_FILE} names it` });
+    throw new FaultError(faults.shardMissing, { file: missing, why: `${indexFile} names it` });
   }
   if (!names.includes('config.json') && first.startsWith('consolidated')) {
     throw new FaultError(faults.ownForm, { file: shown(first) });
   }
   const isStale = listed !== undefined && index === undefined;
-  const stale = `${INDEX_FILE} belongs to an earlier save: ${shown(first)} is used`;
+  const stale = `${indexFile} belongs to an earlier save: ${shown(first)} is used`;
   return { files, index, notices: [...(isStale ? [stale] : []), ...notRead(present, files)] };
 }
 
 /** The whole file, the complete set of numbered ones, or the only file. */
 function filesByName(present: readonly string[]): readonly string[] {
-  if (present.includes(SINGLE_FILE)) return [SINGLE_FILE];
+  const single = present.find((name) => name === SINGLE_FILE || name === PYTORCH_SINGLE);
+  if (single !== undefined) return [single];
   const sets = numberedSets(present);
   const [complete, another] = sets.filter((set) => missingIn(set) === undefined);
   if (complete !== undefined && another !== undefined) {
@@ -129,7 +156,8 @@ function refuseWithoutTensors(names: readonly string[]): never {
   if (gguf !== undefined) throw new FaultError(faults.alreadyGguf, { file: shown(gguf) });
   if (names.includes('zero_to_fp32.py')) throw new FaultError(faults.notGathered);
   const pickle = names.find((name) => pickleName.test(name) && !stateName.test(name));
-  if (pickle !== undefined) throw new FaultError(faults.pickleOnly, { file: shown(pickle) });
+  const why = `only ${PYTORCH_SINGLE} and its shards are read`;
+  if (pickle !== undefined) throw new FaultError(faults.pickleOnly, { file: shown(pickle), why });
   throw new FaultError(faults.noTensorFiles);
 }
 
@@ -152,45 +180,51 @@ function shown(name: string): string {
 }
 
 /** @throws FaultError when it is not an index, or names a file that is not a plain one beside it */
-export function parseShardIndex(bytes: Uint8Array): ShardIndex {
-  const index = parseIndexJson(bytes);
+export function parseShardIndex(bytes: Uint8Array, name: string = INDEX_FILE): ShardIndex {
+  const index = parseIndexJson(name, bytes);
   const { weight_map: map } = index;
-  if (!isJsonObject(map)) return wrongIndex('weight_map must be an object');
+  if (!isJsonObject(map)) return wrongIndex(name, 'weight_map must be an object');
 
   const fileOf = new Map<string, string>();
   for (const [tensor, file] of Object.entries(map)) {
     if (!isPlainName(tensor, TENSOR_NAME_BYTES_MAX)) {
-      throw new FaultError(faults.tensorNameWrong, { file: INDEX_FILE });
+      throw new FaultError(faults.tensorNameWrong, { file: name });
     }
-    if (typeof file !== 'string') return wrongIndex('a file name must be a string', tensor);
-    checkShardName(tensor, file);
+    if (typeof file !== 'string') return wrongIndex(name, 'a file name must be a string', tensor);
+    checkShardName(name, tensor, file);
     fileOf.set(tensor, file);
   }
-  if (fileOf.size === 0) return wrongIndex('it names no tensor');
-  return { fileOf, files: [...new Set(fileOf.values())].sort(), totalBytes: totalBytes(index) };
+  if (fileOf.size === 0) return wrongIndex(name, 'it names no tensor');
+  return {
+    name,
+    fileOf,
+    files: [...new Set(fileOf.values())].sort(),
+    totalBytes: totalBytes(index),
+  };
 }
 
-function parseIndexJson(bytes: Uint8Array): JsonObject {
-  const index = parseJson(parseTextFile(INDEX_FILE, bytes), {
+function parseIndexJson(file: string, bytes: Uint8Array): JsonObject {
+  const index = parseJson(parseTextFile(file, bytes), {
     // An index nests 2 deep; some tools add lists to its metadata.
     depthMax: 8,
     valuesMax: INDEX_TENSORS_MAX,
     fail: ({ reason, why, byte }) => {
       const kind = reason === 'key-twice' ? faults.duplicateKey : faults.indexWrong;
-      throw new FaultError(kind, { file: INDEX_FILE, byte, why });
+      throw new FaultError(kind, { file, byte, why });
     },
   });
-  return isJsonObject(index) ? index : wrongIndex('it must be an object');
+  return isJsonObject(index) ? index : wrongIndex(file, 'it must be an object');
 }
 
-function wrongIndex(why: string, tensor?: string): never {
-  throw new FaultError(faults.indexWrong, { file: INDEX_FILE, tensor, why });
+function wrongIndex(file: string, why: string, tensor?: string): never {
+  throw new FaultError(faults.indexWrong, { file, tensor, why });
 }
 
-function checkShardName(tensor: string, file: string): void {
-  if (file.length <= FILE_NAME_BYTES_MAX && plainShardName.test(file)) return;
+function checkShardName(index: string, tensor: string, file: string): void {
+  const isOfIndex = isPytorchFile(file) === (index === PYTORCH_INDEX);
+  if (file.length <= FILE_NAME_BYTES_MAX && plainShardName.test(file) && isOfIndex) return;
   const why = isPlainName(file, FILE_NAME_BYTES_MAX) ? file : 'its name cannot be shown';
-  throw new FaultError(faults.shardNameWrong, { file: INDEX_FILE, tensor, why });
+  throw new FaultError(faults.shardNameWrong, { file: index, tensor, why });
 }
 
 function totalBytes(index: JsonObject): number | undefined {
@@ -210,6 +244,7 @@ export function mtpFiles({ fileOf, files }: ShardIndex): readonly string[] {
 
 export function withoutFiles(index: ShardIndex, dropped: readonly string[]): ShardIndex {
   return {
+    name: index.name,
     fileOf: new Map([...index.fileOf].filter(([, file]) => !dropped.includes(file))),
     files: index.files.filter((file) => !dropped.includes(file)),
     totalBytes: undefined,
@@ -262,16 +297,16 @@ function compareWithIndex(all: Tensors, index: ShardIndex): string[] {
     if (!isComplete || others.length > 0 || isPart) throw mismatch;
     const { kind, detail } = mismatch;
     return [
-      `${INDEX_FILE} does not match these files and is ignored: ${kind.what}, ${detail.tensor}`,
+      `${index.name} does not match these files and is ignored: ${kind.what}, ${detail.tensor}`,
     ];
   }
   const absent = [...index.fileOf.keys()].find((tensor) => !all.has(tensor));
   if (absent !== undefined)
-    return [`the MTP layer is left out: ${INDEX_FILE} names ${absent}, which no file has`];
+    return [`the MTP layer is left out: ${index.name} names ${absent}, which no file has`];
   const bytes = [...all.values()].reduce((sum, tensor) => sum + tensor.bytes, 0);
   const { totalBytes: stated } = index;
   if (stated === undefined || stated === bytes) return [];
-  return [`${INDEX_FILE} says ${stated} bytes of tensors, the files hold ${bytes}`];
+  return [`${index.name} says ${stated} bytes of tensors, the files hold ${bytes}`];
 }
 
 type Tensors = ReadonlyMap<string, SourceTensor | UnusableTensor>;

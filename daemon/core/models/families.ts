@@ -10,6 +10,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { CalledModel, GivenMetadata } from '../../../proto/requests/requests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import type { ConfigReader } from '../checkpoint/config.ts';
+import { classStem } from './class-name.ts';
 import { gemma3 } from './families/gemma3.ts';
 import { gemma4 } from './families/gemma4.ts';
 import { gemma4Assistant } from './families/gemma4-assistant.ts';
@@ -22,6 +23,7 @@ import { phi3 } from './families/phi3.ts';
 import { qwen2 } from './families/qwen2.ts';
 import { qwen3 } from './families/qwen3.ts';
 import { qwen3Moe } from './families/qwen3-moe.ts';
+import { qwen3Vl } from './families/qwen3-vl.ts';
 import { qwen35, qwen35Moe } from './families/qwen35.ts';
 import { smollm3 } from './families/smollm3.ts';
 import type { Described, DescribeOptions, Model, ModelFamily, ModelTensor } from './family.ts';
@@ -49,9 +51,12 @@ const families: readonly ModelFamily[] = [
   qwen2,
   qwen3,
   qwen3Moe,
+  qwen3Vl,
   qwen35,
   qwen35Moe,
 ];
+
+export const knownClasses: readonly string[] = families.flatMap(({ classes }) => classes);
 
 interface ModelOptions extends DescribeOptions {
   /** Where the name comes from; without it the user gave it, and it is written unchanged. */
@@ -156,13 +161,14 @@ export function ropeSettingsOf({ config: { architectures } }: Checkpoint): reado
   return families.find(({ classes }) => classes.includes(name))?.ropeSettings ?? [];
 }
 
-function familyOf({ config }: Checkpoint): ModelFamily {
+/** @throws FaultError QD-2301 */
+export function familyOf({ config }: Pick<Checkpoint, 'config'>): ModelFamily {
   const { architectures } = config;
   const architecture = Array.isArray(architectures) ? architectures[0] : undefined;
   const family = families.find(({ classes }) => classes.some((known) => known === architecture));
   if (family !== undefined) return family;
 
-  const known = families.flatMap(({ classes }) => classes).join(', ');
+  const known = [...new Set(knownClasses.map(classStem))].sort().join(', ');
   throw new FaultError(modelFaults.unknownArchitecture, {
     file: 'config.json',
     key: 'architectures',

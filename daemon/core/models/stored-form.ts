@@ -19,11 +19,22 @@ export function formOf({ source }: ModelTensor): StoredForm | undefined {
   return source.kind === 'checkpoint' ? source.form : undefined;
 }
 
-/** Adds to the form that the tensor has. */
+/** Adds to the form that the tensor has, except for steps that the program which saved it has done. */
 export function withForm(tensor: ModelTensor, form: StoredForm): ModelTensor {
   const { source } = tensor;
   assert(source.kind === 'checkpoint', `${tensor.name} is not of a checkpoint`);
-  return { ...tensor, source: { ...source, form: { ...source.form, ...form } } };
+  const { isPlusOne, isTransposed, isSplit } = source.parts[0]?.saved ?? {};
+  const done = [
+    ...(isPlusOne && form.change === 'plus-one' ? ['change'] : []),
+    ...(isTransposed ? ['isTransposed'] : []),
+    ...(isSplit ? ['alternating', 'isOdd'] : []),
+  ];
+  const steps = Object.entries({ ...source.form, ...form }).filter(([key]) => !done.includes(key));
+  const parts = source.parts.filter(
+    (_, at) => !(isSplit && form.alternating) || at === (form.isOdd ? 1 : 0),
+  );
+  const left = steps.length === 0 ? undefined : Object.fromEntries(steps);
+  return { ...tensor, source: { ...source, parts, form: left } };
 }
 
 /**

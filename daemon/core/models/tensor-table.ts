@@ -147,8 +147,13 @@ export function matchTensors(
   const unused = holdByName(sources);
   const found: { tensor: ModelTensor; position: number }[] = [];
   const stored = sources.isGguf ? asStored(expected, (name) => unused.has(name)) : expected;
+  const ignored = [...leaveOut, valueHead, inputScales];
   for (const wanted of stored) {
-    const parts = takeParts(wanted, unused);
+    const parts = showingLeftovers(() => takeParts(wanted, unused), {
+      expected: stored,
+      unused,
+      ignored,
+    });
     if (parts === undefined) continue;
     const { name, shape, keepF32, headRows, convert } = wanted;
     const packed = sources.isGguf
@@ -169,7 +174,7 @@ export function matchTensors(
   found.sort((one, other) => one.position - other.position);
   return {
     tensors: found.map(({ tensor }) => tensor),
-    leftOut: countLeftOut(unused, [...leaveOut, valueHead, inputScales]),
+    leftOut: countLeftOut(unused, ignored),
   };
 }
 
@@ -265,6 +270,55 @@ function missing(source: string, { name, shape }: Expected): FaultError {
   });
 }
 
+interface Matching {
+  readonly expected: readonly Expected[];
+  readonly unused: ReadonlyMap<string, Held>;
+  readonly ignored: readonly LeaveOut[];
+}
+
+/** A missing tensor is often there under another name, so its fault lists the names that nothing asks for. */
+function showingLeftovers<Taken>(
+  take: () => Taken,
+  { expected, unused, ignored }: Matching,
+): Taken {
+  try {
+    return take();
+  } catch (error) {
+    if (!(error instanceof FaultError) || error.kind !== modelFaults.missingTensor) throw error;
+    const asked = new Set(
+      expected.flatMap(({ source, joined, perExpert = [] }) => [
+        source,
+        joined?.source,
+        ...perExpert,
+      ]),
+    );
+    const isKnown = (name: string): boolean => {
+      const weight = name.replace(FACTORS, '').replace(/_scales$/, '_blocks');
+      const ofAnyExpert = weight.replace(/(?<=experts\.)\d+/, '{E}');
+      return (
+        asked.has(weight) ||
+        asked.has(ofAnyExpert) ||
+        ignored.some(({ pattern }) => pattern.test(name))
+      );
+    };
+    const left = [...unused].flatMap(([name, { tensor }]) => (isKnown(name) ? [] : tensor));
+    if (left.length === 0) throw error;
+    const why = `${error.detail.why}; unknown tensors are left over: ${someNames(left)}`;
+    const hint =
+      'the program that saved it may use other names: save the model with transformers (save_pretrained)';
+    throw new FaultError(error.kind, { ...error.detail, why, hint });
+  }
+}
+
+/** The name that the user finds in the file. */
+const savedName = ({ name, saved }: UnusableTensor): string => saved?.name ?? name;
+
+function someNames(tensors: readonly UnusableTensor[]): string {
+  const names = [...new Set(tensors.map(savedName))];
+  const more = names.length - NAMES_SHOWN_MAX;
+  return `${names.slice(0, NAMES_SHOWN_MAX).map(quoted).join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
+}
+
 function checkShape(tensor: UnusableTensor, shape: SourceShape): void {
   const same =
     tensor.shape.length === shape.length &&
@@ -272,7 +326,7 @@ function checkShape(tensor: UnusableTensor, shape: SourceShape): void {
   if (same) return;
   throw new FaultError(modelFaults.tensorShape, {
     file: tensor.file,
-    tensor: tensor.name,
+    tensor: savedName(tensor),
     why: `config.json says ${shapeText(shape)}, the file has ${shapeText(tensor.shape)}`,
   });
 }
@@ -282,7 +336,7 @@ function shapeText(shape: SourceShape): string {
 }
 
 function plainSource({ name }: Expected, held: readonly Held[]): ModelTensor['source'] {
-  const parts = held.map(({ tensor }) => usable(tensor));
+  const parts = held.flatMap(({ tensor }) => inPieces(usable(tensor)));
   const [first] = parts;
   assert(first !== undefined, `${name} has no source`);
   const other = parts.find(({ dtype }) => dtype !== first.dtype);
@@ -294,6 +348,13 @@ function plainSource({ name }: Expected, held: readonly Held[]): ModelTensor['so
     });
   }
   return { kind: 'checkpoint', dtype: first.dtype, parts };
+}
+
+function inPieces(tensor: SourceTensor): SourceTensor[] {
+  const pieces = tensor.saved?.pieces ?? [tensor];
+  const bytes = pieces.reduce((sum, piece) => sum + piece.bytes, 0);
+  assert(bytes === tensor.bytes, `${tensor.name} was cut without regard to its pieces`);
+  return pieces.map((piece) => ({ ...tensor, ...piece }));
 }
 
 /** A tensor of a GGUF, in whatever type. */
@@ -334,24 +395,28 @@ function eightBitSource(
   held: readonly Held[],
   unused: Map<string, Held>,
 ): ModelTensor['source'] | undefined {
-  const matrices = shape.length === 3 ? shape[0] : 1;
-  if (keepF32 || name === 'token_embd.weight' || held.length !== matrices) return undefined;
+  if (keepF32 || name === 'token_embd.weight') return undefined;
   const parts = held.map(({ tensor }) => tensor);
   const names = parts.map((part) => `${plainName(part.name)}${FACTORS}`);
   const factors = names.flatMap((each) => unused.get(each)?.tensor ?? []).filter(isUsable);
-  const [rows = 0, columns = 0] = shape.slice(-2);
+  // A matrix may consist of several parts, such as an expert's gate and up.
+  const [rows = 0, columns = 0] = parts[0]?.shape.slice(-2) ?? [];
+  if (parts[0]?.bytes !== rows * columns) return undefined;
   const [first] = factors;
   const isOne = ({ shape: sizes }: SourceTensor): boolean => sizes.every((size) => size === 1);
   const isWhole = factors.every(isOne);
-  const block = isWhole ? { rows, columns } : { rows: BLOCK, columns: BLOCK };
-  const grid = [rows, columns].map((size) => Math.ceil(size / BLOCK)).join();
+  const block = isWhole
+    ? { rows, columns }
+    : (first?.saved?.block ?? { rows: BLOCK, columns: BLOCK });
+  const grid = [rows / block.rows, columns / block.columns].map(Math.ceil).join();
   const fits = (factor: SourceTensor): boolean =>
     factor.dtype === first?.dtype && (isWhole || factor.shape.join() === grid);
   if (first === undefined || factors.length !== parts.length || !factors.every(fits))
     return undefined;
   if (!parts.every(({ dtype }) => dtype === 'F8_E4M3')) return undefined;
   for (const each of names) unused.delete(each);
-  const scaling = { type: first.dtype, ...block, factors };
+  const partRows = rows === shape.at(-2) ? {} : { partRows: rows };
+  const scaling = { type: first.dtype, ...block, ...partRows, factors };
   return { kind: 'checkpoint', dtype: 'BF16', parts, scaling };
 }
 
@@ -374,14 +439,11 @@ function countLeftOut(
   }
   const [first] = unknown;
   if (first !== undefined) {
-    const others = unknown.slice(1, 1 + NAMES_SHOWN_MAX).map(({ name }) => quoted(name));
-    const more = unknown.length - 1 - others.length;
+    const others = unknown.filter((each) => savedName(each) !== savedName(first));
     throw new FaultError(modelFaults.unknownTensor, {
       file: first.file,
-      tensor: first.name,
-      ...(others.length > 0 && {
-        why: `also ${others.join(', ')}${more > 0 ? ` and ${more} more` : ''}`,
-      }),
+      tensor: savedName(first),
+      ...(others.length > 0 && { why: `also ${someNames(others)}` }),
     });
   }
   return [...counts].map(([reason, count]) => ({ count, reason }));

@@ -66,6 +66,6 @@ export function planMmproj(encoders: Model, file: string, typeName: string): Out
 
 function typeOf({ name, shape, keepF32 }: ModelTensor, wanted: BlockTypeName): BlockTypeName {
   // llama.cpp's convolutions support only F16 and F32.
-  if (keepF32 || (name === 'v.patch_embd.weight' && wanted !== 'F16')) return 'F32';
+  if (keepF32 || (name.startsWith('v.patch_embd.weight') && wanted !== 'F16')) return 'F32';
   return (shape[0] ?? 0) % blockTypes[wanted].blockElements === 0 ? wanted : 'F16';
 }

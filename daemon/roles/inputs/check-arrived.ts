@@ -24,7 +24,10 @@ const NAMES_MAX = 4;
 
 const zeros = new Uint8Array(STEP_BYTES);
 
-export function storedInCheckpoint({ tensors, unusable }: Checkpoint): StoredTensor[] {
+export function storedInCheckpoint({
+  tensors,
+  unusable,
+}: Pick<Checkpoint, 'tensors' | 'unusable'>): StoredTensor[] {
   return [...tensors.values(), ...unusable.values()].map(({ name, file, offset, bytes, shape }) => {
     const rows = shape.slice(0, -1).reduce((product, size) => product * size, 1);
     return { name, file, offset, bytes, rowBytes: bytes / rows, isMatrix: rows > 1 };

@@ -4,6 +4,7 @@
  *   Source + ModelRequest ──▶ describeSource ──▶ DescribedSource  (read next: core/plan/outputs.ts)
  */
 
+import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { CalledModel, ModelRequest } from '../../../proto/requests/requests.ts';
@@ -14,6 +15,7 @@ import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
 import type { KeyValue } from '../../core/gguf/metadata.ts';
 import { describeModel } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
+import { modelFaults } from '../../core/models/faults.ts';
 import {
   ggufCheckpoint,
   ropeTensorsOf,
@@ -84,7 +86,9 @@ export async function describeSource(
 ): Promise<DescribedSource> {
   const found =
     source.named === undefined
-      ? await describeDirectory(source, request, ports, signal)
+      ? await describeDirectory(source, request, ports, signal).catch((error: unknown) => {
+          throw withConversionHint(error, source, request);
+        })
       : await describeFile(source, source.named, request, signal);
   const layers = request.kind === 'quantize' ? request.pruneLayers : [];
   const { model: pruned, perLayerKeys } = pruneLayers(found.model, layers);
@@ -110,7 +114,7 @@ async function describeDirectory(
   signal: AbortSignal,
 ): Promise<Found> {
   const progress = source.remote === undefined ? undefined : ports.progress;
-  const { checkpoint, notices } = await openCheckpoint(source, signal, {
+  const { checkpoint, stored, notices } = await openCheckpoint(source, signal, {
     isSampled: request.kind === 'quantize' && request.dryRun,
     onBegin: (bytes) => progress?.begin('fetch', bytes),
     onBytes: (bytes) => progress?.add(bytes),
@@ -133,7 +137,6 @@ async function describeDirectory(
     ...[...found, ...notices, ...card.notices, ...unnamed],
     ...[...purposeNotices(model, checkpoint), ...leftOut],
   ];
-  const stored = storedInCheckpoint(checkpoint);
   return {
     model,
     checkpoint,
@@ -143,8 +146,21 @@ async function describeDirectory(
     card: card.head,
     files,
     notices: allNotices,
-    stored,
+    stored: storedInCheckpoint(stored),
   };
+}
+
+/** Gives the fault of an unknown family the command that converts this source. */
+function withConversionHint(error: unknown, { remote }: Source, { source }: ModelRequest): unknown {
+  if (!(error instanceof FaultError) || error.kind !== modelFaults.unknownArchitecture)
+    return error;
+  const model = remote?.repository ?? source.replace(/\/[^/]+\.(?:safetensors|bin)$/, '');
+  const gguf = shellWord(`${fileStemOf(model.replace(/^.*\//, '')) ?? 'model'}-BF16.gguf`);
+  const command = `python convert_hf_to_gguf.py ${remote ? '--remote ' : ''}${shellWord(model)} --outtype bf16 --outfile ${gguf}`;
+  const hint =
+    'quantize and release work from its GGUF, also with --imatrix FILE from llama-imatrix; calibration, scores, mixes and --refine do not. ' +
+    `Convert it with llama.cpp: ${command}`;
+  return new FaultError(error.kind, { ...error.detail, hint });
 }
 
 /** A GGUF of any architecture; a requested name does not change its metadata. */

@@ -26,13 +26,22 @@ import {
 } from '../../core/checkpoint/config.ts';
 import { checkpointFaults as faults } from '../../core/checkpoint/faults.ts';
 import type { JsonObject } from '../../core/checkpoint/json.ts';
-import { hasNonFinite, inputProblem, MTP_TENSOR, withoutMtp } from '../../core/checkpoint/mtp.ts';
-import { parseSafetensorsHeader } from '../../core/checkpoint/safetensors.ts';
+import {
+  countMtp,
+  hasNonFinite,
+  inputProblem,
+  MTP_TENSOR,
+  withoutMtp,
+} from '../../core/checkpoint/mtp.ts';
+import { hasMlxConvolutions } from '../../core/checkpoint/normalize/mlx.ts';
+import { normalize } from '../../core/checkpoint/normalize/normalize.ts';
+import { parseTensorHeader } from '../../core/checkpoint/safetensors.ts';
 import { PIECE_MODEL_BYTES_MAX } from '../../core/checkpoint/sentencepiece-model.ts';
 import {
   chooseTensorFiles,
   INDEX_BYTES_MAX,
-  INDEX_FILE,
+  indexName,
+  isModelFile,
   mergeShards,
   mtpFiles,
   parseShardIndex,
@@ -45,16 +54,21 @@ import {
   refuseQuantized,
   refuseUnfinished,
 } from '../../core/checkpoint/unsupported.ts';
+import { correctClass } from '../../core/models/class-name.ts';
 import { correctionNotices } from '../../core/models/corrections.ts';
+import { familyOf, knownClasses } from '../../core/models/families.ts';
 import { correctConfig, type Ends, endsOf, saysTied } from '../../core/models/infer-config.ts';
 import { type OlderFiles, olderTokenizer } from '../../core/models/vocabulary/legacy-tokenizer.ts';
 import { restoreTokenizer } from '../../core/models/vocabulary/restore-tokenizer.ts';
 import { withSpecialMap } from '../../core/models/vocabulary/special-tokens.ts';
 import type { Source } from '../../ports/index.ts';
-import { type FileReader, fileIn, readBytes, readSafetensorsHeader } from './read-file.ts';
+import { type FileReader, fileIn, readBytes } from './read-file.ts';
+import { readTensorHeader } from './read-pytorch.ts';
 
 interface OpenedCheckpoint {
   readonly checkpoint: Checkpoint;
+  /** The tensors as the files have them. */
+  readonly stored: Pick<Checkpoint, 'tensors' | 'unusable'>;
   /** Informational notices for the user. */
   readonly notices: readonly string[];
 }
@@ -69,15 +83,16 @@ export async function openCheckpoint(
   comparing: Pick<Comparison, 'isSampled' | 'onBegin' | 'onBytes'> = { isSampled: false },
 ): Promise<OpenedCheckpoint> {
   const files = new TopFiles(source, await source.list(), signal);
-  const config = await files.json('config.json', CONFIG_BYTES_MAX);
+  const stated = await files.json('config.json', CONFIG_BYTES_MAX);
   const adapter = await files.json(ADAPTER_FILE, CONFIG_BYTES_MAX);
   // A merged model may still have the adapter's config beside it.
-  if (adapter !== undefined && (config === undefined || !files.names.some(isModelFile))) {
+  if (adapter !== undefined && (stated === undefined || !files.names.some(isModelFile))) {
     return refuseAdapter(adapter);
   }
   const { index, notices: unreadable } = await readIndex(files);
   const chosen = chooseTensorFiles(files.names, index);
-  if (config === undefined) throw new FaultError(faults.configMissing);
+  if (stated === undefined) throw new FaultError(faults.configMissing);
+  const { config, notices: ofClass } = correctClass(stated, knownClasses);
   const { notices: restored, ...vocabulary } = await readVocabulary(files, config);
   const chats = chooseTemplates({
     files: await readTemplates(files),
@@ -93,17 +108,19 @@ export async function openCheckpoint(
   };
 
   const large = await readTensors(files, chosen.files, chosen.index);
+  const parts = { ...large.parts, ...normalize(large.parts, config) };
   // The family decides whether it can use the MTP layer.
-  const essential = withoutMtp(large.parts);
+  const essential = withoutMtp(parts);
   refuseUnfinished(essential);
-  const ends = endsOf(large.parts);
+  const ends = endsOf(parts);
   const isTied = await isTiedInstead(source, config, ends, { signal, ...comparing });
   const hasAnswers = small.modules?.some(({ type }) => type === 'Pooling') !== true;
   const corrected = correctConfig(config, ends, { isTied, hasAnswers });
-  const checkpoint = { ...small, ...large.parts, config: corrected.config };
+  const checkpoint = { ...small, ...parts, config: corrected.config };
   const notices = [
     ...unreadable,
     ...chosen.notices,
+    ...ofClass,
     ...chats.notices,
     ...codeNotices(files.names, small),
     ...large.notices,
@@ -112,7 +129,7 @@ export async function openCheckpoint(
     ...restored,
     ...correctionNotices(checkpoint),
   ];
-  return { checkpoint, notices };
+  return { checkpoint, stored: large.parts, notices };
 }
 
 /** Whether the head is the embedding, where config.json says otherwise; undefined where it is right. */
@@ -135,10 +152,6 @@ const TOKENIZER_CONFIG = 'tokenizer_config.json';
 const PIECE_MODEL = 'tokenizer.model';
 const MERGES = 'merges.txt';
 
-function isModelFile(name: string): boolean {
-  return name.endsWith('.safetensors') && !name.startsWith('adapter');
-}
-
 async function readTensors(
   files: TopFiles,
   names: readonly string[],
@@ -153,6 +166,10 @@ async function readTensors(
   const { tensors, unusable, notices } = mergeShards(shards, index);
   const sizes = names.map((file) => ({ file, bytes: files.size(file) }));
   const parts = { files: sizes, tensors, unusable };
+  if (countMtp(parts) > 0 && hasMlxConvolutions([...tensors.values()])) {
+    const notice = 'the MTP layer is left out: MLX may or may not have added 1 to its norms';
+    return { parts: withoutMtp(parts), notices: [...notices, notice] };
+  }
   // A layer that was never initialized or whose training diverged shows in the first numbers of its tensors.
   const mtp = [...tensors.values()].filter(({ name }) => MTP_TENSOR.test(name));
   for (const tensor of mtp
@@ -170,8 +187,9 @@ const MTP_SAMPLES_MAX = 32;
 
 /** The index, without the files of an MTP layer if one of them is missing or damaged. */
 async function readIndex(files: TopFiles): Promise<{ index?: ShardIndex; notices: string[] }> {
-  if (!files.names.includes(INDEX_FILE)) return { notices: [] };
-  const index = parseShardIndex(await files.bytes(INDEX_FILE, INDEX_BYTES_MAX));
+  const name = indexName(files.names);
+  if (!files.names.includes(name)) return { notices: [] };
+  const index = parseShardIndex(await files.bytes(name, INDEX_BYTES_MAX), name);
   const optional = mtpFiles(index);
   try {
     for (const file of optional) {
@@ -201,6 +219,8 @@ async function readVocabulary(
     : undefined;
   const whole = await files.json(TOKENIZER, TOKENIZER_BYTES_MAX);
   const tokenizer = whole ?? (await readOlder(files, { config, tokenizerConfig, pieceModel }));
+  // Some other families have a tokenizer of their own kind, and no tokenizer.json to download.
+  if (tokenizer === undefined && config['architectures']) familyOf({ config });
   if (tokenizer === undefined) throw new FaultError(faults.tokenizerMissing, { file: TOKENIZER });
   // Whatever saved tokenizer.json saved this file too, and it may contain the chat template.
   if (own === undefined && whole !== undefined) {
@@ -315,8 +335,8 @@ class TopFiles {
   }
 
   async header(file: string): Promise<readonly (SourceTensor | UnusableTensor)[]> {
-    const header = await readSafetensorsHeader(this.#reader(file), file);
-    return parseSafetensorsHeader(file, this.size(file), header);
+    const header = await readTensorHeader(this.#reader(file), file);
+    return parseTensorHeader(file, this.size(file), header);
   }
 
   async beginning({ file, offset, bytes }: SourceRange): Promise<Uint8Array> {
@@ -354,6 +374,7 @@ async function isSame(
   { signal, isSampled, onBegin, onBytes }: Comparison,
 ): Promise<boolean> {
   if (one.bytes !== other.bytes) return false;
+  if (one.file === other.file && one.offset === other.offset) return true;
   const read = async ({ file, offset }: SourceRange, at: number, bytes: number) => {
     const into = new Uint8Array(bytes);
     await source.read(file, offset + at, into, signal);

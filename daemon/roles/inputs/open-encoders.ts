@@ -9,7 +9,7 @@ import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import { CONFIG_BYTES_MAX, parseJsonFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
-import { imageProcessor } from '../../core/models/families/gemma4-encoders.ts';
+import { imageProcessor } from '../../core/models/encoders/encoder-table.ts';
 import { describeEncoders, hasEncoders } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { modelFaults } from '../../core/models/faults.ts';
@@ -40,6 +40,11 @@ export async function withEncoders(
   if (!isWanted) return described;
   try {
     const model = await readEncoders(described, request, source, signal);
+    if (mmproj === 'auto' && !BY_DEFAULT.includes(described.model.shape.architecture)) {
+      const text =
+        'there will be no mmproj file, so the model cannot read pictures: add --mmproj F16 for its vision encoder';
+      return { ...described, notices: [...described.notices, text] };
+    }
     const outdated = described.model.leftOut.filter(isOfEncoders).map(leftOutNotice);
     const notices = described.notices.filter((text) => !outdated.includes(text));
     if (mmproj === true) return { ...described, model, whole: model, notices };
@@ -55,6 +60,9 @@ export async function withEncoders(
     return { ...described, notices: [...described.notices, text] };
   }
 }
+
+/** Releases of other families had no mmproj file in earlier versions, and a default does not change. */
+const BY_DEFAULT: readonly string[] = ['gemma4'];
 
 /** Errors in the config or tensors: they are the same on every machine, every time. */
 const OF_THE_FILES = [checkpointFaults, modelFaults].flatMap(Object.values);

@@ -3,7 +3,8 @@
 import type { Checkpoint, SourceFile, UnusableTensor } from '../../core/checkpoint/checkpoint.ts';
 import { CONFIG_BYTES_MAX, parseJsonFile } from '../../core/checkpoint/config.ts';
 import type { Source } from '../../ports/index.ts';
-import { fileIn, readSafetensorsHeader } from './read-file.ts';
+import { fileIn } from './read-file.ts';
+import { readTensorHeader } from './read-pytorch.ts';
 
 const CONFIG = 'config.json';
 
@@ -37,7 +38,7 @@ export async function readHeaders<File extends SourceFile>(
   const described: (File & { readonly header: Uint8Array })[] = [];
   for (const each of files) {
     const reader = fileIn(source, each.file, each.bytes);
-    described.push({ ...each, header: await readSafetensorsHeader(reader, each.file) });
+    described.push({ ...each, header: await readTensorHeader(reader, each.file) });
   }
   return { config: isAsRead ? config : new TextEncoder().encode(own), files: described };
 }

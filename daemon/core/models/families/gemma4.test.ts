@@ -467,6 +467,6 @@ test('an unknown architecture is told the known ones', () => {
   for (const value of [['MambaForCausalLM'], [], null, 7, [null]]) {
     const { kind, detail } = strange(value);
     expect(kind.code).toBe('QD-2301');
-    expect(detail.why).toContain('Gemma4ForConditionalGeneration, Gemma4ForCausalLM');
+    expect(detail.why).toMatch(/supported: .*Gemma4, .*Llama, /);
   }
 });

@@ -8,6 +8,7 @@
 
 import { ConfigReader } from '../../checkpoint/config.ts';
 import type { JsonObject } from '../../checkpoint/json.ts';
+import { describeGemma4Encoders } from '../encoders/gemma4.ts';
 import type { ModelFamily } from '../family.ts';
 import type { Register } from '../forward.ts';
 import { defineFamily, type FamilyDefinition } from '../kit/define-family.ts';
@@ -16,7 +17,6 @@ import { mlp, softmaxRouter } from '../kit/feed-forward.ts';
 import { readHparams } from '../kit/hparams.ts';
 import { BRANCH, HIDDEN, type LayerBuilder, NORMED } from '../kit/layer-builder.ts';
 import { describeVocabulary, suppressedTokens } from '../vocabulary/tokenizer.ts';
-import { describeGemma4Encoders } from './gemma4-encoders.ts';
 import { type Gemma4, gemma4Hparams } from './gemma4-hparams.ts';
 
 const UNIFIED_CLASS = 'Gemma4UnifiedForConditionalGeneration';

@@ -61,7 +61,12 @@ const sparse = { ...dense, ...expertCounts('num_local_experts') };
 const names: ExpertNames = {
   router: 'block_sparse_moe.router.layer',
   gateUp: 'block_sparse_moe.input_linear.weight',
-  down: { all: 'block_sparse_moe.output_linear.weight' },
+  gate: { each: 'block_sparse_moe.experts.{E}.gate_proj.weight' },
+  up: { each: 'block_sparse_moe.experts.{E}.up_proj.weight' },
+  down: {
+    all: 'block_sparse_moe.output_linear.weight',
+    each: 'block_sparse_moe.experts.{E}.down_proj.weight',
+  },
 };
 
 export const graniteMoe = defineFamily({

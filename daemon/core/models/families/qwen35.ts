@@ -5,6 +5,7 @@
  */
 
 import { countMtp } from '../../checkpoint/mtp.ts';
+import { describeQwenEncoder } from '../encoders/qwen.ts';
 import type { Register } from '../forward.ts';
 import type { GgufFacts } from '../gguf-facts.ts';
 import { bools, u32 } from '../key-values.ts';
@@ -117,6 +118,7 @@ function common<H extends Dense>(feedForward: FeedForward<H>) {
   };
   return {
     hasZeroCenteredNorms: true,
+    encoders: describeQwenEncoder,
     layer,
     mtp(builderAt, h) {
       if (h.mtpLayers === 0) return;

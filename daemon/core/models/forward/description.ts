@@ -11,7 +11,8 @@ import { FaultError } from '../../../../proto/fault.ts';
 import type { Checkpoint, SourceFile, UnusableTensor } from '../../checkpoint/checkpoint.ts';
 import { isJsonObject, parseJsonFile, parseTextFile } from '../../checkpoint/config.ts';
 import type { JsonObject } from '../../checkpoint/json.ts';
-import { parseSafetensorsHeader } from '../../checkpoint/safetensors.ts';
+import { normalize } from '../../checkpoint/normalize/normalize.ts';
+import { parseTensorHeader } from '../../checkpoint/safetensors.ts';
 import { mergeShards } from '../../checkpoint/shard-index.ts';
 import { blockTypes, isBlockType, rowBytes } from '../../gguf/block-types.ts';
 import { modelFaults } from '../faults.ts';
@@ -81,13 +82,15 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
   const listed = files.map(readFile);
   const isGguf = listed.some(({ header }) => !(header instanceof Uint8Array));
   const shards = listed.map(({ file, bytes: size, header }) =>
-    header instanceof Uint8Array ? parseSafetensorsHeader(file, size, header) : header,
+    header instanceof Uint8Array ? parseTensorHeader(file, size, header) : header,
   );
-  const { tensors, unusable } = mergeShards(shards, undefined);
+  const stored = mergeShards(shards, undefined);
+  const values = parseJsonFile('config.json', encoder.encode(config));
+  const { tensors, unusable } = isGguf ? stored : normalize(stored, values);
   return {
     checkpoint: {
       ...(isGguf && { isGguf }),
-      config: parseJsonFile('config.json', encoder.encode(config)),
+      config: values,
       generationConfig: undefined,
       tokenizer: empty,
       tokenizerConfig: empty,

@@ -178,6 +178,7 @@ function withAnswers(
   assert(source?.kind === 'checkpoint', 'a checkpoint has an embedding');
   const [stored] = source.parts;
   assert(stored !== undefined, 'a head is one tensor');
+  if ((source.scaling?.rows ?? rows) < rows) refuse('its head is FP8 with several scale factors');
   const bytes = stored.bytes / rows;
   const parts = answers.map(({ id, text }) => {
     if (id >= rows) refuse(`the answer ${quoted(text)} has no row in the head`);

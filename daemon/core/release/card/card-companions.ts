@@ -42,7 +42,7 @@ function mmprojSection(encoders: readonly LockedOutput[], { remote, mtmd }: Mode
   if (first === undefined) return '';
   const has = (tensor: string): boolean => first.tensors.some(([name]) => name === tensor);
   const inputs = [
-    has('mm.input_projection.weight') && { name: 'pictures', option: '--image picture.png' },
+    has('v.patch_embd.weight') && { name: 'pictures', option: '--image picture.png' },
     has('mm.a.input_projection.weight') && { name: 'sound', option: '--audio sound.wav' },
   ].filter((input) => input !== false);
   const names = inputs.map(({ name }) => name).join(' and ');

@@ -2,31 +2,29 @@
  * Describes Gemma 4's vision and audio encoders as a checkpoint's second GGUF (mmproj).
  *
  *   Checkpoint + processor files ──▶ describeGemma4Encoders ──▶ tensors and `clip.*`  (read next: plan/mmproj.ts)
- *
- * llama.cpp's loader silently skips a misspelt tensor, so the tables are as strict as those of the text model.
- * Source of every fact: docs/formats/mmproj.md.
  */
 
-import { FaultError } from '../../../../proto/fault.ts';
-import type { Checkpoint, UnusableTensor } from '../../checkpoint/checkpoint.ts';
-import { ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
-import type { Json, JsonObject } from '../../checkpoint/json.ts';
+import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
+import { ConfigReader } from '../../checkpoint/config.ts';
 import type { KeyValue } from '../../gguf/metadata.ts';
 import type { Described, ModelTensor } from '../family.ts';
-import { modelFaults } from '../faults.ts';
 import { bool, f32, f32s, str, u32 } from '../key-values.ts';
 import { elementsOf } from '../metadata/size-label.ts';
 import { withForm, withRuns } from '../stored-form.ts';
+import { expectTensors, matchTensors, type SourceShape } from '../tensor-table.ts';
 import {
-  expectTensors,
-  matchTensors,
-  otherEncoders,
-  plainName,
-  type SourceShape,
-  type TensorRow,
-} from '../tensor-table.ts';
-
-type Row = TensorRow<undefined>;
+  COLOURS,
+  clipShape,
+  demand,
+  kept,
+  LAYERS_MAX,
+  matrix,
+  ofEncoders,
+  PATCH_MAX,
+  type Row,
+  size,
+  WIDTH_MAX,
+} from './encoder-table.ts';
 
 interface Encoder {
   readonly kind: 'vision' | 'audio';
@@ -41,11 +39,6 @@ interface Encoder {
   readonly table: readonly Row[];
 }
 
-// Many times the published sizes; they keep the tables of a hostile config small.
-const LAYERS_MAX = 256;
-const WIDTH_MAX = 2 ** 16;
-const PATCH_MAX = 256;
-const COLOURS = 3;
 const POOLED = 3;
 
 /** @throws FaultError if a tensor is missing, left over or has a different shape from what config.json says */
@@ -66,7 +59,7 @@ export function describeGemma4Encoders(
   );
   const expected = encoders.flatMap(({ table, layers }) => expectTensors(table, undefined, layers));
   return {
-    shape: { architecture: 'clip', layers: 0, heads: 0, kvHeads: 0, experts: 0 },
+    shape: clipShape,
     ...matchTensors(expected, { tensors, unusable }, []),
     parameters: [
       ...encoders.flatMap((encoder) => sizeKeys(encoder, textWidth, processor)),
@@ -74,19 +67,6 @@ export function describeGemma4Encoders(
     ],
     vocabulary: [],
   };
-}
-
-/** Exports of the inner model have no `model.` in front. */
-function ofEncoders<Tensor extends UnusableTensor>(
-  all: ReadonlyMap<string, Tensor>,
-): Map<string, Tensor> {
-  const own = [...all.values()].filter(({ name }) => otherEncoders.pattern.test(name));
-  return new Map(
-    own.map((tensor) => {
-      const name = `model.${plainName(tensor.name).replace(/^model\./, '')}`;
-      return [name, { ...tensor, name }];
-    }),
-  );
 }
 
 // ── Metadata, in the order of llama.cpp's own converter ─────────────────────────────────────────
@@ -126,32 +106,11 @@ function projectorKeys({ kind, projector, epsilon, input }: Encoder): KeyValue[]
 
 // ── Values of config.json; the defaults are those of transformers ───────────────────────────────
 
-function size(config: ConfigReader, key: string, otherwise?: number, max = WIDTH_MAX): number {
-  return config.integer(key, { min: 1, max, default: otherwise });
-}
-
 function epsilonOf(config: ConfigReader): number {
   return config.number('rms_norm_eps', { min: 1e-12, max: 0.1, default: 1e-6 });
 }
 
-/** Values that llama.cpp has built in: with any others the file would load and give wrong results. */
-function demand(config: ConfigReader, fixed: Readonly<Record<string, Json>>): void {
-  for (const [key, value] of Object.entries(fixed)) {
-    if (!config.has(key) || config.values[key] === value) continue;
-    const why = `llama.cpp runs the encoder with this set to ${value}`;
-    throw new FaultError(modelFaults.unsupportedConfig, { file: config.file, key, why });
-  }
-}
-
 // ── Tensors ─────────────────────────────────────────────────────────────────────────────────────
-
-function matrix(source: string, name: string, shape: SourceShape, convert?: Row['convert']): Row {
-  return { source: `model.${source}`, name, shape: () => shape, keepF32: false, convert };
-}
-
-function kept(...row: Parameters<typeof matrix>): Row {
-  return { ...matrix(...row), keepF32: true };
-}
 
 /** Read as these rows, and written with the shape that it has. */
 function readAs(tensor: ModelTensor, shape: readonly number[]): ModelTensor {
@@ -351,11 +310,4 @@ function unifiedAudio(config: ConfigReader, textWidth: number): Encoder {
   const table = [audioProjection([textWidth, width])];
   const sizes = { ...noLayers, width, input: 128 };
   return { kind: 'audio', projector: 'gemma4ua', ...sizes, epsilon: epsilonOf(config), table };
-}
-
-/** The image settings: the newer file wins, and has them in an object of their own. */
-export function imageProcessor(older: JsonObject = {}, newer: JsonObject = {}): ConfigReader {
-  const { image_processor: inner } = newer;
-  const values = { ...older, ...newer, ...(isJsonObject(inner) && inner) };
-  return new ConfigReader('processor_config.json', values);
 }
