@@ -56,7 +56,7 @@ test('machines, times and what does not fit, within 80 columns', () => {
     '  machine       share  layers       disk/offered        RAM/offered      time',
     '  nas            36 %    0-11  93.4 GiB/90.0 GiB   307 MiB/1.00 GiB  2 h 00 m',
     '  tower-in-th…   64 %   12-29   30.0 GiB/999 GiB  2.00 GiB/1.00 GiB  1 h 58 m',
-    '  too weak: pi: it offers 64.0 MiB of RAM, calibrating one layer needs 310 MiB',
+    '  left out: pi: it offers 64.0 MiB of RAM, calibrating one layer needs 310 MiB',
     'time     about 2 h 07 m',
     '  hashing the source   1 m 02 s',
     '  sending the weights  4 m 52 s',

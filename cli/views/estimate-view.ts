@@ -24,7 +24,7 @@ export function renderEstimate(estimate: RunEstimate): string[] {
   return [
     `needs    ${bytesText(sourceBytes)} to read${downloaded}${fetched} · ${bytesText(outputBytes)} to write`,
     ...renderPeers(peers),
-    ...weak.flatMap(({ name, why }) => wrapped(`too weak: ${name}: ${why}`, '  ')),
+    ...weak.flatMap(({ name, why }) => wrapped(`left out: ${name}: ${why}`, '  ')),
     `time     ${seconds === null ? 'not known' : `about ${secondsText(seconds)}`}`,
     ...renderStages(estimate),
     ...(scoreSeconds

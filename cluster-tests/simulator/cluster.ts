@@ -31,6 +31,7 @@ import type { Measuring } from './measuring.ts';
 import type { GeneratedModel } from './model.ts';
 import type { Rng } from './rng.ts';
 import type { PlannedFailure, Scenario } from './scenario.ts';
+import { hardwareOf, linkOf, timedMachine } from './speeds.ts';
 import { Violation } from './violation.ts';
 import { Died, type Process, type World } from './world.ts';
 
@@ -44,6 +45,8 @@ const AGAIN_MS = 5_000;
 const FAULTS_WHEN_CALM_MAX = 3;
 // Workers wait some minutes for a coordinator that went away.
 const AFTERMATH_MS = 4 * 60_000;
+// A run with speeds begins when all its machines are there.
+const CONNECTED_MS = 1000;
 const DAMAGED_SALT = 13;
 const COORDINATOR = peerIdOf('coordinator');
 
@@ -78,6 +81,8 @@ export class Cluster {
   /** Extents that were written were not committed when the file was closed. */
   #isThrownAway = false;
   #isDone = false;
+  /** How long a run with `speeds` took. */
+  doneMs = 0;
   /** The codes of what ended runs before the good one. */
   readonly faults: string[] = [];
 
@@ -112,6 +117,7 @@ export class Cluster {
       },
     });
     this.#network.trouble = scenario.network;
+    if (scenario.speeds) this.#network.latencyMsMax = 1;
     this.#network.hintCopies = scenario.hintCopies;
     for (let index = 0; index <= scenario.workers; index++) this.#machines.push(this.#build(index));
     const frail = this.#machines[scenario.frail ?? -1];
@@ -152,7 +158,10 @@ export class Cluster {
     const disk = this.#watchedDisk(index, name);
     const generated =
       this.#measuring?.inventMachine(isCoordinator) ?? this.#inventMachine(name, isCoordinator);
-    const { speed, offer } = this.#simulatedGuests?.equip(index, name, generated) ?? generated;
+    const { speeds } = this.#scenario;
+    const { speed, offer } =
+      this.#simulatedGuests?.equip(index, name, generated) ??
+      (speeds ? timedMachine(speeds, index) : generated);
     const role = isCoordinator
       ? 'coordinator'
       : this.#simulatedGuests?.has(index)
@@ -166,9 +175,11 @@ export class Cluster {
       const build = this.#buildOf(index);
       const { hello, ...peer } = peerOf(name, role, offer);
       const { far, damaged } = this.#scenario;
+      process.hardware = speeds && hardwareOf(speeds, index);
       const named = {
         ...peer,
         hello: { ...hello, selfTests: String(build.salt) },
+        ...(speeds && { link: () => linkOf(speeds) }),
         ...(far?.machine === index && { isFar: true, link: () => far.link }),
       };
       const life: Life = {
@@ -273,6 +284,7 @@ export class Cluster {
       ) ?? this.#command(life, signal));
       this.#world.tell(() => `${name} has done all`);
       this.#isDone = true;
+      this.doneMs = this.#world.nowMs - CONNECTED_MS;
     } catch (error) {
       if (!(error instanceof FaultError)) throw error;
       // A finished file of the older program is in the way: its owner wants the newer one.
@@ -293,6 +305,7 @@ export class Cluster {
     forTasks?: () => Promise<Guests>,
   ): Promise<void> {
     const { process, network, build } = life;
+    if (this.#scenario.speeds) await process.later(CONNECTED_MS, 'connected', () => undefined);
     // It may begin again, and measure after it has quantized.
     this.#leases.clear();
     const planted = this.#plant.coordinator({ network, kernels: kernelsOf(life) });

@@ -26,6 +26,8 @@ export interface GeneratedModel {
   readonly plan: Plan;
 }
 
+const EVEN_LAYERS = 48;
+
 /** Tensors of a megabyte and more take several leaves and are much slower to simulate. */
 export function inventModel(rng: Rng, isLarge: boolean): GeneratedModel {
   const files = new SourceWriter(rng, isLarge);
@@ -38,6 +40,21 @@ export function inventModel(rng: Rng, isLarge: boolean): GeneratedModel {
   const fileDigests = new Map([...bytes].map(([file, content]) => [file, sha256Hex(content)]));
   const plan = planRun({ tensors, outputs, fileDigests, importance, sha256 });
   return { tensors, files: bytes, importance, outputs, plan };
+}
+
+/** Equal layers of one row group each, and one output. */
+export function evenModel(rng: Rng, type: BlockTypeName): GeneratedModel {
+  const writer = new SourceWriter(rng, true);
+  const tensors = Array.from({ length: EVEN_LAYERS }, (_, layer) =>
+    writer.checkpoint(`blk.${layer}.ffn_up.weight`, [1024, 256], 1),
+  );
+  const layout = layoutGguf({ metadata: [], tensors: tensors.map((each) => ({ ...each, type })) });
+  const types = new Map(tensors.map(({ name }) => [name, type]));
+  const outputs = [{ file: 'model.gguf', layout, types }];
+  const files = writer.finish();
+  const fileDigests = new Map([...files].map(([file, content]) => [file, sha256Hex(content)]));
+  const plan = planRun({ tensors, outputs, fileDigests, sha256 });
+  return { tensors, files, importance: new Map(), outputs, plan };
 }
 
 /** Lays tensors' parts in a few files, with a gap before some of them. */

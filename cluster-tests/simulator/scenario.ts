@@ -10,6 +10,7 @@ import type { LinkSpeed } from '../../daemon/ports/index.ts';
 import type { OlderBuild } from './builds.ts';
 import { calmNetwork, type NetworkTrouble } from './fakes/network.ts';
 import type { Rng } from './rng.ts';
+import type { Speeds } from './speeds.ts';
 
 type Failure =
   | { readonly kind: 'kill' | 'power cut'; readonly awayMs: number }
@@ -51,6 +52,8 @@ export interface Scenario {
   readonly frail: number | undefined;
   /** This machine is in another home: so fast is its link. */
   readonly far: { readonly machine: number; readonly link: LinkSpeed } | undefined;
+  /** For a run whose duration counts: the speeds of its machines and links. */
+  readonly speeds?: Speeds;
   /** The share of the tasks that a second machine makes too. */
   readonly repeats: number;
   /** A worker with damaged memory: it makes other blocks, and signs for them. */
@@ -101,6 +104,16 @@ const TROUBLE_MS_MAX = 90_000;
 const LAYERS = 7;
 // Of all chunks in one layer, of a machine that is not slow.
 const SLOW_MS_MAX = 6_000;
+
+/** A coordinator that computes, and workers, to which nothing happens. */
+export function calmScenario(workers: number): Scenario {
+  return {
+    ...{ kind: 'calm', workers, coordinatorWorks: true, network: calmNetwork, hintCopies: 1 },
+    ...{ frail: undefined, far: undefined, repeats: 0, damaged: undefined, badWrites: 0 },
+    ...{ misfortunes: [], deathAtDisk: undefined, outputs: undefined, tightDisk: false },
+    ...{ fullAtWrite: undefined, older: undefined, startsMs: [], calmFromMs: 0 },
+  };
+}
 
 export function inventScenario(rng: Rng): QuantizeScenario {
   const kind = rng.pick(['calm', 'one death', ...Array<'troubled'>(6).fill('troubled')] as const);

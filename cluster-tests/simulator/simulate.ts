@@ -7,20 +7,23 @@
  * cluster.ts, measuring.ts). `npm run simulate -- --seed N` tells a run event by event.
  */
 
+import type { BlockTypeName } from '../../daemon/core/gguf/block-types.ts';
 import { Cluster } from './cluster.ts';
 import { nothingPlanted, type Plant } from './daemons.ts';
 import { SimulatedGuests, type Visits } from './guests.ts';
 import { worldModel } from './measured-model.ts';
 import { Measuring } from './measuring.ts';
-import { inventModel } from './model.ts';
+import { evenModel, inventModel } from './model.ts';
 import { rngOf } from './rng.ts';
 import {
+  calmScenario,
   inventMeasureScenario,
   inventScenario,
   type MeasureScenario,
   type QuantizeScenario,
   type Scenario,
 } from './scenario.ts';
+import type { Speeds } from './speeds.ts';
 import { Violation } from './violation.ts';
 import { World } from './world.ts';
 
@@ -32,6 +35,8 @@ export interface Outcome {
   readonly tasks: number;
   readonly events: number;
   readonly virtualMs: number;
+  /** How long a run with `speeds` took. */
+  readonly doneMs: number;
   readonly deaths: number;
   /** The codes of what ended runs before the good one. */
   readonly faults: readonly string[];
@@ -54,6 +59,13 @@ export function simulate(
   const scenario = { ...inventScenario(rng), ...options.scenario };
   const model = inventModel(rng, scenario.isLarge);
   return play(seed, { ...options, scenario, model, world: new World(rng, options.traced) });
+}
+
+/** Quantizes one type without any trouble, on machines and links of these speeds. */
+export function simulateTimed(type: BlockTypeName, speeds: Speeds): Promise<Outcome> {
+  const rng = rngOf(1);
+  const scenario = { ...calmScenario(speeds.machines.length - 1), speeds };
+  return play(1, { scenario, model: evenModel(rng, type), world: new World(rng) });
 }
 
 /** Quantizes with outputs on workers' disks. */
@@ -160,8 +172,8 @@ async function play(
   } finally {
     process.off('unhandledRejection', onUnheard);
   }
-  const { deaths, faults } = cluster;
+  const { deaths, faults, doneMs } = cluster;
   const { events, nowMs: virtualMs, trace = [] } = world;
   const tasks = model.plan.tasks.length;
-  return { seed, violation, scenario, tasks, events, virtualMs, deaths, faults, trace };
+  return { seed, violation, scenario, tasks, events, virtualMs, doneMs, deaths, faults, trace };
 }

@@ -11,6 +11,7 @@
 
 import type { Clock } from '../../daemon/ports/index.ts';
 import type { Rng } from './rng.ts';
+import type { Hardware } from './speeds.ts';
 
 interface Entry {
   atMs: number;
@@ -141,6 +142,8 @@ export class Process {
   /** Until then it stands still, as after SIGSTOP. */
   stalledUntilMs = 0;
   readonly clock: Clock;
+  /** Without it, jobs and transfers do not hold each other up. */
+  hardware: Hardware | undefined;
 
   constructor(world: World, name: string) {
     this.world = world;
@@ -171,6 +174,12 @@ export class Process {
         }
       });
     });
+  }
+
+  /** As `later`, for work that takes the processor. */
+  compute<T>(milliseconds: number, what: string, work: () => T): Promise<T> {
+    const afterMs = this.hardware?.processor.take(milliseconds, this.world.nowMs) ?? milliseconds;
+    return this.later(afterMs, what, work);
   }
 
   end(): void {

@@ -31,6 +31,7 @@ import { benchmarkSpeed } from '../roles/shared/benchmark-speed.ts';
 import { GuestWorker } from '../roles/worker/guest-worker.ts';
 import { Cluster } from './cluster.ts';
 import type { StartNode } from './cluster-node.ts';
+import { cpuQuota } from './cpu-quota.ts';
 import { Guests } from './guests.ts';
 import { PackageOffer } from './package-offer.ts';
 import type { Peering } from './reachability.ts';
@@ -88,6 +89,11 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
   const reach = new Reachability(dataDirectory, peering);
   // A machine that accepts no connections is not announced.
   const mdns = reach.isOpen;
+  const cores = await cpuQuota();
+  const offered = async (benchmark: () => Promise<number>): Promise<number> =>
+    settings.threads === 0
+      ? 0
+      : Math.ceil((await benchmark()) * Math.min(1, cores / settings.threads));
   const hello: Hello = {
     kind: 'hello',
     ...buildOf(settings),
@@ -98,8 +104,8 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
     threads: settings.threads,
     ramBytes: settings.ramBytes,
     diskBytes: settings.diskBytes ?? (await halfOfFree(dataDirectory)),
-    bytesPerSecond: settings.threads === 0 ? 0 : await benchmarkSpeed(kernels, clock, cpuSeconds),
-    multiplicationsPerSecond: settings.threads === 0 ? 0 : await options.multiplicationsPerSecond(),
+    bytesPerSecond: await offered(() => benchmarkSpeed(kernels, clock, cpuSeconds)),
+    multiplicationsPerSecond: await offered(options.multiplicationsPerSecond),
   };
   const complain = (sentence: string): void => {
     log.write('warn', sentence);

@@ -24,6 +24,9 @@ export const GUEST_EPOCH = 0;
 /** 32 hexadecimal digits: the start of the digest of the run's outputs. Equal runs have equal ids. */
 export type RunId = string;
 
+/** Loopback has no wire to measure. Daemons on one computer are there to be used, so it counts as nearly free. */
+export const LOOPBACK_BYTES_PER_SECOND = 1e11;
+
 /** The size of a block in a pull, and of a fragment. */
 export const FRAGMENT_BYTES: number = 1024 * 1024;
 

@@ -21,6 +21,7 @@ import {
   type SumsHeld,
 } from '../../../proto/peer/peer-messages.ts';
 import { sha256Hex } from '../sha256.ts';
+import { transferMs } from '../speeds.ts';
 import type { Process } from '../world.ts';
 import type { FakeNetwork } from './network.ts';
 
@@ -275,7 +276,10 @@ export class Endpoint implements Links {
       for (const provider of [...this.#providers]) {
         const found = await provider.read(seen.as, blob, offset, bytes);
         if (found === undefined) continue;
-        world.at(bytes / bytesPerMs, this.process, 'block sent', () => {
+        const [own, other] = [this.process.hardware, to.process.hardware];
+        const afterMs =
+          own && other ? transferMs(own, other, bytes, world.nowMs) : bytes / bytesPerMs;
+        world.at(afterMs, this.process, 'block sent', () => {
           const block = found.slice();
           provider.sent?.(seen.as, blob, bytes);
           witness.sent(blob, bytes);

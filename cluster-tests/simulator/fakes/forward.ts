@@ -66,7 +66,7 @@ export function fakeForward({
         return {
           scratchBytes: (chunks, positions) => 64 * chunks * positions,
           run: (job) =>
-            process.later(chunkMs * job.chunks, 'run layer', () => ({
+            process.compute(chunkMs * job.chunks, 'run layer', () => ({
               bad: runLayer(prepared, job, isBad),
             })),
           close: () => undefined,

@@ -17,6 +17,7 @@ import type { Kernels, QuantizeJob } from '../../../daemon/ports/index.ts';
 import { assert } from '../../../daemon/util/assert.ts';
 import { mixInto } from '../rng.ts';
 import { sha256 } from '../sha256.ts';
+import { typeCosts } from '../speeds.ts';
 import type { Process } from '../world.ts';
 
 /** Blocks of `type`, of rows of `columns` elements that are stored as `element`. */
@@ -63,10 +64,16 @@ export function fakeKernels(
   { leastMs, bytesPerMs, salt = 0 }: KernelSpeed,
 ): Kernels {
   const digestMs = (bytes: Uint8Array): number => bytes.length / (100 * bytesPerMs);
+  const costOf = ({ targets }: QuantizeJob): number =>
+    process.hardware === undefined
+      ? 1
+      : targets.reduce((sum, { type }) => sum + (typeCosts[blockTypeById(type) ?? 'F32'] ?? 1), 0);
   return {
     info: { isa: 'scalar', isas: ['scalar'], threads: 1, quantizers: [] },
     quantize: (job) =>
-      process.later(leastMs + job.source.length / bytesPerMs, 'quantize', () => perform(job, salt)),
+      process.compute(leastMs + (costOf(job) * job.source.length) / bytesPerMs, 'quantize', () =>
+        perform(job, salt),
+      ),
     sha256: (bytes) => process.later(digestMs(bytes), 'sha256', () => sha256(bytes)),
     sha256File: () => Promise.reject(new Error('the simulated disk digests its own files')),
     close: () => undefined,

@@ -75,6 +75,7 @@ export class FakeNetwork {
   trouble: NetworkTrouble = calmNetwork;
   /** How often each hint is told, in calm as well. */
   hintCopies = 1;
+  latencyMsMax = 80;
   readonly #endpoints = new Map<PeerId, Endpoint>();
   readonly #links = new Map<string, Link>();
   readonly #moves = new Map<PeerId, number>();
@@ -109,7 +110,7 @@ export class FakeNetwork {
     if (found !== undefined) return found;
     const link: Link = {
       ends,
-      latencyMs: this.rng.skewed(0, 80),
+      latencyMs: this.rng.skewed(0, this.latencyMsMax),
       bytesPerMs: this.rng.skewed(this.trouble.bytesPerMsMin, 100_000),
       isBroken: false,
       connection: undefined,

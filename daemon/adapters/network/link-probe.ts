@@ -8,6 +8,7 @@
 
 import type { Connection, Stream } from '@libp2p/interface';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import { LOOPBACK_BYTES_PER_SECOND } from '../../../proto/peer/peer-messages.ts';
 import type { LinkSpeed } from '../../ports/index.ts';
 import { received, sendAll } from './byte-streams.ts';
 import { LinkMeter } from './link-meters.ts';
@@ -17,8 +18,6 @@ export const PROBE_PROTOCOL = '/quantd/probe/1';
 /** Assumed until a probe has finished: 1 Gbit/s at home; 100 Mbit/s down and 40 up elsewhere. */
 const NEAR_DEFAULT: LinkSpeed = { toBytesPerSecond: 110e6, fromBytesPerSecond: 110e6 };
 const FAR_DEFAULT: LinkSpeed = { toBytesPerSecond: 12e6, fromBytesPerSecond: 5e6 };
-/** Loopback has no wire to measure, and a probe would only show how busy the computer is. */
-const LOOPBACK_BYTES_PER_SECOND = 1e9;
 
 const HEADER_BYTES = 8;
 const FIRST_BYTES = 32 * 1024;

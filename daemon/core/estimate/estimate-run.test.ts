@@ -416,7 +416,7 @@ test('a machine over the internet measures whole groups, or nothing and is named
     const link = { toBytesPerSecond: bytesPerSecond, fromBytesPerSecond: bytesPerSecond };
     return {
       ...request,
-      peers: request.peers.map((peer, at) => (at === 0 ? peer : { ...peer, link })),
+      peers: request.peers.map((peer, at) => (at === 0 ? peer : { ...peer, link, isFar: true })),
     };
   };
   const fast = estimateRun(with_(1e8));

@@ -12,10 +12,11 @@ import type {
   Remedy,
   RunEstimate,
 } from '../../../proto/events/estimate.ts';
-import type { LinkSpeed } from '../schedule/transfer-time.ts';
+import { LOOPBACK_BYTES_PER_SECOND } from '../../../proto/peer/peer-messages.ts';
+import { limitTexts } from '../schedule/balance.ts';
 import { type FitFault, type FitRemedy, faultsOf, RESERVE_BYTES } from './fit.ts';
 import { type PeerWork, placeWork, type WeakPeer } from './place-work.ts';
-import { type EstimateRequest, outputBytes } from './request.ts';
+import { type EstimateOffer, type EstimateRequest, outputBytes } from './request.ts';
 import { sizeText } from './size-text.ts';
 import { spreadOutputs } from './spread-outputs.ts';
 import { peerSeconds, type StageTimes, scoreSeconds, stageTimes, sum } from './times.ts';
@@ -49,6 +50,16 @@ export function estimateRun(request: EstimateRequest): RunEstimate {
             why: 'it is not used for calibration, since the others would wait for its internet connection',
           };
         }),
+      ...placed.peers.flatMap(({ offer }) =>
+        offer.isLocal || placed.limit === undefined
+          ? []
+          : [
+              {
+                name: offer.name,
+                why: `it cannot help with quantizing: ${limitTexts[placed.limit]}`,
+              },
+            ],
+      ),
     ],
     stages,
     // The disks may have enough space in total, yet some row group may fit on none of them.
@@ -106,13 +117,8 @@ function wholeSeconds(stages: StageTimes): number | null {
 
 /** Whether a machine across the internet could calibrate layers, but gets none. */
 function isHoldingUp({ measuring }: EstimateRequest, { offer, stage }: PeerWork): boolean {
-  const { link, multiplicationsPerSecond } = offer;
-  return (
-    measuring !== undefined &&
-    link !== undefined &&
-    multiplicationsPerSecond > 0 &&
-    stage === undefined
-  );
+  const { isFar = false, multiplicationsPerSecond } = offer;
+  return measuring !== undefined && isFar && multiplicationsPerSecond > 0 && stage === undefined;
 }
 
 function whyWeak({ offer, for: part, neededBytes }: WeakPeer): string {
@@ -141,15 +147,17 @@ function basisOf({ peers, downloadBytes, isFetchedApart }: EstimateRequest): str
     others.length === 0
       ? 'with the speed that this machine has just measured'
       : 'with the speeds that the machines measured when they started',
-    others.some(({ link }) => link === undefined) ? 'over a network of 1 Gbit/s' : '',
-    ...others.flatMap(({ name, link }) => (link === undefined ? [] : [linkText(name, link)])),
+    ...others.map(linkText),
     downloadBytes === 0 ? '' : `from the hub at 100 Mbit/s${isFetchedApart ? ' each' : ''}`,
     'if the disks are fast enough',
   ];
   return all.filter((sentence) => sentence !== '');
 }
 
-function linkText(name: string, { toBytesPerSecond, fromBytesPerSecond }: LinkSpeed): string {
+function linkText({ name, link, isFar }: EstimateOffer): string {
+  if (link === undefined) return '';
+  if (link.toBytesPerSecond >= LOOPBACK_BYTES_PER_SECOND) return `over loopback to ${name}`;
   const speed = (bytes: number): string => `${(bytes / 1e6).toFixed(1)} MB/s`;
-  return `over the internet to ${name} with ${speed(toBytesPerSecond)}, back with ${speed(fromBytesPerSecond)}`;
+  const network = isFar ? 'the internet' : 'the local network';
+  return `over ${network} to ${name} with ${speed(link.toBytesPerSecond)}, back with ${speed(link.fromBytesPerSecond)}`;
 }

@@ -9,6 +9,7 @@
 
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import type { Task } from '../plan/plan.ts';
+import type { Limit } from '../schedule/balance.ts';
 import { layerOf } from '../schedule/placement.ts';
 import { type PeerId, Schedule } from '../schedule/schedule.ts';
 import { placeStages, type Stage, type UnplacedLayers } from '../schedule/stages.ts';
@@ -38,6 +39,10 @@ export interface PlacedWork {
   readonly stages: readonly Stage[];
   /** Machines across the internet that run whole groups, each as a stage with all layers. */
   readonly whole: readonly Stage[];
+  /** The layers whose home each machine is. */
+  readonly held: ReadonlyMap<PeerId, ReadonlySet<number>>;
+  /** Set if the other machines cannot help with quantizing. */
+  readonly limit: Limit | undefined;
   readonly weak: readonly WeakPeer[];
   /** Source bytes of tasks for which no machine has space. */
   readonly unassignedBytes: number;
@@ -58,7 +63,8 @@ export function placeWork(request: EstimateRequest): PlacedWork {
     });
   const workers = strong(computing, 'task');
   const { stages, whole, unplaced } = stagesOf(request, workers, strong);
-  const shares = sharesOf(request, workers, [...stages, ...whole]);
+  const held = heldLayers([...stages, ...whole]);
+  const { shares, limit } = sharesOf(request, workers, held);
   const isPlaced = new Set([...shares.values()].flat());
   const unassignedBytes = request.plan.tasks.reduce((sum, task, index) => {
     return hasSource(task) && !isPlaced.has(index) ? sum + task.group.sourceBytes : sum;
@@ -67,7 +73,7 @@ export function placeWork(request: EstimateRequest): PlacedWork {
     const stage = [...stages, ...whole].find((one) => one.peers.includes(offer.peer));
     return workOf(request, offer, shares.get(offer.peer) ?? [], stage);
   });
-  return { peers, stages, whole, weak, unassignedBytes, unplaced };
+  return { peers, stages, whole, held, limit, weak, unassignedBytes, unplaced };
 }
 
 /** Memory for the smallest task with a source, or for the smallest layer. */
@@ -106,7 +112,7 @@ function stagesOf(
     speed: offer.multiplicationsPerSecond,
     isLocal,
     holds: () => false,
-    link: offer.link,
+    link: offer.isFar ? offer.link : undefined,
     spaceBytes: isLocal ? Number.MAX_SAFE_INTEGER : diskBytes,
   }));
   const left = { groups: Math.ceil(chunks / GROUP_CHUNKS), tokens: chunks * positions };
@@ -115,20 +121,21 @@ function stagesOf(
   return { stages, whole: takers, unplaced };
 }
 
-/** The tasks of each machine; one that has measured a layer has its source already. */
+function heldLayers(stages: readonly Stage[]): PlacedWork['held'] {
+  return new Map(stages.flatMap((stage) => stage.peers.map((peer) => [peer, layersOf(stage)])));
+}
+
+/** The tasks of each machine. */
 function sharesOf(
   { plan, isFetchedApart }: EstimateRequest,
   workers: readonly EstimateOffer[],
-  stages: readonly Stage[],
-): ReadonlyMap<PeerId, readonly number[]> {
-  const schedule = new Schedule(plan);
-  for (const { peer, isLocal } of workers) {
-    const stage = stages.find(({ peers }) => peers.includes(peer));
-    if (stage === undefined || (isLocal && isFetchedApart !== true)) continue;
-    schedule.step({ kind: 'layers-held', peer, layers: [...layersOf(stage)] }, 0);
-  }
+  held: PlacedWork['held'],
+): { shares: ReadonlyMap<PeerId, readonly number[]>; limit: Limit | undefined } {
+  const schedule = new Schedule(plan, isFetchedApart);
+  for (const [peer, layers] of held)
+    schedule.step({ kind: 'layers-held', peer, layers: [...layers] }, 0);
   schedule.step({ kind: 'peers-joined', peers: workers }, 0);
-  return schedule.shares();
+  return { shares: schedule.shares(), limit: schedule.limit };
 }
 
 function layersOf({ from, to }: Stage): Set<number> {

@@ -11,7 +11,6 @@ import { taskExtents } from '../plan/extent-list.ts';
 import { isMadeWithImportance, type Plan, type Task } from '../plan/plan.ts';
 import type { PeerOffer } from '../schedule/schedule.ts';
 import type { LayerCost } from '../schedule/stages.ts';
-import type { LinkSpeed } from '../schedule/transfer-time.ts';
 
 export interface EstimateOffer extends PeerOffer {
   /** The machine's name in JSON: `local` for the one that has SOURCE, which people know as `called`. */
@@ -19,8 +18,8 @@ export interface EstimateOffer extends PeerOffer {
   readonly called?: string;
   /** As Hello.multiplicationsPerSecond. */
   readonly multiplicationsPerSecond: number;
-  /** Set for a machine across the internet. */
-  readonly link?: LinkSpeed;
+  /** Whether its link crosses the internet. */
+  readonly isFar?: boolean;
 }
 
 /** A pair of types: the source's, and that of the blocks. */

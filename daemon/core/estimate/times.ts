@@ -3,13 +3,14 @@
  *
  *   EstimateRequest + PlacedWork ──▶ stageTimes, peerSeconds ──▶ seconds
  *
- * Quantization is load-balanced: machines that finish early take over work, so all end together. Calibration is
- * not: each machine keeps its layers, and the slowest one sets the time.
+ * The schedule predicts quantization (core/schedule/placement.ts). In calibration
+ * each machine keeps its layers, and the slowest one sets the time.
  */
 
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import type { Plan } from '../plan/plan.ts';
+import { quantizeSeconds } from '../schedule/placement.ts';
 import type { Stage } from '../schedule/stages.ts';
 import { travelSeconds } from '../schedule/transfer-time.ts';
 import { type PeerWork, type PlacedWork, placeWork } from './place-work.ts';
@@ -50,7 +51,7 @@ export function stageTimes(request: EstimateRequest, placed: PlacedWork): StageT
     { stage: 'fingerprint', seconds: hashSeconds(hashing, hashing.files, reading) },
     ...(measuring === undefined ? [] : measureTimes(request, measuring, placed)),
     ...searchTimes(request, placed),
-    { stage: 'quantize', seconds: quantizeSeconds(request, placed.peers) },
+    { stage: 'quantize', seconds: quantizingSeconds(request, placed) },
     { stage: 'verify', seconds: hashSeconds(hashing, outputs, verifying) },
   ];
 }
@@ -64,11 +65,11 @@ function passTimes(request: EstimateRequest, pass: MeasuringWork) {
   return { placed, computing: measureSeconds(pass, placed), sending };
 }
 
-function searchTimes(request: EstimateRequest, { peers }: PlacedWork): StageTimes {
+function searchTimes(request: EstimateRequest, placed: PlacedWork): StageTimes {
   if (request.searching === undefined) return [];
   const { pass, passes, sizes } = request.searching;
   const { computing, sending } = passTimes(request, pass);
-  const quantizing = quantizeSeconds(request, peers);
+  const quantizing = quantizingSeconds(request, placed);
   if (computing === null || quantizing === null) return [{ stage: 'search', seconds: null }];
   // Finalists differ in some tensors, so together they are about two files.
   const building = (2 * quantizing) / new Set(request.names).size;
@@ -94,7 +95,7 @@ export function scoreSeconds(request: EstimateRequest, pass: MeasuringWork): num
 
 /** The largest share of the download that one machine has. */
 function downloadShare({ plan, isFetchedApart }: EstimateRequest, { peers }: PlacedWork): number {
-  const { sourceBytes } = travelling(plan);
+  const sourceBytes = sum(plan.tasks.filter(hasSource).map(({ group }) => group.sourceBytes));
   if (isFetchedApart !== true || sourceBytes === 0) return 1;
   return Math.max(...peers.map(({ heldBytes }) => heldBytes)) / sourceBytes;
 }
@@ -166,19 +167,19 @@ function aloneSeconds(
   measuring: MeasuringWork,
   multiplicationsPerSecond: number,
   stage: Stage,
-  { multiplicationsPerSecond: speed, link }: EstimateOffer,
+  { multiplicationsPerSecond: speed, link, isFar }: EstimateOffer,
 ): number {
   const { chunks, positions, layers } = measuring;
   const rate = (multiplicationsPerSecond * speed) / measuring.speed;
   const computing = stageWork(measuring, stage) / rate;
-  if (link === undefined) return computing;
+  if (link === undefined || !isFar) return computing;
   const travelling = travelSeconds(link, layers, stage.from, stage.to) * chunks * positions;
   return Math.max(computing, travelling);
 }
 
 /** The time until a machine across the internet has the weights of its stage. */
 function fetchSeconds(measuring: MeasuringWork, stage: Stage, { offer }: PeerWork): number {
-  if (offer.link === undefined || !stage.peers.includes(offer.peer)) return 0;
+  if (offer.link === undefined || !offer.isFar || !stage.peers.includes(offer.peer)) return 0;
   return stageSum(measuring, stage, 'sourceBytes') / offer.link.toBytesPerSecond;
 }
 
@@ -197,55 +198,20 @@ function stageSum(
   return sum(layers.slice(stage.from, stage.to).map((layer) => layer[what]));
 }
 
-/**
- * The time until all tasks are done: each machine computes as fast as it can until its disk is
- * full, and the network limits all others together; null if the tasks never end.
- */
-function quantizeSeconds(request: EstimateRequest, peers: readonly PeerWork[]): number | null {
-  const { plan, costs, measuring, isFetchedApart } = request;
-  const work = sum(plan.tasks.map((task) => taskSeconds(task, costs)));
-  if (work === 0) return 0;
-  const { sourceBytes, madeBytes } = travelling(plan);
-  // A machine that has measured has its source bytes already.
-  const isSent = measuring === undefined && isFetchedApart !== true;
-  const linkBytes = Math.max(isSent ? sourceBytes : 0, madeBytes);
-  const remote = peers.flatMap(({ offer }) =>
-    offer.isLocal
-      ? []
-      : [{ rate: rateOf(request, offer), most: (work * offer.diskBytes) / sourceBytes }],
-  );
-  const local = sum(peers.map(({ offer }) => (offer.isLocal ? rateOf(request, offer) : 0)));
-  const doneAfter = (seconds: number): number => {
-    const made = sum(remote.map(({ rate, most }) => Math.min(rate * seconds, most)));
-    return local * seconds + Math.min(made, (work * LINK_BYTES_PER_SECOND * seconds) / linkBytes);
-  };
-  if (local === 0 && sum(remote.map(({ most }) => most)) < work) return null;
-  let late = 1;
-  while (doneAfter(late) < work) late *= 2;
-  let early = 0;
-  for (let step = 0; step < HALVINGS; step++) {
-    const middle = (early + late) / 2;
-    if (doneAfter(middle) < work) early = middle;
-    else late = middle;
-  }
-  return late;
+/** The time until all tasks are done; null if they never end. */
+function quantizingSeconds(request: EstimateRequest, { peers, held }: PlacedWork): number | null {
+  const { plan, costs, isFetchedApart } = request;
+  const seconds = quantizeSeconds({
+    ...{ tasks: plan.tasks, held, isFetchedApart },
+    offers: peers.map(({ offer }) => offer),
+    workOf: (task) => (taskSeconds(task, costs) * costs.speed) / KERNELS_SHARE,
+  });
+  return Number.isFinite(seconds) ? seconds : null;
 }
-
-// Enough for an error far below a second.
-const HALVINGS = 60;
 
 /** The speed of a machine, relative to the one that was measured. */
 function rateOf({ costs }: EstimateRequest, { speed }: EstimateOffer): number {
   return (KERNELS_SHARE * speed) / costs.speed;
-}
-
-/** Source bytes, and bytes of their extents, that cross the network. */
-function travelling({ tasks }: Plan): { sourceBytes: number; madeBytes: number } {
-  const travelled = tasks.filter(hasSource);
-  return {
-    sourceBytes: sum(travelled.map(({ group }) => group.sourceBytes)),
-    madeBytes: sum(travelled.map(({ memoryBytes, group }) => memoryBytes - group.sourceBytes)),
-  };
 }
 
 /** Seconds that a machine computes, at most those of the stages. */

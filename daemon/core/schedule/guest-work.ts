@@ -6,6 +6,7 @@
 
 import type { Hello } from '../../../proto/peer/peer-messages.ts';
 import type { Task } from '../plan/plan.ts';
+import { taskWork } from './task-costs.ts';
 import type { LinkSpeed } from './transfer-time.ts';
 
 interface Work {
@@ -24,19 +25,12 @@ interface Helper {
 // A guest that is this many times slower than the trusted members is not worth its electricity.
 const SLOWER_MAX = 10;
 
-/** Roughly, in the time of Q4_K: a codebook is searched, the K types below six bits are fitted. */
-function costOf(type: string): number {
-  return /^IQ[123]_/.test(type) ? 5 : /^Q[245]_K$/.test(type) ? 1 : 0.4;
-}
-
 export function workOf(tasks: readonly Task[]): Work {
   const work = { computed: 0, sourceBytes: 0, resultBytes: 0 };
-  for (const { group, extents } of tasks) {
-    work.sourceBytes += group.sourceBytes;
-    for (const { type, bytes } of extents) {
-      work.computed += costOf(type) * group.sourceBytes;
-      work.resultBytes += bytes;
-    }
+  for (const task of tasks) {
+    work.computed += taskWork(task);
+    work.sourceBytes += task.group.sourceBytes;
+    work.resultBytes += task.memoryBytes - task.group.sourceBytes;
   }
   return work;
 }

@@ -61,7 +61,7 @@ const anyPeer: PeerOffer = {
   peer: 'p',
   leasesMax: 2,
   memoryBytes: 1e9,
-  speed: 1,
+  speed: 1e6,
   diskBytes: 1e9,
   isLocal: false,
 };
@@ -257,7 +257,7 @@ const tasksOf = (effects: readonly ScheduleEffect[], peer: string): number[] =>
 
 test('peers that come together get layers that follow one another, an equal part each', () => {
   const schedule = new Schedule(samplePlan(12));
-  schedule.step(joined({ peer: 'a' }, { peer: 'b', speed: 1.4 }, { peer: 'c' }), 0);
+  schedule.step(joined({ peer: 'a' }, { peer: 'b', speed: 1.4e6 }, { peer: 'c' }), 0);
   expect([...schedule.shares()]).toEqual([
     ['a', [0, 1, 2, 3]],
     ['b', [4, 5, 6, 7]],
@@ -267,7 +267,7 @@ test('peers that come together get layers that follow one another, an equal part
 
 test('a peer that is twice as fast gets twice as much, one without disk nothing', () => {
   const schedule = new Schedule(samplePlan(12));
-  schedule.step(joined({ peer: 'a', speed: 2 }, { peer: 'b' }, { peer: 'c', diskBytes: 0 }), 0);
+  schedule.step(joined({ peer: 'a', speed: 2e6 }, { peer: 'b' }, { peer: 'c', diskBytes: 0 }), 0);
   expect([...schedule.shares()].map(([, tasks]) => tasks.length)).toEqual([8, 4, 0]);
 });
 
@@ -303,14 +303,14 @@ test('a peer that joins half-way gets a part of what nobody has begun', () => {
 
 test('an idle peer repeats a lease that takes far too long, and the first answer counts', () => {
   const schedule = new Schedule(samplePlan(4));
-  schedule.step(joined({ peer: 'slow' }, { peer: 'quick' }), 0);
+  schedule.step(joined({ peer: 'slow', isLocal: true }, { peer: 'quick' }), 0);
   for (const task of [2, 3]) {
     schedule.step(
       { kind: 'task-answered', peer: 'quick', task, extents: [0, 1] as TaskExtentIndex[] },
       100,
     );
   }
-  expect(tasksOf(schedule.step({ kind: 'tick' }, 9_000), 'quick')).toEqual([]);
+  expect(tasksOf(schedule.step({ kind: 'tick' }, 1_000), 'quick')).toEqual([]);
   expect(tasksOf(schedule.step({ kind: 'tick' }, 10_500), 'quick')).toEqual([0, 1]);
   const [released] = schedule.step(
     { kind: 'task-answered', peer: 'quick', task: 0, extents: [0, 1] as TaskExtentIndex[] },
@@ -366,8 +366,82 @@ test('layers that a peer has measured are quantized there, those of replicas by 
   for (const peer of ['b', 'c']) {
     replicas.step({ kind: 'layers-held', peer, layers: [0, 1, 2, 3, 4, 5, 6, 7] }, 0);
   }
-  replicas.step(joined({ peer: 'a' }, { peer: 'b' }, { peer: 'c', speed: 3 }), 0);
+  replicas.step(joined({ peer: 'a' }, { peer: 'b' }, { peer: 'c', speed: 3e6 }), 0);
   expect(replicas.shares().get('a')).toEqual([]);
   expect(replicas.shares().get('b')).toHaveLength(2);
   expect(replicas.shares().get('c')).toHaveLength(6);
+});
+
+/** Answers each lease after its peer's milliseconds, one at a time on each peer. @returns the tasks of each peer */
+function runThrough(
+  schedule: Schedule,
+  taskMs: Readonly<Record<string, number>>,
+): { made: Record<string, number>; endMs: number } {
+  const peers = Object.entries(taskMs).map(([peer, ms]) => ({
+    peer,
+    ms,
+    made: 0,
+    dueMs: 0,
+    leases: [] as Lease[],
+  }));
+  let nowMs = 0;
+  const feed = (event: ScheduleEvent): void => {
+    for (const effect of schedule.step(event, nowMs)) {
+      const peer = peers.find((each) => 'peer' in effect && each.peer === effect.peer);
+      if (peer === undefined || !('task' in effect)) continue;
+      if (peer.leases.length === 0) peer.dueMs = nowMs + peer.ms;
+      if (effect.kind === 'lease') peer.leases.push(effect);
+      else peer.leases = peer.leases.filter(({ task }) => task !== effect.task);
+    }
+  };
+  feed(joined(...peers.map(({ peer }) => ({ peer, isLocal: peer === 'local' }))));
+  while (schedule.leases > 0) {
+    const next = peers
+      .filter(({ leases }) => leases.length > 0)
+      .reduce((a, b) => (b.dueMs < a.dueMs ? b : a));
+    nowMs = next.dueMs;
+    next.dueMs += next.ms;
+    next.made++;
+    const [lease] = next.leases.splice(0, 1);
+    if (lease !== undefined) feed({ ...lease, kind: 'task-answered' });
+  }
+  return { made: Object.fromEntries(peers.map(({ peer, made }) => [peer, made])), endMs: nowMs };
+}
+
+type Lease = Extract<ScheduleEffect, { kind: 'lease' }>;
+
+test('peers that are slower than they offered end with the others', () => {
+  const { endMs } = runThrough(new Schedule(samplePlan(100)), { local: 200, a: 200, b: 2000 });
+  expect(endMs).toBeLessThan((1.1 * 100) / (2 / 200 + 1 / 2000));
+});
+
+test('pinned tasks leave only a home that is far behind, and go to the coordinator', () => {
+  const madeWith = (slowMs: number): Record<string, number> => {
+    const schedule = new Schedule(samplePlan(150));
+    for (const [at, peer] of ['local', 'a', 'b'].entries()) {
+      const layers = Array.from({ length: 50 }, (_, layer) => 50 * at + layer);
+      schedule.step({ kind: 'layers-held', peer, layers }, 0);
+    }
+    return runThrough(schedule, { local: 1000, a: 1000, b: slowMs }).made;
+  };
+  expect(madeWith(1080)).toEqual({ local: 50, a: 50, b: 50 });
+  const { local = 0, a } = madeWith(1500);
+  expect([local > 53, a]).toEqual([true, 50]);
+});
+
+test('75,000 tasks take steps in proportion to their number', () => {
+  const readsFor = (count: number): number => {
+    const sample = samplePlan(2);
+    let reads = 0;
+    const tasks = new Proxy(Array(count).fill(sample.tasks[0]), {
+      get: (target, key) => {
+        reads++;
+        return Reflect.get(target, key);
+      },
+    });
+    const { made } = runThrough(new Schedule({ ...sample, tasks }), { local: 200, a: 200, b: 600 });
+    expect(Object.values(made).reduce((sum, each) => sum + each)).toBe(count);
+    return reads;
+  };
+  expect(readsFor(75_000)).toBeLessThan(110 * readsFor(750));
 });

@@ -453,10 +453,11 @@ class Opening {
   }
 }
 
-/** Source bytes that each connected machine would get. */
+/** The most source bytes that each connected machine would get. */
 function sourceShares(plan: Plan, offer: Offer, network: Network): Map<PeerId, number> {
   const others = network.peers().filter(isWorking);
-  const schedule = new Schedule(plan);
+  // Machines get the most if they download it themselves.
+  const schedule = new Schedule(plan, true);
   const peers = [localOffer(offer), ...others.map((each) => offerOf(each))];
   schedule.step({ kind: 'peers-joined', peers }, 0);
   const shares = plannedShares(plan, schedule, (peer) => peer);

@@ -12,6 +12,7 @@ import type { Lease, LeaseAnswer, PeerId } from '../../../proto/peer/peer-messag
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import type { OutputExtentIndex, TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Task } from '../../core/plan/plan.ts';
+import { limitTexts } from '../../core/schedule/balance.ts';
 import { Schedule, type ScheduleEffect, type ScheduleEvent } from '../../core/schedule/schedule.ts';
 import type { Work } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
@@ -62,6 +63,7 @@ export class Coordinator {
   #stopReading = this.#stop.signal;
   #isCommitting = false;
   #isVerifying = false;
+  #isLimitNoticed = false;
   #waitingSinceMs: number | undefined;
   /** Units made in this run, even if an earlier run had made them too. */
   unitsMade = 0;
@@ -69,7 +71,7 @@ export class Coordinator {
   constructor(parts: CoordinatorParts) {
     const { cluster, repeats, outputBytes, onNotice } = parts;
     this.#parts = parts;
-    this.#schedule = new Schedule(parts.plan);
+    this.#schedule = new Schedule(parts.plan, parts.proof !== undefined);
     this.#leases = new TaskLeases(parts);
     this.#results = new Results(parts);
     this.#machines = new Machines<Lease, typeof COUNTS>({
@@ -82,6 +84,7 @@ export class Coordinator {
           connected ? offerOf(connected, outputBytes?.get(peer)) : localOffer(parts.offer),
         );
         this.#feed({ kind: 'peers-joined', peers });
+        this.#noticeLimit();
       },
       onLeft: (peer) => this.#feed({ kind: 'peer-left', peer }),
       onNotice,
@@ -183,14 +186,19 @@ export class Coordinator {
   }
 
   #join(): void {
-    const { holds, proof, plan, onPlaced } = this.#parts;
+    const { holds, plan, onPlaced } = this.#parts;
     for (const [peer, layers] of holds ?? []) {
-      // With the whole source this machine can read any layer; otherwise only the one that it has downloaded.
-      if (peer === LOCAL_PEER && proof === undefined) continue;
       this.#feed({ kind: 'layers-held', peer, layers: [...layers] });
     }
     this.#machines.start();
     onPlaced?.(plannedShares(plan, this.#schedule, (peer) => this.#machines.share(peer).name));
+  }
+
+  #noticeLimit(): void {
+    const { limit } = this.#schedule;
+    if (limit === undefined || this.#isLimitNoticed) return;
+    this.#isLimitNoticed = true;
+    this.#parts.onNotice(`the other machines cannot help with quantizing: ${limitTexts[limit]}`);
   }
 
   #noticeWaiting(): void {

@@ -7,6 +7,7 @@ import { sum } from '../../core/estimate/times.ts';
 import type { Activity, Snapshot } from '../../core/overview/snapshot.ts';
 import { type MappedTask, tensorMap } from '../../core/overview/tensor-map.ts';
 import type { Task } from '../../core/plan/plan.ts';
+import { limitTexts } from '../../core/schedule/balance.ts';
 import type { Schedule, ScheduleEvent } from '../../core/schedule/schedule.ts';
 import { storedBytes } from '../outputs/output-assembler.ts';
 import type { Machines } from '../shared/machines.ts';
@@ -62,6 +63,8 @@ export class QuantizeSnapshot implements Snapshot {
   #whyIdle(): string {
     if (this.#schedule.waiting > 0)
       return 'its offered disk has no space for the next task (--disk)';
+    const { limit } = this.#schedule;
+    if (limit !== undefined && this.#left.size > 0) return `cannot help: ${limitTexts[limit]}`;
     if (this.#left.size > 0) return 'has finished its share; the others are finishing theirs';
     return 'all blocks are computed; the files are being verified';
   }

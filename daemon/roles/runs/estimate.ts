@@ -116,7 +116,7 @@ function offersOf(
     { ...local, speed, multiplicationsPerSecond, name: local.peer, called: machine },
     ...others.map((peer) => ({
       ...offerOf(peer),
-      link: peer.isFar ? peer.link() : undefined,
+      isFar: peer.isFar,
       multiplicationsPerSecond: peer.hello.multiplicationsPerSecond,
       name: peer.hello.name,
     })),

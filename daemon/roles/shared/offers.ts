@@ -40,26 +40,14 @@ export function localOffer({ leasesMax, memoryBytes, bytesPerSecond }: Offer): P
   };
 }
 
-/** Bytes of blocks for each byte of the source, for Q8_0, the largest quantized type. */
-const MADE_SHARE = 0.53;
-
-/**
- * Source bytes a second that a machine can quantize, limited by its connection.
- */
-function speedOf({ hello, link, isFar }: ConnectedPeer): number {
-  if (!isFar) return hello.bytesPerSecond;
-  const { toBytesPerSecond, fromBytesPerSecond } = link();
-  return Math.min(hello.bytesPerSecond, toBytesPerSecond, fromBytesPerSecond / MADE_SHARE);
-}
-
 /** @param outputBytes that outputs take of its disk */
-export function offerOf(connected: ConnectedPeer, outputBytes = 0): PeerOffer {
-  const { peer, hello } = connected;
+export function offerOf({ peer, hello, link }: ConnectedPeer, outputBytes = 0): PeerOffer {
   return {
     peer,
     leasesMax: hello.threads + LEASES_BEYOND_THREADS,
     memoryBytes: hello.ramBytes,
-    speed: speedOf(connected),
+    speed: hello.bytesPerSecond,
+    link: link(),
     diskBytes: Math.max(0, hello.diskBytes - outputBytes),
     isLocal: false,
   };

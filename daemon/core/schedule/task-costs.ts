@@ -1,0 +1,146 @@
+/**
+ * Models what a task costs the machine that runs it, the coordinator, and the link between them.
+ *
+ *   Task ──▶ Load (work, bytes sent, bytes returned) ──▶ seconds on a peer ──▶ placement.ts, backlog.ts
+ *
+ * Work is counted in the unit in which machines report their speed: source bytes quantized to Q4_K.
+ */
+
+import type { BlockTypeName } from '../gguf/block-types.ts';
+import { squareBytes } from '../importance/gram.ts';
+import type { Task } from '../plan/plan.ts';
+import type { LinkSpeed } from './transfer-time.ts';
+
+export type PeerId = string;
+
+/** What a peer offers to a run. */
+export interface PeerOffer {
+  readonly peer: PeerId;
+  /** Leases that it may hold at a time, and the memory that they may take together. */
+  readonly leasesMax: number;
+  readonly memoryBytes: number;
+  /** Work per second; with 0 it gets only tasks that read no source. */
+  readonly speed: number;
+  /** Source bytes it has space for; a peer that reads SOURCE itself needs none. */
+  readonly diskBytes: number;
+  /** Whether it is the coordinator, which reads SOURCE: only that can make tensors without a source. */
+  readonly isLocal: boolean;
+  /** Its link to the coordinator; without one, transfers cost nothing. */
+  readonly link?: LinkSpeed;
+}
+
+/** Some tasks on one peer. */
+export interface Load {
+  tasks: number;
+  work: number;
+  /** From the coordinator to the peer, and back; 0 for the coordinator's own tasks. */
+  sentBytes: number;
+  returnedBytes: number;
+}
+
+// Work per byte of BF16, as `build/kernels/bench` shows it, without and with importance. Others take about 0.4.
+const TYPE_WORK: Partial<Record<BlockTypeName, readonly [number, number]>> = {
+  ...{ Q4_0: [0.3, 0.7], Q5_0: [0.3, 0.8], Q4_1: [0.3, 1.7], Q5_1: [0.3, 1.7] },
+  ...{ Q2_K: [0.8, 1.6], Q3_K: [0.4, 0.7], Q4_K: [1, 1.7], Q5_K: [1, 1.8], Q6_K: [0.7, 0.8] },
+  ...{ IQ1_S: [3, 3], IQ1_M: [5, 5], IQ2_XXS: [10, 10], IQ2_XS: [16, 16], IQ2_S: [9, 9] },
+  ...{ IQ3_XXS: [14, 14], IQ3_S: [8, 9], IQ4_NL: [0.9, 0.9], IQ4_XS: [1, 1] },
+};
+const OTHER_WORK = 0.4;
+// Refining adds this much, and more for each Gram matrix entry of a column.
+const REFINING_WORK = 12;
+const GRAM_ENTRY_WORK = 0.005;
+// Reading a source byte, and writing and verifying its blocks; and the bookkeeping of a task.
+const FILE_WORK = 0.4;
+const TASK_WORK = 200_000;
+// Hashing, encrypting and copying a byte at its sender and at its receiver: docs/bench.md.
+const SENDING_WORK = 2;
+const RECEIVING_WORK = 2.5;
+// The messages and signatures of a lease cost as much as sending this many bytes.
+const LEASE_BYTES = 500_000;
+// The model is rough, so the coordinator gives work away only if that clearly saves it time.
+const SENDING_SHARE_MAX = 0.7;
+
+export function taskWork({ group, columns, extents, importance }: Task): number {
+  const refining = REFINING_WORK + (GRAM_ENTRY_WORK * squareBytes(columns)) / 2 / columns;
+  let work = 0;
+  for (const { type, isRefined } of extents) {
+    work += (TYPE_WORK[type]?.[importance ? 1 : 0] ?? OTHER_WORK) + (isRefined ? refining : 0);
+  }
+  return TASK_WORK + FILE_WORK * group.sourceBytes + work * 2 * group.rows * columns;
+}
+
+export const noLoad = (): Load => ({ tasks: 0, work: 0, sentBytes: 0, returnedBytes: 0 });
+
+export function addLoad(sum: Load, load: Load, times = 1): Load {
+  sum.tasks += times * load.tasks;
+  sum.work += times * load.work;
+  sum.sentBytes += times * load.sentBytes;
+  sum.returnedBytes += times * load.returnedBytes;
+  return sum;
+}
+
+/** The load of a task on a worker. @param hasInputs whether it needs nothing from the coordinator */
+export function loadOf(task: Task, work: number, hasInputs: boolean): Load {
+  const { group, columns, moments, memoryBytes } = task;
+  const inputBytes = group.sourceBytes + (moments ? squareBytes(columns) : 0);
+  const returnedBytes = memoryBytes - group.sourceBytes;
+  return { tasks: 1, work, sentBytes: hasInputs ? 0 : inputBytes, returnedBytes };
+}
+
+/** Processor seconds of a machine for the bytes that it moves over a link. */
+function movingSeconds(
+  speed: number,
+  link: LinkSpeed | undefined,
+  { tasks }: Load,
+  [sending, receiving]: readonly [number, number],
+): number {
+  if (link === undefined || speed === 0) return 0;
+  // The speed of a link was measured with the processors' part in it.
+  const least = 1 / Math.max(link.toBytesPerSecond, link.fromBytesPerSecond);
+  return (
+    (sending + tasks * LEASE_BYTES) * Math.min(least, SENDING_WORK / speed) +
+    receiving * Math.min(least, RECEIVING_WORK / speed)
+  );
+}
+
+/** Seconds for which a worker's load keeps the coordinator from computing. */
+export function servingSeconds(localSpeed: number, { link }: PeerOffer, load: Load): number {
+  return movingSeconds(localSpeed, link, load, [load.sentBytes, load.returnedBytes]);
+}
+
+/** Seconds that a peer takes for a load, if it has its link to itself. Transfers overlap with computing. */
+export function peerSeconds({ speed, link }: PeerOffer, load: Load): number {
+  if (load.tasks === 0) return 0;
+  const { work, sentBytes, returnedBytes } = load;
+  const busy = work / speed + movingSeconds(speed, link, load, [returnedBytes, sentBytes]);
+  return Math.max(busy, linkSeconds(link, load));
+}
+
+export function linkSeconds(link: LinkSpeed | undefined, load: Load): number {
+  if (link === undefined) return 0;
+  return Math.max(
+    load.sentBytes / link.toBytesPerSecond,
+    load.returnedBytes / link.fromBytesPerSecond,
+  );
+}
+
+/** Seconds that a task is on its way, there and back. */
+export function roundTripSeconds(link: LinkSpeed | undefined, load: Load): number {
+  if (link === undefined) return 0;
+  return load.sentBytes / link.toBytesPerSecond + load.returnedBytes / link.fromBytesPerSecond;
+}
+
+/** Whether the coordinator saves time if `worker` takes this load. */
+export function isWorthSending(localSpeed: number, worker: PeerOffer, load: Load): boolean {
+  return servingSeconds(localSpeed, worker, load) <= (SENDING_SHARE_MAX * load.work) / localSpeed;
+}
+
+/** The coordinator's own link, which all workers share: as fast as the fastest of theirs has shown. */
+export function sharedLink(offers: readonly PeerOffer[]): LinkSpeed | undefined {
+  const links = offers.flatMap(({ link }) => link ?? []);
+  if (links.length === 0) return undefined;
+  return {
+    toBytesPerSecond: Math.max(...links.map((link) => link.toBytesPerSecond)),
+    fromBytesPerSecond: Math.max(...links.map((link) => link.fromBytesPerSecond)),
+  };
+}
