@@ -1,0 +1,268 @@
+// Bench of a home: what several machines gain beside one, with the ratio of compute to bandwidth that 8 cores
+// have on 1 Gbit/s. Needs root, cgroups, ip and tc. docs/bench.md has the results.
+//   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize] [--clusters=1,4,8,wifi,slow]
+//     --program=DIR  another checkout, set up      --core=0.12  each machine's share of a core
+//     --keep=DIR     saves events and logs         --quota=1.6  cores for all clusters that run at a time
+import { createHash } from 'node:crypto';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
+import { load, root } from '../load.mjs';
+import { setup } from '../setup.mjs';
+import { Home, whyNoMachines } from './bench-machines.mjs';
+import { scratchIn } from './bench-programs.mjs';
+
+const { values: given } = parseArgs({
+  options: {
+    smoke: { type: 'boolean', default: false },
+    cases: { type: 'string', default: 'quantize,imatrix,release' },
+    clusters: { type: 'string' },
+    program: { type: 'string' },
+    core: { type: 'string' },
+    quota: { type: 'string', default: '1.6' },
+    keep: { type: 'string' },
+  },
+});
+const { smoke, keep } = given;
+const core = Number(given.core ?? (smoke ? 0.4 : 0.12));
+const SAMPLE_MS = 1000;
+
+// The speeds of the machines beside the first, and the Mbit/s of the real home.
+const clusters = {
+  1: { speeds: [1], megabits: 1000 },
+  2: { speeds: [1, 1], megabits: 1000 },
+  4: { speeds: [1, 1, 1, 1], megabits: 1000 },
+  8: { speeds: Array(8).fill(1), megabits: 1000 },
+  wifi: { speeds: [1, 1, 1, 1], megabits: 200 },
+  slow: { speeds: [1, 1, 1, 1 / 3], megabits: 1000 },
+};
+
+// Gemma 4, with the proportions of the 26B: most weights in experts, of which a token meets few.
+const mixture = {
+  ...{ name: 'bench', seed: 1, dtype: 'BF16', shards: 1, vocabulary: 1024, window: 1024 },
+  ...{ layers: 'SSSF'.repeat(4), hidden: 256, heads: 4, kvHeads: 2, globalKvHeads: 1 },
+  ...{ headDim: 64, globalHeadDim: 128, keysAreValues: true, dense: 256 },
+  experts: { count: 16, used: 2, width: 256, form: 'stacked' },
+};
+const tiny = { ...mixture, layers: 'SFSF', experts: { ...mixture.experts, count: 2, width: 64 } };
+// Plain quantizing is so fast that it needs a larger source to be timed.
+const large = { ...mixture, hidden: 1024, experts: { ...mixture.experts, count: 30 } };
+
+const chunks = (count, tokens) => ['--chunks', `${smoke ? 2 : count}`, '--ctx', `${tokens}`];
+const measured = (...shape) => ['--calibration', 'default', ...chunks(...shape)];
+const best = ['--size', 'Q4_K_M', '--type', 'Q4_K_M', '--refine', ...measured(64, 128)];
+const release = (source, out) => [
+  ...['release', source, ...best, '--out', out, '--yes'],
+  ...(smoke ? ['--score-chunks', '1'] : []),
+];
+
+// `plan` is the command that predicts the run; of its stages those in `without` are not part of it.
+const cases = {
+  quantize: {
+    source: () => generated(smoke ? tiny : large),
+    command: (source, out) => ['quantize', source, '--type', 'Q4_K_M', '--out', out],
+    plan: (source) => ['plan', source, '--type', 'Q4_K_M'],
+  },
+  imatrix: {
+    source: () => (smoke ? generated(tiny) : realModel()),
+    command: (source, out) => ['imatrix', source, ...chunks(70, 96), '--out', join(out, 'm.gguf')],
+    plan: (source) => ['plan', source, '--type', 'Q8_0', ...measured(70, 96)],
+    without: ['quantize', 'verify'],
+  },
+  release: {
+    source: () => generated(smoke ? tiny : mixture),
+    command: release,
+    plan: (source, out) => [...release(source, out), '--dry-run'],
+  },
+};
+
+async function generated(spec) {
+  const path = join(fs.mkdtempSync(join(scratch, 'source-')), 'bench');
+  const { writeRepeatedCheckpoint } = await load('support/checkpoints/generate.ts');
+  await writeRepeatedCheckpoint(path, spec);
+  return path;
+}
+
+/** The machines cannot reach a hub, so it is downloaded first; undefined if that is not possible. */
+async function realModel() {
+  const { HUB, REAL_MODEL, isWithoutRealModel } = await load('support/real-model.ts');
+  const path = join(root, 'build/models', REAL_MODEL);
+  const files = ['config.json', 'tokenizer.json', 'tokenizer_config.json', 'model.safetensors'];
+  const missing = files.filter((file) => !fs.existsSync(join(path, file)));
+  if (missing.length > 0 && (await isWithoutRealModel('imatrix'))) return undefined;
+  fs.mkdirSync(path, { recursive: true });
+  for (const file of missing) {
+    const response = await fetch(`${HUB}/${REAL_MODEL}/resolve/main/${file}`);
+    if (!response.ok) throw new Error(`${response.url} answers with status ${response.status}`);
+    await fs.promises.writeFile(join(path, 'download'), response.body);
+    fs.renameSync(join(path, 'download'), join(path, file));
+  }
+  return path;
+}
+
+const sum = (numbers) => numbers.reduce((total, one) => total + one, 0);
+const filesIn = (folder) => fs.readdirSync(folder, { recursive: true }).sort();
+
+async function digestOf(folder) {
+  const digest = createHash('sha256');
+  for (const file of filesIn(folder).filter((name) => name.endsWith('.gguf'))) {
+    for await (const part of fs.createReadStream(join(folder, file))) digest.update(part);
+  }
+  return digest.digest('hex').slice(0, 16);
+}
+
+/** A row of the table: what the machines used in some spans, each a pair of samples. */
+function rowOf(stage, spans, home, sourceBytes) {
+  const seconds = sum(spans.map(([from, to]) => to.seconds - from.seconds));
+  const used = (key) =>
+    home.machines.map((_, at) =>
+      sum(spans.map(([from, to]) => to.machines[at][key] - from.machines[at][key])),
+    );
+  const [cpu, sent, received] = ['cpu', 'sent', 'received'].map(used);
+  const traffic = [sent[0], received[0], sum(sent)].map((bytes) => bytes / sourceBytes);
+  const figures = [seconds, cpu[0], sum(cpu), ...traffic].map((each) =>
+    each.toFixed(2).padStart(9),
+  );
+  const busy = home.machines.map(({ share }, at) => Math.round((100 * cpu[at]) / share / seconds));
+  return `  ${stage.padEnd(12)}${figures.join('')}   ${busy.join(' ')}`;
+}
+
+function printRun(title, { marks, events }, home, source) {
+  const sourceBytes = sum(filesIn(source).map((file) => fs.statSync(join(source, file)).size));
+  const spans = marks.slice(0, -1).map((mark, at) => [mark, marks[at + 1]]);
+  console.log(`\n${title}; traffic in sizes of the source, ${(sourceBytes / 1e6).toFixed(0)} MB`);
+  console.log('  stage         seconds  CPU 1st  CPU all  1st out   1st in all sent   busy %');
+  for (const stage of new Set(spans.map(([from]) => from.stage))) {
+    const own = spans.filter(([from]) => from.stage === stage);
+    console.log(rowOf(stage, own, home, sourceBytes));
+  }
+  console.log(rowOf('all', spans, home, sourceBytes));
+  for (const event of events) {
+    if (event.type === 'notice') console.log(`  note: ${event.text}`);
+    if (event.type === 'fault') console.log(`  FAILED: ${JSON.stringify(event)}`);
+  }
+}
+
+async function runCase(name, cluster, home, source) {
+  const { command, plan, without = [] } = cases[name];
+  const out = fs.mkdtempSync(join(scratch, 'out-'));
+  const estimate = (await home.command(plan(source, out))).find(({ type }) => type === 'estimate');
+  const stages = estimate?.stages.filter(({ stage }) => !without.includes(stage));
+  const [marks, samples] = [[], []];
+  const sampling = setInterval(() => samples.push(home.sample()), SAMPLE_MS).unref();
+  const events = await home.command(command(source, out), ({ type, stage }) => {
+    const begun = marks.length === 0 ? 'prepare' : type === 'progress' && stage;
+    if (begun && begun !== marks.at(-1)?.stage) marks.push({ stage: begun, ...home.sample() });
+  });
+  clearInterval(sampling);
+  marks.push(home.sample());
+  printRun(`${name}, cluster ${cluster}`, { marks, events }, home, source);
+  const kept = JSON.stringify({ core, estimate, events, marks, samples });
+  if (keep) fs.writeFileSync(join(keep, `${name}-${cluster}.json`), kept);
+  const digest = events.some(({ type }) => type === 'done') ? await digestOf(out) : undefined;
+  fs.rmSync(out, { recursive: true });
+  const predicted = sum(stages?.map(({ seconds }) => seconds ?? Number.NaN) ?? [Number.NaN]);
+  return { name, cluster, seconds: marks.at(-1).seconds - marks[0].seconds, predicted, digest };
+}
+
+async function runCluster(cluster, sources) {
+  const { speeds, megabits } = clusters[cluster];
+  const home = new Home(`quantd${process.pid}-${cluster}`, {
+    program: join(resolve(given.program ?? root), 'cli/quantd'),
+    scratch: join(scratch, cluster),
+    shares: speeds.map((speed) => core * speed),
+    megabits,
+  });
+  homes.add(home);
+  try {
+    await home.start();
+    for (const [name, source] of sources) results.push(await runCase(name, cluster, home, source));
+  } finally {
+    for (const { name, data } of keep ? home.machines : []) {
+      const log = join(data, 'log');
+      if (fs.existsSync(log))
+        fs.cpSync(log, join(keep, `log-${cluster}-${name}`), { recursive: true });
+    }
+    await home.stop();
+  }
+}
+
+/** Starts each cluster as soon as the quota has room for it. */
+async function runAll(names, sources) {
+  const running = new Map();
+  const coresOf = (name) => core * sum(clusters[name].speeds);
+  for (const waiting = [...names]; waiting.length + running.size > 0; ) {
+    const free = Number(given.quota) - sum([...running.keys()].map(coresOf));
+    const at = waiting.findIndex((name) => running.size === 0 || coresOf(name) <= free + 1e-9);
+    if (at < 0) {
+      await Promise.race(running.values());
+      continue;
+    }
+    const [name] = waiting.splice(at, 1);
+    const failed = (error) => {
+      console.error(`cluster ${name} FAILED: ${error.message}`);
+      process.exitCode = 1;
+    };
+    running.set(
+      name,
+      runCluster(name, sources)
+        .catch(failed)
+        .then(() => running.delete(name)),
+    );
+  }
+}
+
+function printSummary(names, sources) {
+  console.log(
+    '\ncase      cluster  seconds  speed-up  predicted s  speed-up  SHA-256 of the files',
+  );
+  for (const name of sources.keys()) {
+    const own = names.flatMap((cluster) =>
+      results.filter((result) => result.name === name && result.cluster === cluster),
+    );
+    const alone = own.find(({ cluster }) => cluster === '1');
+    for (const result of own) {
+      const pair = (key, width) =>
+        result[key].toFixed(1).padStart(width) +
+        (alone ? (alone[key] / result[key]).toFixed(2) : '').padStart(10);
+      const figures = `${pair('seconds', 8)}${pair('predicted', 13)}  ${result.digest ?? 'FAILED'}`;
+      console.log(`${name.padEnd(10)}${result.cluster.padEnd(8)}${figures}`);
+    }
+    if (own.every(({ digest }) => digest !== undefined && digest === own[0].digest)) continue;
+    console.log(`${name}: the clusters did NOT all make the same bytes`);
+    process.exitCode = 1;
+  }
+}
+
+function chosen(list, known) {
+  const unknown = list.split(',').find((name) => !Object.hasOwn(known, name));
+  if (unknown !== undefined) throw new Error(`${unknown} is none of ${Object.keys(known)}`);
+  return [...new Set(list.split(','))];
+}
+
+const clusterNames = chosen(given.clusters ?? (smoke ? '1,2' : '1,8,4,wifi,slow'), clusters);
+const caseNames = chosen(given.cases, cases);
+const why = whyNoMachines();
+if (why !== undefined) {
+  console.log(`several machines: left out, ${why}`);
+  process.exit();
+}
+await setup({ dev: true });
+const scratch = scratchIn(tmpdir());
+const homes = new Set();
+const results = [];
+for (const signal of ['SIGINT', 'SIGTERM']) {
+  process.once(signal, async () => {
+    await Promise.all([...homes].map((home) => home.stop()));
+    process.exit(1);
+  });
+}
+if (keep) fs.mkdirSync(keep, { recursive: true });
+const sources = new Map();
+for (const name of caseNames) {
+  const source = await cases[name].source();
+  if (source !== undefined) sources.set(name, source);
+}
+await runAll(clusterNames, sources);
+printSummary(clusterNames, sources);

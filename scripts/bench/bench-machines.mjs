@@ -1,0 +1,188 @@
+// Bench machines: a cluster of slow machines on this computer. A machine is a daemon of one thread in a
+// network namespace, with a share of a core and a link that is slowed alike.
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+// A machine's share of a core stands for this many cores.
+const REAL_CORES = 8;
+const PERIOD_US = 50_000;
+// A network card hands over many packets at once. At a slow rate each small one would wake the daemon.
+const MTU = 32_000;
+const START_MS_MAX = 180_000;
+const CGROUPS = '/sys/fs/cgroup';
+const isUnified = !existsSync(join(CGROUPS, 'cpu', 'cpu.cfs_quota_us'));
+const hierarchies = isUnified ? [''] : ['cpu', 'cpuacct'];
+
+const run = (line) => execFileSync(line.split(' ')[0], line.split(' ').slice(1), { stdio: 'pipe' });
+const read = (...path) => readFileSync(join(...path), 'utf8');
+
+/** Why this computer cannot hold such machines; undefined if it can. */
+export function whyNoMachines() {
+  if (process.platform !== 'linux' || process.getuid() !== 0) return 'it needs root on Linux';
+  const name = `quantd${process.pid}-trial`;
+  const trial = new Home(name, {});
+  try {
+    trial.addGroup('trial', 1);
+    trial.addNamespace('trial');
+    run(`tc -n ${name}-trial qdisc add dev lo root tbf rate 1mbit burst 64k latency 400ms`);
+    return undefined;
+  } catch (error) {
+    return `it needs cgroups, ip and tc: ${error.message.trim().split('\n').at(-1)}`;
+  } finally {
+    trial.undo();
+  }
+}
+
+export class Home {
+  machines = [];
+  #name;
+  #options;
+  #groups = [];
+  #undo = [];
+
+  /** @param options `program`, `scratch`, `shares` of a core for each machine, and the real `megabits` of a link */
+  constructor(name, options) {
+    this.#name = name;
+    this.#options = options;
+  }
+
+  async start() {
+    const { shares } = this.#options;
+    this.addGroup('commands');
+    this.addNamespace('switch');
+    run(`ip -n ${this.#name}-switch link add br0 up mtu ${MTU} type bridge`);
+    this.machines = shares.map((share, at) => this.#addMachine(share, at));
+    const [first, ...others] = this.machines;
+    await this.#startDaemon(first, ['up', '--no-invite']);
+    const [invited] = await this.command(['invite', '--uses', `${shares.length}`]);
+    const { token } = invited.invite ?? invited;
+    // Two at a time, which version 0.3.0 manages too.
+    for (let at = 0; at < others.length; at += 2) {
+      const pair = others.slice(at, at + 2);
+      await Promise.all(pair.map((machine) => this.#startDaemon(machine, ['join', token])));
+    }
+    for (const endMs = Date.now() + START_MS_MAX; Date.now() < endMs; await sleep(1000)) {
+      const [{ members }] = await this.command(['peers']);
+      if (members.filter(({ isConnected }) => isConnected).length === shares.length) return;
+    }
+    throw new Error('not all machines have connected');
+  }
+
+  /** Runs a command on the first machine, outside of its quota. @returns its events */
+  async command(args, onEvent = () => undefined) {
+    const events = [];
+    for await (const line of this.#spawn(this.machines[0], args, 'commands').lines) {
+      events.push(JSON.parse(line));
+      onEvent(events.at(-1));
+    }
+    return events;
+  }
+
+  /** CPU seconds and bytes of each machine so far. */
+  sample() {
+    const machines = this.machines.map(({ name, pid }) => {
+      const net = read(`/proc/${pid}/net/dev`).split('eth0:')[1].trim().split(/\s+/);
+      const cpu = isUnified
+        ? /usage_usec (\d+)/.exec(read(this.#group('', name), 'cpu.stat'))[1] / 1e6
+        : read(this.#group('cpuacct', name), 'cpuacct.usage') / 1e9;
+      return { cpu, received: Number(net[0]), sent: Number(net[8]) };
+    });
+    return { seconds: performance.now() / 1000, machines };
+  }
+
+  async stop() {
+    const members = () => this.#groups.flatMap((name) => this.#members(name));
+    for (let look = 0; look < 100 && members().length > 0; look++) {
+      spawnSync('kill', ['-KILL', ...members()]);
+      await sleep(200);
+    }
+    this.undo();
+  }
+
+  undo() {
+    this.#groups = [];
+    for (const step of this.#undo.splice(0).reverse()) {
+      try {
+        step();
+      } catch (error) {
+        console.error(error.message);
+      }
+    }
+  }
+
+  addGroup(name, share) {
+    for (const hierarchy of hierarchies) {
+      mkdirSync(this.#group(hierarchy, name));
+      this.#undo.push(() => rmdirSync(this.#group(hierarchy, name)));
+    }
+    this.#groups.push(name);
+    const set = (file, value) =>
+      writeFileSync(join(this.#group(hierarchies[0], name), file), `${value}`);
+    // Other work on this computer should not take from a machine's share.
+    set(...(isUnified ? ['cpu.weight', 10_000] : ['cpu.shares', 100_000]));
+    if (share === undefined) return;
+    const quota = Math.round(share * PERIOD_US);
+    if (isUnified) return set('cpu.max', `${quota} ${PERIOD_US}`);
+    set('cpu.cfs_period_us', PERIOD_US);
+    set('cpu.cfs_quota_us', quota);
+  }
+
+  addNamespace(name) {
+    run(`ip netns add ${this.#name}-${name}`);
+    this.#undo.push(() => run(`ip netns del ${this.#name}-${name}`));
+    run(`ip -n ${this.#name}-${name} link set lo up`);
+  }
+
+  #group(hierarchy, name) {
+    return join(CGROUPS, hierarchy, `${this.#name}-${name}`);
+  }
+
+  #members(name) {
+    return read(this.#group(hierarchies[0], name), 'cgroup.procs').split('\n').filter(Boolean);
+  }
+
+  #addMachine(share, at) {
+    const { shares, megabits, scratch } = this.#options;
+    const [name, address] = [`m${at}`, `10.77.0.${at + 1}`];
+    const [hub, own] = [`${this.#name}-switch`, `${this.#name}-${name}`];
+    this.addNamespace(name);
+    this.addGroup(name, share);
+    run(
+      `ip -n ${hub} link add ${name} mtu ${MTU} type veth peer name eth0 mtu ${MTU} netns ${own}`,
+    );
+    run(`ip -n ${hub} link set ${name} master br0 up`);
+    run(`ip -n ${own} addr add ${address}/24 dev eth0`);
+    run(`ip -n ${own} link set eth0 up`);
+    const kilobits = Math.round((1000 * megabits * shares[0]) / REAL_CORES);
+    const limit = `root tbf rate ${kilobits}kbit burst 64k latency 400ms`;
+    run(`tc -n ${hub} qdisc add dev ${name} ${limit}`);
+    run(`tc -n ${own} qdisc add dev eth0 ${limit}`);
+    return { name, address, share, data: join(scratch, name) };
+  }
+
+  #spawn(machine, args, group) {
+    const enter = hierarchies.map((each) => `echo $$ >${this.#group(each, group)}/cgroup.procs`);
+    const command = [
+      ...['ip', 'netns', 'exec', `${this.#name}-${machine.name}`],
+      ...[process.execPath, this.#options.program, ...args, '--data', machine.data, '--json'],
+    ];
+    const child = spawn('sh', ['-c', `${enter.join('; ')}; exec "$@"`, 'sh', ...command], {
+      env: { ...process.env, QUANTD_DHT: 'none' },
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
+    return { child, lines: createInterface({ input: child.stdout }) };
+  }
+
+  async #startDaemon(machine, args) {
+    const own = ['--name', machine.name, '--listen', `${machine.address}:7421`];
+    const offer = ['--threads=1', '--ram=1GiB', '--disk=4GiB'];
+    const { child, lines } = this.#spawn(machine, [...args, ...own, ...offer], machine.name);
+    const [line] = await once(lines, 'line', { signal: AbortSignal.timeout(START_MS_MAX) });
+    if (JSON.parse(line).type === 'fault') throw new Error(`${machine.name}: ${line}`);
+    machine.pid = child.pid;
+  }
+}
