@@ -24,9 +24,11 @@ const ATTEMPT_MS_MAX = 6000;
 /** Each attempt continues the hole punching of the last, which may take half a minute. */
 const PUNCH_ATTEMPTS_MAX = 9;
 const PAUSE_MS = 500;
-/** A coordinator rate-limits connections from one address, which affects containers that start together. */
+/** A coordinator has room for few strangers at a time, and turns the others away as it does a used-up invite. */
 const SHUT_ATTEMPTS_MAX = 4;
 const SHUT_PAUSE_MS = 1000;
+/** A coordinator that is there but busy, as when many machines start together, gets this long. */
+const BUSY_MS_MAX = 60_000;
 
 interface JoinOptions {
   readonly membership: Membership;
@@ -70,24 +72,34 @@ async function askRepeatedly(
   request: Uint8Array,
 ): Promise<Uint8Array> {
   const target = { peer: token.coordinator, addresses: token.addresses };
+  const startMs = performance.now();
+  let isBusy = false;
   for (let attempts = 1; ; attempts++) {
+    const signal = AbortSignal.timeout(ATTEMPT_MS_MAX);
     try {
-      const signal = AbortSignal.timeout(ATTEMPT_MS_MAX);
       return await node.ask(target, JOIN_PROTOCOL, request, signal);
     } catch (error) {
-      const { most, pauseMs } = timeoutAfter(error, token);
-      if (attempts >= most) throw unreachable(error, token);
+      const cause = error instanceof Error ? error.cause : undefined;
+      const dialled = cause instanceof DialError ? cause : undefined;
+      // A dial ends before the attempt does, so a timeout means that the coordinator was reached.
+      isBusy ||= dialled?.isBusy ?? signal.aborted;
+      const { most, pauseMs } = patienceWith(dialled, token, isBusy);
+      const isWaiting = isBusy && performance.now() - startMs < BUSY_MS_MAX;
+      if (attempts >= most && !isWaiting) throw unreachable(error, token);
       await delay(pauseMs);
     }
   }
 }
 
-function timeoutAfter(error: unknown, token: InviteToken): { most: number; pauseMs: number } {
-  const cause = error instanceof Error ? error.cause : undefined;
-  const dialled = cause instanceof DialError ? cause : undefined;
+function patienceWith(
+  dialled: DialError | undefined,
+  token: InviteToken,
+  isBusy: boolean,
+): { most: number; pauseMs: number } {
   if (dialled?.isUnderWay ?? token.addresses.some(isDhtAddress))
     return { most: PUNCH_ATTEMPTS_MAX, pauseMs: PAUSE_MS };
-  if (!dialled?.obstacles.has('shut')) return { most: ATTEMPTS_MAX, pauseMs: PAUSE_MS };
+  if (dialled?.obstacles.has('shut') === false && !isBusy)
+    return { most: ATTEMPTS_MAX, pauseMs: PAUSE_MS };
   // With jitter, so that those refused together do not come back together.
   return { most: SHUT_ATTEMPTS_MAX, pauseMs: SHUT_PAUSE_MS * (1 + Math.random()) };
 }

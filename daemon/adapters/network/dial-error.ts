@@ -27,8 +27,11 @@ export class CallError extends Error {
   readonly obstacle: Obstacle;
   /** Whether hole punching may still succeed. */
   readonly isUnderWay: boolean;
+  /** Whether a machine took the connection, but reset it, or was too slow for the handshake. */
+  readonly isBusy: boolean;
 
-  constructor(address: Multiaddr, isTimeout: boolean, cause: unknown) {
+  /** @param isReached whether the handshake has begun */
+  constructor(address: Multiaddr, isTimeout: boolean, cause: unknown, isReached = false) {
     super(reasonOf(cause), { cause });
     const parts = address.getComponents();
     const [host, port] = parts.map(({ value = '' }) => value);
@@ -38,6 +41,7 @@ export class CallError extends Error {
     const isTold = cause instanceof RouteError;
     this.obstacle = isTold ? 'told' : isTimeout ? 'silent' : obstacleOf(cause, this.message);
     this.isUnderWay = this.obstacle === 'silent' && key !== undefined;
+    this.isBusy = isTimeout ? isReached : this.message.includes('ECONNRESET');
   }
 }
 
@@ -45,6 +49,8 @@ export class DialError extends Error {
   readonly obstacles: ReadonlySet<Obstacle>;
   /** Whether the next dial may continue what this one has started. */
   readonly isUnderWay: boolean;
+  /** As CallError, for any address. */
+  readonly isBusy: boolean;
   /** The remedy, where a transport knows it. */
   readonly hint: string | undefined;
 
@@ -67,6 +73,7 @@ export class DialError extends Error {
     super(said.join('; ') || errors.map(String).join('; '));
     this.obstacles = new Set(calls.map(({ obstacle }) => obstacle));
     this.isUnderWay = calls.some(({ isUnderWay }) => isUnderWay);
+    this.isBusy = calls.some(({ isBusy }) => isBusy);
     const told = calls.map(({ cause }) => cause).find((cause) => cause instanceof RouteError);
     this.hint = told?.hint;
   }

@@ -33,7 +33,7 @@ import { drawAgent } from './duplicate-identities.ts';
 import { networkFaults } from './faults.ts';
 import { GUEST_CONNECTIONS_MAX, limitGuests } from './guest-limits.ts';
 import type { NetworkKey, NodeOptions } from './node-options.ts';
-import { RaceDial } from './race-dial.ts';
+import { type DialOptions, RaceDial } from './race-dial.ts';
 
 /** More than the machines of a home or an office; each connection takes buffers of a few MiB. */
 const CONNECTIONS_MAX = 64;
@@ -63,7 +63,7 @@ const UPGRADE_MS_MAX = 5000;
 
 /** The parts of libp2p for race-dial.ts and `listen`: its own queue tries one address after the other. */
 interface Transports {
-  dial(address: Multiaddr, options: { signal: AbortSignal }): Promise<Connection>;
+  dial(address: Multiaddr, options: DialOptions): Promise<Connection>;
   listen(addresses: Multiaddr[]): Promise<void>;
 }
 

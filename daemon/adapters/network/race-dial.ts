@@ -22,7 +22,11 @@ const HEAD_START_MS = 250;
 const RACE_MS_MAX = 5000;
 
 type Interfaces = ReturnType<typeof networkInterfaces>;
-type Dial = (address: Multiaddr, options: { signal: AbortSignal }) => Promise<Connection>;
+export interface DialOptions {
+  readonly signal: AbortSignal;
+  readonly onProgress: (event: { readonly type: string }) => void;
+}
+type Dial = (address: Multiaddr, options: DialOptions) => Promise<Connection>;
 
 interface Race {
   /** The first address whose peer has proven itself; the others are dropped. */
@@ -84,9 +88,13 @@ export class RaceDial {
   ): Promise<Connection> {
     const own = new AbortController();
     running.add(own);
+    let isReached = false;
+    const onProgress: DialOptions['onProgress'] = ({ type }) => {
+      isReached ||= type === 'upgrader:encrypt-outbound-connection';
+    };
     try {
       await (delayMs > 0 ? delay(delayMs, undefined, { signal: own.signal }) : undefined);
-      const connection = await this.#dial(address, { signal: own.signal });
+      const connection = await this.#dial(address, { signal: own.signal, onProgress });
       // Aborting its signal would end the connection too.
       running.delete(own);
       return connection;
@@ -94,7 +102,7 @@ export class RaceDial {
       const race = this.#races.get(peer);
       // Another address may still succeed.
       if (race?.winner === address.toString()) race.winner = undefined;
-      throw new CallError(address, own.signal.aborted, error);
+      throw new CallError(address, own.signal.aborted, error, isReached);
     }
   }
 }
