@@ -10,7 +10,13 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
 import { ggufFaults } from './faults.ts';
-import { ARRAY_ELEMENTS_MAX, KEY_BYTES_MAX, KEYS_MAX, STRING_BYTES_MAX } from './limits.ts';
+import {
+  ARRAY_ELEMENTS_MAX,
+  HEADER_BYTES_MAX,
+  KEY_BYTES_MAX,
+  KEYS_MAX,
+  STRING_BYTES_MAX,
+} from './limits.ts';
 import type { ArrayValue, KeyValue, MetadataValue, NumberType, WideType } from './metadata.ts';
 import { utf8Bytes, writeUtf8 } from './utf8.ts';
 import { integerRanges, valueBytes, valueTypeIds, wideRanges } from './value-types.ts';
@@ -18,6 +24,10 @@ import { integerRanges, valueBytes, valueTypeIds, wideRanges } from './value-typ
 // Words with dots between them. Some architectures have a hyphen, and their keys start with the architecture
 // (`nomic-bert.block_count`); a chat template's name may have capitals (`tokenizer.chat_template.toolUse`).
 const KEY_PATTERN = /^[\w-]+(\.[\w-]+)*$/;
+
+// A run lays out dozens of headers with the same vocabulary, so large arrays are encoded only once.
+const KEPT_ELEMENTS_MIN = 1024;
+const encodedArrays = new WeakMap<ArrayValue, Uint8Array>();
 
 /** A buffer that is filled from its start. */
 export interface ByteWriter {
@@ -65,7 +75,9 @@ function checkKey(key: string): number {
 function measure(key: string, value: MetadataValue): number {
   switch (value.type) {
     case 'array':
-      return 12 + measureArray(key, value);
+      return value.value.length < KEPT_ELEMENTS_MIN
+        ? 12 + measureArray(key, value)
+        : encodeArray(key, value).length;
     case 'string':
       return measureString(key, value.value);
     case 'bool':
@@ -78,6 +90,19 @@ function measure(key: string, value: MetadataValue): number {
       checkNumber(key, value.type, value.value);
       return valueBytes[value.type];
   }
+}
+
+function encodeArray(key: string, array: ArrayValue): Uint8Array {
+  const known = encodedArrays.get(array);
+  if (known !== undefined) return known;
+  const size = 12 + measureArray(key, array);
+  if (size > HEADER_BYTES_MAX) {
+    throw new FaultError(ggufFaults.unwritableSize, { key, why: `an array of ${size} bytes` });
+  }
+  const bytes = new Uint8Array(size);
+  writeArray({ bytes, view: new DataView(bytes.buffer), at: 0 }, array);
+  encodedArrays.set(array, bytes);
+  return bytes;
 }
 
 function measureArray(key: string, array: ArrayValue): number {
@@ -143,8 +168,9 @@ export function writeMetadata(metadata: readonly KeyValue[], writer: ByteWriter)
   for (const { key, value, encoded } of metadata) {
     writeString(writer, key);
     writeU32(writer, valueTypeIds[value.type]);
-    if (encoded === undefined) writeValue(writer, value);
-    else writeBytes(writer, encoded);
+    const known = encoded ?? (value.type === 'array' ? encodedArrays.get(value) : undefined);
+    if (known === undefined) writeValue(writer, value);
+    else writeBytes(writer, known);
   }
 }
 

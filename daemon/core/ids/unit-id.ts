@@ -7,7 +7,7 @@
  * restarted run finds its finished units by id. Everything the result depends on must be in it.
  */
 
-import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
+import { hex } from '../../../proto/encoding/bytes.ts';
 import type { RunId } from '../../../proto/peer/peer-messages.ts';
 
 // The encoding of ids and digests.
@@ -23,34 +23,28 @@ export type Sha256 = (bytes: Uint8Array) => Uint8Array;
 
 export type Field = string | number | Uint8Array;
 
-const encoder = new TextEncoder();
-
 /**
  * The SHA-256 of `fields`, each written as a tag byte, its length (u32, little endian) and its
  * bytes: `s` UTF-8 text, `n` a u64 in little endian, `b` bytes. No two lists share an encoding.
  */
 export function digestFields(sha256: Sha256, fields: readonly Field[]): Uint8Array {
-  return sha256(joinBytes(fields.map(encodeField)));
-}
-
-function encodeField(field: Field): Uint8Array {
-  const [tag, body] =
-    typeof field === 'string'
-      ? ['s', encoder.encode(field)]
-      : typeof field === 'number'
-        ? ['n', encodeInteger(field)]
-        : ['b', field];
-  const bytes = new Uint8Array(5 + body.length);
-  bytes[0] = tag.charCodeAt(0);
-  new DataView(bytes.buffer).setUint32(1, body.length, true);
-  bytes.set(body, 5);
-  return bytes;
-}
-
-function encodeInteger(value: number): Uint8Array {
-  const bytes = new Uint8Array(8);
-  new DataView(bytes.buffer).setBigUint64(0, BigInt(value), true);
-  return bytes;
+  const lengths = fields.map((field) => (typeof field === 'number' ? 8 : Buffer.byteLength(field)));
+  // One buffer for all fields: a plan computes an id for each of up to a million units.
+  const bytes = Buffer.allocUnsafe(lengths.reduce((sum, length) => sum + 5 + length, 0));
+  let at = 0;
+  for (const [index, field] of fields.entries()) {
+    const length = lengths[index] ?? 0;
+    bytes[at] = (
+      typeof field === 'string' ? 's' : typeof field === 'number' ? 'n' : 'b'
+    ).charCodeAt(0);
+    at = bytes.writeUInt32LE(length, at + 1);
+    if (typeof field === 'string') bytes.write(field, at);
+    else if (typeof field === 'number')
+      bytes.writeBigUInt64LE(BigInt.asUintN(64, BigInt(field)), at);
+    else bytes.set(field, at);
+    at += length;
+  }
+  return sha256(bytes);
 }
 
 /** The id of a unit of `kind` with these parameters and inputs, under the current contract. */

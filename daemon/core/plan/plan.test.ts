@@ -1,13 +1,14 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { inTurns } from '../../util/in-turns.ts';
 import { sourceDtypes } from '../checkpoint/checkpoint.ts';
 import { type BlockTypeName, rowBytes } from '../gguf/block-types.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { cutRowGroups, ROW_GROUP_BYTES_MAX, tensorRows } from '../models/row-groups.ts';
 import { releasedTypes } from './earlier-kernels.ts';
-import { type Plan, planRun, type TaskOrder } from './plan.ts';
+import { type Plan, planning, planRun, type TaskOrder } from './plan.ts';
 import { FAR_VALUES } from './used-kernels.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
@@ -213,4 +214,34 @@ test('rows of a run are whole blocks of its type', () => {
   for (const { extents, group, columns } of plan.tasks) {
     for (const { type, bytes } of extents) expect(bytes).toBe(group.rows * rowBytes(type, columns));
   }
+});
+
+test('planning lets the event loop run, however many tensors there are', async () => {
+  const [sample] = fc.sample(anyTensor, { seed: 1, numRuns: 1 });
+  const tensors = Array.from({ length: 500 }, (_, layer) => ({
+    ...(sample as ModelTensor),
+    name: `blk.${layer}.ffn_up.weight`,
+    shape: [32, 1],
+  }));
+  const type = 'Q8_0' as const;
+  const layout = layoutGguf({ metadata: [], tensors: tensors.map((each) => ({ ...each, type })) });
+  const types = new Map(tensors.map(({ name }) => [name, type]));
+  // Each digest takes a millisecond of this clock.
+  let [nowMs, pausedMs, longestMs] = [0, 0, 0];
+  const request = {
+    ...{ tensors, outputs: [{ file: 'model.gguf', layout, types }] },
+    fileDigests: new Map([0, 1].map((shard) => [`shard-${shard}.safetensors`, 'ab'])),
+    sha256: (bytes: Uint8Array): Uint8Array => {
+      longestMs = Math.max(longestMs, ++nowMs - pausedMs);
+      return sha256(bytes);
+    },
+  };
+  const after = (_: number, work: () => void): void => {
+    pausedMs = nowMs;
+    work();
+  };
+  const plan = await inTurns(planning(request), { now: () => nowMs, after });
+  expect(nowMs).toBeGreaterThan(500);
+  expect(longestMs).toBeLessThan(100);
+  expect(plan).toEqual(planRun(request));
 });

@@ -34,7 +34,7 @@ import {
   type TaskExtents,
   taskExtents,
 } from './extent-list.ts';
-import { blocksArithmetic, FAR_VALUES, mayHaveFarValues } from './used-kernels.ts';
+import { affineTypes, blocksArithmetic, FAR_VALUES, hasFaintColumns } from './used-kernels.ts';
 
 /** One output's choice of types for the model's tensors. */
 export interface OutputRequest {
@@ -135,19 +135,31 @@ interface PlanRequest {
   readonly order?: TaskOrder;
 }
 
+/** Blocks for seconds with a large model; the daemon runs `planning` in turns instead. */
 export function planRun(request: PlanRequest): Plan {
-  const drafts = request.tensors.flatMap((tensor) =>
-    byImportance(tensor, request).flatMap((part) =>
-      cutRowGroups(tensor).map((group) => draftTask(tensor, group, part)),
-    ),
-  );
-  const tasks = drafts.sort(request.order === 'source' ? bySource : byPlace(request.outputs));
-  return {
-    tasks,
-    outputs: request.outputs.map((output, index) => placeExtents(output, index, tasks, request)),
-    sourceBytes: tasks.reduce((sum, task) => sum + rangeBytes(task.group), 0),
-    fileDigests: request.fileDigests,
-  };
+  for (const steps = planning(request); ; ) {
+    const { done, value } = steps.next();
+    if (done) return value;
+  }
+}
+
+/** Yields after each tensor and each output. */
+export function* planning(request: PlanRequest): Generator<void, Plan> {
+  const tasks: DraftTask[] = [];
+  for (const tensor of request.tensors) {
+    for (const part of byImportance(tensor, request)) {
+      for (const group of cutRowGroups(tensor)) tasks.push(draftTask(tensor, group, part));
+    }
+    yield;
+  }
+  tasks.sort(request.order === 'source' ? bySource : byPlace(request.outputs));
+  const outputs: PlannedOutput[] = [];
+  for (const [index, output] of request.outputs.entries()) {
+    outputs.push(placeExtents(output, index, tasks, request));
+    yield;
+  }
+  const sourceBytes = tasks.reduce((sum, task) => sum + rangeBytes(task.group), 0);
+  return { tasks, outputs, sourceBytes, fileDigests: request.fileDigests };
 }
 
 /** A task has one importance, so outputs that weight a tensor differently get tasks of their own. */
@@ -168,6 +180,8 @@ function rangeBytes({ ranges }: RowGroup): number {
 interface DraftTask extends Task {
   /** The outputs that take its extents. */
   readonly outputs: readonly OutputRequest[];
+  /** Whether some of its columns have next to no importance. */
+  readonly isFaint: boolean;
   readonly extents: TaskExtents<Extent & { readonly placements: Placement[] }>;
 }
 
@@ -220,6 +234,7 @@ function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): 
     importance,
     moments,
     outputs,
+    isFaint: importance !== undefined && hasFaintColumns(importance.values),
   };
 }
 
@@ -332,19 +347,20 @@ function placeExtents(
     ];
   });
   placed.sort((a, b) => a.offset - b.offset);
-  const extents = outputExtents(placed).map(({ placements, ...extent }, position) => {
-    placements.push({ output: index, extent: position });
-    return extent;
-  });
+  const extents = outputExtents(placed).map(
+    ({ placements, unit, task, offset, bytes }, position) => {
+      placements.push({ output: index, extent: position });
+      return { unit, task, offset, bytes };
+    },
+  );
   const { file, previousFiles = [], layout } = output;
   const id = outputId(sha256, layout.header, layout.fileBytes, extents);
-  const hasFarValues = tasks.some(({ tensor, importance }) => {
-    const type = output.types.get(tensor.name);
-    return type !== undefined && importance && mayHaveFarValues(type, importance.values);
-  });
+  const hasFarValues = tasks.some(
+    ({ tensor, isFaint }) => isFaint && affineTypes.has(output.types.get(tensor.name) ?? ''),
+  );
   const arithmetic = blocksArithmetic(sha256, selfTests?.types ?? {}, [
     ...output.types.values(),
-    ...tasks.map(({ tensor }) => sourceType(tensor)),
+    ...new Set(tasks.map(({ tensor }) => sourceType(tensor))),
     ...(hasFarValues ? [FAR_VALUES] : []),
     ...(output.isRefined ? [REFINED] : []),
   ]);

@@ -13,7 +13,7 @@ import {
   digestOver,
   digestsOf,
   FAR_VALUES,
-  mayHaveFarValues,
+  hasFaintColumns,
   usedOperations,
 } from './used-kernels.ts';
 
@@ -33,10 +33,9 @@ test('blocks are told from those of 0.1.0 only where they can be others', () => 
   expect(blocksArithmetic(sha256, own.types, released)).toBeUndefined();
   expect(blocksArithmetic(sha256, own.types, [...released, FAR_VALUES])).toMatch(/^[0-9a-f]{64}$/);
   const weights = (least: number): Float32Array => Float32Array.of(3, least, 1e3);
-  expect(mayHaveFarValues('Q4_K', weights(1))).toBe(false);
-  for (const least of [0, 1e-8]) expect(mayHaveFarValues('Q4_K', weights(least))).toBe(true);
-  expect(mayHaveFarValues('Q6_K', weights(0))).toBe(false);
-  expect(mayHaveFarValues('Q4_K', new Float32Array(3))).toBe(false);
+  expect(hasFaintColumns(weights(1))).toBe(false);
+  for (const least of [0, 1e-8]) expect(hasFaintColumns(weights(least))).toBe(true);
+  expect(hasFaintColumns(new Float32Array(3))).toBe(false);
 });
 
 describe('what a measurement uses', () => {

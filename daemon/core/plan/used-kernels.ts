@@ -32,18 +32,18 @@ export function digestOver(sha256: Sha256, digests: Digests): Uint8Array {
 export const FAR_VALUES = 'far values';
 
 // The types that have them, with importance.
-const affineTypes: ReadonlySet<string> = new Set(['Q4_1', 'Q5_1', 'Q2_K', 'Q4_K', 'Q5_K']);
+export const affineTypes: ReadonlySet<string> = new Set(['Q4_1', 'Q5_1', 'Q2_K', 'Q4_K', 'Q5_K']);
 
 // They affect a block if their column weighs less than 2^-34 of another one; this threshold adds a margin.
 const FAINT = 2 ** -24;
 
-/** Whether blocks of `type` with these weights of their columns can have far values. */
-export function mayHaveFarValues(type: string, weights: Float32Array): boolean {
-  if (!affineTypes.has(type)) return false;
+/** Whether blocks of an affine type with these weights of their columns can have far values. */
+export function hasFaintColumns(weights: Float32Array): boolean {
   let [least, most] = [Number.POSITIVE_INFINITY, 0];
-  for (const weight of weights) {
-    least = Math.min(least, weight);
-    most = Math.max(most, weight);
+  for (let at = 0; at < weights.length; at++) {
+    const weight = weights[at] ?? 0;
+    if (weight < least) least = weight;
+    if (weight > most) most = weight;
   }
   return least < most * FAINT;
 }

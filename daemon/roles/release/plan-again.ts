@@ -11,7 +11,7 @@ import { gramOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { headFile, isCompanion } from '../../core/plan/mmproj.ts';
 import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
-import { type Plan, planRun } from '../../core/plan/plan.ts';
+import { type Plan, planning } from '../../core/plan/plan.ts';
 import type { Finding } from '../../core/release/findings.ts';
 import { RULES } from '../../core/release/lock.ts';
 import type { RebuildPaths } from '../../core/release/rebuild.ts';
@@ -23,7 +23,8 @@ import {
   lockedDigests,
 } from '../../core/release/verify/compare-plan.ts';
 import { otherContract } from '../../core/release/verify/contracts.ts';
-import type { Source } from '../../ports/index.ts';
+import type { Clock, Source } from '../../ports/index.ts';
+import { inTurns } from '../../util/in-turns.ts';
 import { type DescribePorts, describeSource, modelRead } from '../inputs/describe-source.ts';
 import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
 import { type ImportancePorts, openImatrix } from '../inputs/open-imatrix.ts';
@@ -37,7 +38,9 @@ export interface PlannedAgain {
   readonly findings: readonly Finding[];
 }
 
-export type PlanPorts = ImportancePorts & RecipePorts & DescribePorts & { readonly sha256: Sha256 };
+export type PlanPorts = ImportancePorts &
+  RecipePorts &
+  DescribePorts & { readonly sha256: Sha256; readonly clock: Clock };
 
 /**
  * @param folder absolute path of the release
@@ -60,14 +63,17 @@ export async function planAgain(
   // The head has a source of its own.
   const locked = lock.outputs.filter(({ file }) => file !== headFile(name));
   const fileDigests = lockedDigests(lock, files);
-  const plan = planRun({
-    tensors: modelRead(described).tensors,
-    outputs,
-    fileDigests,
-    sha256: ports.sha256,
-    importance: importance?.tensors,
-    gramOf: gramOf(lock.moments ?? []),
-  });
+  const plan = await inTurns(
+    planning({
+      tensors: modelRead(described).tensors,
+      outputs,
+      fileDigests,
+      sha256: ports.sha256,
+      importance: importance?.tensors,
+      gramOf: gramOf(lock.moments ?? []),
+    }),
+    ports.clock,
+  );
   const findings = [
     ...compareSource(lock, await source.list()),
     ...comparePlan(outputs, { ...lock, outputs: locked }, ports.sha256),

@@ -6,7 +6,8 @@ import { gramOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { unmeasuredMix } from '../../core/mix/finalists.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
-import { planRun } from '../../core/plan/plan.ts';
+import { planning } from '../../core/plan/plan.ts';
+import { inTurns } from '../../util/in-turns.ts';
 import { modelRead } from '../inputs/describe-source.ts';
 import { plannedGram } from '../measure/measure-source.ts';
 import { type EstimatedRun, estimateRequest } from './estimate.ts';
@@ -35,7 +36,10 @@ export async function forecast(
     importance: importance?.tensors,
     gramOf: gramOf(measuring?.moments ? plannedGram(described, measuring) : []),
   };
-  const plan = planRun({ ...wanted, sha256, selfTests, order: 'source', fileDigests });
+  const plan = await inTurns(
+    planning({ ...wanted, sha256, selfTests, order: 'source', fileDigests }),
+    clock,
+  );
   const [startMs, spent] = [clock.now(), spentSeconds().process];
   // Benchmarking needs a file. A full disk only loses the time remaining; the run continues.
   const request = await estimateRequest({ ...run, outputs, plan, calibration }).catch(

@@ -17,13 +17,14 @@ import {
   planConversion,
   planOutputs,
 } from '../../core/plan/outputs.ts';
-import { planRun, type TaskOrder } from '../../core/plan/plan.ts';
+import { planning, type TaskOrder } from '../../core/plan/plan.ts';
 import { idleOptions } from '../../core/plan/unused-options.ts';
 import { type CompleteRequest, withMixes } from '../../core/recipe/complete-request.ts';
 import { parseFtype } from '../../core/recipe/ftypes.ts';
 import type { RecipeOutput } from '../../core/recipe/recipe.ts';
 import { checkRefined } from '../../core/recipe/refined.ts';
 import { assert } from '../../util/assert.ts';
+import { inTurns } from '../../util/in-turns.ts';
 import { once } from '../../util/once.ts';
 import { type DescribedSource, describeSource, modelRead } from '../inputs/describe-source.ts';
 import { reportRepository } from '../inputs/fetch-source.ts';
@@ -34,6 +35,7 @@ import { optionsOf } from '../inputs/output-options.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import type { CoordinatorParts } from '../quantize/coordinator.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
+import { isLeftAlone } from '../shared/offers.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { estimate } from './estimate.ts';
 import { forecast } from './forecast.ts';
@@ -220,16 +222,27 @@ async function plan(
     order,
     gramOf: gramOf(opened.moments?.entries ?? unmeasured),
   };
-  if (isDryRun(request)) return { ...opened, outputs, plan: planRun({ ...wanted, fileDigests }) };
+  if (isDryRun(request))
+    return {
+      ...opened,
+      outputs,
+      plan: await inTurns(planning({ ...wanted, fileDigests }), ports.clock),
+    };
   // A run that measures was checked and hashed before its measurement.
   if (!isCalibrated(request)) {
     await preflight(opened, outputs);
     await whileHashing(opened, outputs, async (stop) => {
-      const { tasks } = planRun({ ...wanted, fileDigests, order: 'source' });
-      await runner.runAhead(tasks, source, ports.offer, stop);
+      const unhashed = planning({ ...wanted, fileDigests, order: 'source' });
+      const ahead = await inTurns(unhashed, ports.clock);
+      if (!isLeftAlone(ahead, ports.offer, ports.network()?.peers() ?? [])) return;
+      await runner.runAhead(ahead.tasks, source, ports.offer, stop);
     });
   }
-  return { ...opened, outputs, plan: planRun({ ...wanted, fileDigests: await opened.digests() }) };
+  return {
+    ...opened,
+    outputs,
+    plan: await inTurns(planning({ ...wanted, fileDigests: await opened.digests() }), ports.clock),
+  };
 }
 
 /**
@@ -241,8 +254,8 @@ async function whileHashing(
   outputs: readonly OutputPlan[],
   work: (stop: AbortSignal) => Promise<void>,
 ): Promise<void> {
-  const isAlone = !source.remote && !ports.network() && ports.offer.bytesPerSecond > 0;
-  if (!isAlone || (await ports.freeSpaceOf(place, filesOf(outputs)))?.allocatedBytes) return;
+  const isAble = !source.remote && ports.offer.bytesPerSecond > 0;
+  if (!isAble || (await ports.freeSpaceOf(place, filesOf(outputs)))?.allocatedBytes) return;
   const stop = new AbortController();
   let working: Promise<unknown> | undefined;
   const cancel = ports.clock.after(AHEAD_AFTER_MS, () => {

@@ -5,7 +5,7 @@
  */
 
 import type { Plan } from '../../core/plan/plan.ts';
-import type { PeerOffer, Schedule } from '../../core/schedule/schedule.ts';
+import { type PeerOffer, Schedule } from '../../core/schedule/schedule.ts';
 import type { ConnectedPeer } from '../../ports/index.ts';
 
 /** What this machine offers to its own run. */
@@ -56,6 +56,19 @@ export function offerOf({ peer, hello, link }: ConnectedPeer, outputBytes = 0): 
 /** Whether the machine accepts leases. */
 export function isWorking({ hello }: ConnectedPeer): boolean {
   return hello.threads > 0;
+}
+
+/** Whether these machines would leave all tasks of the plan to this one. */
+export function isLeftAlone(
+  plan: Plan,
+  offer: Offer,
+  connected: readonly ConnectedPeer[],
+): boolean {
+  const others = connected.filter(isWorking).map((each) => offerOf(each));
+  if (others.length === 0) return true;
+  const schedule = new Schedule(plan);
+  schedule.step({ kind: 'peers-joined', peers: [localOffer(offer), ...others] }, 0);
+  return schedule.limit !== undefined;
 }
 
 /** The planned share of each peer of a schedule, with the peer's name. */
