@@ -5,7 +5,7 @@
  * @module-tag long
  */
 
-import { existsSync, readdirSync, readFileSync, statSync, watch, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
@@ -195,20 +195,15 @@ describe('more', () => {
     },
   );
 
-  test('a search that is killed keeps its finalists, and replaces those of another', async () => {
+  test('a search that is killed among its finalists resumes, and deletes those of 0.3.0', async () => {
     const nas = await startCoordinator(scratch.path);
     await startWorkers(scratch.path, nas, [{ name: 'a' }]);
     const args = ['quantize', SOURCE, ...TEXT, '--size', 'Q3_K_M', '--out', at('killed')];
-    await run('quantize', SOURCE, '--type', 'Q8_0', '--out', made('finalist-1', 'killed'));
+    await run('quantize', SOURCE, '--type', 'Q8_0', '--out', made('finalist-2', 'killed'));
     const running = startRun([...args, '--json'], nas.data);
-    await running.until(() => existsSync(made('finalist-2', 'killed')));
+    await running.until(() => existsSync(`${made('finalist-1', 'killed')}.part`));
     await nas.kill();
-    const touched: unknown[] = [];
-    const watcher = watch(at('killed'), (event, file) => event === 'change' && touched.push(file));
-    onTestFinished(() => watcher.close());
     await mustRunQuantd([...args, '--solo'], { data: at('data-killed') });
-    expect(touched).toContain('m-Q3_K_M_MIX.gguf.part');
-    expect(touched.filter((file) => String(file).includes('finalist-2'))).toEqual([]);
     expect(readdirSync(at('killed')).filter((file) => file.includes('finalist'))).toEqual([]);
     expect(await differing(made('Q3_K_M_MIX', 'killed'), made('Q3_K_M_MIX'))).toEqual([]);
   });

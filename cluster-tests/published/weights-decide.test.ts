@@ -62,7 +62,7 @@ describe.each<[string, (bytes: number) => number]>([
     const sent = encodeDescription({
       ...headers,
       positions: 8,
-      head: { perplexity: true, output: true },
+      pass: { kind: 'imatrix', head: { perplexity: true, output: true } },
     });
     const { head } = forwardOf(decodeDescription(sent).checkpoint);
     expect(head.weights.map(({ tensor }) => tensor)).toContain('output.weight');

@@ -7,7 +7,7 @@ import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
 import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
 import type { Layer } from '../../daemon/core/models/forward.ts';
 import { weightSources } from '../../daemon/core/plan/layer-source.ts';
-import { OF_SOURCE, scoredModel, unrounded } from '../../daemon/core/score/passes.ts';
+import { inPrecision, OF_SOURCE, scoredModel } from '../../daemon/core/score/passes.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import { openModel } from './open-model.ts';
 
@@ -21,7 +21,7 @@ export async function timePass(
   positions: number,
 ): Promise<{ layer: number; head: number; vocabulary: number }> {
   const { checkpoint } = await openModel(path);
-  const forward = unrounded(forwardOf(checkpoint));
+  const forward = inPrecision('F32', forwardOf(checkpoint));
   const { layers } = scoredModel(forward, positions, forward);
   const tensors = new Map(
     tensorsOf(checkpoint).flatMap((each) =>

@@ -26,6 +26,8 @@ export class Account {
   readonly named: Map<string, Set<string>> = new Map();
   /** Bytes that left a machine for another, by kind of blob. */
   readonly sentBytes: Map<BlobName['kind'], number> = new Map();
+  /** The digests of the files of which pieces were sent. */
+  readonly sentFiles: Set<string> = new Set();
   readonly #sent = new Map<string, number>();
 
   constructor(
@@ -90,6 +92,7 @@ export class Account {
   readonly seeSent = (blob: BlobName, bytes: number): void => {
     this.sentBytes.set(blob.kind, (this.sentBytes.get(blob.kind) ?? 0) + bytes);
     if (blob.kind !== 'source') return;
+    this.sentFiles.add(blob.fileDigest);
     const key = `${blob.fileDigest} ${blob.offset} ${blob.bytes}`;
     this.#sent.set(key, (this.#sent.get(key) ?? 0) + bytes);
   };

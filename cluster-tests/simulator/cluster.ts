@@ -67,7 +67,7 @@ export class Cluster {
   readonly #plant: Plant;
   readonly #measuring: Measuring | undefined;
   readonly #simulatedGuests: SimulatedGuests | undefined;
-  readonly #account: Account;
+  readonly account: Account;
   readonly #leases: LeaseAccount;
   readonly #network: FakeNetwork;
   readonly #machines: Machine[] = [];
@@ -104,10 +104,10 @@ export class Cluster {
     this.#plant = plant;
     this.#measuring = measuring;
     this.#builds = buildsOf(scenario.older);
-    this.#account = new Account(model, this.#builds.older.salt || undefined);
+    this.account = new Account(model, this.#builds.older.salt || undefined);
     this.#leases = new LeaseAccount(model.plan);
     this.#network = new FakeNetwork(world, {
-      sent: (blob, bytes) => this.#account.seeSent(blob, bytes),
+      sent: (blob, bytes) => this.account.seeSent(blob, bytes),
       said: (from, to, message) => {
         if (from === COORDINATOR && !simulatedGuests?.isGuest(to))
           this.#leases.seeSaid(to, message);
@@ -213,7 +213,7 @@ export class Cluster {
   #watchedDisk(index: number, name: PeerId): FakeDisk {
     const { badWrites, fullAtWrite } = this.#scenario;
     const witness: DiskWitness = {
-      ...this.#account.witnessOf(name),
+      ...this.account.witnessOf(name),
       closed: (isDirty) => {
         if (isDirty && index === 0) this.#isThrownAway = true;
       },
@@ -320,7 +320,7 @@ export class Cluster {
       plan: isOlder ? olderPlan(plan) : plan,
       ...(found && { measured: found.measured }),
       source: fakeSource(process, this.#rng, this.#model.files),
-      onSealed: (output, digest) => this.#account.seeDigest(output, digest, isOlder),
+      onSealed: (output, digest) => this.account.seeDigest(output, digest, isOlder),
       onNotice: (text) => this.#world.tell(() => `${process.name} says: ${text}`),
       repeats: {
         share: this.#scenario.repeats,
@@ -429,7 +429,7 @@ export class Cluster {
   #checkEnd(): void {
     const { kind, outputs } = this.#scenario;
     const places = outputs === 'left' ? this.#machines : this.#machines.slice(0, 1);
-    if (!this.#account.isComplete(places.map(({ name }) => name))) {
+    if (!this.account.isComplete(places.map(({ name }) => name))) {
       throw new Violation('the run says it is done, and it is not');
     }
     for (const { name, fragments } of this.#machines) {
@@ -448,9 +448,9 @@ export class Cluster {
   }
 
   #checkSent(): void {
-    const again = this.#account.sentAgain();
+    const again = this.account.sentAgain();
     if (again.length > 0) throw new Violation(`sent more than once: ${again.join('; ')}`);
-    const sent = this.#account.sentBytes.get('source') ?? 0;
+    const sent = this.account.sentBytes.get('source') ?? 0;
     if (!this.#scenario.coordinatorWorks && sent !== this.#model.plan.sourceBytes) {
       throw new Violation(`${sent} source bytes sent instead of ${this.#model.plan.sourceBytes}`);
     }

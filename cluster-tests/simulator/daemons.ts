@@ -16,6 +16,7 @@ import type {
   Source,
 } from '../../daemon/ports/index.ts';
 import type { Guests } from '../../daemon/roles/guests/offloading.ts';
+import type { Homes } from '../../daemon/roles/measure/homes.ts';
 import type { Measured } from '../../daemon/roles/measure/measure.ts';
 import { Assembler } from '../../daemon/roles/outputs/assembler.ts';
 import { finishOutputs } from '../../daemon/roles/outputs/collect-outputs.ts';
@@ -100,7 +101,7 @@ interface QuantizeParts extends CoordinatorPorts {
   /** Where outputs grow on other machines too. */
   readonly pool: Pool | undefined;
   /** For it, just now. */
-  readonly measured?: Measured;
+  readonly measured?: Measured & { readonly homes: Homes };
   readonly guests?: Guests;
   readonly plant: Plant;
 }
@@ -116,7 +117,7 @@ export async function coordinate(
 ): Promise<void> {
   const { network, source, kernels, onNotice } = ports;
   const { clock } = process;
-  const run = measured?.run ?? runIdOf(plan);
+  const run = measured?.homes.open(runIdOf(plan)) ?? runIdOf(plan);
   const progress = new Progress(clock, () => undefined);
   const directory = disk.openFor(process);
   const record = pool && new PlacementRecord(pool.record);
@@ -137,7 +138,7 @@ export async function coordinate(
     const coordinator = new Coordinator({
       ...{ plan, source, kernels, assemblers, outputBytes, progress, clock, onSealed, onNotice },
       ...(repeats.share > 0 && { repeats }),
-      ...(measured && { holds: measured.holds, fragments: measured.fragments }),
+      ...(measured && { holds: measured.homes.holds }),
       proof: measured?.chains && new SourceProof(plan, measured.chains),
       guests: ports.guests,
       offer: offerOf(offer),
@@ -146,6 +147,7 @@ export async function coordinate(
       cluster: { network, run, isSigned },
     });
     await coordinator.run(drain);
+    measured?.homes.close(true);
     if (pool === undefined || record === undefined) return;
     await finishOutputs(
       opened,
@@ -154,6 +156,7 @@ export async function coordinate(
       { onOutput: onSealed, onNotice },
     );
   } finally {
+    measured?.homes.close(false);
     await opened?.close();
     await directory.close();
   }

@@ -40,7 +40,8 @@ export class LeaseAccount {
       if (this.#quantizes)
         throw new Violation(`${to} is to measure after the first task was given`);
     }
-    if (request.kind !== 'lease') return;
+    // The blocks of finalists belong to another plan.
+    if (request.kind !== 'lease' || request.keep !== undefined) return;
     this.#calls.set(id, { to, task: request.task });
     this.#seeLease(to, request.task, this.openOf(to));
     if ([...this.#calls.values()].some((call) => call.to === to && call.task === undefined)) {

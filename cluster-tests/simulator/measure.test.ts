@@ -7,13 +7,17 @@
  */
 
 import { describe, expect, test } from 'vitest';
+import { sumsBytes } from '../../daemon/core/importance/statistics.ts';
+import { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
 import type { OlderBuild } from './builds.ts';
 import { calmNetwork } from './fakes/network.ts';
+import { CHUNK_TOKENS, worldModel } from './measured-model.ts';
 import type { MeasureScenario } from './scenario.ts';
 import { simulateMeasure } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
 const LAYERS = 7;
+const HEAD = { perplexity: false, output: false, signed: true } as const;
 
 const WHAT = 'the matrix is right whatever happens';
 const AGAIN = 'npm run simulate -- --measure --seed';
@@ -34,6 +38,7 @@ test.each([0, 1])(
       ...{ chunks: 32, chunkMs: 1000, waveChunks: 0, isStreamed: false, replicas: 1, misfortunes },
       ...{ frail: undefined, slow: undefined, far: undefined, older: undefined, hub: undefined },
       ...{ deathAtDisk: undefined, badAt: new Map(), quantizes: false, network: calmNetwork },
+      ...{ refines: false, searches: false },
     };
     // With some seeds the layers move between the two machines, and a group that was begun begins again.
     const outcome = await simulateMeasure(5, { scenario, traced: true });
@@ -50,6 +55,39 @@ test.each([0, 1])(
   },
 );
 
+test('a layer stays on one machine for the matrix, probes and scores, and so do its Gram matrices and blocks', async () => {
+  const scenario: Partial<MeasureScenario> = {
+    ...{ kind: 'calm', workers: 2, coordinatorWorks: true, startsMs: [0, 0], calmFromMs: 0 },
+    ...{
+      chunks: 50,
+      chunkMs: 5,
+      waveChunks: 0,
+      replicas: 1,
+      misfortunes: [],
+      network: calmNetwork,
+    },
+    ...{ frail: undefined, slow: undefined, far: undefined, older: undefined, hub: undefined },
+    ...{
+      deathAtDisk: undefined,
+      badAt: new Map(),
+      refines: true,
+      searches: true,
+      quantizes: false,
+    },
+  };
+  const { violation, account, trace } = await simulateMeasure(1, { scenario, traced: true });
+  expect(violation).toBeUndefined();
+  expect(account.sentAgain()).toEqual([]);
+  const { fileDigests, forward } = await worldModel();
+  expect(account.sentFiles.size).toBeGreaterThan(0);
+  // No block of a finalist is among them.
+  expect([...fileDigests.values()]).toEqual(expect.arrayContaining([...account.sentFiles]));
+  const { statistics } = measuredModel(forward, CHUNK_TOKENS, { ...HEAD, moments: true });
+  // Of four groups, two machines send their layers' sums once.
+  expect(account.sentBytes.get('sums')).toBeLessThan(sumsBytes(statistics.flat()));
+  expect(trace.filter((line) => line.includes('"keepsSums":true'))).not.toEqual([]);
+});
+
 describe('of five machines and 100 chunks', { tags: 'long' }, () => {
   const quiet: Partial<MeasureScenario> = {
     kind: 'calm',
@@ -64,6 +102,8 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
     replicas: 1,
     hintCopies: 1,
     badAt: new Map(),
+    refines: false,
+    searches: false,
     quantizes: false,
     hub: undefined,
     slow: undefined,

@@ -11,8 +11,10 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { vocabularyOf } from '../../daemon/core/calibration/vocabulary.ts';
 import type { Checkpoint } from '../../daemon/core/checkpoint/checkpoint.ts';
+import { addGram, finishGram } from '../../daemon/core/importance/gram.ts';
 import type { MatrixEntry } from '../../daemon/core/importance/importance-matrix.ts';
-import { sumsBytes } from '../../daemon/core/importance/statistics.ts';
+import type { MeasuredLayer } from '../../daemon/core/importance/measured.ts';
+import { gramOffset, sumsBytes } from '../../daemon/core/importance/statistics.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
 import type { Model } from '../../daemon/core/models/family.ts';
 import { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
@@ -141,14 +143,45 @@ export function expectedEntries(
   chunks: number,
   leftOut: ReadonlySet<number>,
 ): MatrixEntry[] {
+  return measuredEntries(expectedSums(world, { from: 0, to: chunks }, leftOut, undefined));
+}
+
+/** The digests of the finished Gram matrices. Their groups of 16 chunks are added in order. */
+export function expectedGram(
+  world: WorldModel,
+  chunks: number,
+  leftOut: ReadonlySet<number>,
+): string {
+  const total = expectedSums(world, { from: 0, to: 0 }, leftOut, true);
+  for (let from = 0; from < chunks; from += 16) {
+    const group = expectedSums(world, { from, to: Math.min(chunks, from + 16) }, leftOut, true);
+    for (const [layer, { statistics, bytes }] of total.entries()) {
+      const at = gramOffset(statistics);
+      addGram(bytes.subarray(at), group[layer]?.bytes.subarray(at) ?? new Uint8Array(0));
+    }
+  }
+  const matrices = total.flatMap(({ statistics, bytes }) => finishGram(statistics, bytes));
+  return String(
+    matrices.flatMap((each) =>
+      each.matrices.map((finish) => sha256Hex(finish() ?? new Uint8Array(0))),
+    ),
+  );
+}
+
+function expectedSums(
+  world: WorldModel,
+  { from, to: chunks }: { readonly from: number; readonly to: number },
+  leftOut: ReadonlySet<number>,
+  moments: true | undefined,
+): MeasuredLayer[] {
   const { forward, model } = world;
   const { bos } = vocabularyOf(model);
-  const head = { perplexity: false, output: false, signed: true } as const;
+  const head = { perplexity: false, output: false, signed: true, moments } as const;
   const { layers } = measuredModel(forward, CHUNK_TOKENS, head);
   const sums = layers.map(({ statistics }) => new Uint8Array(sumsBytes(statistics)));
   const prepared = layers.map((layer) => ({ layer, weights: weightsOf(world, layer.weights) }));
   const ids = calibrationIds(chunks);
-  for (let chunk = 0; chunk < chunks; chunk++) {
+  for (let chunk = from; chunk < chunks; chunk++) {
     if (leftOut.has(chunk)) continue;
     const tokens = ids.slice(chunk * CHUNK_TOKENS, (chunk + 1) * CHUNK_TOKENS);
     if (bos !== undefined) tokens[0] = bos;
@@ -158,11 +191,10 @@ export function expectedEntries(
       passLayer(each, state, CHUNK_TOKENS, sums[index]);
     }
   }
-  const measured = layers.map(({ statistics }, index) => ({
+  return layers.map(({ statistics }, index) => ({
     statistics,
     bytes: sums[index] ?? new Uint8Array(0),
   }));
-  return measuredEntries(measured);
 }
 
 /** A matrix as text, to compare. */

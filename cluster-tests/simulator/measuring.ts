@@ -6,6 +6,7 @@
 
 import type { MatrixEntry } from '../../daemon/core/importance/importance-matrix.ts';
 import type { GuestPorts } from '../../daemon/roles/guests/offloading.ts';
+import { Homes } from '../../daemon/roles/measure/homes.ts';
 import { measure } from '../../daemon/roles/measure/measure.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
@@ -21,6 +22,7 @@ import {
   CHUNK_TOKENS,
   calibrationIds,
   expectedEntries,
+  expectedGram,
   layerNumber,
   spell,
   type WorldModel,
@@ -28,6 +30,7 @@ import {
 import { modelWith, modelWithout } from './measured-outputs.ts';
 import type { GeneratedModel } from './model.ts';
 import type { MeasureScenario } from './scenario.ts';
+import { SCRATCH, search } from './searching.ts';
 import { sha256 } from './sha256.ts';
 import { Violation } from './violation.ts';
 import type { World } from './world.ts';
@@ -46,7 +49,10 @@ export class Measuring {
   readonly #kept: KeptMeasurements;
   readonly #notices: string[] = [];
   /** With the salt of whoever made it. */
-  #matrix: { readonly spelled: string; readonly salt: number } | undefined;
+  #matrix: { readonly spelled: string; readonly gram: string; readonly salt: number } | undefined;
+  #scratch = new Uint8Array(0);
+  /** What the search has found. */
+  figures: string | undefined;
   /** Chunks times layers that were run, on all machines. */
   passed = 0;
   /** When all was measured. */
@@ -83,7 +89,7 @@ export class Measuring {
     const offer = {
       threads: 1,
       ramBytes: MEMORY_BYTES,
-      diskBytes: 4 * sourceBytes,
+      diskBytes: (this.#scenario.refines ? 16 : 4) * sourceBytes,
       bytesPerSecond: isIdle ? 0 : this.#world.rng.between(800, 1_200),
     };
     return { speed: { leastMs: 1, bytesPerMs: 10_000 }, offer };
@@ -105,8 +111,9 @@ export class Measuring {
           chunkMs: slow?.machine === machine ? slow.times * chunkMs : chunkMs,
           fileOf: (path) => {
             if (path.startsWith(SOURCE)) return this.#model.files.get(path.slice(SOURCE.length));
+            if (path === SCRATCH) return this.#scratch;
             const [run = '', key = ''] = path.split('/');
-            return fragments.runs.get(run)?.get(key);
+            return fragments.runs.get(run)?.get(key) ?? this.#kept.fileAt(path);
           },
           isBad: (layer, chunk) => {
             const number = layerNumber(layer);
@@ -121,7 +128,7 @@ export class Measuring {
   async measure(life: Life, own: CoordinatorPorts & GuestPorts, drain: AbortSignal) {
     const { process, build } = life;
     const { checkpoint, model, fileDigests, files } = this.#model;
-    const { hub, quantizes } = this.#scenario;
+    const { hub, quantizes, searches } = this.#scenario;
     const report = (event: RunEvent): void => {
       if (event.type !== 'notice') return;
       this.#notices.push(event.text);
@@ -137,31 +144,53 @@ export class Measuring {
     };
     const described = { model, files: checkpoint.files };
     const request = { source, checkpoint, described, fileDigests, keepSource: false };
-    const measured = await measure(
-      {
-        ...request,
-        calibration: this.#calibration(),
-        purpose: 'simulated',
-        isNamed: !!own.offloading,
-      },
-      ports,
-      { report, progress, drain, resumes: quantizes },
-    );
+    const homes = new Homes(ports, report);
+    const context = { report, progress, drain, homes };
+    const wanted = {
+      calibration: this.#calibration(),
+      purpose: 'simulated',
+      isNamed: !!own.offloading,
+    };
+    const allocate = (bytes: number): Uint8Array => {
+      this.#scratch = new Uint8Array(bytes);
+      return this.#scratch;
+    };
+    const stages = async () => {
+      const measured = await measure({ ...request, ...wanted }, ports, {
+        ...context,
+        resumes: quantizes,
+      });
+      this.#world.tell(() => `${process.name} has measured all`);
+      this.measuredMs = this.#world.nowMs;
+      if (searches)
+        this.figures = await search({ world: this.#model, source, ports, context, allocate });
+      return measured;
+    };
+    const measured = await stages().catch((error: unknown) => {
+      homes.close(false);
+      throw error;
+    });
     assert(measured.measuredAt === undefined, 'nothing was finished before');
-    this.#world.tell(() => `${process.name} has measured all`);
-    this.measuredMs = this.#world.nowMs;
     const { entries, chunkCount } = measured.matrix;
-    this.#matrix = { spelled: spell([...entries], chunkCount), salt: build.salt };
-    if (!quantizes) return undefined;
-    return { measured, plan: (await modelWith(this.#model, entries, chunkCount)).plan };
+    const gram = String(measured.moments?.entries.flatMap(({ digests }) => digests) ?? '');
+    this.#matrix = { spelled: spell([...entries], chunkCount), gram, salt: build.salt };
+    if (!quantizes) return void homes.close(true);
+    return {
+      measured: { ...measured, homes },
+      plan: (await modelWith(this.#model, entries, chunkCount)).plan,
+    };
   }
 
   /** @throws Violation unless the matrix is that of the chunks, and each bad one was named */
   check(): void {
-    const { chunks, badAt } = this.#scenario;
+    const { chunks, badAt, refines } = this.#scenario;
     const expected = spell(this.#expected(this.#matrix?.salt ?? 0), chunks - badAt.size);
     if (this.#matrix?.spelled !== expected) {
       throw new Violation('the matrix is not that of the chunks');
+    }
+    const salted = { ...this.#model, salt: this.#matrix.salt };
+    if (refines && this.#matrix.gram !== expectedGram(salted, chunks, new Set(badAt.keys()))) {
+      throw new Violation('the Gram matrices are not those of the chunks');
     }
     const isNamed = (chunk: number): boolean =>
       this.#notices.some((text) => new RegExp(`chunk [\\d, ]*\\b${chunk}\\b`).test(text));
@@ -171,20 +200,24 @@ export class Measuring {
 
   /** A user asks for it when the others are there, as a rule: alone it is fetched as a whole. */
   async #untilShared({ process, network }: Life): Promise<void> {
-    if (this.#scenario.hub === undefined) return;
-    const { rng } = this.#world;
-    const endMs = process.clock.now() + rng.pick([0, SHARED_MS_MAX, SHARED_MS_MAX]);
-    while (process.clock.now() < endMs && network.peers().length === 0) {
+    const { hub, searches, workers } = this.#scenario;
+    if (hub === undefined && !searches) return;
+    const waitMs = searches
+      ? SHARED_MS_MAX
+      : this.#world.rng.pick([0, SHARED_MS_MAX, SHARED_MS_MAX]);
+    const endMs = process.clock.now() + waitMs;
+    while (process.clock.now() < endMs && network.peers().length < (searches ? workers : 1)) {
       await process.later(LOOK_MS, 'look for others', () => undefined);
     }
   }
 
   #calibration(): CalibrationRequest {
-    const { chunks, replicas, waveChunks } = this.#scenario;
+    const { chunks, replicas, waveChunks, refines } = this.#scenario;
     return {
       files: [{ path: 'text', given: 'text' }],
       ...{ default: false, chat: false, parseSpecial: false, processOutput: false, ppl: false },
       ...{ ctx: CHUNK_TOKENS, fromChunk: 0, chunks, replicas },
+      ...(refines && { moments: true }),
       ...(waveChunks === 0 ? {} : { waveChunks }),
     };
   }

@@ -93,6 +93,10 @@ export interface MeasureScenario extends Scenario {
   readonly slow: { readonly machine: number; readonly times: number } | undefined;
   /** Weights do not fit into memory. */
   readonly isStreamed: boolean;
+  /** Gram matrices are measured too. */
+  readonly refines: boolean;
+  /** Probes and scores follow the measurement. */
+  readonly searches: boolean;
   /** Outputs are made with what is measured. */
   readonly quantizes: boolean;
   /** The source is a repository: each machine fetches its part, with this share of wrong ranges. */
@@ -168,7 +172,9 @@ export function inventMeasureScenario(rng: Rng): MeasureScenario {
   const far = chunks % 3 === 0 ? farOf(drawn.chunkMs) : undefined;
   const outputs = quantizes ? ([undefined, 'left', 'collected'] as const)[chunks % 3] : undefined;
   const badWrites = chunks % 2 === 0 ? 0.02 : 0;
-  return { ...drawn, quantizes, hub, slow, far, older, outputs, badWrites };
+  const refines = chunks % 2 === 1;
+  const searches = drawn.chunkMs % 2 === 0 && hub === undefined && older === undefined;
+  return { ...drawn, refines, searches, quantizes, hub, slow, far, older, outputs, badWrites };
 }
 
 /** As `older`. Where the coordinator makes blocks itself, nobody needs the first worker. */

@@ -8,6 +8,8 @@
  */
 
 import type { BlockTypeName } from '../../daemon/core/gguf/block-types.ts';
+import { once } from '../../daemon/util/once.ts';
+import type { Account } from './account.ts';
 import { Cluster } from './cluster.ts';
 import { nothingPlanted, type Plant } from './daemons.ts';
 import { SimulatedGuests, type Visits } from './guests.ts';
@@ -38,6 +40,7 @@ export interface Outcome {
   /** How long a run with `speeds` took. */
   readonly doneMs: number;
   readonly deaths: number;
+  readonly account: Account;
   /** The codes of what ended runs before the good one. */
   readonly faults: readonly string[];
   readonly trace: readonly string[];
@@ -91,16 +94,29 @@ function pooled(seed: number): Partial<QuantizeScenario> {
 export async function simulateMeasure(
   seed: number,
   options: SimulateOptions<MeasureScenario> = {},
-): Promise<Outcome & Pick<Measuring, 'passed' | 'measuredMs'>> {
+): Promise<Outcome & Pick<Measuring, 'passed' | 'measuredMs' | 'figures'>> {
   const rng = rngOf(seed);
   const scenario = { ...inventMeasureScenario(rng), ...options.scenario };
   const world = new World(rng, options.traced);
   const measuring = new Measuring(world, await worldModel(), scenario);
   const model = await measuring.expectedModel();
   const outcome = await play(seed, { ...options, scenario, model, world, measuring });
-  const { passed, measuredMs } = measuring;
-  return { ...outcome, passed, measuredMs };
+  const { passed, measuredMs, figures } = measuring;
+  const isOther =
+    figures !== undefined && scenario.workers > 0 && figures !== (await figuresAlone());
+  const violation =
+    outcome.violation ?? (isOther ? 'the scores are not those of one machine' : undefined);
+  return { ...outcome, violation, passed, measuredMs, figures };
 }
+
+const figuresAlone = once(async () => {
+  const scenario: Partial<MeasureScenario> = {
+    ...{ kind: 'calm', workers: 0, coordinatorWorks: true, startsMs: [], misfortunes: [] },
+    ...{ chunks: 2, chunkMs: 1, badAt: new Map(), searches: true, quantizes: false },
+    ...{ hub: undefined, older: undefined, deathAtDisk: undefined, calmFromMs: 0 },
+  };
+  return (await simulateMeasure(1, { scenario })).figures;
+});
 
 export interface GuestOptions extends Visits, SimulateOptions<Scenario> {
   readonly measures?: boolean;
@@ -133,7 +149,12 @@ export async function simulateGuests(
       outputs: undefined,
     },
     ...{ chunks, chunkMs: 20, slow: { machine: 0, times: 10 } },
-    ...{ hub: { flips: 0, hasNoWay: [] }, quantizes: seed % 4 > 1 },
+    ...{
+      hub: { flips: 0, hasNoWay: [] },
+      quantizes: seed % 4 > 1,
+      refines: false,
+      searches: false,
+    },
     ...options.scenario,
   };
   const world = new World(rng, options.traced);
@@ -172,8 +193,20 @@ async function play(
   } finally {
     process.off('unhandledRejection', onUnheard);
   }
-  const { deaths, faults, doneMs } = cluster;
+  const { deaths, faults, doneMs, account } = cluster;
   const { events, nowMs: virtualMs, trace = [] } = world;
   const tasks = model.plan.tasks.length;
-  return { seed, violation, scenario, tasks, events, virtualMs, doneMs, deaths, faults, trace };
+  return {
+    seed,
+    violation,
+    scenario,
+    tasks,
+    events,
+    virtualMs,
+    doneMs,
+    deaths,
+    faults,
+    trace,
+    account,
+  };
 }

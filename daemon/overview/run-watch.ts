@@ -6,7 +6,7 @@
 
 import type { EventOf, Report, RunEvent } from '../../proto/events/events.ts';
 import type { OutputLine, RunView } from '../../proto/reports/overview.ts';
-import { stagesOfRun, TimeLeft } from '../core/estimate/time-left.ts';
+import { TimeLeft } from '../core/estimate/time-left.ts';
 import type { Snapshot } from '../core/overview/snapshot.ts';
 import type { Forecast, Watch } from '../roles/shared/watch.ts';
 
@@ -19,7 +19,6 @@ interface WatchParts {
   readonly speed: () => number;
   /** Whether a run without an estimate has nothing long to do after this stage. */
   readonly isLast: (stage: string) => boolean;
-  readonly isRelease: boolean;
   readonly report: Report;
 }
 
@@ -47,8 +46,7 @@ export class RunWatch implements Watch {
   }
 
   expect(forecast: Forecast): void {
-    const stages = stagesOfRun(forecast.estimate.stages, this.#parts.isRelease);
-    const timeLeft = new TimeLeft(stages, forecast.crowding);
+    const timeLeft = new TimeLeft(forecast.stages, forecast.crowding);
     this.#forecast = { ...forecast, timeLeft, speed: this.#parts.speed() };
   }
 

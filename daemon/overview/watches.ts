@@ -47,11 +47,8 @@ export class Watches {
     const { clock, speed } = this.#parts;
     const isLast = (stage: string): boolean =>
       LAST_STAGES.has(stage) || (kind === 'imatrix' && stage === 'measure');
-    const [seconds, isRelease] = [
-      () => clock.now() / 1000,
-      ['release', 'reproduce'].includes(kind),
-    ];
-    const watch = new RunWatch({ seconds, speed, isLast, isRelease, report });
+    const seconds = (): number => clock.now() / 1000;
+    const watch = new RunWatch({ seconds, speed, isLast, report });
     this.#running.set(run, { watch, costs, load: new Shares() });
     return watch;
   }

@@ -353,6 +353,10 @@ export interface FragmentStore {
   read(run: string, key: string, into: Uint8Array): Promise<boolean>;
   /** The same for a part, from `offset`; false also if the stored bytes end before. */
   readPart(run: string, key: string, offset: number, into: Uint8Array): Promise<boolean>;
+  /** The length of each key's bytes. */
+  list(run: string): Promise<ReadonlyMap<string, number>>;
+  /** Until the returned function is called, the run's bytes are not deleted to make space for others. */
+  pin(run: string): () => void;
   /** The path of the stored bytes, so that they can be mapped. */
   path(run: string, key: string): string;
   /**

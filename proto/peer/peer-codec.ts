@@ -70,7 +70,8 @@ export function mostOf(message: string, key: string): number {
 
 /** The kind of result that a request gets. */
 export function resultKindOf({ kind }: Request): string {
-  return tableOf('Result').fields.some(({ name }) => name === kind) ? kind : 'done';
+  const kinds = tableOf('Result').fields.map(({ of }) => tableOf(String(of)).kind);
+  return kinds.includes(kind) ? kind : 'done';
 }
 
 /** One frame, without its length in front. */

@@ -49,6 +49,12 @@ export class KeptMeasurements {
     this.#hasRecords = hasRecords;
   }
 
+  /** @param path as `openFor` gives it */
+  fileAt(path: string): Uint8Array | undefined {
+    const [id = '', name = ''] = path.split('/');
+    return this.#kept.get(id)?.get(name);
+  }
+
   openFor(process: Process, { namesArithmetic }: WorldBuild): DurableFolders {
     const step = stepOf(process, 'sums', 30);
     return {

@@ -8,7 +8,8 @@
  * chunk: the second token of a chunk is its number.
  */
 
-import { countsOffset } from '../../../daemon/core/importance/statistics.ts';
+import { rowBytes } from '../../../daemon/core/gguf/block-types.ts';
+import { countsOffset, gramOffset } from '../../../daemon/core/importance/statistics.ts';
 import type {
   ForwardKernels,
   Layer,
@@ -25,7 +26,6 @@ export const NUMBER_TOKEN = 1;
 
 const SUM_BYTES = 16;
 const COUNT_BYTES = 8;
-const ELEMENT_BYTES = { BF16: 2, F16: 2, F32: 4 } as const;
 
 /** A layer with its weights. */
 interface FakeLayer {
@@ -79,13 +79,13 @@ export function fakeForward({
 }
 
 function pieceBytes(
-  { type, shape }: Weight,
+  { type, blocks, shape }: Weight,
   { path, offset, rows }: WeightPiece,
   fileOf: (path: string) => Uint8Array | undefined,
 ): Uint8Array {
   const file = fileOf(path);
   const [columns = 0] = shape;
-  const end = offset + rows * columns * ELEMENT_BYTES[type];
+  const end = offset + rows * rowBytes(blocks ?? type, columns);
   assert(file !== undefined && end <= file.length, `${path} holds the weight`);
   return file.subarray(offset, end);
 }
@@ -100,7 +100,8 @@ function runLayer(prepared: FakeLayer, job: LayerJob, isBad: FakeForwardParts['i
       }),
     );
     if (isBad(prepared.layer, chunkOf(prepared.layer, state, job.positions))) bad.push(at);
-    passLayer(prepared, state, job.positions, job.sums);
+    const weights = prepared.weights ^ (job.rounded?.length ?? 0);
+    passLayer({ ...prepared, weights }, state, job.positions, job.sums);
   }
   return bad;
 }
@@ -135,7 +136,7 @@ export function passLayer(
     assert(numbers?.length === positions * width, `${register} is as long as its tokens`);
     const kept = Array.from({ length: positions }, (_, token) => numbers[token * width] ?? 0);
     fill(numbers, mixed ^ (index + 1));
-    if (index > 0) continue;
+    if (index > 0 || layer.operations.at(-1)?.kind === 'compare') continue;
     for (const [token, id] of kept.entries()) numbers[token * width] = id;
   }
   if (sums !== undefined) addTo(sums, layer, mixed, positions);
@@ -170,6 +171,12 @@ function addTo(sums: Uint8Array, layer: Layer, mixed: number, positions: number)
     }
     // The signed sums stay 0.
     if (isSigned) sumAt += matrices * columns * SUM_BYTES;
+  }
+  // Numbers of many sizes, so that the order in which they are added shows.
+  for (let at = gramOffset(layer.statistics); at < sums.length; at += 4) {
+    random = next(random);
+    const added = (1 + (random >>> 8)) / 2 ** (random & 7);
+    view.setFloat32(at, view.getFloat32(at, true) + added, true);
   }
 }
 

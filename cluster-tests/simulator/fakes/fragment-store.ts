@@ -66,6 +66,11 @@ export class FragmentDisk {
           into.set(found.subarray(offset, offset + into.length));
           return true;
         }),
+      list: (run) =>
+        step('list', () => {
+          return new Map([...(this.runs.get(run) ?? [])].map(([key, { length }]) => [key, length]));
+        }),
+      pin: () => () => undefined,
       path: (run, key) => `${run}/${key}`,
       remove: (run, key) =>
         step('remove', () => {

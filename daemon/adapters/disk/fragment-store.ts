@@ -4,7 +4,8 @@
  *   DIR/<run>/<key>      one file for each piece, complete or (after a crash) torn
  *
  * Nothing is synced: readers compare digests, and torn pieces are pulled again. When a run is sealed, its
- * pieces are deleted. Others are deleted when space is needed, starting with the least recently used run.
+ * pieces are deleted. Others are deleted when space is needed, starting with the least recently used run that is
+ * not pinned.
  */
 
 import { mkdir, open, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
@@ -36,6 +37,7 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   readonly #directory: string;
   readonly #bytesMax: number;
   readonly #runs = new Map<string, KeptRun>();
+  readonly #pins = new Set<{ readonly run: string }>();
   #temporary = 0;
   #reservedBytes = 0;
 
@@ -106,6 +108,20 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     }
   }
 
+  async list(run: string): Promise<Map<string, number>> {
+    const sizes = new Map<string, number>();
+    for (const key of await readdir(this.#path(run)).catch(() => [])) {
+      if (NAME.test(key)) sizes.set(key, (await sizeOf(this.#path(run, key))) ?? 0);
+    }
+    return sizes;
+  }
+
+  pin(run: string): () => void {
+    const pin = { run };
+    this.#pins.add(pin);
+    return () => this.#pins.delete(pin);
+  }
+
   path(run: string, key: string): string {
     return this.#path(run, key);
   }
@@ -130,7 +146,8 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   /** Deletes runs other than `run`, least recently used first, until there is space for this many bytes. */
   async makeSpace(run: string, bytes: number): Promise<boolean> {
     const fits = (): boolean => this.bytes + this.#reservedBytes + bytes <= this.#bytesMax;
-    const others = [...this.#runs].filter(([other]) => other !== run);
+    const pinned = new Set([run, ...[...this.#pins].map((pin) => pin.run)]);
+    const others = [...this.#runs].filter(([other]) => !pinned.has(other));
     others.sort(([, a], [, b]) => a.usedMs - b.usedMs);
     for (const [other] of others) {
       if (fits()) return true;

@@ -350,7 +350,9 @@ test('if each machine downloads its own part from a hub, the largest part decide
     measured.sourceBytes,
   );
   expect(measured.stages.map(({ stage }) => stage)).not.toContain('fetch');
-  expect(estimateRun(measuring).stages.map(({ stage }) => stage)).toContain('fetch');
+  const link = { toBytesPerSecond: 110e6, fromBytesPerSecond: 110e6 };
+  const peers = measuring.peers.map((peer) => (peer.isLocal ? peer : { ...peer, link }));
+  expect(estimateRun({ ...measuring, peers }).stages.map(({ stage }) => stage)).toContain('fetch');
 });
 
 test('too little memory is told with the size that is enough, and a weak machine with its reason', () => {

@@ -14,8 +14,9 @@ import type {
 } from '../../../proto/events/estimate.ts';
 import { LOOPBACK_BYTES_PER_SECOND } from '../../../proto/peer/peer-messages.ts';
 import { limitTexts } from '../schedule/balance.ts';
+import { whyLinkBound } from '../schedule/homes.ts';
 import { type FitFault, type FitRemedy, faultsOf, RESERVE_BYTES } from './fit.ts';
-import { type PeerWork, placeWork, type WeakPeer } from './place-work.ts';
+import { type PeerWork, type PlacedWork, placeWork, type WeakPeer } from './place-work.ts';
 import { type EstimateOffer, type EstimateRequest, outputBytes } from './request.ts';
 import { sizeText } from './size-text.ts';
 import { spreadOutputs } from './spread-outputs.ts';
@@ -42,47 +43,24 @@ export function estimateRun(request: EstimateRequest): RunEstimate {
     peers,
     weak: [
       ...placed.weak.map((weak) => ({ name: weak.offer.name, why: whyWeak(weak) })),
-      ...placed.peers
-        .filter((work) => isHoldingUp(request, work))
-        .map(({ offer }) => {
-          return {
-            name: offer.name,
-            why: 'it is not used for calibration, since the others would wait for its internet connection',
-          };
-        }),
-      ...placed.peers.flatMap(({ offer }) =>
-        offer.isLocal || placed.limit === undefined
-          ? []
-          : [
-              {
-                name: offer.name,
-                why: `it cannot help with quantizing: ${limitTexts[placed.limit]}`,
-              },
-            ],
-      ),
+      ...placed.peers.flatMap((work) => {
+        const why = whyIdle(request, placed, work);
+        return why === undefined ? [] : { name: work.offer.name, why };
+      }),
     ],
     stages,
     // The disks may have enough space in total, yet some row group may fit on none of them.
     seconds: placed.unassignedBytes > 0 ? null : wholeSeconds(stages),
-    scoreSeconds: request.scoring && scoreSeconds(request, request.scoring),
+    scoreSeconds: request.isRelease ? undefined : releaseSeconds(request),
     faults: faultsOf(request, placed).map((fault) => toEstimateFault(request, fault)),
     basis: basisOf(request),
   };
 }
 
-/** The estimate of a release, of which scoring is a stage. */
-export function withScoring<Estimate extends RunEstimate>(estimate: Estimate): Estimate {
-  if (estimate.scoreSeconds === undefined) return estimate;
-  const stages: StageTimes = [
-    ...estimate.stages,
-    { stage: 'score', seconds: estimate.scoreSeconds },
-  ];
-  return {
-    ...estimate,
-    stages,
-    seconds: estimate.seconds && wholeSeconds(stages),
-    scoreSeconds: undefined,
-  };
+/** The time of the scores, if the run were a release. */
+function releaseSeconds(request: EstimateRequest): number | null | undefined {
+  const release = { ...request, isRelease: true };
+  return request.scoring && scoreSeconds(release, placeWork(release), request.scoring);
 }
 
 function estimatedPeer(
@@ -115,10 +93,17 @@ function wholeSeconds(stages: StageTimes): number | null {
   }, 0);
 }
 
-/** Whether a machine across the internet could calibrate layers, but gets none. */
-function isHoldingUp({ measuring }: EstimateRequest, { offer, stage }: PeerWork): boolean {
-  const { isFar = false, multiplicationsPerSecond } = offer;
-  return measuring !== undefined && isFar && multiplicationsPerSecond > 0 && stage === undefined;
+/** Why a worker that is strong enough is left out of a stage. */
+function whyIdle(
+  { measuring }: EstimateRequest,
+  { linkBound, limit }: PlacedWork,
+  { offer, stage }: PeerWork,
+): string | undefined {
+  const { peer, link, isFar, isLocal, multiplicationsPerSecond } = offer;
+  if (measuring && isFar && multiplicationsPerSecond > 0 && stage === undefined)
+    return 'it is not used for calibration, since the others would wait for its internet connection';
+  if (link && linkBound.includes(peer)) return `it gets no layers: ${whyLinkBound(link)}`;
+  return isLocal ? undefined : limit && `it cannot help with quantizing: ${limitTexts[limit]}`;
 }
 
 function whyWeak({ offer, for: part, neededBytes }: WeakPeer): string {

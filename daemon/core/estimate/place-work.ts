@@ -10,10 +10,18 @@
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import type { Task } from '../plan/plan.ts';
 import type { Limit } from '../schedule/balance.ts';
+import { type HomesRequest, placeHomes, stagesUpTo, withWorkAhead } from '../schedule/homes.ts';
 import { layerOf } from '../schedule/placement.ts';
 import { type PeerId, Schedule } from '../schedule/schedule.ts';
-import { placeStages, type Stage, type UnplacedLayers } from '../schedule/stages.ts';
-import { type EstimateOffer, type EstimateRequest, hasSource, isComputing } from './request.ts';
+import type { Stage, UnplacedLayers } from '../schedule/stages.ts';
+import { byteSeconds } from '../schedule/task-costs.ts';
+import {
+  type EstimateOffer,
+  type EstimateRequest,
+  hasSource,
+  isComputing,
+  runWorkOf,
+} from './request.ts';
 
 export interface PeerWork {
   readonly offer: EstimateOffer;
@@ -36,7 +44,12 @@ export interface WeakPeer {
 export interface PlacedWork {
   /** Every machine that has a part, in the order of the request. */
   readonly peers: readonly PeerWork[];
+  /** Of the measurement. */
   readonly stages: readonly Stage[];
+  /** Of all passes, and what they were chosen from; undefined if there is no pass. */
+  readonly homes?: { readonly stages: readonly Stage[]; readonly request: HomesRequest };
+  /** Machines that get no layers because of their links. */
+  readonly linkBound: readonly PeerId[];
   /** Machines across the internet that run whole groups, each as a stage with all layers. */
   readonly whole: readonly Stage[];
   /** The layers whose home each machine is. */
@@ -62,8 +75,9 @@ export function placeWork(request: EstimateRequest): PlacedWork {
       return isStrong;
     });
   const workers = strong(computing, 'task');
-  const { stages, whole, unplaced } = stagesOf(request, workers, strong);
-  const held = heldLayers([...stages, ...whole]);
+  const layers = stagesOf(request, workers, strong);
+  const { stages, whole, homes } = layers;
+  const held = heldLayers([...(homes?.stages ?? []), ...whole], workers[0]?.peer);
   const { shares, limit } = sharesOf(request, workers, held);
   const isPlaced = new Set([...shares.values()].flat());
   const unassignedBytes = request.plan.tasks.reduce((sum, task, index) => {
@@ -73,7 +87,7 @@ export function placeWork(request: EstimateRequest): PlacedWork {
     const stage = [...stages, ...whole].find((one) => one.peers.includes(offer.peer));
     return workOf(request, offer, shares.get(offer.peer) ?? [], stage);
   });
-  return { peers, stages, whole, held, limit, weak, unassignedBytes, unplaced };
+  return { ...layers, peers, held, limit, weak, unassignedBytes };
 }
 
 /** Memory for the smallest task with a source, or for the smallest layer. */
@@ -101,28 +115,44 @@ function threadsOf({ leasesMax }: EstimateOffer): number {
 }
 
 function stagesOf(
-  { measuring }: EstimateRequest,
+  request: EstimateRequest,
   workers: readonly EstimateOffer[],
   strong: (from: readonly EstimateOffer[], part: WeakPeer['for']) => EstimateOffer[],
-): Pick<PlacedWork, 'stages' | 'whole' | 'unplaced'> {
-  if (measuring === undefined) return { stages: [], whole: [], unplaced: undefined };
-  const { layers, mayCut, replicas, chunks, positions } = measuring;
+): Pick<PlacedWork, 'stages' | 'whole' | 'unplaced' | 'homes' | 'linkBound'> {
+  const { measuring, searching, isFetchedApart } = request;
+  const work = runWorkOf(request);
+  if (work === undefined) return { stages: [], whole: [], unplaced: undefined, linkBound: [] };
   const peers = strong(workers, 'layer').map(({ peer, diskBytes, isLocal, ...offer }) => ({
     peer,
     speed: offer.multiplicationsPerSecond,
     isLocal,
     holds: () => false,
-    link: offer.isFar ? offer.link : undefined,
+    [offer.isFar ? 'link' : 'lan']: offer.link,
     spaceBytes: isLocal ? Number.MAX_SAFE_INTEGER : diskBytes,
   }));
+  const { layers, replicas, chunks = 0, positions = 0 } = { ...work, ...measuring };
   const left = { groups: Math.ceil(chunks / GROUP_CHUNKS), tokens: chunks * positions };
-  const { stages, whole, unplaced } = placeStages({ layers, mayCut, peers, replicas, left });
+  const sending = { isFetchedApart, byteSeconds: byteSeconds(workers[0]?.speed ?? 0) };
+  const first = { ...sending, layers, mayCut: work.mayCut, peers, replicas, left };
+  const asked = withWorkAhead(
+    first,
+    work,
+    measuring ? 'measure' : searching ? 'search' : 'quantize',
+  );
+  const { stages, whole, unplaced, linkBound = [] } = placeHomes(asked);
+  const homes = { stages, request: asked };
+  if (measuring === undefined) return { stages: [], whole: [], unplaced, homes, linkBound };
   const takers = whole.map(({ peer }) => ({ from: 0, to: layers.length, peers: [peer] }));
-  return { stages, whole: takers, unplaced };
+  const measured = unplaced ? stages : stagesUpTo(stages, layers.length);
+  return { stages: measured, whole: takers, unplaced, homes, linkBound };
 }
 
-function heldLayers(stages: readonly Stage[]): PlacedWork['held'] {
-  return new Map(stages.flatMap((stage) => stage.peers.map((peer) => [peer, layersOf(stage)])));
+/** If the coordinator has all layers, the schedule is free to use the other machines. */
+function heldLayers(stages: readonly Stage[], local: PeerId | undefined): PlacedWork['held'] {
+  const held = stages.flatMap((stage) =>
+    stage.peers.map((peer) => [peer, layersOf(stage)] as const),
+  );
+  return new Map(held.length === 1 && held[0]?.[0] === local ? [] : held);
 }
 
 /** The tasks of each machine. */

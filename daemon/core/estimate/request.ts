@@ -9,6 +9,7 @@ import { squareBytes } from '../importance/gram.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { taskExtents } from '../plan/extent-list.ts';
 import { isMadeWithImportance, type Plan, type Task } from '../plan/plan.ts';
+import { LAYER_SHARE, type RunWork } from '../schedule/homes.ts';
 import type { PeerOffer } from '../schedule/schedule.ts';
 import type { LayerCost } from '../schedule/stages.ts';
 
@@ -45,8 +46,8 @@ export interface MeasuringWork {
   readonly layers: readonly LayerCost[];
   readonly mayCut: (boundary: number) => boolean;
   readonly replicas: number;
-  /** Chunks that pass a stage together; a group by default. */
-  readonly waveChunks?: number;
+  /** The size of the Gram matrices of all layers. Default: none. */
+  readonly gramBytes?: number;
   readonly chunks: number;
   /** Tokens per chunk. */
   readonly positions: number;
@@ -74,6 +75,8 @@ export interface EstimateRequest {
   readonly measuring: MeasuringWork | undefined;
   /** The names of the outputs that are scored; by default all. */
   readonly scored?: readonly string[];
+  /** Whether scoring is a stage of the run. */
+  readonly isRelease?: boolean;
   /** One pass of a score. */
   readonly scoring?: MeasuringWork;
   /** A search for mixes: one pass of a finalist, how many such passes it is worth, and for how many sizes. */
@@ -131,6 +134,40 @@ export function taskSeconds(task: Task, costs: QuantizeCosts): number {
   const elements = task.group.rows * task.columns;
   const making = makingsOf(task).map(costs.making);
   return elements * making.reduce((sum, seconds) => sum + seconds, costs.reading(element));
+}
+
+// The share of a machine's processor time that kernels and their digests take while it quantizes; the
+// rest goes to reading and writing: docs/bench.md, between 0.73 for six types and 0.84 for one.
+export const KERNELS_SHARE = 0.78;
+
+/** The passes of a score: one through the source, and one for each file. */
+export function scorePasses({ names, scored = names }: EstimateRequest): number {
+  return 1 + new Set(scored).size;
+}
+
+/** What decides the homes of the layers; undefined if the run has no pass. */
+export function runWorkOf(request: EstimateRequest): RunWork | undefined {
+  const { plan, costs, measuring, searching, isRelease } = request;
+  const scoring = isRelease ? request.scoring : undefined;
+  const pass = scoring ?? searching?.pass ?? measuring;
+  if (pass === undefined) return undefined;
+  // As many as would take as long at the speed that placing assumes.
+  const tokensOf = (work: MeasuringWork | undefined): number =>
+    work
+      ? (work.chunks * work.positions * LAYER_SHARE * work.speed) / work.multiplicationsPerSecond
+      : 0;
+  let [seconds, blocks] = [0, measuring?.gramBytes ?? 0];
+  for (const task of plan.tasks) {
+    seconds += taskSeconds(task, costs) / KERNELS_SHARE;
+    blocks += task.memoryBytes - task.group.sourceBytes;
+  }
+  return {
+    ...{ layers: pass.layers, mayCut: pass.mayCut },
+    searchTokens: (searching?.passes ?? 0) * tokensOf(searching?.pass),
+    scoreTokens: scorePasses(request) * tokensOf(scoring),
+    quantizing: (seconds * pass.speed) / plan.sourceBytes,
+    returned: blocks / plan.sourceBytes,
+  };
 }
 
 /** The same run without the outputs of these names. */

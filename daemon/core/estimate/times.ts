@@ -3,94 +3,130 @@
  *
  *   EstimateRequest + PlacedWork ──▶ stageTimes, peerSeconds ──▶ seconds
  *
- * The schedule predicts quantization (core/schedule/placement.ts). In calibration
- * each machine keeps its layers, and the slowest one sets the time.
+ * The schedule predicts quantization (core/schedule/placement.ts). In a pass each machine keeps its layers, and
+ * the slowest one sets the time.
  */
 
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
+import { taskExtents } from '../plan/extent-list.ts';
 import type { Plan } from '../plan/plan.ts';
+import {
+  arrivalSeconds,
+  sendingSeconds,
+  stagesUpTo,
+  tokenSeconds,
+  ubatchHint,
+} from '../schedule/homes.ts';
 import { quantizeSeconds } from '../schedule/placement.ts';
 import type { Stage } from '../schedule/stages.ts';
 import { travelSeconds } from '../schedule/transfer-time.ts';
-import { type PeerWork, type PlacedWork, placeWork } from './place-work.ts';
+import type { PeerWork, PlacedWork } from './place-work.ts';
 import {
   type EstimateOffer,
   type EstimateRequest,
   hasSource,
+  KERNELS_SHARE,
   type MeasuringWork,
-  outputBytes,
+  scorePasses,
   taskSeconds,
 } from './request.ts';
 
 export type StageTimes = RunEstimate['stages'];
 
-// The usable part of 1 Gbit/s, the most common network speed; it is assumed, not measured. One machine sends
-// everything that the others get, and receives their results.
-const LINK_BYTES_PER_SECOND = 110e6;
 // From a hub at 100 Mbit/s, a lower bound for anyone who downloads large models.
 const HUB_BYTES_PER_SECOND = 11e6;
 // Hashed bytes come from the page cache, and a verification computes two digests at once:
 // shares of the speed of a single digest in memory, docs/bench.md.
 const FINGERPRINT_SHARE = 0.75;
 const VERIFY_SHARE = 0.6;
-// The share of a machine's processor time that kernels and their digests take while it quantizes; the
-// rest goes to reading and writing: docs/bench.md, between 0.73 for six types and 0.84 for one.
-const KERNELS_SHARE = 0.78;
 
 /** The time of a stage is null if it is unknown. */
 export function stageTimes(request: EstimateRequest, placed: PlacedWork): StageTimes {
-  const { hashing, measuring, plan, downloadBytes } = request;
+  const { hashing, measuring, scoring, isRelease, plan, downloadBytes } = request;
   const outputs = plan.outputs.map(({ layout }) => layout.fileBytes);
   const reading = hashing.bytesPerSecond * FINGERPRINT_SHARE;
   const verifying = hashing.bytesPerSecond * VERIFY_SHARE;
   const longest = downloadBytes * downloadShare(request, placed);
   const download = { stage: 'download', seconds: longest / HUB_BYTES_PER_SECOND } as const;
+  const quantizing = quantizingSeconds(request, placed);
+  const waiting = waitingSeconds(request, placed, quantizing);
   return [
     ...(downloadBytes === 0 ? [] : [download]),
     { stage: 'fingerprint', seconds: hashSeconds(hashing, hashing.files, reading) },
-    ...(measuring === undefined ? [] : measureTimes(request, measuring, placed)),
-    ...searchTimes(request, placed),
-    { stage: 'quantize', seconds: quantizingSeconds(request, placed) },
+    ...(waiting > 0 ? [{ stage: 'fetch', seconds: waiting } as const] : []),
+    ...(measuring
+      ? [{ stage: 'measure', seconds: measureSeconds(measuring, placed) } as const]
+      : []),
+    ...searchTimes(request, placed, quantizing),
+    { stage: 'quantize', seconds: quantizing },
     { stage: 'verify', seconds: hashSeconds(hashing, outputs, verifying) },
+    ...(scoring && isRelease
+      ? [{ stage: 'score', seconds: scoreSeconds(request, placed, scoring) } as const]
+      : []),
   ];
 }
 
-/** The seconds in which one pass is computed, and in which its weights go to the machines anew. */
-function passTimes(request: EstimateRequest, pass: MeasuringWork) {
-  const scoring = { ...request, measuring: pass, isFetchedApart: false };
-  const placed = placeWork(scoring);
-  const sending =
-    measureTimes(scoring, pass, placed).find(({ stage }) => stage === 'fetch')?.seconds ?? 0;
-  return { placed, computing: measureSeconds(pass, placed), sending };
+/** How much longer the first stage takes because the machines wait for their weights. */
+function waitingSeconds(
+  request: EstimateRequest,
+  placed: PlacedWork,
+  quantizing: number | null,
+): number {
+  const { homes, peers } = placed;
+  const { measuring, searching, isFetchedApart } = request;
+  if (homes === undefined || isFetchedApart) return 0;
+  const near = arrivalSeconds(homes.request, homes.stages);
+  const arrivals = homes.stages.map((stage, at) => {
+    const far = peers.map((peer) => fetchSeconds(homes.request, stage, peer));
+    const isLocal = peers.some(({ offer }) => offer.isLocal && stage.peers.includes(offer.peer));
+    return Math.max(
+      near[at] ?? 0,
+      ...far,
+      isLocal ? sendingSeconds(homes.request, homes.stages) : 0,
+    );
+  });
+  const pass = measuring ?? searching?.pass;
+  if (pass === undefined) return Math.max(0, Math.max(...arrivals) - (quantizing ?? 0));
+  return pipelineSeconds(pass, placed, 1, arrivals) - pipelineSeconds(pass, placed, 1);
 }
 
-function searchTimes(request: EstimateRequest, placed: PlacedWork): StageTimes {
+function searchTimes(
+  request: EstimateRequest,
+  placed: PlacedWork,
+  quantizing: number | null,
+): StageTimes {
   if (request.searching === undefined) return [];
-  const { pass, passes, sizes } = request.searching;
-  const { computing, sending } = passTimes(request, pass);
-  const quantizing = quantizingSeconds(request, placed);
-  if (computing === null || quantizing === null) return [{ stage: 'search', seconds: null }];
-  // Finalists differ in some tensors, so together they are about two files.
-  const building = (2 * quantizing) / new Set(request.names).size;
-  return [
-    { stage: 'search', seconds: passes * computing + sizes * building + (2 + 3 * sizes) * sending },
-  ];
+  if (placed.unplaced !== undefined || quantizing === null)
+    return [{ stage: 'search', seconds: null }];
+  const { plan, costs, searching } = request;
+  const { pass, passes, sizes } = searching;
+  // Finalists differ in some tensors, so together they are about two plain files. Their blocks are not sent.
+  const plain = plan.tasks.map((task) => {
+    const extents = [...task.extents].filter(({ isRefined }) => !isRefined);
+    return taskSeconds({ ...task, extents: taskExtents(extents.slice(0, 1)) }, costs);
+  });
+  const homes = placed.peers.filter(({ offer }) =>
+    placed.homes?.stages.some(({ peers }) => peers.includes(offer.peer)),
+  );
+  const building = (2 * sum(plain)) / sum(homes.map(({ offer }) => rateOf(request, offer)));
+  // The probes, and the finalists of each size, have a pass of their own and one through the source.
+  const count = 2 * (1 + sizes);
+  const seconds = count * pipelineSeconds(pass, placed, passes / count) + sizes * building;
+  return [{ stage: 'search', seconds }];
 }
 
-/** A pass through the source and one through each output. */
-export function scoreSeconds(request: EstimateRequest, pass: MeasuringWork): number | null {
-  const { plan, names, scored = names, isFetchedApart, downloadBytes } = request;
-  const { placed, computing, sending } = passTimes(request, pass);
-  if (computing === null) return null;
-  const source = isFetchedApart
-    ? (downloadBytes * downloadShare(request, placed)) / HUB_BYTES_PER_SECOND
-    : sending;
-  return (
-    source +
-    (sending * outputBytes(request)) / plan.sourceBytes +
-    computing * (1 + new Set(scored).size)
-  );
+/** A pass through the source, and one through all outputs. */
+export function scoreSeconds(
+  request: EstimateRequest,
+  placed: PlacedWork,
+  pass: MeasuringWork,
+): number | null {
+  if (placed.unplaced !== undefined) return null;
+  const { isFetchedApart, downloadBytes } = request;
+  const again = isFetchedApart ? downloadBytes * downloadShare(request, placed) : 0;
+  const files = pipelineSeconds(pass, placed, scorePasses(request) - 1);
+  return again / HUB_BYTES_PER_SECOND + pipelineSeconds(pass, placed, 1) + files;
 }
 
 /** The largest share of the download that one machine has. */
@@ -110,77 +146,76 @@ function hashSeconds(
   return Math.max(largest, sum(files) / threads) / bytesPerSecond;
 }
 
-function measureTimes(
-  request: EstimateRequest,
-  measuring: MeasuringWork,
-  placed: PlacedWork,
-): StageTimes {
-  const remote = request.isFetchedApart ? [] : placed.peers.filter(({ offer }) => !offer.isLocal);
-  // Nobody waits for the weights of machines that run whole groups.
-  const fetched = placed.stages.flatMap((stage) => {
-    const own = remote.filter(({ offer }) => stage.peers.includes(offer.peer));
-    return own.map((peer) => ({
-      bytes: stageSum(measuring, stage, 'sourceBytes'),
-      seconds: fetchSeconds(measuring, stage, peer),
-    }));
-  });
-  const together = sum(fetched.map(({ bytes }) => bytes)) / LINK_BYTES_PER_SECOND;
-  const fetching = Math.max(together, ...fetched.map(({ seconds }) => seconds));
-  const measure = {
-    stage: 'measure',
-    seconds: measureSeconds(measuring, placed),
-  } as const;
-  return fetching === 0 ? [measure] : [{ stage: 'fetch', seconds: fetching }, measure];
-}
-
-/** The first group passes all stages; the others take as long as the slowest stage. */
 function measureSeconds(measuring: MeasuringWork, placed: PlacedWork): number | null {
-  const { chunks, multiplicationsPerSecond } = measuring;
   if (placed.unplaced !== undefined) return null;
-  const secondsOf = (stage: Stage): number[] =>
-    placed.peers
-      .filter(({ offer }) => stage.peers.includes(offer.peer))
-      .map(({ offer }) => aloneSeconds(measuring, multiplicationsPerSecond, stage, offer));
-  let seconds = 0;
-  let slowest = 0;
-  for (const stage of placed.stages) {
-    const alone = secondsOf(stage);
-    const first = Math.min(...alone) * Math.min(1, (measuring.waveChunks ?? GROUP_CHUNKS) / chunks);
-    seconds += first;
-    slowest = Math.max(slowest, 1 / sum(alone.map((each) => 1 / each)) - first);
-  }
   // Machines that run whole groups elsewhere start when they have the weights.
-  let rate = 1 / (seconds + slowest);
+  let rate = 1 / pipelineSeconds(measuring, placed, 1);
   let late = 0;
   for (const peer of placed.peers) {
     const stage = placed.whole.find(({ peers }) => peers.includes(peer.offer.peer));
     if (stage === undefined) continue;
-    const own = 1 / aloneSeconds(measuring, multiplicationsPerSecond, stage, peer.offer);
+    const own = 1 / aloneSeconds(measuring, placed, stage, peer.offer);
     rate += own;
     late += own * fetchSeconds(measuring, stage, peer);
   }
-  return (1 + late) / rate;
+  // The Gram matrices of the other stages are on their way before the last one ends.
+  const last = placed.peers.find(
+    ({ stage }) => stage !== undefined && stage === placed.stages.at(-1),
+  );
+  const gram = (measuring.gramBytes ?? 0) / placed.stages.length;
+  return (1 + late) / rate + gram / (last?.offer.link?.fromBytesPerSecond ?? Infinity);
+}
+
+/**
+ * The first micro-batch passes all stages; the others take as long as the slowest stage.
+ * @param times how often the chunks pass
+ * @param arrivals when each stage can begin
+ */
+function pipelineSeconds(
+  pass: MeasuringWork,
+  placed: PlacedWork,
+  times: number,
+  arrivals: readonly number[] = [],
+): number {
+  const stages = stagesUpTo(placed.homes?.stages ?? [], pass.layers.length);
+  const chunks = times * pass.chunks;
+  const ubatch = ubatchHint({ ...pass, chunks }, stages.length, GROUP_CHUNKS) ?? GROUP_CHUNKS;
+  let [end, filling, slowest] = [0, 0, 0];
+  for (const [at, stage] of [...stages.entries()].reverse()) {
+    const team = placed.peers.filter(({ offer }) => stage.peers.includes(offer.peer));
+    const alone = team.map(({ offer }) => times * aloneSeconds(pass, placed, stage, offer));
+    const first = Math.min(...alone) * Math.min(1, ubatch / chunks);
+    filling += first;
+    slowest = Math.max(slowest, 1 / sum(alone.map((each) => 1 / each)) - first);
+    end = Math.max(end, (arrivals[at] ?? 0) + filling + slowest);
+  }
+  return end;
 }
 
 /** The time of one machine for all chunks in a stage. */
 function aloneSeconds(
-  measuring: MeasuringWork,
-  multiplicationsPerSecond: number,
+  pass: MeasuringWork,
+  { homes }: PlacedWork,
   stage: Stage,
   { multiplicationsPerSecond: speed, link, isFar }: EstimateOffer,
 ): number {
-  const { chunks, positions, layers } = measuring;
-  const rate = (multiplicationsPerSecond * speed) / measuring.speed;
-  const computing = stageWork(measuring, stage) / rate;
-  if (link === undefined || !isFar) return computing;
-  const travelling = travelSeconds(link, layers, stage.from, stage.to) * chunks * positions;
-  return Math.max(computing, travelling);
+  const tokens = pass.chunks * pass.positions;
+  const rate = (pass.multiplicationsPerSecond * speed) / pass.speed;
+  const computing = stageSum(pass, stage, 'multiplications') / rate;
+  if (link !== undefined && isFar)
+    return tokens * Math.max(computing, travelSeconds(link, pass.layers, stage.from, stage.to));
+  const sending = { peers: [], ...homes?.request, layers: pass.layers };
+  return tokens * tokenSeconds(sending, stage, computing, link);
 }
 
 /** The time until a machine across the internet has the weights of its stage. */
-function fetchSeconds(measuring: MeasuringWork, stage: Stage, { offer }: PeerWork): number {
+function fetchSeconds(
+  pass: Pick<MeasuringWork, 'layers'>,
+  stage: Stage,
+  { offer }: PeerWork,
+): number {
   if (offer.link === undefined || !offer.isFar || !stage.peers.includes(offer.peer)) return 0;
-  return stageSum(measuring, stage, 'sourceBytes') / offer.link.toBytesPerSecond;
+  return stageSum(pass, stage, 'sourceBytes') / offer.link.toBytesPerSecond;
 }
 
 /** Multiplications of all chunks in a stage. */
@@ -190,7 +225,7 @@ function stageWork(measuring: MeasuringWork, stage: Stage | undefined): number {
 }
 
 function stageSum(
-  { layers }: MeasuringWork,
+  { layers }: Pick<MeasuringWork, 'layers'>,
   stage: Stage | undefined,
   what: 'sourceBytes' | 'multiplications',
 ): number {

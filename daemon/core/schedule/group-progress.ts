@@ -20,7 +20,7 @@ export interface Lease {
   readonly from: number;
   readonly to: number;
   /** Those of them whose sums are wanted. */
-  readonly collect: readonly number[];
+  collect: readonly number[];
   /** Whether the activations at `to` are kept after the lease; false at the end or where the model cannot be split. */
   readonly leavesState: boolean;
   /** How many chunks of the group were excluded when the lease was given. */
@@ -56,12 +56,20 @@ export class GroupProgress {
   excluded: readonly number[] = [];
   readonly #chunks: number;
   readonly #stored: Uint8Array;
+  readonly #results: readonly number[];
   #missing: number;
 
-  constructor(chunks: number, layers: number) {
+  /** @param results the layers that have sums */
+  constructor(
+    chunks: number,
+    layers: number,
+    results = [...Array(layers).keys()] as readonly number[],
+  ) {
     this.#chunks = chunks;
-    this.#stored = new Uint8Array(layers);
-    this.#missing = layers;
+    this.#results = results;
+    this.#stored = new Uint8Array(layers).fill(1);
+    for (const layer of results) this.#stored[layer] = 0;
+    this.#missing = results.length;
   }
 
   /** The number of chunks that are not excluded. */
@@ -95,14 +103,24 @@ export class GroupProgress {
     return true;
   }
 
+  /** @returns whether the sums were stored until now */
+  lose(layer: number): boolean {
+    if (this.#stored[layer] !== 1) return false;
+    this.#stored[layer] = 0;
+    this.#missing++;
+    // The lease that has delivered them will not do so again.
+    for (const lease of this.leases) lease.collect = lease.collect.filter((each) => each !== layer);
+    return true;
+  }
+
   /** Excludes chunks, which makes all stored sums of the group invalid. @returns whether any was new */
   exclude(chunks: readonly number[]): boolean {
     const valid = chunks.filter((chunk) => chunk >= 0 && chunk < this.#chunks);
     const excluded = new Set([...this.excluded, ...valid]);
     if (excluded.size === this.excluded.length) return false;
     this.excluded = [...excluded].sort((a, b) => a - b);
-    this.#stored.fill(0);
-    this.#missing = this.#stored.length;
+    for (const layer of this.#results) this.#stored[layer] = 0;
+    this.#missing = this.#results.length;
     return true;
   }
 

@@ -4,10 +4,20 @@
  *   peers, stored sums, answers ──▶ MeasurementEvent      MeasurementEffect ──▶ leases, releases
  */
 
+import type { HomesRequest } from './homes.ts';
 import type { Stage, UnplacedLayers } from './stages.ts';
 import type { LinkSpeed } from './transfer-time.ts';
 
 export type PeerId = string;
+
+export interface MeasurementPlan extends Omit<HomesRequest, 'peers' | 'left' | 'isOrdered'> {
+  /** Tokens of a chunk. Default: 1. */
+  readonly positions?: number;
+  /** Chunks of each group. */
+  readonly groups: readonly number[];
+  /** The layers that have sums. Default: all. */
+  readonly results?: readonly number[];
+}
 
 /** What a peer offers to a measurement. */
 export interface MeasuringPeer {
@@ -23,6 +33,8 @@ export interface MeasuringPeer {
   readonly holds?: readonly number[];
   /** Only for a machine across the internet. */
   readonly link?: LinkSpeed;
+  /** As in StagePeer. */
+  readonly lan?: LinkSpeed;
 }
 
 /** A peer that has or will have the activations at a boundary, and the lease that leaves them there. */
@@ -46,6 +58,8 @@ export type MeasurementEvent =
       readonly group: number;
       readonly excluded: readonly number[];
     }
+  /** Sums that a peer had kept are gone. */
+  | { readonly kind: 'sums-lost'; readonly layer: number; readonly group: number }
   /** The lease is finished: the peer has its activations, and its sums are stored there or on their way. */
   | {
       readonly kind: 'stage-done';

@@ -1,7 +1,12 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { Measurement, type MeasurementPlan } from './measurement.ts';
-import type { MeasurementEffect, MeasurementEvent, MeasuringPeer } from './measurement-events.ts';
+import { Measurement } from './measurement.ts';
+import type {
+  MeasurementEffect,
+  MeasurementEvent,
+  MeasurementPlan,
+  MeasuringPeer,
+} from './measurement-events.ts';
 
 type LeaseEffect = Extract<MeasurementEffect, { kind: 'lease' }>;
 

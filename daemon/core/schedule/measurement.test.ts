@@ -1,6 +1,11 @@
 import { expect, test } from 'vitest';
-import { Measurement, type MeasurementPlan } from './measurement.ts';
-import type { MeasurementEffect, MeasurementEvent, MeasuringPeer } from './measurement-events.ts';
+import { Measurement } from './measurement.ts';
+import type {
+  MeasurementEffect,
+  MeasurementEvent,
+  MeasurementPlan,
+  MeasuringPeer,
+} from './measurement-events.ts';
 
 // What holds under any order of events stands in measurement-world.test.ts; here is what one sees.
 

@@ -16,19 +16,15 @@ import { LostWork } from './lost-work.ts';
 import type {
   MeasurementEffect,
   MeasurementEvent,
+  MeasurementPlan,
   MeasuringPeer,
   PeerId,
 } from './measurement-events.ts';
 import { freest, isUsable, type Peer } from './measuring-peer.ts';
-import { type PlacedPlan, Placing } from './placing.ts';
+import { Placing } from './placing.ts';
 import { isSamePlacement, type Stage } from './stages.ts';
 import { Throughputs } from './throughput.ts';
 import type { LinkSpeed } from './transfer-time.ts';
-
-export interface MeasurementPlan extends PlacedPlan {
-  /** Chunks of each group. */
-  readonly groups: readonly number[];
-}
 
 // While the coordinator receives the sums of one group, another may start.
 const GROUPS_BEYOND_LEASES = 1;
@@ -44,6 +40,7 @@ export class Measurement {
   readonly #groups: GroupProgress[] = [];
   /** By layer: how many groups lack its sums. */
   readonly #lacking: number[];
+  readonly #results: readonly number[];
   readonly #peers = new Map<PeerId, Peer>();
   /** Peers that have left and may return before others get their stages. */
   readonly #away = new Map<PeerId, { readonly peer: Peer; readonly untilMs: number }>();
@@ -66,6 +63,7 @@ export class Measurement {
     this.#paces = new Throughputs(plan.layers);
     this.#placing = new Placing(plan);
     this.#lacking = plan.layers.map(() => 0);
+    this.#results = plan.results ?? [...plan.layers.keys()];
     this.#addGroups(plan.groups);
   }
 
@@ -108,7 +106,7 @@ export class Measurement {
   /** The groups of which nothing is started, stored or excluded. */
   get untouched(): number[] {
     return this.#groups.flatMap((group, index) => {
-      const isBegun = !group.isFresh || this.#lacking.some((_, layer) => group.hasStored(layer));
+      const isBegun = !group.isFresh || this.#results.some((layer) => group.hasStored(layer));
       return isBegun || group.excluded.length > 0 ? [] : index;
     });
   }
@@ -116,6 +114,20 @@ export class Measurement {
   /** Pairs of layer and group whose sums are not stored. */
   get missing(): number {
     return this.#lacking.reduce((sum, groups) => sum + groups, 0);
+  }
+
+  /** Whether all groups have passed the layer. */
+  isLayerDone(layer: number): boolean {
+    return this.#lacking[layer] === 0;
+  }
+
+  progressOf(group: number): Pick<GroupProgress, 'isComplete' | 'hasStored'> {
+    return this.#group(group);
+  }
+
+  /** As Throughputs.factor. */
+  paceOf(peer: PeerId): number {
+    return this.#paces.factor(peer);
   }
 
   #take(event: MeasurementEvent): void {
@@ -129,6 +141,10 @@ export class Measurement {
         break;
       case 'sums-stored':
         this.#store(event.layer, event.group, event.excluded);
+        break;
+      case 'sums-lost':
+        if (this.#group(event.group).lose(event.layer)) this.#reopen(event.layer);
+        this.#touched.add(event.group);
         break;
       case 'stage-done':
         this.#done(event.peer, event.lease, event.computeMs ?? 0);
@@ -158,10 +174,8 @@ export class Measurement {
   #addGroups(groups: readonly number[]): void {
     for (const chunks of groups) {
       assert(chunks > 0, 'a group has no chunks');
-      this.#groups.push(new GroupProgress(chunks, this.#lacking.length));
-      this.#lacking.forEach((_, layer) => {
-        this.#reopen(layer);
-      });
+      this.#groups.push(new GroupProgress(chunks, this.#lacking.length, this.#results));
+      for (const layer of this.#results) this.#reopen(layer);
     }
   }
 
@@ -301,7 +315,7 @@ export class Measurement {
 
   #exclude(index: number, chunks: readonly number[]): void {
     const group = this.#group(index);
-    const stored = this.#lacking.flatMap((_, layer) => (group.hasStored(layer) ? [layer] : []));
+    const stored = this.#results.filter((layer) => group.hasStored(layer));
     if (!group.exclude(chunks)) return;
     for (const layer of stored) this.#reopen(layer);
     for (const lease of group.leases) {
@@ -309,11 +323,7 @@ export class Measurement {
       else if (lease.hasState) this.#release(lease);
     }
     group.leases = [];
-    if (group.isEmpty) {
-      this.#lacking.forEach((_, layer) => {
-        this.#store(layer, index, group.excluded);
-      });
-    }
+    if (group.isEmpty) for (const layer of this.#results) this.#store(layer, index, group.excluded);
     this.#placeIfWorth();
   }
 

@@ -1,37 +1,34 @@
 /**
  * Keeps the current stages, and reports when they change.
  *
- *   peers + what is left ──▶ placeStages ──▶ stages, takers of whole groups, effects
+ *   peers + what is left ──▶ placeHomes ──▶ stages, takers of whole groups, effects
  *                                                                  (read next: measurement.ts)
  */
 
-import type { MeasurementEffect, PeerId } from './measurement-events.ts';
+import { placeHomes } from './homes.ts';
+import type { MeasurementEffect, MeasurementPlan, PeerId } from './measurement-events.ts';
 import {
-  placeStages,
   type Stage,
   type StagePeer,
-  type StageRequest,
   type UnplacedLayers,
   type WholeTaker,
   withoutPeer,
 } from './stages.ts';
 
-export interface PlacedPlan extends Pick<StageRequest, 'layers' | 'mayCut' | 'replicas'> {
-  /** Tokens of a chunk. Default: 1. */
-  readonly positions?: number;
-}
-
 export class Placing {
-  readonly #plan: PlacedPlan;
+  readonly #plan: MeasurementPlan;
   stages: readonly Stage[] = [];
   /** Machines across the internet that run whole groups beside the stages. */
   whole: readonly WholeTaker[] = [];
   #unplaced: UnplacedLayers | undefined;
+  /** The stages to begin with, until they are used. */
+  #homes: readonly Stage[] | undefined;
   /** What machines across the internet were last told. */
   readonly #lastRole = new Map<PeerId, 'groups' | 'layers' | 'nothing'>();
 
-  constructor(plan: PlacedPlan) {
+  constructor(plan: MeasurementPlan) {
     this.#plan = plan;
+    this.#homes = plan.homes;
   }
 
   /** Includes each machine that runs whole groups, as a stage of all layers. */
@@ -75,7 +72,10 @@ export class Placing {
     const { positions = 1 } = this.#plan;
     const tokens = positions * open.reduce((sum, { chunks }) => sum + chunks, 0);
     const left = { groups: open.length, tokens };
-    const { stages, whole, unplaced } = placeStages({ ...this.#plan, peers, left });
+    const isHere = (id: PeerId): boolean => peers.some(({ peer }) => peer === id);
+    const homes = this.#homes?.every((home) => home.peers.every(isHere)) ? this.#homes : undefined;
+    if (peers.length > 0) this.#homes = undefined;
+    const { stages, whole, unplaced } = placeHomes({ ...this.#plan, peers, left, homes });
     const effects: MeasurementEffect[] = [];
     if (unplaced?.from !== this.#unplaced?.from && unplaced !== undefined) {
       effects.push({ kind: 'stuck', ...unplaced });

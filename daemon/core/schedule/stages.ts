@@ -33,8 +33,10 @@ export interface StagePeer {
   readonly isLocal: boolean;
   /** Whether it has the weights of a layer already. */
   readonly holds: (layer: number) => boolean;
-  /** Only for a machine across the internet: on a LAN, transfers do not delay a run. */
+  /** Only for a machine across the internet. */
   readonly link?: LinkSpeed;
+  /** For a machine on the coordinator's network, whose link it shares with the others: see homes.ts. */
+  readonly lan?: LinkSpeed;
 }
 
 /** The layers [from, to), which each of `peers` has. */
@@ -53,6 +55,10 @@ export interface StageRequest {
   readonly replicas?: number;
   /** What must still run. Default: so much that the time for fetching weights does not count. */
   readonly left?: { readonly groups: number; readonly tokens: number };
+  /** Stages to keep, which cover all layers. */
+  readonly homes?: readonly Stage[];
+  /** Whether the stages follow the order of the peers, whose speeds are exact. */
+  readonly isOrdered?: boolean;
 }
 
 /** A machine across the internet that runs whole groups through all layers. */
@@ -62,7 +68,7 @@ export interface WholeTaker {
   readonly lag: number;
 }
 
-interface StagePlacement {
+export interface StagePlacement {
   /** In the order of the layers, without a gap, from layer 0. */
   readonly stages: readonly Stage[];
   /** Work beside the stages, which then have all layers. */
@@ -94,7 +100,7 @@ interface Member extends StagePeer {
 type Team = readonly Member[];
 
 interface Boundary {
-  readonly team: Team;
+  readonly team: readonly StagePeer[];
   readonly from: number;
   readonly to: number;
 }
@@ -115,11 +121,15 @@ export function placeStages(request: StageRequest): StagePlacement {
   const to = layers.length;
   const withSpace = peers.filter((peer) => peer.link !== undefined && model.fits([peer], 0, to));
   const others = { ...request, peers: peers.filter((peer) => !withSpace.includes(peer)) };
-  const beside = placeUseful(others, model);
+  const kept = request.homes?.map(({ peers: ids, ...range }) => {
+    return { ...range, team: peers.filter(({ peer }) => ids.includes(peer)) };
+  });
+  const beside = kept ?? placeUseful(others, model);
+  const spare = withSpace.filter((peer) => !beside.some(({ team }) => team.includes(peer)));
   const isCovered = model.isCovered(beside);
   // If the others have no space for all layers, they are needed for stages.
   const splits = isCovered ? beside : placeUseful(request, model);
-  const whole = isCovered ? wholeTakers(withSpace, splits, model) : [];
+  const whole = isCovered ? wholeTakers(spare, splits, model) : [];
   const stages = splits.map(({ team, ...range }) => {
     return { ...range, peers: team.map(({ peer }) => peer) };
   });
@@ -184,13 +194,15 @@ class LayerSums {
   /** 0, the boundaries where a split is allowed, and the end. */
   readonly boundaries: readonly number[];
   readonly left: NonNullable<StageRequest['left']>;
+  readonly isOrdered: boolean;
   readonly #layers: readonly LayerCost[];
   readonly #bytesBefore: readonly number[];
   readonly #workBefore: readonly number[];
 
-  constructor({ layers, mayCut, left = MUCH_LEFT }: StageRequest) {
+  constructor({ layers, mayCut, left = MUCH_LEFT, isOrdered = false }: StageRequest) {
     assert(layers.length > 0, 'there are no layers to place');
     this.left = left;
+    this.isOrdered = isOrdered;
     this.#layers = layers;
     const inner = layers.map((_, layer) => layer).filter((layer) => layer > 0 && mayCut(layer));
     this.boundaries = [0, ...inner, layers.length];
@@ -278,7 +290,7 @@ function membersOf({ peers, layers }: StageRequest, model: LayerSums): Member[] 
       held && !peer.isLocal && !peer.holds(layer) ? model.bytes(layer, layer + 1) : 0,
     );
     const first = layers.findIndex((_, layer) => peer.holds(layer));
-    const speed = speeds.get(peer) ?? peer.speed;
+    const speed = model.isOrdered ? peer.speed : (speeds.get(peer) ?? peer.speed);
     const member = { ...peer, speed, movedBefore: sumsBefore(moved) };
     return { member, place: first < 0 ? gap : first };
   });
@@ -345,7 +357,7 @@ function bestWay(
   };
   ways.forEach((known, start) => {
     for (const [used, way] of known) {
-      for (const next of nextTeams(teams, used)) extend(way, start, next);
+      for (const next of nextTeams(teams, used, model.isOrdered)) extend(way, start, next);
     }
   });
   const furthest = ways.findLast(({ size }) => size > 0)?.values() ?? [];
@@ -360,8 +372,8 @@ interface Next {
   readonly swaps: number;
 }
 
-function nextTeams(teams: readonly Team[], used: number): Next[] {
-  if (teams.length >= ORDERED_TEAMS_MIN) {
+function nextTeams(teams: readonly Team[], used: number, isOrdered: boolean): Next[] {
+  if (isOrdered || teams.length >= ORDERED_TEAMS_MIN) {
     return teams.slice(used).map((team, index) => ({ team, used: used + index + 1, swaps: 0 }));
   }
   const isUsed = teams.map((_, index) => (used >> index) % 2 === 1);

@@ -103,6 +103,11 @@ function movingSeconds(
   );
 }
 
+/** Processor seconds for each byte that a machine of this speed sends, or receives. */
+export function byteSeconds(speed: number): number {
+  return speed === 0 ? 0 : SENDING_WORK / speed;
+}
+
 /** Seconds for which a worker's load keeps the coordinator from computing. */
 export function servingSeconds(localSpeed: number, { link }: PeerOffer, load: Load): number {
   return movingSeconds(localSpeed, link, load, [load.sentBytes, load.returnedBytes]);

@@ -1,5 +1,5 @@
 /**
- * Builds the passes that score a file. They run like the measurement of an imatrix.
+ * Builds the layers of each kind of pass. Those of a score end in a head that lists numbers for each token.
  *
  *   source: layers ──▶ last norm ──▶ the reference ─┐ × the source's output matrix
  *   file:   layers ──▶ last norm ───────────────────┴─▶ compare ──▶ four numbers per token (figures.ts)
@@ -10,16 +10,9 @@ import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { SUM_BYTES } from '../importance/statistics.ts';
 import { forwardOf, tensorsOf } from '../models/families.ts';
 import type { ModelTensor } from '../models/family.ts';
-import { decodeDescription } from '../models/forward/description.ts';
+import { decodeDescription, type Precision } from '../models/forward/description.ts';
 import { countedOf, type MeasuredModel, measuredModel } from '../models/forward/measured-model.ts';
-import type {
-  Forward,
-  Layer,
-  Operation,
-  Statistic,
-  TensorName,
-  Weight,
-} from '../models/forward.ts';
+import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
 import { COMPARE_NUMBERS } from './figures.ts';
 
 /**
@@ -27,9 +20,6 @@ import { COMPARE_NUMBERS } from './figures.ts';
  * with it.
  */
 export const OF_SOURCE = '/source/';
-
-/** A score has one group, which the machines of a pool would otherwise run one after the other. */
-export const POOL_UBATCH_CHUNKS = 4;
 
 /** What a probe rounds its tensors to, without importance: it is quick, and fits all rows. */
 export const PROBE_TYPE = 'Q4_0';
@@ -48,20 +38,23 @@ export interface Pass {
  * @throws FaultError if it describes no model of a known family
  */
 export function passOf(description: Uint8Array): Pass {
-  const { checkpoint, fileDigests, positions, head, against, probes } =
-    decodeDescription(description);
-  const computed = probes === undefined ? unrounded : quick;
-  const forward = head === 'score' ? computed(forwardOf(checkpoint)) : forwardOf(checkpoint);
+  const { checkpoint, fileDigests, positions, pass } = decodeDescription(description);
+  const plain = forwardOf(checkpoint);
   const tensors = new Map(tensorsOf(checkpoint).map((tensor) => [tensor.name, tensor]));
-  if (head !== 'score') {
-    return { forward, model: measuredModel(forward, positions, head), tensors, fileDigests };
+  if (pass.kind === 'imatrix') {
+    const model = measuredModel(plain, positions, pass.head);
+    return { forward: plain, model, tensors, fileDigests };
   }
-  if (probes?.length) return probingPass({ forward, tensors, fileDigests }, positions, probes);
-  if (against === undefined) {
+  if (pass.kind === 'probe') {
+    const forward = inPrecision('BF16', plain);
+    return probingPass({ forward, tensors, fileDigests }, positions, pass.probes);
+  }
+  const forward = inPrecision(pass.precision, plain);
+  if (pass.kind === 'reference') {
     return { forward, model: scoredModel(forward, positions), tensors, fileDigests };
   }
-  const source = decodeDescription(against);
-  const other = computed(forwardOf(source.checkpoint));
+  const source = decodeDescription(pass.against);
+  const other = inPrecision(pass.precision, forwardOf(source.checkpoint));
   const { weight } = lossOf(other.head);
   for (const tensor of tensorsOf(source.checkpoint).filter(({ name }) => name === weight)) {
     tensors.set(`${OF_SOURCE}${weight}`, ofSource(tensor));
@@ -105,9 +98,6 @@ function ofSource({ source, ...tensor }: ModelTensor): ModelTensor {
   return { ...tensor, source: { ...source, parts: moved(source.parts), scaling } };
 }
 
-/** Sums that record only that a group has passed a layer. */
-const passed: Statistic = { names: [], matrices: 1, columns: 0 };
-
 /** @param source without it this is the source's own pass */
 export function scoredModel(forward: Forward, positions: number, source?: Forward): MeasuredModel {
   const normed = normOf(forward.head);
@@ -118,7 +108,10 @@ export function scoredModel(forward: Forward, positions: number, source?: Forwar
   const columns = (numbers * Float32Array.BYTES_PER_ELEMENT) / SUM_BYTES;
   return {
     layers: [...forward.layers, head],
-    statistics: [...forward.layers.map(() => [passed]), [{ ...passed, columns, isList: true }]],
+    statistics: [
+      ...forward.layers.map(() => []),
+      [{ names: [], matrices: 1, columns, isList: true }],
+    ],
     boundaries: measuredModel(forward, positions, { perplexity: true, output: true }).boundaries,
     positions,
     listed,
@@ -136,18 +129,18 @@ export function listOf(
   return new Float32Array(sums.buffer, sums.byteOffset + at, count);
 }
 
-/** Matmuls with BF16 round their inputs, and those with blocks do not: so all are in binary32. */
-export function unrounded(forward: Forward): Forward {
+/** Matmuls with BF16 round their inputs, and those with blocks do not: so a pass computes all in one way. */
+export function inPrecision(precision: Precision, forward: Forward): Forward {
+  const isChanged = ({ type, isKeptF32, shape }: Weight): boolean =>
+    precision === 'F32' ? type === 'BF16' : type !== 'BF16' && !isKeptF32 && shape.length >= 2;
   return withWeights(forward, (weight) =>
-    weight.type === 'BF16' ? countedAs('F32', weight) : weight,
+    isChanged(weight) ? countedAs(precision, weight) : weight,
   );
 }
 
-/** For a search: all matmuls in BF16, which many processors compute faster. */
-export function quick(forward: Forward): Forward {
-  const staysSo = ({ type, isKeptF32, shape }: Weight): boolean =>
-    type === 'BF16' || isKeptF32 || shape.length < 2;
-  return withWeights(forward, (weight) => (staysSo(weight) ? weight : countedAs('BF16', weight)));
+/** The layers of a pass that return something; the others only pass their activations on. */
+export function resultLayers({ layers, listed }: MeasuredModel): number[] {
+  return listed === undefined ? [...layers.keys()] : [layers.length - 1];
 }
 
 function countedAs(type: Weight['type'], weight: Weight): Weight {

@@ -8,6 +8,8 @@ import { BlobStore } from './blob-store.ts';
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 
 class Memory implements FragmentStore {
+  readonly list = async () => new Map<string, number>();
+  readonly pin = () => () => undefined;
   readonly kept = new Map<string, Uint8Array>();
 
   get bytes(): number {

@@ -20,7 +20,7 @@ export interface BegunPorts {
   readonly sha256: Sha256;
 }
 
-export interface GroupTask extends Omit<StageTask, 'isWhole'> {
+export interface GroupTask extends StageTask {
   readonly group: number;
 }
 
@@ -30,9 +30,6 @@ interface Reached {
   readonly states: Map<number, Uint8Array<ArrayBuffer>>;
 }
 
-// With this many stages or more, smaller micro-batches let the next machine start sooner. Leases are short
-// then.
-const STAGES_MANY = 4;
 // A machine has two leases at a time, and the activations of two more may wait for the next machine.
 const GROUPS_MAX = 4;
 const BOUNDARY_BYTES = 4;
@@ -52,12 +49,10 @@ export class BegunGroups {
   /** Runs a lease, resuming from the checkpoint of an interrupted lease for the same chunks if there is one. */
   async run(
     runner: StageRunner,
-    given: GroupTask,
+    task: GroupTask,
     io: Omit<StageIo, 'reached'>,
     signal: AbortSignal,
   ): Promise<StageResult> {
-    const isWhole = given.to - given.from > this.#model.layers.length / STAGES_MANY;
-    const task = { ...given, isWhole };
     const reached: StageIo['reached'] = (boundary, states) => this.#keep(task, boundary, states);
     const begun = await this.#find(task);
     if (begun === undefined) return await runner.run(task, { ...io, reached }, signal);

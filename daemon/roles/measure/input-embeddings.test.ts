@@ -13,8 +13,8 @@ test('a chunk that fails while others take its space fails once, and is begun an
   const layer = { reads: [hidden], leaves: [], operations: [] };
   const lookups = [{ into: 'hidden', table: { tensor: 'embedding' }, factor: 1 }];
   const front = new InputEmbeddings({
-    ...{ model, place, tokens: () => Int32Array.of(1), kernels: { embed: async () => undefined } },
-    forward: { front: { lookups, layer }, layers: [layer] },
+    ...{ model, tokens: () => Int32Array.of(1), kernels: { embed: async () => undefined } },
+    frontOf: () => ({ front: { lookups, layer }, place }),
   } as unknown as InputEmbeddingsParts);
 
   const first = front.state(0);

@@ -17,11 +17,17 @@ export interface InputEmbeddingsParts {
   readonly model: MeasuredModel;
   /** The token ids of a chunk. */
   readonly tokens: (chunk: number) => Int32Array;
-  /** Resolves when a weight is on this machine, with its location. */
-  readonly place: (tensor: string) => Promise<PlacedWeight>;
+  /** The embeddings of a chunk: in a pass through several files, those of its file. */
+  readonly frontOf: (chunk: number) => FrontWeights;
   readonly kernels: ForwardKernels;
   /** If a file is scored: what the source's pass has listed for a chunk. */
   readonly reference?: ((chunk: number) => Promise<Float32Array>) | undefined;
+}
+
+export interface FrontWeights {
+  readonly front: Forward['front'];
+  /** Resolves when a weight is on this machine, with its location. */
+  readonly place: (tensor: string) => Promise<PlacedWeight>;
 }
 
 type Registers = ReadonlyMap<Register, Float32Array>;
@@ -38,7 +44,7 @@ const CACHE_BYTES = 64 * 1024 * 1024;
 export class InputEmbeddings {
   readonly #parts: InputEmbeddingsParts;
   readonly #begun = new Map<number, Begun>();
-  #layer: Promise<PreparedLayer> | undefined;
+  readonly #layers = new Map<Forward['front'], Promise<PreparedLayer>>();
   #bytes = 0;
 
   constructor(parts: InputEmbeddingsParts) {
@@ -77,7 +83,9 @@ export class InputEmbeddings {
   }
 
   close(): void {
-    this.#layer?.then((layer) => layer.close()).catch(() => undefined);
+    for (const prepared of this.#layers.values()) {
+      prepared.then((layer) => layer.close()).catch(() => undefined);
+    }
     this.#begun.clear();
   }
 
@@ -119,8 +127,9 @@ export class InputEmbeddings {
   }
 
   async #make(chunk: number): Promise<Registers> {
-    const { forward, model, kernels, tokens, place } = this.#parts;
-    const { lookups, layer } = forward.front;
+    const { model, kernels, tokens, frontOf } = this.#parts;
+    const { front, place } = frontOf(chunk);
+    const { lookups, layer } = front;
     const ids = tokens(chunk);
     const positions = ids.length;
     const registers = new Map<Register, Float32Array>();
@@ -134,20 +143,22 @@ export class InputEmbeddings {
       await kernels.embed(await place(table.tensor), ids, factor, rows, isRounded);
     }
     if (layer.operations.length > 0) {
-      const prepared = await this.#prepare();
+      const prepared = await this.#prepare({ front, place });
       const scratch = new Uint8Array(prepared.scratchBytes(1, positions));
       await prepared.run({ chunks: 1, positions, state: registers, scratch });
     }
     return registers;
   }
 
-  #prepare(): Promise<PreparedLayer> {
-    const { forward, kernels, place } = this.#parts;
-    const { layer } = forward.front;
-    this.#layer ??= Promise.all(layer.weights.map((weight) => place(weight.tensor))).then(
-      (placed) => kernels.prepareLayer(layer, placed, []),
-    );
-    return this.#layer;
+  #prepare({ front, place }: FrontWeights): Promise<PreparedLayer> {
+    const { layer } = front;
+    const prepared =
+      this.#layers.get(front) ??
+      Promise.all(layer.weights.map((weight) => place(weight.tensor))).then((placed) =>
+        this.#parts.kernels.prepareLayer(layer, placed, []),
+      );
+    this.#layers.set(front, prepared);
+    return prepared;
   }
 }
 

@@ -20,10 +20,11 @@ import { fragmentsOf, type LayerPiece } from '../../core/plan/layer-source.ts';
 import type { Network } from '../../ports/index.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { digestAt } from '../proof/origin-pieces.ts';
-import type { Measuring } from './prepare-measure.ts';
+import type { Homes } from './homes.ts';
+import type { Measuring, PassedModel } from './prepare-measure.ts';
 
-interface LayerFragmentsParts
-  extends Pick<Measuring, 'run' | 'source' | 'fragments' | 'chains' | 'weights'> {
+interface LayerFragmentsParts extends Pick<Measuring, 'run' | 'variants' | 'chains'> {
+  readonly homes: Pick<Homes, 'fragmentsOf'>;
   readonly network: Pick<Network, 'pull'>;
   /** Aborted when the measurement fails or is closed. */
   readonly stop: AbortController;
@@ -32,7 +33,7 @@ interface LayerFragmentsParts
 export class LayerFragments {
   readonly #parts: LayerFragmentsParts;
   /** Pieces that may be pulled: those of layers that somebody has asked for. */
-  readonly #pieces = new Map<string, LayerPiece>();
+  readonly #pieces = new Map<string, LayerPiece & Pick<PassedModel, 'source'>>();
 
   constructor(parts: LayerFragmentsParts) {
     this.#parts = parts;
@@ -45,12 +46,16 @@ export class LayerFragments {
   }
 
   /** The digests of a layer's fragments; undefined if the peer does not report what it has. */
-  async of(peer: PeerId, layer: number): Promise<Uint8Array | undefined> {
-    const { chains, fragments } = this.#parts;
+  async of(peer: PeerId, layer: number, variant = 0): Promise<Uint8Array | undefined> {
+    const { chains, homes, variants } = this.#parts;
     if (chains !== undefined) return await this.#reported(peer, layer, chains);
-    const digests: Uint8Array[] = [];
-    for (const piece of this.#allowed(layer)) digests.push(...(await fragments.of(piece)));
-    return joinBytes(digests);
+    const passed = variants[variant];
+    if (passed === undefined) return undefined;
+    const fragments = homes.fragmentsOf(passed.source);
+    const digests = await Promise.all(
+      this.#allowed(layer, variant).map((each) => fragments.of(each)),
+    );
+    return joinBytes(digests.flat());
   }
 
   async readSource(
@@ -60,21 +65,22 @@ export class LayerFragments {
   ): Promise<Uint8Array | undefined> {
     const piece = this.#pieces.get(pieceKey(blob));
     if (piece === undefined) return undefined;
-    const { source, chains } = this.#parts;
+    const { chains } = this.#parts;
     const into = new Uint8Array(bytes);
-    if (chains === undefined) await source.read(piece.file, piece.offset + offset, into);
+    if (chains === undefined) await piece.source.read(piece.file, piece.offset + offset, into);
     else await chains.relay(piece.file, piece.offset + offset, into);
     return into;
   }
 
-  #allowed(layer: number): readonly LayerPiece[] {
-    const pieces = this.#piecesOf(layer);
-    for (const piece of pieces) this.#pieces.set(pieceKey(piece), piece);
+  #allowed(layer: number, variant = 0): readonly LayerPiece[] {
+    const source = this.#parts.variants[variant]?.source;
+    const pieces = this.#piecesOf(layer, variant);
+    for (const piece of pieces) if (source) this.#pieces.set(pieceKey(piece), { ...piece, source });
     return pieces;
   }
 
-  #piecesOf(layer: number): LayerPiece[] {
-    return this.#parts.weights[layer]?.flatMap((weight) => weight.pieces) ?? [];
+  #piecesOf(layer: number, variant = 0): LayerPiece[] {
+    return this.#parts.variants[variant]?.weights[layer]?.flatMap(({ pieces }) => pieces) ?? [];
   }
 
   /** The digests that the peer reports, once they are recorded. */

@@ -7,13 +7,18 @@
 import type { BlobName, PeerId, StateBlob } from '../../../proto/peer/peer-messages.ts';
 import type { BlobProvider, Network } from '../../ports/index.ts';
 import { partOf } from '../shared/machines.ts';
+import type { Homes } from './homes.ts';
 import { LayerFragments } from './layer-fragments.ts';
 import type { OwnStage } from './own-stage.ts';
-import type { Measuring } from './prepare-measure.ts';
+import type { PassLeases } from './pass-leases.ts';
+import { chunkOf, type Measuring } from './prepare-measure.ts';
 import { gather, stateBytes } from './stage-io.ts';
 
-interface MeasureBlobsParts extends Omit<Measuring, 'front'>, Pick<OwnStage, 'front' | 'kept'> {
+interface MeasureBlobsParts extends Pick<OwnStage, 'front' | 'kept'> {
+  readonly of: Measuring;
   readonly network: Network;
+  readonly homes: Pick<Homes, 'fragmentsOf'>;
+  readonly leases: Pick<PassLeases, 'descriptionOf'>;
   /** Aborted when the measurement fails or is closed. */
   readonly stop: AbortController;
   /** The machines that a lease of `peer` names for these activations. */
@@ -23,12 +28,13 @@ interface MeasureBlobsParts extends Omit<Measuring, 'front'>, Pick<OwnStage, 'fr
 export function measureBlobs(
   parts: MeasureBlobsParts,
 ): BlobProvider & Pick<LayerFragments, 'allow'> {
-  const { network, model, front, kept, calibration, sourcesFor } = parts;
-  const fragments = new LayerFragments(parts);
+  const { of, network, front, kept, sourcesFor } = parts;
+  const { model, calibration, variants } = of;
+  const fragments = new LayerFragments({ ...of, ...parts });
   const relay = new ActivationRelay(network, parts.stop.signal);
   const whole = async (peer: PeerId, blob: BlobName): Promise<Uint8Array | undefined> => {
-    if (blob.kind === 'description') return parts.description;
-    if (blob.kind === 'layer-fragments') return await fragments.of(peer, blob.layer);
+    if (blob.kind === 'description') return parts.leases.descriptionOf(blob.digest);
+    if (blob.kind === 'layer-fragments') return await fragments.of(peer, blob.layer, blob.variant);
     if (blob.kind === 'layer-inputs') return gather(await front.inputs(blob.layer, blob.chunk));
     if (blob.kind !== 'state') return undefined;
     if (stateBytes(model.boundaries[blob.boundary] ?? [], model.positions) !== blob.bytes)
@@ -41,7 +47,8 @@ export function measureBlobs(
     allow: (lease) => fragments.allow(lease),
     read: async ({ peer }, blob, ...part) => {
       const { chunks, reserve } = calibration;
-      if ('chunk' in blob && blob.chunk >= chunks.length + reserve.length) return undefined;
+      const { variant, chunk } = chunkOf(of, 'chunk' in blob ? blob.chunk : 0);
+      if (variant >= variants.length || chunk >= chunks.length + reserve.length) return undefined;
       if (blob.kind === 'source') return await fragments.readSource(blob, ...part);
       const isOwn = blob.kind === 'state' && sourcesFor(peer, blob).includes(network.self);
       return isOwn

@@ -16,15 +16,12 @@ import type {
 } from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
-import { sourceBytesOf } from '../../core/plan/layer-source.ts';
-import { Measurement } from '../../core/schedule/measurement.ts';
+import type { Measurement } from '../../core/schedule/measurement.ts';
 import type {
   ActivationInput,
   MeasurementEffect,
   MeasurementEvent,
-  MeasuringPeer,
 } from '../../core/schedule/measurement-events.ts';
-import type { ConnectedPeer, LinkSpeed } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { TaskGroup } from '../../util/task-group.ts';
@@ -35,13 +32,20 @@ import { introduce } from '../shared/introduce.ts';
 import { type Machine, Machines, type Share } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import type { Watched } from '../shared/watch.ts';
-import { layerCosts } from './layer-costs.ts';
+import { HeldSums } from './held-sums.ts';
 import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
+import { FarLinks, noticeOf, SendOrder } from './measure-links.ts';
 import { measureSnapshot } from './measure-snapshot.ts';
 import { OffloadedGroups } from './offloaded-groups.ts';
 import { type OwnStage, openOwnStage } from './own-stage.ts';
-import type { MeasureContext, MeasurePorts, Measuring } from './prepare-measure.ts';
+import { PassLeases } from './pass-leases.ts';
+import {
+  chunkOf,
+  type MeasureContext,
+  type MeasurePorts,
+  type Measuring,
+} from './prepare-measure.ts';
 import { stateBytes } from './stage-io.ts';
 import { SumsIntake, type SumsOf } from './sums-intake.ts';
 
@@ -57,7 +61,10 @@ interface Given {
   readonly signal: AbortSignal;
   /** The schedule no longer needs the lease: cancels it, or releases it if it has already answered. */
   release: () => void;
+  /** Lets the next machine pull its weights. */
+  endTurn?: () => void;
   passed: number;
+  kept: number;
   /** The sums that were reported so far: each resolves when it and those before it are stored. */
   readonly sums: Promise<void>[];
 }
@@ -70,7 +77,9 @@ export class MeasureCoordinator {
   readonly #blobs: ReturnType<typeof measureBlobs> | undefined;
   readonly #intake: SumsIntake;
   readonly #offloaded: OffloadedGroups | undefined;
-  readonly #description: Uint8Array;
+  readonly #held: HeldSums | undefined;
+  readonly #leases: PassLeases;
+  readonly #sending: SendOrder;
   readonly #busy = new TaskGroup((error) => this.stop.abort(error));
   readonly #given = new Map<number, Given>();
   readonly #links = new FarLinks();
@@ -87,74 +96,82 @@ export class MeasureCoordinator {
   stateBytes = 0;
 
   constructor(of: Measuring, ports: MeasurePorts, context: MeasureContext, guests?: Guests) {
-    const { model, run } = of;
-    const { network } = ports;
+    const { run } = of;
+    const { network, clock } = ports;
+    const { homes } = context;
+    const leases = new PassLeases(of, homes, ports.sha256);
     this.#of = of;
     this.#ports = ports;
     this.#context = context;
-    this.#description = ports.sha256(of.description);
-    this.#groups = groupSizes(of.calibration.chunks.length);
-    this.#measurement = new Measurement({
-      layers: layerCosts(model, of.weights.map(sourceBytesOf)),
-      mayCut: (boundary) => model.boundaries[boundary] !== undefined,
-      replicas: of.options.replicas,
-      groups: this.#groups,
-      positions: model.positions,
-    });
-    this.#intake = new SumsIntake({
-      ...of,
-      ports,
-      leftOutOf: (group) => (group < this.#groups.length ? this.#leftOutOf(group) : undefined),
-      onMade: (...sums) => this.#offloaded?.onMemberResult(...sums),
-      onStored: (sums) => this.#stored(sums),
-      onPulled: (peer, bytes) => {
+    this.#leases = leases;
+    this.#groups = leases.groups;
+    this.#measurement = leases.measurement;
+    this.#sending = new SendOrder(network);
+    const sums = {
+      ...{ ...of, ports, clock },
+      leftOutOf: (at: number) =>
+        at < this.#groups.length ? this.#leases.leftOutOf(at) : undefined,
+      onPulled: (peer: PeerId, bytes: number) => {
         this.machines.share(peer).sumsBytes += bytes;
       },
+    };
+    this.#intake = new SumsIntake({
+      ...sums,
+      onMade: (...made) => this.#offloaded?.onMemberResult(...made),
+      onStored: (stored) => this.#stored(stored),
+      isComplete: (group) => this.#measurement.progressOf(group).isComplete,
     });
+    this.#held =
+      network && leases.hasGram
+        ? new HeldSums({
+            ...{ ...sums, network, lease: leases.whole(0), keepers: leases.keepers },
+            onLost: (layer, group) => this.#feed({ kind: 'sums-lost', layer, group }),
+            onFailed: (peer, why) =>
+              this.#notice(
+                `${this.machines.share(peer).name} cannot deliver its sums, so its layers are measured again: ${why}`,
+              ),
+          })
+        : undefined;
     this.own = openOwnStage(of, ports);
     const { stage, front, kept } = this.own;
-    const sourcesFor = this.#sourcesFor.bind(this);
+    const served = { of, homes, leases, front, kept, stop: this.stop };
     this.#blobs =
-      network && measureBlobs({ ...of, network, front, kept, stop: this.stop, sourcesFor });
+      network && measureBlobs({ ...served, network, sourcesFor: this.#sourcesFor.bind(this) });
     this.machines = new Machines<StageLease, typeof COUNTS>({
       cluster: network && { network, run },
-      own: (work) =>
-        stage.run(work, { front, storeSums: (...sums) => this.#intake.store(...sums) }),
+      own: (work) => stage.run(work, { front, keepSums: (...made) => this.#intake.store(...made) }),
       blobs: this.#blobs,
       counts: COUNTS,
-      onJoined: (all) => this.#feed({ kind: 'peers-joined', peers: all.map(this.#offerOf, this) }),
-      onLeft: (peer) => this.#feed({ kind: 'peer-left', peer }),
+      onJoined: (all) => this.#busy.add(this.#join(all)),
+      onLeft: (peer) => {
+        this.#feed({ kind: 'peer-left', peer });
+        this.#held?.lose(peer);
+      },
       onNotice: (text) => this.#notice(text),
     });
     this.#offloaded =
       guests &&
       new OffloadedGroups({
         ...{ ...guests, of, ports, progress: context.progress, stop: this.stop },
-        ...{ measurement: this.#measurement, groups: this.#groups, blobs: this.#blobs },
+        ...{ measurement: this.#measurement, groups: this.#groups, leases, blobs: this.#blobs },
         store: (...sums) => this.#intake.put(...sums),
         onOffloaded: (groups) => this.#feed({ kind: 'groups-lent', groups }),
       });
   }
 
-  /** The layers whose weights each peer has got. */
-  get holds(): ReadonlyMap<PeerId, ReadonlySet<number>> {
-    return this.#measurement.holds;
-  }
-
   /** Resolves when the sums of every layer and group are stored. */
   async run(): Promise<void> {
-    const { store } = this.#of;
+    const { store, model } = this.#of;
     // Chunks that an earlier process found bad stay out: sums that contain them do not count.
     for (const { group, leftOut } of store.list()) await this.#void(group, leftOut);
     for (const sums of store.list()) {
       this.#stored(sums);
-      this.#context.progress.addEarlier(this.#groups[sums.group] ?? 0);
+      const layers = model.listed ? model.layers.length : 1;
+      this.#context.progress.addEarlier(layers * (this.#groups[sums.group] ?? 0));
     }
     this.machines.start();
     this.#offloaded?.start();
-    this.#ports.watch?.show(
-      measureSnapshot(this.#of, this.#groups, this.#measurement, this.machines),
-    );
+    this.#ports.watch?.show(measureSnapshot(this.#of, this.#leases, this.machines));
     await this.#untilFinished();
   }
 
@@ -170,7 +187,7 @@ export class MeasureCoordinator {
   sumsOf(layer: number): Promise<Uint8Array> {
     // A group with no chunks left has no sums.
     const measured = this.#groups.flatMap((chunks, group) =>
-      this.#leftOutOf(group).length < chunks ? [group] : [],
+      this.#leases.leftOutOf(group).length < chunks ? [group] : [],
     );
     return this.#of.store.sums(layer, groupSet(measured));
   }
@@ -183,6 +200,9 @@ export class MeasureCoordinator {
     await this.#offloaded?.stop(isSealed);
     await this.#busy.ended();
     this.own.close();
+    for (const [peer, layers] of this.#measurement.holds) {
+      this.#context.homes.learn(peer, layers, this.#measurement.paceOf(peer));
+    }
   }
 
   async #untilFinished(): Promise<void> {
@@ -199,27 +219,49 @@ export class MeasureCoordinator {
       },
     });
     this.#finished = new Deferred(AbortSignal.any([this.#context.drain, this.stop.signal]));
-    if (this.#measurement.missing === 0) this.#finished.resolve();
+    if (this.#isFinished) this.#finished.resolve();
     await this.#finished.promise.catch(() => undefined);
     stopTicking();
     stopListening?.();
-    if (this.#measurement.missing === 0) await this.#offloaded?.check();
+    if (this.#isFinished) await this.#offloaded?.check();
     this.stop.signal.throwIfAborted();
-    if (this.#measurement.missing === 0) return;
+    if (this.#isFinished) return;
     throw new FaultError(runFaults.interrupted, { why: 'not all layers were measured' });
   }
 
-  #offerOf({ peer, connected }: Machine<StageLease>): MeasuringPeer {
-    const { multiplicationsPerSecond: speed } = connected?.hello ?? this.#ports.offer;
-    const spaceBytes = connected?.hello.diskBytes ?? Number.MAX_SAFE_INTEGER;
-    const link = connected && this.#links.joined(connected);
-    return { peer, speed, spaceBytes, link, isLocal: connected === undefined };
+  get #isFinished(): boolean {
+    return this.#measurement.missing === 0 && this.#held?.isEmpty !== false;
+  }
+
+  /** The schedule first learns which sums the machines have kept. */
+  async #join(all: readonly Machine<StageLease>[]): Promise<void> {
+    const held = this.#held;
+    const workers = all.filter(({ connected }) => connected !== undefined);
+    if (held !== undefined) await Promise.all(workers.map((each) => this.#findKept(each, held)));
+    const here = all.filter(({ gone }) => !gone.aborted);
+    for (const { connected } of here) if (connected) this.#links.joined(connected);
+    const peers = here.map(({ connected }) => this.#context.homes.offerOf(connected));
+    this.#feed({ kind: 'peers-joined', peers });
+  }
+
+  async #findKept(machine: Machine<StageLease>, held: HeldSums): Promise<void> {
+    const layers = this.#of.model.layers.length;
+    const found = (await held.find(machine)).filter(({ layer }) => layer < layers);
+    for (const { group, leftOut } of found) await this.#void(group, leftOut);
+    for (const sums of machine.gone.aborted ? [] : found) {
+      if (this.#measurement.progressOf(sums.group).hasStored(sums.layer)) continue;
+      // Its link may only have been down, and the steps counted already.
+      if (this.machines.share(machine.peer).leases === 0)
+        this.#context.progress.addEarlier(this.#groups[sums.group] ?? 0);
+      this.#kept(machine, sums);
+    }
   }
 
   #feed(event: MeasurementEvent): void {
     if (this.stop.signal.aborted) return;
     for (const effect of this.#measurement.step(event, this.#ports.clock.now()))
       this.#perform(effect);
+    if (this.#isFinished) this.#finished?.resolve();
   }
 
   #perform(effect: MeasurementEffect): void {
@@ -238,7 +280,6 @@ export class MeasureCoordinator {
         given?.release();
         break;
       case 'finished':
-        this.#finished?.resolve();
         break;
       case 'placed': {
         const stages = effect.stages.map(({ from, to, peers }) => ({
@@ -267,18 +308,16 @@ export class MeasureCoordinator {
     assert(machine !== undefined, 'the schedule knows who is here');
     const [request, cancel] = [this.#requestOf(effect), new AbortController()];
     const signal = AbortSignal.any([cancel.signal, machine.gone]);
-    const given = {
-      machine,
-      request,
-      signal,
-      release: () => cancel.abort(),
-      passed: 0,
-      sums: [],
-    };
+    const release = (): void => cancel.abort();
+    const given: Given = { machine, request, signal, release, passed: 0, kept: 0, sums: [] };
     this.#given.set(lease, given);
     this.#blobs?.allow(request);
     this.machines.share(peer).leases++;
     try {
+      const { connected } = machine;
+      const isThere = this.#context.homes.holds.get(peer)?.has(request.from) || this.#of.chains;
+      if (connected && !isThere)
+        given.endTurn = await this.#sending.wait(connected, request, signal);
       await machine.call(request, {
         signal,
         onPart: (report) => this.#reported(given, report),
@@ -290,35 +329,19 @@ export class MeasureCoordinator {
       this.#feed({ kind: 'declined', peer, lease });
     } finally {
       cancel.abort();
+      given.endTurn?.();
       this.#given.delete(lease);
     }
   }
 
   #requestOf(effect: Extract<MeasurementEffect, { kind: 'lease' }>): StageLease {
-    const { peer, group, from, inputs } = effect;
-    const { run, model, description, options, chains } = this.#of;
-    const leftOut = this.#leftOutOf(group);
-    const all = Array.from(
-      { length: this.#groups[group] ?? 0 },
-      (_, at) => group * GROUP_CHUNKS + at,
-    );
-    const chunks = all.filter((chunk) => !leftOut.includes(chunk));
+    const { peer, from, inputs } = effect;
+    const { boundaries, positions } = this.#of.model;
+    const lease = this.#leases.of(effect);
     if (inputs.some((input) => input.peer !== peer)) {
-      this.stateBytes += chunks.length * stateBytes(model.boundaries[from] ?? [], model.positions);
+      this.stateBytes += lease.chunks.length * stateBytes(boundaries[from] ?? [], positions);
     }
-    return {
-      ...effect,
-      kind: 'stage',
-      run,
-      chunks,
-      leftOut,
-      inputs: this.#introduce(peer, inputs),
-      waveChunks: options.waveChunks ?? 0,
-      description: this.#description,
-      descriptionBytes: description.length,
-      origin: chains?.origin,
-      sumsStored: 0,
-    };
+    return { ...lease, inputs: this.#introduce(peer, inputs) };
   }
 
   /** Introduces a machine to those that hold its input activations. @returns their ids as it knows them */
@@ -336,11 +359,16 @@ export class MeasureCoordinator {
     return given?.request.inputs ?? [];
   }
 
-  #reported(given: Given, { passed, sums }: StageReport): void {
+  #reported(given: Given, { passed, sums, kept = 0, hasWeights }: StageReport): void {
+    const { machine, request } = given;
+    if (hasWeights) given.endTurn?.();
     const steps = Math.max(0, passed - given.passed);
     given.passed += steps;
     this.machines.share(given.machine.peer).steps += steps;
     this.#context.progress.add(steps);
+    const layers = request.keepsSums ? request.collect.slice(given.kept, kept) : [];
+    given.kept += layers.length;
+    for (const layer of layers) this.#kept(machine, { ...request, layer });
     for (const digest of sums.slice(given.sums.length, given.request.collect.length)) {
       const pulled = this.#pullSums(given, digest);
       given.sums.push(pulled);
@@ -371,7 +399,8 @@ export class MeasureCoordinator {
     this.machines.detour(peer, report.detour);
     // With new bad chunks the schedule cancels the lease.
     if (report.bad.length > 0) this.#busy.add(this.#void(request.group, report.bad));
-    if (report.bad.length > 0 || (connected && report.sums.length < request.collect.length)) {
+    const reported = report.sums.length + given.kept;
+    if (report.bad.length > 0 || (connected && reported < request.collect.length)) {
       throw new RefusedError('it has not measured all layers');
     }
     const released = new Deferred<void>(signal);
@@ -381,13 +410,17 @@ export class MeasureCoordinator {
     await Promise.all([...given.sums, released.promise]);
   }
 
+  #kept(machine: Machine<StageLease>, sums: SumsOf): void {
+    if (sums.leftOut.join() !== this.#leases.leftOutOf(sums.group).join()) return;
+    this.#held?.add(machine, sums);
+    this.#stored(sums);
+  }
+
   #stored({ layer, group, leftOut }: SumsOf): void {
     const excluded = leftOut.map((chunk) => chunk % GROUP_CHUNKS);
     this.#feed({ kind: 'sums-stored', layer, group, excluded });
-  }
-
-  #leftOutOf(group: number): number[] {
-    return this.#measurement.excluded(group).map((at) => group * GROUP_CHUNKS + at);
+    if (!this.#held?.has(layer) || !this.#measurement.isLayerDone(layer)) return;
+    this.#busy.add(this.#held.collect(layer).then(() => this.#feed({ kind: 'tick' })));
   }
 
   #notice(text: string): void {
@@ -400,78 +433,14 @@ export class MeasureCoordinator {
       (at) => Math.floor(at / GROUP_CHUNKS) === group && !this.leftOut.has(at),
     );
     if (news.length === 0) return;
-    if (this.#of.badChunk !== undefined) throw this.#of.badChunk;
+    const { badChunk } = this.#of;
+    if (badChunk !== undefined) throw badChunk(chunkOf(this.#of, group * GROUP_CHUNKS).variant);
     for (const chunk of news) this.leftOut.add(chunk);
     this.#notice(`chunk ${news.join(', ')} produces NaN or infinity and is left out`);
     if (this.leftOut.size >= this.#groups.reduce((sum, size) => sum + size, 0)) {
       throw new FaultError(measureFaults.nothingLeft);
     }
     this.#feed({ kind: 'bad-chunks', group, chunks: news.map((chunk) => chunk % GROUP_CHUNKS) });
-    await this.#of.store.drop(group, this.#leftOutOf(group));
+    await this.#of.store.drop(group, this.#leases.leftOutOf(group));
   }
-}
-
-// Notices about machines that measure less than their user may expect.
-
-type OfPeer = Extract<MeasurementEffect, { kind: 'slow' | 'broken' | 'far' }>;
-
-/** The text that follows the machine's name. */
-function noticeOf(effect: OfPeer): string {
-  switch (effect.kind) {
-    case 'slow':
-      return `is ${effect.times.toFixed(0)} times slower than it announced and gets fewer layers`;
-    case 'broken':
-      // The usual cause is a switch that drops large packets.
-      return 'is left out because its connection keeps dropping: check the cable and MTU';
-    case 'far':
-      return `${farTexts[effect.gets]} (${linkText(effect.link)})`;
-  }
-}
-
-const farTexts = {
-  groups: 'measures whole groups of chunks, to send less over its internet connection',
-  layers: 'measures layers over its internet connection',
-  nothing: 'is not used for measuring: the others would wait for its internet connection',
-};
-
-function linkText({ toBytesPerSecond, fromBytesPerSecond }: LinkSpeed): string {
-  const megabytes = (bytes: number): string => (bytes / 1e6).toFixed(1);
-  return `${megabytes(toBytesPerSecond)} MB/s out, ${megabytes(fromBytesPerSecond)} back`;
-}
-
-// Tracks the connections to machines on other networks, and the speeds that a measurement assumes for them.
-
-// Smaller changes are normal on a network, and moving layers costs time.
-const OTHER_TIMES = 2;
-
-class FarLinks {
-  readonly #links = new Map<PeerId, { readonly now: () => LinkSpeed; reported: LinkSpeed }>();
-
-  /** @returns the speed; undefined for a machine on the local network */
-  joined({ peer, link, isFar }: ConnectedPeer): LinkSpeed | undefined {
-    // The machine may have been on another network before.
-    this.#links.delete(peer);
-    if (!isFar) return undefined;
-    const reported = link();
-    this.#links.set(peer, { now: link, reported });
-    return reported;
-  }
-
-  /** Connections whose speed now differs substantially from the one last reported. */
-  changed(): { readonly peer: PeerId; readonly link: LinkSpeed }[] {
-    return [...this.#links].flatMap(([peer, known]) => {
-      const link = known.now();
-      if (!isOther(link, known.reported)) return [];
-      known.reported = link;
-      return [{ peer, link }];
-    });
-  }
-}
-
-function isOther(one: LinkSpeed, other: LinkSpeed): boolean {
-  const times = [
-    one.toBytesPerSecond / other.toBytesPerSecond,
-    one.fromBytesPerSecond / other.fromBytesPerSecond,
-  ];
-  return times.some((ratio) => Math.max(ratio, 1 / ratio) >= OTHER_TIMES);
 }

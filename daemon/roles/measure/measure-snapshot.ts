@@ -7,17 +7,13 @@ import type { Activity, Snapshot } from '../../core/overview/snapshot.ts';
 import type { Measurement } from '../../core/schedule/measurement.ts';
 import type { Machines } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
+import type { PassLeases } from './pass-leases.ts';
 import type { Measuring } from './prepare-measure.ts';
 
-type Seen = Pick<Machines<StageLease, unknown>, 'activities' | 'here' | 'share'>;
+type Seen = Pick<Machines<StageLease, { steps: number }>, 'activities' | 'here' | 'share'>;
 
-/** @param groups the chunks of each */
-export function measureSnapshot(
-  of: Measuring,
-  groups: readonly number[],
-  measurement: Measurement,
-  machines: Seen,
-): Snapshot {
+export function measureSnapshot(of: Measuring, leases: PassLeases, machines: Seen): Snapshot {
+  const { groups, measurement } = leases;
   const nameOf = (peer: PeerId): string =>
     peer === LOCAL_PEER ? 'the coordinator' : machines.share(peer).name;
   const stageOf = (peer: PeerId) => measurement.stages.find(({ peers }) => peers.includes(peer));
@@ -25,6 +21,7 @@ export function measureSnapshot(
     if (measurement.missing === 0) return 'all chunks are done; adding up their sums';
     if (stageOf(peer) === undefined)
       return 'has no layers: other machines are faster or have more space';
+    if (machines.share(peer).steps === 0) return 'gets its weights after the earlier layers';
     return 'has run its layers; the others are still running theirs';
   };
   const running = ({ from, to }: { from: number; to: number }): Activity => {
@@ -42,20 +39,17 @@ export function measureSnapshot(
         const open = calls.find(({ isAnswered }) => !isAnswered);
         return open ? running(stageOf(peer) ?? open.request) : { waitsFor: whyIdle(peer) };
       }),
-    share: (_, { stage, bytesDone, bytesTotal }) => {
-      if (stage !== 'measure' && stage !== 'score') return undefined;
-      const layers = passedLayers(of, groups, machines);
+    share: (_, { stage }) => {
+      // The steps of a score are many passes, and say enough.
+      if (stage !== 'measure') return undefined;
+      const layers = passedLayers(of, groups, measurement, machines);
       const chunks = groups.reduce((sum, size) => sum + size, 0);
       const starts = [...new Set([0, ...measurement.stages.map(({ from }) => from)])].sort(
         (a, b) => a - b,
       );
-      const waveChunks = of.options.waveChunks ?? GROUP_CHUNKS;
-      const own = pipelineShare({ chunks, waveChunks, layers, starts });
-      if (stage === 'measure') return own;
-      // A score counts the steps of all its passes.
-      const passes = Math.max(1, Math.round(bytesTotal / (chunks * layers.length)));
-      const before = bytesDone - layers.reduce((sum, { passed }) => sum + passed, 0);
-      return Math.min(1, (Math.round((passes * before) / bytesTotal) + own) / passes);
+      const hint = leases.ubatchHint;
+      const waveChunks = Math.min(of.options.waveChunks ?? GROUP_CHUNKS, hint ?? GROUP_CHUNKS);
+      return pipelineShare({ chunks, waveChunks, layers, starts });
     },
     stuck: () => {
       const here = [...machines.here.values()];
@@ -68,13 +62,14 @@ export function measureSnapshot(
 
 /** By the stored sums, and the steps of open calls as if each had one micro-batch. */
 function passedLayers(
-  { model, store }: Measuring,
+  { model }: Measuring,
   groups: readonly number[],
+  measurement: Measurement,
   machines: Seen,
 ): Pipeline['layers'] {
-  const passed = model.layers.map(() => groups.map(() => 0));
-  for (const { layer, group } of store.list())
-    passed[layer]?.fill(groups[group] ?? 0, group, group + 1);
+  const passed = model.layers.map((_, layer) =>
+    groups.map((chunks, group) => (measurement.progressOf(group).hasStored(layer) ? chunks : 0)),
+  );
   for (const call of [...machines.here.values()].flatMap(({ calls }) => [...calls])) {
     const { collect, chunks, group } = call.request;
     const steps = call.isAnswered ? Number.POSITIVE_INFINITY : (call.part?.passed ?? 0);

@@ -9,7 +9,6 @@
 
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { sizeText } from '../../core/estimate/size-text.ts';
 import {
@@ -18,7 +17,6 @@ import {
   type ExpertCounts,
   expertCounts,
 } from '../../core/importance/coverage.ts';
-import type { MatrixEvent } from '../../core/importance/finished-matrix.ts';
 import { toBinary32 } from '../../core/importance/fixed-point.ts';
 import { gramBytes } from '../../core/importance/gram.ts';
 import {
@@ -31,10 +29,10 @@ import { gramOffset, readCounts, viewStatistics } from '../../core/importance/st
 import { datasetsOf } from '../../core/importance/text-names.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import { lossStatistic } from '../../core/models/forward/measured-model.ts';
+import { resultLayers } from '../../core/score/passes.ts';
 import type { GuestPorts, Guests } from '../guests/offloading.ts';
 import { openCalibration, reportCalibration } from '../inputs/open-calibration.ts';
 import type { FileChains } from '../proof/file-chains.ts';
-import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { runFaults } from '../shared/faults.ts';
 import { findFinished, finishedId, isMatrixEvent, keepFinished } from './finished-matrices.ts';
 import { findGram, type GramStore, GramWriter, gramId } from './gram-store.ts';
@@ -55,23 +53,30 @@ import { FILES_MAX } from './sums-store.ts';
 export interface Reused {
   readonly matrix: ImportanceMatrix;
   readonly measuredAt: Date;
+  /** Those that describe the calibration and the matrix. */
+  readonly events: readonly RunEvent[];
   readonly moments?: GramStore;
 }
 
 export interface Measured {
   readonly matrix: ImportanceMatrix;
   readonly measuredAt?: undefined;
+  readonly events: Reused['events'];
   readonly moments?: GramStore;
-  /** The run's id among machines, under which they store its weights. */
-  readonly run: string;
   readonly shares: readonly MeasureShare[];
-  /** The layers whose weights each machine has now. */
-  readonly holds: ReadonlyMap<PeerId, ReadonlySet<number>>;
-  readonly fragments: FragmentDigests;
   /** The closed chains, if machines have downloaded the weights themselves and outputs follow. */
   readonly chains: FileChains | undefined;
   /** Stores the matrix, and deletes everything that would resume the measurement. */
   readonly forget: () => Promise<void>;
+}
+
+/** What a pass has left. */
+interface Ran extends Pick<Measured, 'shares' | 'chains'> {
+  /** Without those that were left out. */
+  readonly chunks: number;
+  readonly sumsOf: (layer: number) => Promise<Uint8Array>;
+  /** The work of other machines. */
+  readonly events: readonly RunEvent[];
 }
 
 // Writing more takes tens of seconds with no visible progress.
@@ -91,7 +96,12 @@ export async function measure(
   const opened = await openCalibration(request.calibration, model, ports, drain);
   const datasets = datasetsOf(opened.files, request.isNamed || request.calibration.default);
   const calibration = { ...opened.calibration, datasets };
-  reportCalibration(opened, report);
+  const events: RunEvent[] = [];
+  const noting = (event: RunEvent): void => {
+    events.push(event);
+    report(event);
+  };
+  reportCalibration(opened, noting);
   const prepared = await prepare(request, calibration, ports, report);
   const name = finishedId(ports.sha256, prepared.id, request.calibration);
   const folder = request.calibration.moments && gramId(ports.sha256, name);
@@ -103,37 +113,48 @@ export async function measure(
   if (isWhole && offloading?.restsOn(finished.offloaded ?? []) !== false) {
     await prepared.files.drop();
     await offloading?.dropSums(prepared.id, async () => undefined);
-    for (const event of finished.events) report(event);
-    return { matrix: { ...finished.matrix, datasets }, measuredAt: finished.measuredAt, moments };
+    for (const event of finished.events) noting(event);
+    const { measuredAt } = finished;
+    return { matrix: { ...finished.matrix, datasets }, measuredAt, moments, events };
   }
   const others = ports.network?.peers().length ?? 0;
   const space = measuringSpace(prepared.model, calibration.chunks.length, others);
   await request.onBegin?.({ calibration, ...space });
-  const reported: MatrixEvent[] = [];
-  const noting = (event: RunEvent): void => {
-    if (isMatrixEvent(event)) reported.push(event);
-    report(event);
-  };
   const fetching = await openFetching(request, prepared, ports, context);
   await offloading?.dropSums(prepared.id, (group) => fetching.store.drop(group));
   const { source, calibration: options } = request;
-  const fragments = new FragmentDigests(source, ports.kernels);
-  const measuring = { ...prepared, ...fetching, source, calibration, options, fragments };
+  const variants = [{ ...prepared, source }];
+  const of = {
+    ...prepared,
+    ...fetching,
+    stage: 'measure',
+    variants,
+    calibration,
+    options,
+  } as const;
+  // The downloaded weights are in this run's folder.
+  if (of.chains !== undefined && context.resumes) context.homes.open(of.run);
   context.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
   const writer = folder === undefined ? undefined : new GramWriter(folder, ports, drain);
-  const measured = await measureAll(
-    measuring,
-    ports,
-    { ...context, report: noting },
-    writer,
-    guests,
-  );
+  const ran = await runPass(of, ports, context, guests);
+  const matrix = await matrixOf(ran, of, writer, noting).catch(async (error: unknown) => {
+    await ran.chains?.end(false);
+    throw error;
+  });
+  for (const event of ran.events) report(event);
   const forget = async (): Promise<void> => {
     const offloaded = offloading?.comparisons.filter(({ sums }) => sums?.id === prepared.id);
-    await keepFinished(name, { matrix: measured.matrix, events: reported, offloaded }, ports);
+    await keepFinished(name, { matrix, events: events.filter(isMatrixEvent), offloaded }, ports);
     await prepared.files.drop();
   };
-  return { ...measured, forget, moments: await writer?.end() };
+  return {
+    matrix,
+    events,
+    shares: ran.shares,
+    chains: ran.chains,
+    forget,
+    moments: await writer?.end(),
+  };
 }
 
 async function guestsOf(
@@ -151,16 +172,14 @@ async function guestsOf(
   );
 }
 
-/** Resolves when all sums are stored, and the weights behind them proven. */
-export async function measureAll(
+/** Resolves when all results are stored, and the weights behind them proven. */
+export async function runPass(
   of: Measuring,
   ports: MeasurePorts,
   context: MeasureContext,
-  writer?: GramWriter,
   guests?: Guests,
-): Promise<Omit<Measured, 'forget'>> {
-  const { run, model, calibration, fragments } = of;
-  const { report, drain, resumes } = context;
+): Promise<Ran> {
+  const { drain, resumes } = context;
   const coordinator = new MeasureCoordinator(of, ports, context, guests);
   let isSealed: boolean | undefined = false;
   try {
@@ -168,32 +187,22 @@ export async function measureAll(
     await coordinator.run();
     const chunks = await cover(coordinator, of, context);
     const chains = await prove(of, drain);
-    const large = gramBytes(model.statistics.flat());
-    if (large > GRAM_NOTICE_BYTES) {
-      report({
-        type: 'notice',
-        text: `writing ${sizeText(large)} of Gram matrices to the data directory`,
-      });
-    }
-    const { entries, experts, losses } = await finish(coordinator, model, writer);
-    if (experts.length > 0) report(coverageEvent(experts, of.options.minExpertTokens));
-    const perplexity = losses && perplexityOf(losses);
-    if (perplexity !== undefined) report({ type: 'perplexity', ...perplexity });
-    isSealed = resumes ? undefined : true;
-    const { leftOut, holds, stateBytes, machines } = coordinator;
-    const { datasets, chunkTokens: chunkSize } = calibration;
-    const matrix = {
-      entries: sortedByName(entries),
-      datasets,
-      chunkCount: chunks - leftOut.size,
-      chunkSize,
-    };
+    // Downloaded weights are in the folder of the pass; others in that of the homes.
+    isSealed = resumes && of.chains !== undefined ? undefined : true;
+    const { leftOut, stateBytes, machines } = coordinator;
+    await coordinator.own.stage.begun.drop();
+    const sumsOf = (layer: number): Promise<Uint8Array> => coordinator.sumsOf(layer);
     const shares = machines.shares();
     const peers = shares.map(({ peer: _, ...share }) => share);
     const sumsBytes = peers.reduce((sum, share) => sum + share.sumsBytes, 0);
-    if (peers.length > 0) report({ type: 'measured', peers, stateBytes, sumsBytes });
-    await coordinator.own.stage.begun.drop();
-    return { matrix, run, shares, holds, fragments, chains };
+    const event = { type: 'measured', peers, stateBytes, sumsBytes } as const;
+    return {
+      chunks: chunks - leftOut.size,
+      sumsOf,
+      shares,
+      chains,
+      events: peers.length > 0 ? [event] : [],
+    };
   } finally {
     // If the bytes are invalid, every machine deletes them.
     await coordinator.close(of.chains?.isWorthless || isSealed);
@@ -201,11 +210,31 @@ export async function measureAll(
   }
 }
 
+async function matrixOf(
+  { chunks, sumsOf }: Ran,
+  { model, calibration, options }: Measuring,
+  writer: GramWriter | undefined,
+  report: MeasureContext['report'],
+): Promise<ImportanceMatrix> {
+  const large = gramBytes(model.statistics.flat());
+  if (large > GRAM_NOTICE_BYTES) {
+    const text = `writing ${sizeText(large)} of Gram matrices to the data directory`;
+    report({ type: 'notice', text });
+  }
+  const { entries, experts, losses } = await finish(sumsOf, model, writer);
+  if (experts.length > 0) report(coverageEvent(experts, options.minExpertTokens));
+  const perplexity = losses && perplexityOf(losses);
+  if (perplexity !== undefined) report({ type: 'perplexity', ...perplexity });
+  const { datasets, chunkTokens: chunkSize } = calibration;
+  return { entries: sortedByName(entries), datasets, chunkCount: chunks, chunkSize };
+}
+
 /** Not if all sums were stored already and made from a complete local source. */
 function needsChains({ model, calibration, store, isRunOn }: Measuring): boolean {
   const groups = [...groupSizes(calibration.chunks.length).keys()];
   return (
-    isRunOn() || model.layers.some((_, layer) => groups.some((group) => !store.has(layer, group)))
+    isRunOn() ||
+    resultLayers(model).some((layer) => groups.some((group) => !store.has(layer, group)))
   );
 }
 
@@ -247,7 +276,7 @@ async function cover(
   const all = chunks + calibration.reserve.length;
   const groupsAvailable = Math.ceil(all / GROUP_CHUNKS);
   while (floor !== undefined) {
-    const { experts } = await finish(coordinator, model);
+    const { experts } = await finish((layer) => coordinator.sumsOf(layer), model);
     const groupsDone = Math.ceil(chunks / GROUP_CHUNKS);
     const decision = decideCoverage({ floor, layers: experts, groupsDone, groupsAvailable });
     if (decision.kind === 'enough') break;
@@ -279,7 +308,7 @@ const EXPERTS_NAMED_MAX = 32;
 
 /** Rounds the sums, from 16 bytes each to 4. */
 async function finish(
-  coordinator: MeasureCoordinator,
+  sumsOf: Ran['sumsOf'],
   { statistics, loss }: MeasuredModel,
   writer?: GramWriter,
 ): Promise<{
@@ -293,8 +322,7 @@ async function finish(
   let losses: MeasuredLayer | undefined;
   // One layer at a time, since together they are large.
   for (const [layer, own] of statistics.entries()) {
-    if (own.some(({ isList }) => isList)) continue;
-    const measured = { statistics: own, bytes: await coordinator.sumsOf(layer) };
+    const measured = { statistics: own, bytes: await sumsOf(layer) };
     entries.push(...layerEntries(measured));
     await writer?.add(measured);
     for (const { counts } of expertCounts([measured])) experts.push({ layer, counts });

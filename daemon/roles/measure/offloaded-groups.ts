@@ -16,7 +16,6 @@ import {
   type PeerId,
   type StageLease,
 } from '../../../proto/peer/peer-messages.ts';
-import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
@@ -28,6 +27,7 @@ import { CrossCheck, type Job, type Pull, type Session } from '../guests/cross-c
 import { type Guests, Withdrawn } from '../guests/offloading.ts';
 import { partOf } from '../shared/machines.ts';
 import { retry } from '../shared/retry.ts';
+import type { PassLeases } from './pass-leases.ts';
 import type { MeasureContext, MeasurePorts, Measuring } from './prepare-measure.ts';
 import { stateBytes } from './stage-io.ts';
 import type { SumsOf } from './sums-intake.ts';
@@ -39,6 +39,7 @@ interface OffloadedGroupsParts extends Guests {
   readonly measurement: Pick<Measurement, 'untouched'>;
   /** The chunks of each group. */
   readonly groups: readonly number[];
+  readonly leases: Pick<PassLeases, 'whole'>;
   readonly blobs: BlobProvider | undefined;
   readonly store: (of: SumsOf, bytes: Uint8Array) => Promise<void>;
   readonly onOffloaded: (groups: readonly number[]) => void;
@@ -122,15 +123,7 @@ export class OffloadedGroups {
   }
 
   #request(group: number): StageLease {
-    const { of, ports, groups } = this.#parts;
-    return {
-      ...{ kind: 'stage', run: of.run, group, from: 0, to: this.#layers.length },
-      ...{ collect: this.#layers, leftOut: [], inputs: [], leavesState: false },
-      ...{ waveChunks: 0, sumsStored: 0, origin: this.#ask?.origin },
-      chunks: Array.from({ length: groups[group] ?? 0 }, (_, at) => group * GROUP_CHUNKS + at),
-      description: ports.sha256(of.description),
-      descriptionBytes: of.description.length,
-    };
+    return { ...this.#parts.leases.whole(group), home: undefined, origin: this.#ask?.origin };
   }
 
   #job(group: number): Job<StageLease> {

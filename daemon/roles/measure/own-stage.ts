@@ -10,8 +10,8 @@ import { assert } from '../../util/assert.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { BlobStore } from './blob-store.ts';
 import { InputEmbeddings } from './input-embeddings.ts';
-import type { MeasurePorts, Measuring } from './prepare-measure.ts';
-import { Stage } from './stage.ts';
+import { chunkOf, type MeasurePorts, type Measuring, type PassedModel } from './prepare-measure.ts';
+import { Stage, type Variant } from './stage.ts';
 
 export interface OwnStage {
   readonly front: InputEmbeddings;
@@ -24,31 +24,44 @@ export interface OwnStage {
 const EMBEDDING_THREADS = 1;
 
 export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
-  const { reference, forward, model, sourceOf, chains, calibration } = of;
+  const { run, reference, forward, model, chains, calibration } = of;
   const embeddingKernels = ports.openForward(EMBEDDING_THREADS);
-  const locate = (wanted: readonly WeightSource[]): Promise<WeightPiece[][]> =>
-    chains === undefined ? placesOf(wanted, of) : fetchedPlaces(wanted, chains);
+  const locate = (
+    wanted: readonly WeightSource[],
+    passed: PassedModel,
+  ): Promise<WeightPiece[][]> =>
+    chains === undefined ? placesOf(wanted, passed) : fetchedPlaces(wanted, chains);
   const all = [...calibration.chunks, ...calibration.reserve];
   const front = new InputEmbeddings({
     forward,
     model,
-    reference,
+    reference: reference && ((chunk) => reference(chunkOf(of, chunk).chunk)),
     kernels: embeddingKernels,
     tokens: (chunk) => {
-      const tokens = all[chunk];
+      const tokens = all[chunkOf(of, chunk).chunk];
       assert(tokens !== undefined, `the calibration has a chunk ${chunk}`);
       return tokens;
     },
-    place: async (tensor) => {
-      const wanted = sourceOf(tensor);
-      const [pieces = []] = await locate([wanted]);
-      return { weight: wanted.weight, pieces };
+    frontOf: (chunk) => {
+      const passed = of.variants[chunkOf(of, chunk).variant];
+      assert(passed !== undefined, `the pass has a chunk ${chunk}`);
+      const place = async (tensor: string) => {
+        const wanted = passed.sourceOf(tensor);
+        const [pieces = []] = await locate([wanted], passed);
+        return { weight: wanted.weight, pieces };
+      };
+      return { front: passed.forward.front, place };
     },
   });
+  const variantOf = (index = 0): Variant => {
+    const passed = of.variants[index];
+    assert(passed !== undefined, `the pass has a file ${index}`);
+    return { ...passed, index, weights: { locate: (_, wanted) => locate(wanted, passed) } };
+  };
   const kept = new BlobStore(ports);
   const stage = new Stage(
     { ...ports, kept, memoryBytes: ports.offer.memoryBytes },
-    { ...of, weights: { locate: (_, wanted) => locate(wanted) } },
+    { run, first: variantOf(), open: async ({ variant }) => variantOf(variant) },
   );
   const close = (): void => {
     for (const each of [front, stage, embeddingKernels]) each.close();
@@ -78,18 +91,17 @@ async function fetchedPlaces(
 /** One piece after the other, since `place` may have it in memory. */
 async function placesOf(
   wanted: readonly WeightSource[],
-  { source, place }: Measuring,
+  { source, place }: PassedModel,
 ): Promise<WeightPiece[][]> {
   const all: WeightPiece[][] = [];
   for (const { pieces } of wanted) {
     const placed: WeightPiece[] = [];
     for (const piece of pieces) {
-      const { path, offset } = (await place?.(piece)) ?? {
-        ...piece,
-        path: source.path?.(piece.file),
-      };
-      assert(path !== undefined, 'a checkpoint lies in files');
-      placed.push({ path, offset, rows: piece.rows });
+      const path = source.path?.(piece.file);
+      const own = path === undefined ? undefined : [{ ...piece, path }];
+      const found = place === undefined ? own : await place(piece);
+      assert(found !== undefined, 'a checkpoint lies in files');
+      placed.push(...found);
     }
     all.push(placed);
   }

@@ -10,7 +10,7 @@ import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
-import type { Calibration } from '../../core/calibration/chunks.ts';
+import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
 import { CONTRACT, type Field, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
@@ -19,6 +19,7 @@ import { headOptionsOf, measuredModel } from '../../core/models/forward/measured
 import { arithmeticOf, isAsReleased } from '../../core/plan/arithmetic.ts';
 import { tensorPieces } from '../../core/plan/file-segments.ts';
 import { type LayerPiece, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
+import type { HomeStage } from '../../core/schedule/homes.ts';
 import type { Pass } from '../../core/score/passes.ts';
 import type {
   Clock,
@@ -38,12 +39,12 @@ import { fetchSource } from '../inputs/fetch-source.ts';
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import { readHeaders } from '../inputs/read-headers.ts';
 import type { FileChains } from '../proof/file-chains.ts';
-import type { FragmentDigests } from '../proof/fragment-digests.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import { isBegun, settleEarlierSums, sumsId } from './earlier-sums.ts';
 import { findChecked, finishedId } from './finished-matrices.ts';
+import type { Homes } from './homes.ts';
 import { measureFaults } from './measure-faults.ts';
 import { isRunOn, openMeasuredChains, settleSums } from './measure-origin.ts';
 import { SumsStore } from './sums-store.ts';
@@ -102,7 +103,8 @@ export interface MeasureContext {
   readonly report: (event: RunEvent) => void;
   readonly progress: Progress;
   readonly drain: AbortSignal;
-  /** Whether quantizing follows, for which other machines keep the weights. */
+  readonly homes: Homes;
+  /** Whether quantizing follows, which reads the tensors outside of the layers too. */
   readonly resumes: boolean;
 }
 
@@ -131,18 +133,36 @@ export interface Fetching {
   readonly isRunOn: () => boolean;
 }
 
-/** One measurement, ready to start. */
-export interface Measuring extends Prepared, Fetching {
+/** A model that a pass runs, and where its weights are. */
+export interface PassedModel extends Prepared {
   readonly source: Pick<Source, 'read' | 'path'>;
   /** The location of a piece on this machine, if the source has no paths. */
-  readonly place?: (piece: LayerPiece) => Promise<WeightPiece>;
+  readonly place?: (piece: LayerPiece) => Promise<WeightPiece[]>;
+  /** As in StageLease. */
+  readonly outputs?: readonly string[] | undefined;
+}
+
+/** One pass, ready to start. What it has of a model is that of its first variant. */
+export interface Measuring extends Prepared, Fetching {
+  readonly stage: Exclude<HomeStage, 'quantize'>;
+  /** Several if it scores files that have the same layers: all chunks pass each, in groups of their own. */
+  readonly variants: readonly PassedModel[];
   readonly calibration: Calibration;
   readonly options: Pick<CalibrationRequest, 'replicas' | 'waveChunks' | 'minExpertTokens'>;
-  readonly fragments: FragmentDigests;
   /** Same as in InputEmbeddings. */
   readonly reference?: (chunk: number) => Promise<Float32Array>;
   /** Thrown for a chunk whose numbers are not finite, which is otherwise left out. */
-  readonly badChunk?: FaultError;
+  readonly badChunk?: (variant: number) => FaultError;
+}
+
+/** The variant that a chunk of a pass runs through, and its number in the calibration. */
+export function chunkOf(
+  { calibration, variants }: Measuring,
+  number: number,
+): { readonly variant: number; readonly chunk: number } {
+  if (variants.length === 1) return { variant: 0, chunk: number };
+  const each = GROUP_CHUNKS * Math.ceil(calibration.chunks.length / GROUP_CHUNKS);
+  return { variant: Math.floor(number / each), chunk: number % each };
 }
 
 /** @throws FaultError QD-5305 if the source is not on this machine */
@@ -162,7 +182,10 @@ export async function prepare(
   const passOf = async (signed: boolean | undefined) => {
     const head = headOptionsOf({ ...request.calibration, signed }, forward);
     const model = measuredModel(forward, chunkTokens, head);
-    const description = await describePass(request, { positions: chunkTokens, head });
+    const description = await describePass(request, {
+      positions: chunkTokens,
+      pass: { kind: 'imatrix', head },
+    });
     return { forward, model, tensors, fileDigests, description, purpose };
   };
   const { signed, moments } = request.calibration;
@@ -252,15 +275,22 @@ export async function preparePass(
   };
 }
 
+export function openSums(
+  { files, model }: Pick<Prepared, 'files' | 'model'>,
+  { kernels }: Pick<MeasurePorts, 'kernels'>,
+): Promise<SumsStore> {
+  return SumsStore.open(files, model.statistics, (bytes) => kernels.sha256(bytes));
+}
+
 /** Downloads the whole source, or prepares the download of each machine's own part. */
 export async function openFetching(
   request: Pick<MeasureRequest, 'source' | 'described' | 'fileDigests' | 'keepSource'>,
   { id, fields, files, weights, front, model }: Prepared,
   ports: MeasurePorts,
-  { progress, drain, resumes }: MeasureContext,
+  { progress, drain, resumes }: Pick<MeasureContext, 'progress' | 'drain'> & { resumes?: boolean },
 ): Promise<Fetching> {
   const { source, described, fileDigests, keepSource } = request;
-  const store = await SumsStore.open(files, model.statistics, ports.sha256);
+  const store = await openSums({ files, model }, ports);
   const wanted = {
     id,
     fields,

@@ -30,7 +30,6 @@ class Stages {
     this.#runner = new StageRunner({
       ...{ model: madeModel, memoryBytes: 1 << 20, cacheBytes: 1 << 20, sourceBytes: () => 1 },
       clock: { now: () => stepMs * this.begun.length },
-      layer: async () => ({ scratchBytes: () => 1, run: (job: LayerJob) => this.#compute(job) }),
     } as unknown as StageRunnerParts);
   }
 
@@ -41,7 +40,13 @@ class Stages {
       chunks,
       collect: new Set<number>(),
       waveChunks: 1,
-      isWhole: false,
+      layer: async () => {
+        return {
+          scratchBytes: () => 1,
+          run: (job: LayerJob) => this.#compute(job),
+          close: () => {},
+        };
+      },
     };
     const io: StageIo = {
       readState: async (_, chunk, [into]) => {
@@ -147,9 +152,13 @@ test('two leases have a micro-batch each, and one of them a second', async () =>
 
 test('a lease ends without waiting for the weights of its layer', async () => {
   const layer = (): Promise<never> => new Promise(() => undefined);
-  const runner = new StageRunner({ model: madeModel, layer } as unknown as StageRunnerParts);
+  const runner = new StageRunner({ model: madeModel } as unknown as StageRunnerParts);
   const lease = new AbortController();
-  const ran = runner.run({ from: 0, to: 1 } as StageTask, {} as StageIo, lease.signal);
+  const ran = runner.run(
+    { from: 0, to: 1, layer } as unknown as StageTask,
+    {} as StageIo,
+    lease.signal,
+  );
   lease.abort(new Error('released'));
   await expect(ran).rejects.toThrow('released');
 });

@@ -34,8 +34,10 @@ export interface StageTask {
   readonly collect: ReadonlySet<number>;
   /** The most chunks of a micro-batch; 0 for no limit. */
   readonly waveChunks: number;
-  /** Whether a micro-batch should have all chunks, if the memory allows: only then `reached` is called. */
-  readonly isWhole: boolean;
+  /** As in StageLease. Without it a micro-batch has all chunks if it can: only then `reached` is called. */
+  readonly ubatchHint?: number | undefined;
+  /** Resolves when the weights of a layer are on this machine. */
+  readonly layer: (index: number) => Promise<PreparedLayer>;
 }
 
 export interface StageResult {
@@ -70,7 +72,9 @@ export interface StageIo {
    * before and their sums are stored: an interrupted lease can resume there.
    */
   reached(boundary: number, states: readonly (readonly Float32Array[])[]): Promise<void>;
-  /** Called with the number of chunks that have passed one more of the layers whose sums are needed. */
+  /** Called when all weights are on this machine. */
+  prepared?(): void;
+  /** Called with the number of chunks that have passed one more layer, unless it only replays them. */
   passed(chunks: number): void;
   /** Stores a layer's sums over all chunks of the lease. */
   keepSums(layer: number, sums: Uint8Array): Promise<void>;
@@ -83,7 +87,6 @@ const FINISHED_MS = 5000;
 
 export interface StageRunnerParts {
   readonly model: MeasuredModel;
-  readonly layer: (index: number) => Promise<PreparedLayer>;
   /** Memory for micro-batches, scratch and sums. */
   readonly memoryBytes: number;
   /** Bytes of weights that memory holds besides. */
@@ -200,16 +203,19 @@ export class StageRunner {
   }
 
   async #prepare(task: StageTask, io: StageIo, signal: AbortSignal): Promise<Stage> {
-    const { model, layer } = this.#parts;
+    const { model } = this.#parts;
     const indexes = Array.from({ length: task.to - task.from }, (_, at) => task.from + at);
     const prepared: PreparedLayer[] = [];
     for (const index of indexes) {
       signal.throwIfAborted();
       // The weights keep arriving for the next lease, but this one must be able to stop.
       const ready = new Deferred<PreparedLayer>(signal);
-      layer(index).then(ready.resolve, ready.reject);
+      task.layer(index).then(ready.resolve, ready.reject);
+      // The next layer is asked for early, so that the link stays busy.
+      if (index + 1 < task.to) task.layer(index + 1).catch(() => undefined);
       prepared.push(await ready.promise);
     }
+    io.prepared?.();
     const registers = stageRegisters(model, indexes);
     const plan = this.#plan(task, prepared, registers);
     if (this.#scratch.length < plan.scratchBytes) this.#scratch = new Uint8Array(plan.scratchBytes);
@@ -238,7 +244,7 @@ export class StageRunner {
       sumsBytes: sums.reduce((sum, bytes) => sum + bytes, 0),
       memoryBytes,
       // Each micro-batch reads the weights that memory does not hold.
-      isWhole: task.isWhole || weights > cacheBytes,
+      hint: weights > cacheBytes ? undefined : task.ubatchHint,
       ubatchChunksMax: task.waveChunks === 0 ? task.chunks.length : task.waveChunks,
     });
   }
@@ -340,6 +346,7 @@ export class StageRunner {
     assert(layer !== undefined && prepared !== undefined, `layer ${index} is prepared`);
     const account = stage.collect.has(index) ? this.#account(stage, layer, index) : undefined;
     const { sliceChunks } = stage.plan;
+    const isCounted = account !== undefined || model.listed !== undefined;
     const sums = account === undefined || model.listed ? {} : { sums: account.own };
     for (let at = 0; at < ubatch.chunks.length; at += sliceChunks) {
       const chunks = Math.min(sliceChunks, ubatch.chunks.length - at);
@@ -350,9 +357,9 @@ export class StageRunner {
       for (const slot of bad) stage.bad.add(ubatch.chunks[at + slot] ?? 0);
       if (bad.length > 0) return;
       account?.losses?.add(job.state.get(model.loss?.register ?? ''));
-      if (stage.collect.has(index)) stage.io.passed(chunks);
+      if (isCounted) stage.io.passed(chunks);
     }
-    if (account && index === model.layers.length - 1) this.#list(ubatch, account.own);
+    if (account) this.#list(ubatch, account.own);
   }
 
   #list(ubatch: Ubatch, sums: Uint8Array): void {

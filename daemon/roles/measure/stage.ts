@@ -16,13 +16,13 @@ import type {
   StateBlob,
   SumsHeld,
 } from '../../../proto/peer/peer-messages.ts';
+import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
-import type { ModelTensor } from '../../core/models/family.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import { ropeAnglesOf } from '../../core/models/forward/rope-angles.ts';
-import type { Forward, Layer } from '../../core/models/forward.ts';
 import { sourceBytesOf, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
+import type { Pass } from '../../core/score/passes.ts';
 import type {
   Clock,
   ForwardKernels,
@@ -52,19 +52,33 @@ export interface StagePorts extends BegunPorts {
   readonly cacheBytes: number;
 }
 
-interface StageModel extends Pick<StageWeightsParts, 'tensors' | 'fileDigests'> {
+/** The model of a pass, or one of the files of a pass through several. They differ only in their weights. */
+export interface Variant extends Pass {
+  readonly index: number;
+  readonly weights: {
+    /** Resolves with the locations of one layer's weights, once they are on this machine's disk. */
+    locate(
+      layer: number,
+      sources: readonly WeightSource[],
+      signal: AbortSignal,
+    ): Promise<readonly (readonly WeightPiece[])[]>;
+    close?(): void;
+    /** Why they do not come from the hub that the lease names. */
+    readonly detour?: string | undefined;
+  };
+}
+
+interface StageModel {
   readonly run: RunId;
-  readonly forward: Forward;
-  readonly model: MeasuredModel;
-  /** With the reason, if they do not come from the hub that the lease names. */
-  readonly weights: Pick<StageWeightsParts, 'locate'> & { readonly detour?: string };
+  readonly first: Variant;
+  readonly open: (lease: StageLease) => Promise<Variant>;
   readonly onPassed?: (steps: number) => void;
 }
 
-/** What the coordinator's machine has locally; other machines pull the former and serve the latter. */
-export interface AtHand {
-  readonly front: InputEmbeddings;
-  readonly storeSums: (
+/** What a lease need not exchange with the coordinator. */
+interface AtHand {
+  readonly front?: InputEmbeddings;
+  readonly keepSums?: (
     of: Pick<SumsHeld, 'layer' | 'group' | 'leftOut'>,
     bytes: Uint8Array,
   ) => Promise<void>;
@@ -75,44 +89,70 @@ const ASK_AGAIN_MS = 200;
 
 export class Stage {
   readonly begun: BegunGroups;
-  readonly close: () => void;
+  readonly model: MeasuredModel;
   readonly #ports: StagePorts;
   readonly #of: StageModel;
+  readonly #kernels: ForwardKernels;
   readonly #runner: StageRunner;
+  readonly #variants = new Map<number, { weights: Promise<StageWeights>; leases: number }>();
+  /** In a pass of probes all groups have the same chunks: their inputs by layer and place in the group. */
+  readonly #repeated = new Map<string, Uint8Array>();
 
   constructor(ports: StagePorts, of: StageModel) {
-    const { model, tensors, fileDigests } = of;
-    const { layers, positions } = model;
-    const angles = of.forward.tables.map((table) => ropeAnglesOf(table, positions));
-    const sizes = layers.map(({ weights }) =>
+    const { model, tensors, fileDigests, index } = of.first;
+    const sizes = model.layers.map(({ weights }) =>
       sourceBytesOf(weightSources(weights, tensors, fileDigests)),
     );
-    const [kernels, locate] = [ports.openForward(), of.weights.locate.bind(of.weights)];
-    const weights = new StageWeights({ layers, tensors, fileDigests, angles, kernels, locate });
+    this.model = model;
     this.#ports = ports;
     this.#of = of;
+    this.#kernels = ports.openForward();
+    const weights = Promise.resolve(new StageWeights(of.first, this.#kernels));
+    this.#variants.set(index, { weights, leases: 0 });
     this.begun = new BegunGroups(of.run, model, ports);
-    this.#runner = new StageRunner({
-      ...ports,
-      model,
-      layer: (index) => weights.layer(index),
-      sourceBytes: (layer) => sizes[layer] ?? 0,
-    });
-    this.close = () => {
-      weights.close();
-      kernels.close();
-    };
+    this.#runner = new StageRunner({ ...ports, model, sourceBytes: (layer) => sizes[layer] ?? 0 });
   }
 
-  async run(work: Work<StageLease>, atHand?: AtHand): Promise<void> {
+  close(): void {
+    for (const index of [...this.#variants.keys()]) this.#closeVariant(index);
+    this.#kernels.close();
+  }
+
+  async run(work: Work<StageLease>, atHand: AtHand): Promise<void> {
+    const lease = checkLease(work.request, this.model);
+    const { variant: index = 0 } = lease;
+    const variant = this.#variants.get(index) ?? {
+      weights: this.#of.open(lease).then((opened) => new StageWeights(opened, this.#kernels)),
+      leases: 0,
+    };
+    variant.leases++;
+    this.#variants.set(index, variant);
+    for (const [other, { leases }] of this.#variants) if (leases === 0) this.#closeVariant(other);
+    try {
+      const weights = await variant.weights.catch((error: unknown) => {
+        this.#variants.delete(index);
+        throw error;
+      });
+      await this.#run(work, weights, atHand);
+    } finally {
+      variant.leases--;
+    }
+  }
+
+  #closeVariant(index: number): void {
+    this.#variants
+      .get(index)
+      ?.weights.then((weights) => weights.close())
+      .catch(() => undefined);
+    this.#variants.delete(index);
+  }
+
+  async #run(work: Work<StageLease>, weights: StageWeights, atHand: AtHand): Promise<void> {
     const { kept, kernels, sha256, network } = this.#ports;
-    const { run, group, leftOut, leavesState, collect } = checkLease(work.request, this.#of.model);
+    const { run, group, leftOut, leavesState, collect } = work.request;
     const report = {
-      kind: 'stage',
-      passed: 0,
-      sums: [] as Uint8Array[],
-      bad: [],
-      computeMs: 0,
+      ...{ kind: 'stage', passed: 0, sums: [] as Uint8Array[], bad: [], computeMs: 0 },
+      ...{ kept: 0, hasWeights: false as boolean },
     } satisfies StageReport;
     const [states, sums]: [KeptBlob[], KeptBlob[]] = [[], []];
     work.onCall = () => {
@@ -121,7 +161,11 @@ export class Stage {
         void kept.release(blob);
     };
     const io: Omit<StageIo, 'reached'> = {
-      ...this.#reading(work, atHand?.front),
+      ...this.#reading(work, atHand.front),
+      prepared: () => {
+        report.hasWeights = true;
+        work.part(report);
+      },
       passed: (chunks) => {
         report.passed += chunks;
         this.#of.onPassed?.(chunks);
@@ -135,7 +179,11 @@ export class Stage {
         states.push(blob);
       },
       keepSums: async (layer, bytes) => {
-        if (atHand !== undefined) return await atHand.storeSums({ layer, group, leftOut }, bytes);
+        if (atHand.keepSums !== undefined) {
+          await atHand.keepSums({ layer, group, leftOut }, bytes);
+          report.kept++;
+          return work.part(report);
+        }
         const digest = sumsDigest(
           sha256,
           { layer, groups: groupSet([group]) },
@@ -150,9 +198,9 @@ export class Stage {
       },
     };
     try {
-      const task = { ...work.request, collect: new Set(collect) };
+      const task = { ...work.request, collect: new Set(collect), layer: weights.layer };
       const result = await this.begun.run(this.#runner, task, io, work.signal);
-      await work.answer({ ...report, ...result, detour: this.#of.weights.detour });
+      await work.answer({ ...report, ...result, detour: weights.variant.weights.detour });
     } finally {
       for (const blob of [...states, ...sums.splice(0)]) await kept.release(blob);
     }
@@ -162,8 +210,8 @@ export class Stage {
     work: Work<StageLease>,
     front?: InputEmbeddings,
   ): Pick<StageIo, 'readState' | 'readInputs'> {
-    const { run, model } = this.#of;
-    const { boundaries, layers, positions } = model;
+    const { run } = this.#of;
+    const { boundaries, layers, positions, probes } = this.model;
     return {
       readState: async (boundary, chunk, into, signal) => {
         if (boundary === 0 && front) return scatter(gather(await front.state(chunk)), into);
@@ -172,8 +220,13 @@ export class Stage {
       },
       readInputs: async (layer, chunk, into, signal) => {
         if (front) return scatter(gather(await front.inputs(layer, chunk)), into);
+        // Other layers than the head take their inputs from embeddings, which a probe may round.
+        const key = probes && layer === layers.length - 1 && `${layer} ${chunk % GROUP_CHUNKS}`;
+        const known = key && this.#repeated.get(key);
+        if (known) return scatter(known, into);
         const bytes = stateBytes(layers[layer]?.inputs ?? [], positions);
         await this.#fill(work, { kind: 'layer-inputs', run, layer, chunk, bytes }, into, signal);
+        if (key) this.#repeated.set(key, gather(into).slice());
       },
     };
   }
@@ -230,42 +283,32 @@ function checkLease(lease: StageLease, { layers, boundaries }: MeasuredModel): S
 
 // Holds a stage's layers in memory, ready to run. Weights stay mapped: the OS evicts pages that are not needed.
 
-interface StageWeightsParts {
-  /** Every measured layer, the head included if it is measured. */
-  readonly layers: readonly Layer[];
-  readonly tensors: ReadonlyMap<string, ModelTensor>;
-  readonly fileDigests: ReadonlyMap<string, string>;
-  readonly angles: readonly RopeAngles[];
-  readonly kernels: ForwardKernels;
-  /** Resolves with the locations of one layer's weights, once they are on this machine's disk. */
-  readonly locate: (
-    layer: number,
-    sources: readonly WeightSource[],
-    signal: AbortSignal,
-  ) => Promise<readonly (readonly WeightPiece[])[]>;
-}
-
 class StageWeights {
-  readonly #parts: StageWeightsParts;
+  readonly variant: Variant;
+  readonly #kernels: ForwardKernels;
+  readonly #angles: readonly RopeAngles[];
   readonly #closing = new AbortController();
   readonly #prepared = new Map<number, Promise<PreparedLayer>>();
 
-  constructor(parts: StageWeightsParts) {
-    this.#parts = parts;
+  constructor(variant: Variant, kernels: ForwardKernels) {
+    const { forward, model } = variant;
+    this.variant = variant;
+    this.#kernels = kernels;
+    this.#angles = forward.tables.map((table) => ropeAnglesOf(table, model.positions));
   }
 
   /**
    * The layer, mapped once; after a failure the next call tries again. No lease can cancel it: if one
    * ends while its weights arrive, another of the same stage usually follows.
    */
-  layer(index: number): Promise<PreparedLayer> {
+  readonly layer = (index: number): Promise<PreparedLayer> => {
     const known = this.#prepared.get(index);
     if (known !== undefined) return known;
     const preparing = this.#prepare(index, this.#closing.signal);
     this.#prepared.set(index, preparing);
     preparing.catch(() => this.#prepared.delete(index));
     return preparing;
-  }
+  };
 
   close(): void {
     this.#closing.abort();
@@ -273,15 +316,16 @@ class StageWeights {
       preparing.then((layer) => layer.close()).catch(() => undefined);
     }
     this.#prepared.clear();
+    this.variant.weights.close?.();
   }
 
   async #prepare(index: number, signal: AbortSignal): Promise<PreparedLayer> {
-    const { layers, tensors, fileDigests, angles, kernels, locate } = this.#parts;
-    const layer = layers[index];
+    const { model, tensors, fileDigests, weights } = this.variant;
+    const layer = model.layers[index];
     assert(layer !== undefined, `there is no layer ${index} to prepare`);
     const sources = weightSources(layer.weights, tensors, fileDigests);
-    const pieces = await locate(index, sources, signal);
+    const pieces = await weights.locate(index, sources, signal);
     const placed = layer.weights.map((weight, at) => ({ weight, pieces: pieces[at] ?? [] }));
-    return await kernels.prepareLayer(layer, placed, angles, signal);
+    return await this.#kernels.prepareLayer(layer, placed, this.#angles, signal);
   }
 }

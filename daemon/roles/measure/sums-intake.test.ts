@@ -29,7 +29,13 @@ test.each(['before', 'while'])('a chunk turns out bad %s its sums are stored', a
   const stored: SumsOf[] = [];
   let leftOut = when === 'before' ? [3] : [];
   const onStored = (sums: SumsOf): number => stored.push(sums);
-  const intake = new SumsIntake({ model, store, leftOutOf: () => leftOut, onStored } as never);
+  const intake = new SumsIntake({
+    model,
+    store,
+    leftOutOf: () => leftOut,
+    onStored,
+    isComplete: () => false,
+  } as never);
   const bytes = new Uint8Array(sumsBytes(madeStatistics));
   const storing = intake.store({ layer: 0, group: 0, leftOut: [] }, bytes);
   leftOut = [3];

@@ -26,6 +26,8 @@ interface SumsIntakeParts extends Pick<Measuring, 'run' | 'model' | 'store'> {
   /** Called before sums of a member are stored. */
   readonly onMade?: (of: SumsOf, bytes: Uint8Array) => Promise<void> | undefined;
   readonly onStored: (sums: SumsOf) => void;
+  /** Whether a group has passed all layers, so that none of its chunks can turn out bad. */
+  readonly isComplete: (group: number) => boolean;
   readonly onPulled: (peer: PeerId, bytes: number) => void;
 }
 
@@ -84,15 +86,14 @@ export class SumsIntake {
 
   /** Stores the sums, unless other chunks of the group have turned out bad since. */
   async put(of: SumsOf, bytes: Uint8Array): Promise<void> {
-    const { store, leftOutOf, model, onStored } = this.#parts;
+    const { store, leftOutOf, isComplete, onStored } = this.#parts;
     const { layer, group, leftOut } = of;
     if (!this.#isWanted(of)) return;
     await store.put(layer, [group], leftOut, bytes);
     // Meanwhile another layer may have found a bad chunk in the group.
     if (!this.#isWanted(of)) return await store.drop(group, leftOutOf(group) ?? []);
     onStored(of);
-    const layers = [...model.layers.keys()];
-    await store.join(layer, (each) => layers.every((other) => store.has(other, each)));
+    await store.join(layer, isComplete);
   }
 
   #isWanted({ group, leftOut }: SumsOf): boolean {

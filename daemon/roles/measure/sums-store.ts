@@ -1,5 +1,5 @@
 /**
- * Stores the sums of every layer and group on the coordinator's disk.
+ * Stores the sums of every layer and group: on the coordinator's disk, or at the home of layers with Gram matrices.
  *
  *   LayerSums ──▶ a file each ──▶ a few joined into one ──▶ the sums of a layer over all groups
  *
@@ -11,7 +11,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
-import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { type GroupSet, groupCount, groupSet, groupsOf } from '../../core/importance/group-set.ts';
 import { type LayerSums, mergeSums } from '../../core/importance/partial-sums.ts';
 import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
@@ -20,8 +20,16 @@ import type { DurableFiles } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Mutex } from '../../util/mutex.ts';
 
-interface Stored {
+/** Gram matrices take seconds to hash, so not on the event loop. */
+type Sha256 = (bytes: Uint8Array) => Uint8Array | Promise<Uint8Array>;
+
+interface Stored extends Header {
+  /** Name and length of its file. */
   readonly name: string;
+  readonly bytes: number;
+}
+
+interface Header {
   readonly layer: number;
   readonly groups: readonly number[];
   /** Chunks of those groups that the sums leave out. */
@@ -31,6 +39,8 @@ interface Stored {
 // Joining reads and writes all of it: rarely enough to cost little, often enough to save space.
 export const FILES_MAX = 8;
 const LENGTH_BYTES = 4;
+// Enough to list a million groups.
+const HEADER_BYTES_MAX = 8 * 1024 * 1024;
 
 export class SumsStore {
   readonly #files: DurableFiles;
@@ -59,7 +69,7 @@ export class SumsStore {
     const store = new SumsStore(files, statistics, sha256);
     const found: Stored[] = [];
     for (const name of await files.list()) {
-      const stored = await store.#readHeader(name);
+      const stored = await store.#checked(name, await files.read(name));
       if (stored === undefined) await files.remove(name);
       else found.push(stored);
     }
@@ -84,6 +94,36 @@ export class SumsStore {
         return { layer: stored.layer, group, leftOut: leftOutOf(group, stored) };
       }),
     );
+  }
+
+  get fileBytesMax(): number {
+    return HEADER_BYTES_MAX + Math.max(...this.#statistics.map(sumsBytes));
+  }
+
+  get files(): readonly Stored[] {
+    return this.#stored;
+  }
+
+  /**
+   * Stores a file of another machine's store, in place of those with fewer of its groups.
+   * @returns false if the file is damaged, or `isValid` refuses one of its groups
+   */
+  adopt(
+    file: Uint8Array,
+    isValid: (group: number, leftOut: readonly number[]) => boolean,
+  ): Promise<boolean> {
+    return this.#turn.run(async () => {
+      const stored = await this.#checked(hex(file.subarray(0, DIGEST_BYTES)), file);
+      if (!stored?.groups.every((group) => isValid(group, leftOutOf(group, stored)))) return false;
+      const { layer, groups, name } = stored;
+      if (groups.every((group) => this.has(layer, group))) return true;
+      // A file has one group, or all groups up to some: so the others lie within this one.
+      const replaced = this.#inOrder(layer).filter((each) => groups.includes(each.groups[0] ?? -1));
+      await this.#files.write(name, file);
+      this.#stored.push(stored);
+      for (const each of replaced) await this.#remove(each);
+      return true;
+    });
   }
 
   /** @param leftOut if given, sums of other chunks are ignored: they are about to be deleted */
@@ -179,19 +219,18 @@ export class SumsStore {
     return whole;
   }
 
-  async #write(parts: Omit<Stored, 'name'>, bytes: Uint8Array): Promise<void> {
+  async #write(parts: Header, bytes: Uint8Array): Promise<void> {
     const header = new TextEncoder().encode(JSON.stringify(parts));
-    const body = new Uint8Array(LENGTH_BYTES + header.length + bytes.length);
-    new DataView(body.buffer).setUint32(0, header.length, true);
+    const file = new Uint8Array(DIGEST_BYTES + LENGTH_BYTES + header.length + bytes.length);
+    const body = file.subarray(DIGEST_BYTES);
+    new DataView(file.buffer).setUint32(DIGEST_BYTES, header.length, true);
     body.set(header, LENGTH_BYTES);
     body.set(bytes, LENGTH_BYTES + header.length);
-    const digest = this.#sha256(body);
-    const file = new Uint8Array(DIGEST_BYTES + body.length);
+    const digest = await this.#sha256(body);
     file.set(digest);
-    file.set(body, DIGEST_BYTES);
     const name = hex(digest);
     await this.#files.write(name, file);
-    this.#stored.push({ ...parts, name });
+    this.#stored.push({ ...parts, name, bytes: file.length });
   }
 
   async #remove(stored: Stored): Promise<void> {
@@ -200,7 +239,7 @@ export class SumsStore {
   }
 
   async #readBytes({ name }: Stored): Promise<Uint8Array> {
-    const read = await this.#readFile(name);
+    const read = await this.#parse(name, await this.#files.read(name));
     if (read === undefined) {
       const why = 'stored results of the measurement are missing or damaged';
       throw new FaultError(systemFaults.gone, { why });
@@ -208,9 +247,9 @@ export class SumsStore {
     return read.bytes;
   }
 
-  async #readHeader(name: string): Promise<Stored | undefined> {
-    const read = await this.#readFile(name);
-    if (read === undefined) return undefined;
+  async #checked(name: string, file: Uint8Array | undefined): Promise<Stored | undefined> {
+    const read = await this.#parse(name, file);
+    if (file === undefined || read === undefined) return undefined;
     const { layer, groups, leftOut } = read.header;
     const statistics = this.#statistics[layer];
     if (statistics === undefined) return undefined;
@@ -219,27 +258,25 @@ export class SumsStore {
     } catch {
       return undefined;
     }
-    return { name, layer, groups, leftOut };
+    return { name, layer, groups, leftOut, bytes: file.length };
   }
 
-  async #readFile(
+  async #parse(
     name: string,
-  ): Promise<{ header: Omit<Stored, 'name'>; bytes: Uint8Array } | undefined> {
-    const file = await this.#files.read(name);
+    file: Uint8Array | undefined,
+  ): Promise<{ header: Header; bytes: Uint8Array } | undefined> {
     if (file === undefined || file.length < DIGEST_BYTES + LENGTH_BYTES) return undefined;
     const body = file.subarray(DIGEST_BYTES);
-    if (hex(this.#sha256(body)) !== name) return undefined;
+    if (hex(await this.#sha256(body)) !== name) return undefined;
     const length = new DataView(body.buffer, body.byteOffset).getUint32(0, true);
     const end = LENGTH_BYTES + length;
     // The digest matches, so this class has written it.
-    const header: Omit<Stored, 'name'> = JSON.parse(
-      new TextDecoder().decode(body.subarray(LENGTH_BYTES, end)),
-    );
-    return { header, bytes: body.slice(end) };
+    const header: Header = JSON.parse(new TextDecoder().decode(body.subarray(LENGTH_BYTES, end)));
+    return { header, bytes: body.subarray(end) };
   }
 }
 
-function leftOutOf(group: number, { leftOut }: Pick<Stored, 'leftOut'>): number[] {
+export function leftOutOf(group: number, { leftOut }: Pick<Header, 'leftOut'>): number[] {
   return leftOut.filter((chunk) => Math.floor(chunk / GROUP_CHUNKS) === group);
 }
 

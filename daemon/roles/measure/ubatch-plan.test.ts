@@ -21,7 +21,7 @@ const anySizes: fc.Arbitrary<UbatchSizes> = fc
     sumsBytesLargest: fc.integer({ min: 0, max: 8 * MIB }),
     layers: fc.integer({ min: 1, max: 30 }),
     memoryBytes: fc.integer({ min: 1, max: 2048 * MIB }),
-    isWhole: fc.boolean(),
+    hint: fc.option(fc.integer({ min: 1, max: 16 }), { nil: undefined }),
     ubatchChunksMax: fc.integer({ min: 1, max: 16 }),
   })
   .map(({ perChunk, layers, ...sizes }) => ({
@@ -60,8 +60,12 @@ test('whole groups are one micro-batch, or the largest that fits', () => {
     ...{ chunks: 16, positions: 512, stateBytes: MIB, scratchBytes: (n: number) => n * MIB },
     ...{ sumsBytesLargest: MIB, sumsBytes: 4 * MIB, memoryBytes: 200 * MIB, ubatchChunksMax: 16 },
   };
-  expect(planUbatches({ ...sizes, isWhole: false })).toMatchObject({ waveChunks: 8 });
-  expect(planUbatches({ ...sizes, isWhole: true })).toMatchObject({ waveChunks: 16 });
+  expect(planUbatches({ ...sizes, hint: 4 })).toMatchObject({ waveChunks: 4 });
+  // Smaller micro-batches would keep the sums of all layers open.
+  expect(planUbatches({ ...sizes, hint: 4, sumsBytes: 100 * MIB })).toMatchObject({
+    waveChunks: 16,
+  });
+  expect(planUbatches(sizes)).toMatchObject({ waveChunks: 16 });
 });
 
 test('a machine that offers too little memory is told how much is needed, and that is enough', () => {
@@ -72,7 +76,7 @@ test('a machine that offers too little memory is told how much is needed, and th
       stateBytes: 6 * MIB,
       scratchBytes: (n: number) => n * 90 * MIB,
     },
-    ...{ sumsBytesLargest: 7 * MIB, sumsBytes: 14 * MIB, isWhole: true, ubatchChunksMax: 4 },
+    ...{ sumsBytesLargest: 7 * MIB, sumsBytes: 14 * MIB, ubatchChunksMax: 4 },
   };
   const refusal =
     /^QD-5301 .*: a chunk of 512 tokens needs (\d+) bytes, but only 67108864 are offered$/;

@@ -24,8 +24,8 @@ export interface UbatchSizes {
   readonly sumsBytes: number;
   /** The limit for micro-batches, scratch memory and sums together. */
   readonly memoryBytes: number;
-  /** Whether a micro-batch should have all chunks, if the memory allows. */
-  readonly isWhole: boolean;
+  /** The chunks of a micro-batch, if the memory allows; otherwise it has as many as possible. */
+  readonly hint?: number | undefined;
   /** The most chunks of a micro-batch. */
   readonly ubatchChunksMax: number;
 }
@@ -45,18 +45,21 @@ const SLICE_TOKENS = 4096;
 
 /** @throws FaultError notEnoughMemory */
 export function planUbatches(sizes: UbatchSizes): UbatchPlan {
-  const { chunks, positions, isWhole, ubatchChunksMax, memoryBytes } = sizes;
+  const { chunks, positions, hint, ubatchChunksMax, memoryBytes } = sizes;
   const sliceMax = Math.max(
     1,
     Math.min(chunks, ubatchChunksMax, Math.ceil(SLICE_TOKENS / positions)),
   );
   const ubatchMax = Math.max(1, Math.min(chunks, ubatchChunksMax));
-  for (let slice = sliceMax; slice >= 1; slice--) {
-    const ubatches = isWhole ? [ubatchMax, slice] : [slice, ubatchMax];
-    const fitting = ubatches.find((ubatch) => neededBytes(sizes, ubatch, slice) <= memoryBytes);
-    if (fitting === undefined) continue;
-    const ubatch = isWhole ? largestUbatch(sizes, slice, ubatchMax) : fitting;
+  const planOf = (ubatch: number, slice: number): UbatchPlan => {
     return { waveChunks: ubatch, sliceChunks: slice, scratchBytes: sizes.scratchBytes(slice) };
+  };
+  const hinted = Math.min(hint ?? 0, sliceMax);
+  if (hinted > 0 && neededBytes(sizes, hinted, hinted) <= memoryBytes)
+    return planOf(hinted, hinted);
+  for (let slice = sliceMax; slice >= 1; slice--) {
+    const fits = [ubatchMax, slice].some((each) => neededBytes(sizes, each, slice) <= memoryBytes);
+    if (fits) return planOf(largestUbatch(sizes, slice, ubatchMax), slice);
   }
   const why = `a chunk of ${positions} tokens needs ${leastUbatchBytes(sizes)} bytes, but only ${memoryBytes} are offered`;
   throw new FaultError(measureFaults.notEnoughMemory, { why });

@@ -41,6 +41,8 @@ class Machine {
       return true;
     },
     readPart: async () => false,
+    list: async () => new Map(),
+    pin: () => () => undefined,
     path: (_, key) => key,
     put: async (_, key, bytes) => void this.kept.set(key, bytes.slice()),
     remove: async (_, key) => void this.kept.delete(key),

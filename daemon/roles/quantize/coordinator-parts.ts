@@ -35,6 +35,8 @@ export interface CoordinatorParts extends Watched {
   readonly clock: Clock;
   /** Layers whose weights each peer stores, because it has measured them. */
   readonly holds?: ReadonlyMap<PeerId, ReadonlySet<number>>;
+  /** Peers that keep the blocks that they make, for the scores that follow. */
+  readonly keepers?: ReadonlySet<PeerId>;
   /** Digests of the source that are known already. */
   readonly fragments?: FragmentDigests;
   /** Bytes of each peer's disk that outputs take. */

@@ -5,6 +5,7 @@ import { hex } from '../../core/ids/unit-id.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
 import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import { type FilePiece, pieceKey, taskPieces } from '../../core/plan/file-segments.ts';
+import { keptExtents } from '../../core/plan/kept-blocks.ts';
 import { leaseOf } from '../../core/plan/leased-task.ts';
 import type { BlobProvider } from '../../ports/index.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
@@ -12,19 +13,24 @@ import { partOf } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 
+type Parts = Pick<
+  CoordinatorParts,
+  'plan' | 'source' | 'kernels' | 'assemblers' | 'proof' | 'moments' | 'fragments' | 'keepers'
+> & { readonly cluster?: Pick<NonNullable<CoordinatorParts['cluster']>, 'network' | 'run'> };
+
 export class TaskLeases implements BlobProvider {
-  readonly #parts: CoordinatorParts;
+  readonly #parts: Parts;
   readonly #fragments: FragmentDigests;
   readonly #pieces = new Map<string, FilePiece>();
   readonly #weights = new Map<string, Float32Array>();
 
-  constructor(parts: CoordinatorParts) {
+  constructor(parts: Parts) {
     this.#parts = parts;
     this.#fragments = parts.fragments ?? new FragmentDigests(parts.source, parts.kernels);
   }
 
   async leaseFor(peer: PeerId, index: number, extents: readonly TaskExtentIndex[]): Promise<Lease> {
-    const { plan, cluster, proof, assemblers } = this.#parts;
+    const { plan, cluster, proof, assemblers, keepers } = this.#parts;
     const { importance, extents: all } = plan.tasks[index] ?? {};
     if (importance !== undefined) this.#weights.set(hex(importance.digest), importance.values);
     const fragments: (readonly Uint8Array[])[] = [];
@@ -34,13 +40,14 @@ export class TaskLeases implements BlobProvider {
       this.#pieces.set(pieceKey(piece), piece);
     }
     const placements = extents.flatMap((extent) => all?.[extent]?.placements ?? []);
-    return leaseOf(plan, index, extents, {
+    const lease = leaseOf(plan, index, extents, {
       run: cluster?.run ?? '',
       sources: [cluster?.network.self ?? LOCAL_PEER],
       fragments,
       origin: proof?.chains.origin,
       assemblers: [...new Set(placements.flatMap(({ output }) => assemblers[output]?.peer ?? []))],
     });
+    return keepers?.has(peer) ? { ...lease, keep: keptExtents(plan, index, extents) } : lease;
   }
 
   async read(

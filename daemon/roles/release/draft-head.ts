@@ -4,7 +4,7 @@
  *   --mtp ──▶ planHead: does it fit model and folder ──▶ makeHead: a run of its own ──▶ its lines for the lockfile
  */
 
-import type { EventOf, Report, RunEvent } from '../../../proto/events/events.ts';
+import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import {
@@ -26,25 +26,29 @@ import { wantedFiles } from '../inputs/fingerprint.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
+import { Homes } from '../measure/homes.ts';
+import { placesOf } from '../runs/output-paths.ts';
 import { filesOf, preflight } from '../runs/preflight.ts';
-import { type FinishedRun, run } from '../runs/run.ts';
-import type { Run, RunContext, RunPorts } from '../runs/run-ports.ts';
+import {
+  checkRequest,
+  describeRun,
+  endRun,
+  type FinishedRun,
+  makeStage,
+  openRun,
+  planStages,
+  withSource,
+} from '../runs/run.ts';
+import type { LaterOutput, Run, RunContext, RunPorts } from '../runs/run-ports.ts';
 import { Progress } from '../shared/progress.ts';
 import type { ExistingPorts } from './existing-release.ts';
 import { evenPieces, hashPieces } from './hash-pieces.ts';
 import { withFile } from './release-documents.ts';
 import { type InputPorts, ReleaseInputs } from './release-inputs.ts';
 
-export interface PlannedHead {
+export interface PlannedHead extends LaterOutput {
   readonly request: QuantizeRequest;
-  readonly output: EventOf<'plan'>['outputs'][number];
-  readonly sourceBytes: number;
-  readonly downloadBytes: number;
-  /** The bytes that it still has to write to a disk, by default the release's. */
-  readonly bytesOn: (disk?: string) => number;
 }
-
-type Space = Awaited<ReturnType<RunPorts['freeSpaceOf']>>;
 
 export interface LockedHead {
   readonly source: PureLock['source'];
@@ -81,7 +85,8 @@ export async function planHead(
     const progress = new Progress(ports.clock, report);
     const opened = { request, ports, source, described: head, place, report, progress, drain };
     const unread = { previous: [], digests: async () => new Map(), outputsWith: () => outputs };
-    if (!dryRun) await preflight({ ...opened, ...unread }, outputs);
+    const homes = new Homes({ ...ports, network: undefined }, report);
+    if (!dryRun) await preflight({ ...opened, ...unread, homes, isRelease: false }, outputs);
     const { file, ftype, layout, bitsPerWeight } = plan;
     const sizes = { bytes: layout.fileBytes, bitsPerWeight, bytesDone: 0, fallbacks: 0 };
     const output = { file, ftype: ftype.name, ...sizes };
@@ -102,12 +107,6 @@ async function needsOf(
   const bytesOn = (disk = space?.disk): number =>
     (disk === space?.disk ? missing : 0) + (disk === data?.disk ? downloadBytes : 0);
   return { sourceBytes, downloadBytes, bytesOn };
-}
-
-/** The space that is left for the model: its checks and its estimate know nothing of a head. */
-export function spaceBeside(space: Space, head: PlannedHead | undefined): Space {
-  if (space === undefined || head === undefined) return space;
-  return { ...space, freeBytes: Math.max(0, space.freeBytes - head.bytesOn(space.disk)) };
 }
 
 async function withHeadSource<Result>(
@@ -155,39 +154,16 @@ export async function makeHead(
   const tell: Report = (event) => {
     if (['output', 'progress', 'notice', 'mismatch'].includes(event.type)) report(event);
   };
-  let lines: LockedHead | undefined;
-  await run(request, ports, tell, drain, {
-    finish: async (made) => {
-      lines = await lockOf(made, await inputs.sourceFiles(made, undefined));
-    },
+  const { requested } = await checkRequest(request, ports);
+  return await withSource({ request, ports, report: tell, drain }, async (begun) => {
+    const found = await describeRun(begun);
+    const places = placesOf(request, found, begun.source, ports);
+    const opened = await openRun(begun, found, { ...places, requested, asked: requested?.recipe });
+    const made = await makeStage(await planStages(opened));
+    const lines = await lockOf(made, await inputs.sourceFiles(made, undefined));
+    await endRun(made, made);
+    return lines;
   });
-  assert(lines !== undefined, 'a run that ends has been finished');
-  return lines;
-}
-
-/** An event of the model's run, as one of the whole release. */
-export function withHead(event: RunEvent, head: PlannedHead | undefined): RunEvent {
-  if (head === undefined) return event;
-  if (event.type === 'plan') return { ...event, outputs: [...event.outputs, head.output] };
-  if (event.type === 'estimate') return estimateWith(event, head);
-  return event.type === 'done' && event.outputs ? { ...event, outputs: event.outputs + 1 } : event;
-}
-
-/** The times are unchanged: a head takes less time than their margin of error. */
-function estimateWith(estimate: EventOf<'estimate'>, head: PlannedHead): RunEvent {
-  const peers = estimate.peers.map((peer) => {
-    if (!peer.isLocal) return peer;
-    // `spaceBeside` has set this much aside.
-    const diskOffered = peer.diskOffered && peer.diskOffered + head.bytesOn();
-    return { ...peer, diskBytes: peer.diskBytes + head.output.bytes, diskOffered };
-  });
-  return {
-    ...estimate,
-    peers,
-    sourceBytes: estimate.sourceBytes + head.sourceBytes,
-    outputBytes: estimate.outputBytes + head.output.bytes,
-    downloadBytes: estimate.downloadBytes + head.downloadBytes,
-  };
 }
 
 /**

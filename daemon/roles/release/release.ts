@@ -16,10 +16,9 @@ import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-recor
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { type Comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
-import { withScoring } from '../../core/estimate/estimate-run.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
-import type { Attestation } from '../../core/plan/attestation.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
+import type { Recipe } from '../../core/recipe/recipe.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
 import { rowsOf } from '../../core/release/card/card-rows.ts';
@@ -40,9 +39,18 @@ import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { madeEncoders } from '../inputs/open-encoders.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
-import type { OwnWork } from '../quantize/coordinator.ts';
-import type { OutputPlaces } from '../runs/output-paths.ts';
-import { type FinishedRun, run } from '../runs/run.ts';
+import { placesOf, releasePlaces } from '../runs/output-paths.ts';
+import {
+  type BegunRun,
+  checkRequest,
+  describeRun,
+  endRun,
+  type FinishedRun,
+  makeStage,
+  openRun,
+  planStages,
+  withSource,
+} from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { Progress } from '../shared/progress.ts';
 import { AttestationLog } from './attestation-log.ts';
@@ -55,8 +63,6 @@ import {
   makeHead,
   type PlannedHead,
   planHead,
-  spaceBeside,
-  withHead,
 } from './draft-head.ts';
 import { type ExistingPorts, joinExisting } from './existing-release.ts';
 import { gatherComparisons } from './gather-comparisons.ts';
@@ -121,15 +127,11 @@ export async function release(
     given,
     own,
   });
-  const openSource: RunPorts['openSource'] = (...asked) => producer.openSource(...asked);
-  const freeSpaceOf: RunPorts['freeSpaceOf'] = (...asked) => producer.freeSpaceOf(...asked);
-  const seen = { ...ports, openSource, freeSpaceOf };
-  await run(producer.quantize, seen, (event) => producer.note(event), drain, {
-    place: (...names) => producer.choosePlace(...names),
-    complete: (...found) => producer.complete(...found),
-    onAttested: (attested) => producer.attest(attested),
-    finish: (made) => producer.finish(made),
-  });
+  const { request: quantize, requested } = await checkRequest(producer.quantize, ports, false);
+  assert(quantize.kind === 'quantize', 'a release quantizes');
+  await withSource({ request: quantize, ports, report, drain }, (begun) =>
+    producer.make(begun, requested?.recipe),
+  );
 }
 
 interface Making {
@@ -146,24 +148,17 @@ interface Making {
 }
 
 class ReleaseProducer {
-  quantize: QuantizeRequest;
+  readonly quantize: QuantizeRequest;
   readonly #request: ReleaseRequest;
   readonly #ports: ReleasePorts;
   readonly #making: Making;
   readonly #inputs: ReleaseInputs;
   readonly #startMs: number;
-  #calibration: EventOf<'calibration'> | undefined;
-  #coverage: EventOf<'coverage'> | undefined;
-  #perplexity: EventOf<'perplexity'> | undefined;
-  #imatrix: EventOf<'imatrix'> | undefined;
-  readonly #digests = new Map<string, string>();
   readonly #self: PeerId;
   /** The release that the folder had before. */
   #existing: PureLock | undefined;
-  #log: AttestationLog | undefined;
   #offloaded: readonly Comparison[] = [];
   #head: PlannedHead | undefined;
-  #cleared: Promise<void> | undefined;
   /** The head that the folder has, if none is asked for. */
   #kept: LockedHead | undefined;
 
@@ -188,49 +183,31 @@ class ReleaseProducer {
     };
   }
 
-  async openSource(...asked: Parameters<RunPorts['openSource']>): Promise<Source> {
-    const source = await this.#ports.openSource(...asked);
-    try {
-      await this.#inputs.readFirst(source);
-      return source;
-    } catch (error) {
-      await source.close();
-      throw error;
-    }
-  }
-
-  async freeSpaceOf(
-    ...asked: Parameters<RunPorts['freeSpaceOf']>
-  ): ReturnType<RunPorts['freeSpaceOf']> {
-    return spaceBeside(await this.#ports.freeSpaceOf(...asked), this.#head);
-  }
-
-  /** Collects events of the run for the card and the lockfile. */
-  note(event: RunEvent): void {
-    if (event.type === 'calibration') this.#calibration = event;
-    if (event.type === 'coverage') this.#coverage = event;
-    if (event.type === 'perplexity') this.#perplexity = event;
-    if (event.type === 'imatrix') this.#imatrix = event;
-    if (event.type === 'output') this.#digests.set(event.file, event.sha256);
+  /** @param asked the recipe of the command */
+  async make(begun: BegunRun, asked: Recipe | undefined): Promise<void> {
+    const { source, request } = begun;
+    const ports = this.#ports;
+    await this.#inputs.readFirst(source);
+    const found = await describeRun(begun);
+    const { previousNames } = placesOf(request, found, source, ports);
+    const { place, previous } = releasePlaces(this.#request.out, found.name, previousNames);
+    const { requested } = await checkRequest(await this.#complete(place, found), ports);
+    const destination = { place, previous, previousNames, requested, asked, head: this.#head };
+    const ready = await planStages(
+      await openRun(begun, found, { ...destination, isRelease: true }),
+    );
+    if (this.quantize.dryRun) return await endRun(ready, undefined);
     // Once it has a plan, a resumed run overwrites nothing. The head is built much later.
-    if (event.type === 'plan' && this.#head !== undefined && !this.quantize.dryRun) {
-      this.#cleared = clearHead(this.#head, this.#ports);
-    }
-    const reported = event.type === 'estimate' ? withScoring(event) : event;
-    this.#making.report(withHead(reported, this.#head));
+    if (this.#head !== undefined) await clearHead(this.#head, ports);
+    const { openFolder } = ports;
+    const log = new AttestationLog(openFolder(place), this.#making.key, previous.map(openFolder));
+    const made = await makeStage(ready, (attested) => log.attest(attested));
+    await this.#finish(made, log);
+    await endRun(made, made);
   }
 
-  choosePlace(name: string, previousNames: readonly string[]): OutputPlaces {
-    const folderOf = (model: string): string => `${this.#request.out}/${model}-GGUF`;
-    const previous = previousNames.filter((each) => each !== name).map(folderOf);
-    const { openFolder } = this.#ports;
-    const place = folderOf(name);
-    this.#log = new AttestationLog(openFolder(place), this.#making.key, previous.map(openFolder));
-    return { place, previous };
-  }
-
-  /** A release that is reproduced has all it needs in its lockfile. */
-  async complete(place: string, described: DescribedSource): Promise<QuantizeRequest> {
+  /** Adds what the folder has already. A release that is reproduced has all it needs in its lockfile. */
+  async #complete(place: string, described: DescribedSource): Promise<QuantizeRequest> {
     const { previous, report, drain } = this.#making;
     this.#head = await planHead(this.#request, { described, place }, this.#ports, this.#making);
     if (previous !== undefined) return this.quantize;
@@ -240,26 +217,25 @@ class ReleaseProducer {
     if (this.#head === undefined && lock !== undefined && files?.has(headFile(lock.model.name))) {
       this.#kept = await keptHead(lock, { described, place }, this.#ports, drain);
     }
-    this.quantize = { ...request, mmproj: request.mmproj ?? 'auto' };
-    return this.quantize;
+    return { ...request, mmproj: request.mmproj ?? 'auto' };
   }
 
-  attest(attested: Attestation | OwnWork): void {
-    this.#log?.attest(attested);
-  }
-
-  async finish(made: FinishedRun): Promise<void> {
+  async #finish(made: FinishedRun, log: AttestationLog): Promise<void> {
     const { request, described, place, source } = made;
     assert(request.kind === 'quantize', 'a release quantizes');
     const { openFolder, kernels, build, selfTests, sha256 } = this.#ports;
     const folder = new DigestedFolder(openFolder(place), kernels);
-    const calibration = await this.#inputs.putTexts(request.calibration, this.#calibration, folder);
+    const calibration = await this.#inputs.putTexts(
+      request.calibration,
+      factOf(made, 'calibration'),
+      folder,
+    );
     if (calibration?.privateTexts !== undefined && this.#making.previous === undefined) {
       const text =
         'the release includes neither your calibration text nor its name: --share-calibration adds both';
       this.#making.report({ type: 'notice', text });
     }
-    const imatrix = await this.#inputs.putMatrix(this.#imatrix, described.name, folder);
+    const imatrix = await this.#inputs.putMatrix(factOf(made, 'imatrix'), described.name, folder);
     const previous = this.#inputs.previous(place, this.#existing);
     const licenseFile = await this.#inputs.putLicense(folder);
     const head = await this.#makeHead();
@@ -309,7 +285,8 @@ class ReleaseProducer {
     const whole = { ...lock, card, files: folder.files };
     await this.#writeRemoteOutputs(made, folder.raw);
     this.#offloaded = await gatherComparisons(made, [this.#existing, whole], folder.raw);
-    await this.#writeLock(whole, made, folder.raw, rebuilt.text);
+    const attestations = await this.#attestations(made, log);
+    await this.#writeLock(whole, made, folder.raw, { rebuilt: rebuilt.text, attestations });
     await this.#inputs.setAside(previous, whole, place);
     const others =
       RUN_FILES + (rebuilt.text === '' ? 0 : 1) + (this.#offloaded.length === 0 ? 0 : 1);
@@ -322,9 +299,7 @@ class ReleaseProducer {
   /** The head that was asked for, else the one that the folder has already. */
   async #makeHead(): Promise<LockedHead | undefined> {
     if (this.#head === undefined) return this.#kept;
-    await this.#cleared;
-    const context = { ...this.#making, report: (event: RunEvent) => this.note(event) };
-    return await makeHead(this.#head, this.#ports, context, async (made, files) => {
+    return await makeHead(this.#head, this.#ports, this.#making, async (made, files) => {
       const { repository, commit } = this.#making.previous?.head ?? repositoryOf(made.source);
       return { source: { repository, commit, files }, outputs: await this.#digestTensors(made) };
     });
@@ -333,17 +308,18 @@ class ReleaseProducer {
   async #putCard(
     lock: Omit<PureLock, 'files'>,
     licenseFile: string | undefined,
-    { described, source, place }: FinishedRun,
+    made: FinishedRun,
     folder: DigestedFolder,
   ): Promise<string> {
+    const { described, source, place } = made;
     const { own, report, drain } = this.#making;
     const facts = {
       lock,
       licenseFile,
       model: described.model,
       source: await readSourceCard(source, described, this.#request, drain),
-      coverage: this.#coverage,
-      perplexity: this.#perplexity,
+      coverage: factOf(made, 'coverage'),
+      perplexity: factOf(made, 'perplexity'),
     };
     const where = { folder, place, existing: this.#existing, own, report };
     return await putCard(facts, where, this.#ports);
@@ -368,7 +344,7 @@ class ReleaseProducer {
     lock: PureLock,
     made: FinishedRun,
     folder: FolderFiles,
-    rebuilt: string,
+    { rebuilt, attestations }: Record<'rebuilt' | 'attestations', string>,
   ): Promise<void> {
     const { build, clock, kernels, offer } = this.#ports;
     await folder.write(SUMS_FILE, encoded(encodeSums(pureFiles(lock))));
@@ -398,7 +374,7 @@ class ReleaseProducer {
     );
     if (this.#offloaded.length === 0) await folder.remove(GUESTS_FILE);
     else await ofRun.put(GUESTS_FILE, encodeComparisons(this.#offloaded));
-    await ofRun.put(ATTESTATIONS_FILE, await this.#attestations(made));
+    await ofRun.put(ATTESTATIONS_FILE, attestations);
     const { key } = this.#making;
     await ofRun.put(CLAIM_FILE, signClaim(statementOf(lock, build), key));
     if (rebuilt === '') await folder.remove(REBUILT_FILE);
@@ -435,9 +411,7 @@ class ReleaseProducer {
     return found;
   }
 
-  async #attestations({ plan }: FinishedRun): Promise<string> {
-    const log = this.#log;
-    assert(log !== undefined, 'outputs have a place before they are made');
+  async #attestations({ plan }: FinishedRun, log: AttestationLog): Promise<string> {
     const { text, missing } = await log.text(plan);
     if (missing > 0) {
       const reported = `${missing} units were computed earlier, and their signatures are no longer available`;
@@ -446,7 +420,12 @@ class ReleaseProducer {
     return text;
   }
 
-  async #digestTensors({ outputs, place, left: record }: FinishedRun): Promise<LockedOutput[]> {
+  async #digestTensors({
+    outputs,
+    place,
+    sealed,
+    left: record,
+  }: FinishedRun): Promise<LockedOutput[]> {
     const { openOutputs, network: networkOf, clock, startDigest } = this.#ports;
     const directory = await openOutputs(place);
     const ports = { network: networkOf(), clock };
@@ -456,12 +435,19 @@ class ReleaseProducer {
     const { report, drain: signal } = this.#making;
     const progress = new Progress(clock, report);
     try {
-      const files = { outputs, sealed: this.#digests, directory, left };
+      const files = { outputs, sealed, directory, left };
       return await digestTensors({ ...files, startDigest, progress, signal });
     } finally {
       await directory.close();
     }
   }
+}
+
+function factOf<Type extends RunEvent['type']>(
+  { facts = [] }: FinishedRun,
+  type: Type,
+): EventOf<Type> | undefined {
+  return facts.find((event): event is EventOf<Type> => event.type === type);
 }
 
 /** The repository and commit of the source; none for local files. */

@@ -8,6 +8,7 @@ import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { modelFaults } from '../../core/models/faults.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
+import { shortId } from '../../core/plan/kept-blocks.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
@@ -55,14 +56,22 @@ export async function scoreOutputs(
         bytes: parts.reduce((sum, { bytes }) => sum + bytes, 0),
         ...score,
       });
-    } else files.push({ name, use: (work) => work(sourceOf(parts, made, ports, drain)) });
+    } else {
+      const use: Scored['use'] = (work) => work(sourceOf(parts, made, ports, drain));
+      files.push({ name, use, outputIds: idsOf(own, made) });
+    }
   }
   if (files.length === 0) return scored();
-  const context = { report, drain, progress: new Progress(ports.clock, report) };
+  const context = { report, drain, homes: made.homes, progress: new Progress(ports.clock, report) };
   const model: Scored = { name: made.described.name, use: (work) => work(made.source) };
   try {
     const known = await knownOf(model.name, made.source, made.described, context);
-    const options = { source: { ...model, ...known, keepSource }, files, text: { chunks } };
+    const options = {
+      source: { ...model, ...known, keepSource },
+      files,
+      text: { chunks },
+      stage: 'score',
+    } as const;
     const scores = await scoreFiles(options, { ...ports, network: ports.network() }, context);
     for (const [at, { name }] of files.entries()) byFile.set(name, scores[at]);
     return scored();
@@ -82,6 +91,13 @@ export async function scoreOutputs(
     });
     return outputs;
   }
+}
+
+/** Undefined if a part is on another machine: this one would have to store its layers of all files at once. */
+function idsOf(files: readonly string[], { plan, left }: FinishedRun): Scored['outputIds'] {
+  if (left.outputs.some(({ file }) => files.includes(file))) return undefined;
+  const own = plan.outputs.filter(({ file }) => files.includes(file));
+  return new Map(own.map((output) => [output.file, shortId(output)]));
 }
 
 /** Everything that determines the score of the output with these files. */

@@ -7,6 +7,7 @@
  * core/estimate/estimate-run.ts.
  */
 
+import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
@@ -20,10 +21,12 @@ import type {
   MeasuringWork,
   QuantizeCosts,
 } from '../../core/estimate/request.ts';
+import { gramBytes } from '../../core/importance/gram.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { FINALIST_TOKENS, probesOf, searchTokens } from '../../core/mix/probes.ts';
 import { mayBeQuantized } from '../../core/models/categories.ts';
 import { forwardOf } from '../../core/models/families.ts';
+import type { Precision } from '../../core/models/forward/description.ts';
 import {
   headOptionsOf,
   type MeasuredModel,
@@ -33,17 +36,18 @@ import type { Forward, Weight } from '../../core/models/forward.ts';
 import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
 import type { Plan } from '../../core/plan/plan.ts';
+import { LAYER_SHARE } from '../../core/schedule/homes.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
-import { POOL_UBATCH_CHUNKS, quick, unrounded } from '../../core/score/passes.ts';
+import { inPrecision } from '../../core/score/passes.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
 import { layerCosts } from '../measure/layer-costs.ts';
 import { stageRegisters } from '../measure/stage-runner.ts';
 import { leastUbatchBytes } from '../measure/ubatch-plan.ts';
-import { benchmarkMatmul, LAYER_SHARE } from '../shared/benchmark-matmul.ts';
+import { benchmarkMatmul } from '../shared/benchmark-matmul.ts';
 import { type BusyClock, benchmarkHashing, benchmarkTypes } from '../shared/benchmark-types.ts';
 import { isWorking, localOffer, offerOf } from '../shared/offers.ts';
 import { filesOf, isLeft } from './preflight.ts';
-import type { PlannedRun, RunPorts } from './run-ports.ts';
+import type { LaterOutput, PlannedRun, RunPorts } from './run-ports.ts';
 
 export interface EstimatedRun extends PlannedRun {
   /** The calibration, if the run measures first. */
@@ -51,7 +55,22 @@ export interface EstimatedRun extends PlannedRun {
 }
 
 export async function estimate(run: EstimatedRun): Promise<RunEvent> {
-  return { type: 'estimate', ...estimateRun(await estimateRequest(run)) };
+  const found = estimateRun(await estimateRequest(run));
+  return { type: 'estimate', ...(run.head ? withHead(found, run.head) : found) };
+}
+
+/** The times are unchanged: a head takes less time than their margin of error. */
+function withHead(estimate: RunEstimate, head: LaterOutput): RunEstimate {
+  const { bytes } = head.output;
+  return {
+    ...estimate,
+    peers: estimate.peers.map((peer) =>
+      peer.isLocal ? { ...peer, diskBytes: peer.diskBytes + bytes } : peer,
+    ),
+    sourceBytes: estimate.sourceBytes + head.sourceBytes,
+    outputBytes: estimate.outputBytes + bytes,
+    downloadBytes: estimate.downloadBytes + head.downloadBytes,
+  };
 }
 
 export async function estimateRequest(run: EstimatedRun): Promise<EstimateRequest> {
@@ -85,10 +104,14 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
     measuring,
     scoring,
     searching,
+    isRelease: run.isRelease,
     downloadBytes,
     isFetchedApart,
     isSpread: isLeft(run),
-    space: space && { ...space, otherBytes: data?.disk === space.disk ? downloadBytes : 0 },
+    space: space && {
+      ...space,
+      otherBytes: (data?.disk === space.disk ? downloadBytes : 0) + (run.head?.bytesOn() ?? 0),
+    },
   };
 }
 
@@ -139,8 +162,7 @@ async function scoringOf(run: EstimatedRun, ports: RunPorts): Promise<MeasuringW
   if (chunks === undefined || whyNotScored(run.described.whole) !== undefined) return undefined;
   const calibration = { request: calibrationRequest.parse({ ppl: true }), chunks };
   try {
-    const work = await measuringOf({ ...run, calibration }, ports, unrounded);
-    return work && { ...work, waveChunks: POOL_UBATCH_CHUNKS };
+    return await measuringOf({ ...run, calibration }, ports, 'F32');
   } catch (error) {
     // The release goes without scores then.
     if (error instanceof FaultError) return undefined;
@@ -155,24 +177,25 @@ async function searchingOf(run: EstimatedRun): Promise<EstimateRequest['searchin
   const pass = await measuringOf(
     { ...run, calibration: { request, chunks: GROUP_CHUNKS } },
     run.ports,
-    quick,
+    'BF16',
   );
   const { tensors, shape } = run.described.model;
   const matrices = tensors.filter((one) => mayBeQuantized(one.name, one.shape, shape.architecture));
   const { probes, finalists } = searchTokens(probesOf(matrices.map(({ name }) => name)).length);
   const passes = (probes + sizes * finalists) / (GROUP_CHUNKS * FINALIST_TOKENS);
-  return pass && { pass: { ...pass, waveChunks: POOL_UBATCH_CHUNKS }, passes, sizes };
+  return pass && { pass, passes, sizes };
 }
 
 async function measuringOf(
   { calibration, described, plan, source }: EstimatedRun,
   ports: RunPorts,
-  computed = (forward: Forward): Forward => forward,
+  precision?: Precision,
 ): Promise<MeasuringWork | undefined> {
   const { measured: checkpointOf, whole } = described;
   if (calibration === undefined || checkpointOf === undefined) return undefined;
   const { ctx: positions, replicas } = calibration.request;
-  const forward = computed(forwardOf(checkpointOf()));
+  const plain = forwardOf(checkpointOf());
+  const forward = precision === undefined ? plain : inPrecision(precision, plain);
   const measured = measuredModel(forward, positions, headOptionsOf(calibration.request, forward));
   const tensors = new Map(whole.tensors.map((tensor) => [tensor.name, tensor]));
   const sources = (weights: readonly Weight[]): ReturnType<typeof weightSources> =>
@@ -197,6 +220,7 @@ async function measuringOf(
     // Where the weights are not here yet, synthetic ones give nearly the same result.
     multiplicationsPerSecond: (await matmulSpeed(forward, place, ports)) ?? LAYER_SHARE * speed,
     speed,
+    gramBytes: gramBytes(measured.statistics.flat()),
     replicas,
     positions,
     chunks: calibration.chunks,

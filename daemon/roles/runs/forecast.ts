@@ -1,7 +1,8 @@
 /** Computes the `quantd plan` estimate, which is a real run's initial time remaining. */
 
-import { estimateRun, withScoring } from '../../core/estimate/estimate-run.ts';
-import { taskSeconds } from '../../core/estimate/request.ts';
+import { estimateRun } from '../../core/estimate/estimate-run.ts';
+import { runWorkOf, taskSeconds } from '../../core/estimate/request.ts';
+import { stagesOfRun } from '../../core/estimate/time-left.ts';
 import { gramOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { unmeasuredMix } from '../../core/mix/finalists.ts';
@@ -46,8 +47,11 @@ export async function forecast(
     () => undefined,
   );
   if (request === undefined) return;
+  run.homes.work = runWorkOf(request);
+  const estimate = estimateRun(request);
   watch.expect({
-    estimate: withScoring(estimateRun(request)),
+    estimate,
+    stages: stagesOfRun(estimate.stages, run.isRelease),
     secondsOf: (task) => taskSeconds(task, request.costs),
     crowding: Math.max(1, (clock.now() - startMs) / 1000 / (spentSeconds().process - spent)),
   });

@@ -16,13 +16,14 @@ import { describeSource } from '../inputs/describe-source.ts';
 import { reportRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
 import { readMatrix } from '../inputs/read-imatrix.ts';
+import { Homes } from '../measure/homes.ts';
 import type { Measured, Reused } from '../measure/measure.ts';
 import { measureSource } from '../measure/measure-source.ts';
-import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
+import type { BeginningMeasurement, MeasureContext } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { measuringParts, requireSpace, sourceParts } from './preflight.ts';
 import { keepDefaultText } from './previous-calibration.ts';
-import type { RunContext, RunPorts } from './run-ports.ts';
+import type { RunPorts } from './run-ports.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 
 /** @throws FaultError if the run cannot finish; the same request resumes the measurement */
@@ -40,7 +41,9 @@ export async function makeImatrix(
   for (const { path } of request.inFiles) {
     files.push(await readMatrix(ports.openFile, { path, file: ports.splitPath(path).file }));
   }
-  const context = { report, drain, progress: new Progress(ports.clock, report), resumes: false };
+  const homes = new Homes({ ...ports, network: ports.network() }, report);
+  const progress = new Progress(ports.clock, report);
+  const context = { report, drain, progress, homes, resumes: false };
   const { calibration } = out ? await keepDefaultText(request, out, ports, report) : request;
   const place = { ...request, signal: drain };
   const source = calibration && (await ports.openSource(request.source, place));
@@ -49,6 +52,7 @@ export async function makeImatrix(
       source && out !== undefined
         ? await measureAlone({ ...request, out, calibration }, source, ports, context)
         : undefined;
+    homes.close(true);
     const matrix = files.length === 0 ? measured?.matrix : mergeMatrices(files, measured?.matrix);
     assert(matrix !== undefined, 'there is a text or a file');
     const { directory, file } = ports.splitPath(out ?? request.inFiles[0]?.path ?? '');
@@ -61,6 +65,7 @@ export async function makeImatrix(
     if (measured?.measuredAt === undefined) await measured?.forget();
     await source?.remote?.forget(false);
   } finally {
+    homes.close(false);
     await source?.close();
   }
   report(doneEvent(ports.clock, startMs));
@@ -70,7 +75,7 @@ async function measureAlone(
   request: MakeImatrixRequest & { readonly calibration: CalibrationRequest; readonly out: string },
   source: Source,
   ports: RunPorts,
-  context: RunContext & { readonly resumes: boolean },
+  context: MeasureContext,
 ): Promise<Measured | Reused> {
   const { report, progress, drain } = context;
   const described = await describeSource(source, request, ports, drain);

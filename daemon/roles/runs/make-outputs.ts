@@ -29,8 +29,7 @@ import { placesInUse } from './output-paths.ts';
 import { isLeft } from './preflight.ts';
 import type { PlannedRun } from './run-ports.ts';
 
-interface Making extends PlannedRun, Pick<CoordinatorParts, 'runner' | 'onAttested'> {
-  /** The measurement for this run: other machines know its run id, and store weights of it. */
+export interface Making extends PlannedRun, Pick<CoordinatorParts, 'runner' | 'onAttested'> {
   readonly measured?: Measured;
   /** Without it no guest gets any of these tasks. */
   readonly offloading?: Offloading;
@@ -39,12 +38,15 @@ interface Making extends PlannedRun, Pick<CoordinatorParts, 'runner' | 'onAttest
 export interface Made {
   readonly unitsMade: number;
   readonly peers: readonly PeerWork[];
+  /** The SHA-256 of each output, by its file. */
+  readonly sealed: ReadonlyMap<string, string>;
   /** Outputs that stay on other machines, with the name of their folder there. */
   readonly left: Omit<RemoteOutputsRecord, 'schema'>;
 }
 
 export async function makeOutputs(making: Making): Promise<Made> {
-  const { plan, outputs, place, measured, source, runner, ports, report, progress, drain } = making;
+  const { plan, outputs, place, measured, source, ports, report, progress, drain } = making;
+  const sealed = new Map<string, string>();
   const pool = poolOf(making);
   const { network, run, release } = pool;
   const onNotice: CoordinatorParts['onNotice'] = (text, kind) =>
@@ -53,6 +55,7 @@ export async function makeOutputs(making: Making): Promise<Made> {
     const output = outputs[index];
     if (output === undefined) return;
     const path = there ?? `${place}/${output.file}`;
+    sealed.set(output.file, sha256);
     report({ type: 'output', ...summary(output), sha256, path, machine });
   };
   const directory = await ports.openOutputs(place);
@@ -65,7 +68,10 @@ export async function makeOutputs(making: Making): Promise<Made> {
     const wanted = { ...making, ...pool, assemblers, isMade, chains: measured?.chains };
     const proof = await provideSource(wanted, ports, making);
     if (opened.remotes().length > 0) report(assemblyEvent(opened));
+    const { runner, homes } = making;
     runner.placeOf = placesIn(plan);
+    if (!isMade) homes.settle('quantize', proof !== undefined);
+    const mismatches: Mismatch[] = [];
     const coordinator = new Coordinator({
       offer: ports.offer,
       plan,
@@ -82,11 +88,13 @@ export async function makeOutputs(making: Making): Promise<Made> {
       cluster: network && { network, run, isSigned: ports.isSigned },
       repeats: ports.repeats && {
         ...ports.repeats,
-        onMismatch: (found) => report(mismatchEvent(found)),
+        onMismatch: (found) => {
+          mismatches.push(found);
+          report(mismatchEvent(found));
+        },
       },
       guests: await guestsOf(making),
-      holds: measured?.holds,
-      fragments: measured?.fragments,
+      ...atHomes(making),
       onAttested: making.onAttested,
       onNotice,
       onPlaced: (peers) => {
@@ -98,6 +106,8 @@ export async function makeOutputs(making: Making): Promise<Made> {
       },
     });
     await coordinator.run(drain);
+    // No score may come from the blocks that a faulty machine has kept.
+    if (mismatches.length > 0) homes.close(true);
     if (network !== undefined) {
       const record = new PlacementRecord(await ports.placements.open(release));
       const overwrite = overwrites(making);
@@ -105,11 +115,23 @@ export async function makeOutputs(making: Making): Promise<Made> {
       await finishOutputs(opened, isLeft(making), parts, { onOutput, onNotice });
     }
     const left = { release, outputs: isLeft(making) ? leftOf(opened) : [] };
-    return { unitsMade: coordinator.unitsMade, peers: workOf(coordinator, measured), left };
+    return { unitsMade: coordinator.unitsMade, peers: workOf(coordinator, measured), sealed, left };
   } finally {
     await opened?.close();
     await directory.close();
   }
+}
+
+/** If no other machine has layers, the schedule is free to use them where it can. */
+function atHomes({ request, plan, source, homes, measured, isRelease }: Making) {
+  const isScored = isRelease && request.kind === 'quantize' && request.scoreChunks !== undefined;
+  const extents = plan.tasks.flatMap((task) => [...task.extents]);
+  const blocks = extents.reduce((sum, { bytes }) => sum + bytes, 0);
+  return {
+    holds: homes.isShared || measured?.chains ? homes.holds : undefined,
+    fragments: homes.fragmentsOf(source),
+    keepers: isScored ? homes.reserve(blocks / plan.sourceBytes) : undefined,
+  };
 }
 
 async function guestsOf({
@@ -129,10 +151,10 @@ function overwrites({ request, ports }: PlannedRun): boolean {
 }
 
 /** `release` is the same for every run of the same outputs, so that machines recognize one that resumes. */
-function poolOf({ plan, measured, ports }: Making) {
+function poolOf({ plan, homes, ports }: Making) {
   const ids = plan.outputs.map(({ id }) => id);
   const release = runId(ports.sha256, ids);
-  return { network: ports.network(), release, run: measured?.run ?? release };
+  return { network: ports.network(), release, run: homes.open(release) };
 }
 
 /** Chooses a machine for each output, if there are several, and opens the output there. */
@@ -216,7 +238,7 @@ function summary({ file, ftype, layout, bitsPerWeight }: OutputPlan): OutputSumm
 }
 
 export function planEvent(
-  { plan, outputs, described, ports }: PlannedRun,
+  { plan, outputs, described, ports, head }: PlannedRun,
   assemblers: readonly OutputAssembler[],
 ): RunEvent {
   const { model, name, called } = described;
@@ -235,12 +257,15 @@ export function planEvent(
     sourceBytes: plan.sourceBytes,
     tasks: plan.tasks.length,
     units: plan.tasks.reduce((sum, { extents }) => sum + extents.length, 0),
-    outputs: outputs.map((output, index) => ({
-      ...summary(output),
-      bytesDone: storedBytes(assemblers[index]),
-      fitsGb: isCompanion(output.file, name) ? undefined : fitsGb(model, bytesOf(output.name)),
-      fallbacks: output.fallbacks,
-    })),
+    outputs: [
+      ...outputs.map((output, index) => ({
+        ...summary(output),
+        bytesDone: storedBytes(assemblers[index]),
+        fitsGb: isCompanion(output.file, name) ? undefined : fitsGb(model, bytesOf(output.name)),
+        fallbacks: output.fallbacks,
+      })),
+      ...(head ? [head.output] : []),
+    ],
     isa: kernels.info.isa,
     // Without an offer this machine still hashes, but has no worker threads.
     threads: offer.bytesPerSecond > 0 ? kernels.info.threads : 0,

@@ -3,7 +3,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { blockTypes } from '../../core/gguf/block-types.ts';
 import { forwardOf } from '../../core/models/families.ts';
-import { LAYER_SHARE } from '../shared/benchmark-matmul.ts';
+import { LAYER_SHARE } from '../../core/schedule/homes.ts';
 import { isWorking } from '../shared/offers.ts';
 import type { PlannedRun } from './run-ports.ts';
 

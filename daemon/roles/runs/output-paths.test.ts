@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
-import { type ChoosePlaces, placesInUse, placesOf } from './output-paths.ts';
+import { placesInUse, placesOf, releasePlaces } from './output-paths.ts';
 
 const described = {
   name: 'Marlowe-9B-it',
@@ -22,13 +22,8 @@ test('the names of before are those that nobody chose', () => {
 });
 
 test('a release has a folder of its own name, and had one of its former', async () => {
-  const choose: ChoosePlaces = (name, previous) => {
-    return { place: `/out/${name}-GGUF`, previous: previous.map((each) => `/out/${each}-GGUF`) };
-  };
-  const places = placesOf(request, described, local, ports, choose);
-  expect(places).toMatchObject({
-    ...{ place: '/out/Marlowe-9B-it-GGUF', previous: ['/out/gemma4-GGUF'] },
-  });
+  const places = releasePlaces('/out', 'Marlowe-9B-it', ['gemma4', 'Marlowe-9B-it']);
+  expect(places).toEqual({ place: '/out/Marlowe-9B-it-GGUF', previous: ['/out/gemma4-GGUF'] });
   const asked: [string, readonly string[]][] = [];
   const freeSpaceOf =
     (allocatedBytes: number) => async (directory: string, files: readonly string[]) => {

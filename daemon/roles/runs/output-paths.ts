@@ -13,22 +13,23 @@ import type { Run, RunPorts } from './run-ports.ts';
 
 export type OutputPlaces = Pick<Run, 'place' | 'previous'>;
 
-/** Takes the model's name, and the names that earlier versions gave it. */
-export type ChoosePlaces = (name: string, previousNames: readonly string[]) => OutputPlaces;
-
-/** @param choose replaces the directory that the request names */
 export function placesOf(
   request: Run['request'],
-  { name, checkpoint }: DescribedSource,
+  { checkpoint }: DescribedSource,
   { remote }: Source,
   { splitPath }: Pick<RunPorts, 'splitPath'>,
-  choose?: ChoosePlaces,
 ): OutputPlaces & { readonly previousNames: readonly string[] } {
   const repository = remote?.repository.replace(/^.*\//, '');
   const named = request.name;
   const names = named === undefined ? previousNames(checkpoint, repository) : [named];
   const own = request.kind === 'convert' ? splitPath(request.out).directory : request.out;
-  return { previousNames: names, ...(choose?.(name, names) ?? { place: own, previous: [] }) };
+  return { previousNames: names, place: own, previous: [] };
+}
+
+/** A release has a folder of its own below `out`, named after its model. */
+export function releasePlaces(out: string, name: string, names: readonly string[]): OutputPlaces {
+  const folderOf = (model: string): string => `${out}/${model}-GGUF`;
+  return { place: folderOf(name), previous: names.filter((each) => each !== name).map(folderOf) };
 }
 
 /** The previous directories that have any of the outputs, finished or not. */

@@ -39,6 +39,7 @@ export async function preflight(
 ): Promise<readonly WrittenPart[]> {
   const { request, place, ports } = run;
   const parts = [await outputsPart(run, outputs), ...(await sourceParts(run, ports))];
+  parts.push(...(await headParts(run)));
   requireSpace(parts);
   const directory = await ports.openOutputs(place);
   try {
@@ -135,6 +136,14 @@ export async function sourceParts(
   const files = wantedFiles(modelRead(described), described.files).map(({ file }) => file);
   const bytes = await source.remote.missingBytes(files);
   return [{ name: 'SOURCE', bytes, disk: await diskOf(ports.dataDirectory, ports) }];
+}
+
+/** On the disk of the outputs, and on that of downloads. */
+async function headParts({ head, place, ports }: Run): Promise<WrittenPart[]> {
+  if (head === undefined) return [];
+  const [own, data] = [await diskOf(place, ports), await diskOf(ports.dataDirectory, ports)];
+  const disks = own?.id === data?.id ? [own] : [own, data];
+  return disks.map((disk) => ({ name: 'MTP head', bytes: head.bytesOn(disk?.id), disk }));
 }
 
 async function diskOf(directory: string, { freeSpaceOf }: RunPorts): Promise<WrittenPart['disk']> {

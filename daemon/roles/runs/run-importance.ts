@@ -4,6 +4,7 @@
  *   QuantizeRequest ──▶ openImatrix, or measureSource + writeImatrix ──▶ Weighed  (read next: run.ts)
  */
 
+import type { RunEvent } from '../../../proto/events/events.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { WrittenPart } from '../../core/estimate/disk-space.ts';
@@ -34,6 +35,8 @@ export interface Weighed {
   readonly importance: Importance | undefined;
   readonly measured?: Measured;
   readonly moments?: GramStore;
+  /** What was reported about the calibration and its matrix, for the card of a release. */
+  readonly facts?: readonly RunEvent[];
   /** In a dry run, the Gram matrices that would be measured. */
   readonly unmeasured?: readonly LockedGram[];
   /** In a dry run, the calibration that would be measured. */
@@ -63,9 +66,9 @@ export async function importanceOf(run: Run): Promise<Weighed> {
     return { importance, unmeasured, calibration: { request: calibration, chunks } };
   }
   const calibrated = { ...request, calibration };
-  // A search sends the weights to the machines again, from a source that is all here.
+  // A search needs the whole source on this machine.
   const resumes = !isSearched(request);
-  const context = { report, progress, drain, resumes };
+  const context = { report, progress, drain, resumes, homes: run.homes };
   const matrices = ports.offloading?.matrices;
   // A run that starts again finds its own file, which may have withdrawn sums.
   const overwrite = request.overwrite || (matrices?.size ?? 0) > 0;
@@ -94,10 +97,11 @@ export async function importanceOf(run: Run): Promise<Weighed> {
     matrices?.add(written.sha256);
     report(written);
     const importance = await use(matrix, request, described, ports);
-    if (measured.measuredAt !== undefined) return { importance, moments };
-    if (resumes) return { importance, moments, measured };
+    const facts = [...measured.events, written];
+    if (measured.measuredAt !== undefined) return { importance, moments, facts };
+    if (resumes) return { importance, moments, facts, measured };
     await measured.forget();
-    return { importance, moments };
+    return { importance, moments, facts, measured: { ...measured, forget: async () => undefined } };
   } catch (error) {
     if (measured.measuredAt === undefined) await measured.chains?.end(false);
     throw error;

@@ -1,6 +1,6 @@
 /** Defines the ports that a run needs, and what its steps pass to each other. */
 
-import type { Report } from '../../../proto/events/events.ts';
+import type { EventOf, Report } from '../../../proto/events/events.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { HubAccess, ModelRequest } from '../../../proto/requests/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
@@ -24,6 +24,7 @@ import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import type { RecipePorts } from '../inputs/open-recipe.ts';
 import type { GramStore } from '../measure/gram-store.ts';
+import type { Homes } from '../measure/homes.ts';
 import type { MeasureTools } from '../measure/prepare-measure.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { RecheckOptions } from '../quantize/rechecks.ts';
@@ -94,11 +95,24 @@ export interface RunPorts
   readonly dataDirectory: string;
 }
 
+/** An output that a later run makes from another source, and that this run's plan and checks count. */
+export interface LaterOutput {
+  readonly output: EventOf<'plan'>['outputs'][number];
+  readonly sourceBytes: number;
+  readonly downloadBytes: number;
+  /** The bytes that it still has to write to a disk, by default that of the outputs. */
+  readonly bytesOn: (disk?: string) => number;
+}
+
 /** A quantization or conversion whose source is open. */
 export interface Run extends RunContext {
   readonly request: Exclude<ModelRequest, { readonly kind: 'imatrix' }>;
   readonly ports: RunPorts;
   readonly source: Source;
+  readonly homes: Homes;
+  readonly isRelease: boolean;
+  /** The MTP head of a release. */
+  readonly head?: LaterOutput | undefined;
   readonly described: DescribedSource;
   /** The directory of the outputs. */
   readonly place: string;

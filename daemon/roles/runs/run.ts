@@ -1,11 +1,12 @@
 /**
- * Executes one request of the user, from its source to its sealed outputs.
+ * The stages of a run, from its source to its sealed outputs. `run` calls them in order, and so does a release.
  *
- *   check ──▶ open the source ──▶ measure ──▶ search ──▶ plan ──▶ quantize and seal ──▶ forget what is no longer needed
+ *   checkRequest ──▶ withSource ──▶ describeRun ──▶ openRun ──▶ planStages ──▶ makeStage ──▶ endRun
+ *                                                               (measure, search, plan)
  */
 
 import type { Report } from '../../../proto/events/events.ts';
-import type { ModelRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
+import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { gramOf } from '../../core/importance/gram.ts';
 import { coverageNotices } from '../../core/importance/importance.ts';
@@ -32,36 +33,35 @@ import { fingerprint } from '../inputs/fingerprint.ts';
 import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
+import { Homes } from '../measure/homes.ts';
 import type { FileChains } from '../proof/file-chains.ts';
-import type { CoordinatorParts } from '../quantize/coordinator.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { isLeftAlone } from '../shared/offers.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { estimate } from './estimate.ts';
 import { forecast } from './forecast.ts';
 import { makeImatrix } from './make-imatrix.ts';
-import { type Made, makeOutputs, planEvent } from './make-outputs.ts';
+import { type Made, type Making, makeOutputs, planEvent } from './make-outputs.ts';
 import { adviseMatrix } from './matrix-advice.ts';
-import { type ChoosePlaces, placesOf } from './output-paths.ts';
+import { type OutputPlaces, placesOf } from './output-paths.ts';
 import { filesOf, preflight } from './preflight.ts';
 import { keepDefaultText } from './previous-calibration.ts';
 import { importanceOf, type Weighed } from './run-importance.ts';
 import type { PlannedRun, Run, RunPorts } from './run-ports.ts';
 import { searchMixes } from './search-mixes.ts';
 
-/** What a release adds to the run that makes its files. */
-interface RunHooks {
-  /** Chooses the directory of the outputs, in place of the request. */
-  readonly place?: ChoosePlaces;
-  /** Gives the request again once that directory is known, with what follows from its content. */
-  readonly complete?: (place: string, described: DescribedSource) => Promise<QuantizeRequest>;
-  /** Called for each extent that was made and written; with the signature of other machines. */
-  readonly onAttested?: CoordinatorParts['onAttested'];
-  /** Called when every output is sealed, before the source is closed and `done` is reported. */
-  readonly finish?: (made: FinishedRun) => Promise<void>;
+/** A run whose source is open. */
+export interface BegunRun
+  extends Pick<Run, 'request' | 'source' | 'ports' | 'report' | 'progress' | 'drain' | 'homes'> {
+  readonly startMs: number;
+  /** Of weights that machines have downloaded themselves: they end with the run. */
+  readonly chains: FileChains[];
 }
 
-export type FinishedRun = PlannedRun & Made;
+export type OpenedRun = Run &
+  BegunRun & { readonly withMixes: (mixes: readonly RecipeOutput[]) => Run };
+export type ReadyRun = PlannedRun & BegunRun & Weighed & Pick<Making, 'runner'>;
+export type FinishedRun = ReadyRun & Made;
 
 // Digests that an earlier run has stored come sooner than this; then there is nothing to gain.
 const AHEAD_AFTER_MS = 200;
@@ -75,52 +75,82 @@ export async function run(
   ports: RunPorts,
   report: Report,
   drain: AbortSignal,
-  hooks: RunHooks = {},
 ): Promise<void> {
-  const { request, requested } = await check(asked, ports, hooks.complete === undefined);
+  const { request, requested } = await checkRequest(asked, ports);
   if (request.kind === 'imatrix') return await makeImatrix(request, ports, report, drain);
-  const startMs = ports.clock.now();
-  const source = await ports.openSource(request.source, { ...request, signal: drain });
-  let chains: FileChains | undefined;
-  try {
-    const { opened, withFound } = await open(
-      { request, source, ports, report, drain },
-      requested,
-      hooks,
+  await withSource({ request, ports, report, drain }, async (begun) => {
+    const found = await describeRun(begun);
+    const places = placesOf(request, found, begun.source, ports);
+    const ready = await planStages(
+      await openRun(begun, found, { ...places, requested, asked: requested?.recipe }),
     );
+    await endRun(ready, isDryRun(request) ? undefined : await makeStage(ready));
+  });
+}
 
-    const weighed = await importanceOf(opened);
-    const { importance, measured, moments, calibration } = weighed;
-    chains = measured?.chains;
-    if (!isDryRun(request)) await forecast(opened, importance);
-
-    // A release has one recipe for all its outputs.
-    const mixes = await searchMixes(opened, importance, hooks.finish === undefined);
-
-    const runner = new TaskRunner(ports.kernels);
-    const planned = await plan({ ...withFound(mixes), moments }, weighed, runner);
-
-    let made: Made | undefined;
-    if (isDryRun(request)) {
-      report(planEvent(planned, []));
-      report(await estimate({ ...planned, request: opened.request, calibration }));
-    } else {
-      const [{ onAttested }, { offloading }] = [hooks, ports];
-      made = await makeOutputs({ ...planned, runner, measured, onAttested, offloading });
-      await hooks.finish?.({ ...planned, ...made });
-    }
-    await adviseMatrix(planned);
-
-    // Once the outputs are sealed, nothing needs the measurement again.
-    await chains?.end(true);
-    await measured?.forget();
-    await moments?.forget(request.kind === 'quantize' && request.keepMoments === true);
-    await source.remote?.forget(isDryRun(request));
-    report({ ...doneEvent(ports.clock, startMs), ...totalsOf(planned, made) });
+/** Opens the source for `use`. If that does not end the run, the machines keep what the same request needs. */
+export async function withSource<Result>(
+  of: Pick<Run, 'request' | 'ports' | 'report' | 'drain'>,
+  use: (begun: BegunRun) => Promise<Result>,
+): Promise<Result> {
+  const { request, ports, report, drain } = of;
+  const [startMs, progress] = [ports.clock.now(), new Progress(ports.clock, report)];
+  const source = await ports.openSource(request.source, { ...request, signal: drain });
+  const homes = new Homes({ ...ports, network: ports.network() }, report);
+  const chains: FileChains[] = [];
+  try {
+    return await use({ ...of, source, progress, homes, startMs, chains });
   } finally {
-    await chains?.end(false);
+    homes.close(false);
+    for (const each of chains) await each.end(false);
     await source.close();
   }
+}
+
+/** Reads the headers of the source. */
+export async function describeRun(begun: BegunRun): Promise<DescribedSource> {
+  const { request, source, ports, report, progress, drain } = begun;
+  const found = await describeSource(source, request, { ...ports, progress }, drain);
+  reportRepository(source, report);
+  return found;
+}
+
+/** The stages before any block of an output is made. A dry run only learns their sizes. */
+export async function planStages(opened: OpenedRun): Promise<ReadyRun> {
+  const weighed = await importanceOf(opened);
+  const { importance, measured, moments } = weighed;
+  if (measured?.chains) opened.chains.push(measured.chains);
+  if (!isDryRun(opened.request)) await forecast(opened, importance);
+  const mixes = await searchMixes(opened, importance);
+  const runner = new TaskRunner(opened.ports.kernels);
+  const planned = await plan({ ...opened.withMixes(mixes), moments }, weighed, runner);
+  if (isDryRun(opened.request)) {
+    const { request } = opened;
+    opened.report(planEvent(planned, []));
+    opened.report(await estimate({ ...planned, request, calibration: weighed.calibration }));
+  }
+  return { ...opened, ...weighed, ...planned, runner };
+}
+
+/** Quantizes, and seals every output. */
+export async function makeStage(
+  ready: ReadyRun,
+  onAttested?: Making['onAttested'],
+): Promise<FinishedRun> {
+  const made = await makeOutputs({ ...ready, onAttested, offloading: ready.ports.offloading });
+  return { ...ready, ...made };
+}
+
+/** Once the outputs are sealed, nothing needs the measurement again. @param made undefined in a dry run */
+export async function endRun(ready: ReadyRun, made: Made | undefined): Promise<void> {
+  const { request, source, homes, measured, moments, ports, report, startMs } = ready;
+  await adviseMatrix(ready);
+  homes.close(true);
+  for (const each of ready.chains) await each.end(true);
+  await measured?.forget();
+  await moments?.forget(request.kind === 'quantize' && request.keepMoments === true);
+  await source.remote?.forget(isDryRun(request));
+  report({ ...doneEvent(ports.clock, startMs), ...totalsOf(ready, made) });
 }
 
 /** The outputs that a quantization wants, as far as they are known without its source. */
@@ -128,11 +158,14 @@ interface ReleaseOptions extends CompleteRequest {
   readonly options: Omit<OutputOptions, 'importance'>;
 }
 
-/** Completes the request with the recipe that it names, and refuses what is wrong with any source. */
-async function check(
+/**
+ * Completes the request with the recipe that it names, and refuses what is wrong with any source.
+ * @param isWhole false if a release will add the outputs that its folder has already
+ */
+export async function checkRequest(
   asked: ModelRequest,
   ports: RunPorts,
-  isWhole: boolean,
+  isWhole = true,
 ): Promise<{ readonly request: ModelRequest; readonly requested?: ReleaseOptions }> {
   const read = asked.kind === 'quantize' ? await openRecipe(asked, ports) : undefined;
   const request = read?.request ?? asked;
@@ -141,27 +174,29 @@ async function check(
   return { request, requested: read && { ...read, options: optionsOf(read.request) } };
 }
 
-/** Reads the headers of the source, and finds the directory of the outputs. */
-async function open(
-  begun: Pick<Run, 'request' | 'source' | 'ports' | 'report' | 'drain'>,
-  asked: ReleaseOptions | undefined,
-  hooks: RunHooks,
-): Promise<{ readonly opened: Run; readonly withFound: (mixes: readonly RecipeOutput[]) => Run }> {
-  const { request, source, ports, report, drain } = begun;
-  const progress = new Progress(ports.clock, report);
-  const found = await describeSource(source, request, { ...ports, progress }, drain);
-  reportRepository(source, report);
-  const { place, previous, previousNames } = placesOf(request, found, source, ports, hooks.place);
-  const completed = await hooks.complete?.(place, found);
-  const matrix = `${place}/${matrixName(found.name)}`;
-  const stated = completed ? (await check(completed, ports, true)).requested : asked;
+interface Destination extends OutputPlaces, Partial<Pick<Run, 'isRelease' | 'head'>> {
+  readonly previousNames: readonly string[];
+  readonly requested: ReleaseOptions | undefined;
+  /** The recipe of the command, without what a release's folder adds to it. */
+  readonly asked: ReleaseOptions['recipe'] | undefined;
+}
+
+/** Decides what is made of the source, and where. */
+export async function openRun(
+  begun: BegunRun,
+  found: DescribedSource,
+  { previousNames, requested: stated, isRelease = false, ...destination }: Destination,
+): Promise<OpenedRun> {
+  const { source, ports, report, progress, drain } = begun;
+  const request = stated?.request ?? begun.request;
+  const matrix = `${destination.place}/${matrixName(found.name)}`;
   const requested = stated && {
     ...stated,
     request: await keepDefaultText(stated.request, matrix, ports, report),
   };
-  const described = await withEncoders(found, completed ?? request, source, drain);
+  const described = await withEncoders(found, request, source, drain);
   const { model, whole, name, files } = described;
-  const notices = [...described.notices, ...idleOptions(model, request, asked?.recipe)];
+  const notices = [...described.notices, ...idleOptions(model, begun.request, destination.asked)];
   for (const text of notices) report({ type: 'notice', text });
   const outputsOf =
     (wanted: ReleaseOptions | undefined): Run['outputsWith'] =>
@@ -185,13 +220,13 @@ async function open(
   const digests = once(() => fingerprint(source, read, files, progress, drain));
   const runOf = (wanted: ReleaseOptions | undefined): Run => {
     const own = { request: wanted?.request ?? request, outputsWith: outputsOf(wanted) };
-    return { ...begun, ...own, progress, described, place, previous, digests };
+    return { ...begun, ...destination, ...own, isRelease, described, digests };
   };
   const withFound = (mixes: readonly RecipeOutput[]): Run =>
     runOf(
       requested && mixes.length > 0 ? { ...requested, ...withMixes(requested, mixes) } : requested,
     );
-  return { opened: runOf(requested), withFound };
+  return { ...begun, ...runOf(requested), withMixes: withFound };
 }
 
 /** Chooses the types, checks that the outputs can be written, and hashes the source for the ids. */
@@ -271,11 +306,17 @@ async function whileHashing(
   }
 }
 
-function totalsOf({ plan: { sourceBytes }, outputs }: PlannedRun, made: Made | undefined) {
+function totalsOf({ plan: { sourceBytes }, outputs, head }: PlannedRun, made: Made | undefined) {
   if (made === undefined) return { sourceBytes };
   const { unitsMade, peers } = made;
   const sourceBytesRead = peers.reduce((sum, peer) => sum + peer.sourceBytes, 0);
-  return { sourceBytes, sourceBytesRead, unitsMade, peers, outputs: outputs.length };
+  return {
+    sourceBytes,
+    sourceBytesRead,
+    unitsMade,
+    peers,
+    outputs: outputs.length + (head ? 1 : 0),
+  };
 }
 
 function isDryRun(request: ModelRequest): boolean {

@@ -1,14 +1,14 @@
 /**
  * Finds the types of each mix that a request asks for by its size.
  *
- *   probes + errors of tensors ──▶ finalists ──▶ built, scored, deleted ──▶ the best, as an output of the recipe
+ *   probes + errors of tensors ──▶ finalists ──▶ made and scored at the layers' homes ──▶ the best, as an output of the recipe
  *
  * What is measured is stored, so the same command resumes. Read next: core/mix/README.md.
  */
 
-import type { EventOf, Report } from '../../../proto/events/events.ts';
-import type { Figure } from '../../../proto/events/score.ts';
-import { FaultError, type FaultKind } from '../../../proto/fault.ts';
+import type { Report } from '../../../proto/events/events.ts';
+import type { Figure, FileScore } from '../../../proto/events/score.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import { calibrationRequest, type QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { hex, runId } from '../../core/ids/unit-id.ts';
@@ -29,39 +29,37 @@ import {
 } from '../../core/mix/probes.ts';
 import { bytesOf, type Mixing, SLACK, type Target } from '../../core/mix/targets.ts';
 import { planOutputs } from '../../core/plan/outputs.ts';
-import { planRun } from '../../core/plan/plan.ts';
+import { type Plan, planRun } from '../../core/plan/plan.ts';
 import { plainRecipe } from '../../core/recipe/canonical.ts';
 import { type RecipeOutput, recipeCalibration } from '../../core/recipe/recipe.ts';
 import { withRefined } from '../../core/recipe/refined.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
+import type { OutputFile } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import { openCalibration } from '../inputs/open-calibration.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
+import { FinalistBlocks, scratchBytes } from '../quantize/finalist-blocks.ts';
 import { sampleErrors } from '../quantize/sample-errors.ts';
-import { TaskRunner } from '../quantize/task-runner.ts';
+import type { Scoring } from '../score/pass.ts';
 import { probeSource } from '../score/probe.ts';
-import { knownOf, scoreFiles, sealedSource } from '../score/score-files.ts';
-import { outputFaults, runFaults } from '../shared/faults.ts';
+import { knownOf, type Scored, scoreFiles } from '../score/score-files.ts';
+import { runFaults } from '../shared/faults.ts';
 import { Progress } from '../shared/progress.ts';
-import { makeOutputs } from './make-outputs.ts';
 import { finalistFiles, mixingOf } from './preflight.ts';
 import type { Run } from './run-ports.ts';
 
 // With a given matrix: two rounds of the default text's kinds.
 const DEFAULT_CHUNKS = 20;
-const IN_THE_WAY: readonly FaultKind[] = [outputFaults.otherPlan, outputFaults.foreignFile];
 
 /**
  * An output for each size; in a dry run with types that only have that size.
- * @param isKept whether recipes are written beside the outputs
  * @throws FaultError if the search cannot end
  */
 export async function searchMixes(
   run: Run,
   importance: Importance | undefined,
-  isKept: boolean,
 ): Promise<RecipeOutput[]> {
   const { request, source, described, ports, report, progress, drain } = run;
   if (request.kind !== 'quantize' || request.sizes === undefined) return [];
@@ -82,7 +80,7 @@ export async function searchMixes(
     { ...known, name: described.name, source },
     calibration,
   );
-  return await search.find(targets, isKept);
+  return await search.find(targets);
 }
 
 type Probed = Parameters<typeof probeSource>[0];
@@ -108,22 +106,17 @@ class Search {
     this.#text = text;
   }
 
-  async find(targets: readonly Target[], isKept: boolean): Promise<RecipeOutput[]> {
-    const { ports, report, progress, drain } = this.#run;
+  async find(targets: readonly Target[]): Promise<RecipeOutput[]> {
+    const { ports, report, progress, isRelease } = this.#run;
     const free = targets.flatMap((target) => target.free);
     const probes = probesOf([...new Set(free.map(({ tensor }) => tensor.name))]);
     const tokens = searchTokens(probes.length);
     progress.begin('search', tokens.probes + targets.length * (tokens.building + tokens.finalists));
-    const divergences = await this.#part(tokens.probes, 'score', (reportPart) => {
-      const steps = new Progress(ports.clock, reportPart);
-      const context = { report: reportPart, progress: steps, drain, resumes: false };
-      const pool = { ...ports, network: ports.network() };
+    const probing = this.#part(tokens.probes, (context) => {
       const scoring = {
-        calibration: this.#excerpt(PROBE_TOKENS),
-        isQuick: true,
-        ports: pool,
-        context,
-        steps,
+        ...({ stage: 'search', calibration: this.#excerpt(PROBE_TOKENS), context } as const),
+        ports: { ...ports, network: ports.network() },
+        steps: context.progress,
       };
       return probeSource(
         this.#source,
@@ -131,9 +124,13 @@ class Search {
         scoring,
       );
     });
+    // This machine samples the errors while it waits for the others' layers.
+    const sampling = this.#errors(free);
+    await Promise.allSettled([probing, sampling]);
+    const divergences = await probing;
     const measured = {
       probes: probes.map((probe, at) => ({ ...probe, divergence: divergences[at] ?? 0 })),
-      errors: await this.#errors(free),
+      errors: await sampling,
     };
     const found: RecipeOutput[] = [];
     for (const target of targets) {
@@ -151,7 +148,8 @@ class Search {
       assert(best !== undefined, 'a size has a finalist');
       const { output, way } = best;
       const bytes = bytesOf(this.#mixing.plan(output));
-      const recipe = isKept ? await this.#keep(output) : undefined;
+      // A release has one recipe for all its outputs.
+      const recipe = isRelease ? undefined : await this.#keep(output);
       const sensitivities = measured.probes.map(({ label, divergence }) => ({
         label,
         kld: divergence,
@@ -182,23 +180,28 @@ class Search {
     return excerptOf(this.#text, { chunks: GROUP_CHUNKS, tokens }, this.#run.ports.sha256);
   }
 
-  /** Shows the progress of one stage of `work` as that many steps of the search, and hides its files. */
+  /** Shows the progress of the passes of `work` as that many steps of the search, and hides their scores. */
   async #part<Result>(
     steps: number,
-    stage: EventOf<'progress'>['stage'],
-    work: (report: Report) => Promise<Result>,
+    work: (context: Scoring['context']) => Promise<Result>,
   ): Promise<Result> {
-    const { report, progress } = this.#run;
+    const { ports, report, progress, drain, homes } = this.#run;
     let done = 0;
-    const result = await work((event) => {
-      if (event.type === 'notice' || event.type === 'mismatch') report(event);
-      if (event.type !== 'progress' || event.stage !== stage || event.bytesTotal === 0) return;
+    const own: Report = (event) => {
+      if (event.type === 'notice') report(event);
+      if (event.type !== 'progress' || event.stage !== 'score' || event.bytesTotal === 0) return;
       const more = Math.floor(steps * Math.min(1, event.bytesDone / event.bytesTotal)) - done;
       if (more <= 0) return;
       done += more;
       // Without a time remaining, it is work that an earlier run has done.
       if (event.secondsLeft !== undefined) progress.add(more);
       else progress.addEarlier(more);
+    };
+    const result = await work({
+      report: own,
+      progress: new Progress(ports.clock, own),
+      drain,
+      homes,
     });
     progress.addEarlier(steps - done);
     return result;
@@ -228,7 +231,7 @@ class Search {
     finalists: readonly Finalist[],
     tokens: ReturnType<typeof searchTokens>,
   ): Promise<Figure[]> {
-    const { described, place, ports, progress, drain } = this.#run;
+    const { described, ports, progress } = this.#run;
     const { model, name } = described;
     const { importance } = this.#mixing;
     const { sha256, selfTests } = ports;
@@ -260,68 +263,82 @@ class Search {
     const earlier = await findChecked(id, ports);
     if (earlier !== undefined || finalists.length === 1) {
       progress.addEarlier(tokens.building + tokens.finalists);
-      await this.#remove();
+      await this.#withScratch(0, async () => undefined);
       return earlier ? JSON.parse(new TextDecoder().decode(earlier.bytes)) : [];
     }
-    const sealed: EventOf<'output'>[] = [];
-    await this.#part(tokens.building, 'quantize', async (reportPart) => {
-      const report: Report = (event) =>
-        event.type === 'output' ? sealed.push(event) : reportPart(event);
-      const context = { report, progress: new Progress(ports.clock, reportPart) };
-      const make = (overwrite: boolean) => {
-        const request = { ...this.#request, assembly: undefined, overwrite };
-        const runner = new TaskRunner(ports.kernels);
-        const run = { ...this.#run, ...context };
-        return makeOutputs({ ...run, request, previous: [], outputs, plan, runner });
-      };
-      await make(false).catch(async (error: unknown) => {
-        // The names are the search's own, so what another search has left under them may go.
-        if (!(error instanceof FaultError) || !IN_THE_WAY.includes(error.kind)) throw error;
-        await this.#remove();
-        await make(this.#request.overwrite);
-      });
-    });
-    const files = outputs.map(({ file }) => {
-      const made = sealedSource(
-        sealed.filter((each) => each.file === file),
-        place,
-        ports,
+    const scores = await this.#withScratch(scratchBytes(plan), (scratch) => {
+      const blocks = new FinalistBlocks({ ...this.#run, ...ports, plan, scratch });
+      return this.#scoreBlocks(blocks, { plan, id, calibration }, tokens).finally(() =>
+        blocks.settled(),
       );
-      return {
-        name: file,
-        use: <Result>(work: (open: typeof made) => Promise<Result>) => work(made),
-      };
-    });
-    const scores = await this.#part(tokens.finalists, 'score', (report) => {
-      const use: (typeof files)[number]['use'] = (work) => work(this.#run.source);
-      const text = { calibration, kinds: calibration.chunks.map(() => 'calibration'), notices: [] };
-      const context = { report, drain, progress: new Progress(ports.clock, report) };
-      const options = {
-        source: { ...this.#source, use, keepSource: true },
-        files,
-        text,
-        isQuick: true,
-      };
-      return scoreFiles(options, { ...ports, network: ports.network() }, context);
     });
     const figures = scores.map(({ all }) => all.kld);
     await keepChecked(id, new TextEncoder().encode(JSON.stringify(figures)), ports);
-    await this.#remove();
     return figures;
   }
 
-  async #remove(): Promise<void> {
-    const directory = await this.#run.ports.openOutputs(this.#run.place);
+  async #scoreBlocks(
+    blocks: FinalistBlocks,
+    { plan, id, calibration }: { plan: Plan; id: string; calibration: Calibration },
+    tokens: ReturnType<typeof searchTokens>,
+  ): Promise<FileScore[]> {
+    const { ports, homes, progress, report } = this.#run;
+    const network = ports.network();
+    let done = 0;
+    const onDone = (share: number): void => {
+      const more = Math.floor(tokens.building * Math.min(1, share)) - done;
+      done += more;
+      progress.add(more);
+    };
+    homes.settle('search', false);
+    const onNotice = (text: string): void => report({ type: 'notice', text });
+    await blocks.build({
+      forward: this.#mixing.forward,
+      homes,
+      network,
+      run: id,
+      onDone,
+      onNotice,
+    });
+    onDone(1);
+    const files = plan.outputs.map((output): Scored => {
+      const { source, ...found } = blocks.open(output);
+      return { ...found, name: output.file, use: (work) => work(source) };
+    });
+    const use: Scored['use'] = (work) => work(this.#run.source);
+    const source = { ...this.#source, use, keepSource: true };
+    const text = { calibration, kinds: calibration.chunks.map(() => 'calibration'), notices: [] };
+    return await this.#part(tokens.finalists, (context) =>
+      scoreFiles({ source, files, text, stage: 'search' }, { ...ports, network }, context),
+    );
+  }
+
+  /** An unfinished file beside the outputs, whose disk has the space. What a search has left there is deleted. */
+  async #withScratch<Result>(
+    bytes: number,
+    use: (scratch: Pick<OutputFile, 'read' | 'write'> & { path: string }) => Promise<Result>,
+  ): Promise<Result> {
+    const { ports, place } = this.#run;
+    const files = finalistFiles(this.#run).map(({ file }) => file);
+    const directory = await ports.openOutputs(place);
+    const remove = async (file: string): Promise<void> => {
+      const there = await directory.open(file, 0, { overwrite: false });
+      await there.close();
+      // Version 0.3.0 sealed its finalists, and overwriting removes only what is unfinished.
+      if (there.state === 'sealed') await directory.unseal(file);
+      await (await directory.open(file, 0, { overwrite: true })).close();
+    };
+    const [name = ''] = files;
+    let file: OutputFile | undefined;
     try {
-      for (const { file } of finalistFiles(this.#run)) {
-        const there = await directory.open(file, 0, { overwrite: false });
-        await there.close();
-        // Overwriting removes only what is unfinished.
-        if (there.state === 'sealed') await directory.unseal(file);
-        await (await directory.open(file, 0, { overwrite: true })).close();
-      }
+      for (const each of files) await remove(each);
+      file = await directory.open(name, bytes, { overwrite: true });
+      if (bytes > 0) await file.restart(new Uint8Array(0), new Uint8Array(0));
+      const [read, write] = [file.read.bind(file), file.write.bind(file)];
+      return await use({ read, write, path: `${place}/${name}.part` });
     } finally {
-      await directory.close();
+      await file?.close();
+      await remove(name).finally(() => directory.close());
     }
   }
 

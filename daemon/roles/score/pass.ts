@@ -1,34 +1,41 @@
 /**
- * Runs the chunks through the source or a file, as a measurement whose head outputs per-token numbers.
+ * Runs the chunks through the source or through files. The head of such a pass lists numbers for each token.
  *
- *   Scored ──▶ preparePass ──▶ runPass ──▶ the sums store ──▶ listsOf ──▶ numbers of each chunk
+ *   Scored ──▶ prepareScored ──▶ runScoring ──▶ the sums store ──▶ listsOf ──▶ numbers of each chunk
  */
 
 import { FaultError } from '../../../proto/fault.ts';
 import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
-import type { PassOptions } from '../../core/models/forward/description.ts';
+import type { PassKind, Precision } from '../../core/models/forward/description.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
-import { listOf, POOL_UBATCH_CHUNKS, passOf } from '../../core/score/passes.ts';
+import { listOf, passOf } from '../../core/score/passes.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
-import { measureAll } from '../measure/measure.ts';
+import { runPass } from '../measure/measure.ts';
 import {
   describePass,
   type MeasureContext,
   type MeasurePorts,
   type Measuring,
+  type PassedModel,
   type Prepared,
   preparePass,
 } from '../measure/prepare-measure.ts';
-import { FragmentDigests } from '../proof/fragment-digests.ts';
 
-/** The source or a file. Only one is used at a time, since a repository can be open only once. */
+/** The source or a file. */
 export interface Scored {
   /** For the user. */
   readonly name: string;
   /** @param isLast whether downloads may be deleted afterwards */
   use<Result>(work: (source: Source) => Promise<Result>, isLast: boolean): Promise<Result>;
+  /**
+   * Set for an output of this run, by the name of each part: workers may have its blocks, and it can be open
+   * beside the others, unlike a repository.
+   */
+  readonly outputIds?: ReadonlyMap<string, string>;
+  /** Set if it is not a file. */
+  readonly place?: PassedModel['place'];
 }
 
 /** What the headers of a source or file say. */
@@ -38,54 +45,51 @@ export interface Known {
   readonly fileDigests: ReadonlyMap<string, string>;
 }
 
-/** What all passes of a run share. */
+/** What all passes of a search or a score share. */
 export interface Scoring {
+  readonly stage: 'search' | 'score';
   readonly calibration: Calibration;
-  /** Whether matmuls are in BF16, for a search. */
-  readonly isQuick?: boolean;
   readonly ports: MeasurePorts;
-  readonly context: MeasureContext;
+  readonly context: Omit<MeasureContext, 'resumes'>;
   /** Counts the steps of all passes; downloads are reported separately. */
   readonly steps: MeasureContext['progress'];
 }
 
-/** @param compared nothing for the source's own pass */
-export async function prepareScored(
-  known: Known & { readonly source: Source },
-  { calibration, isQuick, ports, context }: Scoring,
-  compared?: Pick<PassOptions, 'against' | 'probes'>,
-): Promise<Prepared> {
-  const positions = calibration.chunkTokens;
-  const description = await describePass(known, {
-    positions,
-    head: 'score',
-    probes: isQuick ? [] : undefined,
-    ...compared,
-  });
-  const pass = { ...passOf(description), description, purpose: 'score' };
-  return await preparePass(pass, calibration, ports, context.report);
+export function precisionOf({ stage }: Scoring): Precision {
+  return stage === 'search' ? 'BF16' : 'F32';
 }
 
-/** @throws FaultError QD-5313: without some chunks, files could not be compared with each other */
-export async function runPass(
-  file: string,
-  of: Omit<Measuring, 'calibration' | 'options' | 'fragments'>,
-  { calibration, ports, context, steps }: Scoring,
+export async function prepareScored(
+  known: Known & { readonly source: Source },
+  { calibration, ports, context }: Scoring,
+  pass: PassKind,
+): Promise<Prepared> {
+  const description = await describePass(known, { positions: calibration.chunkTokens, pass });
+  const described = { ...passOf(description), description, purpose: 'score' };
+  return await preparePass(described, calibration, ports, context.report);
+}
+
+/**
+ * @param files the name of each variant
+ * @throws FaultError QD-5313: without some chunks, files could not be compared with each other
+ */
+export async function runScoring(
+  files: readonly string[],
+  of: Omit<Measuring, 'calibration' | 'options' | 'stage'>,
+  { stage, calibration, ports, context, steps }: Scoring,
 ): Promise<void> {
-  const waveChunks = ports.network?.peers().length ? POOL_UBATCH_CHUNKS : undefined;
-  const fragments = new FragmentDigests(of.source, ports.kernels);
-  const badChunk = new FaultError(scoreFaults.notFinite, { file });
-  const measuring = {
-    ...of,
-    calibration,
-    fragments,
-    badChunk,
-    options: { replicas: 1, waveChunks },
-  };
-  // The same table of machines for each file would hide the scores.
+  const badChunk = (at: number) => new FaultError(scoreFaults.notFinite, { file: files[at] });
+  const measuring = { ...of, stage, calibration, badChunk, options: { replicas: 1 } };
+  // The same table of machines for each pass would hide the scores.
   const report: MeasureContext['report'] = (event) =>
     event.type === 'layers' || context.report(event);
-  await measureAll(measuring, ports, { ...context, report, progress: steps });
+  const ran = await runPass(measuring, ports, {
+    ...context,
+    report,
+    progress: steps,
+    resumes: false,
+  });
+  for (const event of ran.events) report(event);
   await ports.store.drop(of.run);
 }
 

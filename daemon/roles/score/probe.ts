@@ -10,7 +10,7 @@ import { scoreOf } from '../../core/score/figures.ts';
 import type { Source } from '../../ports/index.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { openFetching, type Prepared } from '../measure/prepare-measure.ts';
-import { type Known, listsOf, prepareScored, runPass, type Scoring } from './pass.ts';
+import { type Known, listsOf, prepareScored, runScoring, type Scoring } from './pass.ts';
 
 /**
  * The KL divergence of each probe, which later runs find stored.
@@ -26,12 +26,13 @@ export async function probeSource(
   const { calibration, ports, context, steps } = scoring;
   const chunks = probes.flatMap(() => calibration.chunks);
   const repeated = { ...scoring, calibration: { ...calibration, chunks } };
-  const plain = await prepareScored(source, scoring);
-  const probed = await prepareScored(source, repeated, { probes });
+  const plain = await prepareScored(source, scoring, { kind: 'reference', precision: 'BF16' });
+  const probed = await prepareScored(source, repeated, { kind: 'probe', probes });
   const id = runId(ports.sha256, ['probes', plain.id, probed.id]);
   const run = async (prepared: Prepared, on: Scoring, reference?: ReturnType<typeof listsOf>) => {
     const fetching = await openFetching({ ...source, keepSource: true }, prepared, ports, context);
-    await runPass(source.name, { ...prepared, ...fetching, source: source.source, reference }, on);
+    const variants = [{ ...prepared, source: source.source }];
+    await runScoring([source.name], { ...prepared, ...fetching, variants, reference }, on);
     return listsOf({ store: fetching.store, model: prepared.model });
   };
   const found = await findChecked(id, ports);

@@ -12,10 +12,9 @@ import { type LayerPiece, weightSources } from '../../core/plan/layer-source.ts'
 import { OF_SOURCE } from '../../core/score/passes.ts';
 import type { Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import { openFetching, type Prepared } from '../measure/prepare-measure.ts';
-import { SumsStore } from '../measure/sums-store.ts';
+import { openFetching, openSums, type Prepared } from '../measure/prepare-measure.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
-import { type Known, listsOf, runPass, type Scored, type Scoring } from './pass.ts';
+import { type Known, listsOf, runScoring, type Scored, type Scoring } from './pass.ts';
 
 export interface ScoredSource extends Scored, Known {
   /** Whether all of a repository comes to this machine, and stays. */
@@ -45,7 +44,7 @@ export async function openReference(
   const folder = runId(ports.sha256, ['output matrix', prepared.id]);
   const copy = await ports.measurements.open(folder);
   const copied = await copy.list();
-  let store = await SumsStore.open(prepared.files, model.statistics, ports.sha256);
+  let store = await openSums(prepared, ports);
   const isListed = groupSizes(calibration.chunks.length).every((_, group) =>
     store.has(model.layers.length - 1, group),
   );
@@ -55,7 +54,8 @@ export async function openReference(
     if (isThere) return steps.addEarlier(calibration.chunks.length * model.layers.length);
     const fetching = await openFetching({ ...of, source }, prepared, ports, context);
     store = fetching.store;
-    await runPass(of.name, { ...prepared, ...fetching, source }, scoring);
+    const variants = [{ ...prepared, source }];
+    await runScoring([of.name], { ...prepared, ...fetching, variants }, scoring);
     const reader = (fetching.chains && source.remote) ?? source;
     for (const piece of pieces) {
       const bytes = new Uint8Array(piece.bytes);

@@ -1,7 +1,7 @@
 /**
- * Runs one pass through the source, then one through each file that has no score yet.
+ * Runs one pass through the source, then passes through the files that have no score yet.
  *
- *   texts ──▶ chunks;  headers of all files, checked ──▶ reference.ts ──▶ pass.ts ──▶ FileScore of each
+ *   texts ──▶ chunks;  headers of all files, checked ──▶ reference.ts ──▶ compare.ts ──▶ FileScore of each
  */
 
 import { type FileScore, fileScore } from '../../../proto/events/score.ts';
@@ -12,44 +12,37 @@ import type { GgufPart } from '../../core/gguf/reader.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import type { Model } from '../../core/models/family.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
-import type { LayerPiece } from '../../core/plan/layer-source.ts';
 import { checkSameModel, companionKind, whyNotScored } from '../../core/score/comparable.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
-import { type ComparedChunk, scoreOf } from '../../core/score/figures.ts';
-import { OF_SOURCE } from '../../core/score/passes.ts';
-import type { Source, SourceEntry, WeightPiece } from '../../ports/index.ts';
+import { scoreOf } from '../../core/score/figures.ts';
+import type { Source, SourceEntry } from '../../ports/index.ts';
 import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
 import { checkpointOfGguf, type DescribedSource } from '../inputs/describe-source.ts';
-import { fetchSource } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
 import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
-import type { MeasureContext, MeasurePorts, Prepared } from '../measure/prepare-measure.ts';
-import { SumsStore } from '../measure/sums-store.ts';
-import { fragmentKey } from '../proof/fragment-digests.ts';
+import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { Progress } from '../shared/progress.ts';
-import { type Known, listsOf, prepareScored, runPass, type Scored, type Scoring } from './pass.ts';
-import { openReference, type Reference, type ScoredSource } from './reference.ts';
+import { type ComparedFile, compare, inPasses } from './compare.ts';
+import { type Known, precisionOf, prepareScored, type Scored, type Scoring } from './pass.ts';
+import { openReference, type ScoredSource } from './reference.ts';
 
 export type { Scored } from './pass.ts';
 
-type Context = Omit<MeasureContext, 'resumes'>;
+type Context = Scoring['context'];
 
 type Text = Pick<OpenedCalibration, 'calibration' | 'kinds' | 'notices'>;
 
 interface ScoreOptions {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
-  readonly isQuick?: Scoring['isQuick'];
+  readonly stage: Scoring['stage'];
   /** Without files, the text that comes with quantd for it. */
   readonly text: Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx' | 'mixed'>> | Text;
 }
 
-interface CheckedFile {
-  readonly scored: Scored;
-  readonly described: Known['described'];
-  readonly prepared: Prepared;
+interface CheckedFile extends ComparedFile {
   /** The name of its finished score. */
   readonly id: string;
   readonly earlier: FileScore | undefined;
@@ -63,7 +56,7 @@ const FORMAT = 1;
  * @throws FaultError if a file cannot be scored, or the run cannot finish; the same options resume it
  */
 export async function scoreFiles(
-  { source, files, text, isQuick }: ScoreOptions,
+  { source, files, text, stage }: ScoreOptions,
   ports: MeasurePorts,
   context: Context,
 ): Promise<FileScore[]> {
@@ -76,11 +69,13 @@ export async function scoreFiles(
   );
   for (const notice of notices) report({ type: 'notice', text: notice });
   const steps = new Progress(ports.clock, report);
-  const scoring = { calibration, isQuick, ports, steps, context: { ...context, resumes: false } };
+  const scoring = { stage, calibration, ports, steps, context };
+  const precision = precisionOf(scoring);
   const first = await source.use(
-    (open) => prepareScored({ ...source, source: open }, scoring),
+    (open) => prepareScored({ ...source, source: open }, scoring, { kind: 'reference', precision }),
     false,
   );
+  const pass = { kind: 'comparison', precision, against: first.description } as const;
   const checked: CheckedFile[] = [];
   const splitFiles = new Set<string>();
   for (const scored of files) {
@@ -97,9 +92,7 @@ export async function scoreFiles(
       if (parts.length > 1 && splitFiles.has(whole)) return;
       splitFiles.add(whole);
       const known = await readFile(scored.name, parts, open, source.described.model, context);
-      const prepared = await prepareScored({ ...known, source: open }, scoring, {
-        against: first.description,
-      });
+      const prepared = await prepareScored({ ...known, source: open }, scoring, pass);
       const id = runId(ports.sha256, ['score', FORMAT, first.id, prepared.id, ...kinds]);
       const found = await findChecked(id, ports);
       const earlier = found && fileScore.parse(JSON.parse(new TextDecoder().decode(found.bytes)));
@@ -108,25 +101,49 @@ export async function scoreFiles(
       checked.push({ scored, described, prepared, id, earlier });
     }, false);
   }
-  const passes = checked.flatMap(({ prepared, earlier }) => (earlier ? [] : [prepared]));
-  const layers = [first, ...passes].reduce((sum, { model }) => sum + model.layers.length, 0);
-  if (passes.length > 0) steps.begin('score', layers * calibration.chunks.length);
-  let reference: Reference | undefined;
-  const scores: FileScore[] = [];
-  for (const file of checked) {
-    let score = file.earlier;
-    if (score === undefined) {
-      reference ??= await openReference(source, first, scoring);
-      score = scoreOf(await compare(file, reference, kinds, scoring));
-      await keepChecked(file.id, new TextEncoder().encode(JSON.stringify(score)), ports);
+  const open = checked.filter(({ earlier }) => earlier === undefined);
+  const passed = [first, ...open.map(({ prepared }) => prepared)];
+  const layers = passed.reduce((sum, { model }) => sum + model.layers.length, 0);
+  if (open.length > 0) steps.begin('score', layers * calibration.chunks.length);
+  const scores = new Scores(checked, report);
+  if (open.length > 0) {
+    const reference = await openReference(source, first, scoring);
+    for (const together of inPasses(open)) {
+      await compare(together, reference, scoring, async (file, all) => {
+        const score = scoreOf(all.map((numbers, chunk) => ({ kind: kinds[chunk] ?? '', numbers })));
+        await keepChecked(file.id, new TextEncoder().encode(JSON.stringify(score)), ports);
+        scores.add(file, score);
+      });
     }
-    const bytes = file.described.files.reduce((sum, each) => sum + each.bytes, 0);
-    report({ type: 'score', file: file.scored.name, bytes, ...score });
-    scores.push(score);
+    await reference.drop();
   }
-  await reference?.drop();
-  for (const pass of [first, ...checked.map(({ prepared }) => prepared)]) await pass.files.drop();
-  return scores;
+  for (const each of [first, ...checked.map(({ prepared }) => prepared)]) await each.files.drop();
+  return scores.inOrder;
+}
+
+/** Reports the scores in the order of the files, each as soon as those before it are known. */
+class Scores {
+  readonly #files: readonly CheckedFile[];
+  readonly #report: Context['report'];
+  readonly inOrder: FileScore[] = [];
+
+  constructor(files: readonly CheckedFile[], report: Context['report']) {
+    this.#files = files;
+    this.#report = report;
+    this.#addEarlier();
+  }
+
+  add({ scored, described }: CheckedFile, score: FileScore): void {
+    const bytes = described.files.reduce((sum, each) => sum + each.bytes, 0);
+    this.#report({ type: 'score', file: scored.name, bytes, ...score });
+    this.inOrder.push(score);
+    this.#addEarlier();
+  }
+
+  #addEarlier(): void {
+    const next = this.#files[this.inOrder.length];
+    if (next?.earlier !== undefined) this.add(next, next.earlier);
+  }
 }
 
 async function openText(
@@ -170,7 +187,7 @@ export async function knownOf(
   file: string,
   source: Source,
   { whole: model, files, checkpoint }: Pick<DescribedSource, 'whole' | 'files' | 'checkpoint'>,
-  { progress, drain }: Context,
+  { progress, drain }: Pick<Context, 'progress' | 'drain'>,
 ): Promise<Known> {
   const why = whyNotScored(model);
   if (why !== undefined) throw new FaultError(scoreFaults.unscorable, { file, why });
@@ -205,45 +222,4 @@ async function readFile(
   if (source.isAt !== undefined) await checkArrived(source, storedInGguf(parts), context.drain);
   const files = parts.map((part) => ({ file: part.file, bytes: part.gguf.fileBytes }));
   return await knownOf(file, source, { whole, files }, context);
-}
-
-async function compare(
-  { scored, described, prepared }: CheckedFile,
-  reference: Reference,
-  kinds: readonly string[],
-  scoring: Scoring,
-): Promise<ComparedChunk[]> {
-  const { calibration, ports, context } = scoring;
-  const run = runId(ports.sha256, prepared.fields);
-  const store = await SumsStore.open(prepared.files, prepared.model.statistics, ports.sha256);
-  await scored.use(async (own) => {
-    await fetchSource(own, described, context.progress, context.drain);
-    const read: Source['read'] = (file, ...part) =>
-      (file.startsWith(OF_SOURCE) ? reference : own).read(file, ...part);
-    const copies = new Map<string, Promise<void>>();
-    const copy = async (key: string, piece: LayerPiece): Promise<void> => {
-      const bytes = new Uint8Array(piece.bytes);
-      await own.read(piece.file, piece.offset, bytes, context.drain);
-      await ports.store.put(run, key, bytes);
-    };
-    const place = async (piece: LayerPiece): Promise<WeightPiece> => {
-      const { file, offset, rows } = piece;
-      if (file.startsWith(OF_SOURCE)) return { path: reference.pathOf(piece), offset: 0, rows };
-      if (own.path !== undefined) return { path: own.path(file), offset, rows };
-      // The file is on another machine: this one stores what its own layers need.
-      const key = fragmentKey(ports.sha256, piece);
-      if (!copies.has(key)) copies.set(key, copy(key, piece));
-      await copies.get(key);
-      return { path: ports.store.path(run, key), offset: 0, rows };
-    };
-    const pass = { ...prepared, run, store, place, source: { read }, reference: reference.stateOf };
-    await runPass(scored.name, { ...pass, chains: undefined, isRunOn: () => false }, scoring);
-    await own.checkUnchanged();
-  }, true);
-  const listOf = listsOf({ store, model: prepared.model });
-  const chunks: ComparedChunk[] = [];
-  for (const chunk of calibration.chunks.keys()) {
-    chunks.push({ kind: kinds[chunk] ?? '', numbers: await listOf(chunk) });
-  }
-  return chunks;
 }

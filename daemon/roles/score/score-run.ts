@@ -7,8 +7,9 @@ import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { type DescribePorts, describeSource } from '../inputs/describe-source.ts';
 import { reportRepository } from '../inputs/fetch-source.ts';
+import { Homes } from '../measure/homes.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
-import { Progress } from '../shared/progress.ts';
+import { doneEvent, Progress } from '../shared/progress.ts';
 import { knownOf, type Scored, scoreFiles } from './score-files.ts';
 
 interface ScorePorts extends MeasurePorts, DescribePorts {
@@ -26,7 +27,8 @@ export async function scoreRun(
   drain: AbortSignal,
 ): Promise<void> {
   const startMs = ports.clock.now();
-  const context = { report, drain, progress: new Progress(ports.clock, report) };
+  const homes = new Homes(ports, report);
+  const context = { report, drain, homes, progress: new Progress(ports.clock, report) };
   const opened = (path: string, name: string): Opened =>
     new Opened(name, () => ports.openSource(path, { ...request, signal: drain }));
   const model = opened(request.source, request.source);
@@ -57,20 +59,13 @@ export async function scoreRun(
     const { texts, chunks, ctx } = request;
     const each = texts.map((file) => ({ ...file, tokens: chunks * ctx }));
     const text = texts.length === 0 ? { chunks, ctx } : { files: each, ctx };
-    await scoreFiles({ source, files: named, text }, ports, context);
+    await scoreFiles({ source, files: named, text, stage: 'score' }, ports, context);
+    homes.close(true);
   } finally {
+    homes.close(false);
     for (const each of [model, ...files]) await each.close();
   }
-  const seconds = (ports.clock.now() - startMs) / 1000;
-  report({
-    type: 'done',
-    seconds,
-    sourceBytes: 0,
-    sourceBytesRead: 0,
-    unitsMade: 0,
-    outputs: 0,
-    peers: [],
-  });
+  report(doneEvent(ports.clock, startMs));
 }
 
 /** Kernels do not know the name of the file. */

@@ -11,6 +11,7 @@
 
 import { LayerWriter } from '../../core/models/forward/layer-writer.ts';
 import type { Forward, Layer, Weight } from '../../core/models/forward.ts';
+import { LAYER_SHARE } from '../../core/schedule/homes.ts';
 import type { ForwardKernels, PlacedWeight } from '../../ports/index.ts';
 import { syntheticSource } from './benchmark-speed.ts';
 import { type BusyClock, timed } from './benchmark-types.ts';
@@ -21,9 +22,6 @@ const ITERATIONS = 3;
 const ITERATIONS_MS = 400;
 // A disk reads this much almost instantly.
 const WEIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
-// A whole layer, with attention, norms, experts of few tokens and sums, does 0.7 of the multiplications that
-// such a matmul alone does in the same time: docs/bench.md.
-export const LAYER_SHARE = 0.7;
 
 /** Undefined if every matrix of the model is too large. */
 export async function benchmarkMatmul(

@@ -1,11 +1,14 @@
 /** Exposes a run's live state, beyond its events, to observers. Read next: daemon/overview/. */
 
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
+import type { ExpectedStage } from '../../core/estimate/time-left.ts';
 import type { Snapshot } from '../../core/overview/snapshot.ts';
 import type { Task } from '../../core/plan/plan.ts';
 
 export interface Forecast {
   readonly estimate: RunEstimate;
+  /** Those that the run will report, in their order. */
+  readonly stages: readonly ExpectedStage[];
   readonly secondsOf: (task: Task) => number;
   /** Wall seconds per CPU second while the machine was benchmarked; the estimate counts only CPU time. */
   readonly crowding: number;

@@ -16,7 +16,7 @@ import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
 import type { WeightPiece } from '../../ports/index.ts';
 import type { OriginPieces } from '../proof/origin-pieces.ts';
 import { retry } from '../shared/retry.ts';
-import { type PullPorts, placedPieces, provideAll, pullPiece } from './source-pieces.ts';
+import { type PullPorts, provideAll, pullPiece } from './source-pieces.ts';
 
 interface FetchedWeightsParts extends PullPorts {
   readonly run: RunId;
@@ -49,7 +49,13 @@ export class FetchedWeights {
     await provideAll(waiting, (piece, into) => this.#provide(piece, into, signal));
     this.#layers.set(layer, pieces);
     await this.#tell(layer, signal);
-    return placedPieces(sources, (piece) => origins.path(run, piece));
+    return sources.map((source) =>
+      source.pieces.map((piece) => ({
+        path: origins.path(run, piece),
+        offset: 0,
+        rows: piece.rows,
+      })),
+    );
   }
 
   /** The fragments of a layer that is here: 32 bytes each, in the order of its weights. */

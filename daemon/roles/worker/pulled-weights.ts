@@ -1,9 +1,10 @@
 /**
- * Pulls a layer's weights from the coordinator to this machine's disk, once.
+ * Finds a layer's weights on this machine's disk, and pulls from the coordinator those that are missing.
  *
- *   pieces of a layer ──▶ digests of their fragments ──▶ own store, else pulled into it ──▶ paths
+ *   pieces of a layer ──▶ blocks made here, or pieces checked earlier in the run, else pulled ──▶ paths
  *
- * Quantizing uses the same pieces under the same names, so no source byte crosses the network twice.
+ * Every pass and every lease uses the same pieces under the same names, so no source byte crosses the network
+ * twice.
  */
 
 import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
@@ -11,27 +12,28 @@ import { fragmentsOf, type LayerPiece, type WeightSource } from '../../core/plan
 import type { WeightPiece } from '../../ports/index.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { retry } from '../shared/retry.ts';
-import {
-  type From,
-  type PiecePorts,
-  placedPieces,
-  provideAll,
-  takePiece,
-} from './source-pieces.ts';
+import { Home } from './home.ts';
+import { type From, type PiecePorts, provideAll, takePiece } from './source-pieces.ts';
+
+interface PulledWeightsParts extends PiecePorts, From {
+  readonly home: Home;
+  readonly variant: number | undefined;
+  /** The files that the pass scores, each with its id if it is an output of the home's run. */
+  readonly scored: ReadonlyMap<string, string | undefined>;
+}
 
 interface Checked extends LayerPiece {
-  /** Its name in the store. */
-  readonly key: string;
   readonly fragments: readonly Uint8Array[];
 }
 
 export class PulledWeights {
-  readonly #parts: PiecePorts & From;
-  /** Pieces that this process has compared with their digests. */
-  readonly #checked = new Set<string>();
+  readonly #parts: PulledWeightsParts;
+  /** The pieces of scored files, which no later stage needs. */
+  readonly #passing: Home;
 
-  constructor(parts: PiecePorts & From) {
+  constructor(parts: PulledWeightsParts) {
     this.#parts = parts;
+    this.#passing = new Home(parts.run, parts.store);
   }
 
   /** Resolves with the paths of each weight's pieces, once all are here. */
@@ -41,11 +43,31 @@ export class PulledWeights {
     signal: AbortSignal,
   ): Promise<WeightPiece[][]> {
     const pieces = sources.flatMap((source) => source.pieces);
-    const checked = await this.#withFragments(layer, pieces, signal);
-    const waiting = checked.filter(({ key }) => !this.#checked.has(key));
-    await provideAll(waiting, (piece, into) => this.#provide(piece, into, signal));
-    const { run, store, sha256 } = this.#parts;
-    return placedPieces(sources, (piece) => store.path(run, fragmentKey(sha256, piece)));
+    const isMissing = (piece: LayerPiece): boolean => this.#find(piece) === undefined;
+    if (pieces.some(isMissing)) {
+      const checked = await this.#withFragments(layer, pieces, signal);
+      await provideAll(checked.filter(isMissing), (...piece) => this.#provide(...piece, signal));
+    }
+    return sources.map((source) => source.pieces.flatMap((piece) => this.#find(piece) ?? []));
+  }
+
+  close(): void {
+    const { run, checked } = this.#passing;
+    for (const key of checked) this.#parts.store.remove(run, key).catch(() => undefined);
+  }
+
+  #find(piece: LayerPiece): WeightPiece[] | undefined {
+    const { home, scored, store, sha256 } = this.#parts;
+    const output = scored.get(piece.file);
+    const blocks = output === undefined ? undefined : home.blocksOf(output, piece);
+    if (blocks !== undefined) return blocks;
+    const [{ run, checked }, key] = [this.#folderOf(piece), fragmentKey(sha256, piece)];
+    if (!checked.has(key)) return undefined;
+    return [{ path: store.path(run, key), offset: 0, rows: piece.rows }];
+  }
+
+  #folderOf({ file }: LayerPiece): Home {
+    return this.#parts.scored.has(file) ? this.#passing : this.#parts.home;
   }
 
   async #withFragments(
@@ -53,32 +75,30 @@ export class PulledWeights {
     pieces: readonly LayerPiece[],
     signal: AbortSignal,
   ): Promise<Checked[]> {
-    const { run, network, sources, clock } = this.#parts;
+    const { run, variant, network, sources, clock } = this.#parts;
     const count = pieces.reduce((sum, piece) => sum + fragmentsOf(piece), 0);
     const digests = new Uint8Array(count * DIGEST_BYTES);
-    const blob = { kind: 'layer-fragments', run, layer, bytes: digests.length } as const;
-    if (digests.length > 0) {
-      await retry(() => network.pull(sources, blob, digests, { signal }), clock, signal);
-    }
+    const blob = { kind: 'layer-fragments', run, layer, variant, bytes: digests.length } as const;
+    await retry(() => network.pull(sources, blob, digests, { signal }), clock, signal);
     let at = 0;
     return pieces.map((piece) => {
       const fragments = Array.from({ length: fragmentsOf(piece) }, () => {
         at += DIGEST_BYTES;
         return digests.slice(at - DIGEST_BYTES, at);
       });
-      return { ...piece, key: fragmentKey(this.#parts.sha256, piece), fragments };
+      return { ...piece, fragments };
     });
   }
 
   /** @param into a buffer of the piece's length, which may be overwritten afterwards */
   async #provide(piece: Checked, into: Uint8Array, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
-    const { run, store } = this.#parts;
-    const { key } = piece;
-    // A layer may name a piece twice.
-    if (this.#checked.has(key)) return;
-    const isNew = await takePiece(this.#parts, this.#parts, piece, into, signal);
+    const { store, sha256 } = this.#parts;
+    const [{ run, checked }, key] = [this.#folderOf(piece), fragmentKey(sha256, piece)];
+    // Another layer may name the same piece.
+    if (checked.has(key)) return;
+    const isNew = await takePiece(this.#parts, this.#parts, piece, into, signal, run);
     if (isNew) await store.put(run, key, into);
-    this.#checked.add(key);
+    checked.add(key);
   }
 }

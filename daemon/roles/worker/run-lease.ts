@@ -15,6 +15,7 @@ import type { Fetched, OriginPieces } from '../proof/origin-pieces.ts';
 import type { TaskRunner } from '../quantize/task-runner.ts';
 import { GramCache } from '../shared/gram-cache.ts';
 import { pullChecked } from '../shared/retry.ts';
+import type { Home } from './home.ts';
 import { type PiecePorts, pullPiece, takePiece } from './source-pieces.ts';
 
 export interface LeasePorts extends PiecePorts {
@@ -28,6 +29,7 @@ export interface LeasePorts extends PiecePorts {
 /** What the leases of one run share. */
 export interface LeasesOfRun {
   readonly over: AbortController;
+  readonly home: Home;
   /** Weights of the columns, by their digest. */
   readonly weights: Map<string, Promise<Float32Array>>;
   moments?: GramCache;
@@ -57,19 +59,18 @@ export async function runLease(
     const digest = lease.importance;
     const importance = digest && { digest, values: await weightsOf(lease, digest, run, ports) };
     const all = [...task.extents.keys()];
-    run.moments ??= new GramCache((digest, bytes) => {
-      const blob = { kind: 'importance', run: lease.run, digest, bytes } as const;
-      return pullChecked(ports, lease.sources, blob, digest, run.over.signal);
-    });
+    run.moments ??= new GramCache((...gram) => gramOf(lease, ...gram, run, ports));
     const filled = await run.moments.fill({ ...task, importance });
-    await ports.runner.run(filled, all, { read }, signal, (extents) => {
+    await ports.runner.run(filled, all, { read }, signal, async (extents) => {
       const made = extents.map((each) => ({
         ...each,
         unit: task.extents[each.extent]?.unit ?? '',
       }));
-      run.made.set(work, new Map(made.map(({ unit, bytes }) => [unit, bytes])));
+      const blocks = new Map(made.map(({ unit, bytes }) => [unit, bytes]));
+      run.made.set(work, blocks);
+      await run.home.keep(lease, blocks);
       run.sourceBytes += task.group.sourceBytes;
-      return work.answer({
+      await work.answer({
         kind: 'lease',
         made,
         signature: ports.sign(attestedBytes(made)),
@@ -81,6 +82,21 @@ export async function runLease(
     run.made.delete(work);
     giveBack();
   }
+}
+
+/** It is here already if this machine has measured the layer. */
+async function gramOf(
+  { run, sources }: Lease,
+  digest: Uint8Array,
+  bytes: number,
+  { over }: LeasesOfRun,
+  ports: LeasePorts,
+): Promise<Uint8Array> {
+  const own = new Uint8Array(bytes);
+  const isHere = await ports.store.read(run, hex(digest), own);
+  if (isHere && hex(await ports.kernels.sha256(own)) === hex(digest)) return own;
+  const blob = { kind: 'importance', run, digest, bytes } as const;
+  return await pullChecked(ports, sources, blob, digest, over.signal);
 }
 
 function weightsOf(

@@ -1,7 +1,7 @@
 /**
  * Pulls pieces of a source from other machines, and stores them on this one's disk.
  *
- *   piece ──▶ own store, compared with its fragments, else pulled into it        pieces ──▶ provideAll ──▶ placedPieces
+ *   piece ──▶ own store, compared with its fragments, else pulled into it        pieces ──▶ provideAll
  *
  * Read next: run-lease.ts (for quantizing), pulled-weights.ts and fetched-weights.ts (for measuring).
  */
@@ -14,8 +14,8 @@ import {
 } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
-import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
-import type { Clock, FragmentStore, Kernels, Network, WeightPiece } from '../../ports/index.ts';
+import type { LayerPiece } from '../../core/plan/layer-source.ts';
+import type { Clock, FragmentStore, Kernels, Network } from '../../ports/index.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { retry } from '../shared/retry.ts';
 
@@ -60,16 +60,6 @@ export async function provideAll<Piece extends LayerPiece>(
   await Promise.all(Array.from({ length: PIECES_AT_A_TIME }, lane));
 }
 
-/** The pieces of each weight in order, each in a file of its own. */
-export function placedPieces(
-  sources: readonly WeightSource[],
-  pathOf: (piece: LayerPiece) => string,
-): WeightPiece[][] {
-  return sources.map(({ pieces }) =>
-    pieces.map((piece) => ({ path: pathOf(piece), offset: 0, rows: piece.rows })),
-  );
-}
-
 export async function pullPiece(
   { network, clock }: PullPorts,
   { run, sources }: From,
@@ -89,6 +79,7 @@ export async function takePiece(
   piece: Piece,
   into: Uint8Array,
   signal: AbortSignal,
+  folder: RunId = from.run,
 ): Promise<boolean> {
   const { store, kernels, sha256 } = ports;
   // A crash may have torn a stored piece, or the disk changed it.
@@ -96,7 +87,7 @@ export async function takePiece(
     const part = into.subarray(index * FRAGMENT_BYTES, (index + 1) * FRAGMENT_BYTES);
     return hex(await kernels.sha256(part)) === hex(fragment);
   };
-  const isHere = await store.read(from.run, fragmentKey(sha256, piece), into);
+  const isHere = await store.read(folder, fragmentKey(sha256, piece), into);
   if (isHere && (await Promise.all(piece.fragments.map(isRight))).every(Boolean)) return false;
   await pullPiece(ports, from, piece, into, signal);
   return true;

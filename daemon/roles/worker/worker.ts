@@ -1,33 +1,36 @@
 /**
  * Implements the methods that coordinators call on this machine, and serves the resulting blobs.
  *
- *   lease ──▶ run-lease.ts      stage ──▶ measure/stage.ts      assemble, write, seal ──▶ outputs.ts
+ *   lease ──▶ run-lease.ts      stage ──▶ measure/stage.ts      list-sums ──▶ home-sums.ts      assemble, write, seal ──▶ outputs.ts
  *
  * What the calls of a run share stays in memory until the last of them has ended.
  */
 
-import { joinBytes } from '../../../proto/encoding/bytes.ts';
+import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
 import type { HelpView } from '../../../proto/events/events.ts';
 import type {
   BlobName,
   ExtentBlob,
   Lease,
+  ListSums,
   PeerId,
   PiecesVoid,
   Run,
   RunId,
   StageLease,
 } from '../../../proto/peer/peer-messages.ts';
-import { passOf } from '../../core/score/passes.ts';
+import { OF_SOURCE, passOf } from '../../core/score/passes.ts';
 import type { Kernels, Methods, Work } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { BlobStore } from '../measure/blob-store.ts';
-import { Stage, type StagePorts } from '../measure/stage.ts';
+import { Stage, type StagePorts, type Variant } from '../measure/stage.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { partOf } from '../shared/machines.ts';
 import { pullChecked } from '../shared/retry.ts';
 import { FetchedWeights } from './fetched-weights.ts';
+import { Home } from './home.ts';
+import { HomeSums, sumsFolder } from './home-sums.ts';
 import { Outputs, type OutputsParts } from './outputs.ts';
 import { PulledWeights } from './pulled-weights.ts';
 import { type LeasePorts, type LeasesOfRun, runLease } from './run-lease.ts';
@@ -47,6 +50,8 @@ interface SharedRun extends LeasesOfRun {
   steps: number;
   stage?: Promise<Stage>;
   fetched?: FetchedWeights;
+  sums?: Promise<HomeSums>;
+  readonly unpin: readonly (() => void)[];
 }
 
 // Each has a model's description in memory, and threads of its own.
@@ -76,9 +81,14 @@ export class Worker {
       },
       stage: {
         most: 512,
-        name: ({ run, from, to, chunks, collect }) => `${run} ${from} ${to} ${chunks} ${collect}`,
+        name: ({ run, from, to, chunks, collect, keepsSums = false }) =>
+          `${run} ${from} ${to} ${chunks} ${collect} ${keepsSums}`,
+        run: (work) => this.#within(work, (shared) => this.#runStage(shared, work)),
+      },
+      'list-sums': {
+        most: 1024,
         run: (work) =>
-          this.#within(work, async (shared) => (await this.#stage(shared, work.request)).run(work)),
+          this.#within({ ...work, request: work.request.of }, (shared) => this.#list(shared, work)),
       },
     };
   }
@@ -130,6 +140,7 @@ export class Worker {
   ): Promise<void> {
     const { caller } = work;
     const { run, kind } = work.request;
+    const { store, sha256 } = this.#ports;
     const shared: SharedRun = this.#find(caller, run) ?? {
       run,
       caller,
@@ -137,6 +148,8 @@ export class Worker {
       steps: 0,
       sourceBytes: 0,
       over: new AbortController(),
+      home: new Home(run, store),
+      unpin: [store.pin(run), store.pin(sumsFolder(sha256, run))],
       weights: new Map(),
       made: new Map(),
     };
@@ -151,11 +164,35 @@ export class Worker {
   }
 
   async #close(shared: SharedRun): Promise<void> {
-    const { run, isSealed, over, stage } = shared;
+    const { run, isSealed, over, stage, unpin } = shared;
+    const { store, sha256 } = this.#ports;
     this.#runs = this.#runs.filter((each) => each !== shared);
     over.abort();
+    for (const each of unpin) each();
     (await stage)?.close();
-    if (isSealed && this.#runs.every((each) => each.run !== run)) await this.#ports.store.drop(run);
+    if (!isSealed || this.#runs.some((each) => each.run === run)) return;
+    await Promise.all([store.drop(run), store.drop(sumsFolder(sha256, run))]);
+  }
+
+  async #runStage(shared: SharedRun, work: Work<StageLease>): Promise<void> {
+    const stage = await this.#stage(shared, work.request);
+    const sums = work.request.keepsSums ? await this.#sums(shared, stage) : undefined;
+    await stage.run(work, { keepSums: sums?.keep.bind(sums) });
+  }
+
+  async #list(shared: SharedRun, work: Work<ListSums>): Promise<void> {
+    const { of, layer } = work.request;
+    const sums = await this.#sums(shared, await this.#stage(shared, of));
+    const answered = work.answer({ kind: 'list-sums', parts: sums.list(layer) });
+    // Without them, leases pull the coordinator's.
+    if (layer !== undefined) await sums.finish(layer, of.home ?? of.run).catch(() => undefined);
+    await answered;
+  }
+
+  #sums(shared: SharedRun, { model }: Stage): Promise<HomeSums> {
+    const folder = sumsFolder(this.#ports.sha256, shared.run);
+    shared.sums ??= HomeSums.open(folder, model.statistics, this.#ports);
+    return shared.sums;
   }
 
   /** Opens the model once for all leases; after a failure the next lease tries again. */
@@ -168,24 +205,34 @@ export class Worker {
   }
 
   async #openStage(shared: SharedRun, lease: StageLease): Promise<Stage> {
-    const { run, origin, description: digest, descriptionBytes: bytes } = lease;
-    const { caller: coordinator, over } = shared;
-    const ports = this.#ports;
     if (this.#runs.filter(({ stage }) => stage).length >= MEASUREMENTS_MAX) {
       throw new Error('it is already measuring as many models as it can');
     }
+    const open = (next: StageLease): Promise<Variant> => this.#openVariant(shared, next);
+    const onPassed = (steps: number): void => {
+      shared.steps += steps;
+    };
+    return new Stage(this.#ports, { run: shared.run, first: await open(lease), open, onPassed });
+  }
+
+  async #openVariant(shared: SharedRun, lease: StageLease): Promise<Variant> {
+    const { run, origin, variant, outputs, description: digest, descriptionBytes: bytes } = lease;
+    const { caller: coordinator, over } = shared;
+    const ports = this.#ports;
     const blob = { kind: 'description', run, digest, bytes } as const;
-    const described = await pullChecked(ports, [coordinator], blob, digest, over.signal);
-    const pass = passOf(described);
-    shared.fetched = origin && new FetchedWeights({ ...ports, run, origin, coordinator });
-    return new Stage(ports, {
-      run,
-      ...pass,
-      weights: shared.fetched ?? new PulledWeights({ ...ports, run, sources: [coordinator] }),
-      onPassed: (steps) => {
-        shared.steps += steps;
-      },
-    });
+    const pass = passOf(await pullChecked(ports, [coordinator], blob, digest, over.signal));
+    if (origin !== undefined) {
+      shared.fetched = new FetchedWeights({ ...ports, run, origin, coordinator });
+      return { ...pass, index: variant ?? 0, weights: shared.fetched };
+    }
+    const files = [...pass.fileDigests.keys()];
+    const own = files.filter((file) => !file.startsWith(OF_SOURCE));
+    const isComparison = own.length < files.length;
+    const scored = new Map(isComparison ? own.map((file, at) => [file, outputs?.ids[at]]) : []);
+    const { home } = this.#find(coordinator, lease.home ?? run) ?? shared;
+    const from = { run, sources: [coordinator] };
+    const weights = new PulledWeights({ ...ports, ...from, home, variant, scored });
+    return { ...pass, index: variant ?? 0, weights };
   }
 
   /** Deletes the stored pieces; whoever needs them downloads them again. */
@@ -206,12 +253,29 @@ export class Worker {
         ? this.#runs.find(({ run }) => run === blob.run)
         : this.#find(to, blob.run);
     if (shared === undefined) return undefined;
-    if (blob.kind === 'state' || blob.kind === 'sums') return await kept.read(blob, ...part);
+    if (blob.kind === 'state') return await kept.read(blob, ...part);
+    if (blob.kind === 'sums') {
+      return (
+        (await kept.read(blob, ...part)) ?? (await this.#readSums(shared, blob.digest, ...part))
+      );
+    }
     if (blob.kind === 'layer-fragments')
       return partOf(shared.fetched?.fragments(blob.layer), blob.bytes, ...part);
     if (blob.kind !== 'chain') return undefined;
     const link = await origins.chain(blob.run, { ...blob, bytes: blob.pieceBytes }, blob.state);
     return partOf(link && joinBytes([link.state, ...link.fragments]), blob.bytes, ...part);
+  }
+
+  async #readSums(
+    { run }: SharedRun,
+    digest: Uint8Array,
+    offset: number,
+    bytes: number,
+  ): Promise<Uint8Array | undefined> {
+    const { store, sha256 } = this.#ports;
+    const into = new Uint8Array(bytes);
+    const isHere = await store.readPart(sumsFolder(sha256, run), hex(digest), offset, into);
+    return isHere ? into : undefined;
   }
 
   /** @param to undefined for this machine */

@@ -22,15 +22,15 @@ function described(): Uint8Array {
     config: read('config.json'),
     files: [{ file, bytes: whole.length, digest: 'ab'.repeat(32), header }],
     positions: 128,
-    head: { perplexity: true, output: false },
+    pass: { kind: 'imatrix', head: { perplexity: true, output: false } },
   });
 }
 
 test('a description has the positions, digests and tensors of its model', () => {
-  const { checkpoint, fileDigests, positions, head } = decodeDescription(described());
-  expect({ positions, head }).toEqual({
+  const { checkpoint, fileDigests, positions, pass } = decodeDescription(described());
+  expect({ positions, pass }).toEqual({
     positions: 128,
-    head: { perplexity: true, output: false },
+    pass: { kind: 'imatrix', head: { perplexity: true, output: false } },
   });
   expect([...fileDigests]).toEqual([['model.safetensors', 'ab'.repeat(32)]]);
   expect(forwardOf(checkpoint).layers).toHaveLength(4);
@@ -42,9 +42,9 @@ test('tensors of a GGUF are described one by one, and lie inside its file', () =
   const decode = (change: object) => {
     const header = [{ ...tensor, ...change } as SourceTensor];
     const files = [{ file: 'm.gguf', bytes: 76, digest: 'ab'.repeat(32), header }];
-    const head = { perplexity: false, output: false };
+    const pass = { kind: 'reference', precision: 'F32' } as const;
     const config = new TextEncoder().encode('{}');
-    return decodeDescription(encodeDescription({ config, files, positions: 1, head })).checkpoint;
+    return decodeDescription(encodeDescription({ config, files, positions: 1, pass })).checkpoint;
   };
   expect(decode({})).toMatchObject({ isGguf: true, tensors: new Map([['a', tensor]]) });
   const wrong = [{ offset: 65 }, { bytes: 10 }, { shape: [2, -3] }, { dtype: 'Q8_0' }, { name: 1 }];

@@ -25,15 +25,23 @@ interface DescribedFile extends SourceFile {
   readonly header: Uint8Array | readonly UnusableTensor[];
 }
 
-/** What is measured. */
+/** The inputs of matmuls: F32 for a score, BF16 for a search, which many processors compute faster. */
+export type Precision = 'F32' | 'BF16';
+
+/** The purpose of a pass through a model. */
+export type PassKind =
+  | { readonly kind: 'imatrix'; readonly head: HeadOptions }
+  /** Through a source, to the input of its output matrix. */
+  | { readonly kind: 'reference'; readonly precision: Precision }
+  /** Through a file, whose logits are compared with those of the source that `against` describes. */
+  | { readonly kind: 'comparison'; readonly precision: Precision; readonly against: Uint8Array }
+  /** Through a source, compared with itself: each group of chunks rounds other tensors. Always in BF16. */
+  | { readonly kind: 'probe'; readonly probes: readonly (readonly string[])[] };
+
 export interface PassOptions {
   /** Tokens of a chunk. */
   readonly positions: number;
-  readonly head: HeadOptions | 'score';
-  /** For a file that is scored: the description of its source. */
-  readonly against?: Uint8Array;
-  /** Set in the passes of a search. With any, a source is compared with itself: see MeasuredModel. */
-  readonly probes?: readonly (readonly string[])[];
+  readonly pass: PassKind;
 }
 
 interface Description extends PassOptions {
@@ -53,13 +61,17 @@ const NAME = 'description';
 const encoder = new TextEncoder();
 
 export function encodeDescription(description: Description): Uint8Array {
-  const { config, files, positions, head, probes } = description;
+  const { config, files, positions, pass } = description;
   const text = (bytes: Uint8Array): string => parseTextFile(NAME, bytes);
   const listed = files.map(({ file, bytes, digest, header }) => {
     const lists = header instanceof Uint8Array ? { header: text(header) } : { tensors: header };
     return { file, bytes, digest, ...lists };
   });
-  const against = description.against && text(description.against);
+  // These bytes name stored sums and scores, so they keep their first form.
+  const head = pass.kind === 'imatrix' ? pass.head : 'score';
+  const against = pass.kind === 'comparison' ? text(pass.against) : undefined;
+  const isBf16 = 'precision' in pass && pass.precision === 'BF16';
+  const probes = pass.kind === 'probe' ? pass.probes : isBf16 ? [] : undefined;
   return encoder.encode(
     JSON.stringify({ positions, head, config: text(config), files: listed, against, probes }),
   );
@@ -101,10 +113,17 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
     },
     fileDigests: new Map(listed.map(({ file, digest }) => [file, digest])),
     positions,
-    head: head === 'score' ? head : readHead(head),
-    against: typeof against === 'string' ? encoder.encode(against) : undefined,
-    probes: probes === undefined ? undefined : readProbes(probes),
+    pass:
+      head === 'score' ? readScoring(against, probes) : { kind: 'imatrix', head: readHead(head) },
   };
+}
+
+function readScoring(against: unknown, listed: unknown): PassKind {
+  const probes = listed === undefined ? undefined : readProbes(listed);
+  if (probes?.length) return { kind: 'probe', probes };
+  const precision = probes === undefined ? 'F32' : 'BF16';
+  if (typeof against !== 'string') return { kind: 'reference', precision };
+  return { kind: 'comparison', precision, against: encoder.encode(against) };
 }
 
 // Far more than a search for a mix uses.

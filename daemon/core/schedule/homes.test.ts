@@ -1,0 +1,83 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { type HomesRequest, placeHomes, stagesUpTo, ubatchHint } from './homes.ts';
+import type { StagePeer } from './stages.ts';
+
+// A dense model of 24 layers and 24 GB, on machines of 8 cores.
+const layers = Array.from({ length: 24 }, () => {
+  return { sourceBytes: 1e9, multiplications: 5e8, travel: { state: 16_384, inputs: 0, sums: 0 } };
+});
+const GIGABIT = 110e6;
+
+function requestOf(links: readonly number[], tokens: number): HomesRequest {
+  const machine = { speed: 3e11, spaceBytes: 1e12, holds: () => false };
+  const workers = links.map((speed, at): StagePeer => {
+    const lan = { toBytesPerSecond: speed, fromBytesPerSecond: speed };
+    return { ...machine, peer: `worker ${at}`, isLocal: false, lan };
+  });
+  const peers = [{ ...machine, peer: 'local', isLocal: true }, ...workers];
+  return { layers, mayCut: () => true, peers, left: { groups: 1, tokens }, byteSeconds: 1.5e-9 };
+}
+
+const sharesOf = (request: HomesRequest): number[] =>
+  placeHomes(request).stages.map(({ from, to }) => to - from);
+
+test('in one short pass, a machine that gets its weights later gets fewer layers', () => {
+  const shares = sharesOf(requestOf([GIGABIT, GIGABIT, GIGABIT], 8000));
+  expect(shares).toHaveLength(4);
+  expect(shares).toEqual(shares.toSorted((a, b) => b - a));
+  expect(shares[0]).toBeGreaterThanOrEqual(2 * (shares[3] ?? 0));
+});
+
+test('with much work ahead, the shares are equal', () => {
+  const ahead = { tokens: 200_000, quantizing: 5000, returned: 1 };
+  expect(sharesOf({ ...requestOf([GIGABIT, GIGABIT, GIGABIT], 8000), ahead })).toEqual([
+    6, 6, 6, 6,
+  ]);
+});
+
+test('a machine whose link is too slow gets no layers, and is named', () => {
+  const { stages, linkBound } = placeHomes(requestOf([GIGABIT, 1e6, GIGABIT], 8000));
+  expect(stages.flatMap(({ peers }) => peers)).toEqual(['local', 'worker 0', 'worker 2']);
+  expect(linkBound).toEqual(['worker 1']);
+  expect(sharesOf(requestOf([1e6, 1e6], 8000))).toEqual([24]);
+});
+
+test('machines that download their own weights get equal shares', () => {
+  const request = { ...requestOf([GIGABIT, GIGABIT, GIGABIT], 8000), isFetchedApart: true };
+  expect(sharesOf(request)).toEqual([6, 6, 6, 6]);
+});
+
+test('a slow link is used if the coordinator does not compute', () => {
+  const { peers, ...request } = requestOf([1e6, 1e6], 8000);
+  const idle = peers.map((peer) => (peer.isLocal ? { ...peer, speed: 0 } : peer));
+  expect(placeHomes({ ...request, peers: idle }).unplaced).toBeUndefined();
+});
+
+test('every layer has one home, whatever the links', () => {
+  const links = fc.array(fc.integer({ min: 1e5, max: 1e10 }), { maxLength: 7 });
+  fc.assert(
+    fc.property(links, fc.integer({ min: 0, max: 1e6 }), (speeds, tokens) => {
+      const { stages } = placeHomes(requestOf(speeds, tokens));
+      expect([0, ...stages.map(({ to }) => to)]).toEqual([...stages.map(({ from }) => from), 24]);
+      expect(new Set(stages.flatMap(({ peers }) => peers)).size).toBe(stages.length);
+    }),
+    { numRuns: 20 },
+  );
+});
+
+test('the head is with the last layer, unless it has a home', () => {
+  const stages = [
+    { from: 0, to: 4, peers: ['a'] },
+    { from: 4, to: 5, peers: ['b'] },
+  ];
+  expect(stagesUpTo(stages, 4)).toEqual(stages.slice(0, 1));
+  expect(stagesUpTo(stages, 6).at(-1)).toEqual({ from: 4, to: 6, peers: ['b'] });
+});
+
+test('micro-batches are smaller than a group only where a pipeline would otherwise be empty', () => {
+  expect(ubatchHint({ chunks: 70, positions: 512 }, 4, 16)).toBe(4);
+  expect(ubatchHint({ chunks: 16, positions: 64 }, 4, 16)).toBe(4);
+  expect(ubatchHint({ chunks: 70, positions: 512 }, 1, 16)).toBeUndefined();
+  expect(ubatchHint({ chunks: 700, positions: 512 }, 4, 16)).toBeUndefined();
+});

@@ -1,0 +1,229 @@
+/**
+ * Chooses the home of each layer: the machine that runs it in every pass of a run, and quantizes it.
+ *
+ *   layers + peers + the work ahead ──▶ a few placements (stages.ts) ──▶ the one with which the run ends first
+ *
+ * The coordinator sends the weights over one link, in the order of the layers. A later stage therefore starts
+ * later, and deserves fewer layers in the first pass; in the passes after it, equal shares are best. Over a slow
+ * link the coordinator is faster alone.
+ */
+
+import { levelSpeeds } from './placement.ts';
+import {
+  type LayerCost,
+  placeStages,
+  type Stage,
+  type StagePeer,
+  type StagePlacement,
+  type StageRequest,
+} from './stages.ts';
+import type { LinkSpeed } from './transfer-time.ts';
+
+/** What a run does with its layers after the pass for which they are placed. */
+export interface WorkAhead {
+  /** Of all later passes. */
+  readonly tokens: number;
+  /** For each byte of weights: the multiplications that take as long as quantizing it. */
+  readonly quantizing: number;
+  /** For each byte of weights: the bytes of blocks and Gram matrices that go to the coordinator. */
+  readonly returned: number;
+}
+
+const NOTHING_AHEAD: WorkAhead = { tokens: 0, quantizing: 0, returned: 0 };
+
+export interface HomesRequest extends StageRequest {
+  readonly left: NonNullable<StageRequest['left']>;
+  readonly ahead?: WorkAhead;
+  /** Whether each machine downloads its weights from a hub, so that the coordinator sends none. */
+  readonly isFetchedApart?: boolean;
+  /** The time that sending or receiving a byte takes from computing. Default: none. */
+  readonly byteSeconds?: number;
+}
+
+// A whole layer, with attention, norms, experts of few tokens and sums, does this share of the multiplications
+// that the matmul of an offer does in the same time: docs/bench.md.
+export const LAYER_SHARE = 0.7;
+// The speeds of links and machines are not known well enough to save less.
+const SECONDS_MIN = 3;
+// The parts of the sending time that a placement makes up for: none suits a long run, all a single pass.
+const SKEWS = [0, 0.125, 0.25, 0.5, 1, 2, 4];
+// A link that is this many times slower than the best may be worth leaving out.
+const SLOW_LINK_TIMES = 2;
+
+export interface HomesPlacement extends StagePlacement {
+  /** Peers that would get layers if their links were faster. */
+  readonly linkBound?: readonly string[];
+}
+
+/** Why such peers get none, for the user. */
+export function whyLinkBound(link: LinkSpeed): string {
+  const speed = `${(link.toBytesPerSecond / 1e6).toFixed(1)} MB/s`;
+  return `at ${speed}, sending the weights and activations would take longer than it saves`;
+}
+
+export function placeHomes(request: HomesRequest): HomesPlacement {
+  const balanced = placeStages(request);
+  if (request.homes !== undefined || balanced.unplaced !== undefined) return balanced;
+  // With replicas the user has chosen to send the weights several times.
+  if ((request.replicas ?? 1) > 1) return balanced;
+  const unlinked = request.peers.map(({ lan: _, ...peer }) => peer);
+  const seconds = runSeconds(request, balanced.stages);
+  if (seconds - runSeconds({ ...request, peers: unlinked }, balanced.stages) < SECONDS_MIN) {
+    return balanced;
+  }
+  const others = candidatesOf(request).map((peers) =>
+    placeStages({ ...request, peers, isOrdered: true }),
+  );
+  const timed = [balanced, ...others]
+    .filter(({ unplaced }) => unplaced === undefined)
+    .map((placement) => ({ placement, seconds: runSeconds(request, placement.stages) }));
+  const { placement } = timed.reduce((best, each) => (each.seconds < best.seconds ? each : best));
+  const used = new Set(placement.stages.flatMap(({ peers }) => peers));
+  const idle = balanced.stages.flatMap(({ peers }) => peers).filter((peer) => !used.has(peer));
+  return { ...placement, linkBound: idle };
+}
+
+/** Lists of peers, with the speeds that give each its share of the layers. */
+function candidatesOf(request: HomesRequest): StagePeer[][] {
+  const working = request.peers.filter(({ speed }) => speed > 0);
+  const levels = levelSpeeds(working.map(({ speed }) => speed));
+  const peers = working.map((peer, at) => ({ ...peer, speed: levels[at] ?? 0 }));
+  const best = Math.max(...peers.map(({ lan }) => lan?.toBytesPerSecond ?? 0));
+  const fast = peers.filter(({ lan }) => !lan || SLOW_LINK_TIMES * lan.toBytesPerSecond > best);
+  const lists = fast.length < peers.length ? [peers, fast] : [peers];
+  return [
+    peers.filter(({ lan }) => lan === undefined),
+    ...lists.flatMap((list) => SKEWS.map((skew) => skewed(request, list, skew))),
+  ];
+}
+
+/** All end together if each gets the layers that it can receive and run in the time that the link leaves it. */
+function skewed(request: HomesRequest, peers: readonly StagePeer[], skew: number): StagePeer[] {
+  const { layers, left, ahead = NOTHING_AHEAD } = request;
+  const work = Math.max(1, (left.tokens || ahead.tokens) * sumOf(layers, 'multiplications'));
+  const bytes = sumOf(layers, 'sourceBytes');
+  let free = 1;
+  return peers.map((peer) => {
+    if (peer.lan === undefined) return peer;
+    const computing = work / (LAYER_SHARE * peer.speed);
+    const receiving = (skew * bytes) / peer.lan.toBytesPerSecond;
+    free *= computing / (computing + receiving);
+    return { ...peer, speed: free * peer.speed };
+  });
+}
+
+type Sending = Pick<HomesRequest, 'layers' | 'peers' | 'isFetchedApart' | 'byteSeconds'>;
+
+/** The seconds after which the machine of each stage has its weights, if none are across the internet. */
+export function arrivalSeconds(
+  { layers, peers, isFetchedApart }: Sending,
+  stages: readonly Stage[],
+): number[] {
+  let sent = 0;
+  return stages.map(({ from, to, peers: ids }) => {
+    const before = sent;
+    for (const { peer, lan, holds } of isFetchedApart ? [] : peers) {
+      if (lan === undefined || !ids.includes(peer)) continue;
+      const lacking = layers.slice(from, to).filter((_, at) => !holds(from + at));
+      sent += sumOf(lacking, 'sourceBytes') / lan.toBytesPerSecond;
+    }
+    return sent > before ? sent : 0;
+  });
+}
+
+/** The time that the coordinator spends on sending the weights, instead of computing. */
+export function sendingSeconds(request: Sending, stages: readonly Stage[]): number {
+  const { peers, byteSeconds = 0 } = request;
+  const uplink = Math.max(0, ...peers.map(({ lan }) => lan?.toBytesPerSecond ?? 0));
+  return Math.min(1, uplink * byteSeconds) * Math.max(0, ...arrivalSeconds(request, stages));
+}
+
+/** The time of a token in a stage, with the activations that enter and leave it. */
+export function tokenSeconds(
+  { layers, peers, byteSeconds = 0 }: Sending,
+  { from, to }: Pick<Stage, 'from' | 'to'>,
+  computing: number,
+  link: LinkSpeed | undefined,
+): number {
+  if (peers.every(({ lan }) => lan === undefined)) return computing;
+  const [entering = 0, leaving = 0] = [layers[from]?.travel?.state, layers[to]?.travel?.state];
+  const moving = byteSeconds * ((link ? entering : 0) + leaving);
+  return Math.max(computing + moving, entering / (link?.toBytesPerSecond ?? Infinity));
+}
+
+/** The pass that is about to start, the later passes, and quantizing. */
+function runSeconds(request: HomesRequest, stages: readonly Stage[]): number {
+  const { layers, peers, left, ahead = NOTHING_AHEAD } = request;
+  const arrivals = arrivalSeconds(request, stages);
+  const sending = sendingSeconds(request, stages);
+  let [first, slowest, quantizing, returning] = [0, 0, 0, 0];
+  for (const [at, { from, to, peers: ids }] of stages.entries()) {
+    const home = peers.find(({ peer }) => peer === ids[0]);
+    if (home === undefined) continue;
+    const own = layers.slice(from, to);
+    const link = home.lan ?? home.link;
+    const computing = sumOf(own, 'multiplications') / (LAYER_SHARE * home.speed);
+    const token = tokenSeconds(request, { from, to }, computing, link);
+    const bytes = sumOf(own, 'sourceBytes');
+    first = Math.max(first, (home.isLocal ? sending : (arrivals[at] ?? 0)) + left.tokens * token);
+    slowest = Math.max(slowest, token);
+    quantizing = Math.max(quantizing, (bytes * ahead.quantizing) / home.speed);
+    returning += (bytes * ahead.returned) / (link?.fromBytesPerSecond ?? Infinity);
+  }
+  return first + ahead.tokens * slowest + Math.max(quantizing, returning);
+}
+
+function sumOf(layers: readonly LayerCost[], what: 'sourceBytes' | 'multiplications'): number {
+  return layers.reduce((sum, layer) => sum + layer[what], 0);
+}
+
+/** The stages of a pass with this many layers: it may have the head, or end before it. */
+export function stagesUpTo(stages: readonly Stage[], layers: number): Stage[] {
+  const kept = stages.filter(({ from }) => from < layers);
+  return kept.map((stage) => (stage === kept.at(-1) ? { ...stage, to: layers } : stage));
+}
+
+/** The stages of a run that use the homes, in their order. */
+export type HomeStage = 'measure' | 'search' | 'quantize' | 'score';
+
+/** The work of a whole run on its layers. */
+export interface RunWork
+  extends Omit<WorkAhead, 'tokens'>,
+    Pick<StageRequest, 'layers' | 'mayCut'> {
+  readonly searchTokens: number;
+  readonly scoreTokens: number;
+}
+
+/** The request for a pass, widened to the rest of the run. */
+export function withWorkAhead(pass: HomesRequest, work: RunWork, stage: HomeStage): HomesRequest {
+  if (stage === 'score') {
+    const tokens = Math.max(0, work.scoreTokens - pass.left.tokens);
+    return { ...pass, ahead: { ...NOTHING_AHEAD, tokens } };
+  }
+  const searching = stage === 'quantize' ? 0 : work.searchTokens;
+  const tokens = searching + work.scoreTokens;
+  const own = pass.left.tokens;
+  // A calibration seldom multiplies by the output matrix, which all later passes do.
+  const layers = work.layers.map((layer, at) => {
+    const now = pass.layers[at]?.multiplications ?? 0;
+    const mean = (own * now + tokens * layer.multiplications) / (own + tokens);
+    return { ...layer, multiplications: tokens > 0 ? mean : layer.multiplications };
+  });
+  return { ...pass, layers, mayCut: work.mayCut, ahead: { ...work, tokens } };
+}
+
+// With this many micro-batches for each stage, the machines are busy for four fifths of a pass or more.
+const UBATCHES_A_STAGE = 4;
+// With fewer tokens at a time, reading the weights takes longer than multiplying by them.
+const UBATCH_TOKENS_MIN = 256;
+
+/** The chunks of a micro-batch that keep all stages busy; undefined if whole groups do. */
+export function ubatchHint(
+  { chunks, positions }: { readonly chunks: number; readonly positions: number },
+  stages: number,
+  groupChunks: number,
+): number | undefined {
+  const most = Math.floor(chunks / (UBATCHES_A_STAGE * stages));
+  const hint = Math.max(most, Math.ceil(UBATCH_TOKENS_MIN / positions));
+  return stages > 1 && hint < groupChunks ? hint : undefined;
+}

@@ -1,0 +1,202 @@
+/**
+ * Keeps each layer on one machine from the first stage of a run to the last.
+ *
+ *   first stage ──▶ place ──▶ the same stages for every pass, and for quantizing ──▶ close
+ *
+ * Workers store the weights, Gram matrices and blocks of their layers in one folder, which stays until `close`.
+ * Layers move only if machines come, go or turn out slow. Read next: core/schedule/homes.ts; worker/home.ts is
+ * the other end.
+ */
+
+import type { Report } from '../../../proto/events/events.ts';
+import type { PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
+import {
+  type HomeStage,
+  type HomesRequest,
+  placeHomes,
+  type RunWork,
+  stagesUpTo,
+  whyLinkBound,
+  withWorkAhead,
+} from '../../core/schedule/homes.ts';
+import type { MeasuringPeer } from '../../core/schedule/measurement-events.ts';
+import type { Stage } from '../../core/schedule/stages.ts';
+import { byteSeconds } from '../../core/schedule/task-costs.ts';
+import type { ConnectedPeer, Kernels, Network, Source } from '../../ports/index.ts';
+import { FragmentDigests } from '../proof/fragment-digests.ts';
+import { isWorking, LOCAL_PEER, type Offer } from '../shared/offers.ts';
+
+interface HomesPorts {
+  /** Undefined if this machine works alone. */
+  readonly network: Network | undefined;
+  readonly offer: Offer;
+  readonly kernels: Pick<Kernels, 'sha256'>;
+}
+
+// Activations and sums also need some of a worker's disk.
+const DISK_SHARE = 0.9;
+
+export class Homes {
+  readonly #ports: HomesPorts;
+  readonly #report: Report;
+  readonly #holds = new Map<PeerId, Set<number>>();
+  readonly #paces = new Map<PeerId, number>();
+  readonly #fragments = new WeakMap<object, FragmentDigests>();
+  readonly #noticed = new Set<PeerId>();
+  #folder: { readonly run: RunId; readonly close: (isSealed: boolean) => void } | undefined;
+  /** With the machines and speeds that they were chosen for. */
+  #placed: { readonly stages: readonly Stage[]; readonly among: string } | undefined;
+  #layerBytes: readonly number[] = [];
+  /** What workers keep besides the weights, for each byte of them. */
+  #keptShare = 0;
+  /** Set once the run has an estimate. Without it, layers are placed for the first pass. */
+  work: RunWork | undefined;
+
+  constructor(ports: HomesPorts, report: Report) {
+    this.#ports = ports;
+    this.#report = report;
+  }
+
+  /** The layers whose weights each machine has, or is about to get. */
+  get holds(): ReadonlyMap<PeerId, ReadonlySet<number>> {
+    return this.#holds;
+  }
+
+  /** Whether any other machine has layers. */
+  get isShared(): boolean {
+    return [...this.#holds].some(([peer, { size }]) => peer !== LOCAL_PEER && size > 0);
+  }
+
+  /** The id of the workers' folder; the first stage names it. */
+  open(run: RunId): RunId {
+    const { network } = this.#ports;
+    if (this.#folder !== undefined || network === undefined) return this.#folder?.run ?? run;
+    const over = new AbortController();
+    const stopListening = network.listen({
+      connected: (connected) => {
+        if (!isWorking(connected)) return;
+        network.call(connected.peer, { kind: 'run', run }, over).catch(() => undefined);
+      },
+    });
+    const close = (isSealed: boolean): void => {
+      stopListening();
+      for (const { peer } of this.#workers) network.amend(peer, { kind: 'run', run, isSealed });
+      over.abort();
+    };
+    this.#folder = { run, close };
+    return run;
+  }
+
+  /** @param isSealed whether workers may delete the folder: otherwise the same command resumes with it */
+  close(isSealed: boolean): void {
+    this.#folder?.close(isSealed);
+    this.#folder = undefined;
+    this.#holds.clear();
+    this.#keptShare = 0;
+  }
+
+  /** The digests of a source, computed once for all stages. */
+  fragmentsOf(source: Pick<Source, 'read'>): FragmentDigests {
+    const known = this.#fragments.get(source) ?? new FragmentDigests(source, this.#ports.kernels);
+    this.#fragments.set(source, known);
+    return known;
+  }
+
+  /** What a machine offers to a pass. @param connected undefined for this one */
+  offerOf(connected: ConnectedPeer | undefined): MeasuringPeer {
+    const peer = connected?.peer ?? LOCAL_PEER;
+    return {
+      peer,
+      speed: (connected?.hello ?? this.#ports.offer).multiplicationsPerSecond,
+      spaceBytes: connected?.hello.diskBytes ?? Number.MAX_SAFE_INTEGER,
+      isLocal: connected === undefined,
+      holds: [...(this.#holds.get(peer) ?? [])],
+      ...(connected && { [connected.isFar ? 'link' : 'lan']: connected.link() }),
+    };
+  }
+
+  /** The stages with which a pass begins; undefined if the machines have no space for all layers. */
+  place(stage: HomeStage, pass: Omit<HomesRequest, 'peers'>): readonly Stage[] | undefined {
+    const peers = [undefined, ...this.#workers].map((connected) => {
+      const { peer, speed, ...offer } = this.offerOf(connected);
+      const holds = (layer: number): boolean => this.#holds.get(peer)?.has(layer) === true;
+      return { ...offer, peer, speed: speed * (this.#paces.get(peer) ?? 1), holds };
+    });
+    const among = String(peers.map(({ peer, speed }) => `${peer} ${speed}`).sort());
+    if (this.#placed?.among !== among) {
+      const own = { ...pass, peers, byteSeconds: byteSeconds(this.#ports.offer.bytesPerSecond) };
+      const request = this.work ? withWorkAhead(own, this.work, stage) : own;
+      const { stages, unplaced, linkBound = [] } = placeHomes(request);
+      this.#placed = unplaced === undefined ? { stages, among } : undefined;
+      this.#layerBytes = request.layers.map(({ sourceBytes }) => sourceBytes);
+      this.#notice(linkBound);
+    }
+    return this.#placed && stagesUpTo(this.#placed.stages, pass.layers.length);
+  }
+
+  /** Gives every layer a home before its weights are quantized, if passes follow. */
+  settle(stage: 'search' | 'quantize', isFetchedApart: boolean): void {
+    const { work } = this;
+    if (work === undefined || (stage === 'quantize' && work.scoreTokens === 0)) return;
+    const pass = { ...work, left: { groups: 1, tokens: 0 }, isFetchedApart };
+    for (const { from, to, peers } of this.place(stage, pass) ?? []) {
+      const layers = Array.from({ length: to - from }, (_, at) => from + at);
+      for (const peer of peers) this.learn(peer, layers);
+    }
+  }
+
+  /** The machines that run a layer. The head, and all that is not placed, is with the last layer. */
+  peersOf(layer: number): readonly PeerId[] {
+    return this.#placed?.stages.findLast(({ from }) => from <= layer)?.peers ?? [LOCAL_PEER];
+  }
+
+  /** @param pace the part of its offered speed that the machine has reached */
+  learn(peer: PeerId, layers: Iterable<number>, pace = 1): void {
+    this.#holds.set(peer, new Set([...(this.#holds.get(peer) ?? []), ...layers]));
+    if (pace < 1) this.#paces.set(peer, pace);
+  }
+
+  /**
+   * The workers that have space for more beside their weights.
+   * @param share its size for each byte of them
+   */
+  withSpaceFor(share: number): Set<PeerId> {
+    const fitting = this.#workers.filter(({ peer, hello }) => {
+      const stages = this.#placed?.stages.filter(({ peers }) => peers.includes(peer)) ?? [];
+      const layers = stages.flatMap(({ from, to }) => this.#layerBytes.slice(from, to));
+      const bytes = layers.reduce((sum, each) => sum + each, 0);
+      return bytes * (1 + this.#keptShare + share) <= DISK_SHARE * hello.diskBytes;
+    });
+    return new Set(fitting.map(({ peer }) => peer));
+  }
+
+  /** As `withSpaceFor`, for what stays until the run ends. */
+  reserve(share: number): Set<PeerId> {
+    const keepers = this.withSpaceFor(share);
+    if (keepers.size > 0) this.#keptShare += share;
+    return keepers;
+  }
+
+  /** Gives up the weights if a worker may need their space for its share of this many bytes. */
+  makeSpace(bytes: number): void {
+    const all = this.#layerBytes.reduce((sum, each) => sum + each, 0);
+    // A worker that has kept the blocks of the files needs no more.
+    const fitting = this.withSpaceFor(Math.max(0, bytes / all - this.#keptShare));
+    if (this.#workers.some(({ peer }) => !fitting.has(peer))) this.close(true);
+  }
+
+  get #workers(): ConnectedPeer[] {
+    return this.#ports.network?.peers().filter(isWorking) ?? [];
+  }
+
+  #notice(linkBound: readonly PeerId[]): void {
+    for (const { peer, hello, link } of this.#workers) {
+      if (!linkBound.includes(peer) || this.#noticed.has(peer)) continue;
+      this.#noticed.add(peer);
+      this.#report({
+        type: 'notice',
+        text: `${hello.name} gets no layers: ${whyLinkBound(link())}`,
+      });
+    }
+  }
+}

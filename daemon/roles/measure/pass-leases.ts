@@ -1,0 +1,107 @@
+/**
+ * Starts the schedule of a pass from the homes of its layers, and writes its leases.
+ *
+ *   Measuring + Homes ──▶ Measurement        an effect of it ──▶ StageLease
+ */
+
+import type { PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
+import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
+import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
+import { gramBytes } from '../../core/importance/gram.ts';
+import { sourceBytesOf } from '../../core/plan/layer-source.ts';
+import { ubatchHint } from '../../core/schedule/homes.ts';
+import { Measurement } from '../../core/schedule/measurement.ts';
+import type { MeasurementEffect } from '../../core/schedule/measurement-events.ts';
+import { resultLayers } from '../../core/score/passes.ts';
+import { assert } from '../../util/assert.ts';
+import type { Homes } from './homes.ts';
+import { layerCosts } from './layer-costs.ts';
+import { chunkOf, type Measuring } from './prepare-measure.ts';
+
+// A worker has the sums so far, those of one more group and their total, then the finished Gram matrices.
+const GRAM_COPIES = 3;
+
+export class PassLeases {
+  readonly measurement: Measurement;
+  /** The chunks of each group. */
+  readonly groups: number[];
+  /** The machines that have space to add up the Gram matrices of their layers, and have not lost any. */
+  readonly keepers: Set<PeerId>;
+  readonly hasGram: boolean;
+  readonly #of: Measuring;
+  /** Of each variant's description. */
+  readonly #digests: readonly Uint8Array[];
+  readonly #home: string | undefined;
+
+  constructor(of: Measuring, homes: Homes, sha256: Sha256) {
+    const { run, model, weights, calibration, variants, options, chains } = of;
+    this.#of = of;
+    this.#digests = variants.map(({ description }) => sha256(description));
+    this.groups = variants.flatMap(() => groupSizes(calibration.chunks.length));
+    const plan = {
+      ...{ groups: this.groups, positions: model.positions, results: resultLayers(model) },
+      ...{ replicas: options.replicas, isFetchedApart: chains !== undefined },
+      layers: layerCosts(model, weights.map(sourceBytesOf)),
+      mayCut: (boundary: number) => model.boundaries[boundary] !== undefined,
+    };
+    const left = { groups: this.groups.length, tokens: model.positions * this.#chunks };
+    this.measurement = new Measurement({
+      ...plan,
+      homes: homes.place(of.stage, { ...plan, left }),
+    });
+    this.#home = chains ? undefined : homes.open(runId(sha256, ['home', run]));
+    const gram = gramBytes(model.statistics.flat()) / sourceBytesOf(weights.flat());
+    this.hasGram = gram > 0;
+    this.keepers = this.hasGram ? homes.withSpaceFor(GRAM_COPIES * gram) : new Set();
+    homes.reserve(gram);
+  }
+
+  get ubatchHint(): number | undefined {
+    const pass = { chunks: this.#chunks, positions: this.#of.model.positions };
+    return ubatchHint(pass, this.measurement.stages.length, GROUP_CHUNKS);
+  }
+
+  descriptionOf(digest: Uint8Array): Uint8Array | undefined {
+    const at = this.#digests.findIndex((each) => hex(each) === hex(digest));
+    return this.#of.variants[at]?.description;
+  }
+
+  /** The numbers of a group's chunks that are left out. */
+  leftOutOf(group: number): number[] {
+    return this.measurement.excluded(group).map((at) => group * GROUP_CHUNKS + at);
+  }
+
+  /** A group through all layers. */
+  whole(group: number): StageLease {
+    const { run, model, variants, chains } = this.#of;
+    const { variant } = chunkOf(this.#of, group * GROUP_CHUNKS);
+    const [passed, description] = [variants[variant], this.#digests[variant]];
+    assert(passed !== undefined && description !== undefined, `the pass has a group ${group}`);
+    const length = this.groups[group] ?? 0;
+    return {
+      ...{ kind: 'stage', run, group, from: 0, to: model.layers.length, origin: chains?.origin },
+      ...{ collect: resultLayers(model), leftOut: [], inputs: [], leavesState: false },
+      ...{ waveChunks: 0, sumsStored: 0, home: this.#home, variant, description },
+      chunks: Array.from({ length }, (_, at) => group * GROUP_CHUNKS + at),
+      descriptionBytes: passed.description.length,
+      outputs: passed.outputs && { ids: passed.outputs },
+    };
+  }
+
+  /** Without its inputs. */
+  of(effect: Extract<MeasurementEffect, { kind: 'lease' }>): StageLease {
+    const { peer, group, from, to, collect, leavesState } = effect;
+    const [whole, leftOut] = [this.whole(group), this.leftOutOf(group)];
+    const isAlone = this.measurement.stages.some(({ peers }) => peers.join() === peer);
+    return {
+      ...{ ...whole, from, to, collect, leavesState, leftOut, ubatchHint: this.ubatchHint },
+      chunks: whole.chunks.filter((chunk) => !leftOut.includes(chunk)),
+      waveChunks: this.#of.options.waveChunks ?? 0,
+      keepsSums: isAlone && this.keepers.has(peer),
+    };
+  }
+
+  get #chunks(): number {
+    return this.groups.reduce((sum, chunks) => sum + chunks, 0);
+  }
+}

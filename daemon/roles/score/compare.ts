@@ -1,0 +1,115 @@
+/**
+ * Runs one pass through files that have the same layers, and compares each with the reference.
+ *
+ *   files ──▶ a variant each ──▶ one pass, in which all chunks run through every file ──▶ numbers of each chunk
+ */
+
+import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
+import { runId } from '../../core/ids/unit-id.ts';
+import { type LayerPiece, sourceBytesOf } from '../../core/plan/layer-source.ts';
+import { OF_SOURCE } from '../../core/score/passes.ts';
+import type { Source, WeightPiece } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
+import { fetchSource } from '../inputs/fetch-source.ts';
+import { openSums, type PassedModel, type Prepared } from '../measure/prepare-measure.ts';
+import { fragmentKey } from '../proof/fragment-digests.ts';
+import { type Known, listsOf, runScoring, type Scored, type Scoring } from './pass.ts';
+import type { Reference } from './reference.ts';
+
+export interface ComparedFile {
+  readonly scored: Scored;
+  readonly described: Known['described'];
+  readonly prepared: Prepared;
+}
+
+// A worker has the weights of the file that it runs, and of the next.
+const FILES_AT_A_TIME = 2;
+// A lease can name no more.
+const VARIANTS_MAX = 1024;
+const PARTS_MAX = 256;
+
+/** The outputs of a run share passes, so that the machines do not wait for each other after every file. */
+export function inPasses<File extends ComparedFile>(files: readonly File[]): File[][] {
+  const layersOf = ({ prepared: { model } }: File): string =>
+    JSON.stringify(model.layers.map(({ reads, leaves, inputs }) => [reads, leaves, inputs]));
+  const passes: File[][] = [];
+  for (const file of files) {
+    const last = passes.at(-1) ?? [];
+    const [other] = last;
+    const isAlike =
+      other?.scored.outputIds && file.scored.outputIds && layersOf(other) === layersOf(file);
+    if (isAlike && last.length < VARIANTS_MAX) last.push(file);
+    else passes.push([file]);
+  }
+  return passes;
+}
+
+/** @param take gets the numbers of each chunk of a file; they are deleted when it has had all files */
+export async function compare<File extends ComparedFile>(
+  files: readonly File[],
+  reference: Reference,
+  scoring: Scoring,
+  take: (file: File, numbers: readonly Float32Array[]) => Promise<void>,
+): Promise<void> {
+  const { calibration, ports, context } = scoring;
+  const [first] = files.map(({ prepared }) => prepared);
+  assert(first !== undefined, 'a pass has a file');
+  const ids = files.map(({ prepared }) => prepared.id);
+  const id = files.length === 1 ? first.id : runId(ports.sha256, ['comparisons', ...ids]);
+  const run = runId(ports.sha256, [...first.fields, ...ids.slice(1)]);
+  const sums = { ...first, id, files: await ports.measurements.open(id) };
+  const store = await openSums(sums, ports);
+  const bytes = files.map(({ prepared }) => sourceBytesOf(prepared.weights.flat()));
+  context.homes.makeSpace(Math.min(FILES_AT_A_TIME, files.length) * Math.max(...bytes));
+  const withAll = async (variants: readonly PassedModel[]): Promise<void> => {
+    const file = files[variants.length];
+    if (file === undefined) {
+      const pass = { ...sums, run, store, variants, reference: reference.stateOf };
+      const names = files.map(({ scored }) => scored.name);
+      return await runScoring(names, { ...pass, chains: undefined, isRunOn: () => false }, scoring);
+    }
+    await file.scored.use(async (own) => {
+      await fetchSource(own, file.described, context.progress, context.drain);
+      await withAll([...variants, variantOf(file, own, { reference, run }, scoring)]);
+      await own.checkUnchanged();
+    }, true);
+  };
+  await withAll([]);
+  const listOf = listsOf({ store, model: first.model });
+  const stride = GROUP_CHUNKS * Math.ceil(calibration.chunks.length / GROUP_CHUNKS);
+  for (const [at, file] of files.entries()) {
+    const numbers: Float32Array[] = [];
+    for (const chunk of calibration.chunks.keys()) numbers.push(await listOf(at * stride + chunk));
+    await take(file, numbers);
+  }
+  await sums.files.drop();
+}
+
+function variantOf(
+  { scored, prepared }: ComparedFile,
+  own: Source,
+  { reference, run }: { readonly reference: Reference; readonly run: string },
+  { ports, context }: Scoring,
+): PassedModel {
+  const read: Source['read'] = (file, ...part) =>
+    (file.startsWith(OF_SOURCE) ? reference : own).read(file, ...part);
+  const copies = new Map<string, Promise<void>>();
+  const copy = async (key: string, piece: LayerPiece): Promise<void> => {
+    const bytes = new Uint8Array(piece.bytes);
+    await own.read(piece.file, piece.offset, bytes, context.drain);
+    await ports.store.put(run, key, bytes);
+  };
+  const place = async (piece: LayerPiece): Promise<WeightPiece[]> => {
+    const { file, offset, rows } = piece;
+    if (file.startsWith(OF_SOURCE)) return [{ path: reference.pathOf(piece), offset: 0, rows }];
+    if (scored.place !== undefined) return await scored.place(piece);
+    if (own.path !== undefined) return [{ path: own.path(file), offset, rows }];
+    // The file is on another machine: this one stores what its own layers need.
+    const key = fragmentKey(ports.sha256, piece);
+    if (!copies.has(key)) copies.set(key, copy(key, piece));
+    await copies.get(key);
+    return [{ path: ports.store.path(run, key), offset: 0, rows }];
+  };
+  const ids = [...prepared.fileDigests.keys()].flatMap((file) => scored.outputIds?.get(file) ?? []);
+  return { ...prepared, source: { read }, place, outputs: ids.slice(0, PARTS_MAX) };
+}

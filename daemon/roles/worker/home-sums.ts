@@ -1,0 +1,102 @@
+/**
+ * Adds up the sums of this machine's layers if they have Gram matrices, which are too large to send for each group.
+ *
+ *   sums of a group ──▶ added to those of the groups before ──▶ listed, pulled once ──▶ finished for refining here
+ *
+ * They survive a restart of either machine. Read next: measure/held-sums.ts, the other end.
+ */
+
+import { fromHex } from '../../../proto/encoding/bytes.ts';
+import { mostOf } from '../../../proto/peer/peer-codec.ts';
+import type { KeptSums, RunId } from '../../../proto/peer/peer-messages.ts';
+import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
+import { finishGram } from '../../core/importance/gram.ts';
+import { groupSet } from '../../core/importance/group-set.ts';
+import type { Statistic } from '../../core/models/forward.ts';
+import type { DurableFiles, FragmentStore, Kernels } from '../../ports/index.ts';
+import type { SumsOf } from '../measure/sums-intake.ts';
+import { SumsStore } from '../measure/sums-store.ts';
+
+interface HomeSumsPorts {
+  readonly store: FragmentStore;
+  readonly kernels: Pick<Kernels, 'sha256'>;
+}
+
+type Statistics = readonly (readonly Statistic[])[];
+
+/** The folder of the sums that are kept for a pass. */
+export function sumsFolder(sha256: Sha256, run: RunId): RunId {
+  return runId(sha256, ['kept sums', run]);
+}
+
+export class HomeSums {
+  readonly #ports: HomeSumsPorts;
+  readonly #statistics: Statistics;
+  readonly #sums: SumsStore;
+
+  private constructor(sums: SumsStore, statistics: Statistics, ports: HomeSumsPorts) {
+    this.#sums = sums;
+    this.#statistics = statistics;
+    this.#ports = ports;
+  }
+
+  static async open(
+    folder: RunId,
+    statistics: Statistics,
+    ports: HomeSumsPorts,
+  ): Promise<HomeSums> {
+    const files = await filesIn(ports.store, folder);
+    const sums = await SumsStore.open(files, statistics, (bytes) => ports.kernels.sha256(bytes));
+    return new HomeSums(sums, statistics, ports);
+  }
+
+  /** If a later layer finds a bad chunk, all groups are measured again: that is too rare to wait for. */
+  async keep({ layer, group, leftOut }: SumsOf, bytes: Uint8Array): Promise<void> {
+    await this.#sums.drop(group, leftOut);
+    await this.#sums.put(layer, [group], leftOut, bytes);
+    await this.#sums.join(layer, () => true);
+  }
+
+  /** @param layer by default all */
+  list(layer: number | undefined): KeptSums[] {
+    const files = this.#sums.files.filter((file) => (layer ?? file.layer) === file.layer);
+    return files
+      .filter(({ leftOut }) => leftOut.length <= mostOf('KeptSums', 'leftOut'))
+      .slice(0, mostOf('ListedSums', 'parts'))
+      .map(({ groups, name, ...file }) => {
+        return { ...file, first: groups[0] ?? 0, groups: groups.length, digest: fromHex(name) };
+      });
+  }
+
+  /** Stores the layer's finished Gram matrices in the folder `home`, by digest, if all its sums are here. */
+  async finish(layer: number, home: RunId): Promise<void> {
+    const { store, kernels } = this.#ports;
+    const [file, other] = this.#sums.files.filter((each) => each.layer === layer);
+    if (file?.groups[0] !== 0 || other !== undefined) return;
+    const sums = await this.#sums.sums(layer, groupSet(file.groups));
+    for (const { matrices } of finishGram(this.#statistics[layer] ?? [], sums)) {
+      for (const finish of matrices) {
+        const squares = finish();
+        if (squares) await store.put(home, hex(await kernels.sha256(squares)), squares);
+      }
+    }
+  }
+}
+
+/** Not durable, but each file has its digest. */
+async function filesIn(store: FragmentStore, folder: RunId): Promise<DurableFiles> {
+  const sizes = new Map(await store.list(folder));
+  return {
+    list: async () => [...sizes.keys()],
+    read: async (name) => {
+      const into = new Uint8Array(sizes.get(name) ?? 0);
+      return (await store.read(folder, name, into)) ? into : undefined;
+    },
+    write: async (name, bytes) => {
+      await store.put(folder, name, bytes);
+      sizes.set(name, bytes.length);
+    },
+    remove: (name) => store.remove(folder, name),
+    drop: () => store.drop(folder),
+  };
+}

@@ -1,0 +1,64 @@
+/**
+ * Tracks what this machine keeps of its layers for all stages of a run: weights and blocks.
+ *
+ *   leases ──▶ keep ──▶ the store ──▶ blocksOf ──▶ a pass through the output, which is on another machine
+ *
+ * Only what this process has written or checked counts, so a file that a crash has torn is never used. Read
+ * next: measure/homes.ts, the other end.
+ */
+
+import type { Lease, RunId } from '../../../proto/peer/peer-messages.ts';
+import { partsOf } from '../../core/plan/kept-blocks.ts';
+import type { LayerPiece } from '../../core/plan/layer-source.ts';
+import type { FragmentStore, WeightPiece } from '../../ports/index.ts';
+
+interface KeptExtent {
+  readonly unit: string;
+  readonly offset: number;
+  readonly bytes: number;
+}
+
+export class Home {
+  readonly run: RunId;
+  /** The keys of the pieces of the source that have been compared with their digests. */
+  readonly checked = new Set<string>();
+  readonly #store: FragmentStore;
+  /** By output and offset. */
+  readonly #extents = new Map<string, Map<number, KeptExtent>>();
+  readonly #sorted = new Map<string, readonly KeptExtent[]>();
+
+  constructor(run: RunId, store: FragmentStore) {
+    this.run = run;
+    this.#store = store;
+  }
+
+  /** Never rejects: a pass pulls the blocks that did not fit on the disk. */
+  async keep({ keep, extents }: Lease, made: ReadonlyMap<string, Uint8Array>): Promise<void> {
+    for (const [index, { unit }] of keep ? extents.entries() : []) {
+      const blocks = made.get(unit);
+      if (blocks === undefined) continue;
+      try {
+        await this.#store.put(this.run, unit, blocks);
+      } catch {
+        return;
+      }
+      for (const { extent, output, offset } of keep?.places ?? []) {
+        if (extent !== index) continue;
+        const known = this.#extents.get(output) ?? new Map<number, KeptExtent>();
+        this.#extents.set(output, known.set(offset, { unit, offset, bytes: blocks.length }));
+        this.#sorted.delete(output);
+      }
+    }
+  }
+
+  /** Undefined unless this machine has made all blocks of the piece. */
+  blocksOf(output: string, piece: LayerPiece): WeightPiece[] | undefined {
+    const sorted =
+      this.#sorted.get(output) ??
+      [...(this.#extents.get(output)?.values() ?? [])].sort((a, b) => a.offset - b.offset);
+    this.#sorted.set(output, sorted);
+    return partsOf(sorted, piece)?.map(({ extent, offset, rows }) => {
+      return { path: this.#store.path(this.run, extent.unit), offset, rows };
+    });
+  }
+}
