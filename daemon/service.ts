@@ -58,7 +58,8 @@ import type { Settings } from './settings.ts';
 
 // Two tasks more than threads: one is being read, one written, and every thread has its own.
 const LEASES_BEYOND_THREADS = 2;
-const DELAY_RESOLUTION_MS = 10;
+// Each sample wakes the daemon; at 10 ms that was most of what an idle one cost.
+const DELAY_RESOLUTION_MS = 250;
 
 interface ServiceOptions {
   readonly settings: Settings;

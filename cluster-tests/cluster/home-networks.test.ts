@@ -267,6 +267,9 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     for (const host of [desk, jumbo]) useJumboFrames(host);
     const coordinator = await start(['up', '--lan'], 'desk', desk);
     await start(['join', coordinator.token], 'jumbo', jumbo);
+    // A plan waits for the probe, at which the link breaks for the first time.
+    await runQuantd(['plan', 'fixtures/tiny-gemma4', '--type', 'q8_0'], { data: coordinator.data });
+    await untilCluster(coordinator, (view) => connectedNames(view).length === 1, 'connected again');
     const args = ['--type', 'q4_k_m', '--calibration', 'default', '--chunks', '32', '--yes'];
     const out = join(scratch.path, 'jumbo-out');
     const run = await runQuantd(

@@ -28,6 +28,8 @@ const ROUND_MS = 400;
 const PROBE_MS_MAX = 15_000;
 /** A probe that shared the link with a run is repeated when the link is idle. */
 const REPEAT_MS = 10_000;
+/** A link that loses large packets breaks at every probe, although it carries messages. */
+const BROKEN_MS = 10 * 60_000;
 
 const zeros = new Uint8Array(64 * 1024);
 
@@ -37,6 +39,8 @@ export class LinkProbes {
   readonly #connectionTo: (peer: PeerId) => Connection | undefined;
   readonly #heard: (peer: PeerId) => void;
   readonly #waiting = new Set<PeerId>();
+  /** When a probe last failed in its large rounds. */
+  readonly #brokenMs = new Map<PeerId, number>();
   #queue: Promise<void> = Promise.resolve();
 
   constructor(
@@ -104,6 +108,7 @@ export class LinkProbes {
 
   /** @returns false if the probe failed, or had to share the link */
   async #probe(peer: PeerId): Promise<boolean> {
+    if (performance.now() < (this.#brokenMs.get(peer) ?? -BROKEN_MS) + BROKEN_MS) return false;
     const signal = AbortSignal.timeout(PROBE_MS_MAX);
     const opening = this.#connectionTo(peer)?.newStream(PROBE_PROTOCOL, { signal });
     const stream = await opening?.catch(() => undefined);
@@ -119,13 +124,16 @@ export class LinkProbes {
       await reader.read(back);
       return performance.now() - startMs;
     };
+    let hasBegun = false;
     try {
       const idleMs = Math.min(await round(0, 1), await round(0, 1), await round(0, 1));
+      hasBegun = true;
       const isTo = await this.to.probe(peer, () => rateOf((bytes) => round(bytes, 1), idleMs));
       return (
         (await this.from.probe(peer, () => rateOf((bytes) => round(0, bytes), idleMs))) && isTo
       );
     } catch {
+      if (hasBegun) this.#brokenMs.set(peer, performance.now());
       return false;
     } finally {
       signal.removeEventListener('abort', end);
