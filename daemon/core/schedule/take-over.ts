@@ -81,9 +81,10 @@ function finishSeconds(idle: Backlog, owner: Backlog, task: number, stage: Stage
     needsSource(idle, task, stage) && inputs.sourceBytes(task) > inputs.spaceOf(offer);
   if (!inputs.hasSource(task) || isTooLarge) return Number.POSITIVE_INFINITY;
   const seconds = idle.secondsWith(load, nowMs);
-  // Between two workers the coordinator's part stays the same.
-  if (offer.isLocal || !owner.offer.isLocal || inputs.isFetchedApart) return seconds;
-  if (!isWorthSending(owner.offer.speed, offer, load)) return Number.POSITIVE_INFINITY;
+  if (offer.isLocal || inputs.isFetchedApart) return seconds;
+  // Between two workers the coordinator's part stays the same, but its link may be what delays the owner.
+  if (owner.offer.isLocal && !isWorthSending(owner.offer.speed, offer, load))
+    return Number.POSITIVE_INFINITY;
   const carried = peers.reduce((sum, peer) => addLoad(sum, peer.load), addLoad(noLoad(), load));
   return Math.max(seconds, linkSeconds(sharedLink(peers.map((peer) => peer.offer)), carried));
 }

@@ -86,6 +86,10 @@ interface AtHand {
 
 // The previous stage may take long over a chunk, or its machine may just have died.
 const ASK_AGAIN_MS = 200;
+// A small layer takes less time than a message about it.
+const REPORT_MS = 500;
+// Those of two leases, and of cancelled ones that have not ended yet.
+const VARIANTS_MAX = 8;
 
 export class Stage {
   readonly begun: BegunGroups;
@@ -118,22 +122,28 @@ export class Stage {
     this.#kernels.close();
   }
 
-  async run(work: Work<StageLease>, atHand: AtHand): Promise<void> {
-    const lease = checkLease(work.request, this.model);
+  /** Runs a lease with the weights of its variant. Those of variants that no lease runs are closed. */
+  async #compute(lease: StageLease, io: Omit<StageIo, 'reached'>, signal: AbortSignal) {
     const { variant: index = 0 } = lease;
+    for (const [other, { leases }] of this.#variants) {
+      if (leases === 0 && other !== index) this.#closeVariant(other);
+    }
+    if (!this.#variants.has(index) && this.#variants.size >= VARIANTS_MAX)
+      throw new Error('it is already running as many files as it can');
     const variant = this.#variants.get(index) ?? {
       weights: this.#of.open(lease).then((opened) => new StageWeights(opened, this.#kernels)),
       leases: 0,
     };
-    variant.leases++;
     this.#variants.set(index, variant);
-    for (const [other, { leases }] of this.#variants) if (leases === 0) this.#closeVariant(other);
+    variant.leases++;
     try {
       const weights = await variant.weights.catch((error: unknown) => {
         this.#variants.delete(index);
         throw error;
       });
-      await this.#run(work, weights, atHand);
+      const task = { ...lease, collect: new Set(lease.collect), layer: weights.layer };
+      const result = await this.begun.run(this.#runner, task, io, signal);
+      return { ...result, detour: weights.variant.weights.detour };
     } finally {
       variant.leases--;
     }
@@ -147,9 +157,10 @@ export class Stage {
     this.#variants.delete(index);
   }
 
-  async #run(work: Work<StageLease>, weights: StageWeights, atHand: AtHand): Promise<void> {
-    const { kept, kernels, sha256, network } = this.#ports;
-    const { run, group, leftOut, leavesState, collect } = work.request;
+  async run(work: Work<StageLease>, atHand: AtHand): Promise<void> {
+    const { kept, kernels, sha256, network, clock } = this.#ports;
+    const { run, group, leftOut, leavesState } = checkLease(work.request, this.model);
+    let reportedMs = Number.NEGATIVE_INFINITY;
     const report = {
       ...{ kind: 'stage', passed: 0, sums: [] as Uint8Array[], bad: [], computeMs: 0 },
       ...{ kept: 0, hasWeights: false as boolean },
@@ -169,6 +180,8 @@ export class Stage {
       passed: (chunks) => {
         report.passed += chunks;
         this.#of.onPassed?.(chunks);
+        if (clock.now() - reportedMs < REPORT_MS) return;
+        reportedMs = clock.now();
         work.part(report);
       },
       keepState: async (boundary, chunk, registers) => {
@@ -198,9 +211,8 @@ export class Stage {
       },
     };
     try {
-      const task = { ...work.request, collect: new Set(collect), layer: weights.layer };
-      const result = await this.begun.run(this.#runner, task, io, work.signal);
-      await work.answer({ ...report, ...result, detour: weights.variant.weights.detour });
+      const result = await this.#compute(work.request, io, work.signal);
+      await work.answer({ ...report, ...result });
     } finally {
       for (const blob of [...states, ...sums.splice(0)]) await kept.release(blob);
     }
