@@ -30,6 +30,7 @@ import type { Described, DescribeOptions, Model, ModelFamily, ModelTensor } from
 import { modelFaults } from './faults.ts';
 import type { Forward } from './forward.ts';
 import type { GgufFacts } from './gguf-facts.ts';
+import { isReleased } from './kit/released-families.ts';
 import { generalKeys } from './metadata/general-keys.ts';
 import { purposeOf, withPurpose, withQuestion } from './metadata/model-task.ts';
 import { countElements, sizeLabel } from './metadata/size-label.ts';
@@ -111,7 +112,7 @@ export function hasEncoders({ tensors, unusable }: Checkpoint): boolean {
 
 function withGeneral(
   described: Described,
-  { generationConfig }: Checkpoint,
+  checkpoint: Checkpoint,
   name: string,
   { from = 'option', card, metadata }: ModelOptions,
 ): Model {
@@ -122,7 +123,8 @@ function withGeneral(
     isTyped: from === 'option',
     card,
     metadata,
-    generationConfig,
+    asIn030: isReleased(familyOf(checkpoint).classes[0] ?? ''),
+    generationConfig: checkpoint.generationConfig,
     elements: countElements(tensors),
     counted: sizeLabel(tensors, shape.experts),
   });

@@ -1,9 +1,9 @@
 /**
- * Keeps the config that is read back from a GGUF as released versions wrote it.
+ * The families that 0.3.0 knew, whose files and stored sums keep their bytes. A new family is not listed here.
  *
- * Its JSON text is hashed into the ids of stored sums and matrices (forward/description.ts), so the order of its
- * keys counts. Only the families of 0.3.0 are listed: the config of a later one has the order of its rows, which
- * cluster-tests/released/model-digests.test.ts pins too.
+ * The config that is read back from a GGUF is hashed as JSON text into the ids of sums and matrices
+ * (forward/description.ts), so the order of its keys counts. That of a later family has the order of its rows;
+ * cluster-tests/released/model-digests.test.ts pins both.
  */
 
 import type { JsonObject } from '../../checkpoint/json.ts';
@@ -30,6 +30,7 @@ const released: Readonly<Record<string, JsonObject>> = {
   Qwen2ForCausalLM: {},
   Qwen3ForCausalLM: {},
   Qwen3MoeForCausalLM: {},
+  Gemma4AssistantForCausalLM: {},
   GptOssForCausalLM: { norm_topk_prob: true },
   Gemma4ForConditionalGeneration: { architectures: ['Gemma4ForCausalLM'] },
   Qwen3_5ForConditionalGeneration: {

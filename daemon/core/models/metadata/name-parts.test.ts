@@ -38,6 +38,11 @@ test.each([
   ['SmolLM2-135M', 'SmolLM2 135M'],
   ['foo-v0.2', 'Foo v0.2'],
   ['google', 'Google'],
+  ['granite-3.1-1b-a400m-instruct', 'Granite 3.1 1b A400M Instruct'],
 ])('%s is written %s', (name, title) => {
   expect(titleOf(name)).toBe(title);
+});
+
+test('the families of 0.3.0 keep their names', () => {
+  expect(titleOf('qwen3-30b-a3b', true)).toBe('Qwen3 30b A3b');
 });

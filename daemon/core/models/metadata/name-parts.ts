@@ -91,8 +91,13 @@ function sizePart(text: string, match: RegExpExecArray, elements: number): Part 
   return { text: `${factor}${number}${unit}`, kind: 'size' };
 }
 
-/** As people write it: capitalized words with spaces. */
-export function titleOf(name: string): string {
+/**
+ * As people write it: capitalized words with spaces.
+ * @param asIn030 capitalizes only the first letter of a word, `A400m`, where llama.cpp's converter writes `A400M`
+ */
+export function titleOf(name: string, asIn030 = false): string {
+  const initials = asIn030 ? /^./gu : /(?<!\p{L})\p{L}/gu;
+  const capital = (word: string): string => word.replace(initials, (each) => each.toUpperCase());
   return name
     .split('-')
     .filter((word) => word !== '')
@@ -102,8 +107,4 @@ export function titleOf(name: string): string {
 
 function isPlain(word: string): boolean {
   return word === word.toLowerCase() && !/^v\d+(?:\.\d+)*$/.test(word);
-}
-
-function capital(word: string): string {
-  return `${word.charAt(0).toUpperCase()}${word.slice(1)}`;
 }
