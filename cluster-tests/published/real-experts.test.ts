@@ -72,7 +72,7 @@ describe.skipIf(isLeftOut)(NAME, { timeout: timeoutMs }, () => {
     });
     console.log(`largest relative distance of an entry: ${Math.max(...distances)}`);
     // Rounding to BF16 sends a few tokens to other experts.
-    expect(Math.max(...distances)).toBeLessThan(0.05);
+    expect(Math.max(...distances)).toBeLessThan(0.02);
   });
 
   test('Q4_K_M says that the capital of France is Paris', async () => {
