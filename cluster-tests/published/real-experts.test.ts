@@ -27,15 +27,16 @@ describe.skipIf(isLeftOut)(NAME, { timeout: timeoutMs }, () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   const at = (name: string): string => join(scratch.path, name);
-  const [bf16, small, matrix] = ['BF16', 'Q4_K_M', 'imatrix'].map(
-    (kind) => () => at(`release/${NAME}-${kind}.gguf`),
-  ) as [() => string, () => string, () => string];
+  const bf16 = (): string => at('bf16.gguf');
+  const small = (): string => at(`${NAME}-GGUF/${NAME}-Q4_K_M.gguf`);
+  const matrix = (): string => at(`${NAME}-GGUF/${NAME}-imatrix.gguf`);
 
   beforeAll(async () => {
     scratch = await makeScratch('real-experts');
-    const calibration = ['--calibration', TEXT, '--share-calibration', '--chunks', `${CHUNKS}`];
-    const outputs = ['--type', 'BF16,Q4_K_M', '--out', at('release'), '--no-score'];
-    await mustRunQuantd(['release', MODEL, ...outputs, ...calibration], { timeoutMs });
+    const run = (...args: string[]) => mustRunQuantd(args, { data: at('data'), timeoutMs });
+    await run('convert', MODEL, '--type', 'BF16', '--out', bf16(), '--keep-source');
+    const outputs = ['--type', 'Q4_K_M', '--out', scratch.path, '--no-score'];
+    await run('release', MODEL, ...outputs, '--calibration', TEXT, '--chunks', `${CHUNKS}`);
   }, timeoutMs);
   afterAll(async () => {
     await oracle.close();
