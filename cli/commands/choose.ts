@@ -1,19 +1,23 @@
 /**
  * `quantd choose`: recommends a quantization type for a model and a machine.
  *
- *   arguments ──▶ daemon ──▶ ChoiceReport ──▶ a table and two commands, or one JSON object
+ *   arguments ──▶ daemon ──▶ ChoiceReport ──▶ a table and commands with their times, or one JSON object
  */
 
 import { totalmem } from 'node:os';
-import type { Command } from 'commander';
+import { Command } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes } from '../../proto/fault.ts';
 import type { ChoiceReport } from '../../proto/reports/choice.ts';
+import type { Client } from '../client/client.ts';
 import { connect } from '../client/daemon.ts';
-import { bytesText, countText, print, printJson, tableText } from '../format.ts';
+import { bytesText, countText, print, printJson, secondsText, tableText } from '../format.ts';
 import { withShared } from '../options/shared-options.ts';
 import { contextTokens, memorySize } from '../options/size-options.ts';
 import { sourceFields, withHubOptions } from '../options/source-options.ts';
+import { renderGpu } from '../views/choice-view.ts';
+import { quantizeRequest, withRecipeOptions } from './quantize.ts';
+import { scoreChunksOf, withScoringOptions } from './score.ts';
 
 // The rest is for the system and other programs.
 const FREE_SHARE = 0.75;
@@ -25,7 +29,7 @@ export function addChooseCommand(program: Command): void {
     .argument('<source>', 'checkpoint directory, GGUF, or org/name[@revision] on a hub')
     .option(
       '--fits <size>',
-      "free memory of the machine that will run it, such as 8GB (default: 3/4 of this machine's)",
+      "free VRAM or RAM of the machine that will run it, such as 8GB (default: 3/4 of this machine's RAM)",
       memorySize,
     )
     .option(
@@ -33,21 +37,29 @@ export function addChooseCommand(program: Command): void {
       'context length that must also fit, such as 32k (default: 8k)',
       contextTokens,
     )
-    .addHelpText('after', '\nIt reads only headers, and exits with 3 if no type fits.');
+    .addHelpText('after', '\nIt downloads only headers, and exits with 3 if no type fits.');
   withShared(withHubOptions(command)).action(async (source, options) => {
     const fitsBytes = options.fits ?? Math.floor(totalmem() * FREE_SHARE);
-    const request = { ...sourceFields(source, options), fitsBytes, context: options.fitsCtx };
+    const fields = sourceFields(source, options);
+    const request = { ...fields, fitsBytes, context: options.fitsCtx };
     const { client } = await connect(options);
     const report = (await client.ask('POST', '/v1/recipes/choose', request)) as ChoiceReport;
-    const best = report.best && { ...report.best, make: makeLine(source, report) };
-    if (options.json === true) printJson({ type: 'choice', ...report, best });
-    else print([...tableLines(report, options.fits), '', ...adviceLines(source, report)]);
+    const isJson = options.json === true;
+    // The estimates take some seconds.
+    if (!isJson) print(tableLines(report, options.fits));
+    const args = report.best && commandsOf(report, options.fitsCtx !== undefined);
+    const quick = args && (await makingOf(client, source, args.quick, fields));
+    const mix = args?.best && (await makingOf(client, source, args.best, fields));
+    const best = report.best && quick && { ...report.best, ...quick };
+    if (isJson) printJson({ type: 'choice', ...report, best, mix });
+    else if (best !== undefined) print(['', ...adviceLines(best, mix)]);
     if (best === undefined) process.exitCode = exitCodes.environment;
   });
 }
 
 function tableLines(report: ChoiceReport, fits: number | undefined): string[] {
-  const { model, elements, fitsBytes, context, types, best, typical } = report;
+  const { model, elements, fitsBytes, context, types, best, typical, notices } = report;
+  const least = Math.min(...types.map(({ memoryBytes }) => memoryBytes));
   const scores = typical.map((_, index) => `KLD[${index + 1}]`);
   const rows = types.map((type) => [
     `${type.ftype === best?.ftype ? '>' : ' '} ${type.ftype}`,
@@ -56,35 +68,85 @@ function tableLines(report: ChoiceReport, fits: number | undefined): string[] {
     ...typical.map(({ divergences }) => divergences[type.ftype]?.toPrecision(2) ?? '–'),
     type.fits ? type.verdict : 'does not fit',
   ]);
-  const whose = fits === undefined ? " (3/4 of this machine's; change it with --fits)" : '';
+  const whose = fits === undefined ? " (3/4 of this machine's RAM; see --fits)" : '';
   return [
     `model    ${model} · ${countText(elements)} weights`,
-    `memory   ${bytesText(fitsBytes)} free${whose} · context of ${context} tokens`,
+    `memory   ${bytesText(fitsBytes)} of VRAM or RAM${whose} · context of ${context} tokens`,
     '',
     ...tableText([['  type', 'size', 'memory', ...scores, ''], ...rows], [1, 2]),
     '',
-    'KLD is the typical distance from the original, with an importance matrix; lower is better, – means not measured',
+    'KLD is the typical KL divergence from the original, with an imatrix; lower is better, – is unknown',
     ...typical.map(({ model, how }, index) => `  [${index + 1}] ${model}, ${how}`),
+    ...notices.map((text) => `note     ${text}`),
+    ...(best ? [] : ['', `none of these types fits: the smallest needs ${bytesText(least)}`]),
   ];
 }
 
-function adviceLines(source: string, report: ChoiceReport): string[] {
-  const { best, types, notices } = report;
-  const notes = notices.map((text) => `note     ${text}`);
-  if (best === undefined) {
-    const least = Math.min(...types.map(({ memoryBytes }) => memoryBytes));
-    return [...notes, `none of these types fits: the smallest needs ${bytesText(least)}`];
-  }
-  return [
-    ...notes,
-    `take     ${best.ftype} · ${bytesText(best.bytes)} · ${best.verdict}`,
-    `make     ${makeLine(source, report)}`,
-    `run      ${best.run}`,
-  ];
-}
-
-function makeLine(source: string, { best, isCalibrated }: ChoiceReport): string {
+/** The commands that make a file for this memory; the second is absent if it would make the same one. */
+function commandsOf(
+  report: ChoiceReport,
+  isContextGiven: boolean,
+): { quick: string[]; best?: string[] } {
+  const { best, isCalibrated, fitsBytes, context } = report;
+  const quick = ['--type', best?.ftype ?? ''];
   // Q8_0 does not use an imatrix.
-  const matrix = isCalibrated && best?.ftype !== 'Q8_0' ? ' --calibration default' : '';
-  return `quantd quantize ${shellWord(source)} --type ${best?.ftype}${matrix} --out .`;
+  if (!isCalibrated || best?.ftype === 'Q8_0') return { quick };
+  const quarters = (4 * fitsBytes) / 1024 ** 3;
+  const fits = Number.isInteger(quarters)
+    ? `${quarters / 4}GB`
+    : `${Math.floor((10 * fitsBytes) / 1024 ** 2) / 10}MB`;
+  const longer = isContextGiven ? ['--fits-ctx', String(context)] : [];
+  return {
+    quick: [...quick, '--calibration', 'default'],
+    best: ['--fits', fits, ...longer, '--best'],
+  };
+}
+
+interface Making {
+  readonly make: string;
+  /** As `quantd plan` estimates it; undefined if it cannot. */
+  readonly seconds: number | undefined;
+}
+
+async function makingOf(
+  client: Client,
+  source: string,
+  args: string[],
+  fields: ReturnType<typeof sourceFields>,
+): Promise<Making> {
+  const command = withScoringOptions(withRecipeOptions(new Command()));
+  const options = { ...command.parse([...args, '--', source], { from: 'user' }).opts(), out: '.' };
+  const scoreChunks = options.best && scoreChunksOf(options);
+  const request = {
+    ...quantizeRequest(source, options, command),
+    ...fields,
+    scoreChunks,
+    dryRun: true,
+  };
+  let seconds: number | undefined;
+  for await (const event of client.run(request)) {
+    if (event.type === 'estimate') seconds = event.seconds ?? undefined;
+  }
+  return { make: `quantd quantize ${shellWord(source)} ${args.join(' ')} --out .`, seconds };
+}
+
+function adviceLines(
+  type: NonNullable<ChoiceReport['best']> & Making,
+  best: Making | undefined,
+): string[] {
+  const time = ({ seconds }: Making): string =>
+    seconds === undefined ? '' : ` · about ${secondsText(seconds)} here`;
+  const lines = [
+    `${best ? 'quick' : 'take '}    ${type.ftype} · ${bytesText(type.bytes)} · ${type.verdict}${time(type)}`,
+    `make     ${type.make}`,
+    `run      ${type.run}`,
+    ...renderGpu(type),
+  ];
+  if (best === undefined) return lines;
+  return [
+    ...lines,
+    '',
+    `best     a refined mix that fills this memory, with less error${time(best)}`,
+    `make     ${best.make}`,
+  ];
 }

@@ -41,7 +41,7 @@ export function addQuantizeCommand(program: Command): void {
   const command = program
     .command('quantize')
     .description('quantize a checkpoint or a GGUF to one or more types');
-  const quantize = withRecipeOptions(command)
+  const quantize = withScoringOptions(withRecipeOptions(command))
     .requiredOption(
       '-o, --out <dir>',
       'output directory, or FILE.gguf for one type; unfinished outputs are resumed',
@@ -52,7 +52,12 @@ export function addQuantizeCommand(program: Command): void {
     .option('--plan', 'same as --dry-run');
   withQueueOptions(quantize).action((source, options) => {
     const dryRun = options.dryRun ?? options.plan ?? false;
-    return submit(options, { ...quantizeRequest(source, options, command), dryRun });
+    const request = quantizeRequest(source, options, command);
+    const { best, types, sizes, recipe } = request;
+    if (best && types.length === 0 && sizes === undefined && recipe === undefined) {
+      command.error('error: --best needs a size: add --fits 16GB, --size 4GB or --type Q4_K_M');
+    }
+    return submit(options, { ...request, scoreChunks: best && scoreChunksOf(options), dryRun });
   });
 }
 
@@ -142,7 +147,7 @@ function withRefineOptions(command: Command) {
 
 function withOutputOptions(command: Command) {
   return command
-    .option('--type <types>', 'Q4_K_M,Q8_0,… (repeatable)', list, [])
+    .option('--type <types>', 'Q4_K_M,Q8_0,Q4_K_M_MIXR,… (repeatable)', list, [])
     .option('--recipe <file>', 'take the outputs from a recipe (docs/recipe.md); --type adds more')
     .option(
       '--name <model>',
@@ -181,7 +186,7 @@ function withOutputOptions(command: Command) {
       new Option(
         '--imatrix <file>',
         'importance matrix, .gguf or .dat: a path, or org/name/file on a hub',
-      ).conflicts('calibration'),
+      ).conflicts(['calibration', 'best']),
     )
     .option(
       '--share-calibration',
@@ -224,15 +229,16 @@ function placeOf(
 export function quantizeRequest(
   source: string,
   options: QuantizeOptions,
-  command: Command,
+  command: Pick<Command, 'error'>,
 ): Omit<QuantizeRequest, 'dryRun'> {
   const sizes = sizesOf(options, command);
-  const { refine, keepMoments } = options;
-  if (keepMoments && !refine && options.recipe === undefined) {
+  const { best, refine, keepMoments } = options;
+  const hasSuffix = options.type.some((type) => /_(MIXR?|R)$/i.test(type));
+  if (keepMoments && !refine && !best && !hasSuffix && options.recipe === undefined) {
     command.error('error: --keep-moments needs --refine');
   }
   const needsText =
-    (sizes !== undefined || refine === true) &&
+    (sizes !== undefined || refine === true || best === true || hasSuffix) &&
     options.imatrix === undefined &&
     options.recipe === undefined;
   const imatrix = options.imatrix === undefined ? undefined : matrixFile(options.imatrix);
@@ -241,6 +247,7 @@ export function quantizeRequest(
     ...sourceFields(source, options, imatrix && [imatrix]),
     types: options.type,
     sizes,
+    best,
     refine,
     keepMoments,
     recipe: options.recipe === undefined ? undefined : givenFile(options.recipe),

@@ -52,11 +52,11 @@ export function withScoringOptions<A extends unknown[], O extends OptionValues>(
 ) {
   const chunks = new Option(
     '--score-chunks <n>',
-    'chunks on which a release scores each file; 0 for none',
+    'chunks on which a release or --best scores each file; 0 for none',
   );
   return command
     .addOption(chunks.argParser(wholeNumber(0)).default(CHUNKS).env('QUANTD_SCORE_CHUNKS'))
-    .option('--no-score', 'do not score the files of a release');
+    .option('--no-score', 'do not score the files of a release or of --best');
 }
 
 export function scoreChunksOf({ score, scoreChunks }: ScoringOptions): number | undefined {

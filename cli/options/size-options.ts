@@ -9,6 +9,10 @@ type Sizes = NonNullable<QuantizeRequest['sizes']>;
 export function withSizeOptions(command: Command) {
   return command
     .option(
+      '--best',
+      'make the best file of each size: calibrate, search for a mix and refine (docs/best.md)',
+    )
+    .option(
       '--size <sizes>',
       'search for the best mix of this size: 15GiB, 4.5GB, or that of a type (repeatable)',
       fileSizes,
@@ -16,7 +20,7 @@ export function withSizeOptions(command: Command) {
     )
     .option(
       '--fits <size>',
-      'search for the best mix that runs in this much memory, such as 16GB',
+      'search for the best mix that runs in this much VRAM or RAM, such as 16GB',
       memorySize,
     )
     .option(

@@ -15,6 +15,7 @@ import { exitCodes, type FaultMessage } from '../../proto/fault.ts';
 import type { RunSubmission } from '../../proto/requests/requests.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
 import { writeLines } from '../format.ts';
+import { renderRecommendation } from '../views/choice-view.ts';
 import { renderEstimate } from '../views/estimate-view.ts';
 import { renderFault } from '../views/fault-view.ts';
 import {
@@ -247,6 +248,9 @@ class TextView implements View {
         break;
       case 'matrix-advice':
         this.#advice = ['', ...renderAdvice(event, this.#outputs.length > 0)];
+        break;
+      case 'recommendation':
+        this.#advice = renderRecommendation(event);
         break;
       case 'finding':
         this.#lines(renderFinding(event, this.#hints));

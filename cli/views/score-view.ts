@@ -52,7 +52,7 @@ export function renderAdvice(
 }
 
 /** With two digits of its error. */
-function figureText({ value, error }: Figure): string {
+export function figureText({ value, error }: Figure): string {
   if (error === 0) return String(value);
   const digits = Math.min(7, Math.max(0, 1 - Math.floor(Math.log10(error))));
   return `${value.toFixed(digits)} ± ${error.toFixed(digits)}`;

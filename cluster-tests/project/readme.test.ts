@@ -31,19 +31,18 @@ afterAll(() => scratch.remove());
 
 const places: Readonly<Record<string, string>> = {
   'HuggingFaceTB/SmolLM2-135M-Instruct': join(root, 'fixtures/published/smollm'),
+  'HuggingFaceTB/SmolLM2-1.7B-Instruct': join(root, 'fixtures/published/smollm'),
   SOURCE: join(root, 'fixtures/published/smollm'),
   'DIR/MODEL-GGUF': 'DIR/smollm-GGUF',
   // Nothing is sent to a hub here.
   '--yes': '--dry-run',
 };
 
-test('it begins with the commands of a fresh clone', () => {
-  const commands = [
-    ...readFileSync(join(root, 'README.md'), 'utf8').matchAll(/^ {4}(\S.*?)(?: {2,}#.*)?$/gm),
-  ];
-  const [demo, tests, main] = commands.map(([, command]) => command);
-  expect([demo, tests]).toEqual(['npm run demo', 'npm test']);
-  expect(main).toMatch(/^cli\/quantd quantize \S+\/\S+ /);
+test('its first screen has the command for the best file, and those of a fresh clone', () => {
+  const screen = readFileSync(join(root, 'README.md'), 'utf8').split('\n', 20).join('\n');
+  const [main, ...others] = screen.match(/(?<=^ {4})\S.*?(?= {2,}#|$)/gm) ?? [];
+  expect(main).toMatch(/^cli\/quantd quantize \S+\/\S+ --fits \S+ --best /);
+  expect(others).toEqual(expect.arrayContaining(['npm run demo', 'npm test']));
 });
 
 test('there are commands', () => {
@@ -53,7 +52,8 @@ test('there are commands', () => {
 });
 
 test.each(shown.filter((argv) => !isOfCluster(argv)))('quantd %s %s …', async (...argv) => {
-  const given = argv.map((word) => places[word] ?? word);
+  const brief = argv.includes('--best') ? ['--chunks', '2', '--ctx', '64'] : [];
+  const given = [...argv.map((word) => places[word] ?? word), ...brief];
   // Publishing asks the hub what it has, which only its own test may do.
   const local = given[0] === 'publish' ? ['verify', given[1] ?? ''] : given;
   const { code, stderr } = await runQuantd(local, { directory: scratch.path });

@@ -31,3 +31,28 @@ export type TextKind = (typeof textKinds)[number];
 export type Figure = z.infer<typeof figure>;
 export type Figures = z.infer<typeof figures>;
 export type FileScore = z.infer<typeof fileScore>;
+
+/** The memory of a model whose experts stay on the CPU while the rest runs on a GPU. */
+export interface MemorySplit {
+  readonly gpuBytes: number;
+  readonly cpuBytes: number;
+}
+
+/** The file to use, of those that a run has made. */
+export interface Recommendation {
+  /** The end of its file's name, such as Q4_K_M_MIXR. */
+  readonly name: string;
+  /** Of its first part. */
+  readonly path: string;
+  readonly bytes: number;
+  /** What llama.cpp needs with this many tokens of context, in RAM or on a GPU. */
+  readonly memoryBytes: number;
+  readonly context: number;
+  /** Absent for a model without experts. */
+  readonly expertsOnCpu?: MemorySplit;
+  /** Absent if it was not scored. */
+  readonly kld?: Figure;
+  readonly verdict?: string;
+  /** The llama.cpp command. */
+  readonly run: string;
+}

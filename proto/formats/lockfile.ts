@@ -58,6 +58,7 @@ export const wishes = quantizeRequest
     dryRun: true,
     assembly: true,
     sizes: true,
+    best: true,
     exactNames: true,
   })
   .extend({

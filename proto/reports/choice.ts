@@ -1,5 +1,7 @@
 /** The answer to `quantd choose`. docs/choose.md explains it. */
 
+import type { MemorySplit } from '../events/score.ts';
+
 export interface TypeChoice {
   readonly ftype: string;
   readonly file: string;
@@ -7,6 +9,8 @@ export interface TypeChoice {
   readonly bitsPerWeight: number;
   /** What llama.cpp needs with the report's context. */
   readonly memoryBytes: number;
+  /** Absent for a model without experts. */
+  readonly expertsOnCpu?: MemorySplit;
   readonly fits: boolean;
   readonly verdict: string;
 }

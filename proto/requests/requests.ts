@@ -127,11 +127,15 @@ const shareCalibration = z.boolean().optional();
 const outputFile = z.string().regex(/^[^/\\\p{Cc}]{1,230}\.gguf$/u);
 
 const byteCount = z.number().int().min(1).max(Number.MAX_SAFE_INTEGER);
+const mix = z.strictObject({
+  /** Whether only the refined file is made. */
+  refine: z.literal(true).optional(),
+});
 /** A file size in bytes; the size of an ftype's file; or the memory that runs it with this many tokens of context. */
 const mixSize = z.union([
-  z.strictObject({ bytes: byteCount }),
-  z.strictObject({ type: text }),
-  z.strictObject({ fitsBytes: byteCount, context: count.optional() }),
+  mix.extend({ bytes: byteCount }),
+  mix.extend({ type: text }),
+  mix.extend({ fitsBytes: byteCount, context: count.optional() }),
 ]);
 export type MixSize = z.infer<typeof mixSize>;
 
@@ -140,10 +144,12 @@ export const mmprojTypes = z.array(z.enum(MMPROJ_TYPES)).max(TYPES_MAX);
 export const quantizeRequest = z.strictObject({
   ...common,
   kind: z.literal('quantize'),
-  /** Names of ftypes, as llama-quantize spells them; one output for each, after those of the recipe. */
+  /** Names of ftypes, also with _R, _MIX or _MIXR; one output for each, after those of the recipe. */
   types: z.array(text).max(TYPES_MAX).default([]),
   /** The best mix of each size is searched for, and becomes an output of the recipe. */
   sizes: z.array(mixSize).min(1).max(TYPES_MAX).optional(),
+  /** Whether types and sizes stand for the best file of their size; without any, for a range of sizes. */
+  best: z.literal(true).optional(),
   /** The file of a recipe, or its content (proto/formats/recipe-file.ts); one output for each that it lists. */
   recipe: z
     .union([namedFile, z.strictObject({ plain: z.record(z.string(), z.unknown()) })])
@@ -179,7 +185,7 @@ export const quantizeRequest = z.strictObject({
    * checkpoint has the vision or audio encoders of Gemma 4.
    */
   mmproj: z.union([z.literal('auto'), mmprojTypes]).optional(),
-  /** The chunks on which a release scores each output; none if absent. A plan shows how long that takes. */
+  /** The chunks on which a release or `best` scores each output; none if absent. A plan shows how long that takes. */
   scoreChunks: count.optional(),
   /** Whether to plan only, and write nothing. */
   dryRun: z.boolean().default(false),

@@ -8,6 +8,7 @@ import { blockTypes } from '../gguf/block-types.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 
 export interface Candidate {
+  readonly name: string;
   readonly ftype: string;
   readonly memoryBytes: number;
   /** Mean KL divergence from the source, if it is known. */
@@ -24,7 +25,10 @@ export function bestWithin<File extends Candidate>(
     !blockTypes[parseFtype(ftype).type].quantized && files.some((file) => file.ftype === 'Q8_0');
   const fitting = files.filter((file) => file.memoryBytes <= bytes && !isNeedless(file));
   const isScored = fitting.every(({ divergence }) => divergence !== undefined);
-  const rank = (file: File): number => (isScored ? (file.divergence ?? 0) : -file.memoryBytes);
+  // Of files with about one size, a refined mix comes first and a plain type last.
+  const worth = ({ name, memoryBytes }: File): number =>
+    memoryBytes * (name.endsWith('_MIXR') ? 1.02 : /_(MIX|R)$/.test(name) ? 1.01 : 1);
+  const rank = (file: File): number => (isScored ? (file.divergence ?? 0) : -worth(file));
   return fitting.toSorted((a, b) => rank(a) - rank(b))[0];
 }
 
@@ -43,4 +47,4 @@ export function verdictOf(divergence: number): string {
 
 export const IQ_OR_K: string =
   'Below 4 bits an IQ type loses less than a K type of the same size, but takes more work to unpack. ' +
-  'Prefer IQ when memory is short or the model runs on a graphics card, and K for speed on a CPU.';
+  'Prefer IQ when memory is short or the model runs on a GPU, and K for speed on a CPU.';

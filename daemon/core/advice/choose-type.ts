@@ -13,11 +13,12 @@ import type { Model } from '../models/family.ts';
 import { ggufModelFaults } from '../models/gguf-faults.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { type OutputPlan, planOutputs } from '../plan/outputs.ts';
+import type { ModelSizes } from '../recipe/best.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 import { requirementsOf } from '../recipe/requirements.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { IQ_OR_K } from './choice.ts';
-import { contextOf, FITS_CONTEXT, memoryBytes, memoryOptions } from './memory.ts';
+import { contextOf, expertsOnCpu, FITS_CONTEXT, memoryBytes, memoryOptions } from './memory.ts';
 import { llamaLine, useOf } from './model-use.ts';
 import { typeAdvice } from './type-advice.ts';
 import { typicalScores } from './typical-scores.ts';
@@ -41,7 +42,7 @@ export function chooseType(question: Question): ChoiceReport {
   const { model, name, fitsBytes, importance } = question;
   const context = question.context ?? contextOf(model, FITS_CONTEXT);
   const planned = OFFERED.flatMap((type) => plansOf(type, question));
-  const types = planned.map(({ ftype, file, layout, bitsPerWeight }): TypeChoice => {
+  const types = planned.map(({ ftype, file, layout, bitsPerWeight, types: own }): TypeChoice => {
     const memory = memoryBytes(model, layout.fileBytes, context);
     return {
       ftype: ftype.name,
@@ -49,6 +50,7 @@ export function chooseType(question: Question): ChoiceReport {
       bytes: layout.fileBytes,
       bitsPerWeight,
       memoryBytes: memory,
+      expertsOnCpu: expertsOnCpu(model, { bytes: layout.fileBytes, types: [...own] }, context),
       fits: memory <= fitsBytes,
       verdict: typeAdvice[ftype.name],
     };
@@ -61,7 +63,7 @@ export function chooseType(question: Question): ChoiceReport {
     importance === undefined &&
       'quantd cannot compute an importance matrix for this model; without --imatrix, expect more loss than shown',
     planned.some(({ fallbacks }) => fallbacks > 0) &&
-      'some rows of this model are not a multiple of 256, so K and IQ types are larger than usual and lose less',
+      'some rows are not a multiple of 256, so K and IQ types are larger than usual and lose less',
     context > SHORT_CONTEXT &&
       shorter !== undefined &&
       shorter !== best &&
@@ -84,8 +86,21 @@ export function chooseType(question: Question): ChoiceReport {
   };
 }
 
+/** From the model's headers alone, without the few keys and types that an imatrix changes. */
+export function modelSizes(model: Model, name: string): ModelSizes {
+  return {
+    bytesOf: (type) =>
+      plansOf(type, { model, name, importance: undefined })[0]?.layout.fileBytes ?? 0,
+    memoryOf: (bytes, context) =>
+      memoryBytes(model, bytes, context ?? contextOf(model, FITS_CONTEXT)),
+  };
+}
+
 /** One plan, or none for a type that cannot be made without an imatrix. */
-function plansOf(type: string, { model, name, importance }: Question): OutputPlan[] {
+function plansOf(
+  type: string,
+  { model, name, importance }: Omit<Question, 'fitsBytes'>,
+): OutputPlan[] {
   const ftype = parseFtype(type);
   if (importance === undefined && requirementsOf(ftype).needsImportance) return [];
   const options = {

@@ -1,13 +1,18 @@
 /**
- * Estimates the memory that llama.cpp needs to run a model on the CPU.
+ * Estimates the memory that llama.cpp needs to run a model: in RAM, or about as much on a GPU.
  *
  *   model + bytes of its file + context ──▶ memoryBytes: file + KV cache + checkpoints + buffers + the program
  *
  * docs/choose.md compares the formula with what llama.cpp reports, and with what it takes.
  */
 
+import type { MemorySplit } from '../../../proto/events/score.ts';
+import { blockTypes } from '../gguf/block-types.ts';
 import type { MetadataValue } from '../gguf/metadata.ts';
+import { isOfExperts } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
+import { elementsOf } from '../models/metadata/size-label.ts';
+import { parseBlockType } from '../recipe/ftypes.ts';
 
 /** Tokens of context with which a file must fit, unless the user says otherwise. */
 export const FITS_CONTEXT = 8192;
@@ -39,6 +44,26 @@ export function memoryBytes(model: Sized, fileBytes: number, context: number): n
   const state = cacheBytes(model, context) + recurrentBytes(model);
   const checkpoints = CHECKPOINTS * checkpointBytes(model, context);
   return fileBytes + state + checkpoints + bufferBytes(model, context) + PROGRAM_BYTES;
+}
+
+/** The name and the block type of each tensor of a file. */
+export type TensorTypes = readonly (readonly [name: string, type: string, ...unknown[]])[];
+
+/** With llama.cpp's `--cpu-moe`; undefined for a model without experts. */
+export function expertsOnCpu(
+  model: Sized,
+  { bytes, types }: { readonly bytes: number; readonly types: TensorTypes },
+  context: number,
+): MemorySplit | undefined {
+  const shapes = new Map(model.tensors.map(({ name, shape }) => [name, shape]));
+  let experts = 0;
+  for (const [name, type] of types.filter(([each]) => isOfExperts(each))) {
+    const { blockBytes, blockElements } = blockTypes[parseBlockType(type)];
+    experts += (elementsOf(shapes.get(name) ?? [0]) * blockBytes) / blockElements;
+  }
+  if (experts === 0) return undefined;
+  const cpuBytes = experts + CHECKPOINTS * checkpointBytes(model, context) + PROGRAM_BYTES;
+  return { gpuBytes: memoryBytes(model, bytes, context) - cpuBytes, cpuBytes };
 }
 
 /**

@@ -17,7 +17,7 @@ export const typicalScores: readonly TypicalScores[] = [
   },
   {
     model: 'SmolLM2-135M-Instruct',
-    how: 'on chat, code and prose; its narrow rows keep over 4 bits in every type',
+    how: 'on chat, code and prose; its narrow rows always keep over 4 bits',
     divergences: {
       Q8_0: 0.0016,
       Q6_K: 0.0042,

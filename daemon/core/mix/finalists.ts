@@ -11,6 +11,7 @@ import type { BlockTypeName } from '../gguf/block-types.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import type { TensorType } from '../recipe/overrides.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
+import { refinedIfAble } from '../recipe/refined.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { allocate, type Choice } from './allocate.ts';
 import { mixFaults } from './faults.ts';
@@ -177,5 +178,6 @@ function outputOf(
     return { pattern: patternOf(tensor), type, why: 'not searched: as in the ordinary type' };
   });
   const options = { ...defaultOptions, tensorTypes: [...searched, ...others] };
-  return { name, ftype, options, weighsEmbeddings: true };
+  const output = { name, ftype, options, weighsEmbeddings: true };
+  return target.refine ? refinedIfAble(output) : output;
 }

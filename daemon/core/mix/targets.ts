@@ -44,6 +44,8 @@ export interface Target {
   readonly name: string;
   /** The ordinary type that is nearest in size. */
   readonly ftype: Ftype;
+  /** Whether only its refined twin is made. */
+  readonly refine: boolean;
   /** The total size of its files. */
   readonly bytes: number;
   readonly free: readonly FreeTensor[];
@@ -74,7 +76,10 @@ export const SLACK = 0.005;
 export function targetsOf(sizes: readonly MixSize[], mixing: Mixing): Target[] {
   const ordinary = NAMES.split(' ').map((name) => ordinaryOf(name, mixing));
   const targets = sizes.map((size) => targetOf(size, ordinary, mixing));
-  const twice = targets.find(({ name }, at) => targets.findIndex((one) => one.name === name) < at);
+  const twice = targets.find(
+    ({ name, refine }, at) =>
+      targets.findIndex((one) => one.name === name && one.refine === refine) < at,
+  );
   if (twice !== undefined) throw new FaultError(mixFaults.sameName, { why: twice.name });
   return targets;
 }
@@ -85,9 +90,9 @@ interface Ordinary {
   readonly types: ReadonlyMap<string, BlockTypeName>;
 }
 
-function ordinaryOf(name: string, { plan }: Mixing): Ordinary {
+function ordinaryOf(name: string, { plan }: Mixing, refine?: boolean): Ordinary {
   const ftype = parseFtype(name);
-  const files = plan({ name: ftype.name, ftype, options: defaultOptions });
+  const files = plan({ name: ftype.name, ftype, options: defaultOptions, refine });
   return { ftype, bytes: bytesOf(files), types: new Map(files.flatMap(({ types }) => [...types])) };
 }
 
@@ -97,7 +102,7 @@ export function bytesOf(files: readonly OutputPlan[]): number {
 
 /** The bytes of the file, and the memory that is needed on top of it. */
 function bytesAsked(size: MixSize, mixing: Mixing): { asked: number; beside: number } {
-  if ('type' in size) return { asked: ordinaryOf(size.type, mixing).bytes, beside: 0 };
+  if ('type' in size) return { asked: ordinaryOf(size.type, mixing, size.refine).bytes, beside: 0 };
   if ('bytes' in size) return { asked: size.bytes, beside: 0 };
   const { model } = mixing;
   const beside = memoryBytes(model, 0, size.context ?? contextOf(model, FITS_CONTEXT));
@@ -133,7 +138,15 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   const ftype = 'type' in size ? parseFtype(size.type) : nearest.ftype;
   const isSmall = ordinary.some((one) => one.ftype.name === 'Q3_K_S' && bytes < one.bytes);
   const notices = isAbove ? ['even Q8_0 fits this memory, so the mix has its size'] : [];
-  return { name: `${ftype.name}_MIX`, ftype, bytes, notices, ...tensorsOf(below, isSmall, mixing) };
+  const refine = size.refine === true;
+  return {
+    name: `${ftype.name}_MIX`,
+    ftype,
+    refine,
+    bytes,
+    notices,
+    ...tensorsOf(below, isSmall, mixing),
+  };
 }
 
 /** @param below the largest ordinary type that fits: with its types the mix fits too */

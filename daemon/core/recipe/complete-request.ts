@@ -12,8 +12,9 @@ import {
   calibrationRequest,
   type QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
+import { withNamedMixes } from './best.ts';
 import { plainRecipe } from './canonical.ts';
-import { parseBlockType, parseFtype } from './ftypes.ts';
+import { parseBlockType, parseTypeName } from './ftypes.ts';
 import { parseTensorTypeOption } from './overrides.ts';
 import {
   calibrationFields,
@@ -45,9 +46,9 @@ export interface CompleteRequest {
  *   wrong with the options
  */
 export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined): CompleteRequest {
-  const { recipe: _, ...request } = asked;
+  const { recipe: _, ...request } = withNamedMixes(asked);
   if (request.types.length === 0) {
-    if (file === undefined && request.sizes === undefined)
+    if (file === undefined && request.sizes === undefined && !request.best)
       throw new FaultError(faults.nothingAsked);
     checkNoOptions(request);
   }
@@ -72,7 +73,8 @@ function calibrationFor(
   stated: RecipeCalibration | undefined,
 ): CalibrationRequest | undefined {
   const isSearched = request.sizes !== undefined;
-  const isRefined = request.refine ?? outputs.some(({ refine }) => refine);
+  const isRefined =
+    request.refine ?? [...outputs, ...(request.sizes ?? [])].some(({ refine }) => refine);
   const needsText = (isSearched || isRefined) && request.imatrix === undefined;
   const joined = joinCalibrations(request, stated) ?? (needsText ? defaultText : undefined);
   const needsTied = isSearched || outputs.some(({ weighsEmbeddings }) => weighsEmbeddings);
@@ -165,7 +167,9 @@ type RecipeRequest = Pick<
  */
 export function outputsOfOptions(request: RecipeRequest): RecipeOutput[] {
   const options = optionsOf(request);
-  return request.types.map(parseFtype).map((ftype) => ({ name: ftype.name, ftype, options }));
+  return request.types
+    .map(parseTypeName)
+    .map(({ name, ftype, refine }) => ({ name, ftype, options, ...(refine && { refine }) }));
 }
 
 function optionsOf(request: RecipeRequest): RecipeOptions {

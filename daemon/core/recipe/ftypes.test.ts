@@ -94,9 +94,9 @@ test('one stroke away is always suggested, nearest first', () => {
 });
 
 test.each([
-  ['Q4_K_M_MIX', /--size Q4_K_M$/],
-  ['q4_k_m_mixr', /--size Q4_K_M --refine$/],
-  ['Q4_K_M_R', /--type Q4_K_M --refine$/],
+  ['Q4_K_M_MIX', /--type Q4_K_M_MIX$/],
+  ['q4_k_m_mixr', /--type Q4_K_M_MIXR$/],
+  ['Q4_K_M_R', /--type Q4_K_M_R$/],
   ['UD-Q4_K_XL', /quantd recipe from/],
   ['Q4_K_L', /quantd recipe from/],
 ])('the label %s of a file leads to the command that makes it', (label, hint) => {

@@ -134,12 +134,30 @@ export function parseFtype(text: string): Ftype {
   throw new FaultError(recipeFaults.unknownFtype, { why: explainUnknown(text, names) });
 }
 
+/** The end of a file's name: an ftype, and what its suffix says. */
+export interface TypeName {
+  readonly name: string;
+  readonly ftype: Ftype;
+  /** Whether it is a mix of that ftype's size. */
+  readonly isMix: boolean;
+  readonly refine: boolean;
+}
+
+/** @throws FaultError unknownFtype */
+export function parseTypeName(text: string): TypeName {
+  const [, base = text, found = ''] = /^(.+)(_MIXR?|_R)$/i.exec(text) ?? [];
+  const [ftype, suffix] = [parseFtype(base), found.toUpperCase()];
+  const [isMix, refine] = [suffix.startsWith('_MIX'), suffix.endsWith('R')];
+  return { name: ftype.name + suffix, ftype, isMix, refine };
+}
+
 /** How to get a file whose name ends in `label`, if that is not an ftype but appears in file names. */
 function otherName(label: string): { why: string; hint: string } | undefined {
   const [, base = '', mix, refined] = /^(\w+?)(_MIX)?(_R|(?<=_MIX|_MOE)R)?$/.exec(label) ?? [];
   if (byText.has(base)) {
     const why = `${label} names ${mix ? 'a mix of that size' : 'a refined file'}`;
-    return { why, hint: `use ${mix ? '--size' : '--type'} ${base}${refined ? ' --refine' : ''}` };
+    const name = `${base}${mix ?? '_'}${refined ? 'R' : ''}`;
+    return { why, hint: `give ${base} here, or make the file: quantd quantize --type ${name}` };
   }
   if (!/^(?:UD-\w{2,16}|Q\d_K_X?L)$/.test(label)) return undefined;
   return {

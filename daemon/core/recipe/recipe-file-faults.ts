@@ -61,7 +61,7 @@ export const recipeFileFaults = {
     code: 'QD-5412',
     exit: exitCodes.usage,
     what: 'no output type is given',
-    hint: 'add --type Q4_K_M or --recipe FILE',
+    hint: 'add --type Q4_K_M, --fits 16GB --best, or --recipe FILE',
   },
   calibrationTwice: {
     code: 'QD-5413',

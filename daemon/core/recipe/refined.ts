@@ -25,6 +25,11 @@ function hasRefinable({ ftype, options }: RecipeOutput): boolean {
   return [ftype, ...options.tensorTypes].some(({ type }) => isRefinable(type));
 }
 
+/** The refined twin in place of an output, if it has one. */
+export function refinedIfAble(output: RecipeOutput): RecipeOutput {
+  return hasRefinable(output) ? refinedTwin(output) : output;
+}
+
 /** The outputs with the twins that `--refine` adds; a file that the user has named is the twin alone. */
 export function withRefined(
   outputs: readonly RecipeOutput[],
@@ -47,13 +52,14 @@ export function checkRefined(
   asked: { readonly request: QuantizeRequest; readonly recipe: Recipe },
   isWhole: boolean,
 ): void {
-  const { refine, sizes, imatrix } = asked.request;
+  const { refine, best, sizes, imatrix } = asked.request;
   const { outputs } = asked.recipe;
   const refined = outputs.filter((output) => output.refine);
-  if (refine !== true && refined.length === 0) return;
+  if (!refine && !best && refined.length === 0 && !sizes?.some((size) => size.refine)) return;
   if (imatrix !== undefined) throw new FaultError(faults.gramMissing, { file: imatrix.given });
   // The types of a mix are not known yet.
-  if (isWhole && sizes === undefined) checkRefinable(refined.length > 0 ? refined : outputs);
+  if (isWhole && !best && sizes === undefined)
+    checkRefinable(refined.length > 0 ? refined : outputs);
 }
 
 /** @throws FaultError nothingToRefine */

@@ -10,7 +10,7 @@ import { recipeFile } from '../../../proto/formats/recipe-file.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { mmprojFile } from '../plan/mmproj.ts';
-import { parseFtype } from '../recipe/ftypes.ts';
+import { parseTypeName } from '../recipe/ftypes.ts';
 import { refinedName } from '../recipe/refined.ts';
 import { rowsOf } from './card/card-rows.ts';
 import { makeFaults } from './make-faults.ts';
@@ -37,7 +37,7 @@ export function withKept(
   const asked = { ...given, mmproj: encoders.mmproj };
   const plain =
     asked.recipe && 'plain' in asked.recipe ? recipeFile.parse(asked.recipe.plain) : undefined;
-  const typeName = (type: string): string => parseFtype(type).name;
+  const typeName = (type: string): string => parseTypeName(type).name;
   const stated = plain?.output ?? [];
   const named = [...asked.types.map(typeName), ...stated.map(({ name, ftype }) => name ?? ftype)];
   if (asked.refine) named.push(...named.map(refinedName));

@@ -1,7 +1,7 @@
 /**
  * Records which guests contributed to a release, and who confirmed what.
  *
- *   comparisons ──▶ guests.ndjson, and a section of REPRODUCE.md
+ *   comparisons ──▶ guests.ndjson, a section of REPRODUCE.md, and a line of the card
  */
 
 import { codeText, markdownText } from '../../../proto/encoding/escape.ts';
@@ -36,4 +36,21 @@ export function guestsSection(comparisons: readonly Comparison[], rebuilt = 0): 
     '|---|---|---|---|---|---|',
     ...rows,
   ].join('\n')}\n`;
+}
+
+const CREDITS = '<!-- quantd:guests -->';
+
+/** The end of a card with its credits. They are outside the signed section, which is the same in every cluster. */
+export function withCredits(text: string, comparisons: readonly Comparison[]): string {
+  const others = text.split('\n\n').filter((part) => part !== '' && !part.endsWith(CREDITS));
+  const wrong = new Set(comparisons.flatMap(({ isSame, first }) => (isSame ? [] : first.peer)));
+  const lines = comparisons.flatMap(({ first, second }) => [first, second]);
+  const honest = lines.filter(({ invite, peer }) => invite && !wrong.has(peer));
+  const count = new Set(honest.map(({ peer }) => peer)).size;
+  if (count === 0) return text.includes(CREDITS) ? others.join('\n\n') : text;
+  const names = [...new Set(honest.flatMap(({ credit }) => credit ?? []))].map(markdownText);
+  const thanks = names.length === 0 ? '' : ` Thanks to ${names.join(', ')}.`;
+  const who = count === 1 ? 'A guest machine' : `${count} guest machines`;
+  const credits = `${who} helped to compute this release ([REPRODUCE.md](REPRODUCE.md)).${thanks}`;
+  return [`${credits} ${CREDITS}`, ...others].join('\n\n');
 }

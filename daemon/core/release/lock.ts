@@ -128,6 +128,7 @@ export function requestedOptionsOf(
     dryRun,
     assembly,
     sizes,
+    best,
     exactNames,
     ...wishes
   } = request;

@@ -102,7 +102,7 @@ export function checkRunnable(
   const fault = {
     ...measureFaults.gguf,
     what: 'mixes and refining need an unquantized source of a supported model family',
-    hint: 'pass the checkpoint, or a GGUF in BF16, F16 or F32; or use --type without --size, --fits and --refine',
+    hint: 'pass the checkpoint, or a GGUF in BF16, F16 or F32; or use --type without --best, --size, --fits and --refine',
   };
   throw new FaultError(fault, { why: whyNotMeasured(described.whole) });
 }

@@ -8,7 +8,7 @@ import type { FinishedRun } from '../runs/run.ts';
 /** @param before the release that the folder had */
 export async function gatherComparisons(
   { plan, ports }: FinishedRun,
-  [before, now]: readonly [PureLock | undefined, PureLock],
+  [before, now]: readonly [PureLock | undefined, Pick<PureLock, 'imatrix'>],
   folder: FolderFiles,
 ): Promise<Comparison[]> {
   const lines = new TextDecoder().decode(await folder.read(GUESTS_FILE)).split('\n');

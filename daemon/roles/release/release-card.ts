@@ -9,6 +9,7 @@ import type { Report } from '../../../proto/events/events.ts';
 import type { CardFinding } from '../../../proto/events/publish-plan.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
+import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { useOf } from '../../core/advice/model-use.ts';
 import { templateOf } from '../../core/calibration/vocabulary.ts';
@@ -36,6 +37,7 @@ import {
   sourceCardOf,
   statedHead,
 } from '../../core/release/card/source-card.ts';
+import { withCredits } from '../../core/release/guests.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import type { FolderFiles, Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
@@ -117,6 +119,7 @@ interface CardPlace {
   /** The release that was there before. */
   readonly existing: PureLock | undefined;
   readonly own: CardParts | undefined;
+  readonly guests: readonly Comparison[];
   readonly report: Report;
 }
 
@@ -145,7 +148,7 @@ export async function putCard(
     head: mergeHeads(kept, '', own?.head ?? ''),
     above: titled ?? edited?.above ?? title,
     section,
-    below: own?.below || (edited?.below ?? ''),
+    below: withCredits(own?.below || (edited?.below ?? ''), where.guests),
   });
   await folder.raw.write(CARD_FILE, encoded(card));
   await folder.raw.write(MADE_HEAD_FILE, encoded(made));

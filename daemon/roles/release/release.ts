@@ -40,6 +40,7 @@ import type { DescribedSource } from '../inputs/describe-source.ts';
 import { madeEncoders } from '../inputs/open-encoders.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
 import { placesOf, releasePlaces } from '../runs/output-paths.ts';
+import { recommend } from '../runs/recommend.ts';
 import {
   type BegunRun,
   checkRequest,
@@ -49,6 +50,7 @@ import {
   makeStage,
   openRun,
   planStages,
+  withBest,
   withSource,
 } from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
@@ -202,7 +204,12 @@ class ReleaseProducer {
     const { openFolder } = ports;
     const log = new AttestationLog(openFolder(place), this.#making.key, previous.map(openFolder));
     const made = await makeStage(ready, (attested) => log.attest(attested));
-    await this.#finish(made, log);
+    const outputs = await this.#finish(made, log);
+    await recommend(
+      made,
+      this.quantize.sizes,
+      new Map(outputs.map(({ file, score }) => [file, score])),
+    );
     await endRun(made, made);
   }
 
@@ -212,7 +219,10 @@ class ReleaseProducer {
     this.#head = await planHead(this.#request, { described, place }, this.#ports, this.#making);
     if (previous !== undefined) return this.quantize;
     const into = { place, replaceTypes: this.#request.replaceTypes };
-    const { request, lock, files } = await joinExisting(this.quantize, into, this.#ports, report);
+    // The other files of the release may need the calibration.
+    const { calibration } = this.quantize;
+    const wanted = { ...withBest(this.quantize, described, report), calibration };
+    const { request, lock, files } = await joinExisting(wanted, into, this.#ports, report);
     this.#existing = lock;
     if (this.#head === undefined && lock !== undefined && files?.has(headFile(lock.model.name))) {
       this.#kept = await keptHead(lock, { described, place }, this.#ports, drain);
@@ -220,7 +230,7 @@ class ReleaseProducer {
     return { ...request, mmproj: request.mmproj ?? 'auto' };
   }
 
-  async #finish(made: FinishedRun, log: AttestationLog): Promise<void> {
+  async #finish(made: FinishedRun, log: AttestationLog): Promise<readonly LockedOutput[]> {
     const { request, described, place, source } = made;
     assert(request.kind === 'quantize', 'a release quantizes');
     const { openFolder, kernels, build, selfTests, sha256 } = this.#ports;
@@ -276,6 +286,7 @@ class ReleaseProducer {
     for (const text of sharedLabelWarnings(rowsOf(lock).map(({ name }) => name))) {
       this.#making.report({ type: 'notice', text });
     }
+    this.#offloaded = await gatherComparisons(made, [this.#existing, lock], folder.raw);
     const card = await this.#putCard(lock, licenseFile, made, folder);
     if (this.#making.previous?.hasOllama !== false) {
       const where = { folder, place, existing: this.#existing, report: this.#making.report };
@@ -284,7 +295,6 @@ class ReleaseProducer {
     await folder.put('.gitattributes', GIT_ATTRIBUTES);
     const whole = { ...lock, card, files: folder.files };
     await this.#writeRemoteOutputs(made, folder.raw);
-    this.#offloaded = await gatherComparisons(made, [this.#existing, whole], folder.raw);
     const attestations = await this.#attestations(made, log);
     await this.#writeLock(whole, made, folder.raw, { rebuilt: rebuilt.text, attestations });
     await this.#inputs.setAside(previous, whole, place);
@@ -294,6 +304,7 @@ class ReleaseProducer {
     this.#making.report({ type: 'release', path: place, files: count, peer: this.#self });
     // The release is complete, without that line.
     if (rebuilt.refused !== undefined) throw rebuilt.refused;
+    return lock.outputs;
   }
 
   /** The head that was asked for, else the one that the folder has already. */
@@ -321,7 +332,7 @@ class ReleaseProducer {
       coverage: factOf(made, 'coverage'),
       perplexity: factOf(made, 'perplexity'),
     };
-    const where = { folder, place, existing: this.#existing, own, report };
+    const where = { folder, place, existing: this.#existing, own, report, guests: this.#offloaded };
     return await putCard(facts, where, this.#ports);
   }
 

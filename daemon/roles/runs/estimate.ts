@@ -104,7 +104,8 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
     measuring,
     scoring,
     searching,
-    isRelease: run.isRelease,
+    // `--best` scores its files as a release does.
+    isRelease: run.isRelease || (run.request.kind === 'quantize' && run.request.best === true),
     downloadBytes,
     isFetchedApart,
     isSpread: isLeft(run),

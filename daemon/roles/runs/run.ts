@@ -6,7 +6,8 @@
  */
 
 import type { Report } from '../../../proto/events/events.ts';
-import type { ModelRequest } from '../../../proto/requests/requests.ts';
+import type { ModelRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
+import { modelSizes } from '../../core/advice/choose-type.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { gramOf } from '../../core/importance/gram.ts';
 import { coverageNotices } from '../../core/importance/importance.ts';
@@ -20,6 +21,7 @@ import {
 } from '../../core/plan/outputs.ts';
 import { planning, type TaskOrder } from '../../core/plan/plan.ts';
 import { idleOptions } from '../../core/plan/unused-options.ts';
+import { expandBest } from '../../core/recipe/best.ts';
 import { type CompleteRequest, withMixes } from '../../core/recipe/complete-request.ts';
 import { parseFtype } from '../../core/recipe/ftypes.ts';
 import type { RecipeOutput } from '../../core/recipe/recipe.ts';
@@ -46,6 +48,7 @@ import { adviseMatrix } from './matrix-advice.ts';
 import { type OutputPlaces, placesOf } from './output-paths.ts';
 import { filesOf, preflight } from './preflight.ts';
 import { keepDefaultText } from './previous-calibration.ts';
+import { recommend } from './recommend.ts';
 import { importanceOf, type Weighed } from './run-importance.ts';
 import type { PlannedRun, Run, RunPorts } from './run-ports.ts';
 import { searchMixes } from './search-mixes.ts';
@@ -76,16 +79,33 @@ export async function run(
   report: Report,
   drain: AbortSignal,
 ): Promise<void> {
-  const { request, requested } = await checkRequest(asked, ports);
+  const { request } = await checkRequest(asked, ports);
   if (request.kind === 'imatrix') return await makeImatrix(request, ports, report, drain);
   await withSource({ request, ports, report, drain }, async (begun) => {
     const found = await describeRun(begun);
+    const wanted = asked.kind === 'quantize' ? withBest(asked, found, report) : asked;
+    const { requested } = await checkRequest(wanted, ports);
     const places = placesOf(request, found, begun.source, ports);
     const ready = await planStages(
       await openRun(begun, found, { ...places, requested, asked: requested?.recipe }),
     );
-    await endRun(ready, isDryRun(request) ? undefined : await makeStage(ready));
+    const made = isDryRun(request) ? undefined : await makeStage(ready);
+    if (made !== undefined && asked.kind === 'quantize') await recommend(made, asked.sizes);
+    await endRun(ready, made);
   });
+}
+
+/** The request with the types and sizes that `--best` stands for with this model. */
+export function withBest(
+  asked: QuantizeRequest,
+  { model, name, measured }: DescribedSource,
+  report: Report,
+): QuantizeRequest {
+  // `--refine` has its own error for such a source.
+  if (measured === undefined && !asked.best) return asked;
+  const { request, notices } = expandBest(asked, modelSizes(model, name));
+  for (const text of notices) report({ type: 'notice', text });
+  return request;
 }
 
 /** Opens the source for `use`. If that does not end the run, the machines keep what the same request needs. */
@@ -196,7 +216,11 @@ export async function openRun(
   };
   const described = await withEncoders(found, request, source, drain);
   const { model, whole, name, files } = described;
-  const notices = [...described.notices, ...idleOptions(model, begun.request, destination.asked)];
+  const isBest = request.kind === 'quantize' && request.best;
+  const notices = [
+    ...described.notices,
+    ...idleOptions(model, isBest ? request : begun.request, destination.asked),
+  ];
   for (const text of notices) report({ type: 'notice', text });
   const outputsOf =
     (wanted: ReleaseOptions | undefined): Run['outputsWith'] =>
@@ -211,7 +235,10 @@ export async function openRun(
       // The header of a refined twin is longer, and must fit too.
       const { refine } = wanted.request;
       if (trial)
-        return planOutputs(model, name, [{ ...trial, refine }], { ...options, dryRun: true });
+        return planOutputs(model, name, [{ ...trial, refine: refine ?? trial.refine }], {
+          ...options,
+          dryRun: true,
+        });
       const own = planOutputs(model, name, wanted.recipe.outputs, options);
       return [...own, ...mmprojOutputs(described)];
     };

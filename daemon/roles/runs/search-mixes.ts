@@ -29,14 +29,13 @@ import {
 } from '../../core/mix/probes.ts';
 import { bytesOf, type Mixing, SLACK, type Target } from '../../core/mix/targets.ts';
 import { planOutputs } from '../../core/plan/outputs.ts';
-import { type Plan, planning } from '../../core/plan/plan.ts';
+import { type Plan, planRun } from '../../core/plan/plan.ts';
 import { plainRecipe } from '../../core/recipe/canonical.ts';
 import { type RecipeOutput, recipeCalibration } from '../../core/recipe/recipe.ts';
 import { withRefined } from '../../core/recipe/refined.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
 import type { OutputFile } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import { inTurns } from '../../util/in-turns.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import { openCalibration } from '../inputs/open-calibration.ts';
 import { optionsOf } from '../inputs/output-options.ts';
@@ -239,6 +238,7 @@ class Search {
     const wanted = finalists.map(({ output }, at) => ({
       ...output,
       name: FINALIST_NAMES[at] ?? '',
+      refine: undefined,
     }));
     const whole = { stem: undefined, parts: undefined, keepSplit: false, overrides: [] };
     const outputs = planOutputs(model, name, wanted, {
@@ -247,9 +247,14 @@ class Search {
       importance,
     });
     const { fileDigests } = this.#source;
-    const request = { tensors: model.tensors, outputs, importance: importance.tensors };
-    const steps = planning({ ...request, fileDigests, sha256, selfTests });
-    const plan = await inTurns(steps, ports.clock);
+    const plan = planRun({
+      tensors: model.tensors,
+      outputs,
+      importance: importance.tensors,
+      fileDigests,
+      sha256,
+      selfTests,
+    });
     const calibration = this.#excerpt(FINALIST_TOKENS);
     const id = runId(sha256, [
       'finalists',

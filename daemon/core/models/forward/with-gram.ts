@@ -23,7 +23,7 @@ const tooLarge = {
   code: 'QD-5423',
   exit: exitCodes.input,
   what: 'the Gram matrices of one layer of this model are too large to refine it',
-  hint: 'remove --refine',
+  hint: 'remove --refine; in place of --best, use --size or --fits alone',
 } as const satisfies FaultKind;
 
 /** The widths of the runs of columns that each get a Gram matrix. */

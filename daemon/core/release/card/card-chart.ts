@@ -89,31 +89,38 @@ function errorAxis(errors: readonly number[]): Axis {
   return { at, marks };
 }
 
-/** Each name takes the nearest free spot above right or below left of its dot, away from the curve. */
+/** Each name takes the nearest free spot above right or below left of its dot, away from the curve. Names of one size keep the order of their dots. */
 function labels(dots: readonly Dot[]): string[] {
   const taken = dots.map(({ x, y }) => ({ from: x - 5, to: x + 5, y }));
-  return dots.map(({ name, x, y }) => {
-    const width = name.length * LETTER_WIDTH;
-    const right = (by: number) => ({ from: x + by, to: x + by + width, y: y - by });
-    const left = (by: number) => ({ from: x - by - width, to: x - by, y: y + by });
-    const place =
-      [8, 16, 24, 32, 40, 48, 56, 64]
-        .flatMap((by) => [right(by), left(by)])
-        .filter(
-          (each) => each.from > LEFT && each.to < WIDTH && each.y > TOP - 10 && each.y < BOTTOM,
-        )
-        .find((each) =>
-          taken.every(
-            (other) =>
-              other.to < each.from ||
-              other.from > each.to ||
-              Math.abs(other.y - each.y) >= LINE_HEIGHT,
-          ),
-        ) ?? right(8);
-    taken.push(place);
-    const [edge, anchor] = place.from > x ? [place.from, 'start'] : [place.to, 'end'];
-    return line(x, y, edge, place.y, '#aaa') + text(edge, place.y + 4, anchor, name);
-  });
+  const placed: { x: number; y: number }[] = [];
+  return dots
+    .toSorted((a, b) => a.y - b.y)
+    .map(({ name, x, y }) => {
+      const width = name.length * LETTER_WIDTH;
+      const right = (by: number) => ({ from: x + by, to: x + by + width, y: y - by });
+      const left = (by: number) => ({ from: x - by - width, to: x - by, y: y + by });
+      const place =
+        [8, 16, 24, 32, 40, 48, 56, 64]
+          .flatMap((by) => [right(by), left(by)])
+          .filter(
+            (each) => each.from > LEFT && each.to < WIDTH && each.y > TOP - 10 && each.y < BOTTOM,
+          )
+          .filter((each) =>
+            placed.every((other) => Math.abs(other.x - x) > LINE_HEIGHT || other.y < each.y),
+          )
+          .find((each) =>
+            taken.every(
+              (other) =>
+                other.to < each.from ||
+                other.from > each.to ||
+                Math.abs(other.y - each.y) >= LINE_HEIGHT,
+            ),
+          ) ?? right(8);
+      taken.push(place);
+      placed.push({ x, y: place.y });
+      const [edge, anchor] = place.from > x ? [place.from, 'start'] : [place.to, 'end'];
+      return line(x, y, edge, place.y, '#aaa') + text(edge, place.y + 4, anchor, name);
+    });
 }
 
 function line(x1: number, y1: number, x2: number, y2: number, colour: string): string {

@@ -6,9 +6,11 @@
 
 import { markdownText } from '../../../../proto/encoding/escape.ts';
 import type { Figure, FileScore } from '../../../../proto/events/score.ts';
-import { bestWithin, IQ_OR_K, verdictOf } from '../../advice/choice.ts';
+import { byMemory } from '../../advice/best-file.ts';
+import { IQ_OR_K, verdictOf } from '../../advice/choice.ts';
 import {
   contextOf,
+  expertsOnCpu,
   FITS_CONTEXT,
   MACHINES_GB,
   memoryBytes,
@@ -17,7 +19,6 @@ import {
 import { typeAdvice } from '../../advice/type-advice.ts';
 import { sizeText } from '../../estimate/size-text.ts';
 import { parseFtype } from '../../recipe/ftypes.ts';
-import { refinedName } from '../../recipe/refined.ts';
 import { PICTURE_FILE, pictureOf } from './card-chart.ts';
 import type { CardRow } from './card-rows.ts';
 
@@ -28,24 +29,48 @@ export function choiceSection(rows: readonly CardRow[], model: Sized): string {
   const hasIq = rows.some(({ ftype }) => ftype.startsWith('IQ'));
   return [
     '## Which file',
-    machineTable(rows, model, context),
-    `That is with a context of ${tokensText(context)} tokens. Count only the memory that your system and other programs leave free.`,
+    machineTable(rows, model),
+    `Memory is the VRAM of your GPU, or RAM if you run on the CPU. Count only what other programs leave free. The table assumes a context of ${tokensText(context)} tokens.`,
     fileTable(rows, model),
-    "Memory is the file, the context and llama.cpp's own needs, without a graphics card." +
+    legendOf(rows),
+    "Memory covers the file, the context and llama.cpp's buffers." +
+      (hasExperts(rows, model)
+        ? ` With \`--cpu-moe\` and a context of ${tokensText(context)}, the GPU needs only the VRAM shown, and the experts take the rest in RAM.`
+        : '') +
       (contextOf(model, Infinity) < Math.max(...CONTEXTS)
         ? ` The model's longest context is ${tokensText(contextOf(model, Infinity))} tokens.`
         : ''),
     ...(hasIq ? [IQ_OR_K] : []),
-  ].join('\n\n');
+  ]
+    .filter((text) => text !== '')
+    .join('\n\n');
 }
 
-function machineTable(rows: readonly CardRow[], model: Sized, context: number): string {
-  const files = rows.map((row) => ({
-    ...row,
-    memoryBytes: memoryBytes(model, row.bytes, context),
-    divergence: row.score?.all.kld.value,
-  }));
-  const best = MACHINES_GB.map((size) => bestWithin(files, size * 1024 ** 3));
+const SUFFIXES: readonly (readonly [RegExp, string])[] = [
+  [
+    /_MIXR?$/,
+    "`_MIX`: the size of the type in its name, with each tensor's type chosen by measuring this model. It can be slower on a CPU.",
+  ],
+  [
+    /_(MIX)?R$/,
+    '`_R`: refined. The same types and size, with the weights rounded so that the output changes less.',
+  ],
+  [/_MIXR$/, '`_MIXR`: both. These files need no special version of llama.cpp.'],
+  [
+    /_MOE(_R)?$/,
+    '`_MOE`: few bits for the experts, and more for the tensors that every token uses.',
+  ],
+];
+
+function legendOf(rows: readonly CardRow[]): string {
+  const used = SUFFIXES.filter(([suffix]) =>
+    rows.some(({ name, ftype }) => suffix.test(name) && ftype !== 'MXFP4_MOE'),
+  );
+  return used.map(([, text]) => `- ${text}`).join('\n');
+}
+
+function machineTable(rows: readonly CardRow[], model: Sized): string {
+  const best = byMemory(rows, model);
   const lines = [...new Set(best)].map((row) => {
     const sizes = MACHINES_GB.filter((_, index) => best[index] === row);
     if (row === undefined) return [`${sizes.at(-1)} GB or less`, 'none of these files fits', ''];
@@ -53,13 +78,14 @@ function machineTable(rows: readonly CardRow[], model: Sized, context: number): 
     const memory = row === best.at(-1) ? `${sizes[0]} GB or more` : range;
     return [memory, `**${markdownText(row.name)}**`, verdict(row)];
   });
-  return tableOf(['free memory', 'take', ''], lines);
+  return tableOf(['free memory', 'use', 'quality'], lines);
 }
 
 function fileTable(rows: readonly CardRow[], model: Sized): string {
   const contexts = [...new Set(CONTEXTS.map((wanted) => contextOf(model, wanted)))];
   const isScored = rows.some(({ score }) => score !== undefined);
   const memories = contexts.map((context) => `memory, ${tokensText(context)} context`);
+  const gpu = hasExperts(rows, model) ? ['VRAM with `--cpu-moe`'] : [];
   const scores = isScored ? ['KL divergence', 'same top token'] : [];
   const lines = rows.map((row) => {
     const { name, files, bytes, bitsPerWeight, score } = row;
@@ -72,11 +98,36 @@ function fileTable(rows: readonly CardRow[], model: Sized): string {
       sizeText(bytes),
       bitsPerWeight.toFixed(2),
       ...contexts.map((context) => sizeText(memoryBytes(model, bytes, context))),
+      ...gpu.map(() =>
+        sizeText(expertsOnCpu(model, row, contextOf(model, FITS_CONTEXT))?.gpuBytes ?? 0),
+      ),
       ...(figures ?? scores.map(() => '–')),
-      verdict(row),
+      verdict(row) + betterText(row, rows),
     ];
   });
-  return tableOf(['file', 'size', 'bits per weight', ...memories, ...scores, 'verdict'], lines);
+  return tableOf(
+    ['file', 'size', 'bits per weight', ...memories, ...gpu, ...scores, 'verdict'],
+    lines,
+  );
+}
+
+function hasExperts([row]: readonly CardRow[], model: Sized): boolean {
+  return row !== undefined && expertsOnCpu(model, row, FITS_CONTEXT) !== undefined;
+}
+
+// Headers, and what a mix leaves unused.
+const SAME_SIZE = 1.01;
+
+/** Names the best file that is no larger, if it is clearly better. */
+function betterText({ bytes, score }: CardRow, rows: readonly CardRow[]): string {
+  const [better] = rows
+    .flatMap(({ name, bytes: own, score: its }) =>
+      its && own <= SAME_SIZE * bytes ? [{ name, kld: its.all.kld }] : [],
+    )
+    .toSorted((a, b) => a.kld.value - b.kld.value);
+  return score && better && isBelow(better.kld, score.all.kld)
+    ? `; prefer ${markdownText(better.name)}`
+    : '';
 }
 
 function verdict({ note, score, ftype }: CardRow): string {
@@ -98,19 +149,26 @@ export function qualitySection(rows: readonly CardRow[]): string {
       `Same top token is how often both find the same token most likely. quantd measured both on ${first.all.tokens} tokens; ± is the standard error.`,
     ...(pictureOf(rows) === undefined ? [] : [`![KL divergence over size](${PICTURE_FILE})`]),
     tableOf(['KL divergence on', ...first.kinds.map(({ kind }) => markdownText(kind))], lines),
-    ...scored.flatMap((plain) => gainText(plain, scored)),
+    ...scored.flatMap((file) => gainText(file, scored)),
   ].join('\n\n');
 }
 
 type Scored = { readonly name: string; readonly score: FileScore };
 
-/** What refining has done for an output, if it has a twin. */
+/** What a mix or refining has gained over the plain type, unless that is within the standard error. */
 function gainText({ name, score }: Scored, all: readonly Scored[]): string[] {
-  const twin = all.find((other) => other.name === refinedName(name));
-  if (twin === undefined || score.all.kld.value === 0) return [];
-  const change = Math.round(100 * (twin.score.all.kld.value / score.all.kld.value - 1));
-  const amount = `${Math.abs(change)} % ${change > 0 ? 'more' : 'less'}`;
-  return [`${markdownText(twin.name)} has ${amount} KL divergence than ${markdownText(name)}.`];
+  const base = name.replace(/_(MIXR?|R)$/, '');
+  const plain = all.find((other) => other.name === base)?.score.all.kld;
+  if (plain === undefined || !isBelow(score.all.kld, plain)) return [];
+  const gain = Math.round(100 * (1 - score.all.kld.value / plain.value));
+  return [
+    `${markdownText(name)} has ${gain} % less KL divergence than ${markdownText(base)}, at the same size.`,
+  ];
+}
+
+function isBelow(one: Figure, other: Figure): boolean {
+  const gap = other.value - one.value;
+  return gap > 0 && gap * gap > one.error * one.error + other.error * other.error;
 }
 
 function figureText({ value, error }: Figure): string {

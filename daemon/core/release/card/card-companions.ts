@@ -10,15 +10,15 @@ import type { MemoryOptions } from '../../advice/memory.ts';
 import { sizeText } from '../../estimate/size-text.ts';
 import { headFile, isCompanion } from '../../plan/mmproj.ts';
 import type { CardRow } from './card-rows.ts';
-import { preferred, remoteArgs } from './card-run.ts';
+import { remoteArgs } from './card-run.ts';
 import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
 
 export function companionSections(
   { model, outputs }: Pick<PureLock, 'model' | 'outputs'>,
+  row: CardRow | undefined,
   rows: readonly CardRow[],
   { server, other }: MemoryOptions,
 ): string[] {
-  const row = preferred(rows);
   if (row === undefined) return [];
   const args = {
     remote: `${remoteArgs(row, rows)} ${server}`,

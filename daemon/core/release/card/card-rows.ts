@@ -4,19 +4,13 @@
  *   lock ──▶ rowsOf ──▶ CardRow[]
  */
 
-import type { FileScore } from '../../../../proto/events/score.ts';
 import type { PureLock } from '../../../../proto/formats/lockfile.ts';
+import type { MadeFile } from '../../advice/best-file.ts';
 import { isCompanion } from '../../plan/mmproj.ts';
 
-export interface CardRow {
-  /** The end of its file's name: the type, or what a recipe calls it. */
-  readonly name: string;
-  readonly ftype: string;
+export interface CardRow extends MadeFile {
   /** Paths in the release. */
   readonly files: readonly [string, ...string[]];
-  readonly bytes: number;
-  readonly bitsPerWeight: number;
-  readonly score: FileScore | undefined;
   /** What a recipe says of it. */
   readonly note: string | undefined;
 }
@@ -43,7 +37,8 @@ export function rowsOf(lock: Pick<PureLock, 'model' | 'outputs' | 'wishes'>): Ca
     const files = [first.file, ...parts.slice(1).map(({ file }) => file)] as const;
     const note = stated.find((output) => (output.name ?? output.ftype) === name)?.note;
     const { ftype, score } = first;
-    return [{ name, ftype, score, files, bytes, bitsPerWeight: bytes / elements, note }];
+    const types = parts.flatMap(({ tensors }) => tensors);
+    return [{ name, ftype, score, types, files, bytes, bitsPerWeight: bytes / elements, note }];
   });
   return rows.sort((a, b) => b.bytes - a.bytes);
 }

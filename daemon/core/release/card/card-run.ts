@@ -10,29 +10,39 @@ import {
   printableLines,
   shellWord,
 } from '../../../../proto/encoding/escape.ts';
-import type { MemoryOptions } from '../../advice/memory.ts';
+import { byMemory, recommended } from '../../advice/best-file.ts';
+import {
+  contextOf,
+  expertsOnCpu,
+  FITS_CONTEXT,
+  MACHINES_GB,
+  memoryBytes,
+  memoryOptions,
+  type Sized,
+} from '../../advice/memory.ts';
 import { llamaLine, type ModelUse } from '../../advice/model-use.ts';
+import { sizeText } from '../../estimate/size-text.ts';
 import { type CardRow, PART_ENDING } from './card-rows.ts';
 import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
 
 // llama.cpp takes files with such names for companions of a model.
 const COMPANION = /mmproj|imatrix|mtp-|eagle3-|dflash-|dspark-/;
 
-export function runSection(
-  rows: readonly CardRow[],
-  use: ModelUse,
-  options: MemoryOptions,
-): string {
-  const row = preferred(rows);
+export function runSection(rows: readonly CardRow[], use: ModelUse, model: Sized): string {
+  const row = recommended(rows, model);
   if (row === undefined) return '';
+  const options = memoryOptions(model, contextOf(model, FITS_CONTEXT));
+  const memory = MACHINES_GB[byMemory(rows, model).indexOf(row)];
+  const why = memory === undefined || rows.length === 1 ? '' : `, the best file for ${memory} GB`;
   const [file] = row.files;
   const split = rows.find(({ files }) => files.length > 1);
   return [
     '## Run',
-    `These lines take ${row.name}.${othersText(rows, row)}`,
+    `These commands use ${row.name}${why}.${othersText(rows, row)}`,
     '[llama.cpp](https://github.com/ggml-org/llama.cpp) downloads the file and runs it:',
     codeBlock('sh', [llamaLine(use, remoteArgs(row, rows), options)]),
-    ...(use === 'chat' || use === 'completion' ? ollamaLines(rows) : []),
+    gpuText(row, model),
+    ...(use === 'chat' || use === 'completion' ? ollamaLines(row, rows, model) : []),
     'In [LM Studio](https://lmstudio.ai), search for the name of this repository, or open this address:',
     codeBlock('text', [`lmstudio://open_from_hf?model=${REPOSITORY}&file=${file}`]),
     'Or download the file first:',
@@ -52,11 +62,14 @@ export function remoteArgs(row: CardRow, rows: readonly CardRow[]): string {
   return `-hf ${REPOSITORY}${which}`;
 }
 
-/** The one that most people want, else the nearest to its five bits. */
-export function preferred(rows: readonly CardRow[]): CardRow | undefined {
-  const distance = (row: CardRow): number =>
-    row.name === 'Q4_K_M' ? -1 : Math.abs(row.bitsPerWeight - 5);
-  return rows.toSorted((a, b) => distance(a) - distance(b))[0];
+function gpuText(row: CardRow, model: Sized): string {
+  const context = contextOf(model, FITS_CONTEXT);
+  const memory = sizeText(memoryBytes(model, row.bytes, context));
+  const whole = `To run it on a GPU, add \`-ngl 999\`: that takes about ${memory} of VRAM.`;
+  const split = expertsOnCpu(model, row, context);
+  if (split === undefined)
+    return `${whole} With less, \`-ngl N\` puts N layers on the GPU and the rest in RAM.`;
+  return `${whole} With \`--cpu-moe\` too, the experts stay on the CPU: about ${sizeText(split.gpuBytes)} of VRAM and ${sizeText(split.cpuBytes)} of RAM.`;
 }
 
 /** Programs take the first path that contains a tag, so F16 may find BF16. */
@@ -73,12 +86,12 @@ function othersText(rows: readonly CardRow[], shown: CardRow): string {
   const exceptions = rows
     .filter((row) => row !== shown && isTag(shown, rows) && !isTag(row, rows))
     .map(({ name, files }) => ` For ${name}, give llama.cpp ${codeText(`--hf-file ${files[0]}`)}.`);
-  return ` For another file, write its name in that place.${exceptions.join('')}`;
+  return ` For another file, replace that name.${exceptions.join('')}`;
 }
 
-function ollamaLines(rows: readonly CardRow[]): string[] {
+function ollamaLines(shown: CardRow, rows: readonly CardRow[], model: Sized): string[] {
   const whole = rows.filter(({ files }) => files.length === 1);
-  const row = preferred(whole);
+  const row = whole.includes(shown) ? shown : recommended(whole, model);
   const limit =
     whole.length < rows.length
       ? ['Ollama cannot pull a file in parts: download them, and join them with `quantd merge`.']

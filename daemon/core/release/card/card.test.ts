@@ -5,6 +5,7 @@ import { parseDocument } from 'yaml';
 import { HOSTILE, shapeOf } from '../../../../cluster-tests/support/hostile-text.ts';
 import { u32 } from '../../models/key-values.ts';
 import { headFile } from '../../plan/mmproj.ts';
+import { withCredits } from '../guests.ts';
 import { hubLabel, sharedLabelWarnings } from '../hub-labels.ts';
 import { type CardFacts, sectionOf } from './card.ts';
 import { pictureOf } from './card-chart.ts';
@@ -93,16 +94,50 @@ test('a reader finds the file for 8 GB, and its parts in one row', () => {
   expect(card).toContain('2 parts | 2.00 GiB | 4.50 | 4.19 GiB | 18.4 GiB | the usual choice');
 });
 
-test('scores decide, and are drawn', () => {
-  const scored = (ftype: string, bytes: number, value: number) => {
-    const kld = { value, error: value / 10 };
-    const sameTop = { value: 0.9, error: 0 };
-    const all = { tokens: 9, kld, kldMedian: kld, kld99: kld, sameTop, lnPplRatio: kld };
-    return {
-      ...output(`M-${ftype}.gguf`, ftype, bytes),
-      score: { all, kinds: [{ ...all, kind: 'chat' }] },
-    };
+function scored(name: string, bytes: number, value: number) {
+  const kld = { value, error: value / 10 };
+  const sameTop = { value: 0.9, error: 0 };
+  const all = { tokens: 9, kld, kldMedian: kld, kld99: kld, sameTop, lnPplRatio: kld };
+  return {
+    ...output(`M-${name}.gguf`, name.replace(/_(MIXR?|R)$/, ''), bytes),
+    bitsPerWeight: bytes / 6e8,
+    score: { all, kinds: [{ ...all, kind: 'chat' }] },
   };
+}
+
+test('every command uses the best file of its size, and only clear gains are stated', () => {
+  const ofOneSize = { Q4_K_M: 0.05, Q4_K_M_R: 0.045, Q4_K_M_MIX: 0.032, Q4_K_M_MIXR: 0.03 };
+  const outputs = Object.entries(ofOneSize).map(([name, kld]) => scored(name, 3e9, kld));
+  const lock = { ...facts.lock, outputs: [scored('Q2_K', 1e9, 0.5), ...outputs.toReversed()] };
+  const card = cardOf({ ...facts, lock });
+  expect(card).toContain('| 8 GB or more | **Q4_K_M_MIXR** |');
+  const commands = card.match(/^(llama-cli|ollama|hf|lmstudio).*/gm);
+  expect(commands).toEqual(Array(5).fill(expect.stringContaining('Q4_K_M_MIXR')));
+  expect(card.match(/^\S+ has \d+ % less KL divergence than \w+/gm)).toEqual([
+    'Q4_K_M_MIXR has 40 % less KL divergence than Q4_K_M',
+    'Q4_K_M_MIX has 36 % less KL divergence than Q4_K_M',
+  ]);
+  expect(card).toContain('- Q4_K_M, Q2_K: the same tensors as llama.cpp');
+  const labels = [...(pictureOf(rowsOf(lock))?.matchAll(/y="(\d+)"[^>]*>(Q4\w+)</g) ?? [])];
+  const fromTop = labels.toSorted((a, b) => Number(a[1]) - Number(b[1])).map((label) => label[2]);
+  expect(fromTop).toEqual(Object.keys(ofOneSize));
+  const unscored = outputs.map(({ score, ...rest }) => rest);
+  expect(cardOf({ ...facts, lock: { ...lock, outputs: unscored } })).toContain('REPO:Q4_K_M_MIXR');
+});
+
+test('guests who were never wrong are credited once, beside the text of the publisher', () => {
+  const line = (peer: string) => ({ peer, units: [], signature: '', invite: 'i', credit: peer });
+  const comparisons = [
+    { what: '', isSame: true, first: line('one'), second: line('two') },
+    { what: '', isSame: false, first: line('two'), second: { ...line('own'), invite: undefined } },
+  ];
+  const text = withCredits('mine', comparisons);
+  expect(text).toMatch(/^A guest machine .* Thanks to one\. .*\n\nmine$/);
+  expect(withCredits(text, comparisons)).toBe(text);
+  expect(withCredits(text, [])).toBe('mine');
+});
+
+test('scores decide, and are drawn', () => {
   const outputs = [scored('Q4_0', 3e9, 0.1), scored('IQ4_XS', 2e9, 0.03), scored('BF16', 9e9, 0)];
   const lock = { ...facts.lock, outputs };
   const card = cardOf({ ...facts, lock });
@@ -140,7 +175,7 @@ test('by the rules of llama.cpp and of the hub, each line leads to the file that
     });
     const listing = [...outputs.map(({ file }) => file), `${model}-imatrix.gguf`].sort();
     const word = (pattern: RegExp): string | undefined => pattern.exec(card)?.[1];
-    const meant = filesOf(word(/These lines take (\S+)\./));
+    const meant = filesOf(word(/These commands use ([\w-]+)/));
     const tag = new RegExp(`${word(/-hf ORG\/REPO:(\S+)/)}[.-]`, 'i');
     const tagged = listing.find((file) => tag.test(file) && !/imatrix|mtp-/.test(file));
     expect(word(/REPO --hf-file (\S+)/) ?? tagged).toBe(meant[0]);

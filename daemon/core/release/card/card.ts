@@ -10,14 +10,16 @@
 import { codeBlock, codeText, markdownText } from '../../../../proto/encoding/escape.ts';
 import type { LayerCoverage } from '../../../../proto/events/events.ts';
 import type { PureLock } from '../../../../proto/formats/lockfile.ts';
+import { recommended } from '../../advice/best-file.ts';
 import { contextOf, FITS_CONTEXT, memoryOptions, type Sized } from '../../advice/memory.ts';
 import type { ModelUse } from '../../advice/model-use.ts';
 import type { Model } from '../../models/family.ts';
 import { isOfEncoders } from '../../models/tensor-table.ts';
+import { parseFtype } from '../../recipe/ftypes.ts';
 import { reproduceLine, variablesOf } from '../shell.ts';
 import { choiceSection, qualitySection } from './card-choice.ts';
 import { companionSections } from './card-companions.ts';
-import { rowsOf } from './card-rows.ts';
+import { type CardRow, rowsOf } from './card-rows.ts';
 import { chatSection, runSection } from './card-run.ts';
 import { wrongValue } from './lint-card.ts';
 import type { SourceCard } from './source-card.ts';
@@ -48,11 +50,11 @@ export function sectionOf(facts: CardFacts): string {
   const sections = [
     `${origin(lock)}${author} as GGUF files that anyone can rebuild to the byte.`,
     choiceSection(rows, model),
-    runSection(rows, facts.use, options),
-    ...companionSections(lock, rows, options),
+    runSection(rows, facts.use, model),
+    ...companionSections(lock, recommended(rows, model), rows, options),
     chatSection(facts.chatFormat),
     qualitySection(rows),
-    madeSection(facts),
+    madeSection(facts, rows),
     coverageSection(facts),
     verifySection(lock),
     reproduceSection(lock),
@@ -71,19 +73,29 @@ function origin({ model, source: { repository, commit } }: CardFacts['lock']): s
   return commit === undefined ? link : `${link} at commit ${codeText(commit.slice(0, 12))}`;
 }
 
-function madeSection({ lock, perplexity }: CardFacts): string {
-  const { contracts, calibration, imatrix, model } = lock;
+/** Who chose the types and the blocks of which files. */
+function methodLines({ wishes, contracts }: CardFacts['lock'], rows: readonly CardRow[]): string[] {
+  const stated = wishes.recipe?.plain.output.map(({ name, ftype }) => name ?? ftype) ?? [];
+  const plain = rows
+    .filter(({ name, ftype }) => name === ftype && !stated.includes(name))
+    .filter(({ ftype }) => parseFtype(ftype).experts === undefined)
+    .map(({ name }) => markdownText(name));
+  return [
+    plain.length > 0 &&
+      `- ${plain.join(', ')}: the same tensors as ${contracts.rules} makes with the same options.`,
+    rows.some(({ name }) => /_MIXR?$/.test(name)) &&
+      '- In mixes, a search on calibration text chose the type of each tensor; [recipe.toml](recipe.toml) lists them.',
+    contracts.refining !== undefined &&
+      "- In refined files, quantd re-optimized the codes and scales of llama.cpp's blocks, so that the output of each matrix changes least.",
+  ].filter((line) => line !== false);
+}
+
+function madeSection({ lock, perplexity }: CardFacts, rows: readonly CardRow[]): string {
+  const { calibration, imatrix, model } = lock;
   const lines = [
-    `- quantd ${lock.quantd}: ${model.tensors} tensors, ${model.elements} weights; every type from one reading.`,
-    `- The bytes of blocks and the choice of types are those of ${contracts.rules}.`,
+    `- Made with quantd ${lock.quantd}: ${model.tensors} tensors, ${model.elements} weights.`,
+    ...methodLines(lock, rows),
   ];
-  if (contracts.refining !== undefined) {
-    const { method, version } = contracts.refining;
-    lines.push(
-      `- In refined files quantd has then chosen codes and scales again (${markdownText(method)}, version ${version}), so that the ` +
-        'output of each matrix changes least. They have the same types, and run wherever plain ones do.',
-    );
-  }
   if (calibration !== undefined) {
     const hidden = calibration.privateTexts?.length ?? 0;
     const texts =
@@ -94,8 +106,7 @@ function madeSection({ lock, perplexity }: CardFacts): string {
           : `${hidden} private texts`;
     lines.push(
       `- Importance matrix ${codeText(imatrix?.file ?? '')}: calibrated on ${texts}, ${calibration.chunks} chunks of ` +
-        `${calibration.chunkTokens} tokens${calibration.options.chat ? ', framed with the chat template of the model' : ''}, ` +
-        `by the contract ${calibration.contract}.`,
+        `${calibration.chunkTokens} tokens${calibration.options.chat ? ', framed with the chat template of the model' : ''}.`,
     );
   } else if (imatrix !== undefined) {
     lines.push(`- Importance matrix: ${codeText(imatrix.file)}, given.`);
@@ -156,8 +167,10 @@ function reproduceSection(lock: CardFacts['lock']): string {
     '',
     codeBlock('sh', [reproduceLine(lock)]),
     '',
-    'It ends with 0 only when every byte is the same. [REPRODUCE.md](REPRODUCE.md) has the single steps. ' +
-      `quantd is built from its source: \`npm run setup\`, in a checkout of version ${lock.quantd} or a later one.`,
+    'It exits with 0 only if every byte is the same. [REPRODUCE.md](REPRODUCE.md) has the individual steps.',
+    '',
+    `You need quantd only to verify or reproduce these files, not to run them. It is open source (Apache-2.0) and needs Node 22. Install version ${lock.quantd} ` +
+      'or later from a clone of its repository: `npm run package -- --here && npm install -g ./quantd-*.tgz`.',
   ].join('\n');
 }
 
@@ -167,7 +180,7 @@ function limitsSection({ lock, model, coverage }: CardFacts): string {
   const isTextOnly = hasEncoders && !lock.wishes.mmproj?.length;
   const isScored = lock.outputs.some(({ score }) => score !== undefined);
   const lines = [
-    ...(isTextOnly ? ['- Text only: towers for images and sound are not in these files.'] : []),
+    ...(isTextOnly ? ['- Text only: the vision and audio encoders are not in these files.'] : []),
     ...(isScored ? [] : ['- These files were not scored: the verdicts are those of their types.']),
     ...(lock.imatrix === undefined ? ['- Made without an importance matrix.'] : []),
     ...(few > 0

@@ -1,0 +1,56 @@
+/**
+ * Goal: `--best` makes one file, says how to use it, and its name is a type that makes the same file.
+ * Method: whole processes on a small trained model.
+ *
+ * @module-tag long
+ */
+
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import type { RunEvent } from '../../proto/events/events.ts';
+import { endDaemons } from '../support/cluster.ts';
+import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+
+const SOURCE = ['fixtures/published/qwen3-moe', '--name', 'm'];
+const TEXT = ['--chunks', '2', '--ctx', '64'];
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+const at = (name: string): string => join(scratch.path, name);
+const filesIn = (out: string): string[] =>
+  readdirSync(at(out)).filter((file) => /(?<!imatrix)\.gguf$/.test(file));
+
+async function run(command: string, out: string, ...args: string[]): Promise<RunEvent[]> {
+  const all = [command, ...SOURCE, ...TEXT, ...args, '--out', at(out), '--json'];
+  return parseEvents(await mustRunQuantd(all, { data: at('data') })) as unknown as RunEvent[];
+}
+
+beforeAll(async () => {
+  scratch = await makeScratch('best');
+});
+afterAll(async () => {
+  await endDaemons();
+  await scratch.remove();
+});
+
+test('one scored file, which its name makes again in a release that is reproduced', async () => {
+  const file = 'm-Q5_K_M_MIXR.gguf';
+  const events = await run('quantize', 'best', '--type', 'Q5_K_M', '--best', '--score-chunks', '2');
+  expect(filesIn('best')).toEqual([file]);
+  expect(events.find(({ type }) => type === 'recommendation')).toMatchObject({
+    kld: events.find((event) => event.type === 'score')?.all.kld ?? 'a score',
+    run: expect.stringContaining(`-m ${at(`best/${file}`)} `),
+    expertsOnCpu: { gpuBytes: expect.any(Number) },
+  });
+  await run('release', 'named', '--type', 'q5_k_m_mixr,Q4_0_R', '--no-score');
+  expect(filesIn('named/m-GGUF').sort()).toEqual(['m-Q4_0_R.gguf', file]);
+  const bytes = readFileSync(at(`named/m-GGUF/${file}`));
+  expect(bytes.equals(readFileSync(at(`best/${file}`)))).toBe(true);
+  const again = ['reproduce', at('named/m-GGUF'), '--source', SOURCE[0] ?? ''];
+  await mustRunQuantd(again, { data: at('data') });
+});
+
+test.each(['--best', '--refine'])('%s makes Q8_0 where it fits, without measuring', async (way) => {
+  await run('quantize', way, '--fits', '8GB', way, '--no-score');
+  expect(readdirSync(at(way)).filter((file) => file.endsWith('.gguf'))).toEqual(['m-Q8_0.gguf']);
+});

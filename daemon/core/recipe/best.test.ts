@@ -1,0 +1,47 @@
+import { expect, test } from 'vitest';
+import { quantizeRequest } from '../../../proto/requests/requests.ts';
+import { expandBest } from './best.ts';
+import { completeRequest } from './complete-request.ts';
+
+const requestOf = (fields: object) =>
+  quantizeRequest.parse({ kind: 'quantize', source: '/m', out: '/out', ...fields });
+const WIDE = { Q8_0: 850, Q6_K: 660, Q5_K_M: 570, Q4_K_M: 490, Q3_K_M: 400, Q2_K: 320 };
+
+function expanded(fields: object, bytes: Record<string, number> = WIDE) {
+  const model = { bytesOf: (type: string) => bytes[type] ?? 0, memoryOf: (of: number) => of + 100 };
+  const { types, sizes } = expandBest(requestOf(fields), model).request;
+  return { types, sizes };
+}
+const best = (...types: string[]) => types.map((type) => ({ type, refine: true }));
+
+test('without a size there is a ladder, without steps that have about the size of another', () => {
+  expect(expanded({ best: true })).toEqual({
+    types: ['Q8_0', 'Q4_K_M'],
+    sizes: best('Q6_K', 'Q5_K_M', 'Q4_K_M', 'Q3_K_M', 'Q2_K'),
+  });
+  const flat = { Q8_0: 1210, Q6_K: 1204, Q5_K_M: 1172, Q4_K_M: 1162, Q3_K_M: 1150, Q2_K: 1147 };
+  expect(expanded({ best: true }, flat).sizes).toEqual(best('Q4_K_M'));
+});
+
+test('Q8_0 is made from the byte at which it fits, and is never searched for', () => {
+  expect(expanded({ best: true, sizes: [{ fitsBytes: 950 }] })).toEqual({ types: ['Q8_0'] });
+  expect(expanded({ best: true, types: ['q8_0', 'Q4_K'], sizes: [{ fitsBytes: 949 }] })).toEqual({
+    types: ['Q8_0'],
+    sizes: [...best('Q4_K_M'), { fitsBytes: 949, refine: true }],
+  });
+});
+
+test('commands that worked without --best keep their mix', () => {
+  const sizes = [{ fitsBytes: 950 }];
+  expect(expanded({ sizes })).toEqual({ types: [], sizes });
+  expect(expanded({ sizes, refine: true, types: ['Q4_0'] })).toEqual({ types: ['Q4_0'], sizes });
+});
+
+test('the suffix of a type asks for a search, for refining or for both', () => {
+  const types = ['Q4_K_M_MIXR', 'q3_k_mix', 'Q4_K_M_MOE_R'];
+  const { request, recipe } = completeRequest(requestOf({ types }), undefined);
+  expect(request.sizes).toEqual([...best('Q4_K_M'), { type: 'Q3_K_M' }]);
+  expect(recipe.outputs).toMatchObject([{ name: 'Q4_K_M_MOE_R', refine: true }]);
+  const alone = completeRequest(requestOf({ types: ['Q4_K_M_MIXR'] }), undefined);
+  expect(alone.request.calibration).toMatchObject({ default: true, moments: true });
+});

@@ -1,0 +1,93 @@
+/**
+ * Expands `--best` into types and sizes, and the names of mixes among the types into sizes.
+ *
+ *   QuantizeRequest + sizes of the model's types ──▶ expandBest ──▶ withNamedMixes ──▶ complete-request.ts
+ *
+ * The rest of a run sees only sizes and refined outputs. Both take the default text unless one is given.
+ */
+
+import type { MixSize, QuantizeRequest } from '../../../proto/requests/requests.ts';
+import { blockTypes } from '../gguf/block-types.ts';
+import { type Ftype, parseTypeName } from './ftypes.ts';
+
+// Each is a sixth to a fifth smaller than the next larger one. The first is always made.
+const LADDER = ['Q4_K_M', 'Q6_K', 'Q5_K_M', 'Q3_K_M', 'Q2_K'];
+// `llama-cli -hf` and Ollama take Q4_K_M unless they are told otherwise.
+const PLAIN = ['Q8_0', 'Q4_K_M'];
+// With narrow rows or experts in MXFP4, several types have nearly the same size.
+const STEP_MIN = 0.02;
+
+export interface ModelSizes {
+  /** The size of the file of a plain type. */
+  readonly bytesOf: (type: string) => number;
+  /** The memory that runs a file of this size. */
+  readonly memoryOf: (bytes: number, context: number | undefined) => number;
+}
+
+/** What `--best` and the names that end in _MIXR make of a size. */
+function bestOf(size: MixSize): MixSize {
+  return { ...size, refine: true };
+}
+
+/** @throws FaultError unknownFtype */
+export function expandBest(
+  request: QuantizeRequest,
+  model: ModelSizes,
+): { readonly request: QuantizeRequest; readonly notices: readonly string[] } {
+  const { best, refine, recipe, types, sizes = [] } = request;
+  const isRoomy = (size: MixSize): boolean =>
+    'fitsBytes' in size && model.memoryOf(model.bytesOf('Q8_0'), size.context) <= size.fitsBytes;
+  const hasOnlySizes = types.length === 0 && recipe === undefined;
+  // A mix as large as Q8_0 would leave `--refine` nothing to do.
+  const isBlocked = refine && hasOnlySizes && sizes.length > 0 && sizes.every(isRoomy);
+  if (!best && !isBlocked) return { request, notices: [] };
+  if (hasOnlySizes && sizes.length === 0) {
+    const ladder = ladderOf(model).map((type) => bestOf({ type }));
+    return { request: { ...request, types: PLAIN, sizes: ladder }, notices: [] };
+  }
+  const wanted = [...types.map((type) => ({ type })), ...sizes].map((size) => {
+    if (!('type' in size)) return isRoomy(size) ? 'Q8_0' : bestOf(size);
+    const { ftype } = parseTypeName(size.type);
+    return isLossless(ftype) ? ftype.name : bestOf({ type: ftype.name });
+  });
+  const plain = [...new Set(wanted.filter((each) => typeof each === 'string'))];
+  const mixes = wanted.filter((each) => typeof each !== 'string');
+  const isPlain = mixes.length === 0 && recipe === undefined;
+  const idle = isPlain && { refine: undefined, calibration: undefined };
+  return {
+    request: { ...request, ...idle, types: plain, sizes: mixes.length > 0 ? mixes : undefined },
+    notices: sizes.some(isRoomy) ? ['Q8_0 fits this memory, and no mix would be better'] : [],
+  };
+}
+
+/** Neither an imatrix, a search nor refining improves these. */
+function isLossless({ type }: Ftype): boolean {
+  return type === 'Q8_0' || !blockTypes[type].quantized;
+}
+
+function ladderOf({ bytesOf }: ModelSizes): string[] {
+  const taken = [{ type: 'Q8_0', bytes: bytesOf('Q8_0') }];
+  for (const type of LADDER) {
+    const bytes = bytesOf(type);
+    const isApart = taken.every((other) => Math.abs(other.bytes - bytes) > STEP_MIN * bytes);
+    if (isApart || type === LADDER[0]) taken.push({ type, bytes });
+  }
+  return taken
+    .slice(1)
+    .toSorted((a, b) => b.bytes - a.bytes)
+    .map(({ type }) => type);
+}
+
+/** @throws FaultError unknownFtype */
+export function withNamedMixes(request: QuantizeRequest): QuantizeRequest {
+  const mixes = request.types.map(parseTypeName).filter(({ isMix }) => isMix);
+  if (mixes.length === 0) return request;
+  const sizes = mixes.map(({ ftype: { name: type }, refine }) =>
+    refine ? bestOf({ type }) : { type },
+  );
+  return {
+    ...request,
+    types: request.types.filter((type) => !parseTypeName(type).isMix),
+    sizes: [...sizes, ...(request.sizes ?? [])],
+  };
+}
