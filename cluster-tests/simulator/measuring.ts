@@ -128,7 +128,7 @@ export class Measuring {
   async measure(life: Life, own: CoordinatorPorts & GuestPorts, drain: AbortSignal) {
     const { process, build } = life;
     const { checkpoint, model, fileDigests, files } = this.#model;
-    const { hub, quantizes, searches } = this.#scenario;
+    const { hub, quantizes, searches, repeats } = this.#scenario;
     const report = (event: RunEvent): void => {
       if (event.type !== 'notice') return;
       this.#notices.push(event.text);
@@ -163,7 +163,14 @@ export class Measuring {
       this.#world.tell(() => `${process.name} has measured all`);
       this.measuredMs = this.#world.nowMs;
       if (searches)
-        this.figures = await search({ world: this.#model, source, ports, context, allocate });
+        this.figures = await search({
+          world: this.#model,
+          source,
+          ports,
+          context,
+          repeats,
+          allocate,
+        });
       return measured;
     };
     const measured = await stages().catch((error: unknown) => {

@@ -30,6 +30,8 @@ interface SearchParts {
   readonly source: Source;
   readonly ports: MeasurePorts;
   readonly context: Scoring['context'];
+  /** The share of tasks that are made twice. */
+  readonly repeats: number;
   /** Makes the scratch file of the coordinator's machine. */
   readonly allocate: (bytes: number) => Uint8Array;
 }
@@ -39,6 +41,7 @@ export async function search({
   source,
   ports,
   context,
+  repeats: share,
   allocate,
 }: SearchParts): Promise<string> {
   const { model, checkpoint, fileDigests, forward } = world;
@@ -65,7 +68,11 @@ export async function search({
     write: async (at: number, blocks: Uint8Array) => bytes.set(blocks, at),
   };
   const blocks = new FinalistBlocks({ ...ports, ...context, plan, source, scratch });
-  const quiet = { onDone: () => undefined, onNotice: () => undefined };
+  const quiet = {
+    repeats: { share, draw: () => 0.5 },
+    onDone: () => undefined,
+    onNotice: () => undefined,
+  };
   await blocks.build({ ...ports, ...context, ...quiet, forward, run: 'f'.repeat(32) });
   const files = plan.outputs.map((output): Scored => {
     const { source: file, ...found } = blocks.open(output);

@@ -7,7 +7,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { Lease, PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { Lease, LeaseAnswer, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { Forward } from '../../core/models/forward.ts';
 import { partsOf, shortId } from '../../core/plan/kept-blocks.ts';
@@ -19,6 +19,7 @@ import type { Homes } from '../measure/homes.ts';
 import { runFaults } from '../shared/faults.ts';
 import { type Machine, Machines } from '../shared/machines.ts';
 import { LOCAL_PEER, localOffer, type Offer, offerOf } from '../shared/offers.ts';
+import type { RecheckOptions } from './rechecks.ts';
 import { TaskLeases } from './task-leases.ts';
 import { TaskRunner } from './task-runner.ts';
 
@@ -38,6 +39,8 @@ interface Building {
   readonly network: Network | undefined;
   /** Names the workers' folder, if no earlier stage has. */
   readonly run: string;
+  /** Which tasks of other machines this one repeats; undefined for none. */
+  readonly repeats?: Pick<RecheckOptions, 'share' | 'draw'> | undefined;
   /** Called with the share of the source that is done. */
   readonly onDone: (share: number) => void;
   readonly onNotice: (text: string) => void;
@@ -58,7 +61,7 @@ export class FinalistBlocks {
   readonly #runner: TaskRunner;
   /** Of each unit in the scratch file. */
   readonly #offsets = new Map<string, number>();
-  readonly #made = new Map<number, Promise<void>>();
+  readonly #made = new Map<number, Promise<string>>();
 
   constructor(parts: FinalistParts) {
     this.#parts = parts;
@@ -71,23 +74,23 @@ export class FinalistBlocks {
   }
 
   /** @throws FaultError if the source has a number that cannot be quantized, or the run is interrupted */
-  async build({ forward, homes, network, run, onDone, onNotice }: Building): Promise<void> {
-    const { plan, source, kernels, offer, drain } = this.#parts;
+  async build({
+    forward,
+    homes,
+    network,
+    run,
+    repeats,
+    onDone,
+    onNotice,
+  }: Building): Promise<void> {
+    const { plan, source, offer, drain } = this.#parts;
     const keepers = homes.reserve(scratchBytes(plan) / plan.sourceBytes);
     const cluster = network && { network, run: homes.open(run) };
     const fragments = homes.fragmentsOf(source);
-    const leases = new TaskLeases({
-      plan,
-      source,
-      kernels,
-      cluster,
-      fragments,
-      keepers,
-      assemblers: [],
-    });
+    const leases = new TaskLeases({ ...this.#parts, cluster, fragments, keepers, assemblers: [] });
     const machines = new Machines<Lease, object>({
       ...{ cluster, blobs: leases, counts: {}, onNotice },
-      own: ({ request }) => this.#make(request.task),
+      own: async ({ request }) => void (await this.#make(request.task)),
       onJoined: () => undefined,
       onLeft: () => undefined,
     });
@@ -95,13 +98,18 @@ export class FinalistBlocks {
       return homes.peersOf(layer).find((peer) => keepers.has(peer)) ?? LOCAL_PEER;
     });
     const failed = new AbortController();
+    const faulty = new Set<PeerId>();
     let done = 0;
     const lane = async (machine: Machine<Lease>, queue: number[]): Promise<void> => {
       const signal = AbortSignal.any([drain, failed.signal, machine.gone]);
       for (let at = queue.shift(); at !== undefined && !signal.aborted; at = queue.shift()) {
         const task = plan.tasks[at];
         const lease = await leases.leaseFor(machine.peer, at, [...(task?.extents.keys() ?? [])]);
-        await machine.call(lease, { signal }).catch((error: unknown) => {
+        const use = async ({ made }: LeaseAnswer): Promise<void> => {
+          if (repeats === undefined || repeats.draw() >= repeats.share) return;
+          if (digestsOf(made) !== (await this.#make(lease.task))) faulty.add(machine.peer);
+        };
+        await machine.call(lease, { signal, use }).catch((error: unknown) => {
           if (!signal.aborted) machines.refused(machine.peer, 'makes no finalists', error);
           queue.length = 0;
         });
@@ -126,6 +134,12 @@ export class FinalistBlocks {
     if (drain.aborted)
       throw new FaultError(runFaults.interrupted, { why: 'no mix has been found yet' });
     failed.signal.throwIfAborted();
+    for (const peer of faulty) {
+      onNotice(
+        `${machines.share(peer).name} computed wrong blocks, so this machine makes the finalists: check its memory`,
+      );
+    }
+    if (faulty.size > 0) homes.close(true);
   }
 
   /** A finalist as if it were a file. Its id stands for its digest. */
@@ -167,20 +181,30 @@ export class FinalistBlocks {
     });
   }
 
-  #make(index: number): Promise<void> {
-    const { plan, source, scratch, drain } = this.#parts;
-    const task = plan.tasks[index];
-    assert(task !== undefined, `the plan has a task ${index}`);
-    const made =
-      this.#made.get(index) ??
-      this.#runner.run(task, [...task.extents.keys()], source, drain, async (extents) => {
-        for (const { extent, bytes } of extents) {
-          await scratch.write(this.#offsets.get(task.extents[extent]?.unit ?? '') ?? 0, bytes);
-        }
-      });
+  /** @returns the digests of its extents */
+  #make(index: number): Promise<string> {
+    const made = this.#made.get(index) ?? this.#write(index);
     this.#made.set(index, made);
     return made;
   }
+
+  async #write(index: number): Promise<string> {
+    const { plan, source, scratch, drain } = this.#parts;
+    const task = plan.tasks[index];
+    assert(task !== undefined, `the plan has a task ${index}`);
+    let digests = '';
+    await this.#runner.run(task, [...task.extents.keys()], source, drain, async (extents) => {
+      digests = digestsOf(extents);
+      for (const { extent, bytes } of extents) {
+        await scratch.write(this.#offsets.get(task.extents[extent]?.unit ?? '') ?? 0, bytes);
+      }
+    });
+    return digests;
+  }
+}
+
+function digestsOf(made: readonly { readonly digest: Uint8Array }[]): string {
+  return String(made.map(({ digest }) => hex(digest)).sort());
 }
 
 /** The tasks of each machine. Tied embeddings are made twice, and tensors that no pass runs not at all. */

@@ -298,6 +298,7 @@ class Search {
       homes,
       network,
       run: id,
+      repeats: ports.repeats,
       onDone,
       onNotice,
     });
