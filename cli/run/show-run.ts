@@ -15,7 +15,7 @@ import { exitCodes, type FaultMessage } from '../../proto/fault.ts';
 import type { RunSubmission } from '../../proto/requests/requests.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
 import { writeLines } from '../format.ts';
-import { renderRecommendation } from '../views/choice-view.ts';
+import { renderRecommendation, renderTwins } from '../views/choice-view.ts';
 import { renderEstimate } from '../views/estimate-view.ts';
 import { renderFault } from '../views/fault-view.ts';
 import {
@@ -305,7 +305,7 @@ class TextView implements View {
     return [
       '',
       ...renderOutputs(this.#inOrder()),
-      ...scores,
+      ...(scores.length > 0 ? scores : renderTwins(this.#files)),
       ...this.#advice,
       ...release,
       '',

@@ -16,6 +16,20 @@ export function renderRecommendation(file: Recommendation): string[] {
   ];
 }
 
+/** After `--refine`, which writes two files of each size. */
+export function renderTwins(files: readonly string[]): string[] {
+  const twins = files.filter((file) => {
+    const plain = file.replace(/(?:(?<=_MIX)|_)R\.gguf$/, '.gguf');
+    return plain !== file && files.includes(plain);
+  });
+  return twins.length === 0
+    ? []
+    : [
+        '',
+        ...twins.map((file) => `use      ${file} · refined, to have less error at the same size`),
+      ];
+}
+
 export function renderGpu({
   memoryBytes,
   expertsOnCpu: split,

@@ -27,7 +27,7 @@ export function renderRecipe(report: RecipeReport): string[] {
 }
 
 export function renderRecipes(recipes: readonly RecipeListing[]): string[] {
-  return tableText(
+  const table = tableText(
     [
       ['type', 'number', 'default', 'also called', 'bits', ''],
       ...recipes.map(({ name, id, aliases, type, needsImportance, bitsPerWeight, advice }) => [
@@ -41,6 +41,13 @@ export function renderRecipes(recipes: readonly RecipeListing[]): string[] {
     ],
     [1, 4],
   );
+  return [
+    ...table,
+    '',
+    'TYPE_R     refined: less error with the same types and size',
+    "TYPE_MIX   that type's size, with each tensor's type found by a search",
+    'TYPE_MIXR  both, as --best makes it',
+  ];
 }
 
 function waysText(calibration: NonNullable<RecipeReport['calibration']>): string {

@@ -29,7 +29,7 @@ export async function recommend(
   const files = outputsOf(made).map(({ name, ftype, bitsPerWeight, parts, file }) => ({
     name,
     ftype: ftype.name,
-    path: `${place}/${file}`,
+    path: made.left.outputs.find((left) => left.file === file)?.path ?? `${place}/${file}`,
     bytes: parts.reduce((sum, { layout }) => sum + layout.fileBytes, 0),
     bitsPerWeight,
     types: parts.flatMap(({ types }) => [...types]),

@@ -49,7 +49,7 @@ export function choiceSection(rows: readonly CardRow[], model: Sized): string {
 const SUFFIXES: readonly (readonly [RegExp, string])[] = [
   [
     /_MIXR?$/,
-    "`_MIX`: the size of the type in its name, with each tensor's type chosen by measuring this model. It can be slower on a CPU.",
+    "`_MIX`: about the size of the type in its name, with each tensor's type chosen by measuring this model. It can be slower on a CPU.",
   ],
   [
     /_(MIX)?R$/,
@@ -136,7 +136,7 @@ function verdict({ note, score, ftype }: CardRow): string {
 }
 
 export function qualitySection(rows: readonly CardRow[]): string {
-  const scored = rows.flatMap(({ name, score }) => (score ? [{ name, score }] : []));
+  const scored = rows.flatMap(({ name, bytes, score }) => (score ? [{ name, bytes, score }] : []));
   const first = scored[0]?.score;
   if (first === undefined) return '';
   const lines = scored.map(({ name, score }) => [
@@ -153,16 +153,22 @@ export function qualitySection(rows: readonly CardRow[]): string {
   ].join('\n\n');
 }
 
-type Scored = { readonly name: string; readonly score: FileScore };
+type Scored = Pick<CardRow, 'name' | 'bytes'> & { readonly score: FileScore };
 
 /** What a mix or refining has gained over the plain type, unless that is within the standard error. */
-function gainText({ name, score }: Scored, all: readonly Scored[]): string[] {
+function gainText({ name, bytes, score }: Scored, all: readonly Scored[]): string[] {
   const base = name.replace(/_(MIXR?|R)$/, '');
-  const plain = all.find((other) => other.name === base)?.score.all.kld;
-  if (plain === undefined || !isBelow(score.all.kld, plain)) return [];
-  const gain = Math.round(100 * (1 - score.all.kld.value / plain.value));
+  const plain = all.find((other) => other.name === base);
+  if (plain === undefined || !isBelow(score.all.kld, plain.score.all.kld)) return [];
+  const gain = Math.round(100 * (1 - score.all.kld.value / plain.score.all.kld.value));
+  // A mix of any size is named after the nearest type.
+  const more = Math.round(100 * (bytes / plain.bytes - 1));
+  const size =
+    more === 0
+      ? 'at the same size'
+      : `and is ${Math.abs(more)} % ${more > 0 ? 'larger' : 'smaller'}`;
   return [
-    `${markdownText(name)} has ${gain} % less KL divergence than ${markdownText(base)}, at the same size.`,
+    `${markdownText(name)} has ${gain} % less KL divergence than ${markdownText(base)}, ${size}.`,
   ];
 }
 

@@ -121,6 +121,8 @@ test('every command uses the best file of its size, and only clear gains are sta
   const labels = [...(pictureOf(rowsOf(lock))?.matchAll(/y="(\d+)"[^>]*>(Q4\w+)</g) ?? [])];
   const fromTop = labels.toSorted((a, b) => Number(a[1]) - Number(b[1])).map((label) => label[2]);
   expect(fromTop).toEqual(Object.keys(ofOneSize));
+  const larger = [scored('Q4_0', 3e9, 0.05), scored('Q4_0_MIX', 3.12e9, 0.03)];
+  expect(cardOf({ ...facts, lock: { ...lock, outputs: larger } })).toContain('and is 4 % larger');
   const unscored = outputs.map(({ score, ...rest }) => rest);
   expect(cardOf({ ...facts, lock: { ...lock, outputs: unscored } })).toContain('REPO:Q4_K_M_MIXR');
 });
