@@ -108,12 +108,13 @@ interface Making {
   readonly seconds: number | undefined;
 }
 
+/** Undefined if the search would refuse this model. */
 async function makingOf(
   client: Client,
   source: string,
   args: string[],
   fields: ReturnType<typeof sourceFields>,
-): Promise<Making> {
+): Promise<Making | undefined> {
   const command = withScoringOptions(withRecipeOptions(new Command()));
   const options = { ...command.parse([...args, '--', source], { from: 'user' }).opts(), out: '.' };
   const scoreChunks = options.best && scoreChunksOf(options);
@@ -126,6 +127,7 @@ async function makingOf(
   let seconds: number | undefined;
   for await (const event of client.run(request)) {
     if (event.type === 'estimate') seconds = event.seconds ?? undefined;
+    if (event.type === 'fault' && event.exit === exitCodes.input && options.best) return undefined;
   }
   return { make: `quantd quantize ${shellWord(source)} ${args.join(' ')} --out .`, seconds };
 }

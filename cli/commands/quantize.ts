@@ -102,7 +102,8 @@ function addConversion(typed: Command<[], { type: string }>, mmproj: true | unde
     .requiredOption('-o, --out <file>', 'output file')
     .option('--name <model>', "the model's name in metadata")
     .option('--metadata <file>', 'general.* metadata, as JSON or a JSON file', metadataFile)
-    .option('--overwrite', 'overwrite an existing file');
+    .option('--overwrite', 'overwrite an existing file')
+    .option('--yes', 'accepted as in quantize; this command never asks');
   withQueueOptions(withSourceOptions(command)).action((source, options) =>
     submit(options, {
       kind: 'convert',

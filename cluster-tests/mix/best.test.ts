@@ -9,10 +9,11 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { RunEvent } from '../../proto/events/events.ts';
+import type { ChoiceReport } from '../../proto/reports/choice.ts';
 import { endDaemons } from '../support/cluster.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 
-const SOURCE = ['fixtures/published/qwen3-moe', '--name', 'm'];
+const MODEL = 'fixtures/published/qwen3-moe';
 const TEXT = ['--chunks', '2', '--ctx', '64'];
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
@@ -21,7 +22,7 @@ const filesIn = (out: string): string[] =>
   readdirSync(at(out)).filter((file) => /(?<!imatrix)\.gguf$/.test(file));
 
 async function run(command: string, out: string, ...args: string[]): Promise<RunEvent[]> {
-  const all = [command, ...SOURCE, ...TEXT, ...args, '--out', at(out), '--json'];
+  const all = [command, MODEL, '--name', 'm', ...TEXT, ...args, '--out', at(out), '--json'];
   return parseEvents(await mustRunQuantd(all, { data: at('data') })) as unknown as RunEvent[];
 }
 
@@ -46,11 +47,24 @@ test('one scored file, which its name makes again in a release that is reproduce
   expect(filesIn('named/m-GGUF').sort()).toEqual(['m-Q4_0_R.gguf', file]);
   const bytes = readFileSync(at(`named/m-GGUF/${file}`));
   expect(bytes.equals(readFileSync(at(`best/${file}`)))).toBe(true);
-  const again = ['reproduce', at('named/m-GGUF'), '--source', SOURCE[0] ?? ''];
+  const again = ['reproduce', at('named/m-GGUF'), '--source', MODEL];
   await mustRunQuantd(again, { data: at('data') });
 });
 
 test.each(['--best', '--refine'])('%s makes Q8_0 where it fits, without measuring', async (way) => {
   await run('quantize', way, '--fits', '8GB', way, '--no-score');
   expect(readdirSync(at(way)).filter((file) => file.endsWith('.gguf'))).toEqual(['m-Q8_0.gguf']);
+});
+
+test('choose times a quick command and the best one', async () => {
+  const choose = async (...args: string[]) =>
+    parseEvents(await mustRunQuantd(['choose', MODEL, ...args, '--json'], { data: at('data') }))[0];
+  const { types, mix } = (await choose()) as unknown as ChoiceReport & { mix: unknown };
+  expect(mix).toBeUndefined();
+  const fits = `${Math.floor((10 * (types[0]?.memoryBytes ?? 0)) / 2 ** 20) / 10}MB`;
+  const seconds = expect.any(Number);
+  expect(await choose('--fits', fits)).toMatchObject({
+    best: { make: expect.stringContaining('--calibration default'), seconds },
+    mix: { make: expect.stringMatching(/ --fits [\d.]+MB --best /), seconds },
+  });
 });

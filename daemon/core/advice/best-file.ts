@@ -31,23 +31,22 @@ export interface MadeFile {
   readonly score: FileScore | undefined;
 }
 
-export type Fits = Extract<MixSize, { fitsBytes: number }>;
+type Fits = Extract<MixSize, { fitsBytes: number }>;
 
 // The size of Q4_K_M, which most people run.
 const USUAL_BITS = 4.85;
 
-function bestFor<File extends MadeFile>(
+function candidatesOf<File extends MadeFile>(
   files: readonly File[],
   model: Sized,
-  { fitsBytes, context = contextOf(model, FITS_CONTEXT) }: Fits,
-): File | undefined {
-  const candidates = files.map((file) => ({
+  context: number,
+) {
+  return files.map((file) => ({
     ...file,
     file,
     memoryBytes: memoryBytes(model, file.bytes, context),
     divergence: file.score?.all.kld.value,
   }));
-  return bestWithin(candidates, fitsBytes)?.file;
 }
 
 /** The best file for each size of `MACHINES_GB`; undefined where none fits. */
@@ -55,7 +54,8 @@ export function byMemory<File extends MadeFile>(
   files: readonly File[],
   model: Sized,
 ): (File | undefined)[] {
-  return MACHINES_GB.map((size) => bestFor(files, model, { fitsBytes: size * 1024 ** 3 }));
+  const candidates = candidatesOf(files, model, contextOf(model, FITS_CONTEXT));
+  return MACHINES_GB.map((size) => bestWithin(candidates, size * 1024 ** 3)?.file);
 }
 
 /** Of the files that are the best for some memory, the one that is nearest to the usual size. */
@@ -74,10 +74,11 @@ export function adviceOn(
   model: Model,
   fits: Fits | undefined,
 ): Recommendation | undefined {
-  const file = (fits && bestFor(files, model, fits)) ?? recommended(files, model);
+  const context = fits?.context ?? contextOf(model, FITS_CONTEXT);
+  const fitting = fits && bestWithin(candidatesOf(files, model, context), fits.fitsBytes);
+  const file = fitting?.file ?? recommended(files, model);
   if (file === undefined) return undefined;
   const { name, path, bytes, types, score } = file;
-  const context = fits?.context ?? contextOf(model, FITS_CONTEXT);
   return {
     name,
     path,
