@@ -165,6 +165,9 @@ test('one guest lies in a unit and one in a sum: the release is right, and both 
   }
   expect(new Set(compared.flatMap(({ isSame, first }) => (isSame ? [] : first.peer))).size).toBe(2);
   expect(text(together, 'REPRODUCE.md')).toContain('| attic lab of the forum |');
+  expect(text(together, 'README.md').match(/Thanks to .*\./g)).toEqual([
+    'Thanks to attic lab of the forum.',
+  ]);
   expect(text(together, 'REPRODUCE.md')).not.toMatch(/liar|\bada\b/);
   // Only the guests have a token.
   expect(hub.asked.filter(({ authorization }) => authorization !== undefined)).toEqual([]);
