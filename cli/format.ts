@@ -72,6 +72,21 @@ export function tableText(raw: readonly (readonly string[])[], right: readonly n
   );
 }
 
+/**
+ * Breaks a line between words, unless it has a command that the user may copy.
+ * @param columns of the terminal; none for a file or a pipe
+ */
+export function wrapped(text: string, columns: number | undefined, indent: string): string[] {
+  if (!columns || /(quantd|sudo|\.py) \S+ .*--\w|&&/.test(text)) return [text];
+  const lines = [''];
+  for (const word of text.match(/\s*\S+/g) ?? []) {
+    const line = lines.pop() ?? '';
+    const fits = line === '' || line.length + word.length <= columns;
+    lines.push(...(fits ? [line + word] : [line, indent + word.trimStart()]));
+  }
+  return lines;
+}
+
 export function print(lines: readonly string[]): void {
   writeLines(process.stdout, lines);
 }

@@ -26,11 +26,12 @@ import { addReproduceCommand } from './commands/reproduce.ts';
 import { addRunsCommands } from './commands/runs.ts';
 import { addScoreCommand } from './commands/score.ts';
 import { addServiceCommands } from './commands/service.ts';
-import { suggestCommand } from './commands/suggest-command.ts';
+import { suggestCommand, suggestSynonym } from './commands/suggest-command.ts';
 import { addVerifyCommand } from './commands/verify.ts';
 import { withPages } from './docs-links.ts';
 import { commandFaults } from './faults.ts';
 import { print, printJson, writeLines } from './format.ts';
+import { addExamples, groupItems } from './help.ts';
 import { dataOption, jsonOption, withShared } from './options/shared-options.ts';
 import { sourceFields, withHubOptions } from './options/source-options.ts';
 import { renderFault } from './views/fault-view.ts';
@@ -51,6 +52,7 @@ const program = new Command('quantd')
   })
   .showSuggestionAfterError()
   .configureHelp({
+    groupItems,
     // An empty list as the default of a repeatable option says nothing.
     optionDescription: (option) =>
       new Help().optionDescription(option).replace(' (default: [])', ''),
@@ -59,7 +61,10 @@ const program = new Command('quantd')
   .configureOutput({
     writeOut: (text) => writeLines(process.stdout, withPages(text).replace(/\n$/, '').split('\n')),
     outputError: (text) => {
-      if (!wantsJson()) writeLines(process.stderr, text.trimEnd().split('\n'));
+      const lines = text.trimEnd().split('\n');
+      // A guess by spelling would contradict the one by meaning.
+      const shown = suggestSynonym(process.argv.slice(2)) === undefined ? lines : lines.slice(0, 1);
+      if (!wantsJson()) writeLines(process.stderr, shown);
     },
   })
   .addHelpText(
@@ -123,6 +128,7 @@ addCleanCommand(program);
 addDoctorCommand(program);
 addBugreportCommand(program);
 addCompletionsCommand(program);
+addExamples(program);
 
 // The reader has closed the pipe, as `head` does: that is not a fault.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
@@ -147,7 +153,7 @@ function report(error: unknown): number {
   const fault = faultOf(error);
   if (fault !== undefined) {
     if (wantsJson()) printJson({ type: 'fault', ...fault });
-    else writeLines(process.stderr, renderFault(fault));
+    else writeLines(process.stderr, renderFault(fault, process.stderr.columns));
     return fault.exit;
   }
   writeLines(process.stderr, reasonOf(error).split('\n'));

@@ -37,6 +37,7 @@ import { errorText, LogFile } from './adapters/disk/log-file.ts';
 import { openRunRecords } from './adapters/disk/run-records.ts';
 import { withWeights } from './adapters/disk/weights-file.ts';
 import { openHubOrigin, withoutToken } from './adapters/hub/hub-origin.ts';
+import { CACHE_TRIM_MS, trimSourceCache } from './adapters/hub/source-cache.ts';
 import { loadForward } from './adapters/native/forward.ts';
 import { type Addon, loadFileLock, loadKernels } from './adapters/native/kernels.ts';
 import { CallHandlers } from './adapters/network/call-handlers.ts';
@@ -176,6 +177,9 @@ async function begin(
   for (const { path } of await dropAbandoned(openHeldData(settings.dataDirectory))) {
     log.write('info', `${path} was removed: it had not been resumed for a month`);
   }
+  const trim = () => trimSourceCache(join(settings.dataDirectory, 'hub')).catch(() => false);
+  await trim();
+  setInterval(() => void trim(), CACHE_TRIM_MS).unref();
   const { kernels, opened, working, service, overviews } = await openWork(settings, log);
   const page = new PageServer(settings.dataDirectory, QUANTD_PAGE);
   const path = socketPath(settings.dataDirectory);

@@ -30,6 +30,7 @@ import { readHistory } from './adapters/disk/run-records.ts';
 import { openSource, openSourceFile } from './adapters/disk/source-directory.ts';
 import { openPublishTarget } from './adapters/hub/hub-publish.ts';
 import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
+import { isDownloadFull, trimSourceCache } from './adapters/hub/source-cache.ts';
 import type { Addon } from './adapters/native/kernels.ts';
 import { openChatTemplate } from './adapters/text/chat-template.ts';
 import { openTextTokenizer } from './adapters/text/text-tokenizer.ts';
@@ -53,6 +54,7 @@ import {
   showRecipe,
 } from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
+import { outputFaults } from './roles/shared/faults.ts';
 import { type StartPorts, startRun } from './roles/start-run.ts';
 import type { Settings } from './settings.ts';
 
@@ -111,14 +113,14 @@ export class Service implements LocalService {
       guestAccess: options.guestAccess,
       openSource: (
         source: string,
-        { hub: access = {}, keepSource: keep = false, signal }: SourceOptions = {},
+        { hub: access = {}, keepSource: keep = false, signal, dryRun }: SourceOptions = {},
       ) => {
         const { dataDirectory } = settings;
         const hashing = { hashFile, digestCache: join(dataDirectory, 'source-digests.json') };
         if (!isHubSource(source)) return openSource(source, hashing);
         log.hide(access.token);
         const directory = join(dataDirectory, 'hub');
-        return openHub(source, { ...hashing, directory, access, keep, signal });
+        return openHub(source, { ...hashing, directory, access, keep, signal, dryRun });
       },
       openFile: openSourceFile,
       openPublishTarget,
@@ -227,7 +229,18 @@ export class Service implements LocalService {
     }
     try {
       await this.#peers?.probed();
-      await startRun(request, { ...this.#ports, ...costs.ports, watch }, note, drain);
+      const start = (): Promise<void> =>
+        startRun(request, { ...this.#ports, ...costs.ports, watch }, note, drain);
+      await start().catch(async (error: unknown) => {
+        const isFull =
+          error instanceof FaultError &&
+          (error.kind === outputFaults.notEnoughDisk || isDownloadFull(error));
+        const downloads = join(this.#settings.dataDirectory, 'hub');
+        if (!isFull || isTrial(request) || !(await trimSourceCache(downloads, 0, placeOf(request))))
+          throw error;
+        note({ type: 'notice', text: 'deleted cached sources to make room' });
+        await start();
+      });
       const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
       this.#log.write('info', `${request.kind} is done after ${seconds} s`, { run });
     } catch (error) {
@@ -241,7 +254,8 @@ export class Service implements LocalService {
   }
 
   async inspect(path: string, hub?: HubAccess): Promise<InspectReport> {
-    if (isHubSource(path)) return inspectRemote(await this.#ports.openSource(path, { hub }));
+    if (isHubSource(path))
+      return inspectRemote(await this.#ports.openSource(path, { hub, dryRun: true }));
     const file = await openSourceFile(path);
     try {
       return await inspectFile(file, path);

@@ -26,7 +26,7 @@ async function helpOf(argv) {
 /** The command's own section, then those of the commands below it. */
 async function sectionsOf(argv) {
   const help = await helpOf(argv);
-  const [, list = ''] = /^Commands:\n((?: .*\n?)+)/m.exec(help) ?? [];
+  const list = help.match(/^(\w+ )?commands:\n( .*\n?)+/gim)?.join('') ?? '';
   const names = [...list.matchAll(/^ {2}([a-z]+)/gm)].map(([, name]) => name);
   const below = [];
   for (const name of names.filter((each) => each !== 'help')) {
@@ -58,7 +58,7 @@ const own = sections.map(({ words: argv, help }) => {
     named.push(`\`${/--\S+/.exec(flags)}\``);
     return '';
   });
-  const block = rest.replace(/^Options:\n(\n|$(?!\n))/m, '').trimEnd();
+  const block = rest.replace(/^(\w+ )?options:\n(\n|$(?!\n))/gim, '').trimEnd();
   const also = `[Shared options](#shared-options): ${named.join(' ')}`;
   return `## ${['quantd', ...argv].join(' ')}\n\n\`\`\`\n${block}\n\`\`\`\n${also}\n`;
 });

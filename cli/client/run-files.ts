@@ -8,6 +8,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { RunEvent } from '../../proto/events/events.ts';
 import {
+  hasEnded,
   historyFileName,
   parseRecord,
   RUNS_FOLDER,
@@ -15,6 +16,8 @@ import {
   recordFileName,
   recordNumbers,
 } from '../../proto/formats/run-record.ts';
+import { handledFaults } from '../../proto/handled-faults.ts';
+import { type Client, ReportedFault } from './client.ts';
 
 /** Sorted by number. */
 export function readRuns(directory: string): RunRecord[] {
@@ -41,3 +44,23 @@ function tryRead<T>(read: () => T): T | undefined {
     return undefined;
   }
 }
+
+/** The events of a run from the daemon, or from the disk if it has ended before the daemon was asked. */
+export async function* eventsOfRun(
+  client: Pick<Client, 'follow'>,
+  directory: string,
+  run: number,
+): AsyncGenerator<RunEvent> {
+  try {
+    yield* client.follow(run);
+  } catch (error) {
+    if (!(error instanceof ReportedFault) || error.fault.code !== handledFaults.noSuchRun.code)
+      throw error;
+    const record = readRuns(directory).find((each) => each.run === run);
+    if (record === undefined || isOpen(record)) throw error;
+    yield* readHistory(directory, run);
+  }
+}
+
+export const isOpen = (record: RunRecord): boolean =>
+  !hasEnded(record) && record.state !== 'stopped';

@@ -120,7 +120,7 @@ function readInvite(): Promise<string> {
 /** Prints after a while that the daemon is still trying. @returns a function that cancels that */
 function reportWaiting({ json }: JoinOptions): () => void {
   const timer = setTimeout(() => {
-    const text = 'still connecting to the other machine; with some routers this takes a minute';
+    const text = 'still connecting to the other machine; this can take a minute';
     if (json !== true) print([text]);
   }, TIMEOUT_MS);
   return () => clearTimeout(timer);

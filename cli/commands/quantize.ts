@@ -30,7 +30,13 @@ import {
   withQueueOptions,
 } from '../options/shared-options.ts';
 import { sizesOf, withSizeOptions } from '../options/size-options.ts';
-import { matrixFile, sourceFields, withSourceOptions } from '../options/source-options.ts';
+import {
+  matrixFile,
+  sourceFields,
+  sourcesOf,
+  withMoreSources,
+  withSourceOptions,
+} from '../options/source-options.ts';
 import { showPlan } from '../run/confirm-run.ts';
 import { submit } from '../run/submit.ts';
 import { scoreChunksOf, withScoringOptions } from './score.ts';
@@ -50,14 +56,17 @@ export function addQuantizeCommand(program: Command): void {
     .option('--yes', 'do not ask before a run of more than ten minutes')
     .option('--dry-run', 'print the plan and its estimate, as quantd plan does; write nothing')
     .option('--plan', 'same as --dry-run');
-  withQueueOptions(quantize).action((source, options) => {
-    const dryRun = options.dryRun ?? options.plan ?? false;
-    const request = quantizeRequest(source, options, command);
-    const { best, types, sizes, recipe } = request;
-    if (best && types.length === 0 && sizes === undefined && recipe === undefined) {
-      command.error('error: --best needs a size: add --fits 16GB, --size 4GB or --type Q4_K_M');
-    }
-    return submit(options, { ...request, scoreChunks: best && scoreChunksOf(options), dryRun });
+  withMoreSources(withQueueOptions(quantize)).action((first, more, options) => {
+    const requests = sourcesOf(first, more, options, command).map((source) => {
+      const dryRun = options.dryRun ?? options.plan ?? false;
+      const request = quantizeRequest(source, options, command);
+      const { best, types, sizes, recipe } = request;
+      if (best && types.length === 0 && sizes === undefined && recipe === undefined) {
+        command.error('error: --best needs a size: add --fits 16GB, --size 4GB or --type Q4_K_M');
+      }
+      return { ...request, scoreChunks: best && scoreChunksOf(options), dryRun };
+    });
+    return submit(options, requests);
   });
 }
 

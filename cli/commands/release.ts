@@ -9,7 +9,7 @@ import type { Command } from 'commander';
 import type { ReleaseRequest } from '../../proto/requests/requests.ts';
 import { givenFile, list } from '../options/option-values.ts';
 import { withQueueOptions } from '../options/shared-options.ts';
-import { headFields } from '../options/source-options.ts';
+import { headFields, sourcesOf, withMoreSources } from '../options/source-options.ts';
 import { showPlan } from '../run/confirm-run.ts';
 import { submit } from '../run/submit.ts';
 import { quantizeRequest, withRecipeOptions } from './quantize.ts';
@@ -47,21 +47,23 @@ export function addReleaseCommand(program: Command): void {
       '\nquantd verify checks a release, quantd reproduce rebuilds it. quantd publish uploads outputs' +
         '\nthat --leave has left on other machines; the same command without --leave collects them.',
     );
-  withQueueOptions(release).action((source, options) => {
-    const { file, ...requested } = quantizeRequest(source, options, command);
-    const files = options.addRebuilt.map(givenFile);
-    const request: ReleaseRequest = {
-      ...requested,
-      ...headFields(options),
-      kind: 'release',
-      scoreChunks: scoreChunksOf(options),
-      out: resolve(options.out),
-      addRebuilt: files.length === 0 ? undefined : files,
-      card: options.card === undefined ? undefined : givenFile(options.card),
-      replaceTypes: options.replaceTypes,
-      partFolders: options.flatParts === true ? false : undefined,
-      dryRun: options.dryRun,
-    };
-    return submit(options, request, options.dryRun && showPlan);
+  withMoreSources(withQueueOptions(release)).action((first, more, options) => {
+    const requests = sourcesOf(first, more, options, command).map((source): ReleaseRequest => {
+      const { file, ...requested } = quantizeRequest(source, options, command);
+      const files = options.addRebuilt.map(givenFile);
+      return {
+        ...requested,
+        ...headFields(options),
+        kind: 'release',
+        scoreChunks: scoreChunksOf(options),
+        out: resolve(options.out),
+        addRebuilt: files.length === 0 ? undefined : files,
+        card: options.card === undefined ? undefined : givenFile(options.card),
+        replaceTypes: options.replaceTypes,
+        partFolders: options.flatParts === true ? false : undefined,
+        dryRun: options.dryRun,
+      };
+    });
+    return submit(options, requests, options.dryRun && showPlan);
   });
 }

@@ -7,13 +7,12 @@
 import { hostname } from 'node:os';
 import { isAbsolute, relative } from 'node:path';
 import { type Command, InvalidArgumentError } from 'commander';
-import type { RunEvent } from '../../proto/events/events.ts';
 import { hasEnded, type RunRecord } from '../../proto/formats/run-record.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
 import { linesOf, type RunLine } from '../../proto/reports/run-lines.ts';
-import { type Client, ReportedFault } from '../client/client.ts';
+import { ReportedFault } from '../client/client.ts';
 import { connect, dataDirectory, findDaemon } from '../client/daemon.ts';
-import { readHistory, readRuns } from '../client/run-files.ts';
+import { eventsOfRun, isOpen, readHistory, readRuns } from '../client/run-files.ts';
 import { print, printJson, secondsText, tableText } from '../format.ts';
 import { type Shared, withShared } from '../options/shared-options.ts';
 import { followRun, showEvents } from '../run/show-run.ts';
@@ -40,6 +39,8 @@ export function addRunsCommands(program: Command): void {
     );
     if (json === true) for (const line of lines) printJson({ type: 'run', ...line });
     else if (lines.length > 0) print(renderRuns(lines));
+    else if (status?.runs.length)
+      print(['only --solo runs or plans are active: see quantd status']);
     else print([`no run has been started in ${directory}`]);
   });
   withShared(
@@ -52,12 +53,25 @@ export function addRunsCommands(program: Command): void {
     program
       .command('cancel')
       .description('stop a run; repeat its command to resume it')
-      .argument('<run>', 'its number in quantd runs', runNumber),
-  ).action(async (run, options) => {
-    const { client } = await connect(options);
-    await client.stop(run);
-    if (options.json === true) printJson({ type: 'cancelled', run });
-    else print([`run ${run} is stopping; the same command continues it`]);
+      .argument('[run]', 'its number in quantd runs', runNumber)
+      .option('--all', 'stop every run that is running or waiting'),
+  ).action(async (wanted, options, command) => {
+    if ((wanted === undefined) !== (options.all === true)) {
+      command.error('error: either a run number or --all is needed');
+    }
+    const { client, status } = await connect(options);
+    // The last first, so that none starts when the one before it stops.
+    const runs = wanted === undefined ? status.runs.map(({ run }) => run).reverse() : [wanted];
+    if (runs.length === 0 && options.json !== true) print(['no run is running or waiting']);
+    for (const run of runs) {
+      await client.stop(run).catch((error: unknown) => {
+        const hasGone =
+          error instanceof ReportedFault && error.fault.code === handledFaults.noSuchRun.code;
+        if (wanted !== undefined || !hasGone) throw error;
+      });
+      if (options.json === true) printJson({ type: 'cancelled', run });
+      else print([`run ${run} is stopping; the same command continues it`]);
+    }
   });
 }
 
@@ -85,25 +99,6 @@ async function attach(wanted: number | undefined, options: Shared): Promise<void
     process.exitCode = await followRun(events, run, { ...screen, machine: status.name });
   }
 }
-
-/** The events of a run from the daemon, or from the disk if it has ended before the daemon was asked. */
-export async function* eventsOfRun(
-  client: Pick<Client, 'follow'>,
-  directory: string,
-  run: number,
-): AsyncGenerator<RunEvent> {
-  try {
-    yield* client.follow(run);
-  } catch (error) {
-    if (!(error instanceof ReportedFault) || error.fault.code !== handledFaults.noSuchRun.code)
-      throw error;
-    const record = readRuns(directory).find((each) => each.run === run);
-    if (record === undefined || isOpen(record)) throw error;
-    yield* readHistory(directory, run);
-  }
-}
-
-const isOpen = (record: RunRecord): boolean => !hasEnded(record) && record.state !== 'stopped';
 
 /** The run that `attach` follows: the current one, else the next, else the last. */
 function presentOf(records: readonly RunRecord[]): RunRecord | undefined {

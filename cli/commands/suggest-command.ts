@@ -23,6 +23,27 @@ const otherNames: ReadonlyMap<string, string> = new Map(
   }).flatMap(([own, names]) => names.split(' ').map((name) => [name, own] as const)),
 );
 
+/** What other tools call quantd's commands. */
+const synonyms: ReadonlyMap<string, string> = new Map(
+  Object.entries({
+    runs: 'ls list ps queue jobs',
+    'cancel --all': 'stop kill',
+    'service remove': 'down',
+  }).flatMap(([own, names]) => names.split(' ').map((name) => [name, own] as const)),
+);
+
+/** For a command of another tool, or `--data DIR` before the command. */
+export function suggestSynonym(args: readonly string[]): string | undefined {
+  const [first = '', ...rest] = args;
+  if (first === '--data' && rest.length > 1) {
+    return ['quantd', ...[...args.slice(2), ...args.slice(0, 2)].map(shellWord)].join(' ');
+  }
+  const own = synonyms.get(first);
+  if (own === undefined) return undefined;
+  const command = /^\d+$/.test(rest[0] ?? '') ? own.replace(' --all', '') : own;
+  return ['quantd', command, ...rest.map(shellWord)].join(' ');
+}
+
 /** Options that take comma-separated values. */
 const lists: readonly string[] = ['--type', '--calibration'];
 const TYPE = /^(I?Q\d|TQ\d|BF16$|F16$|F32$|FP16$|MXFP4|NVFP4|COPY$)[A-Z0-9_,]*$/i;
@@ -136,6 +157,8 @@ export function suggestCommand(
   args: readonly string[],
   errorText: string,
 ): string | undefined {
+  const synonym = suggestSynonym(args);
+  if (synonym !== undefined) return synonym;
   // A value that is wrong stays wrong in another order.
   if (/ invalid|cannot be| is needed/.test(errorText)) return undefined;
   const [, guess = ''] = /Did you mean (\S+)\?/.exec(errorText) ?? [];

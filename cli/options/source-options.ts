@@ -4,7 +4,7 @@
  *   arguments, environment ──▶ sourceOf, hubOf ──▶ fields of a request
  */
 
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
@@ -40,7 +40,10 @@ export function withHubOptions<A extends unknown[], O extends OptionValues>(
 export function withSourceOptions<A extends unknown[], O extends OptionValues>(
   command: Command<A, O>,
 ) {
-  return withHubOptions(command).option('--keep-source', 'keep downloaded files for the next run');
+  return withHubOptions(command).option(
+    '--keep-source',
+    'keep downloaded files until quantd clean --all',
+  );
 }
 
 /**
@@ -65,6 +68,39 @@ export function sourceOf(given: string): string {
     return text.startsWith(HUB_PREFIX) ? text : path;
   }
   return parseHubName(splitTag(text).name) === undefined ? path : `${HUB_PREFIX}${text}`;
+}
+
+export function withMoreSources<O extends OptionValues>(command: Command<[string], O>) {
+  const add = (text: string, earlier: string[] = []): string[] => {
+    const found = statSync(text, { throwIfNoEntry: false });
+    const isModel = found
+      ? found.isDirectory() || text.endsWith('.gguf')
+      : sourceOf(text).startsWith(HUB_PREFIX);
+    // Such as a second type or text, after a space instead of a comma.
+    if (!isModel) command.error(`error: too many arguments: '${text}' is not a model`);
+    return [...earlier, text];
+  };
+  return command.argument(
+    '[more...]',
+    'more models, each queued as a run with the same options',
+    add,
+  );
+}
+
+/** The sources of a command that takes several, with one run for each. */
+export function sourcesOf(
+  first: string,
+  more: readonly string[] | undefined,
+  { name, out, imatrix, mtp }: { name?: string; out: string; imatrix?: string; mtp?: string },
+  command: Pick<Command, 'error'>,
+): string[] {
+  if (more === undefined || more.length === 0) return [first];
+  if ((name ?? imatrix ?? mtp) !== undefined || out.endsWith('.gguf')) {
+    command.error(
+      'error: --name, --imatrix, --mtp and --out FILE.gguf cannot be used with several models',
+    );
+  }
+  return [...new Set([first, ...more])];
 }
 
 /** An importance matrix: a path, or a file of a repository. */

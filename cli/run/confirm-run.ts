@@ -88,7 +88,7 @@ export async function confirmRun(
 }
 
 /** The same request as a dry run; undefined if the command has none. */
-function dryRunOf(request: RunRequest): QuantizeRequest | ReleaseRequest | undefined {
+export function dryRunOf(request: RunRequest): QuantizeRequest | ReleaseRequest | undefined {
   if (request.kind !== 'quantize' && request.kind !== 'release') return undefined;
   return request.dryRun === true ? undefined : { ...request, dryRun: true };
 }

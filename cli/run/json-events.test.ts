@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 import { ReportedFault } from '../client/client.ts';
-import { eventsOfRun } from '../commands/runs.ts';
+import { eventsOfRun } from '../client/run-files.ts';
 import { JsonEvents } from './json-events.ts';
 
 test('progress has a time left once something is done: that of the run, else of the stage', () => {

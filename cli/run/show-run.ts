@@ -14,7 +14,7 @@ import {
 import { exitCodes, type FaultMessage } from '../../proto/fault.ts';
 import type { RunSubmission } from '../../proto/requests/requests.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
-import { writeLines } from '../format.ts';
+import { wrapped, writeLines } from '../format.ts';
 import { renderRecommendation, renderTwins } from '../views/choice-view.ts';
 import { renderEstimate } from '../views/estimate-view.ts';
 import { renderFault } from '../views/fault-view.ts';
@@ -244,7 +244,7 @@ class TextView implements View {
       case 'score':
         this.#scores.push(event);
         // The lockfile of a release has the details.
-        if (this.#outputs.length === 0) this.#lines(renderScore(event));
+        if (this.#files.length + this.#outputs.length === 0) this.#lines(renderScore(event));
         break;
       case 'matrix-advice':
         this.#advice = ['', ...renderAdvice(event, this.#outputs.length > 0)];
@@ -279,10 +279,10 @@ class TextView implements View {
         break;
       case 'fault':
         this.#bar?.clear();
-        writeLines(this.#screen.err, renderFault(event));
+        writeLines(this.#screen.err, renderFault(event, this.#screen.err.columns));
         break;
       default:
-        this.#lines(statelessLines(event, this.#screen.out.columns || WIDTH_DEFAULT));
+        this.#lines(statelessLines(event, this.#screen.out.columns));
     }
   }
 
@@ -304,7 +304,7 @@ class TextView implements View {
     const release = this.#release === undefined ? [] : renderRelease(this.#release);
     return [
       '',
-      ...renderOutputs(this.#inOrder()),
+      ...renderOutputs(this.#inOrder(), this.#screen.out.columns || undefined),
       ...(scores.length > 0 ? scores : renderTwins(this.#files)),
       ...this.#advice,
       ...release,
@@ -337,7 +337,7 @@ class TextView implements View {
 }
 
 /** The lines of an event that can be rendered without earlier events; empty for the others. */
-function statelessLines(event: RunEvent, width: number): readonly string[] {
+function statelessLines(event: RunEvent, columns: number | undefined): readonly string[] {
   switch (event.type) {
     case 'accepted':
       return event.since === undefined ? [] : [`run      resuming run ${event.run}`];
@@ -360,7 +360,7 @@ function statelessLines(event: RunEvent, width: number): readonly string[] {
     case 'taken-over':
       return [renderTakenOver(event)];
     case 'notice':
-      return [`note     ${event.text}`];
+      return wrapped(`note     ${event.text}`, columns, ' '.repeat(9));
     case 'mismatch':
       return renderMismatch(event);
     case 'calibration':
@@ -372,7 +372,7 @@ function statelessLines(event: RunEvent, width: number): readonly string[] {
     case 'perplexity':
       return [renderPerplexity(event)];
     case 'statistics':
-      return renderStatistics(event, width);
+      return renderStatistics(event, columns || WIDTH_DEFAULT);
     case 'published':
       return renderPublished(event);
     default:

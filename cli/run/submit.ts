@@ -3,64 +3,124 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes, type FaultMessage } from '../../proto/fault.ts';
+import { isTrial } from '../../proto/formats/run-record.ts';
 import type { RunRequest, RunSubmission } from '../../proto/requests/requests.ts';
-import type { Client } from '../client/client.ts';
+import { type Client, ReportedFault } from '../client/client.ts';
 import { clusterClient } from '../client/cluster-client.ts';
 import { type Connection, connect, connectOwn } from '../client/daemon.ts';
+import { eventsOfRun, readRuns } from '../client/run-files.ts';
 import { writeLines } from '../format.ts';
 import type { OptionsOf, withQueueOptions } from '../options/shared-options.ts';
+import { checkRun } from './check-run.ts';
 import { confirmRun, type Terminal } from './confirm-run.ts';
 import { explainFault } from './run-doctor.ts';
-import { detachRun, showRun } from './show-run.ts';
+import { detachRun, followRun, showRun } from './show-run.ts';
 
 type RunOptions = OptionsOf<typeof withQueueOptions<[], { yes?: true }>>;
 type Show = (client: Client, submission: RunSubmission, terminal: Terminal) => Promise<number>;
 
-/** Sets the exit code of the process. */
+/** Queues the requests in their order, if all are valid. Sets the exit code of the process. */
 export async function submit(
   options: RunOptions,
-  request: RunRequest,
+  wanted: RunRequest | readonly RunRequest[],
   show: Show = showRun,
 ): Promise<void> {
+  const requests = [wanted].flat();
   const ram = options.ram ?? options.maxBufferSize;
   const begin = options.solo === true ? connectOwn : connect;
   const connection = await begin({ ...options, ram });
   const { client, status } = connection;
   const json = options.json === true;
   if (!json && options.solo !== true && process.stderr.isTTY) {
-    const lines = await whichDaemon(connection);
+    const lines = await whichDaemon(connection, options.data !== undefined);
     if (lines.length > 0) writeLines(process.stderr, lines);
   }
-  const terminal = {
+  const terminalOf = (request: RunRequest): Terminal => ({
     in: process.stdin,
     out: process.stdout,
     err: process.stderr,
     json,
     machine: status.name,
     explain: (fault: FaultMessage) => explainFault(fault, status.dataDirectory, request),
-  };
+  });
   try {
-    if (options.yes === true || (await confirmRun(client, request, terminal))) {
-      const notify =
-        options.notify === undefined
-          ? undefined
-          : { command: options.notify, directory: process.cwd() };
-      const submission = { request, isSolo: options.solo, isBeside: options.now, notify };
-      const present = options.detach === true ? detachRun : show;
-      process.exitCode = await present(client, submission, terminal);
-    } else {
+    await checkRuns(connection, requests, options);
+    for (const request of options.yes === true ? [] : requests) {
+      if (await confirmRun(client, request, terminalOf(request))) continue;
       writeLines(process.stderr, ['nothing was written']);
       process.exitCode = exitCodes.interrupted;
+      return;
     }
+    process.exitCode = await startRuns(connection, requests, options, show, terminalOf);
   } finally {
     await connection.close();
   }
 }
 
+/** @returns the exit code of the first run that fails */
+async function startRuns(
+  { client, status }: Connection,
+  requests: readonly RunRequest[],
+  { notify: command, solo, now, detach }: RunOptions,
+  show: Show,
+  terminalOf: (request: RunRequest) => Terminal,
+): Promise<number> {
+  const notify = command === undefined ? undefined : { command, directory: process.cwd() };
+  const how = { isSolo: solo, isBeside: now, notify };
+  const present = detach === true ? detachRun : show;
+  // Several runs are all queued before the first is shown, so that they outlive this terminal.
+  const isQueued = requests.length > 1 && !detach && !solo && !requests.some(isTrial);
+  const numbers = [];
+  for (const request of isQueued ? requests : []) {
+    numbers.push(await enqueue(client, { request, ...how }));
+  }
+  let exit = 0;
+  for (const [index, request] of requests.entries()) {
+    const [run, terminal] = [numbers[index], terminalOf(request)];
+    const code = await (run === undefined
+      ? present(client, { request, ...how }, terminal)
+      : followRun(eventsOfRun(client, status.dataDirectory, run), run, terminal));
+    exit ||= code;
+    if (code === exitCodes.interrupted && !isQueued) break;
+  }
+  return exit;
+}
+
+/** A run that starts at once, in the foreground, reports its own mistakes. */
+async function checkRuns(
+  { client, status }: Connection,
+  requests: readonly RunRequest[],
+  { detach, now }: RunOptions,
+): Promise<void> {
+  const live = new Set(status.runs.map(({ run }) => run));
+  const mayWait = live.size > 0 && now !== true;
+  if (!mayWait && detach !== true && requests.length === 1) return;
+  const records = readRuns(status.dataDirectory).filter(({ run }) => live.has(run));
+  const ahead = records.map(({ request }) => request);
+  for (const request of requests) {
+    const fault = await checkRun(client, request, ahead);
+    if (fault !== undefined) throw new ReportedFault(fault);
+  }
+}
+
+async function enqueue(
+  client: Client,
+  { request, ...options }: RunSubmission,
+): Promise<number | undefined> {
+  for await (const event of client.run(request, options)) {
+    if (event.type === 'accepted') return event.run;
+  }
+  return undefined;
+}
+
 // A notice about which daemon executes the run, if the user might expect another.
 
-async function whichDaemon({ client, status, isNew }: Connection): Promise<string[]> {
+async function whichDaemon(
+  { client, status, isNew }: Connection,
+  isChosen: boolean,
+): Promise<string[]> {
   if (isNew) {
+    if (isChosen) return [];
     const [other] = otherCoordinators(status.dataDirectory);
     if (other === undefined) return [];
     return [

@@ -67,6 +67,9 @@ test('each change is printed once', () => {
   expect(renderChange(view(there), view(there))).toEqual([]);
   expect(renderChange(view(there), view(away))).toEqual(['tower (ab12-cd34) is offline']);
   expect(renderChange(view(there), view())).toEqual(['tower (ab12-cd34) left the cluster']);
+  expect(renderChange(view(there), { ...view(), state: 'none' })).toEqual([
+    'this machine is now: not in a cluster',
+  ]);
   const offer = { name: 'nas', fingerprint: 'ab12-cd34', isApproved: false };
   expect(renderChange(view(), { ...view(), offers: [offer] })).toEqual([
     'nas (ab12-cd34) invites this machine: quantd approve nas',

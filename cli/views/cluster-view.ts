@@ -213,7 +213,9 @@ export function renderChange(before: ClusterView | undefined, after: ClusterView
       !isSelf && isConnected !== (previous.get(peer)?.isConnected ?? false),
   );
   const staying = new Set(after.members.map(({ peer }) => peer));
-  const gone = [...previous.values()].filter(({ peer, isSelf }) => !isSelf && !staying.has(peer));
+  // A machine that has left the cluster itself lists nobody, although the others have stayed.
+  const listed = before?.state === after.state ? [...previous.values()] : [];
+  const gone = listed.filter(({ peer, isSelf }) => !isSelf && !staying.has(peer));
   const known = new Set(before === undefined ? [] : renderNearby(before));
   return [
     ...changed.map((member) => `${member.name} (${member.fingerprint}) is ${connection(member)}`),

@@ -57,7 +57,7 @@ function rowsOf(items: readonly HeldItem[]): string[] {
     `  ${bytesText(item.bytes)}`,
     `${texts[item.kind]}${isNamed(item) ? ` ${item.name}` : ''}`,
     `${ageText(item.idleSeconds)}`,
-    reasons[item.state],
+    item.kind === 'source' && item.state === 'abandoned' ? 'cached' : reasons[item.state],
   ]);
   return tableText(rows, [0]);
 }

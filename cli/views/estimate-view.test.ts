@@ -53,7 +53,7 @@ test('machines, times and what does not fit, within 80 columns', () => {
   const lines = renderEstimate(estimate);
   expect(lines).toEqual([
     'needs    47.0 GiB to read, 30.0 GiB forwarded · 93.4 GiB to write',
-    '  machine       share  layers       disk/offered        RAM/offered      time',
+    '  machine       share  layers       disk/offered        RAM/offered      busy',
     '  nas            36 %    0-11  93.4 GiB/90.0 GiB   307 MiB/1.00 GiB  2 h 00 m',
     '  tower-in-th…   64 %   12-29   30.0 GiB/999 GiB  2.00 GiB/1.00 GiB  1 h 58 m',
     '  left out: pi: it offers 64.0 MiB of RAM, calibrating one layer needs 310 MiB',

@@ -52,7 +52,7 @@ function renderPeers(peers: readonly EstimatedPeer[]): string[] {
     ];
     return cells(row, layers === undefined ? '' : `${layers.from}-${layers.to - 1}`);
   });
-  const head = cells(['machine', 'share', 'disk/offered', 'RAM/offered', 'time'], 'layers');
+  const head = cells(['machine', 'share', 'disk/offered', 'RAM/offered', 'busy'], 'layers');
   const numbers = measures ? [1, 2, 3, 4, 5] : [1, 2, 3, 4];
   return tableText([head, ...rows], numbers);
 }

@@ -2,13 +2,14 @@
 
 import { type FaultMessage, placesIn } from '../../proto/fault.ts';
 import { withPages } from '../docs-links.ts';
+import { wrapped } from '../format.ts';
 
-export function renderFault(fault: FaultMessage): string[] {
+export function renderFault(fault: FaultMessage, columns?: number): string[] {
   const where = placesIn(fault);
   return [
     `error[${fault.code}]: ${fault.what}`,
     ...(where.length > 0 ? [`  --> ${where.join('  ')}`] : []),
     ...(fault.why === undefined ? [] : [`  cause: ${fault.why}`]),
     ...(fault.hint === '' ? [] : [`  hint: ${withPages(fault.hint)}`]),
-  ];
+  ].flatMap((line) => wrapped(line, columns, '    '));
 }

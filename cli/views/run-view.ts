@@ -4,6 +4,7 @@
  *   RunEvent ──▶ renderPlan, renderProgress, renderOutputs ──▶ lines
  */
 
+import { dirname, relative } from 'node:path';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import type { EventOf } from '../../proto/events/events.ts';
 import { stageLabels } from '../../proto/events/stage-labels.ts';
@@ -121,6 +122,8 @@ function hereText({ threads, isa }: EventOf<'plan'>): string {
 }
 
 const BAR_WIDTH = 24;
+// Of a SHA-256, in a terminal that is too narrow for all.
+const DIGEST_DIGITS = 12;
 
 export function renderProgress(progress: EventOf<'progress'>, width: number): string {
   const { stage, bytesDone, bytesTotal, bytesPerSecond } = progress;
@@ -155,14 +158,24 @@ function stepsText({ bytesDone, bytesTotal, bytesPerSecond }: EventOf<'progress'
   return `${bytesDone} of ${bytesTotal} steps  ${bytesPerSecond}/s`;
 }
 
-export function renderOutputs(outputs: readonly EventOf<'output'>[]): string[] {
-  const rows = outputs.map((output) => [
-    output.machine === undefined ? output.path : `${output.machine}: ${output.path}`,
-    bytesText(output.bytes),
-    output.bitsPerWeight.toFixed(2),
-    output.sha256,
-  ]);
-  return tableText([['file', 'size', 'bits per weight', 'SHA-256'], ...rows], [1, 2]);
+export function renderOutputs(
+  outputs: readonly EventOf<'output'>[],
+  width = Number.POSITIVE_INFINITY,
+): string[] {
+  const table = (pathOf: (path: string) => string, digits?: number): string[] => {
+    const rows = outputs.map((output) => [
+      output.machine === undefined ? pathOf(output.path) : `${output.machine}: ${output.path}`,
+      bytesText(output.bytes),
+      output.bitsPerWeight.toFixed(2),
+      digits === undefined ? output.sha256 : `${output.sha256.slice(0, digits)}…`,
+    ]);
+    return tableText([['file', 'size', 'bits per weight', 'SHA-256'], ...rows], [1, 2]);
+  };
+  const whole = table((path) => path);
+  if (whole.every((line) => line.length <= width)) return whole;
+  const folder = dirname(outputs.find(({ machine }) => machine === undefined)?.path ?? '');
+  if (folder === '.') return table((path) => path, DIGEST_DIGITS);
+  return [`in ${folder}:`, ...table((path) => relative(folder, path), DIGEST_DIGITS)];
 }
 
 /** For a run that wrote no quantized output. */
@@ -175,7 +188,7 @@ export function renderDone(done: EventOf<'done'>): string {
   const rate = done.seconds > 0 ? done.sourceBytesRead / done.seconds : 0;
   return [
     `done in ${secondsText(done.seconds)}`,
-    `${bytesText(done.sourceBytesRead)} of ${bytesText(done.sourceBytes)} source read (${bytesText(rate)}/s)`,
+    `${bytesText(done.sourceBytesRead)} read for quantizing (${bytesText(rate)}/s)`,
   ].join(' · ');
 }
 

@@ -149,7 +149,7 @@ test('no command asks a DHT, or has what it takes in memory, unless it is told t
   }
   const { stdout } = await mustRunQuantd(['--help']);
   const names = [...stdout.matchAll(/^ {2}([a-z]+) /gm)].map(([, name]) => name);
-  expect(names.filter((name) => !used.has(name ?? ''))).toEqual(UNUSED);
+  expect(names.filter((name) => !used.has(name ?? '')).sort()).toEqual(UNUSED.toSorted());
   expect(existsSync(seen)).toBe(false);
 
   const asked = ['up', '--internet', '--dht', directory.node, '--threads', '1'];

@@ -176,9 +176,11 @@ async function checkShared(run: RunningCommand, out: string): Promise<Done> {
     console.log(`the hub served ${bytes} bytes of ${file}, which has ${sizeOf(file)}`);
     expect(bytes).toBeLessThanOrEqual(sizeOf(file) + MIB + again + copies.bytes);
   }
-  // Nothing of the source stays anywhere.
+  // No weights stay anywhere; the coordinator caches only headers and small files.
   for (const { data } of machines) {
-    expect(existsSync(join(data, 'hub', 'test-org--tiny'))).toBe(false);
+    const folder = join(data, 'hub');
+    const held = existsSync(folder) ? readdirSync(folder, { recursive: true }) : [];
+    expect(held.filter((path) => String(path).endsWith('.safetensors'))).toEqual([]);
     await until(() => readdirSync(join(data, 'leaves')).length === 0);
   }
   return done;

@@ -118,7 +118,11 @@ test('killed while it fetches, then finished: the files of the directory', async
     if (file === SECOND) expect(bytes).toBeLessThanOrEqual(size + 3 * MIB);
     else expect(bytes).toBe(size);
   }
-  // Not a byte of the source stays, and the token stands nowhere.
+  // The next command finds the source in the cache, which quantd clean empties.
+  const served = new Map(hub.served);
+  await mustRunQuantd(args('again'), { data, environment });
+  expect(hub.served).toEqual(served);
+  await mustRunQuantd(['clean', '--yes'], { data });
   expect(existsSync(join(data, 'hub', 'test-org--tiny'))).toBe(false);
   expect(JSON.stringify(events)).not.toContain(TOKEN);
 });

@@ -40,7 +40,8 @@ function countOf(help: string): string {
 
 /** The entries of a part of the help: what stands at the left, and its text without line breaks. */
 function entriesOf(help: string, part: string): { head: string; text: string }[] {
-  const [, lines = ''] = new RegExp(`^${part}:\\n((?: .*\\n)*)`, 'm').exec(help) ?? [];
+  const groups = help.matchAll(new RegExp(`^(?:\\w+ )?${part}:\\n((?: .*\\n)*)`, 'gim'));
+  const lines = [...groups].map(([, group]) => group).join('');
   const entries = lines.split(/^ {2}(?! )/m).slice(1);
   return entries.map((entry) => {
     const [, head = '', text = ''] = /^(.*?)(?:\s{2,}(.*))?$/s.exec(entry.trimEnd()) ?? [];

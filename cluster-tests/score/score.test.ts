@@ -149,8 +149,7 @@ describe('on a pool', { tags: 'long' }, () => {
     const again = await run(...args);
     expect(figuresOf(scoresOf(again))).toEqual(figuresOf(alone.slice(1)));
     expect(again.filter(({ type }) => type === 'measured')).toEqual([]);
-    for (const folder of ['hub', 'measurements'])
-      expect(readdirSync(join(nas.data, folder))).toEqual([]);
+    expect(readdirSync(join(nas.data, 'measurements'))).toEqual([]);
   });
 
   test('a release scores parts on other machines, and one machine makes it again', async () => {

@@ -34,7 +34,7 @@ export function whyPause({ hours, busyShare }: PauseOptions, now: Conditions): s
   const isTime = from < to ? now.hour >= from && now.hour < to : now.hour >= from || now.hour < to;
   if (!isTime) return 'outside its hours';
   if (now.isOnBattery) return 'on battery';
-  return now.othersShare > busyShare ? 'while other programs use the CPU' : undefined;
+  return now.othersShare > busyShare ? 'while other programs use the CPU (see --busy)' : undefined;
 }
 
 /** @returns a function that stops watching */

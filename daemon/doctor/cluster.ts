@@ -107,7 +107,10 @@ function checkAbsence(
   const start = `its user must start quantd ${role === 'coordinator' ? 'up --lan' : 'join'} there`;
   const text = `${name} is offline${why === undefined ? '' : `: ${why}`}`;
   const otherwise =
-    there === 'blocked' ? openPort(name, portOf(addresses)) : 'run quantd doctor there for details';
+    // No firewall stands between two daemons of one machine.
+    there === 'blocked' && !addresses.every(isLoopback)
+      ? openPort(name, portOf(addresses))
+      : 'run quantd doctor there for details';
   return found('member-away', text, { hint: `${start}; if that is running, ${otherwise}` });
 }
 

@@ -83,7 +83,7 @@ async function checkCompiler({ dataOption }: DoctorRequest): Promise<Finding> {
     return found('no-compiler', `${text}, and there is no C++ compiler`, { hint });
   }
   return found('kernels-missing', text, {
-    hint: 'the first command that starts a daemon compiles them, which takes a few minutes',
+    hint: 'any command that starts a daemon compiles them, which takes a few minutes; this one does nothing else but list the types',
     command: `quantd recipe list${dataOption}`,
   });
 }

@@ -86,7 +86,7 @@ async function measurementsIn(place: Place): Promise<HeldItem[]> {
   );
 }
 
-async function sourcesIn({ directory, ...place }: Place): Promise<HeldItem[]> {
+export async function sourcesIn({ directory, ...place }: Place): Promise<HeldItem[]> {
   const repositories = await Promise.all(
     (await namesIn(directory)).map(async (folder) => {
       const repositoryPlace = { ...place, directory: join(directory, folder) };

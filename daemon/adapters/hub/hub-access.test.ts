@@ -19,6 +19,7 @@ import { parseHubName } from '../../../proto/hub-name.ts';
 import { faultOfReply, Passing } from './hub-replies.ts';
 import { HubTransport, parseHubUrl } from './hub-transport.ts';
 import { openHub } from './open-hub.ts';
+import { trimSourceCache } from './source-cache.ts';
 
 let directory: string;
 let hub: LoopbackHub;
@@ -77,7 +78,8 @@ describe('what may be read', () => {
     ['an-org/sha256', undefined],
   ])('%s', async (source, token) => {
     expect(await readAll(source, token)).toEqual(Object.values(contents));
-    // Where nothing is kept, nothing is left.
+    // Without the cache, nothing is left.
+    await trimSourceCache(directory, 0);
     expect(existsSync(join(directory, source.replace('/', '--')))).toBe(false);
   });
 });

@@ -40,6 +40,10 @@ interface HubSourceOptions extends SourceDirectoryOptions {
   readonly keep: boolean;
   /** The cache of Hugging Face's own tools, whose files are used in place. */
   readonly cache?: HubCache;
+  /** Bounds the cache of sources; without it, a source is deleted after its run. */
+  readonly trimCache?: () => Promise<unknown>;
+  readonly dryRun?: boolean;
+  readonly onClosed?: () => void;
 }
 
 /**
@@ -174,10 +178,16 @@ class HubSource implements Source {
   }
 
   async close(): Promise<void> {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
-    await this.#closeLocal();
-    await this.#store.close();
+    try {
+      // A command that only looked, and failed, leaves nothing behind.
+      if (!this.#isClosed && this.#options.dryRun === true) await this.#forget(true);
+      if (this.#isClosed) return;
+      this.#isClosed = true;
+      await this.#closeLocal();
+      await this.#store.close();
+    } finally {
+      this.#options.onClosed?.();
+    }
   }
 
   #file(file: string): HubFile {
@@ -248,7 +258,10 @@ class HubSource implements Source {
       for (const file of unsure) {
         if (!(await this.#isRight(file, options.signal))) replaced.push(file.file);
       }
-      await this.#store.checkSpace(await this.#missingBytes(unsure.map(({ file }) => file)));
+      const missing = await this.#missingBytes(unsure.map(({ file }) => file));
+      await this.#store.checkSpace(missing);
+      // An interrupted download must be there when its run resumes.
+      if (missing > 0 && this.#options.dryRun !== true) await this.#store.uncache();
       await fetchFiles(this.#repository, this.#store, unsure, options);
       for (const file of unsure) this.#verified.add(file);
       this.#retireLocal();
@@ -289,6 +302,8 @@ class HubSource implements Source {
     if (this.#options.keep || (isDry && !this.#store.isNew)) return;
     this.#isClosed = true;
     await this.#closeLocal();
-    await this.#store.drop();
+    const { trimCache } = this.#options;
+    if (isDry || trimCache === undefined) await this.#store.drop();
+    else await this.#store.cache().then(trimCache);
   }
 }

@@ -34,6 +34,7 @@ import { blobName } from './blob-name.ts';
 import { hubFaults } from './hub-faults.ts';
 import type { HubFile } from './hub-file.ts';
 import type { HubRange } from './hub-repository.ts';
+import { CACHED_MARK } from './source-cache.ts';
 
 // The most fragments that are downloaded again after a crash, and the longest time.
 const COMMIT_FRAGMENTS = 64;
@@ -77,8 +78,22 @@ export class HubStore {
   /** Records on the disk whether the files stay after the run; an earlier record stays. */
   async mark(isKept: boolean): Promise<void> {
     const path = join(this.#directory, TEMPORARY_MARK);
+    if (isKept) await this.uncache();
     if (isKept) await stored('', () => rm(path, { force: true }));
     else if (this.isNew) await stored('', () => writeFile(path, ''));
+  }
+
+  /** Closes the store, and leaves its files to the next command. */
+  async cache(): Promise<void> {
+    for (const mark of [TEMPORARY_MARK, CACHED_MARK]) {
+      await stored('', () => writeFile(join(this.#directory, mark), ''));
+    }
+    await this.close();
+  }
+
+  /** Protects the files from eviction. */
+  async uncache(): Promise<void> {
+    await stored('', () => rm(join(this.#directory, CACHED_MARK), { force: true }));
   }
 
   /** Whether the complete, verified file is here. */

@@ -4,12 +4,16 @@
  *   `hf:org/name@revision` + access ──▶ openHub ──▶ Source   (read next: hub-source.ts)
  */
 
+import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import { FaultError } from '../../../proto/fault.ts';
 import { HUB_PREFIX, type HubName, parseHubName, splitTag } from '../../../proto/hub-name.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { Source } from '../../ports/index.ts';
+import { sizeOf } from '../disk/file-access.ts';
+import { isFolderInUse } from '../disk/folders-in-use.ts';
 import type { SourceDirectoryOptions } from '../disk/source-directory.ts';
 import { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
@@ -19,9 +23,13 @@ import { openHubSource } from './hub-source.ts';
 import { HubStore } from './hub-store.ts';
 import { HubTransport, parseHubUrl } from './hub-transport.ts';
 import { openCachedRepository, openHubRepository } from './open-repository.ts';
+import { trimSourceCache } from './source-cache.ts';
 import { taggedFile } from './tagged-file.ts';
 
 const HUB_URL = 'https://huggingface.co';
+const LOOK_POLL_MS = 100;
+/** Folders that a dry run has open. It ends soon, so a run waits for it. */
+const lookedAt = new Set<string>();
 
 interface OpenHubOptions extends SourceDirectoryOptions {
   /** The directory for downloaded files: `<directory>/<org>--<name>/<commit>`. */
@@ -29,6 +37,8 @@ interface OpenHubOptions extends SourceDirectoryOptions {
   readonly access: HubAccess;
   /** Whether downloaded files stay for the next run. */
   readonly keep: boolean;
+  /** Whether only headers and small files will be read. */
+  readonly dryRun?: boolean;
   /** Aborts the requests. */
   readonly signal?: AbortSignal;
 }
@@ -48,16 +58,43 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
   const repository = await findRepository(name, cache, options);
   const file = tag === undefined ? name.file : taggedFile([...repository.files.keys()], tag);
   const folder = name.repository.replace('/', '--');
-  const store = await HubStore.open(
-    join(options.directory, folder, repository.commit),
-    options.hashFile,
-  );
+  const shared = join(options.directory, folder, repository.commit);
+  const { dryRun = false, signal } = options;
+  while (!dryRun && lookedAt.has(shared)) await setTimeout(LOOK_POLL_MS, undefined, { signal });
+  // Whoever only looks does not wait for a run, but takes a folder of its own.
+  const isBeside = dryRun && (isFolderInUse(shared) || lookedAt.has(shared));
+  const directory = isBeside ? `${shared}.${randomUUID()}` : shared;
+  const keep = options.keep && !isBeside;
+  let isLooking = dryRun;
+  if (isLooking) lookedAt.add(directory);
+  const onClosed = (): void => {
+    if (isLooking) lookedAt.delete(directory);
+    isLooking = false;
+  };
+  let store: HubStore | undefined;
   try {
-    await store.mark(options.keep);
-    return await openHubSource(repository, store, { ...options, name: { ...name, file }, cache });
+    store = await HubStore.open(directory, options.hashFile);
+    await store.mark(keep);
+    if (isBeside) await borrowFrom(shared, repository, store);
+    const trimCache = () => trimSourceCache(options.directory);
+    const wanted = { ...options, name: { ...name, file }, cache, keep, onClosed, trimCache };
+    return await openHubSource(repository, store, wanted);
   } catch (error) {
-    await store.close();
+    await (isBeside ? store?.drop() : store?.close())?.finally(onClosed);
+    onClosed();
     throw error;
+  }
+}
+
+/** Spares a second download of the files that another run has complete. */
+async function borrowFrom(
+  folder: string,
+  { files }: HubRepository,
+  store: HubStore,
+): Promise<void> {
+  for (const file of files.values()) {
+    const path = join(folder, 'files', file.file);
+    if ((await sizeOf(path)) === file.bytes) await store.borrow(file, path);
   }
 }
 

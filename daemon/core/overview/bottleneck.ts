@@ -46,5 +46,8 @@ export function limitOf(loads: Loads): RunView['limit'] {
   if (first.computing >= BUSY)
     return ofProcessor(second === undefined ? `processor of ${first.name}` : 'processors');
   if (disk >= BUSY || machines.every(({ isLocal }) => isLocal)) return ofDisk;
-  return { kind: 'network', why: 'the network: the machines wait for data' };
+  return {
+    kind: 'network',
+    why: 'the network or other programs: the machines wait for data or for the CPU',
+  };
 }

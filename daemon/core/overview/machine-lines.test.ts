@@ -46,7 +46,7 @@ test('guests are listed until they leave or are removed', () => {
     return { name: state, fingerprint: state, state, done: 3, confirmed: 2, waiting: 1 };
   });
   expect(lines({ guests: [{ invite: 'a', machines }] })).toEqual([
-    'connected guest: has signed 3 results, of which 2 are confirmed',
+    'connected guest: has finished 3 results, of which 2 are confirmed',
     expect.stringMatching(/^away away: is a guest/),
   ]);
   const visit = { asked: [], pause: 'on battery' };

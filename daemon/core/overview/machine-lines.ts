@@ -49,7 +49,7 @@ export function machineLines(facts: MachineFacts): UntimedLine[] {
 function guestLine({ name, fingerprint, state, done, confirmed }: GuestView): UntimedLine[] {
   if (state === 'left' || state === 'out') return [];
   const line = { name, fingerprint, isLeaving: false, mayApprove: false, memory: {}, disk: {} };
-  const why = `has signed ${done} results, of which ${confirmed} are confirmed`;
+  const why = `has finished ${done} results, of which ${confirmed} are confirmed`;
   if (state === 'away')
     return [{ ...line, state, why: `is a guest, and not connected; it ${why}` }];
   return [{ ...line, state: 'guest', why }];

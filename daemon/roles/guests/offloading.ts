@@ -69,8 +69,30 @@ export class Offloading {
         if (this.#kept.size > 0) await ledger.write().catch(() => undefined);
       }
     }
+    this.#reportWork();
     await this.forget(this.comparisons);
     if (this.#files && (await this.#files.list()).length === 0) await this.#files.drop();
+  }
+
+  #reportWork(): void {
+    const used = this.standing.filter(({ isSame }) => isSame);
+    const guests = used
+      .flatMap(({ first, second }) => [first, second])
+      .filter(({ invite }) => invite);
+    if (guests.length === 0) return;
+    const groups = new Set(used.flatMap(({ sums }) => (sums ? `${sums.id} ${sums.group}` : [])))
+      .size;
+    const tasks = used.filter(({ sums }) => sums === undefined).length;
+    const parts = [
+      [groups, 'calibration group'],
+      [tasks, 'quantization task'],
+    ] as const;
+    const work = parts.flatMap(([count, what]) =>
+      count === 0 ? [] : `${count} ${what}${count === 1 ? '' : 's'}`,
+    );
+    this.ports.onNotice(
+      `guests computed ${work.join(' and ')}, each confirmed by a second machine`,
+    );
   }
 
   /**

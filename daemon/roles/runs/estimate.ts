@@ -15,6 +15,7 @@ import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { estimateRun } from '../../core/estimate/estimate-run.ts';
 import { scratchBytesMost } from '../../core/estimate/layer-memory.ts';
+import { underLoad } from '../../core/estimate/load.ts';
 import type {
   EstimateOffer,
   EstimateRequest,
@@ -55,7 +56,11 @@ export interface EstimatedRun extends PlannedRun {
 }
 
 export async function estimate(run: EstimatedRun): Promise<RunEvent> {
-  const found = estimateRun(await estimateRequest(run));
+  const { clock, spentSeconds } = run.ports;
+  const [startMs, spent] = [clock.now(), spentSeconds().process];
+  const request = await estimateRequest(run);
+  const crowding = (clock.now() - startMs) / 1000 / (spentSeconds().process - spent);
+  const found = underLoad(estimateRun(request), crowding);
   return { type: 'estimate', ...(run.head ? withHead(found, run.head) : found) };
 }
 

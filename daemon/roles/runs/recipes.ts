@@ -162,7 +162,7 @@ async function describe(
   ports: RecipesPorts,
   signal: AbortSignal,
 ): Promise<DescribedSource> {
-  const source = await ports.openSource(path, { hub, signal });
+  const source = await ports.openSource(path, { hub, signal, dryRun: true });
   try {
     // There are no outputs, so their directory does not matter.
     const requested = { kind: 'quantize', source: path, out: path, dryRun: true };

@@ -43,6 +43,8 @@ export interface RunContext {
 export interface SourceOptions {
   readonly hub?: HubAccess;
   readonly keepSource?: boolean;
+  /** Only headers and small files will be read, so another run may have the source open. */
+  readonly dryRun?: boolean;
   /** Ends a request to a hub that does not answer. */
   readonly signal?: AbortSignal;
 }

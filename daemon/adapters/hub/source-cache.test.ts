@@ -1,0 +1,85 @@
+/**
+ * Goal: a source is downloaded once for several commands, the cache stays bounded, and looking never waits.
+ * Method: the loopback hub, which counts what it serves.
+ */
+
+import { createHash } from 'node:crypto';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, utimesSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { type LoopbackHub, startHub } from '../../../cluster-tests/support/hub/loopback-hub.ts';
+import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
+import type { Source } from '../../ports/index.ts';
+import { openHub } from './open-hub.ts';
+import { CACHED_MARK, trimSourceCache } from './source-cache.ts';
+
+const FILE = 'model.safetensors';
+const repository = memoryRepository({ 'config.json': '{}', [FILE]: 'weights' }, { name: 'o/m' });
+let directory: string;
+let hub: LoopbackHub;
+
+beforeEach(async () => {
+  directory = mkdtempSync(join(tmpdir(), 'source-cache-'));
+  hub = await startHub(repository);
+});
+afterEach(async () => {
+  await hub.close();
+  rmSync(directory, { recursive: true });
+});
+
+const hashFile = async (path: string) => createHash('sha256').update(readFileSync(path)).digest();
+const open = (options: { keep?: boolean; dryRun?: boolean } = {}): Promise<Source> =>
+  openHub('hf:o/m', { directory, access: { url: hub.url }, keep: false, hashFile, ...options });
+
+async function download(keep = false): Promise<Source> {
+  const source = await open({ keep });
+  await source.remote?.fetch([FILE], () => undefined, new AbortController().signal);
+  return source;
+}
+
+async function finish(source: Source): Promise<void> {
+  await source.remote?.forget(false);
+  await source.close();
+}
+
+test('the next run downloads nothing, until the source expires', async () => {
+  await finish(await download());
+  await finish(await download());
+  expect(hub.served.get(FILE)).toBe('weights'.length);
+  const old = new Date(Date.now() - 25 * 3600 * 1000);
+  utimesSync(join(directory, 'o--m', repository.commit, CACHED_MARK), old, old);
+  await trimSourceCache(directory);
+  expect(readdirSync(directory)).toEqual([]);
+});
+
+test('the cache gives way, except for a source that is needed or kept', async () => {
+  await finish(await download());
+  expect(await trimSourceCache(directory, 0, 'hf:o/m')).toBe(false);
+  const inUse = await open();
+  expect(await trimSourceCache(directory, 0)).toBe(false);
+  await inUse.close();
+  expect(await trimSourceCache(directory, 0)).toBe(true);
+  await finish(await download());
+  await finish(await download(true));
+  expect(await trimSourceCache(directory, 0)).toBe(false);
+});
+
+test('a dry run reads beside a run, and leaves nothing', async () => {
+  const running = await download();
+  const beside = await open({ dryRun: true });
+  expect(await beside.remote?.missingBytes([FILE])).toBe(0);
+  await beside.close();
+  expect(readdirSync(join(directory, 'o--m'))).toEqual([repository.commit]);
+  await running.checkUnchanged();
+  await running.close();
+});
+
+test('a run waits for a dry run instead of failing', async () => {
+  const looking = await open({ dryRun: true });
+  const waiting = open();
+  expect(await Promise.race([waiting, setTimeout(300, 'waits')])).toBe('waits');
+  await looking.close();
+  await (await waiting).close();
+});

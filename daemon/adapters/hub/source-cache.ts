@@ -1,0 +1,73 @@
+/**
+ * Bounds the sources that finished runs have left for the next command.
+ *
+ *   DIR/hub/<repository>/<commit>/cached ──▶ too old, or too much? ──▶ deleted, least recently used first
+ *
+ * It never deletes a source that is in use, was kept with --keep-source, or is still being downloaded.
+ */
+
+import { renameSync } from 'node:fs';
+import { rm, rmdir, stat } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import type { FaultError } from '../../../proto/fault.ts';
+import { parseHubName } from '../../../proto/hub-name.ts';
+import { freeBytes } from '../disk/file-access.ts';
+import { isFolderInUse } from '../disk/folders-in-use.ts';
+import { sourcesIn } from '../disk/held-data.ts';
+import { hubFaults } from './hub-faults.ts';
+
+/** This file next to a source records that its run has finished, and when. */
+export const CACHED_MARK = 'cached';
+
+/** How often a daemon looks for sources that have expired. */
+export const CACHE_TRIM_MS = 3600 * 1000;
+
+const AGE_MS_MAX = 24 * 3600 * 1000;
+const BYTES_MAX = 64 * 1024 ** 3;
+/** Of the space that would be free without the cache. */
+const DISK_SHARE_MAX = 0.25;
+
+/**
+ * @param directory that of all downloads
+ * @param spared the SOURCE of a run, which would only be downloaded again
+ * @returns whether anything was deleted
+ */
+export async function trimSourceCache(
+  directory: string,
+  bytesMax = BYTES_MAX,
+  spared = '',
+): Promise<boolean> {
+  const cached = [];
+  for (const { name, path, bytes } of await sourcesIn({ directory, idleSecondsMin: 0 })) {
+    if (parseHubName(spared)?.repository === name.replace(/@.*/, '')) continue;
+    const mark = await stat(join(path, CACHED_MARK)).catch(() => undefined);
+    if (mark !== undefined) cached.push({ path, bytes, usedMs: mark.mtimeMs });
+  }
+  if (cached.length === 0) return false;
+  const space = cached.reduce((sum, { bytes }) => sum + bytes, await freeBytes(directory));
+  let room = Math.min(bytesMax, DISK_SHARE_MAX * space);
+  let hasDeleted = false;
+  for (const { path, bytes, usedMs } of cached.sort((a, b) => b.usedMs - a.usedMs)) {
+    if (isFolderInUse(path) || (bytes <= room && Date.now() - usedMs < AGE_MS_MAX)) room -= bytes;
+    else if (await evict(path)) hasDeleted = true;
+  }
+  return hasDeleted;
+}
+
+/** Whether a download has failed for lack of space. */
+export function isDownloadFull({ kind }: FaultError): boolean {
+  return kind === hubFaults.noSpace;
+}
+
+async function evict(path: string): Promise<boolean> {
+  try {
+    // In one step, so that no run opens a folder that is half deleted.
+    renameSync(path, `${path}.old`);
+    await rm(`${path}.old`, { recursive: true, force: true });
+  } catch {
+    // quantd clean lists what is left.
+    return false;
+  }
+  await rmdir(dirname(path)).catch(() => undefined);
+  return true;
+}

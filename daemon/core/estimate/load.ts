@@ -1,0 +1,29 @@
+/** Corrects an estimate for other programs on this machine: its benchmarks count CPU time only. */
+
+import type { RunEstimate } from '../../../proto/events/estimate.ts';
+
+// Below this, the benchmarks' own waits for the disk explain the difference.
+const CROWDING_MIN = 2;
+
+/** @param crowding wall time of the benchmarks, divided by their CPU time */
+export function underLoad(estimate: RunEstimate, crowding: number): RunEstimate {
+  if (!Number.isFinite(crowding) || crowding < CROWDING_MIN) return estimate;
+  const { peers, stages, seconds, scoreSeconds, basis } = estimate;
+  const load = `other programs make this machine ${crowding.toFixed(1)} times slower now`;
+  // The load of the other machines is unknown.
+  if (peers.some(({ isLocal }) => !isLocal)) {
+    return { ...estimate, basis: [...basis, `${load}, which is not counted`] };
+  }
+  const slowed = (time: number | null): number | null => time && time * crowding;
+  const download = stages.find(({ stage }) => stage === 'download')?.seconds ?? 0;
+  return {
+    ...estimate,
+    peers: peers.map((peer) => ({ ...peer, seconds: slowed(peer.seconds) })),
+    stages: stages.map((each) =>
+      each.stage === 'download' ? each : { ...each, seconds: slowed(each.seconds) },
+    ),
+    seconds: seconds && download + Math.max(0, seconds - download) * crowding,
+    scoreSeconds: scoreSeconds && scoreSeconds * crowding,
+    basis: [...basis, `${load}, which is counted`],
+  };
+}
