@@ -38,16 +38,20 @@ const clusters = {
   slow: { speeds: [1, 1, 1, 1 / 3], megabits: 1000 },
 };
 
-// Gemma 4, with the proportions of the 26B: most weights in experts, of which a token meets few.
+// Gemma 4 with most weights in experts. They are few, since each is a task, and real tasks have megabytes.
 const mixture = {
   ...{ name: 'bench', seed: 1, dtype: 'BF16', shards: 1, vocabulary: 1024, window: 1024 },
   ...{ layers: 'SSSF'.repeat(4), hidden: 256, heads: 4, kvHeads: 2, globalKvHeads: 1 },
   ...{ headDim: 64, globalHeadDim: 128, keysAreValues: true, dense: 256 },
-  experts: { count: 16, used: 2, width: 256, form: 'stacked' },
+  experts: { count: 8, used: 4, width: 256, form: 'stacked' },
 };
-const tiny = { ...mixture, layers: 'SFSF', experts: { ...mixture.experts, count: 2, width: 64 } };
+const tiny = {
+  ...mixture,
+  layers: 'SFSF',
+  experts: { ...mixture.experts, count: 2, used: 2, width: 64 },
+};
 // Plain quantizing is so fast that it needs a larger source to be timed.
-const large = { ...mixture, hidden: 1024, experts: { ...mixture.experts, count: 30 } };
+const large = { ...mixture, hidden: 1024, experts: { ...mixture.experts, count: 30, used: 2 } };
 
 const chunks = (count, tokens) => ['--chunks', `${smoke ? 2 : count}`, '--ctx', `${tokens}`];
 const measured = (...shape) => ['--calibration', 'default', ...chunks(...shape)];

@@ -69,8 +69,9 @@ export function startDigest(): RunningDigest {
 
 function publicKeyOf(bytes: Uint8Array): KeyObject | undefined {
   try {
-    const key = Buffer.concat([PUBLIC_DER, bytes]);
-    return createPublicKey({ key, format: 'der', type: 'spki' });
+    // OpenSSL takes longer to decode DER than to verify a signature.
+    const x = Buffer.from(bytes).toString('base64url');
+    return createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x }, format: 'jwk' });
   } catch {
     return undefined;
   }

@@ -47,6 +47,8 @@ export const LAYER_SHARE = 0.7;
 const SECONDS_MIN = 3;
 // The parts of the sending time that a placement makes up for: none suits a long run, all a single pass.
 const SKEWS = [0, 0.125, 0.25, 0.5, 1, 2, 4];
+// The coordinator also serves the others, so it may deserve fewer layers than its speed suggests.
+const OWN_SHARES = [0.8, 0.6, 0.4];
 // A link that is this many times slower than the best may be worth leaving out.
 const SLOW_LINK_TIMES = 2;
 
@@ -94,6 +96,9 @@ function candidatesOf(request: HomesRequest): StagePeer[][] {
   return [
     peers.filter(({ lan }) => lan === undefined),
     ...lists.flatMap((list) => SKEWS.map((skew) => skewed(request, list, skew))),
+    ...OWN_SHARES.map((share) =>
+      peers.map((peer) => (peer.isLocal ? { ...peer, speed: share * peer.speed } : peer)),
+    ),
   ];
 }
 
@@ -156,21 +161,24 @@ function runSeconds(request: HomesRequest, stages: readonly Stage[]): number {
   const { layers, peers, left, ahead = NOTHING_AHEAD } = request;
   const arrivals = arrivalSeconds(request, stages);
   const sending = sendingSeconds(request, stages);
-  let [first, slowest, quantizing, returning] = [0, 0, 0, 0];
+  let [first, slowest, quantizing, returning, own, received] = [0, 0, 0, 0, 0, 0];
   for (const [at, { from, to, peers: ids }] of stages.entries()) {
     const home = peers.find(({ peer }) => peer === ids[0]);
     if (home === undefined) continue;
-    const own = layers.slice(from, to);
+    const held = layers.slice(from, to);
     const link = home.lan ?? home.link;
-    const computing = sumOf(own, 'multiplications') / (LAYER_SHARE * home.speed);
+    const computing = sumOf(held, 'multiplications') / (LAYER_SHARE * home.speed);
     const token = tokenSeconds(request, { from, to }, computing, link);
-    const bytes = sumOf(own, 'sourceBytes');
+    const bytes = sumOf(held, 'sourceBytes');
     first = Math.max(first, (home.isLocal ? sending : (arrivals[at] ?? 0)) + left.tokens * token);
     slowest = Math.max(slowest, token);
     quantizing = Math.max(quantizing, (bytes * ahead.quantizing) / home.speed);
+    if (home.isLocal) own = (bytes * ahead.quantizing) / home.speed;
+    else if (link !== undefined) received += bytes * ahead.returned;
     returning += (bytes * ahead.returned) / (link?.fromBytesPerSecond ?? Infinity);
   }
-  return first + ahead.tokens * slowest + Math.max(quantizing, returning);
+  const receiving = own + received * (request.byteSeconds ?? 0);
+  return first + ahead.tokens * slowest + Math.max(quantizing, returning, receiving);
 }
 
 function sumOf(layers: readonly LayerCost[], what: 'sourceBytes' | 'multiplications'): number {

@@ -80,6 +80,18 @@ test('a machine that asks too early waits for a while', async () => {
   expect(await longer).toBeUndefined();
 });
 
+test('blobs go to the disk only when their share of the memory is full', async () => {
+  const store = new Memory();
+  const states = new BlobStore({ store, clock: new Hands(), sha256, memoryBytes: 32 * 6 });
+  const bytes = Uint8Array.of(1, 2, 3, 4);
+  for (const chunk of [7, 8]) await states.keep(state(chunk), bytes);
+  bytes.fill(0);
+  expect([store.bytes, await states.read(state(7), 1, 2)]).toEqual([4, Uint8Array.of(2, 3)]);
+  await states.release(state(7));
+  await states.keep(state(9), bytes);
+  expect(store.bytes).toBe(4);
+});
+
 test('a state that two leases have left is kept until both are released', async () => {
   const store = new Memory();
   const states = new BlobStore({ store, clock: new Hands(), sha256 });

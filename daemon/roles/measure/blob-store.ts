@@ -1,7 +1,7 @@
 /**
  * Stores the activations and sums that this machine's leases produce, until they are no longer needed.
  *
- *   keep ──▶ the store ──▶ read, by block, even by a reader that asked earlier ──▶ release
+ *   keep ──▶ memory while that has space, else the store ──▶ read, by block, even by a reader that asked earlier ──▶ release
  */
 
 import type { StateBlob, SumsBlob } from '../../../proto/peer/peer-messages.ts';
@@ -15,22 +15,38 @@ export type KeptBlob = StateBlob | SumsBlob;
 // The next stage may ask while the chunk is still in this one.
 const WAIT_MS = 4000;
 
+// Of the offered memory. A file for each small blob would cost more than computing it.
+const MEMORY_SHARE = 1 / 32;
+
+interface BlobPorts {
+  readonly store: FragmentStore;
+  readonly clock: Clock;
+  readonly sha256: Sha256;
+  readonly memoryBytes?: number;
+}
+
 export class BlobStore {
-  readonly #ports: { store: FragmentStore; clock: Clock; sha256: Sha256 };
+  readonly #ports: BlobPorts;
+  readonly #inMemory = new Map<string, Uint8Array>();
+  #freeBytes: number;
   /** How many leases produced each blob: it stays until all have released it. */
   readonly #producers = new Map<string, number>();
   readonly #waiting = new Waiters();
   readonly #turns = new KeyedMutex();
 
-  constructor(ports: { store: FragmentStore; clock: Clock; sha256: Sha256 }) {
+  constructor(ports: BlobPorts) {
     this.#ports = ports;
+    this.#freeBytes = MEMORY_SHARE * (ports.memoryBytes ?? 0);
   }
 
   keep(blob: KeptBlob, bytes: Uint8Array): Promise<void> {
     const key = this.#key(blob);
     return this.#turns.take(key, async () => {
       const producers = this.#producers.get(key) ?? 0;
-      if (producers === 0) await this.#ports.store.put(blob.run, key, bytes);
+      if (producers === 0 && bytes.length <= this.#freeBytes) {
+        this.#freeBytes -= bytes.length;
+        this.#inMemory.set(key, new Uint8Array(bytes));
+      } else if (producers === 0) await this.#ports.store.put(blob.run, key, bytes);
       this.#producers.set(key, producers + 1);
       this.#waiting.wake(key);
     });
@@ -41,6 +57,8 @@ export class BlobStore {
     const key = this.#key(blob);
     if (!this.#producers.has(key) && blob.kind === 'state') await this.#wait(key);
     if (!this.#producers.has(key)) return undefined;
+    const whole = this.#inMemory.get(key);
+    if (whole !== undefined) return whole.subarray(offset, offset + bytes);
     const into = new Uint8Array(bytes);
     return (await this.#ports.store.readPart(blob.run, key, offset, into)) ? into : undefined;
   }
@@ -50,9 +68,11 @@ export class BlobStore {
     const key = this.#key(blob);
     return this.#turns.take(key, async () => {
       const producers = (this.#producers.get(key) ?? 0) - 1;
-      if (producers > 0) this.#producers.set(key, producers);
-      else if (this.#producers.delete(key))
-        await this.#ports.store.remove(blob.run, key).catch(() => undefined);
+      if (producers > 0) return void this.#producers.set(key, producers);
+      if (!this.#producers.delete(key)) return;
+      this.#freeBytes += this.#inMemory.get(key)?.length ?? 0;
+      if (this.#inMemory.delete(key)) return;
+      await this.#ports.store.remove(blob.run, key).catch(() => undefined);
     });
   }
 

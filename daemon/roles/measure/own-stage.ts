@@ -58,7 +58,7 @@ export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
     assert(passed !== undefined, `the pass has a file ${index}`);
     return { ...passed, index, weights: { locate: (_, wanted) => locate(wanted, passed) } };
   };
-  const kept = new BlobStore(ports);
+  const kept = new BlobStore({ ...ports, memoryBytes: ports.offer.memoryBytes });
   const stage = new Stage(
     { ...ports, kept, memoryBytes: ports.offer.memoryBytes },
     { run, first: variantOf(), open: async ({ variant }) => variantOf(variant) },

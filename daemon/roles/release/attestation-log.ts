@@ -43,8 +43,10 @@ export class AttestationLog {
   }
 
   attest(attested: Attestation | OwnWork): void {
-    const own = { peer: this.#self, signature: this.#key.sign(attestedBytes(attested.made)) };
-    this.#lines += encodeAttestation({ ...own, ...attested });
+    const sign = (): Uint8Array => this.#key.sign(attestedBytes(attested.made));
+    const line =
+      'peer' in attested ? attested : { ...attested, peer: this.#self, signature: sign() };
+    this.#lines += encodeAttestation(line);
     void this.#writing.run(() => this.#write());
   }
 
