@@ -3,6 +3,12 @@
 import { exitCodes, type FaultKind } from './fault.ts';
 
 export const handledFaults = {
+  sourceMissing: {
+    code: 'QD-6201',
+    exit: exitCodes.input,
+    what: 'no such file or directory',
+    hint: 'check the path; for a model on a hub, use org/name',
+  },
   hubUnreachable: {
     code: 'QD-2507',
     areas: ['hub'],

@@ -5,8 +5,9 @@
  */
 
 import { existsSync } from 'node:fs';
-import { exitCodes, type FaultMessage } from '../../proto/fault.ts';
-import { placeOf } from '../../proto/formats/run-record.ts';
+import { isAbsolute } from 'node:path';
+import { exitCodes, FaultError, type FaultMessage } from '../../proto/fault.ts';
+import { handledFaults } from '../../proto/handled-faults.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
 import type { Client } from '../client/client.ts';
 import { dryRunOf } from './confirm-run.ts';
@@ -20,9 +21,18 @@ export async function checkRun(
   request: RunRequest,
   ahead: readonly RunRequest[],
 ): Promise<FaultMessage | undefined> {
+  const missing = inputsOf(request).filter((path) => isAbsolute(path) && !existsSync(path));
+  const outs = ahead.flatMap((other) => ('out' in other && other.out) || []);
+  const file = missing.find((path) => !outs.some((out) => `${path}/`.startsWith(`${out}/`)));
+  // An earlier run has yet to write them.
+  if (missing.length > 0 && file === undefined) return undefined;
   const trial = dryRunOf(request);
-  if (trial === undefined || ahead.some((other) => writesInputOf(other, trial))) return undefined;
-  for await (const event of client.run(trial)) {
+  if (trial === undefined) {
+    return file === undefined
+      ? undefined
+      : new FaultError(handledFaults.sourceMissing, { file }).toMessage();
+  }
+  for await (const event of client.run({ ...trial, isStrict: true })) {
     // The estimate that follows takes longest, and finds no mistakes.
     if (event.type === 'plan') break;
     if (event.type === 'fault' && LASTING.includes(event.exit)) return event;
@@ -30,15 +40,10 @@ export async function checkRun(
   return undefined;
 }
 
-/** Such an input need not exist yet. */
-function writesInputOf(other: RunRequest, request: RunRequest): boolean {
-  if (!('out' in other) || other.out === undefined) return false;
-  const { out } = other;
-  const { imatrix, recipe } = { imatrix: undefined, recipe: undefined, ...request };
-  const inputs = [
-    placeOf(request),
-    imatrix?.path,
-    recipe && 'path' in recipe ? recipe.path : undefined,
-  ];
-  return inputs.some((path) => `${path}/`.startsWith(`${out}/`) && !existsSync(path ?? ''));
+function inputsOf(request: RunRequest): string[] {
+  if (request.kind === 'score') return [request.source, ...request.files.map(({ path }) => path)];
+  if (request.kind === 'convert' || request.kind === 'imatrix') return [request.source];
+  if (request.kind !== 'quantize' && request.kind !== 'release') return [];
+  const { source, imatrix, recipe } = request;
+  return [source, imatrix?.path ?? '', recipe && 'path' in recipe ? recipe.path : ''];
 }

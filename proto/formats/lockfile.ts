@@ -56,6 +56,7 @@ export const wishes = quantizeRequest
     imatrix: true,
     calibration: true,
     dryRun: true,
+    isStrict: true,
     assembly: true,
     sizes: true,
     best: true,

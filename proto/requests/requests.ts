@@ -189,6 +189,8 @@ export const quantizeRequest = z.strictObject({
   scoreChunks: count.optional(),
   /** Whether to plan only, and write nothing. */
   dryRun: z.boolean().default(false),
+  /** Whether a dry run fails where the run would, as for a missing matrix, instead of noting it. */
+  isStrict: z.literal(true).optional(),
   /** A tool whose header the outputs should have, too. */
   compat: text.optional(),
   /** Whether quantized tensors of a GGUF may change their type. */

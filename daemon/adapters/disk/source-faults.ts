@@ -1,14 +1,10 @@
 /** Faults of the directory that SOURCE names: QD-62xx. */
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
 
 export const sourceFaults = {
-  sourceMissing: {
-    code: 'QD-6201',
-    exit: exitCodes.input,
-    what: 'no such file or directory',
-    hint: 'check the path; for a model on a hub, use org/name',
-  },
+  sourceMissing: handledFaults.sourceMissing,
   sourceNotDirectory: {
     code: 'QD-6202',
     exit: exitCodes.input,

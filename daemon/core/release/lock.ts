@@ -126,6 +126,7 @@ export function requestedOptionsOf(
     imatrix,
     calibration,
     dryRun,
+    isStrict,
     assembly,
     sizes,
     best,

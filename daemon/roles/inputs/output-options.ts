@@ -32,7 +32,7 @@ export function optionsOf(request: QuantizeRequest): ReleaseOptions {
     ...(limit === undefined ? {} : { parts: { limit, above: request.splitAboveBytes ?? 0 } }),
     overrides: request.overrideKv.map(parseKeyOverride),
     compat: parseCompat(request.compat),
-    dryRun: request.dryRun,
+    dryRun: request.dryRun && request.isStrict !== true,
   };
 }
 
