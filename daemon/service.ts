@@ -11,7 +11,13 @@ import { buildOf } from '../proto/build.ts';
 import { withoutTextNames } from '../proto/encoding/redact.ts';
 import type { HelpView, Report, RunEvent, Status } from '../proto/events/events.ts';
 import { exitCodes, FaultError } from '../proto/fault.ts';
-import { isTrial, placeOf, RUNS_FOLDER, type RunRecord } from '../proto/formats/run-record.ts';
+import {
+  isCheck,
+  isTrial,
+  placeOf,
+  RUNS_FOLDER,
+  type RunRecord,
+} from '../proto/formats/run-record.ts';
 import type { CleanReport, CleanRequest } from '../proto/reports/held-data.ts';
 import type { InspectReport } from '../proto/reports/inspect.ts';
 import type { HubAccess, RunRequest } from '../proto/requests/requests.ts';
@@ -297,7 +303,8 @@ export class Service implements LocalService {
   }
 
   liveRuns(): Status['runs'] {
-    return this.runs.records.map(({ run, request, state, progress }) => ({
+    const shown = this.runs.records.filter(({ request }) => !isCheck(request));
+    return shown.map(({ run, request, state, progress }) => ({
       run,
       kind: request.kind,
       source: placeOf(request),

@@ -32,7 +32,7 @@ export async function checkRun(
       ? undefined
       : new FaultError(handledFaults.sourceMissing, { file }).toMessage();
   }
-  for await (const event of client.run({ ...trial, isStrict: true })) {
+  for await (const event of client.run(trial)) {
     // The estimate that follows takes longest, and finds no mistakes.
     if (event.type === 'plan') break;
     if (event.type === 'fault' && LASTING.includes(event.exit)) return event;

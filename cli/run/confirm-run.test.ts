@@ -108,5 +108,7 @@ test('nobody is asked where there is nobody, or nothing to be made', async () =>
 test('a release is planned as a release, whose outputs may be split otherwise', async () => {
   const release = { kind: 'release', source: '/x', types: ['Q8_0'] } as never;
   const { asked } = await ask({ request: release, events: [estimateOf(1)] });
-  expect(asked).toEqual([{ kind: 'release', source: '/x', types: ['Q8_0'], dryRun: true }]);
+  expect(asked).toEqual([
+    { kind: 'release', source: '/x', types: ['Q8_0'], dryRun: true, isStrict: true },
+  ]);
 });

@@ -90,7 +90,7 @@ export async function confirmRun(
 /** The same request as a dry run; undefined if the command has none. */
 export function dryRunOf(request: RunRequest): QuantizeRequest | ReleaseRequest | undefined {
   if (request.kind !== 'quantize' && request.kind !== 'release') return undefined;
-  return request.dryRun === true ? undefined : { ...request, dryRun: true };
+  return request.dryRun === true ? undefined : { ...request, dryRun: true, isStrict: true };
 }
 
 /** Everything but a yes means no, also the end of the input and Ctrl-C. */

@@ -113,6 +113,11 @@ export function isTrial(request: RunRequest): boolean {
   return 'dryRun' in request && request.dryRun === true;
 }
 
+/** Whether it is a dry run that a command makes unasked, before its real run. */
+export function isCheck(request: RunRequest): boolean {
+  return isTrial(request) && 'isStrict' in request && request.isStrict === true;
+}
+
 /** The source of a run, as the user named it. */
 export function placeOf(request: RunRequest): string {
   if (request.kind === 'verify' || request.kind === 'reproduce') return request.release;

@@ -11,6 +11,7 @@ import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../../../pro
 import {
   hasEnded,
   isAhead,
+  isCheck,
   isTrial,
   placeOf,
   type RunProgress,
@@ -35,6 +36,8 @@ const CRASHES_MAX = 3;
 const PROGRESS_WRITTEN_MS = 30_000;
 /** After this long, the run was probably not the cause of the crash. */
 const STEADY_MS = 600_000;
+/** Checks are numbered apart, so that the user's runs have consecutive numbers. */
+const CHECKS_FROM = 1_000_000_000;
 
 type EndState = Exclude<RunState, 'waits' | 'runs'>;
 
@@ -59,6 +62,7 @@ export class RunQueue implements LocalRuns {
   readonly #resting = new Map<number, RunRecord>();
   readonly #ends = new Set<Promise<void>>();
   #last: number;
+  #lastCheck = CHECKS_FROM;
   #isClosed = false;
   #isReplaced = false;
 
@@ -106,7 +110,7 @@ export class RunQueue implements LocalRuns {
     const { run } = held.record;
     this.#held.set(run, held);
     if (isRecorded) await this.#write(held);
-    else await this.#ports.records.spend(run).catch(() => undefined);
+    else if (!isCheck(request)) await this.#ports.records.spend(run).catch(() => undefined);
     this.#beginNext();
     return submitted(held, earlier?.asked);
   }
@@ -143,7 +147,7 @@ export class RunQueue implements LocalRuns {
     const begun = earlier && continued(earlier);
     return {
       v: 1,
-      run: begun?.run ?? ++this.#last,
+      run: begun?.run ?? (isCheck(request) ? ++this.#lastCheck : ++this.#last),
       secondsBefore: 0,
       asked: this.#ports.date().toISOString(),
       ...begun,
