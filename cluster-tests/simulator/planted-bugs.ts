@@ -290,6 +290,7 @@ function trustStore({ network, kernels, store }: HolderPorts): HolderPorts {
       readPart: (run, key, offset, into) => store.readPart(run, key, offset, into),
       list: (run) => store.list(run),
       pin: (run) => store.pin(run),
+      isPinned: (run) => store.isPinned(run),
       path: (run, key) => store.path(run, key),
       remove: (run, key) => store.remove(run, key),
       put: (run, key, bytes) => store.put(run, key, bytes),

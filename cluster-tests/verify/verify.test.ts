@@ -122,7 +122,12 @@ describe('a change', () => {
   test('in several files is reported for each', async () => {
     const files = ['README.md', 'attestations.ndjson', 'calibration/text.txt', 'Tiny-imatrix.gguf'];
     const copy = copyWith('several', (path) => {
-      for (const file of files) flip(join(path, file), readFileSync(join(path, file)).length >> 1);
+      for (const file of files) {
+        const bytes = readFileSync(join(path, file));
+        // Not all of a card is signed.
+        const at = file === 'README.md' ? bytes.indexOf('rebuild to the byte') : bytes.length >> 1;
+        flip(join(path, file), at);
+      }
     });
     const { findings, last } = await verify(copy);
     expect(new Set(findings.map(({ file }) => file))).toEqual(new Set(files));

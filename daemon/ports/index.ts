@@ -357,6 +357,7 @@ export interface FragmentStore {
   list(run: string): Promise<ReadonlyMap<string, number>>;
   /** Until the returned function is called, the run's bytes are not deleted to make space for others. */
   pin(run: string): () => void;
+  isPinned(run: string): boolean;
   /** The path of the stored bytes, so that they can be mapped. */
   path(run: string, key: string): string;
   /**

@@ -71,6 +71,7 @@ export class FragmentDisk {
           return new Map([...(this.runs.get(run) ?? [])].map(([key, { length }]) => [key, length]));
         }),
       pin: () => () => undefined,
+      isPinned: () => false,
       path: (run, key) => `${run}/${key}`,
       remove: (run, key) =>
         step('remove', () => {

@@ -56,7 +56,9 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
         await rm(path, { recursive: true, force: true });
         continue;
       }
-      store.#runs.set(run, await measure(path));
+      const kept = await measure(path);
+      if (kept.bytes > 0) store.#runs.set(run, kept);
+      else await rm(path, { recursive: true, force: true });
     }
     return store;
   }
@@ -122,6 +124,10 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     return () => this.#pins.delete(pin);
   }
 
+  isPinned(run: string): boolean {
+    return [...this.#pins].some((pin) => pin.run === run);
+  }
+
   path(run: string, key: string): string {
     return this.#path(run, key);
   }
@@ -146,8 +152,7 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   /** Deletes runs other than `run`, least recently used first, until there is space for this many bytes. */
   async makeSpace(run: string, bytes: number): Promise<boolean> {
     const fits = (): boolean => this.bytes + this.#reservedBytes + bytes <= this.#bytesMax;
-    const pinned = new Set([run, ...[...this.#pins].map((pin) => pin.run)]);
-    const others = [...this.#runs].filter(([other]) => !pinned.has(other));
+    const others = [...this.#runs].filter(([other]) => other !== run && !this.isPinned(other));
     others.sort(([, a], [, b]) => a.usedMs - b.usedMs);
     for (const [other] of others) {
       if (fits()) return true;

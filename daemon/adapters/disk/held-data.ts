@@ -18,13 +18,13 @@ export const TEMPORARY_MARK = 'temporary';
 
 type Found = Omit<HeldItem, 'kind' | 'state'>;
 
-// While another machine's run is active, its weights and activations change all the time.
+// An interrupted run of another machine is likely to resume within this time.
 const QUIET_SECONDS = 3600;
 
 /** @param store counts the files that it has for others, if there is one */
 export function openHeldData(
   directory: string,
-  store?: Pick<FragmentStore, 'drop'> | undefined,
+  store?: Pick<FragmentStore, 'drop' | 'isPinned'> | undefined,
 ): HeldData {
   return {
     list: async (idleSecondsMin = 0) => {
@@ -33,8 +33,8 @@ export function openHeldData(
         sourcesIn(at('hub')),
         measurementsIn(at('measurements')),
         itemsIn(at('matrices'), 'matrix', () => 'kept'),
-        itemsIn(at('leaves'), 'pieces', ({ idleSeconds }) =>
-          idleSeconds < QUIET_SECONDS ? 'in-use' : 'abandoned',
+        itemsIn(at('leaves'), 'pieces', ({ name, idleSeconds }) =>
+          idleSeconds < QUIET_SECONDS || store?.isPinned(name) ? 'in-use' : 'abandoned',
         ),
         outputsIn(at('outputs')),
       ]);

@@ -62,9 +62,8 @@ describe('members of one network', () => {
     second.keep(a.peer, first.addresses());
     await connected(first, b.peer);
     await connected(second, a.peer);
-    expect(seen).toEqual([
-      { peer: a.peer, role: 'coordinator', hello: { ...madeHello, name: 'first' } },
-    ]);
+    const [hello, link] = [{ ...madeHello, name: 'first' }, expect.any(Function)];
+    expect(seen).toEqual([{ peer: a.peer, role: 'coordinator', hello, isFar: false, link }]);
     const late: PeerId[] = [];
     second.network.listen({ connected: ({ peer }) => late.push(peer) });
     expect(late).toEqual([a.peer]);
