@@ -60,7 +60,10 @@ export async function estimate(run: EstimatedRun): Promise<RunEvent> {
   const [startMs, spent] = [clock.now(), spentSeconds().process];
   const request = await estimateRequest(run);
   const crowding = (clock.now() - startMs) / 1000 / (spentSeconds().process - spent);
-  const found = underLoad(estimateRun(request), crowding);
+  // A CPU quota slows the benchmarks too, but the speed that this machine offers already includes it.
+  const offered = request.peers.find(({ isLocal }) => isLocal)?.speed || request.costs.speed;
+  const quota = Math.min(1, offered / request.costs.speed);
+  const found = underLoad(estimateRun(request), crowding * quota);
   return { type: 'estimate', ...(run.head ? withHead(found, run.head) : found) };
 }
 
