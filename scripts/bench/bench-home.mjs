@@ -1,7 +1,7 @@
 // Bench of a home: what several machines gain beside one, with the ratio of compute to bandwidth that 8 cores
 // have on 1 Gbit/s. Needs root, cgroups, ip and tc. docs/bench.md has the results.
 //   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize] [--clusters=1,4,8,wifi,slow]
-//     --program=DIR  another checkout, set up      --core=0.12  each machine's share of a core
+//     --program=DIR  another checkout, set up      --core=0.2   each machine's share of a core
 //     --keep=DIR     saves events and logs         --quota=1.6  cores for all clusters that run at a time
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
@@ -25,7 +25,7 @@ const { values: given } = parseArgs({
   },
 });
 const { smoke, keep } = given;
-const core = Number(given.core ?? (smoke ? 0.4 : 0.12));
+const core = Number(given.core ?? (smoke ? 0.4 : 0.2));
 const SAMPLE_MS = 1000;
 
 // The speeds of the machines beside the first, and the Mbit/s of the real home.
@@ -38,12 +38,13 @@ const clusters = {
   slow: { speeds: [1, 1, 1, 1 / 3], megabits: 1000 },
 };
 
-// Gemma 4 with most weights in experts. They are few, since each is a task, and real tasks have megabytes.
+// A small Gemma 4. As with the 26B, sending its weights takes about 8 % of the time of its release on one machine.
+// A token meets most of its experts, because a narrow model would otherwise compute too little for its activations.
 const mixture = {
   ...{ name: 'bench', seed: 1, dtype: 'BF16', shards: 1, vocabulary: 1024, window: 1024 },
   ...{ layers: 'SSSF'.repeat(4), hidden: 256, heads: 4, kvHeads: 2, globalKvHeads: 1 },
   ...{ headDim: 64, globalHeadDim: 128, keysAreValues: true, dense: 256 },
-  experts: { count: 8, used: 4, width: 256, form: 'stacked' },
+  experts: { count: 10, used: 8, width: 256, form: 'stacked' },
 };
 const tiny = {
   ...mixture,

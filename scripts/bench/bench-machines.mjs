@@ -167,7 +167,8 @@ export class Home {
   #spawn(machine, args, group) {
     const enter = hierarchies.map((each) => `echo $$ >${this.#group(each, group)}/cgroup.procs`);
     const command = [
-      ...['ip', 'netns', 'exec', `${this.#name}-${machine.name}`],
+      // `ip netns exec` would hide the cgroup from which a daemon learns its CPU quota.
+      ...['nsenter', `--net=/run/netns/${this.#name}-${machine.name}`],
       ...[process.execPath, this.#options.program, ...args, '--data', machine.data, '--json'],
     ];
     const child = spawn('sh', ['-c', `${enter.join('; ')}; exec "$@"`, 'sh', ...command], {
