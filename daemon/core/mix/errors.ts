@@ -44,13 +44,18 @@ export class ErrorSums {
 
   add(rows: Float32Array, rounded: Float32Array, weighing: Weighing): void {
     for (const [index, sums] of this.#sums.entries()) {
-      const weights = weighing[index] ?? [];
-      for (let at = 0; at < rows.length; at++) {
-        const [value, weight] = [rows[at] ?? 0, weights[at % weights.length] ?? 0];
-        const error = (rounded[at] ?? 0) - value;
-        sums.errors += weight * error * error;
-        sums.squares += weight * value * value;
+      const weights = weighing[index] ?? weighing[0];
+      let { errors, squares } = sums;
+      for (let start = 0; start < rows.length; start += weights.length) {
+        for (let column = 0; column < weights.length; column++) {
+          const value = rows[start + column] ?? 0;
+          const weight = weights[column] ?? 0;
+          const error = (rounded[start + column] ?? 0) - value;
+          errors += weight * error * error;
+          squares += weight * value * value;
+        }
       }
+      Object.assign(sums, { errors, squares });
     }
   }
 

@@ -5,11 +5,13 @@
  *   file:   layers ──▶ last norm ───────────────────┴─▶ compare ──▶ four numbers per token (figures.ts)
  */
 
+import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { SUM_BYTES } from '../importance/statistics.ts';
 import { forwardOf, tensorsOf } from '../models/families.ts';
 import type { ModelTensor } from '../models/family.ts';
+import { modelFaults } from '../models/faults.ts';
 import { decodeDescription, type Precision } from '../models/forward/description.ts';
 import { countedOf, type MeasuredModel, measuredModel } from '../models/forward/measured-model.ts';
 import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
@@ -35,9 +37,10 @@ export interface Pass {
 
 /**
  * The pass that a description stands for, that of an importance matrix too.
+ * @param referenceOf gives the pass that a comparison is against, which its caller may know already
  * @throws FaultError if it describes no model of a known family
  */
-export function passOf(description: Uint8Array): Pass {
+export function passOf(description: Uint8Array, referenceOf = sourcePassOf): Pass {
   const { checkpoint, fileDigests, positions, pass } = decodeDescription(description);
   const plain = forwardOf(checkpoint);
   const tensors = new Map(tensorsOf(checkpoint).map((tensor) => [tensor.name, tensor]));
@@ -53,15 +56,19 @@ export function passOf(description: Uint8Array): Pass {
   if (pass.kind === 'reference') {
     return { forward, model: scoredModel(forward, positions), tensors, fileDigests };
   }
-  const source = decodeDescription(pass.against);
-  const other = inPrecision(pass.precision, forwardOf(source.checkpoint));
+  const { forward: other, ...source } = referenceOf(pass.against);
   const { weight } = lossOf(other.head);
-  for (const tensor of tensorsOf(source.checkpoint).filter(({ name }) => name === weight)) {
-    tensors.set(`${OF_SOURCE}${weight}`, ofSource(tensor));
-  }
+  const matrix = source.tensors.get(weight);
+  if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, ofSource(matrix));
   const digests = new Map(fileDigests);
   for (const [file, digest] of source.fileDigests) digests.set(`${OF_SOURCE}${file}`, digest);
   return { forward, model: scoredModel(forward, positions, other), tensors, fileDigests: digests };
+}
+
+export function sourcePassOf(description: Uint8Array): Pass {
+  return passOf(description, () => {
+    throw new FaultError(modelFaults.badDescription, { key: 'against' });
+  });
 }
 
 /** The source against itself. */

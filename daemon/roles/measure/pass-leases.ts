@@ -83,6 +83,7 @@ export class PassLeases {
       ...{ collect: resultLayers(model), leftOut: [], inputs: [], leavesState: false },
       ...{ waveChunks: 0, sumsStored: 0, home: this.#home, variant, description },
       chunks: Array.from({ length }, (_, at) => group * GROUP_CHUNKS + at),
+      period: variants.length > 1 || model.probes ? this.#period : undefined,
       descriptionBytes: passed.description.length,
       outputs: passed.outputs && { ids: passed.outputs },
     };
@@ -99,6 +100,11 @@ export class PassLeases {
       waveChunks: this.#of.options.waveChunks ?? 0,
       keepsSums: isAlone && this.keepers.has(peer),
     };
+  }
+
+  get #period(): number {
+    const { model, variants } = this.#of;
+    return model.probes ? GROUP_CHUNKS : (GROUP_CHUNKS * this.groups.length) / variants.length;
   }
 
   get #chunks(): number {

@@ -16,7 +16,6 @@ import type {
   StateBlob,
   SumsHeld,
 } from '../../../proto/peer/peer-messages.ts';
-import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
@@ -88,6 +87,8 @@ interface AtHand {
 const ASK_AGAIN_MS = 200;
 // A small layer takes less time than a message about it.
 const REPORT_MS = 500;
+// Of the offered memory.
+const REPEATED_SHARE = 1 / 16;
 // Those of two leases, and of cancelled ones that have not ended yet.
 const VARIANTS_MAX = 8;
 
@@ -99,8 +100,8 @@ export class Stage {
   readonly #kernels: ForwardKernels;
   readonly #runner: StageRunner;
   readonly #variants = new Map<number, { weights: Promise<StageWeights>; leases: number }>();
-  /** In a pass of probes all groups have the same chunks: their inputs by layer and place in the group. */
-  readonly #repeated = new Map<string, Uint8Array>();
+  /** The inputs of the head, by chunk, in a pass that repeats its text. */
+  readonly #repeated = new Map<number, Uint8Array>();
 
   constructor(ports: StagePorts, of: StageModel) {
     const { model, tensors, fileDigests, index } = of.first;
@@ -223,7 +224,7 @@ export class Stage {
     front?: InputEmbeddings,
   ): Pick<StageIo, 'readState' | 'readInputs'> {
     const { run } = this.#of;
-    const { boundaries, layers, positions, probes } = this.model;
+    const { boundaries, layers, positions } = this.model;
     return {
       readState: async (boundary, chunk, into, signal) => {
         if (boundary === 0 && front) return scatter(gather(await front.state(chunk)), into);
@@ -232,13 +233,16 @@ export class Stage {
       },
       readInputs: async (layer, chunk, into, signal) => {
         if (front) return scatter(gather(await front.inputs(layer, chunk)), into);
-        // Other layers than the head take their inputs from embeddings, which a probe may round.
-        const key = probes && layer === layers.length - 1 && `${layer} ${chunk % GROUP_CHUNKS}`;
-        const known = key && this.#repeated.get(key);
-        if (known) return scatter(known, into);
+        const { period } = work.request;
+        // Other layers than the head take their inputs from embeddings, which differ between the repeats.
+        const key = period && layer === layers.length - 1 ? chunk % period : undefined;
+        const known = this.#repeated.get(key ?? -1);
+        if (known !== undefined) return scatter(known, into);
         const bytes = stateBytes(layers[layer]?.inputs ?? [], positions);
         await this.#fill(work, { kind: 'layer-inputs', run, layer, chunk, bytes }, into, signal);
-        if (key) this.#repeated.set(key, gather(into).slice());
+        const hasSpace =
+          (this.#repeated.size + 1) * bytes <= REPEATED_SHARE * this.#ports.memoryBytes;
+        if (key !== undefined && hasSpace) this.#repeated.set(key, gather(into).slice());
       },
     };
   }

@@ -4,6 +4,7 @@
  *   core/mix/errors.ts says which rows ──▶ binary32 ──▶ blocks of each type ──▶ binary32 ──▶ TensorErrors
  */
 
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../core/gguf/block-types.ts';
 import { sliceOf, usesImportance } from '../../core/importance/importance.ts';
 import { ErrorSums, RUN_ROWS, sampleOf, weighingOf } from '../../core/mix/errors.ts';
@@ -25,12 +26,18 @@ export async function sampleErrors(
   const probe = new ErrorSums();
   const sums = new Map(types.map((type) => [type, new ErrorSums()]));
   const unable = new Set<BlockTypeName>();
+  // The runs of one matrix have the same importance, so one job rounds them all.
+  const runs = new Map<number, Float32Array[]>();
   for (const group of sampleOf(tensor)) {
-    const rows = (await producer.numbers(tensor, group, source, signal)).subarray(
-      0,
-      RUN_ROWS * columns,
+    const slice = Math.floor(group.rowStart / rowsPerSlice);
+    const numbers = await producer.numbers(tensor, group, source, signal);
+    runs.set(slice, [...(runs.get(slice) ?? []), numbers.slice(0, RUN_ROWS * columns)]);
+  }
+  for (const [slice, parts] of runs) {
+    const rows = new Float32Array(
+      joinBytes(parts.map(({ buffer }) => new Uint8Array(buffer))).buffer,
     );
-    const weights = sliceOf(importance, Math.floor(group.rowStart / rowsPerSlice))?.weights;
+    const weights = sliceOf(importance, slice)?.weights;
     const [plain, ...rounded] = await Promise.all([
       roundedTo(PROBE_TYPE, { rows, columns }, kernels),
       ...types.map((type) => roundedTo(type, { rows, columns, weights }, kernels)),

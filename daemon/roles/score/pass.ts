@@ -63,9 +63,14 @@ export async function prepareScored(
   known: Known & { readonly source: Source },
   { calibration, ports, context }: Scoring,
   pass: PassKind,
+  reference?: Prepared,
 ): Promise<Prepared> {
   const description = await describePass(known, { positions: calibration.chunkTokens, pass });
-  const described = { ...passOf(description), description, purpose: 'score' };
+  const described = {
+    ...passOf(description, reference && (() => reference)),
+    description,
+    purpose: 'score',
+  };
   return await preparePass(described, calibration, ports, context.report);
 }
 

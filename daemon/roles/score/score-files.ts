@@ -92,7 +92,7 @@ export async function scoreFiles(
       if (parts.length > 1 && splitFiles.has(whole)) return;
       splitFiles.add(whole);
       const known = await readFile(scored.name, parts, open, source.described.model, context);
-      const prepared = await prepareScored({ ...known, source: open }, scoring, pass);
+      const prepared = await prepareScored({ ...known, source: open }, scoring, pass, first);
       const id = runId(ports.sha256, ['score', FORMAT, first.id, prepared.id, ...kinds]);
       const found = await findChecked(id, ports);
       const earlier = found && fileScore.parse(JSON.parse(new TextDecoder().decode(found.bytes)));

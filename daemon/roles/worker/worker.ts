@@ -19,7 +19,7 @@ import type {
   RunId,
   StageLease,
 } from '../../../proto/peer/peer-messages.ts';
-import { OF_SOURCE, passOf } from '../../core/score/passes.ts';
+import { OF_SOURCE, type Pass, passOf, sourcePassOf } from '../../core/score/passes.ts';
 import type { Kernels, Methods, Work } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
@@ -51,6 +51,7 @@ interface SharedRun extends LeasesOfRun {
   stage?: Promise<Stage>;
   fetched?: FetchedWeights;
   sums?: Promise<HomeSums>;
+  reference?: Pass;
   readonly unpin: readonly (() => void)[];
 }
 
@@ -220,7 +221,12 @@ export class Worker {
     const { caller: coordinator, over } = shared;
     const ports = this.#ports;
     const blob = { kind: 'description', run, digest, bytes } as const;
-    const pass = passOf(await pullChecked(ports, [coordinator], blob, digest, over.signal));
+    const described = await pullChecked(ports, [coordinator], blob, digest, over.signal);
+    const pass = passOf(described, (against) => {
+      // All files of a pass are compared with the same source.
+      shared.reference ??= sourcePassOf(against);
+      return shared.reference;
+    });
     if (origin !== undefined) {
       shared.fetched = new FetchedWeights({ ...ports, run, origin, coordinator });
       return { ...pass, index: variant ?? 0, weights: shared.fetched };
