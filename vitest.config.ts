@@ -48,7 +48,7 @@ const config: ViteUserConfig = defineConfig({
     // Releases are scored only where a test asks for it.
     env: { QUANTD_DHT: 'none', QUANTD_SCORE_CHUNKS: '0' },
     globalSetup: ['./cluster-tests/support/daemon-pool.ts'],
-    setupFiles: ['./daemon/polyfill.ts'],
+    setupFiles: ['./daemon/polyfill.ts', './cluster-tests/support/property-seed.ts'],
     testTimeout: 120_000,
     hookTimeout: 120_000,
     pool: 'forks',

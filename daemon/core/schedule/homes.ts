@@ -43,8 +43,6 @@ export interface HomesRequest extends StageRequest {
 // A whole layer, with attention, norms, experts of few tokens and sums, does this share of the multiplications
 // that the matmul of an offer does in the same time: docs/bench.md.
 export const LAYER_SHARE = 0.7;
-// The pull of one chunk's activations costs as much as sending this many more bytes.
-const MESSAGE_BYTES = 400_000;
 // The speeds of links and machines are not known well enough to save less.
 const SECONDS_MIN = 3;
 // The parts of the sending time that a placement makes up for: none suits a long run, all a single pass.
@@ -154,9 +152,7 @@ export function tokenSeconds(
 ): number {
   if (peers.every(({ lan }) => lan === undefined)) return computing;
   const [entering = 0, leaving = 0] = [layers[from]?.travel?.state, layers[to]?.travel?.state];
-  const messages = (layers[from]?.travel?.chunks ?? 0) * MESSAGE_BYTES;
-  const crossing = [link ? entering : 0, leaving].filter((bytes) => bytes > 0);
-  const moving = byteSeconds * crossing.reduce((sum, bytes) => sum + bytes + messages, 0);
+  const moving = byteSeconds * ((link ? entering : 0) + leaving);
   return Math.max(computing + moving, entering / (link?.toBytesPerSecond ?? Infinity));
 }
 

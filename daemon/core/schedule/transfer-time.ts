@@ -18,8 +18,6 @@ export interface LayerTravel {
   readonly inputs: number;
   /** Its sums: they are sent once for a group of chunks; this is the share of one token. */
   readonly sums: number;
-  /** The share of a chunk that one token is. */
-  readonly chunks?: number;
 }
 
 type Layers = readonly { readonly travel?: LayerTravel }[];

@@ -19,7 +19,6 @@ export function layerCosts(model: MeasuredModel, sourceBytes: readonly number[])
     travel: {
       state: stateBytes(boundaries[layer] ?? [], 1),
       inputs: stateBytes(inputs, 1),
-      chunks: 1 / positions,
       sums: sumsBytes(statistics[layer] ?? []) / (GROUP_CHUNKS * positions),
     },
   }));
