@@ -114,12 +114,16 @@ export class Schedule {
       : [...released, ...this.#assign(), ...this.#sealFull(), ...this.#end()];
   }
 
-  /** The tasks in the queue of each connected peer. */
+  /** The tasks of each connected peer. A task that two are computing counts for the faster one. */
   shares(): ReadonlyMap<PeerId, readonly number[]> {
+    const bySpeed = [...this.#peers.values()].sort((a, b) => a.offer.speed - b.offer.speed);
+    const fastest = new Map(
+      bySpeed.flatMap(({ leased, offer }) => [...leased.keys()].map((task) => [task, offer.peer])),
+    );
     return new Map(
       [...this.#peers].map(([id, { leased, queued }]) => [
         id,
-        [...leased.keys(), ...queued.keys()],
+        [...[...leased.keys()].filter((task) => fastest.get(task) === id), ...queued.keys()],
       ]),
     );
   }
