@@ -203,9 +203,25 @@ const measuring = secondsIn('measure');
 // Two sums of the same numbers in another order.
 const SLACK = 1 + 1e-9;
 
-test('one more machine makes quantizing no slower, one more type no faster', () => {
+// From six machines on, stages follow one fixed order, which may be worse than the best order of five.
+test('up to five machines, one more makes a run at most 10 % and three seconds slower', () => {
+  const whole = (requested: TypeChoice): number =>
+    estimateRun(requestOf(requested)).seconds ?? Number.POSITIVE_INFINITY;
   fc.assert(
     fc.property(anyChoice, anyOffer, (requested, offer) => {
+      const offers = requested.offers.slice(0, 4);
+      const joined = whole({ ...requested, offers: [...offers, offer] });
+      expect(joined).toBeLessThanOrEqual(whole({ ...requested, offers }) * 1.1 + 3);
+    }),
+    RUNS,
+  );
+});
+
+test('one more machine makes quantizing no slower, one more type no faster', () => {
+  // Homes are chosen for a whole run, and may be worse for one of its stages.
+  const withoutHomes = anyChoice.map((choice) => ({ ...choice, chunks: 0 }));
+  fc.assert(
+    fc.property(withoutHomes, anyOffer, (requested, offer) => {
       const request = requestOf(requested);
       const joined = requestOf({ ...requested, offers: [...requested.offers, offer] });
       expect(quantizing(joined)).toBeLessThanOrEqual(quantizing(request) * SLACK);
@@ -272,6 +288,14 @@ const one: TypeChoice = {
   chunks: 0,
   freeBytes: 4096 * MIB,
 };
+
+test('the head of a pass is not listed as a layer', () => {
+  const request = {
+    ...requestOf({ ...one, layerRows: [1024, 1024, 1024], chunks: 16 }),
+    layers: 2,
+  };
+  expect(estimateRun(request).peers).toMatchObject([{ layers: { from: 0, to: 2 } }]);
+});
 
 // 3 × 8 MiB: as Q8_0 12.75 MiB, as Q4_K 6.75.
 test('a full disk is told, and what is to be left out', () => {

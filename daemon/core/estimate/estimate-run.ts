@@ -64,7 +64,7 @@ function releaseSeconds(request: EstimateRequest): number | null | undefined {
 }
 
 function estimatedPeer(
-  { plan, space }: EstimateRequest,
+  { plan, space, layers = Infinity }: EstimateRequest,
   { offer, tasks, stage, heldBytes, ramBytes }: PeerWork,
   seconds: number | null,
   /** Bytes of the outputs on this machine. */
@@ -77,7 +77,8 @@ function estimatedPeer(
     name,
     isLocal,
     share: all === 0 ? 0 : own / all,
-    ...(stage === undefined ? {} : { layers: { from: stage.from, to: stage.to } }),
+    ...(stage &&
+      stage.from < layers && { layers: { from: stage.from, to: Math.min(stage.to, layers) } }),
     fetchBytes: heldBytes,
     diskBytes: heldBytes + grownBytes,
     diskOffered: isLocal ? (space?.freeBytes ?? null) : offer.diskBytes,

@@ -73,6 +73,8 @@ export interface EstimateRequest {
     readonly files: readonly number[];
   };
   readonly measuring: MeasuringWork | undefined;
+  /** The model's layers; a pass may have its head as one more. Default: all of a pass. */
+  readonly layers?: number;
   /** The names of the outputs that are scored; by default all. */
   readonly scored?: readonly string[];
   /** Whether scoring is a stage of the run. */

@@ -110,6 +110,7 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
       files: hashedFiles(described.files, plan),
     },
     measuring,
+    layers: described.whole.shape.layers,
     scoring,
     searching,
     // `--best` scores its files as a release does.
