@@ -18,8 +18,8 @@ export function visitLines({ visit }: ClusterView): string[] {
 export function guestLines(guests: readonly GuestsView[] = []): string[] {
   if (guests.length === 0) return [];
   const rows = guests.flatMap(({ invite, machines }) =>
-    machines.map(({ name, fingerprint, state, done, confirmed, waiting }, at) => [
-      ...[at === 0 ? invite : '', name, fingerprint, state],
+    machines.map(({ name, fingerprint, state, activity, done, confirmed, waiting }, at) => [
+      ...[at === 0 ? invite : '', name, fingerprint, activity ?? state],
       ...[done, confirmed, waiting].map(String),
     ]),
   );

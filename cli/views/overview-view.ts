@@ -42,10 +42,13 @@ export function whyText({ why, isLeaving }: MachineLine): string {
   return isLeaving ? `${why}; leaves after its tasks` : why;
 }
 
-/** `1.00 GiB offered, 120 MiB used, 80.0 MiB needed`, as far as that is known. */
+/** `1.00 GiB offered, 120 MiB used, at least 80.0 MiB needed`, as far as that is known. */
 export function spaceText(space: MachineLine['memory']): string {
   return (['offered', 'used', 'needed'] as const)
-    .flatMap((key) => (space[key] === undefined ? [] : `${bytesText(space[key])} ${key}`))
+    .flatMap((key) => {
+      const bound = key === 'needed' ? 'at least ' : '';
+      return space[key] === undefined ? [] : `${bound}${bytesText(space[key])} ${key}`;
+    })
     .join(', ');
 }
 
@@ -106,8 +109,7 @@ function machineLines(head: string, machine: MachineLine | undefined): string[] 
     return spaceText(machine[key]) === '' ? [] : `${key} ${spaceText(machine[key])}`;
   });
   const approval = machine.mayApprove ? `: quantd approve ${machine.fingerprint}` : '';
-  const below = usage.length === 0 ? [] : [`      ${usage.join(' · ')}`];
-  return [`${head}  ${whyText(machine)}${approval}`, ...below];
+  return [`${head}  ${whyText(machine)}${approval}`, ...usage.map((line) => `      ${line}`)];
 }
 
 function runLines(run: RunView, from: string | undefined): string[] {

@@ -118,7 +118,9 @@ test('one guest lies in a unit and one in a sum: the release is right, and both 
     'asked',
   );
   expect(shown?.asked).toMatchObject([{ hubUrl: hub.url, repository: MODEL }]);
-  expect((await ownerOf('ada'))?.machines).toMatchObject([{ done: 0 }]);
+  await expect
+    .poll(async () => (await ownerOf('ada'))?.machines, { timeout: 30_000 })
+    .toMatchObject([{ done: 0, activity: 'not agreed' }]);
   await mustRunQuantd(['agree', MODEL], { data: ada.data });
   // The trusted cluster would not wait for them.
   await expect

@@ -100,6 +100,7 @@ export class Guests {
         ...counts,
         fingerprint: fingerprintOf(peer, membership.ports.cryptography.sha256),
         state: stateOf(peer),
+        activity: stateOf(peer) === 'connected' ? ledger.activityOf(peer) : undefined,
         waiting: ledger.waiting.get(peer) ?? 0,
       }));
       return { invite, machines: all, out };

@@ -44,10 +44,14 @@ export type Signed = z.infer<typeof signed>;
 export type Comparison = z.infer<typeof comparison>;
 export type GuestLedgerFile = z.infer<typeof guestLedgerFile>;
 
+export type GuestActivity = 'working' | 'paused' | 'not agreed';
+
 export interface GuestView {
   readonly name: string;
   readonly fingerprint: string;
   readonly state: 'connected' | 'away' | 'left' | 'out';
+  /** Only while a run has work for it. */
+  readonly activity?: GuestActivity;
   /** Results that it has signed; of those the confirmed ones, and those that wait for a cross-check. */
   readonly done: number;
   readonly confirmed: number;

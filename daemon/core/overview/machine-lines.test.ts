@@ -49,6 +49,10 @@ test('guests are listed until they leave or are removed', () => {
     'connected guest: has finished 3 results, of which 2 are confirmed',
     expect.stringMatching(/^away away: is a guest/),
   ]);
+  const paused = machines.slice(0, 1).map((one) => ({ ...one, activity: 'paused' as const }));
+  expect(lines({ guests: [{ invite: 'a', machines: paused }] })).toEqual([
+    'connected guest: is paused; it has finished 3 results, of which 2 are confirmed',
+  ]);
   const visit = { asked: [], pause: 'on battery' };
   const members = [member('pi', { isSelf: true, role: 'guest' })];
   expect(lines({ state: 'member', members, visit })).toEqual(['pi waits: on battery']);

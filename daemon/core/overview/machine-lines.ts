@@ -45,14 +45,21 @@ export function machineLines(facts: MachineFacts): UntimedLine[] {
   ];
 }
 
+const activities = {
+  working: 'is working',
+  paused: 'is paused',
+  'not agreed': 'is waiting for its user to agree',
+} as const;
+
 /** None for one that has left or was banned. Guests do not report their usage. */
-function guestLine({ name, fingerprint, state, done, confirmed }: GuestView): UntimedLine[] {
+function guestLine(guest: GuestView): UntimedLine[] {
+  const { name, fingerprint, state, activity, done, confirmed } = guest;
   if (state === 'left' || state === 'out') return [];
   const line = { name, fingerprint, isLeaving: false, mayApprove: false, memory: {}, disk: {} };
   const why = `has finished ${done} results, of which ${confirmed} are confirmed`;
   if (state === 'away')
     return [{ ...line, state, why: `is a guest, and not connected; it ${why}` }];
-  return [{ ...line, state: 'guest', why }];
+  return [{ ...line, state: 'guest', why: activity ? `${activities[activity]}; it ${why}` : why }];
 }
 
 function visitStanding({ asked, pause }: VisitView, isComputing: boolean): Standing {

@@ -126,6 +126,7 @@ export class CrossCheck<Asked extends Lease | StageLease> {
       ...offloading.ports,
       ...kind,
       guestNetwork,
+      ledger: offloading.ports.guestAccess.ledger,
       onChange: () => this.#give(),
     });
   }

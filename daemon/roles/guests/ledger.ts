@@ -8,6 +8,7 @@ import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import {
   type Comparison,
+  type GuestActivity,
   type GuestLedgerFile,
   guestLedgerFile,
 } from '../../../proto/reports/guests.ts';
@@ -48,6 +49,9 @@ export class GuestLedger {
   readonly entries: GuestLedgerFile;
   /** By peer: signed results that wait for a cross-check. */
   readonly waiting = new Map<PeerId, number>();
+  /** By peer: why a guest that a run has asked takes no work yet. */
+  readonly unavailable = new Map<PeerId, Exclude<GuestActivity, 'working'>>();
+  readonly #leases = new Map<PeerId, number>();
   readonly #files: Pick<DurableFiles, 'write'>;
   readonly #status = new Map<string, GuestStatus>();
   readonly #writing = new Mutex();
@@ -82,8 +86,13 @@ export class GuestLedger {
     return this.#of(owner).leases < (confirmed < PROVEN_RESULTS ? NEW_LEASES_MAX : LEASES_MAX);
   }
 
-  leased({ owner }: Guest, leases: 1 | -1): void {
+  leased({ owner, peer }: Guest, leases: 1 | -1): void {
     this.#of(owner).leases += leases;
+    this.#leases.set(peer, (this.#leases.get(peer) ?? 0) + leases);
+  }
+
+  activityOf(peer: PeerId): GuestActivity | undefined {
+    return this.#leases.get(peer) ? 'working' : this.unavailable.get(peer);
   }
 
   signed(guest: Guest): void {

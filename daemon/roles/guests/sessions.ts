@@ -12,7 +12,7 @@ import type { Clock, ConnectedPeer, LinkSpeed } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Mutex } from '../../util/mutex.ts';
 import type { GuestNetwork } from './guest-network.ts';
-import type { Guest } from './ledger.ts';
+import type { Guest, GuestLedger } from './ledger.ts';
 
 export interface Session extends Guest {
   readonly hello: Hello;
@@ -31,6 +31,7 @@ export interface Session extends Guest {
 
 interface SessionsParts {
   readonly guestNetwork: GuestNetwork;
+  readonly ledger: GuestLedger;
   readonly clock: Clock;
   readonly run: RunId;
   /** Called when the first guest connects; undefined if guests cannot help. */
@@ -110,12 +111,15 @@ export class Sessions {
 
   /** Rejects with the reason why the guest got no session, or lost it. */
   async #join(connected: ConnectedPeer, guest: Guest, ask: Ask, visit: AbortSignal): Promise<void> {
-    const { guestNetwork, run, onChange } = this.#parts;
+    const { guestNetwork, ledger, run, onChange } = this.#parts;
     const { peer, hello, isFar } = connected;
     const link = isFar ? connected.link : () => DEFAULT_BANDWIDTH;
-    const { credit, upload, download } = await guestNetwork.network.call(peer, ask, {
-      signal: visit,
-    });
+    const { credit, upload, download } = await guestNetwork.network
+      .call(peer, ask, {
+        signal: visit,
+        onPart: ({ isPaused }) => ledger.unavailable.set(peer, isPaused ? 'paused' : 'not agreed'),
+      })
+      .finally(() => ledger.unavailable.delete(peer));
     visit.throwIfAborted();
     const leave = new AbortController();
     const onAway = (): void => leave.abort(visit.reason);

@@ -25,6 +25,7 @@ async function guestWith(
     ...{ clock: new Process(world, 'guest').clock, sign: sha256, checkHub: () => undefined },
   });
   const methods = guest.methods({ lease: endless, assemble: endless, write: endless });
+  const parts: unknown[] = [];
   /** @returns what has become of the call so far */
   const call = (request: Request): (() => Promise<string>) => {
     let state = 'waits';
@@ -35,7 +36,7 @@ async function guestWith(
       caller: '',
       request,
       answer,
-      part: answer,
+      part: (part: unknown) => parts.push(part),
       signal: new AbortController().signal,
     };
     (methods[request.kind] as Method<Request>).run(work).catch((error: Error) => {
@@ -43,7 +44,7 @@ async function guestWith(
     });
     return () => world.pass(1).then(() => state);
   };
-  return { guest, world, call, methods: methods as Methods };
+  return { guest, world, call, parts, methods: methods as Methods };
 }
 
 test('it waits for its user once for each commit and size, and holds no outputs', async () => {
@@ -77,6 +78,14 @@ test('a pause ends its work, and it takes the next when the pause is over', asyn
   expect([await working(), await again()]).toEqual(['it is paused on battery', 'waits']);
   guest.pause(undefined);
   expect(await again()).toBe('answered');
+});
+
+test('the coordinator learns why it waits, once for each change', async () => {
+  const { guest, call, parts } = await guestWith();
+  await call(ask)();
+  for (const why of ['on battery', 'while other programs run', undefined]) guest.pause(why);
+  await guest.agree({ ...origin, bytes: 1000 });
+  expect(parts).toEqual([false, true, false].map((isPaused) => ({ kind: 'ask', isPaused })));
 });
 
 test('it downloads without a token, no more than was shown, and no faster than allowed', async () => {

@@ -190,8 +190,12 @@ export class GuestWorker {
       await this.agree({ ...origin, bytes });
     }
     const ready = new Deferred<void>(work.signal);
+    let wasPaused: boolean | undefined;
     const look = (): void => {
-      if (this.#isAgreed(ask) && this.#pause === undefined) ready.resolve();
+      const isPaused = this.#pause !== undefined;
+      if (this.#isAgreed(ask) && !isPaused) ready.resolve();
+      else if (isPaused !== wasPaused) work.part({ kind: 'ask', isPaused });
+      wasPaused = isPaused;
     };
     this.#asked.add(ask);
     this.#watchers.add(look);
