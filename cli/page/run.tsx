@@ -10,7 +10,7 @@ type Line = Overview['runs'][number];
 
 /** @param own its line, if it is a run of this machine */
 export function Run({ run, own }: { run: RunView; own: Line | undefined }) {
-  const { state, left, total, stage, speeds } = run;
+  const { state, stage, speeds } = run;
   const isStuck = run.limit?.kind === 'stuck';
   const isGoing = state === 'runs' && !isStuck;
   const mood = state === 'failed' ? 'trouble' : state === 'done' ? 'done' : isGoing ? '' : 'still';
@@ -26,7 +26,7 @@ export function Run({ run, own }: { run: RunView; own: Line | undefined }) {
       <div class="body">
         <div>
           <p class="headline">{headline(run)}</p>
-          {amount && <progress value={total - left} max={total} aria-labelledby="left" />}
+          {amount && <Bar run={run} />}
           {amount && <p id="left">{amount}</p>}
           {limit && <p class="limit">{limit}</p>}
         </div>
@@ -46,6 +46,13 @@ export function Run({ run, own }: { run: RunView; own: Line | undefined }) {
       )}
     </section>
   );
+}
+
+/** Of the whole run if the headline has its time left; otherwise of the stage. */
+function Bar({ run: { seconds, secondsLeft, left, total } }: { run: RunView }) {
+  if (secondsLeft === null)
+    return <progress value={total - left} max={total} aria-labelledby="left" />;
+  return <progress value={seconds} max={seconds + secondsLeft} aria-label="The whole run" />;
 }
 
 export function NoRun({ overview: { from, role } }: { overview: Overview }) {

@@ -211,6 +211,7 @@ class TextView implements View {
   #advice: readonly string[] = [];
   #files: readonly string[] = [];
   #plainMs = Date.now();
+  #stage: string | undefined;
   #hasMatrix = false;
   #hasVerdict = false;
   /** Hints that were printed already: a hundred damaged tensors need the same one. */
@@ -232,7 +233,12 @@ class TextView implements View {
         this.#lines(renderPlan(event));
         break;
       case 'progress':
+        this.#stage = event.stage;
         this.#progress(event);
+        break;
+      case 'measured':
+        // Searches and scores have several passes, whose tables would hide the results.
+        if (this.#stage !== 'search' && this.#stage !== 'score') this.#lines(renderMeasured(event));
         break;
       case 'imatrix':
         this.#hasMatrix = true;
@@ -365,8 +371,6 @@ function statelessLines(event: RunEvent, columns: number | undefined): readonly 
       return renderMismatch(event);
     case 'calibration':
       return renderCalibration(event);
-    case 'measured':
-      return renderMeasured(event);
     case 'coverage':
       return renderCoverage(event);
     case 'perplexity':

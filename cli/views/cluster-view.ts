@@ -15,7 +15,7 @@ import type {
   PackageView,
   Revoked,
 } from '../../proto/reports/cluster.ts';
-import { bytesText, secondsText, tableText } from '../format.ts';
+import { bytesText, countedText, secondsText, tableText } from '../format.ts';
 import { guestChanges, guestLines, visitLines } from './guest-view.ts';
 
 const states = {
@@ -230,7 +230,7 @@ export function renderChange(before: ClusterView | undefined, after: ClusterView
 
 function connection(member: MemberView): string {
   return member.isConnected
-    ? `connected · ${member.isa} · ${member.threads} threads · ${bytesText(member.bytesPerSecond ?? 0)}/s`
+    ? `connected · ${member.isa} · ${countedText(member.threads ?? 0, 'thread')} · ${bytesText(member.bytesPerSecond ?? 0)}/s`
     : 'offline';
 }
 

@@ -1,7 +1,7 @@
 /** Goal: who sees quantd for the first time understands what it says. Method: each line as it is shown. */
 
 import { expect, test } from 'vitest';
-import { renderPlacement, renderPlan, renderWork } from './run-view.ts';
+import { renderLayers, renderPlacement, renderPlan, renderWork } from './run-view.ts';
 
 const output = { bytes: 106_000_000, bitsPerWeight: 6.171, bytesDone: 0, fallbacks: 0 };
 
@@ -41,5 +41,16 @@ test('several machines share the work in bytes and per cent', () => {
     'nas      1.91 MiB  977 KiB',
     'tower    5.72 MiB  977 KiB',
     '',
+  ]);
+});
+
+test('the head is not given the number of a layer', () => {
+  const line = (from: number, to: number, hasHead?: true): string | undefined =>
+    renderLayers({ type: 'layers', stages: [{ from, to, hasHead, names: ['nas'] }] })[1];
+  expect([line(0, 30), line(0, 31, true), line(29, 31, true), line(30, 31, true)]).toEqual([
+    '  layers 0 to 29  nas',
+    '  layers 0 to 29 and the head  nas',
+    '  layer 29 and the head  nas',
+    '  the head  nas',
   ]);
 });

@@ -7,7 +7,7 @@
 import { dirname, relative } from 'node:path';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import type { EventOf } from '../../proto/events/events.ts';
-import { stageLabels } from '../../proto/events/stage-labels.ts';
+import { layersText, stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText, countedText, countText, secondsText, tableText } from '../format.ts';
 
 /** The commit of the repository that a run uses. */
@@ -67,10 +67,7 @@ export function renderPlacement({ peers }: EventOf<'placement'>): string[] {
 
 /** The layers of each machine; machines with the same layers share a line. */
 export function renderLayers({ stages }: EventOf<'layers'>): string[] {
-  const rows = stages.map(({ from, to, names }) => [
-    to - from === 1 ? `  layer ${from}` : `  layers ${from} to ${to - 1}`,
-    names.join(', '),
-  ]);
+  const rows = stages.map((stage) => [`  ${layersText(stage)}`, stage.names.join(', ')]);
   return ['layers that each machine measures', ...tableText(rows, [])];
 }
 

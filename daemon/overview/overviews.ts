@@ -194,7 +194,8 @@ export class Overviews implements LocalOverviews {
     });
     const machines = working.map((member) => {
       const { computing = 0 } = this.#usageOf(member) ?? {};
-      return { name: member.name, isLocal: member.isSelf, computing };
+      const hasWork = activities?.get(member.isSelf ? LOCAL_PEER : member.peer)?.work !== undefined;
+      return { name: member.name, isLocal: member.isSelf, computing, hasWork };
     });
     return limitOf({
       ...{ stage, name, disk: load.of('disk'), stuck: snapshot?.stuck() },

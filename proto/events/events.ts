@@ -236,6 +236,8 @@ export type RunEvent =
       readonly stages: readonly {
         readonly from: number;
         readonly to: number;
+        /** Set if the last of them is the model's head. */
+        readonly hasHead?: true;
         readonly names: readonly string[];
       }[];
     }

@@ -27,3 +27,11 @@ export function stageLabels(stage: string | null | undefined): string {
 /** Whether the progress of a stage counts steps, not bytes. */
 export const countsSteps = (stage: string | null): boolean =>
   stage === 'measure' || stage === 'search' || stage === 'score';
+
+/** The layers [from, to) of a pass, in which the model's head is one more layer. */
+export function layersText(range: { from: number; to: number; hasHead?: boolean }): string {
+  const { from, to, hasHead } = range;
+  if (hasHead)
+    return to - from === 1 ? 'the head' : `${layersText({ from, to: to - 1 })} and the head`;
+  return to - from === 1 ? `layer ${from}` : `layers ${from} to ${to - 1}`;
+}

@@ -2,7 +2,9 @@ import { expect, test } from 'vitest';
 import { type Loads, limitOf } from './bottleneck.ts';
 
 const machines = (...shares: number[]): Loads['machines'] =>
-  shares.map((computing, at) => ({ name: `m${at}`, isLocal: at === 0, computing }));
+  shares.map((computing, at) => ({ name: `m${at}`, isLocal: at === 0, computing, hasWork: true }));
+
+const quiet = { stage: 'quantize', name: 'm0', disk: 0, processor: 0, stuck: undefined };
 
 test.each<[Partial<Loads>, string, string]>([
   [{ machines: machines(1, 0.9, 0.8) }, 'processor', 'the processors'],
@@ -15,7 +17,11 @@ test.each<[Partial<Loads>, string, string]>([
   [{ stage: 'fetch' }, 'network', 'the hub'],
   [{ machines: machines(1, 1), stuck: 'no room' }, 'stuck', 'no room'],
 ])('%j is held up by %s', (loads, kind, why) => {
-  const quiet = { stage: 'quantize', name: 'm0', disk: 0, processor: 0 };
-  const limit = limitOf({ ...quiet, machines: undefined, stuck: undefined, ...loads });
+  const limit = limitOf({ ...quiet, machines: undefined, ...loads });
   expect(limit).toEqual({ kind, why: expect.stringContaining(why) });
+});
+
+test('nobody waits for a machine that has just finished its work', () => {
+  const finished = machines(1, 0)?.map((machine) => ({ ...machine, hasWork: false }));
+  expect(limitOf({ ...quiet, machines: finished })).toBeUndefined();
 });

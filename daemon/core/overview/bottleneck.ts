@@ -6,6 +6,14 @@
 
 import type { RunView } from '../../../proto/reports/overview.ts';
 
+interface MachineLoad {
+  readonly name: string;
+  readonly isLocal: boolean;
+  readonly computing: number;
+  /** Now, whereas `computing` lags by some seconds. */
+  readonly hasWork: boolean;
+}
+
 /** Utilization over the last few seconds, 0 to 1. */
 export interface Loads {
   readonly stage: string;
@@ -15,9 +23,7 @@ export interface Loads {
   /** Its processor, in a stage that it carries out alone. */
   readonly processor: number;
   /** Those that compute for the stage; undefined in a stage of one machine. */
-  readonly machines:
-    | readonly { readonly name: string; readonly isLocal: boolean; readonly computing: number }[]
-    | undefined;
+  readonly machines: readonly MachineLoad[] | undefined;
   readonly stuck: string | undefined;
 }
 
@@ -41,8 +47,10 @@ export function limitOf(loads: Loads): RunView['limit'] {
     return disk > loads.processor ? ofDisk : ofProcessor(`processor of ${name}`);
   const [first, second] = machines.toSorted((a, b) => b.computing - a.computing);
   if (first === undefined) return undefined;
-  if (first.computing >= BUSY && second !== undefined && second.computing < IDLE)
-    return { kind: 'machine', why: `one machine: the others wait for ${first.name}` };
+  if (first.computing >= BUSY && second !== undefined && second.computing < IDLE) {
+    const why = `one machine: the others wait for ${first.name}`;
+    return first.hasWork ? { kind: 'machine', why } : undefined;
+  }
   if (first.computing >= BUSY)
     return ofProcessor(second === undefined ? `processor of ${first.name}` : 'processors');
   if (disk >= BUSY || machines.every(({ isLocal }) => isLocal)) return ofDisk;

@@ -36,7 +36,7 @@ import { HeldSums } from './held-sums.ts';
 import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
 import { FarLinks, noticeOf, SendOrder } from './measure-links.ts';
-import { measureSnapshot } from './measure-snapshot.ts';
+import { endsWithHead, measureSnapshot } from './measure-snapshot.ts';
 import { OffloadedGroups } from './offloaded-groups.ts';
 import { type OwnStage, openOwnStage } from './own-stage.ts';
 import { PassLeases } from './pass-leases.ts';
@@ -285,6 +285,7 @@ export class MeasureCoordinator {
         const stages = effect.stages.map(({ from, to, peers }) => ({
           from,
           to,
+          ...(endsWithHead(this.#of, to) && { hasHead: true as const }),
           names: peers.map(nameOf),
         }));
         if (this.#ports.network !== undefined) this.#context.report({ type: 'layers', stages });

@@ -1,16 +1,25 @@
 /** Reports what each machine in a measurement is doing or waiting for. */
 
+import { layersText } from '../../../proto/events/stage-labels.ts';
 import type { PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { type Pipeline, pipelineShare } from '../../core/estimate/pipeline-share.ts';
 import type { Activity, Snapshot } from '../../core/overview/snapshot.ts';
 import type { Measurement } from '../../core/schedule/measurement.ts';
+import { layerOf } from '../../core/schedule/placement.ts';
 import type { Machines } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import type { PassLeases } from './pass-leases.ts';
 import type { Measuring } from './prepare-measure.ts';
 
 type Seen = Pick<Machines<StageLease, { steps: number }>, 'activities' | 'here' | 'share'>;
+
+/** Whether the layer of the pass before `to` is the model's head. */
+export function endsWithHead({ model }: Measuring, to: number): boolean {
+  return (
+    model.layers[to - 1]?.weights.every(({ tensor }) => layerOf(tensor) === undefined) ?? false
+  );
+}
 
 export function measureSnapshot(of: Measuring, leases: PassLeases, machines: Seen): Snapshot {
   const { groups, measurement } = leases;
@@ -29,7 +38,7 @@ export function measureSnapshot(of: Measuring, leases: PassLeases, machines: See
     const names = before.map(nameOf).join(', ');
     const input = names === '' ? 'chunks' : `the results of layer ${from - 1} from ${names}`;
     return {
-      work: to - from === 1 ? `running layer ${from}` : `running layers ${from} to ${to - 1}`,
+      work: `running ${layersText({ from, to, hasHead: endsWithHead(of, to) })}`,
       waitsFor: `needs its weights or ${input}`,
     };
   };
