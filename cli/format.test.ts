@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest';
 import { HOSTILE } from '../cluster-tests/support/hostile-text.ts';
-import { tableText, writeLines } from './format.ts';
+import { tableText, wrapped, writeLines } from './format.ts';
 import { renderFault } from './views/fault-view.ts';
 import { renderCopy } from './views/run-view.ts';
 
@@ -43,5 +43,15 @@ test('names in faults, keys and values in changes', () => {
   } as const;
   expect(shown(renderCopy(copy)).split('\n').at(-2)).toBe(
     '  odd\\u{1b}[2Jkey  "\\u{1b}]0;title\\u{7}" → "\\u{202e}"',
+  );
+});
+
+test('a long line breaks between words, and its command stays whole', () => {
+  const command = 'python convert_hf_to_gguf.py model --outtype bf16';
+  expect(
+    wrapped(`hint: quantd reads its GGUF. Convert it with llama.cpp: ${command}`, 40, '  '),
+  ).toEqual(['hint: quantd reads its GGUF. Convert it', '  with llama.cpp:', `  ${command}`]);
+  expect(wrapped('try: quantd quantize model --type Q4_K_M --out folder', 40, '  ')).toHaveLength(
+    1,
   );
 });

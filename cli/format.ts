@@ -73,11 +73,16 @@ export function tableText(raw: readonly (readonly string[])[], right: readonly n
 }
 
 /**
- * Breaks a line between words, unless it has a command that the user may copy.
+ * Breaks a line between words, but never inside a command that the user may copy.
  * @param columns of the terminal; none for a file or a pipe
  */
 export function wrapped(text: string, columns: number | undefined, indent: string): string[] {
-  if (!columns || /(quantd|sudo|\.py) \S+ .*--\w|&&/.test(text)) return [text];
+  if (!columns || text.length <= columns) return [text];
+  if (/(quantd|sudo|\.py) \S+ .*--\w|&&/.test(text)) {
+    const at = text.search(/(?<=\w.{20}: )(quantd|sudo|python) /);
+    if (at < 0) return [text];
+    return [...wrapped(text.slice(0, at - 1), columns, indent), indent + text.slice(at)];
+  }
   const lines = [''];
   for (const word of text.match(/\s*\S+/g) ?? []) {
     const line = lines.pop() ?? '';

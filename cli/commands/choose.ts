@@ -123,6 +123,7 @@ async function makingOf(
     ...fields,
     scoreChunks,
     dryRun: true,
+    isStrict: true as const,
   };
   let seconds: number | undefined;
   for await (const event of client.run(request)) {

@@ -10,7 +10,7 @@ import { bytesText, countedText, tableText } from '../format.ts';
 const texts: Readonly<Record<HeldItem['kind'], string>> = {
   source: 'source',
   sums: 'partial imatrix sums',
-  matrix: 'importance matrix or score',
+  matrix: 'importance matrices and scores',
   moments: 'Gram matrices for refining',
   pieces: 'weights and activations for another machine',
   output: 'output of another machine',
@@ -19,7 +19,7 @@ const texts: Readonly<Record<HeldItem['kind'], string>> = {
 const reasons: Readonly<Record<HeldItem['state'], string>> = {
   'in-use': 'in use',
   abandoned: 'from an interrupted run',
-  kept: 'speeds up later runs: --all frees it',
+  kept: 'kept; --all frees it',
   finished: 'finished, and the only copy',
 };
 
@@ -51,8 +51,16 @@ export function renderDisk({ freed, stays, elsewhere }: CleanReport): string[] {
   return [`disk     ${bytesText(bytesOf(items))} held${free}`, ...rowsOf(items), ...placed];
 }
 
+/** Matrices and scores are many, small and unnamed, so they share a row. */
+function withMatricesMerged(items: readonly HeldItem[]): HeldItem[] {
+  const matrices = items.filter(({ kind }) => kind === 'matrix');
+  const [latest] = matrices.toSorted((a, b) => a.idleSeconds - b.idleSeconds);
+  const merged = latest === undefined ? [] : [{ ...latest, bytes: bytesOf(matrices) }];
+  return [...items.filter(({ kind }) => kind !== 'matrix'), ...merged];
+}
+
 function rowsOf(items: readonly HeldItem[]): string[] {
-  const sorted = items.toSorted((a, b) => b.bytes - a.bytes);
+  const sorted = withMatricesMerged(items).toSorted((a, b) => b.bytes - a.bytes);
   const rows = sorted.map((item) => [
     `  ${bytesText(item.bytes)}`,
     `${texts[item.kind]}${isNamed(item) ? ` ${item.name}` : ''}`,

@@ -59,7 +59,8 @@ function guestLine(guest: GuestView): UntimedLine[] {
   const why = `has finished ${done} results, of which ${confirmed} are confirmed`;
   if (state === 'away')
     return [{ ...line, state, why: `is a guest, and not connected; it ${why}` }];
-  return [{ ...line, state: 'guest', why: activity ? `${activities[activity]}; it ${why}` : why }];
+  if (activity === undefined) return [{ ...line, state: 'guest', why }];
+  return [{ ...line, state: 'guest', why: `${activities[activity]}${done ? `; it ${why}` : ''}` }];
 }
 
 function visitStanding({ asked, pause }: VisitView, isComputing: boolean): Standing {
