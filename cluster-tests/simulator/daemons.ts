@@ -103,6 +103,7 @@ interface QuantizeParts extends CoordinatorPorts {
   /** For it, just now. */
   readonly measured?: Measured & { readonly homes: Homes };
   readonly guests?: Guests;
+  readonly overwrite?: boolean;
   readonly plant: Plant;
 }
 
@@ -131,7 +132,7 @@ export async function coordinate(
     };
   let opened: OpenedAssemblers | undefined;
   try {
-    const outputs = { plan, directory, sha256, overwrite: false, onNotice };
+    const outputs = { plan, directory, sha256, overwrite: ports.overwrite ?? false, onNotice };
     opened = await openAssemblers({ ...outputs, ...(spread && { spread }) });
     const { assemblers, outputBytes } = opened;
     for (const each of assemblers) if (each instanceof Assembler) plant.assembler(each);
