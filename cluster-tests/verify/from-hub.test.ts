@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Connection } from '../../cli/client/daemon.ts';
+import { CACHED_MARK } from '../../daemon/adapters/hub/source-cache.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import { lockFile } from '../../proto/formats/lockfile.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
@@ -58,11 +59,12 @@ test('the lockfile names repository and commit, and nothing in the folder the to
   expect(found.toString()).toBe('');
 });
 
-test('blocks are made again from the hub, and what was fetched for it is not kept', async () => {
+test('blocks are made again from the hub, and what was fetched for it is only cached', async () => {
   const verify = { kind: 'verify', release: folder, spot: 8, seed: 3 } as const;
   const from = { source: 'hf:test-org/tiny-k', hub: access() };
   expect(await lastOf({ ...verify, ...from })).toMatchObject({ type: 'done' });
-  expect(existsSync(join(scratch.path, 'data', 'hub', 'test-org--tiny-k', commit))).toBe(false);
+  const download = join(scratch.path, 'data', 'hub', 'test-org--tiny-k', commit);
+  expect(existsSync(join(download, CACHED_MARK))).toBe(true);
 });
 
 test('it is made again from the commit that it names, or from a copy of its files', async () => {
