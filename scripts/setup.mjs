@@ -40,7 +40,7 @@ function checkNode() {
   const [major, minor] = process.versions.node.split('.').map(Number);
   if (major > NODE_MIN[0] || (major === NODE_MIN[0] && minor >= NODE_MIN[1])) {
     if (major < NODE_MAINTAINED)
-      console.log(`Node ${major} is no longer maintained: upgrade to Node 24`);
+      console.log(`Node ${major} is no longer maintained: upgrade to Node 22 or newer`);
     return;
   }
   console.error(
