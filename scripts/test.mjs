@@ -27,6 +27,9 @@ if (long) {
 const isPackagingDue = long && !hasPackagingPassed();
 if (long && !isPackagingDue)
   console.log('packaging tests: skipped, because this code has passed them');
+// The packaged Arm kernels run emulated, even if the kernels' own checks are not due.
+if (isPackagingDue && process.arch !== 'arm64')
+  provide(['aarch64-linux-gnu-g++', 'qemu-aarch64'], ['g++-aarch64-linux-gnu', 'qemu-user']);
 const longTags = isPackagingDue ? 'long' : 'long && !packaging';
 let status = 1;
 await part('vitest', () => {
