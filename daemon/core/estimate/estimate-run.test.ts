@@ -218,13 +218,13 @@ test('up to five machines, one more makes a run at most 10 % and three seconds s
 });
 
 test('one more machine makes quantizing no slower, one more type no faster', () => {
-  // Homes are chosen for a whole run, and may be worse for one of its stages.
-  const withoutHomes = anyChoice.map((choice) => ({ ...choice, chunks: 0 }));
   fc.assert(
-    fc.property(withoutHomes, anyOffer, (requested, offer) => {
+    fc.property(anyChoice, anyOffer, (requested, offer) => {
       const request = requestOf(requested);
-      const joined = requestOf({ ...requested, offers: [...requested.offers, offer] });
-      expect(quantizing(joined)).toBeLessThanOrEqual(quantizing(request) * SLACK);
+      // Homes are chosen for a whole run, and may be worse for one of its stages.
+      const plain = { ...requested, chunks: 0 };
+      const joined = requestOf({ ...plain, offers: [...plain.offers, offer] });
+      expect(quantizing(joined)).toBeLessThanOrEqual(quantizing(requestOf(plain)) * SLACK);
       const [left] = request.names;
       if (left === undefined || request.names.length < 2) return;
       const fewer = withoutOutputs(request, new Set([left]));
