@@ -59,7 +59,7 @@ bool MakeSpan(const Kernels& kernels, const QuantizeRequest& request, const Span
     uint8_t* into = target.into + span.start / format.block_elements * format.block_bytes;
     const QuantizeRows make = FindQuantizer(kernels, target.format, request.importance != nullptr);
     size_t made = count;
-    if (request.form.has_scales_apart && target.format == request.format) {
+    if (request.form.has_scales_apart && request.format == kMXFP4 && target.format == kMXFP4) {
       JoinBlocks(StoredOf(request), span.start / request.columns, span.rows, into);
     } else {
       made = make(values, span.rows, span.columns, request.importance, into);

@@ -8,7 +8,15 @@ import type { BlobName, Lease, PeerMessage } from '../../proto/peer/peer-message
 export const anyDigest = fc.uint8Array({ minLength: 32, maxLength: 32 });
 
 // A text with a form is one of these, or a word of the form itself.
-const FORMED = ['3ed4e69', '45e286f1c-dirty', 'f'.repeat(64), 'a-b/c.d_e', 'QD-5101', 'a b.gguf'];
+const FORMED = [
+  'I4',
+  '3ed4e69',
+  '45e286f1c-dirty',
+  'f'.repeat(64),
+  'a-b/c.d_e',
+  'QD-5101',
+  'a b.gguf',
+];
 
 function anyValue({ type, of = '', min = 0, max = 0, like }: FieldTable): fc.Arbitrary<unknown> {
   const bytes = () => fc.uint8Array({ minLength: min, maxLength: Math.min(max, 200) });

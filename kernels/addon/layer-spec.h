@@ -117,7 +117,9 @@ bool ReadForm(const Napi::Value& value, StoredForm& form) {
   form.alternating = fields.OneOf<Alternating>("alternating", {"", "rows", "columns"});
   form.is_odd = fields.Flag("isOdd");
   form.is_transposed = fields.Flag("isTransposed");
+  form.has_halves_apart = fields.Flag("hasHalvesApart");
   form.has_scales_apart = fields.Flag("hasScalesApart");
+  form.integers = fields.OneOf<Integers>("integers", {"", "I4", "I32", "I64"});
   form.change = fields.OneOf<Change>("change", {"", "plus-one", "negative-exp", "softplus"});
   if (fields.Has("groups")) {
     form.groups = fields.Integer("groups", kWidthMax);
@@ -146,9 +148,17 @@ bool ReadFactors(const Napi::Value& value, FactorsSpec& factors) {
   return fields.fits && factors.path.find('\0') == std::string::npos;
 }
 
+FactorType ReadFactorType(Fields& scaling) {
+  return scaling.OneOf<FactorType>("type", {"F32", "F16", "BF16", "F8_E8M0"});
+}
+
 bool ReadScaling(const Napi::Value& value, WeightSpec& spec) {
   Fields fields(value);
-  if (!ReadWeightType(fields.Text("type"), spec.factor_type)) return false;
+  spec.factor_type = ReadFactorType(fields);
+  if (fields.Has("stride")) {
+    spec.stride = fields.Integer("stride", kWidthMax);
+    spec.start = fields.Integer("start", kWidthMax);
+  }
   spec.block_rows = fields.Integer("rows", kRowsMax);
   spec.block_columns = fields.Integer("columns", kWidthMax);
   return fields.fits && spec.block_rows > 0;

@@ -155,24 +155,27 @@ class QuantizeTask : public Promised {
     FactorGrid& grid = request_.grid;
     if (value.IsUndefined()) {
       grid = {request_.rows, request_.columns, 1, {1.0f}};
-      return source.size == numbers;
+      return source.size == numbers && !request_.form.is_transposed;
     }
     if (!value.IsObject() || source.size <= numbers) return false;
     const auto scaling = value.As<Napi::Object>();
-    uint32_t format = 0;
-    if (!ReadElement(scaling.Get("type"), format) || format >= kPlainCount) return false;
+    Fields fields(value);
+    const FactorType type = ReadFactorType(fields);
+    if (!fields.fits) return false;
     if (!ReadInteger(scaling.Get("rows"), 1, kElementsMax, grid.rows) ||
         !ReadInteger(scaling.Get("columns"), 1, kElementsMax, grid.columns) ||
         !ReadInteger(scaling.Get("firstRow"), 0, kElementsMax, request_.grid_row)) {
       return false;
     }
-    grid.across = (request_.columns + grid.columns - 1) / grid.columns;
-    const size_t count = (source.size - numbers) / kFormats[format].block_bytes;
-    const size_t last = (request_.grid_row + request_.rows - 1) / grid.rows;
-    if (count * kFormats[format].block_bytes != source.size - numbers) return false;
+    // As they are stored.
+    const size_t rows = request_.form.is_transposed ? request_.columns : request_.rows;
+    grid.across = (numbers / rows + grid.columns - 1) / grid.columns;
+    const size_t count = (source.size - numbers) / FactorBytes(type);
+    const size_t last = (request_.grid_row + rows - 1) / grid.rows;
+    if (count * FactorBytes(type) != source.size - numbers) return false;
     if (count % grid.across != 0 || last >= count / grid.across) return false;
     grid.factors.resize(count);
-    kernels_.dequantize[format](source.data + numbers, count, grid.factors.data());
+    ReadGrid(kernels_, type, source.data + numbers, grid);
     return true;
   }
 

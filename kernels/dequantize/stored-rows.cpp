@@ -5,7 +5,7 @@
 namespace quantd {
 namespace {
 
-// Of a block of MXFP4.
+// Of a block of MXFP4 or INT4.
 constexpr size_t kBlockElements = 32;
 constexpr size_t kCodeBytes = 16;
 
@@ -52,10 +52,72 @@ void GatherElements(const StoredRows& stored, size_t first, size_t count, uint8_
   }
 }
 
+// Each product is rounded to bfloat16, as those of FP8 are.
+void WidenFourBits(const uint8_t* __restrict codes, const uint8_t* __restrict scales, size_t blocks,
+                   float* __restrict into) {
+  for (size_t block = 0; block < blocks; ++block, codes += kCodeBytes, into += kBlockElements) {
+    const float scale = FloatOf(uint32_t{LoadU16(scales + 2 * block)} << 16);
+    int32_t levels[kBlockElements];
+    for (size_t j = 0; j < kCodeBytes; ++j) {
+      levels[2 * j] = codes[j] & 0x0F;
+      levels[2 * j + 1] = codes[j] >> 4;
+    }
+    for (size_t i = 0; i < kBlockElements; ++i) {
+      // The low half of a NaN is zero here, so rounding leaves it a NaN.
+      const uint32_t bits = BitsOf(static_cast<float>(levels[i] - 8) * scale);
+      into[i] = FloatOf((bits + 0x7FFFu + (bits >> 16 & 1u)) & 0xFFFF0000u);
+    }
+  }
+}
+
+template <typename Integer>
+void WidenIntegers(const uint8_t* bytes, size_t count, float* into) {
+  for (size_t i = 0; i < count; ++i) {
+    Integer number;
+    memcpy(&number, bytes + i * sizeof number, sizeof number);
+    into[i] = static_cast<float>(number);
+  }
+}
+
+void ReadIntegers(const StoredRows& stored, size_t first, size_t count, float* into) {
+  const RowCoding& coding = stored.coding;
+  const uint8_t* const bytes = stored.bytes + first * coding.RowBytes();
+  const size_t numbers = count * coding.columns;
+  if (coding.form.integers == Integers::kI32) return WidenIntegers<int32_t>(bytes, numbers, into);
+  if (coding.form.integers == Integers::kI64) return WidenIntegers<int64_t>(bytes, numbers, into);
+  WidenFourBits(bytes, stored.scales + first * coding.ScaleBytes(), numbers / kBlockElements, into);
+}
+
+void ReadTransposedEightBit(const StoredRows& stored, size_t first, size_t count, float* into) {
+  const size_t columns = stored.coding.columns;
+  thread_local std::vector<float> column;
+  column.resize(count);
+  for (size_t c = 0; c < columns; ++c) {
+    const uint8_t* const from = stored.bytes + c * stored.rows + first;
+    WidenRow(*stored.grid, stored.grid_row + c, first, count, from, column.data());
+    for (size_t r = 0; r < count; ++r) into[r * columns + c] = column[r];
+  }
+}
+
+void JoinHalves(const Kernels& kernels, const StoredRows& stored, size_t first, size_t count,
+                float* into) {
+  const size_t columns = stored.coding.columns / 2;
+  const size_t bytes = stored.coding.RowBytes() / 2;
+  for (size_t row = first; row < first + count; ++row) {
+    for (size_t half = 0; half < 2; ++half, into += columns) {
+      const uint8_t* const from = stored.bytes + (half * stored.rows + row) * bytes;
+      kernels.dequantize[stored.coding.format](from, columns, into);
+    }
+  }
+}
+
 void ReadElements(const Kernels& kernels, const StoredRows& stored, size_t first, size_t count,
                   float* into) {
   const auto& [format, is_eight_bit, columns, form] = stored.coding;
+  if (form.integers != Integers::kNone) return ReadIntegers(stored, first, count, into);
+  if (form.has_halves_apart) return JoinHalves(kernels, stored, first, count, into);
   if (is_eight_bit) {
+    if (form.is_transposed) return ReadTransposedEightBit(stored, first, count, into);
     for (size_t row = first; row < first + count; ++row, into += columns) {
       WidenRow(*stored.grid, stored.grid_row + row, 0, columns, stored.bytes + row * columns, into);
     }
@@ -90,24 +152,47 @@ void Regroup(const StoredForm& form, size_t columns, float* row) {
 bool RowCoding::IsValid() const {
   if (columns % kFormats[format].block_elements != 0) return false;
   if (form.is_odd && Shares(form) == 1) return false;
+  if (form.integers != Integers::kNone) {
+    const bool is_i4 = form.integers == Integers::kI4;
+    return form == StoredForm{.has_scales_apart = is_i4, .integers = form.integers} &&
+           !is_eight_bit && (is_i4 ? format == kBF16 && columns % kBlockElements == 0 : format == kF32);
+  }
+  if (form.has_halves_apart) {
+    return form == StoredForm{.has_halves_apart = true} && !is_eight_bit && format < kPlainCount &&
+           columns % 2 == 0;
+  }
   if (form.has_scales_apart) {
     return format == kMXFP4 && !form.is_transposed && form.alternating != Alternating::kColumns &&
            form.groups == 0 && form.change == Change::kNone;
   }
   if (format >= kPlainCount) return form.IsPlain();
-  if (is_eight_bit && (form.is_transposed || Shares(form) > 1)) return false;
+  if (is_eight_bit && Shares(form) > 1) return false;
   return form.groups == 0 ||
          (form.run > 0 && columns % form.groups == 0 && columns / form.groups % form.run == 0);
 }
 
 size_t RowCoding::RowBytes() const {
   if (is_eight_bit) return columns;
+  if (form.integers == Integers::kI4) return columns / 2;
+  if (form.integers == Integers::kI64) return columns * sizeof(int64_t);
   const size_t blocks = Shares(form) * (columns / kFormats[format].block_elements);
   return blocks * (form.has_scales_apart ? kCodeBytes : kFormats[format].block_bytes);
 }
 
 size_t RowCoding::ScaleBytes() const {
+  if (form.integers == Integers::kI4) return columns / kBlockElements * sizeof(uint16_t);
   return form.has_scales_apart ? Shares(form) * (columns / kBlockElements) : 0;
+}
+
+void ReadGrid(const Kernels& kernels, FactorType type, const uint8_t* bytes, FactorGrid& grid) {
+  if (type != FactorType::kE8M0) {
+    const uint32_t format = type == FactorType::kF32 ? kF32 : type == FactorType::kF16 ? kF16 : kBF16;
+    return kernels.dequantize[format](bytes, grid.factors.size(), grid.factors.data());
+  }
+  for (float& factor : grid.factors) {
+    const uint32_t exponent = *bytes++;
+    factor = FloatOf(exponent == 0 ? 0x00400000u : exponent == 0xFF ? 0x7FC00000u : exponent << 23);
+  }
 }
 
 void JoinBlocks(const StoredRows& stored, size_t first, size_t count, uint8_t* into) {

@@ -13,6 +13,9 @@ namespace quantd {
 
 enum class Alternating : uint32_t { kNothing, kRows, kColumns };
 enum class Change : uint32_t { kNone, kPlusOne, kNegativeExp, kSoftplus };
+enum class Integers : uint32_t { kNone, kI4, kI32, kI64 };
+// kE8M0 is a byte b that stands for 2^(b − 127).
+enum class FactorType : uint32_t { kF32, kF16, kBF16, kE8M0 };
 
 struct StoredForm {
   // The source has twice the rows or columns: the even ones count, or the odd ones.
@@ -20,8 +23,12 @@ struct StoredForm {
   bool is_odd = false;
   // Column-major.
   bool is_transposed = false;
-  // MXFP4 whose bytes hold neighbouring elements, and whose scales are elsewhere.
+  // The left half of every row comes first, then the right halves.
+  bool has_halves_apart = false;
+  // MXFP4 or kI4, whose bytes hold neighbouring elements, and whose scales are elsewhere.
   bool has_scales_apart = false;
+  // kI4 has an offset of 8 and a bfloat16 scale for every 32, and counts as BF16; others count as F32.
+  Integers integers = Integers::kNone;
   // If not 0: a row is this many groups of runs, and the groups give a run each in turn.
   size_t groups = 0;
   size_t run = 0;
@@ -44,7 +51,7 @@ struct RowCoding {
   size_t ScaleBytes() const;
 };
 
-// Neighbouring rows; of a transposed matrix all of them.
+// Neighbouring rows; all of a matrix that is transposed or has its halves apart.
 struct StoredRows {
   RowCoding coding;
   size_t rows;
@@ -53,6 +60,13 @@ struct StoredRows {
   const FactorGrid* grid;  // Of eight bits; the first row is its `grid_row`.
   size_t grid_row;
 };
+
+constexpr size_t FactorBytes(FactorType type) {
+  return type == FactorType::kF32 ? 4 : type == FactorType::kE8M0 ? 1 : 2;
+}
+
+// Fills the factors of a grid, which have their size already.
+void ReadGrid(const Kernels& kernels, FactorType type, const uint8_t* bytes, FactorGrid& grid);
 
 // Rows [first, first + count) into (count, columns).
 void ReadRows(const Kernels& kernels, const StoredRows& stored, size_t first, size_t count,

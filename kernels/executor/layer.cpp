@@ -233,6 +233,9 @@ bool HasValidFactors(const WeightSpec& spec) {
   if (spec.IsEightBit()) {
     if (spec.Coding().format != kBF16 || spec.is_kept_f32) return false;
     if (spec.block_rows > kRowsMax || !IsBetween(spec.block_columns, 1, kWidthMax)) return false;
+    if (spec.stride != 0 || spec.form.is_transposed) {
+      if (spec.factors.size() != 1 || spec.start + spec.StoredRowCount() > spec.stride) return false;
+    }
   } else if (!spec.form.has_scales_apart) {
     return spec.factors.empty();
   }
@@ -253,6 +256,10 @@ bool IsValidWeight(const WeightSpec& spec) {
   size_t left = spec.rows * spec.matrices;
   for (const PieceSpec& piece : spec.pieces) {
     if (!IsBetween(piece.rows, 1, left)) return false;
+    // No piece crosses from one matrix into the next, and a transposed one is whole.
+    const bool is_cut_out = spec.stride != 0;
+    if (is_cut_out && piece.rows > (left - 1) % spec.rows + 1) return false;
+    if (is_cut_out && spec.form.is_transposed && piece.rows != spec.rows) return false;
     left -= piece.rows;
   }
   return left == 0 && spec.Coding().IsValid() && spec.Coding(spec.rows - 1).IsValid() &&

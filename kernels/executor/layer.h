@@ -70,7 +70,7 @@ struct WeightSpec {
   size_t matrices;
   std::vector<PieceSpec> pieces;
   // With block_rows its numbers are FP8 and count as bfloat16 (fp8.h).
-  WeightType factor_type = WeightType::kF32;
+  FactorType factor_type = FactorType::kF32;
   size_t block_rows = 0;
   size_t block_columns = 0;
   std::vector<FactorsSpec> factors = {};
@@ -80,8 +80,15 @@ struct WeightSpec {
   // The format of another tensor that is the second half of each matrix; of alternating rows it has
   // the odd ones.
   uint32_t joined = kNone;
+  // If not 0, all matrices are cut out of one of FP8 and share its factors: matrix m starts at its
+  // row start + m · stride.
+  size_t stride = 0;
+  size_t start = 0;
 
   bool IsEightBit() const { return block_rows != 0; }
+  // Of one matrix.
+  size_t StoredRowCount() const { return form.is_transposed ? columns : rows; }
+  size_t StoredColumnCount() const { return form.is_transposed ? rows : columns; }
   // Whether its rows must be decoded before they are multiplied.
   bool IsCoded() const { return IsEightBit() || blocks != kNone || !form.IsPlain(); }
   // Of the piece that starts at this row.

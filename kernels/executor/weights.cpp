@@ -41,12 +41,14 @@ void Round(const Kernels& kernels, size_t rows, size_t columns, float* values) {
 
 // How many factors the rows have.
 size_t CountFactors(const WeightSpec& spec, const FactorsSpec& factors) {
-  return CeilDivide(factors.rows, spec.block_rows) * CeilDivide(spec.columns, spec.block_columns);
+  const size_t rows = spec.stride != 0 ? spec.matrices * spec.stride : factors.rows;
+  return CeilDivide(rows, spec.block_rows) *
+         CeilDivide(spec.StoredColumnCount(), spec.block_columns);
 }
 
 size_t FactorBytes(const WeightSpec& spec, const FactorsSpec& factors) {
   if (!spec.IsEightBit()) return factors.rows * spec.Coding().ScaleBytes();
-  return CountFactors(spec, factors) * kFormats[FormatOf(spec.factor_type)].block_bytes;
+  return CountFactors(spec, factors) * FactorBytes(spec.factor_type);
 }
 
 // A part of a piece.
@@ -221,12 +223,10 @@ class WeightLoader {
   }
 
   FactorGrid GridOf(const WeightSpec& weight, const FactorsSpec& spec) const {
-    const size_t across = CeilDivide(weight.columns, weight.block_columns);
+    const size_t across = CeilDivide(weight.StoredColumnCount(), weight.block_columns);
     FactorGrid grid = {weight.block_rows, weight.block_columns, across, {}};
     grid.factors.resize(CountFactors(weight, spec));
-    const uint8_t* const bytes = files_.Of(spec.path).At(spec.offset);
-    kernels_.dequantize[FormatOf(weight.factor_type)](bytes, grid.factors.size(),
-                                                      grid.factors.data());
+    ReadGrid(kernels_, weight.factor_type, files_.Of(spec.path).At(spec.offset), grid);
     return grid;
   }
 
@@ -240,7 +240,9 @@ class WeightLoader {
     const auto own = std::upper_bound(spec.factors.begin(), spec.factors.end(), row, is_before) - 1;
     if (spec.IsEightBit()) {
       stored.grid = into_.weights[index].grids_.data() + (own - spec.factors.begin());
-      stored.grid_row = row - own->first;
+      stored.grid_row = spec.stride == 0
+                            ? row - own->first
+                            : spec.start + row / spec.rows * spec.stride + row % spec.rows;
     } else {
       const size_t before = (row - own->first) * stored.coding.ScaleBytes();
       stored.scales = files_.Of(own->path).At(own->offset + before);

@@ -30,8 +30,8 @@ type TensorSource =
       /** Set if the parts are F8_E4M3, which counts as BF16; each matrix has factors of its own. */
       readonly scaling?: Scaling & { readonly factors: readonly SourceRange[] };
       readonly form?: StoredForm;
-      /** The scales of all blocks, if they are stored separately. */
-      readonly scales?: SourceRange;
+      /** The scales of the blocks, if they are stored separately: a range for each part. */
+      readonly scales?: readonly SourceRange[];
     }
   /** A tensor of a GGUF, which keeps its type unless an output wants another. */
   | {

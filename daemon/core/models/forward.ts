@@ -220,11 +220,14 @@ export type WeightType = 'BF16' | 'F16' | 'F32';
  */
 export interface Scaling {
   /** Of the factors. */
-  readonly type: WeightType;
+  readonly type: WeightType | 'F8_E8M0';
   readonly rows: number;
   readonly columns: number;
   /** Set if each run of this many rows has its factors in a range of its own, as otherwise a matrix has. */
   readonly partRows?: number;
+  /** Set if all matrices are cut out of one and share its factors: matrix m starts at its row start + m · stride. */
+  readonly stride?: number;
+  readonly start?: number;
 }
 
 /** How the rows in a checkpoint differ from those of the GGUF; see stored-form.ts. */
@@ -234,8 +237,12 @@ export interface StoredForm {
   readonly isOdd?: boolean;
   /** Each matrix is stored column-major. */
   readonly isTransposed?: boolean;
-  /** MXFP4 whose bytes hold neighbouring elements, and whose scales are a tensor of their own. */
+  /** The left half of every row comes first, then the right halves. */
+  readonly hasHalvesApart?: boolean;
+  /** MXFP4 or I4 whose bytes hold neighbouring elements, and whose scales are a tensor of their own. */
   readonly hasScalesApart?: boolean;
+  /** I4 has an offset of 8 and a BF16 scale for every 32 numbers, and counts as BF16. The others count as F32. */
+  readonly integers?: 'I4' | 'I32' | 'I64';
   /** A row interleaves this many groups, `run` columns at a time. */
   readonly groups?: number;
   readonly run?: number;

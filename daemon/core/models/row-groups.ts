@@ -11,11 +11,14 @@ import { assert } from '../../util/assert.ts';
 import type { SourceRange } from '../checkpoint/checkpoint.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';
-import type { Scaling } from './forward.ts';
+import type { Scaling, StoredForm } from './forward.ts';
 import { formOf } from './stored-form.ts';
 
 /** Large enough that a read has little overhead, small enough that a few fit anywhere. */
 export const ROW_GROUP_BYTES_MAX: number = 8 * 1024 * 1024;
+
+/** Numbers of INT4 that share a scale. */
+export const INT4_GROUP = 32;
 
 /** Rows [rowStart, rowStart + rows) of a tensor whose slices (experts) follow one another. */
 export interface RowGroup {
@@ -52,12 +55,14 @@ export function scalingOf({ source }: ModelTensor): Scaling | undefined {
 /** The bytes that are read for a row, without factors and scales that are stored separately. */
 export function sourceRowBytes(tensor: ModelTensor, columns: number): number {
   if (scalingOf(tensor) !== undefined) return columns;
+  if (formOf(tensor)?.integers === 'I4') return columns / 2;
   return rowBytes(sourceType(tensor), readColumns(tensor, columns)) - scaleBytes(tensor, columns);
 }
 
 /** The bytes of the scales that are read for a row, where they are stored separately. */
 export function scaleBytes(tensor: ModelTensor, columns: number): number {
   if (!formOf(tensor)?.hasScalesApart) return 0;
+  if (formOf(tensor)?.integers === 'I4') return rowBytes('BF16', columns / INT4_GROUP);
   return readColumns(tensor, columns) / blockTypes.MXFP4.blockElements;
 }
 
@@ -71,10 +76,28 @@ export function matrixRows(tensor: ModelTensor): number {
   return scalingOf(tensor)?.partRows ?? tensorRows(tensor.shape, tensor.headRows).rowsPerSlice;
 }
 
-/** The bytes of the factors of one matrix. */
-export function factorBytes({ type, rows, columns }: Scaling, matrix: readonly number[]): number {
-  const [across = 1, down = 1] = matrix;
-  return Math.ceil(down / rows) * Math.ceil(across / columns) * rowBytes(type, 1);
+/** The bytes of the FP8 factors that go with a row group. */
+export function factorBytes(tensor: ModelTensor): number {
+  const scaling = scalingOf(tensor);
+  if (scaling === undefined) return 0;
+  const { type, rows, columns, stride } = scaling;
+  const own = tensorRows(tensor.shape, tensor.headRows);
+  const down = stride === undefined ? matrixRows(tensor) : own.slices * stride;
+  const across = formOf(tensor)?.isTransposed ? own.rowsPerSlice : own.columns;
+  const each = type === 'F8_E8M0' ? 1 : rowBytes(type, 1);
+  return Math.ceil(down / rows) * Math.ceil(across / columns) * each;
+}
+
+/** Where a row of an FP8 tensor is in the matrix that its factors belong to. */
+export function factorRow(tensor: ModelTensor, row: number): number {
+  const { start = 0, stride = 0 } = scalingOf(tensor) ?? {};
+  const rows = matrixRows(tensor);
+  return start + Math.floor(row / rows) * stride + (row % rows);
+}
+
+/** Whether the rows of a matrix can only be read all together. */
+export function isReadWhole(form: StoredForm | undefined): boolean {
+  return form?.isTransposed === true || form?.hasHalvesApart === true;
 }
 
 /**
@@ -88,7 +111,7 @@ export function cutRowGroups(tensor: ModelTensor): RowGroup[] {
   const countedPerRow = Math.max(bytesPerRow, 2 * columns);
   const { headRows = 1 } = tensor;
   const headsMax = Math.max(1, Math.floor(ROW_GROUP_BYTES_MAX / (countedPerRow * headRows)));
-  const rowsMax = formOf(tensor)?.isTransposed ? rowsPerSlice : headsMax * headRows;
+  const rowsMax = isReadWhole(formOf(tensor)) ? rowsPerSlice : headsMax * headRows;
   const together = matrixRows(tensor);
   const groups: RowGroup[] = [];
   for (let first = 0; first < slices * rowsPerSlice; first += together) {
@@ -118,10 +141,15 @@ function factorsOf(tensor: ModelTensor, rowStart: number, rows: number): readonl
   const { scales, scaling } = tensor.source;
   if (scales !== undefined) {
     const each = scaleBytes(tensor, tensorRows(tensor.shape).columns);
-    return [{ file: scales.file, offset: scales.offset + rowStart * each, bytes: rows * each }];
+    const partRows = (scales[0]?.bytes ?? 0) / each;
+    const part = scales[Math.floor(rowStart / partRows)];
+    assert(part !== undefined, `${tensor.name} has scales for every row`);
+    const offset = part.offset + (rowStart % partRows) * each;
+    return [{ file: part.file, offset, bytes: rows * each }];
   }
   // All factors of a matrix go with each of its row groups: they are few, and so no range crosses another.
-  const factors = scaling?.factors[Math.floor(rowStart / matrixRows(tensor))];
+  const matrix = scaling?.stride === undefined ? Math.floor(rowStart / matrixRows(tensor)) : 0;
+  const factors = scaling?.factors[matrix];
   return factors === undefined ? [] : [factors];
 }
 

@@ -9,14 +9,28 @@
 
 import { assert } from '../../util/assert.ts';
 import type { SourceRange } from '../checkpoint/checkpoint.ts';
+import type { BlockTypeName } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';
-import type { StoredForm } from './forward.ts';
+import type { Scaling, StoredForm } from './forward.ts';
 
 /** A task reads a transposed matrix whole. The largest, of gpt-oss in F32, has 63.3 MiB. */
 export const TRANSPOSED_BYTES_MAX: number = 64 * 1024 * 1024;
 
 export function formOf({ source }: ModelTensor): StoredForm | undefined {
   return source.kind === 'checkpoint' ? source.form : undefined;
+}
+
+/** How a forward pass reads a tensor. Integers, such as the numbers of experts, are widened to F32. */
+export function asWeight(source: Extract<ModelTensor['source'], { kind: 'checkpoint' }>): {
+  readonly dtype: BlockTypeName;
+  readonly form?: StoredForm;
+  readonly scaling?: Scaling;
+} {
+  const { dtype, form } = source;
+  if (dtype === 'I32' || dtype === 'I64') return { dtype: 'F32', form: { integers: dtype } };
+  if (source.scaling === undefined) return { dtype, form };
+  const { factors: _factors, partRows: _partRows, ...scaling } = source.scaling;
+  return { dtype, form, scaling };
 }
 
 /** Adds to the form that the tensor has, except for steps that the program which saved it has done. */
@@ -35,6 +49,28 @@ export function withForm(tensor: ModelTensor, form: StoredForm): ModelTensor {
   );
   const left = steps.length === 0 ? undefined : Object.fromEntries(steps);
   return { ...tensor, source: { ...source, parts, form: left } };
+}
+
+/**
+ * Takes `rows` rows, from `start` on, out of every `stride` rows of a matrix: each run becomes a matrix.
+ */
+export function cutOut(
+  tensor: ModelTensor,
+  { start, rows, stride }: Record<'start' | 'rows' | 'stride', number>,
+): ModelTensor {
+  const { source, shape } = tensor;
+  const [columns = 1, all = 1] = shape;
+  assert(source.kind === 'checkpoint', `${tensor.name} is not of a checkpoint`);
+  const [whole, ...more] = source.parts;
+  assert(whole !== undefined && more.length === 0 && !source.scales, `${tensor.name} is packed`);
+  const rowBytes = whole.bytes / all;
+  const parts = Array.from({ length: all / stride }, (_, run) => {
+    const offset = whole.offset + (start + run * stride) * rowBytes;
+    return { ...whole, offset, bytes: rows * rowBytes };
+  });
+  const scaling = source.scaling && { ...source.scaling, start, stride };
+  const cut = parts.length === 1 ? [columns, rows] : [columns, rows, parts.length];
+  return { ...tensor, shape: cut, source: { ...source, parts, scaling } };
 }
 
 /**

@@ -378,7 +378,13 @@ function microscaleSource(
     throw new FaultError(checkpointFaults.dtypeUnsupported, { file, tensor: name, why: dtype });
   }
   const form = { hasScalesApart: true };
-  return { kind: 'checkpoint', dtype: 'MXFP4', parts: [held.tensor], form, scales: scales.tensor };
+  return {
+    kind: 'checkpoint',
+    dtype: 'MXFP4',
+    parts: [held.tensor],
+    form,
+    scales: [scales.tensor],
+  };
 }
 
 // As Qwen publishes them; Mistral has one factor for a whole matrix.

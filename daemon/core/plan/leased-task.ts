@@ -24,6 +24,8 @@ import type { ModelTensor } from '../models/family.ts';
 import type { StoredForm } from '../models/forward.ts';
 import {
   factorBytes,
+  INT4_GROUP,
+  isReadWhole,
   matrixRows,
   type RowGroup,
   scaleBytes,
@@ -148,10 +150,10 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
   const together = matrixRows(tensor);
   demand((lease.rowStart % together) + lease.rows <= together, 'rows beyond their factors');
   demand(hasValidForm(lease, columns, rowsPerSlice), 'a form that does not fit its rows');
-  const scaling = scalingOf(tensor);
-  const factors = scaling === undefined ? 0 : factorBytes(scaling, [columns, together]);
+  demand(hasValidStride(lease, columns, rowsPerSlice), 'matrices that overlap');
   const sourceBytes =
-    lease.rows * (sourceRowBytes(tensor, columns) + scaleBytes(tensor, columns)) + factors;
+    lease.rows * (sourceRowBytes(tensor, columns) + scaleBytes(tensor, columns)) +
+    factorBytes(tensor);
   demand(sourceBytes <= SOURCE_BYTES_MAX, 'too many source bytes');
   demand(headRows === undefined || hasWholeHeads(lease, headRows), 'rows that are not whole heads');
   for (const { offset, bytes, fragments } of lease.pieces) {
@@ -226,8 +228,9 @@ function sourceOf(
   // peer.proto lets only the known values through.
   const form = declared as StoredForm | undefined;
   if (scaling === undefined) return { kind: 'checkpoint', dtype: element, parts: [], form };
-  const type = blockTypeOf(scaling.type);
-  demand(element === 'BF16' && isSourceDtype(type), 'FP8 values that are not read as BF16');
+  const { type } = scaling;
+  demand(isSourceDtype(type) || type === 'F8_E8M0', 'factors of an unknown type');
+  demand(element === 'BF16', 'FP8 values that are not read as BF16');
   return {
     kind: 'checkpoint',
     dtype: element,
@@ -247,18 +250,35 @@ function hasWholeHeads({ element, rowStart, rows }: Lease, headRows: number): bo
   );
 }
 
+function hasValidStride({ scaling, form }: Lease, columns: number, rowsPerSlice: number): boolean {
+  if (scaling === undefined) return true;
+  const { stride, start = 0, partRows } = scaling;
+  if (stride === undefined) return scaling.start === undefined && !form?.isTransposed;
+  return partRows === undefined && start + (form?.isTransposed ? columns : rowsPerSlice) <= stride;
+}
+
 /** As the kernels want it (kernels/dequantize/stored-rows.cpp). */
 function hasValidForm(lease: Lease, columns: number, rowsPerSlice: number): boolean {
   const { form, element } = lease;
   if (form === undefined) return true;
   const { alternating, isOdd, isTransposed, groups, run = 0, change } = form;
   if (lease.headRows !== undefined || columns > FORM_COLUMNS_MAX) return false;
-  if ((isOdd && !alternating) || (isTransposed && lease.rows !== rowsPerSlice)) return false;
+  if ((isOdd && !alternating) || (isReadWhole(form as StoredForm) && lease.rows !== rowsPerSlice))
+    return false;
+  if (form.hasHalvesApart || form.integers) return isValidAlone(lease, columns);
   if (form.hasScalesApart) {
     return element === 'MXFP4' && alternating !== 'columns' && !isTransposed && !groups && !change;
   }
-  if (lease.scaling !== undefined && (isTransposed || alternating)) return false;
+  if (lease.scaling !== undefined && alternating) return false;
   return isSourceDtype(element) && (groups === undefined || columns % (groups * run) === 0);
+}
+
+/** Halves and INT4 combine with no other step. */
+function isValidAlone({ form = {}, element, scaling }: Lease, columns: number): boolean {
+  const steps = Object.values(form).filter(Boolean).length;
+  if (scaling !== undefined) return false;
+  if (form.hasHalvesApart) return steps === 1 && isSourceDtype(element) && columns % 2 === 0;
+  return steps === 2 && !!form.hasScalesApart && element === 'BF16' && columns % INT4_GROUP === 0;
 }
 
 function checkExtent(

@@ -287,6 +287,7 @@ export function sourceFields(
     sourceType(tensor),
     ...(form === undefined ? [] : ['form', canonicalJson(form)]),
     ...(scaling?.partRows === undefined ? [] : ['part-rows', scaling.partRows]),
+    ...(scaling?.stride === undefined ? [] : ['cut-out', scaling.start ?? 0, scaling.stride]),
     ...(scaling === undefined ? [] : ['eight-bit', scaling.type, scaling.rows, scaling.columns]),
     ...pieces.flatMap(({ fileDigest, offset, bytes }) => [fileDigest, offset, bytes]),
   ];

@@ -10,7 +10,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { firstBadBlock } from '../../core/gguf/block-scales.ts';
 import { type BlockTypeName, blockTypes } from '../../core/gguf/block-types.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
-import { matrixRows, scalingOf, sourceType, tensorRows } from '../../core/models/row-groups.ts';
+import { factorRow, scalingOf, sourceType, tensorRows } from '../../core/models/row-groups.ts';
 import { formOf } from '../../core/models/stored-form.ts';
 import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Extent, Plan, Task } from '../../core/plan/plan.ts';
@@ -165,6 +165,11 @@ export class TaskRunner {
     };
     const source = take(task.group.sourceBytes, 0);
     await this.#read(task, from, source, signal);
+    if (sourceType(task.tensor) === 'I64' && wanted.some((index) => !isCopy(task, index))) {
+      const bytes = narrowed(task, source);
+      const digest = await this.#kernels.sha256(bytes);
+      return wanted.map((extent) => ({ extent, bytes, digest }));
+    }
     const copies = wanted.filter((index) => isCopy(task, index));
     const copied = copies.length > 0 ? await this.#digestCopy(task, source) : undefined;
     const targets = wanted.flatMap((index) => {
@@ -247,7 +252,7 @@ function elementOf({ tensor, group }: Rows): Pick<QuantizeJob, 'element' | 'scal
   const scaling = scalingOf(tensor);
   if (scaling === undefined) return { element: sourceType(tensor) };
   const { type, rows, columns } = scaling;
-  const firstRow = group.rowStart % matrixRows(tensor);
+  const firstRow = factorRow(tensor, group.rowStart);
   return { element: 'F8_E4M3', scaling: { type, rows, columns, firstRow } };
 }
 
@@ -258,6 +263,23 @@ function elementOf({ tensor, group }: Rows): Pick<QuantizeJob, 'element' | 'scal
 function isCopy({ tensor, extents }: Task, index: TaskExtentIndex): boolean {
   const type = sourceType(tensor);
   return extents[index]?.type === type && !isPlainNumber(type) && formOf(tensor) === undefined;
+}
+
+/** A checkpoint's I64 as I32, which is how llama.cpp reads a table of experts. */
+function narrowed(task: Task, source: Uint8Array): Uint8Array {
+  const types = [...task.extents].map(({ type }) => type);
+  if (types.some((type) => type !== 'I32')) throw new Error(`I64 cannot become ${types}`);
+  const from = new DataView(source.buffer, source.byteOffset, source.length);
+  const into = new DataView(new ArrayBuffer(source.length / 2));
+  for (let at = 0; at < into.byteLength / 4; at++) {
+    const number = from.getBigInt64(8 * at, true);
+    if (number !== BigInt.asIntN(32, number)) {
+      const place = { row: Math.floor(at / task.columns), column: at % task.columns };
+      throw numberFault(task, { ok: false, reason: 'scale-overflow', ...place }, 'I32');
+    }
+    into.setInt32(4 * at, Number(number), true);
+  }
+  return new Uint8Array(into.buffer);
 }
 
 function isPlainNumber(type: BlockTypeName): boolean {

@@ -22,14 +22,14 @@ import type {
 } from '../forward.ts';
 import { fusionsOf } from '../fused-tensors.ts';
 import { scaleName } from '../gguf-forms.ts';
+import { asWeight } from '../stored-form.ts';
 
 /** The weights of a checkpoint, by the names that layers call them. */
 export function weightsOf(tensors: readonly ModelTensor[]): Map<TensorName, Weight> {
   const weights = new Map<TensorName, Weight>();
   for (const { name, shape, keepF32, parts, source } of tensors) {
     if (source.kind !== 'checkpoint') continue;
-    const { dtype, form, scaling: found } = source;
-    const scaling = found && { type: found.type, rows: found.rows, columns: found.columns };
+    const { dtype, form, scaling } = asWeight(source);
     const blocks = isSourceDtype(dtype) ? undefined : dtype;
     // Each holds the numbers of the blocks exactly.
     const widened = dtype === 'MXFP4' ? 'BF16' : 'F32';
