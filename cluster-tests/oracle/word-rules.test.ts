@@ -43,7 +43,12 @@ describe.skipIf(whyNoOracle() !== undefined)('words of a text', () => {
     const keys = keysOf(name);
     await writeVocabularyGguf(model, keys);
     const hostile = trickyTexts.filter(({ length }) => length < WORD_MAX);
-    const texts = ['whole', ...hostile, ...mixedTexts(Number(SEED), 20_000, ['<s>'])];
+    const texts = [
+      'whole',
+      "aA Aa's a中a'S 中1",
+      ...hostile,
+      ...mixedTexts(Number(SEED), 20_000, ['<s>']),
+    ];
     // Another name of a rule has the same characters.
     if (byteRules.get(name) === name) texts.push(...edges);
     const vocabulary = vocabularyOf({ general: keys, parameters: [], vocabulary: [] });
@@ -73,7 +78,7 @@ function keysOf(pre: string): KeyValue[] {
 
 /** Characters beside all that a word may begin or end with. */
 function edgeTexts(): string[] {
-  const kinds = [/\p{Lu}/u, /\p{L}/u, /\p{M}/u, /\p{N}/u, /\s/u, /\p{Cn}/u];
+  const kinds = [/\p{Lu}/u, /\p{L}/u, /\p{M}/u, /\p{N}/u, /\s/u, /[\p{P}\p{S}]/u, /\p{Cn}/u];
   const kindOf = (character: string): number => kinds.findIndex((kind) => kind.test(character));
   const edges: string[] = [];
   let before = '';

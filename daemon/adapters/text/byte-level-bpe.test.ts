@@ -42,9 +42,11 @@ test.each(byteRules)('sections of a long text are cut where nothing changes: %s'
       const expected: number[] = [];
       for (const [index, part] of long.split(special).entries()) {
         if (index > 0) expected.push(0);
-        for (const word of part.match(preTokenizers[rule].word) ?? []) {
-          expected.push(...(await idsOf(word)));
-        }
+        const { first, word } = preTokenizers[rule];
+        const words = (first ? part.split(first) : [part]).flatMap(
+          (each) => each.match(word) ?? [],
+        );
+        for (const each of words) expected.push(...(await idsOf(each)));
       }
       expect(await idsOf(long)).toEqual(expected);
     }),

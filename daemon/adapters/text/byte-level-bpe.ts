@@ -18,6 +18,7 @@ import type { Words } from './words.ts';
 
 export class ByteLevelBpe implements Words {
   readonly #word: RegExp;
+  readonly #first: RegExp | undefined;
   /** Split points that are not inside a special token. */
   readonly #splitPoints: SplitPoints;
   readonly #merge: Merge;
@@ -25,10 +26,11 @@ export class ByteLevelBpe implements Words {
   /** @param specials the texts of tokens that were cut out before */
   constructor(
     { tokens, merges }: TextVocabulary,
-    { word, wholeWords }: PreTokenizer,
+    { word, first, wholeWords }: PreTokenizer,
     specials: readonly string[],
   ) {
     this.#word = word;
+    this.#first = first;
     this.#splitPoints = new SplitPoints([], specials);
     this.#merge = openMerger({ tokens, merges: merges.map(mergeParts), of: 'bytes', wholeWords });
   }
@@ -44,8 +46,10 @@ export class ByteLevelBpe implements Words {
   encode(text: string, ids: number[]): void {
     // The expression itself has to search all of it.
     refuseLongRun(text, 2 * RUN_CHARACTERS_MAX);
-    for (const word of text.match(this.#word) ?? []) {
-      for (const id of this.#merge(word)) ids.push(id);
+    for (const part of this.#first === undefined ? [text] : text.split(this.#first)) {
+      for (const word of part.match(this.#word) ?? []) {
+        for (const id of this.#merge(word)) ids.push(id);
+      }
     }
   }
 }

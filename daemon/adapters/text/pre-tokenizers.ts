@@ -8,16 +8,18 @@
  */
 
 import type { TextRule } from '../../ports/index.ts';
-import { blanks, digits, letters, marks } from './unicode.ts';
+import { blanks, digits, letters, marks, symbols } from './unicode.ts';
 
 export interface PreTokenizer {
   /** Global; its matches cover the whole text. */
   readonly word: RegExp;
+  /** If set, the text is first cut before and after each match of its one group. */
+  readonly first?: RegExp;
   /** Whether a word that is a token becomes that token, whatever the merges say. */
   readonly wholeWords: boolean;
 }
 
-function rule(words: readonly string[], options: { readonly wholeWords: boolean }): PreTokenizer {
+function rule(words: readonly string[], options: Omit<PreTokenizer, 'word'>): PreTokenizer {
   return { word: new RegExp(words.join('|'), 'gv'), ...options };
 }
 
@@ -36,6 +38,18 @@ const smalls = `[[${letters}${marks}]--[A-Z]]`;
 const cased = [`${front}${capitals}*${smalls}+`, `${front}${capitals}+${smalls}*`];
 const gpt2 = ["'(?:[stmd]|re|ve|ll)", ` ?${letters}+`, signs];
 const llama = [ending, `${front}${letters}+`, `${digits}{1,3}`, `${signs}[\\r\\n]*`, ...gaps];
+
+const gpt4o = [
+  ...cased.map((word) => `${word}(?:${ending})?`),
+  ...[`${digits}{1,3}`, `${signs}[\\r\\n\\/]*`, ...gaps],
+];
+const deepseek = [
+  '[\\x21-\\x2f\\x3a-\\x40\\x5b-\\x60\\x7b-\\x7e][A-Za-z]+',
+  ...[`[^\\r\\n${letters}${symbols}]?[${letters}${marks}]+`, ` ?${symbols}+[\\r\\n]*`, ...gaps],
+];
+// The blocks of ideographs that llama.cpp takes for Han.
+const han =
+  '[\\u3400-\\u4dbf\\u4e00-\\u9fff\\uf900-\\ufaff\\u{20000}-\\u{2a6df}\\u{2a700}-\\u{2ebef}\\u{2f800}-\\u{2fa1f}]';
 
 function visible(but = ''): string {
   return `[^${blanks}${but}]`;
@@ -56,10 +70,17 @@ export const preTokenizers: Readonly<Record<Exclude<TextRule, 'gemma4' | 'llama'
       ],
       merged,
     ),
-    'gpt-4o': rule(
+    'gpt-4o': rule(gpt4o, merged),
+    glm4: rule(llama, whole),
+    // What lies between two matches is a word too.
+    'deepseek-v3': rule([...deepseek, `(?:(?!${deepseek.join('|')})[\\s\\S])+`], {
+      ...merged,
+      first: new RegExp(`(${digits}{1,3}|[\\u3040-\\u30ff\\u4e00-\\u9fa5]+)`, 'v'),
+    }),
+    'kimi-k2': rule(
       [
-        ...cased.map((word) => `${word}(?:${ending})?`),
-        ...[`${digits}{1,3}`, `${signs}[\\r\\n\\/]*`, ...gaps],
+        ...[`${han}+`, `${front}[${letters}--${han}]+(?:${ending})?`, `${digits}{1,3}`],
+        ...[`${signs}[\\r\\n]*`, ...gaps],
       ],
       merged,
     ),

@@ -8,8 +8,11 @@
 export type TextRule =
   | 'gemma4'
   | 'llama'
+  | 'deepseek-v3'
+  | 'glm4'
   | 'gpt-2'
   | 'gpt-4o'
+  | 'kimi-k2'
   | 'llama-bpe'
   | 'qwen2'
   | 'qwen35'
@@ -19,9 +22,13 @@ export type TextRule =
 
 /** By `tokenizer.ggml.pre` of a byte-level vocabulary: the rule that llama.cpp uses. */
 export const byteRules: ReadonlyMap<string, TextRule> = new Map([
+  ['deepseek-v3', 'deepseek-v3'],
+  ['glm4', 'glm4'],
   ['gpt-2', 'gpt-2'],
   ['gpt-4o', 'gpt-4o'],
   ['llama4', 'gpt-4o'],
+  ['minimax-m2', 'gpt-4o'],
+  ['kimi-k2', 'kimi-k2'],
   ['llama-bpe', 'llama-bpe'],
   ['falcon3', 'llama-bpe'],
   ['llama3', 'llama-bpe'],

@@ -11,6 +11,7 @@ import type { Checkpoint, UnusableTensor } from './checkpoint.ts';
 import { ConfigReader, isJsonObject } from './config.ts';
 import { checkpointFaults as faults } from './faults.ts';
 import type { JsonObject } from './json.ts';
+import { SCALES } from './normalize/large-mixtures.ts';
 
 /** By method: the names of tensors that only a checkpoint quantized with it has. */
 const packed: readonly (readonly [method: string, name: RegExp])[] = [
@@ -23,6 +24,13 @@ const packed: readonly (readonly [method: string, name: RegExp])[] = [
 
 // gpt-oss is published in this form, which quantd reads.
 const READABLE: readonly unknown[] = ['mxfp4'];
+
+/** By dtype: what the name of a matrix's scales adds to its own. */
+const SUFFIXES: ReadonlyMap<string, string> = new Map([
+  ['F8_E4M3', '_scale_inv'],
+  ['I4', SCALES],
+  ['F4', SCALES],
+]);
 
 type Tensors = Pick<Checkpoint, 'tensors' | 'unusable'>;
 
@@ -37,17 +45,20 @@ export function refuseQuantized(
 ): readonly string[] {
   const declared = methodOf(config);
   const matrices = [...unusable.values()].filter(isMatrix);
-  // As Qwen and Mistral publish them, which quantd reads.
-  const eightBit = matrices.filter(
-    ({ name, dtype }) => dtype === 'F8_E4M3' && tensors.has(`${name}_scale_inv`),
+  // FP8 with its factors, and four bits with their scales, which quantd reads.
+  const factors = new Set(
+    matrices
+      .map(({ name, dtype }) => `${name}${SUFFIXES.get(dtype)}`)
+      .filter((name) => tensors.has(name) || unusable.get(name)?.dtype === 'F8_E8M0'),
   );
-  const factors = new Set(eightBit.map(({ name }) => `${name}_scale_inv`));
+  const isRead = ({ name, dtype }: UnusableTensor): boolean =>
+    factors.has(name) || factors.has(`${name}${SUFFIXES.get(dtype)}`);
   const names = [...tensors.keys(), ...unusable.keys()];
   const found = methodByNames(names.filter((name) => !factors.has(name)));
   if (declared !== undefined && found === undefined && matrices.length === 0) {
     return [`config.json says that the weights are quantized ${declared}; they are not`];
   }
-  if (found === undefined && eightBit.length === matrices.length) return [];
+  if (found === undefined && matrices.every(isRead)) return [];
   const method = declared ?? found;
   if (method === undefined) return [];
   const { _name_or_path: origin } = config;

@@ -11,9 +11,15 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
-import type { Checkpoint, SourceTensor, UnusableTensor } from '../checkpoint/checkpoint.ts';
+import {
+  type Checkpoint,
+  isSourceDtype,
+  type SourceTensor,
+  type UnusableTensor,
+} from '../checkpoint/checkpoint.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
 import { MTP_TENSOR } from '../checkpoint/mtp.ts';
+import { SCALES } from '../checkpoint/normalize/large-mixtures.ts';
 import { isUsable } from '../checkpoint/safetensors.ts';
 import { isBlockType } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';
@@ -40,6 +46,8 @@ export interface Expected {
   readonly perExpert?: readonly string[];
   /** A tensor with gate and up of all experts, of which this one is the first or the second half in each. */
   readonly joined?: { readonly source: string; readonly half: number };
+  /** Set if it holds integers, such as the numbers of experts. */
+  readonly isInteger?: boolean;
   /** As in ModelTensor. */
   readonly headRows?: number;
   /** What a conversion makes of the checkpoint's tensor, if not a copy: see stored-form.ts. */
@@ -158,7 +166,10 @@ export function matchTensors(
     const { name, shape, keepF32, headRows, convert } = wanted;
     const packed = sources.isGguf
       ? blocksSource(parts)
-      : (microscaleSource(wanted, parts, unused) ?? eightBitSource(wanted, parts, unused));
+      : (integerSource(wanted, parts) ??
+        microscaleSource(wanted, parts, unused) ??
+        fourBitSource(wanted, parts, unused) ??
+        eightBitSource(wanted, parts, unused));
     const source = packed ?? plainSource(wanted, parts);
     const tensor = {
       name,
@@ -293,7 +304,10 @@ function showingLeftovers<Taken>(
       ]),
     );
     const isKnown = (name: string): boolean => {
-      const weight = name.replace(FACTORS, '').replace(/_scales$/, '_blocks');
+      const weight = name
+        .replace(FACTORS, '')
+        .replace(/(?<=\.weight)_scales$/, '')
+        .replace(/_scales$/, '_blocks');
       const ofAnyExpert = weight.replace(/(?<=experts\.)\d+/, '{E}');
       return (
         asked.has(weight) ||
@@ -387,6 +401,36 @@ function microscaleSource(
   };
 }
 
+function integerSource(
+  { isInteger }: Expected,
+  [held]: readonly Held[],
+): ModelTensor['source'] | undefined {
+  if (!isInteger || held === undefined) return undefined;
+  const { file, name, dtype } = held.tensor;
+  if (dtype === 'I32' || dtype === 'I64')
+    return { kind: 'checkpoint', dtype, parts: [held.tensor] };
+  throw new FaultError(checkpointFaults.dtypeUnsupported, { file, tensor: name, why: dtype });
+}
+
+/** Experts in INT4 or MXFP4 as normalize/ presents them, with their scales, which are taken out of `unused` too. */
+function fourBitSource(
+  { perExpert }: Expected,
+  held: readonly Held[],
+  unused: Map<string, Held>,
+): ModelTensor['source'] | undefined {
+  const parts = held.map(({ tensor }) => tensor);
+  const dtype = parts[0]?.dtype;
+  if (perExpert === undefined || (dtype !== 'I4' && dtype !== 'F4')) return undefined;
+  const names = parts.map((part) => `${plainName(part.name)}${SCALES}`);
+  const scales = names.flatMap((each) => unused.get(each)?.tensor ?? []);
+  // Only scales that normalize/ has renamed are known to fit.
+  const fits = scales.length === parts.length && scales.every(({ saved }) => saved !== undefined);
+  if (!fits || parts.some((part) => part.dtype !== dtype)) return undefined;
+  for (const each of names) unused.delete(each);
+  const form = { hasScalesApart: true, ...(dtype === 'I4' && ({ integers: dtype } as const)) };
+  return { kind: 'checkpoint', dtype: dtype === 'I4' ? 'BF16' : 'MXFP4', parts, form, scales };
+}
+
 // As Qwen publishes them; Mistral has one factor for a whole matrix.
 const BLOCK = 128;
 /** Suffixes of the weight's name. */
@@ -401,28 +445,30 @@ function eightBitSource(
   held: readonly Held[],
   unused: Map<string, Held>,
 ): ModelTensor['source'] | undefined {
-  if (keepF32 || name === 'token_embd.weight') return undefined;
+  if (keepF32 || name.endsWith('token_embd.weight')) return undefined;
   const parts = held.map(({ tensor }) => tensor);
   const names = parts.map((part) => `${plainName(part.name)}${FACTORS}`);
-  const factors = names.flatMap((each) => unused.get(each)?.tensor ?? []).filter(isUsable);
+  const factors = names.flatMap((each) => unused.get(each)?.tensor ?? []);
   // A matrix may consist of several parts, such as an expert's gate and up.
   const [rows = 0, columns = 0] = parts[0]?.shape.slice(-2) ?? [];
   if (parts[0]?.bytes !== rows * columns) return undefined;
   const [first] = factors;
-  const isOne = ({ shape: sizes }: SourceTensor): boolean => sizes.every((size) => size === 1);
+  const isOne = ({ shape: sizes }: UnusableTensor): boolean => sizes.every((size) => size === 1);
   const isWhole = factors.every(isOne);
   const block = isWhole
     ? { rows, columns }
     : (first?.saved?.block ?? { rows: BLOCK, columns: BLOCK });
   const grid = [rows / block.rows, columns / block.columns].map(Math.ceil).join();
-  const fits = (factor: SourceTensor): boolean =>
+  const fits = (factor: UnusableTensor): boolean =>
     factor.dtype === first?.dtype && (isWhole || factor.shape.join() === grid);
   if (first === undefined || factors.length !== parts.length || !factors.every(fits))
     return undefined;
+  const { dtype: type } = first;
+  if (!isSourceDtype(type) && type !== 'F8_E8M0') return undefined;
   if (!parts.every(({ dtype }) => dtype === 'F8_E4M3')) return undefined;
   for (const each of names) unused.delete(each);
   const partRows = rows === shape.at(-2) ? {} : { partRows: rows };
-  const scaling = { type: first.dtype, ...block, ...partRows, factors };
+  const scaling = { type, ...block, ...partRows, factors } as const;
   return { kind: 'checkpoint', dtype: 'BF16', parts, scaling };
 }
 

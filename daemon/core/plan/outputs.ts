@@ -201,6 +201,7 @@ export function planConversion(model: Model, file: string, ftype: Ftype): Output
   const stated = model.tensors.some(isKept) ? parseFtype('MXFP4_MOE') : ftype;
   const assignments = model.tensors.map((tensor): TypeAssignment => {
     if (isKept(tensor)) return { type: 'MXFP4', reason: 'kept' };
+    if (isInteger(tensor)) return { type: 'I32', reason: 'kept' };
     return { type: tensor.keepF32 ? 'F32' : ftype.type, reason: 'default' };
   });
   const metadata = [
@@ -239,11 +240,16 @@ function checkNames(outputs: readonly RecipeOutput[], { stem }: OutputOptions): 
 function storedType(tensor: ModelTensor, native: BlockTypeName): BlockTypeName {
   if (tensor.source.kind === 'gguf') return tensor.source.dtype;
   if (isPacked(tensor)) return 'MXFP4';
+  if (isInteger(tensor)) return 'I32';
   return tensor.keepF32 ? 'F32' : native;
 }
 
 function isPacked({ source }: ModelTensor): boolean {
   return source.kind === 'checkpoint' && source.dtype === 'MXFP4';
+}
+
+function isInteger({ source }: ModelTensor): boolean {
+  return source.kind === 'checkpoint' && (source.dtype === 'I32' || source.dtype === 'I64');
 }
 
 /** The type the model's matrices have in a conversion that loses nothing. */
@@ -253,7 +259,7 @@ function nativeType(tensors: readonly ModelTensor[]): BlockTypeName {
       keepF32 || source.kind !== 'checkpoint' ? [] : [source.dtype],
     ),
   );
-  dtypes.delete('MXFP4');
+  for (const own of ['MXFP4', 'I32', 'I64'] as const) dtypes.delete(own);
   const [only] = dtypes;
   return dtypes.size === 1 && only !== undefined ? only : 'F32';
 }

@@ -33,6 +33,7 @@ import {
   MTP_TENSOR,
   withoutMtp,
 } from '../../core/checkpoint/mtp.ts';
+import { hashTensors, withHashes } from '../../core/checkpoint/ngram-hashes.ts';
 import { hasMlxConvolutions } from '../../core/checkpoint/normalize/mlx.ts';
 import { normalize } from '../../core/checkpoint/normalize/normalize.ts';
 import { parseTensorHeader } from '../../core/checkpoint/safetensors.ts';
@@ -61,6 +62,7 @@ import { correctConfig, type Ends, endsOf, saysTied } from '../../core/models/in
 import { type OlderFiles, olderTokenizer } from '../../core/models/vocabulary/legacy-tokenizer.ts';
 import { restoreTokenizer } from '../../core/models/vocabulary/restore-tokenizer.ts';
 import { withSpecialMap } from '../../core/models/vocabulary/special-tokens.ts';
+import { TIKTOKEN, TIKTOKEN_BYTES_MAX } from '../../core/models/vocabulary/tiktoken.ts';
 import type { Source } from '../../ports/index.ts';
 import { type FileReader, fileIn, readBytes } from './read-file.ts';
 import { readTensorHeader } from './read-pytorch.ts';
@@ -116,7 +118,13 @@ export async function openCheckpoint(
   const isTied = await isTiedInstead(source, config, ends, { signal, ...comparing });
   const hasAnswers = small.modules?.some(({ type }) => type === 'Pooling') !== true;
   const corrected = correctConfig(config, ends, { isTied, hasAnswers });
-  const checkpoint = { ...small, ...parts, config: corrected.config };
+  const hashes = await Promise.all(
+    hashTensors(large.parts.unusable).map(async (each) => ({
+      ...each,
+      values: await files.beginning(each),
+    })),
+  );
+  const checkpoint = { ...small, ...parts, config: withHashes(corrected.config, hashes) };
   const notices = [
     ...unreadable,
     ...chosen.notices,
@@ -233,13 +241,13 @@ async function readOlder(
   files: TopFiles,
   known: Pick<OlderFiles, 'config' | 'tokenizerConfig' | 'pieceModel'>,
 ): Promise<JsonObject | undefined> {
-  const hasMerges = files.names.includes(MERGES);
+  const text = async (file: string, bytesMax: number): Promise<string | undefined> =>
+    files.names.includes(file) ? parseTextFile(file, await files.bytes(file, bytesMax)) : undefined;
   return olderTokenizer({
     ...known,
     vocabulary: await files.json('vocab.json', TOKENIZER_BYTES_MAX),
-    merges: hasMerges
-      ? parseTextFile(MERGES, await files.bytes(MERGES, TOKENIZER_BYTES_MAX))
-      : undefined,
+    merges: await text(MERGES, TOKENIZER_BYTES_MAX),
+    ranks: await text(TIKTOKEN, TIKTOKEN_BYTES_MAX),
     added: await files.json('added_tokens.json', CONFIG_BYTES_MAX),
   });
 }

@@ -36,7 +36,7 @@ const LICENSE_FILES = ['LICENSE', 'LICENSE.txt', 'LICENSE.md', 'COPYING'];
 const MANIFEST_FILE = 'calibration/MANIFEST.json';
 // Files that determine bytes of an output, or appear in the card.
 const SMALL_FILES =
-  /^((config|generation_config|(pre)?processor_config|special_tokens_map|added_tokens|vocab|modules|tokenizer.*|.*\.index)\.json|\d+_\w+\/config\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|tokenizer\.model|README\.md)$/;
+  /^((config|generation_config|(pre)?processor_config|special_tokens_map|added_tokens|vocab|modules|tokenizer.*|.*\.index)\.json|\d+_\w+\/config\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|(tokenizer|tiktoken)\.model|README\.md)$/;
 
 /**
  * Called before the measurement if each text is in the release under its own name.

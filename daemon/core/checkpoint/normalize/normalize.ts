@@ -14,6 +14,7 @@ import type { JsonObject } from '../json.ts';
 import { isUsable } from '../safetensors.ts';
 import { compressedTensors } from './compressed-tensors.ts';
 import { gptOssExperts, mixtralExperts, weightSuffix } from './experts.ts';
+import { deepseek4, kimiExperts, lastLayerAsMtp, withoutHashes } from './large-mixtures.ts';
 import { mlxExperts, mlxLinearAttention } from './mlx.ts';
 import type { Normalizer, Tensor } from './rewrite.ts';
 
@@ -24,6 +25,10 @@ const normalizers: readonly Normalizer[] = [
   mixtralExperts,
   gptOssExperts,
   weightSuffix,
+  kimiExperts,
+  deepseek4,
+  lastLayerAsMtp,
+  withoutHashes,
 ];
 
 type Tensors = Pick<Checkpoint, 'tensors' | 'unusable'>;

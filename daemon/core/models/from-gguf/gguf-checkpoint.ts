@@ -31,8 +31,9 @@ export function ropeTensorsOf({ shape }: Model): readonly string[] {
 export function whyNotMeasured({ shape: { architecture }, tensors }: Model): string | undefined {
   if (familyNamed(architecture) === undefined) return `unsupported architecture ${architecture}`;
   const packed = tensors.flatMap(storedTensor).find(
-    // gpt-oss is not published in higher precision.
-    ({ name, dtype }) => !isSourceDtype(dtype) && !(dtype === 'MXFP4' && isOfExperts(name)),
+    // gpt-oss and DeepSeek V4 are not published in higher precision.
+    ({ name, dtype }) =>
+      !isSourceDtype(dtype) && dtype !== 'I32' && !(dtype === 'MXFP4' && isOfExperts(name)),
   );
   return packed && `${packed.name} is ${packed.dtype}`;
 }

@@ -1,7 +1,7 @@
 /**
  * Builds tokenizer.json from the legacy files that trainers saved before it existed.
  *
- *   tokenizer.model, or vocab.json and merges.txt ──▶ olderTokenizer ──▶ tokenizer.json
+ *   tokenizer.model, tiktoken.model, or vocab.json and merges.txt ──▶ olderTokenizer ──▶ tokenizer.json
  *
  * transformers does the same when it opens such a checkpoint. Read next: sentence-piece.ts, byte-level.ts.
  */
@@ -13,6 +13,7 @@ import type { Json, JsonObject } from '../../checkpoint/json.ts';
 import { parsePieceModel } from '../../checkpoint/sentencepiece-model.ts';
 import { stepsOfRule } from './pre-tokenizer.ts';
 import { specialTexts } from './special-tokens.ts';
+import { ofTiktoken } from './tiktoken.ts';
 import { tokenTypes } from './token-table.ts';
 
 export interface OlderFiles {
@@ -20,6 +21,8 @@ export interface OlderFiles {
   readonly tokenizerConfig: JsonObject;
   /** The bytes of tokenizer.model. */
   readonly pieceModel: Uint8Array | undefined;
+  /** The text of tiktoken.model. */
+  readonly ranks?: string;
   /** The content of vocab.json, from text to id. */
   readonly vocabulary: JsonObject | undefined;
   /** The text of merges.txt. */
@@ -35,6 +38,9 @@ export interface OlderFiles {
 export function olderTokenizer(files: OlderFiles): JsonObject | undefined {
   const { pieceModel, vocabulary, merges } = files;
   if (pieceModel !== undefined) return ofPieces(pieceModel, files);
+  // The file does not say how text is split into words, and other publishers do it differently.
+  const isKimi = /^kimi_k2/.test(String(files.config['model_type']));
+  if (files.ranks !== undefined && isKimi) return ofTiktoken(files.ranks, files.tokenizerConfig);
   if (vocabulary === undefined || merges === undefined) return undefined;
   const lines = merges.split(/\r?\n/).filter((line) => line !== '');
   const isTitled = lines[0]?.startsWith('#version') === true;

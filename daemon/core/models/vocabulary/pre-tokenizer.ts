@@ -19,6 +19,8 @@ interface Rule {
   readonly type: string;
   /** The expression that words are split by; undefined is the built-in one of ByteLevel. */
   readonly expression?: string;
+  /** The expressions of Splits that come before that one. */
+  readonly earlier?: readonly string[];
   /** Digits are split off first, one at a time. */
   readonly digits?: boolean;
   /** The Split keeps the matches and removes the rest, which cuts the same. */
@@ -45,6 +47,19 @@ const gpt4oWords = [
   `${before}${capital}*${small}+${contraction}?`,
   `${before}${capital}+${small}*${contraction}?`,
   `\\p{N}{1,3}| ?[^\\s\\p{L}\\p{N}]+[\\r\\n/]*|${blanks}`,
+].join('|');
+const withoutHan = (letters: string): string => `${letters.slice(0, -1)}&&[^\\p{Han}]]`;
+const kimiWords = [
+  '[\\p{Han}]+',
+  `${before}${withoutHan(capital)}*${withoutHan(small)}+${contraction}?`,
+  `${before}${withoutHan(capital)}+${withoutHan(small)}*${contraction}?`,
+  `\\p{N}{1,3}|${others}|${blanks}`,
+].join('|');
+// Its file has the line breaks themselves, not their escapes.
+const deepseekWords = [
+  '[!"#$%&\'()*+,\\-./:;<=>?@\\[\\\\\\]^_`{|}~][A-Za-z]+',
+  '[^\r\n\\p{L}\\p{P}\\p{S}]?[\\p{L}\\p{M}]+| ?[\\p{P}\\p{S}]+[\r\n]*',
+  '\\s*[\r\n]+|\\s+(?!\\S)|\\s+',
 ].join('|');
 
 /** As published tokenizer.json files have them. */
@@ -83,6 +98,13 @@ const rules: readonly KnownRule[] = [
   // Phi-4-mini, and Phi-4.
   { type: 'gpt-4o', expression: gpt4oWords, inverted: true },
   { type: 'dbrx', expression: llama3Words, inverted: true },
+  { type: 'minimax-m2', expression: gpt4oWords, inverted: true, nfc: true },
+  {
+    type: 'deepseek-v3',
+    earlier: ['\\p{N}{1,3}', '[\u4e00-\u9fa5\u3040-\u309f\u30a0-\u30ff]+'],
+    expression: deepseekWords,
+  },
+  { type: 'kimi-k2', expression: kimiWords, wholeWords: true },
   { type: 'smollm', digits: true },
   { type: 'gpt-2' },
 ];
@@ -137,14 +159,20 @@ export function stepsOfRule(
 ): Record<'normalizer' | 'pre_tokenizer' | 'wholeWords', Json> {
   const {
     expression,
+    earlier = [],
+    inverted: invert,
     nfc,
     digits,
     wholeWords = false,
   } = rules.find(({ type }) => type === wanted) ?? {};
-  const split = { type: 'Split', pattern: { Regex: expression ?? '' }, behavior: 'Isolated' };
+  const splits = [...earlier, expression ?? ''].map((Regex) => ({
+    type: 'Split',
+    pattern: { Regex },
+    ...(invert ? { behavior: 'Removed', invert } : { behavior: 'Isolated' }),
+  }));
   const bytes = { type: 'ByteLevel', use_regex: expression === undefined };
   const first = digits ? [{ type: 'Digits', individual_digits: true }] : [];
-  const pretokenizers = expression === undefined ? [...first, bytes] : [split, bytes];
+  const pretokenizers = expression === undefined ? [...first, bytes] : [...splits, bytes];
   return {
     wholeWords,
     normalizer: nfc ? { type: 'NFC' } : null,
@@ -182,6 +210,7 @@ function isSame(one: Omit<Rule, 'type'>, other: Omit<Rule, 'type'>): boolean {
   const switches = ['digits', 'inverted', 'nfc', 'wholeWords'] as const;
   return (
     one.expression === other.expression &&
+    JSON.stringify(one.earlier ?? []) === JSON.stringify(other.earlier ?? []) &&
     switches.every((name) => (one[name] ?? false) === (other[name] ?? false))
   );
 }
@@ -192,12 +221,16 @@ function readRule(tokenizer: ConfigReader): Omit<Rule, 'type'> | undefined {
   const steps = stepsOf(outer, 'pretokenizers');
   const normalizers = stepsOf(normalizer, 'normalizers');
   const last = steps.at(-1);
-  const [first, ...more] = steps.slice(0, -1);
-  if (last?.['type'] !== 'ByteLevel' || more.length > 0) return undefined;
+  const first = steps.at(-2);
+  const earlier = steps
+    .slice(0, -2)
+    .map((step) => (step['invert'] ? undefined : splitBy(step)?.expression));
+  if (last?.['type'] !== 'ByteLevel' || !earlier.every((each) => each !== undefined))
+    return undefined;
   const isNfc = normalizers.length === 1 && normalizers[0]?.['type'] === 'NFC';
   if (normalizers.length > 0 && !isNfc) return undefined;
   const wholeWords = tokenizer.object('model').boolean('ignore_merges', { default: false });
-  const common = { nfc: isNfc, wholeWords };
+  const common = { nfc: isNfc, wholeWords, earlier };
   const hasOwnRule = last['use_regex'] !== false;
   if (first === undefined) return hasOwnRule ? common : undefined;
   if (first['type'] === 'Digits' && first['individual_digits'] === true && hasOwnRule) {

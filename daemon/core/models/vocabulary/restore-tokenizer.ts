@@ -111,6 +111,13 @@ const GEMMA_STEPS = {
   decoder: { type: 'Sequence' },
 };
 
+/** An added token whose id identifies the vocabulary, and so the rule. */
+const MARKS = [
+  ['[INST]', 3, 'tekken'],
+  ['<empty_output>', 16, 'smollm'],
+  ['<｜▁pad▁｜>', 2, 'deepseek-v3'],
+] as const;
+
 // By the size of the published vocabularies, without their added tokens.
 const QWEN_RULES = new Map([
   [151_643, 'qwen2'],
@@ -123,9 +130,10 @@ const QWEN_RULES = new Map([
  */
 function ruleOfVocabulary({ tokenizer, vocab, architecture, written }: Found): string | undefined {
   const ids = new Map(addedTokens(tokenizer).map(({ content, id }) => [content, id]));
-  if (ids.get('[INST]') === 3) return 'tekken';
-  if (ids.get('<empty_output>') === 16) return 'smollm';
-  const ofFamily = architecture.startsWith('Qwen3_5') ? 'qwen35' : 'qwen2';
+  const marked = MARKS.find(([token, id]) => ids.get(token) === id);
+  if (marked !== undefined) return marked[2];
+  if (architecture.startsWith('MiniMaxM2') && ids.has(']~!b[')) return 'minimax-m2';
+  const ofFamily = /^Qwen(?:3_5|4)/.test(architecture) ? 'qwen35' : 'qwen2';
   const qwenRule = () => QWEN_RULES.get(Object.keys(vocab).length) ?? ofFamily;
   if (ofFamily === 'qwen35' && written === 'qwen2') return qwenRule();
   if (vocab['!'] !== 0 || !(LINE_END in vocab)) return undefined;
