@@ -7,9 +7,10 @@
 export const registerFields: readonly string[] = [
   ...['into', 'from', 'queries', 'keys', 'values', 'gate', 'up', 'logits', 'routing'],
   ...['left', 'right', 'targets', 'decays', 'strengths', 'sourceFrom', 'hidden'],
+  ...['chosen', 'shares', 'summaries'],
 ];
 
 export const weightFields: readonly string[] = [
   ...['weight', 'scales', 'sinks', 'sourceWeight', 'gateUp', 'down'],
-  ...['gateBias', 'upBias', 'downBias', 'gateScale', 'upScale'],
+  ...['gateBias', 'upBias', 'downBias', 'gateScale', 'upScale', 'bias'],
 ];

@@ -14,6 +14,7 @@ import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory
 import { type ForwardAddon, loadForward } from '../../daemon/adapters/native/forward.ts';
 import { readCounts, sumsBytes, viewStatistics } from '../../daemon/core/importance/statistics.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
+import { rowsOf } from '../../daemon/core/models/forward/lookups.ts';
 import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
 import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
 import type {
@@ -123,10 +124,12 @@ export interface UbatchRun {
 /** Rows of the front's tables, in the registers that the front reads. */
 export async function lookUp(
   model: NativeModel,
-  ids: Int32Array,
+  ...chunks: readonly Int32Array[]
 ): Promise<Map<Register, Float32Array>> {
   const given = new Map<Register, Float32Array>();
-  for (const { into, table, factor } of model.forward.front.lookups) {
+  for (const lookup of model.forward.front.lookups) {
+    const { into, table, factor } = lookup;
+    const ids = Int32Array.from(chunks.flatMap((chunk) => [...rowsOf(lookup, chunk)]));
     const rows = new Float32Array(ids.length * (table.shape[0] ?? 0));
     await model.kernels.embed(placed(model, table), ids, factor, rows);
     given.set(into, rows);
@@ -227,9 +230,14 @@ function observed(layer: Layer): Observed {
     switch (operation.kind) {
       case 'collect': {
         const { from, statistic } = operation;
-        const columns = layer.statistics[statistic]?.columns ?? 0;
-        return [operation, copyOf(from, inputRegister(statistic), columns)];
+        const state = [...layer.reads, ...layer.inputs, ...layer.leaves];
+        const width = state.find(({ register }) => register === from)?.width;
+        return [
+          operation,
+          copyOf(from, inputRegister(statistic), width ?? must(layer.registers, from)),
+        ];
       }
+      case 'choose':
       case 'route': {
         const { into, logits } = operation;
         leaves.set(into, must(layer.registers, into));
@@ -281,7 +289,7 @@ export async function observe(
     const [name = ''] = layer.statistics[operation.statistic]?.names ?? [];
     return [[name, must(registers, inputRegister(operation.statistic))]];
   });
-  const route = layer.operations.find((operation) => operation.kind === 'route');
+  const route = layer.operations.find((operation) => 'logits' in operation);
   const loss = layer.operations.find((operation) => operation.kind === 'loss');
   const routing = route === undefined ? [] : [...must(registers, route.into)];
   return {

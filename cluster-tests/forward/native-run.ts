@@ -126,8 +126,7 @@ async function pass<Run extends { readonly registers: Registers }>(
     'chunks of a wave have one length',
   );
   const ubatch = { chunks: chunks.length, positions };
-  const ids = Int32Array.from(chunks.flatMap((chunk) => [...chunk]));
-  const begun = await run(front.layer, ubatch, await lookUp(model, ids));
+  const begun = await run(front.layer, ubatch, await lookUp(model, ...chunks));
   const state = new Map(leavesOf(front.layer.leaves, begun.registers));
   const done: Run[] = [];
   for (const [n, layer] of layers.entries()) {

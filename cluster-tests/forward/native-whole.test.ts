@@ -59,7 +59,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the whole model against llama.cpp'
   const compare = async (name: string, mode: Mode): Promise<Compared> => {
     const model = await open(name, mode);
     const hasExperts = model.forward.layers.some(({ operations }) =>
-      operations.some(({ kind }) => kind === 'route'),
+      operations.some(({ kind }) => kind === 'experts'),
     );
     const kind = hasExperts ? 'experts' : 'dense';
     const tokens = tokensOf(name);

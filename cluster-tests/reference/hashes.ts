@@ -81,6 +81,7 @@ interface Shape {
   readonly window: number;
   readonly scale: number;
   readonly sink?: number;
+  readonly ratio?: number;
 }
 
 /** `spread`: of queries and keys. */
@@ -89,13 +90,14 @@ function headOf(
   hash: Add,
 ): (shape: Shape, spread: Spread, ofValues: Spread) => void {
   return (shape: Shape, spread: Spread, ofValues: Spread): void => {
-    const { positions, width, window, scale, sink } = shape;
+    const { positions, width, window, scale, sink, ratio = 0 } = shape;
     const stride = width + 3;
     const numbers = samples.numbers(positions * stride, spread);
     const queries = rowsOf(numbers, stride, width);
     const keys = rowsOf(samples.numbers(positions * stride, spread), stride, width);
     const values = rowsOf(samples.numbers(positions * stride, ofValues), stride, width);
-    const head = { queries, keys, values, window, scale, sink };
+    const rows = rowsOf(samples.numbers(ratio && positions * stride, spread), stride, width);
+    const head = { queries, keys, values, window, scale, sink, summaries: { rows, ratio } };
     for (const [position, row] of queries.entries()) row.set(det1.attention(head, position));
     hash(numbers);
   };
@@ -256,6 +258,71 @@ function hashMatmuls(samples: SampleSource, hash: Add, spread: Spread, type: Wei
   }
 }
 
+const hashLimited: Operation = (samples, hash) => {
+  for (const limit of [1.5, 10]) {
+    for (const count of counts) {
+      const gate = samples.numbers(count, aroundOne);
+      const up = samples.numbers(count, aroundOne);
+      hash(gate.map((g, i) => det1.limitedGate(limit)(g, up[i] ?? 0)));
+    }
+  }
+};
+
+const hashApply: Operation = (samples, hash) => {
+  for (const applied of Object.values(det1.functions)) {
+    for (const spread of [usual, aroundOne, finite]) hash(samples.numbers(70, spread).map(applied));
+  }
+};
+
+const hashChoose: Operation = (samples, hash) => {
+  for (const ties of [false, true]) {
+    for (const groups of [1, 4, 10]) {
+      for (const used of [1, 3, 8]) {
+        const logits = ties ? samples.ties(40) : samples.numbers(40, aroundOne);
+        const scores = logits.map(det1.functions.sigmoid);
+        const bias = samples.numbers(40, blunt);
+        const router = { used, groups, groupsUsed: 2, normalizes: used !== 3, factor: 2.5 };
+        const chosen = det1.choose(router, scores, ties ? undefined : bias);
+        hash(Uint32Array.from(chosen));
+        hash(Float32Array.from(det1.weigh(router, scores, chosen)));
+      }
+    }
+  }
+};
+
+const hashSinkhorn: Operation = (samples, hash) => {
+  for (const streams of [1, 4, 7]) {
+    for (const iterations of [1, 2, 20]) {
+      hash(det1.sinkhorn(samples.numbers(streams * streams, usual), iterations, 1e-6));
+    }
+  }
+};
+
+const hashDot: Operation = (samples, hash) => {
+  for (const count of counts) {
+    hash(Float32Array.of(det1.dot(samples.numbers(count, even), samples.numbers(count, even))));
+  }
+};
+
+const hashPool: Operation = (samples, hash) => {
+  for (const length of [1, 8]) {
+    for (const columns of counts) {
+      const next = (): Float32Array => samples.numbers(columns, usual);
+      hash(
+        det1.pool(Array.from({ length }, () => ({ values: next(), gates: next(), bias: next() }))),
+      );
+    }
+  }
+};
+
+const hashSummaries: Operation = (samples, hash) => {
+  const hashHead = headOf(samples, hash);
+  for (const ratio of [2, 4, 65]) {
+    hashHead({ positions: 19, width: 33, window: 0, scale: 0.5, sink: 0.25, ratio }, blunt, usual);
+    hashHead({ positions: 70, width: 6, window: 3, scale: 0.5, sink: -1.5, ratio }, sharp, usual);
+  }
+};
+
 /** In the order that gives each one its samples. */
 export const operations: ReadonlyMap<string, Operation> = new Map<string, Operation>([
   ['exp', hashExp],
@@ -288,6 +355,13 @@ export const operations: ReadonlyMap<string, Operation> = new Map<string, Operat
   ['sinks', hashSinks],
   ['convolve', hashConvolve],
   ['delta', hashDelta],
+  ['limited', hashLimited],
+  ['apply', hashApply],
+  ['choose', hashChoose],
+  ['sinkhorn', hashSinkhorn],
+  ['dot', hashDot],
+  ['pool', hashPool],
+  ['summaries', hashSummaries],
 ]);
 
 /** The SHA-256 of what an operation makes, in hexadecimal. */

@@ -7,13 +7,7 @@
  * Read next: operations.ts.
  */
 
-import type {
-  Activation,
-  Layer,
-  Operation,
-  Register,
-  TensorName,
-} from '../../daemon/core/models/forward.ts';
+import type { Layer, Operation, Register, TensorName } from '../../daemon/core/models/forward.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import { add, fma, multiply, round } from './binary32.ts';
 import * as det1 from './operations.ts';
@@ -36,7 +30,7 @@ export interface InterpretedLayer {
 type Of<Kind extends Operation['kind']> = Extract<Operation, { kind: Kind }>;
 type OfOneToken = Exclude<
   Operation,
-  Of<'collect' | 'moments' | 'attention' | 'experts' | 'convolve' | 'delta'>
+  Of<'collect' | 'moments' | 'attention' | 'experts' | 'convolve' | 'delta' | 'pool'>
 >;
 
 const at = (numbers: ArrayLike<number>, index: number): number => numbers[index] ?? Number.NaN;
@@ -85,8 +79,18 @@ export function inRuns(
   return made;
 }
 
-function gated(activation: Activation, gate: Float32Array, up: Float32Array): Float32Array {
-  return up.map((u, i) => det1.gates[activation](at(gate, gate.length === 1 ? 0 : i), u));
+function runsOf(numbers: Float32Array, width: number): Float32Array[] {
+  const length = numbers.length / width;
+  return Array.from({ length }, (_, run) => numbers.subarray(run * width, (run + 1) * width));
+}
+
+function gated(
+  { activation, limit }: Of<'gate' | 'experts'>,
+  gate: Float32Array,
+  up: Float32Array,
+): Float32Array {
+  const each = limit ? det1.limitedGate(round(limit)) : det1.gates[activation];
+  return up.map((u, i) => each(at(gate, gate.length === 1 ? 0 : i), u));
 }
 
 class LayerInterpreter implements LayerRun {
@@ -133,6 +137,7 @@ class LayerInterpreter implements LayerRun {
     else if (operation.kind === 'experts') this.#experts(operation);
     else if (operation.kind === 'convolve') this.#convolve(operation);
     else if (operation.kind === 'delta') this.#delta(operation);
+    else if (operation.kind === 'pool') this.#pool(operation);
     else {
       this.#each((token) => {
         const made = this.#rowOf(operation, token);
@@ -166,8 +171,34 @@ class LayerInterpreter implements LayerRun {
         const bias = this.#numbers(operation.weight);
         return into.map((x, i) => add(x, at(bias, i)));
       }
-      case 'product':
-        return this.#matmul(operation.weight, 0, this.#row(operation.from, token));
+      case 'product': {
+        const { weight, runs = 1 } = operation;
+        const from = this.#row(operation.from, token);
+        return runsOf(from, from.length / runs).flatMap((x, run) => [
+          ...this.#matmul(weight, run, x, into.length / runs),
+        ]);
+      }
+      case 'put': {
+        const { from, run, first, width } = operation;
+        const parts = runsOf(this.#row(from, token), width);
+        for (const [index, part] of parts.entries()) into.set(part, index * run + first);
+        return into;
+      }
+      case 'apply':
+        return into.map(det1.functions[operation.function]);
+      case 'choose':
+        return this.#choose(operation, token);
+      case 'mix':
+        return this.#mix(operation, token);
+      case 'connect': {
+        const [scales, bias] = [this.#numbers(operation.scales), this.#numbers(operation.bias)];
+        return det1.connect(into, { scales, bias }, operation);
+      }
+      case 'dot': {
+        const [left, right] = [this.#row(operation.left, token), this.#row(operation.right, token)];
+        const width = left.length / into.length;
+        return runsOf(left, width).map((run, i) => det1.dot(run, right.subarray(i * width)));
+      }
       case 'unpair': {
         const { from, width } = operation;
         const row = this.#row(from, token);
@@ -184,11 +215,7 @@ class LayerInterpreter implements LayerRun {
       case 'rotate':
         return this.#rotated(operation, token);
       case 'gate':
-        return gated(
-          operation.activation,
-          this.#row(operation.gate, token),
-          this.#row(operation.up, token),
-        );
+        return gated(operation, this.#row(operation.gate, token), this.#row(operation.up, token));
       case 'route': {
         const scales = operation.scales === undefined ? undefined : this.#numbers(operation.scales);
         const logits = this.#row(operation.logits, token);
@@ -207,15 +234,59 @@ class LayerInterpreter implements LayerRun {
     }
   }
 
+  #choose(operation: Of<'choose'>, token: number): number[] {
+    const scores = this.#row(operation.logits, token).map(det1.functions[operation.scoring]);
+    const bias = operation.bias === undefined ? undefined : this.#numbers(operation.bias);
+    const chosen =
+      operation.chosen === undefined
+        ? det1.choose(operation, scores, bias)
+        : [...this.#row(operation.chosen, token).toSorted()];
+    const weights = det1.weigh(operation, scores, chosen);
+    this.experts.push(...chosen);
+    return chosen.flatMap((expert, i) => [expert, at(weights, i)]);
+  }
+
+  #mix({ into, from, shares, width }: Of<'mix'>, token: number): Float32Array {
+    const runs = runsOf(this.#row(from, token), width);
+    const row = this.#row(into, token);
+    const share = (i: number, j: number): number =>
+      shares === undefined ? 1 : at(this.#row(shares, token), (i * row.length) / width + j);
+    return row.map((_, place) => {
+      const [j, c] = [Math.floor(place / width), place % width];
+      return runs.reduce((sum, run, i) => fma(share(i, j), at(run, c), sum), 0);
+    });
+  }
+
+  #pool({ into, values, gate, weight }: Of<'pool'>): void {
+    const [columns = 0, ratio = 1] = this.#weight(weight).shape;
+    const width = this.#row(into, 0).length;
+    const block = (first: number, column: number): det1.PooledRow[] =>
+      runsOf(this.#numbers(weight), columns).map((bias, j) => ({
+        values: this.#row(values, first + j).subarray(column, column + width),
+        gates: this.#row(gate, first + j).subarray(column),
+        bias: bias.subarray(column),
+      }));
+    const { positions } = this.#ubatch;
+    this.#each((token) => {
+      const position = token % positions;
+      const row = this.#row(into, token).fill(0);
+      if (position % ratio !== 0 || position + ratio > positions) return;
+      const before = columns > width && position > 0 ? block(token - ratio, 0) : [];
+      row.set(det1.pool([...before, ...block(token, columns - width)]));
+    });
+  }
+
   #rotated(
-    { into, width, table, rotated = width }: Of<'rotate'>,
+    { into, width, table, rotated = width, pairing }: Of<'rotate'>,
     token: number,
   ): ArrayLike<number> {
     const start = (token % this.#ubatch.positions) * (rotated / 2);
     const angles = this.#model.tables[table];
     const of = (all: Float32Array = new Float32Array(0)) => all.subarray(start);
     return inRuns(this.#row(into, token), width, (run) => {
-      det1.rope(run.subarray(0, rotated), of(angles?.cosine), of(angles?.sine));
+      const [cosine, sine] = [of(angles?.cosine), of(angles?.sine)];
+      if (pairing === undefined) det1.rope(run.subarray(0, rotated), cosine, sine);
+      else det1.ropeNeighbours(run.subarray(-rotated), cosine, sine, pairing !== 'neighbours');
       return run;
     });
   }
@@ -226,9 +297,9 @@ class LayerInterpreter implements LayerRun {
     return Array.from({ length: positions }, (_, p) => this.#row(register, chunk * positions + p));
   }
 
-  #convolve({ into, weight }: Of<'convolve'>): void {
+  #convolve({ into, weight, dilation }: Of<'convolve'>): void {
     for (let chunk = 0; chunk < this.#ubatch.chunks; chunk++) {
-      det1.convolve(this.#chunk(into, chunk), this.#numbers(weight));
+      det1.convolve(this.#chunk(into, chunk), this.#numbers(weight), dilation);
     }
   }
 
@@ -257,7 +328,7 @@ class LayerInterpreter implements LayerRun {
   }
 
   #attend(operation: Of<'attention'>): void {
-    const { heads, keyHeads, width, window, scale } = operation;
+    const { heads, keyHeads, width, window, scale, summaries, ratio = 1 } = operation;
     const { chunks, positions } = this.#ubatch;
     for (let chunk = 0; chunk < chunks; chunk++) {
       const headOf = (register: Register, head: number): Float32Array[] =>
@@ -273,6 +344,8 @@ class LayerInterpreter implements LayerRun {
           window,
           scale: round(scale),
           sink: this.#numbers(operation.sinks ?? '')[head],
+          summaries:
+            summaries === undefined ? undefined : { rows: headOf(summaries, keyHead), ratio },
         };
         for (let position = 0; position < positions; position++) {
           const into = this.#row(operation.into, chunk * positions + position);
@@ -283,7 +356,7 @@ class LayerInterpreter implements LayerRun {
   }
 
   #experts(operation: Of<'experts'>): void {
-    const { routing, used, gateUp, down, activation, statistics } = operation;
+    const { routing, used, gateUp, down, statistics } = operation;
     const inner = this.#weight(down).shape[0] ?? 0;
     const inputs = new Map<string, Float32Array[]>();
     const between = new Map<string, Float32Array[]>();
@@ -310,7 +383,7 @@ class LayerInterpreter implements LayerRun {
           operation.upBias,
           expert,
         );
-        const x = gated(activation, gate, up);
+        const x = gated(operation, gate, up);
         const y = this.#biased(this.#matmul(down, expert, x), operation.downBias, expert);
         sum.set(sum.map((part, i) => fma(weight, at(y, i), part)));
         const key = `${expert} ${chunk}`;
@@ -344,10 +417,13 @@ class LayerInterpreter implements LayerRun {
   }
 
   #collect({ from, statistic }: Of<'collect'>): void {
-    const [name = ''] = this.#model.layer.statistics[statistic]?.names ?? [];
-    this.inputs.set(name, this.registers.get(from)?.slice() ?? new Float32Array());
+    const { names = [], columns = 1 } = this.#model.layer.statistics[statistic] ?? {};
+    this.inputs.set(names[0] ?? '', this.registers.get(from)?.slice() ?? new Float32Array());
     for (let chunk = 0; chunk < this.#ubatch.chunks; chunk++) {
-      this.#addSquares(statistic, 0, chunk, this.#chunk(from, chunk));
+      for (let first = 0; first < this.#row(from, 0).length; first += columns) {
+        const rows = this.#chunk(from, chunk).map((row) => row.subarray(first));
+        this.#addSquares(statistic, 0, chunk, rows);
+      }
     }
   }
 
@@ -386,9 +462,10 @@ class LayerInterpreter implements LayerRun {
     view.setBigUint64(place, view.getBigUint64(place, true) + BigInt(rows.length), true);
   }
 
-  #matmul(tensor: TensorName, matrix: number, x: Float32Array): Float32Array {
+  #matmul(tensor: TensorName, matrix: number, x: Float32Array, some?: number): Float32Array {
     const { type, isKeptF32, shape } = this.#weight(tensor);
-    const [columns = 0, rows = 0] = shape;
+    const [columns = 0, all = 1] = shape;
+    const rows = some ?? all;
     const numbers = this.#numbers(tensor).subarray(matrix * rows * columns);
     const isModeB = type === 'BF16' && !isKeptF32;
     const input = isModeB ? det1.inputB(x) : x;

@@ -6,7 +6,7 @@
  * Written from the page, not from the kernels: two readings that agree are worth more than one.
  */
 
-import type { Activation } from '../../daemon/core/models/forward.ts';
+import type { Activation, UnaryFunction } from '../../daemon/core/models/forward.ts';
 import {
   add,
   divide,
@@ -83,6 +83,19 @@ export const gates: Readonly<Record<Activation, (g: number, u: number) => number
   },
 };
 
+/** §3, silu with a limit. */
+export const limitedGate =
+  (limit: number) =>
+  (g: number, u: number): number =>
+    multiply(silu(Math.min(g, limit)), Math.max(-limit, Math.min(u, limit)));
+
+/** §3, of one number. */
+export const functions: Readonly<Record<UnaryFunction, (x: number) => number>> = {
+  sigmoid,
+  sqrtsoftplus: (x) => squareRoot(softplus(x)),
+  'signed root': (x) => Math.sign(x) * squareRoot(Math.max(Math.abs(x), round(1e-6))),
+};
+
 /** §5, one run of numbers. */
 export function norm(
   x: ArrayLike<number>,
@@ -152,6 +165,21 @@ export function rope(x: Float32Array, cosine: ArrayLike<number>, sine: ArrayLike
   }
 }
 
+/** §7, neighbours in place, forward or back. */
+export function ropeNeighbours(
+  x: Float32Array,
+  cosine: ArrayLike<number>,
+  sine: ArrayLike<number>,
+  isBack: boolean,
+): void {
+  for (let i = 0; i < x.length / 2; i++) {
+    const [a, b] = [at(x, 2 * i), at(x, 2 * i + 1)];
+    const sin = isBack ? -at(sine, i) : at(sine, i);
+    x[2 * i] = fma(a, at(cosine, i), -multiply(b, sin));
+    x[2 * i + 1] = fma(b, at(cosine, i), multiply(a, sin));
+  }
+}
+
 /** One head of one chunk: a row for each position. */
 export interface Head {
   readonly queries: readonly Float32Array[];
@@ -160,26 +188,35 @@ export interface Head {
   readonly window: number;
   readonly scale: number;
   readonly sink?: number | undefined;
+  /** Also a row for each position: that of a block is at its first. */
+  readonly summaries?: { readonly rows: readonly Float32Array[]; readonly ratio: number };
 }
 
 /** §8, one position. */
 export function attention(head: Head, position: number): Float32Array {
   const { window, scale, sink } = head;
   const query = head.queries[position] ?? [];
-  const isVisible = (j: number): boolean =>
+  const isVisible = ({ j }: { j: number }): boolean =>
     j <= position && (window === 0 || j > position - window);
-  const scores = head.keys.map((key, j) => {
-    const score = isVisible(j) ? dotA(key, query) : Number.NEGATIVE_INFINITY;
+  const { rows = [], ratio = 1 } = head.summaries ?? {};
+  const blocks = rows.filter((_, p) => p % ratio === 0 && p + ratio - 1 <= position);
+  // Summaries start again at the first lane.
+  const first = 16 * Math.ceil(head.keys.length / 16);
+  const visible = [
+    ...head.keys.map((key, j) => ({ j, key, value: head.values[j] ?? [] })).filter(isVisible),
+    ...blocks.map((key, b) => ({ j: first + b, key, value: key })),
+  ];
+  const scores = visible.map(({ key }) => {
+    const score = dotA(key, query);
     return scale === 1 ? score : multiply(score, scale);
   });
   const most = largest(sink === undefined ? scores : [sink, ...scores]);
-  const e = scores.map((score, j) => (isVisible(j) ? exp(subtract(score, most)) : 0));
+  const e = new Float32Array(first + blocks.length);
+  for (const [i, { j }] of visible.entries()) e[j] = exp(subtract(at(scores, i), most));
   const total = sink === undefined ? sum(e) : add(sum(e), exp(subtract(sink, most)));
   return Float32Array.from(query, (_, c) => {
     let a = 0;
-    for (const [j, value] of head.values.entries()) {
-      if (isVisible(j)) a = fma(at(e, j), at(value, c), a);
-    }
+    for (const { j, value } of visible) a = fma(at(e, j), at(value, c), a);
     return divide(add(a, 0), total);
   });
 }
@@ -213,6 +250,43 @@ export function route(
   });
   return { probabilities, chosen: ascending, weights };
 }
+
+export interface Router {
+  readonly used: number;
+  readonly groups: number;
+  readonly groupsUsed: number;
+  readonly normalizes: boolean;
+  readonly factor: number;
+}
+
+/** The indexes of the `count` largest, the lower among equals, ascending. */
+function best(numbers: readonly number[], count: number): number[] {
+  const order = [...numbers.keys()].sort((a, b) => at(numbers, b) - at(numbers, a) || a - b);
+  return order.slice(0, count).sort((a, b) => a - b);
+}
+
+/** §9, by scores. */
+export function choose(router: Router, scores: Float32Array, bias?: ArrayLike<number>): number[] {
+  const ranks = Array.from(scores, (s, i) => (bias === undefined ? s : add(s, at(bias, i))));
+  if (router.groups === 1) return best(ranks, router.used);
+  const size = ranks.length / router.groups;
+  const sums = Array.from({ length: router.groups }, (_, group) => {
+    const [a = 0, b = 0] = ranks.slice(group * size, (group + 1) * size).sort((x, y) => y - x);
+    return add(a, b);
+  });
+  const kept = best(sums, router.groupsUsed);
+  const allowed = ranks.map((c, i) => (kept.includes(Math.floor(i / size)) ? c : -Infinity));
+  return best(allowed, router.used);
+}
+
+/** §9. */
+export function weigh(router: Router, scores: Float32Array, chosen: readonly number[]): number[] {
+  const own = chosen.map((expert) => at(scores, expert));
+  const divisor = larger(inOrder(own), 2 ** -14);
+  return own.map((s) => multiply(router.normalizes ? divide(s, divisor) : s, round(router.factor)));
+}
+
+const inOrder = (values: readonly number[]): number => values.reduce((a, v) => add(a, v), 0);
 
 /** §11. */
 export function softcap(z: number, c: number): number {
@@ -264,14 +338,14 @@ export function fixedPoint(q: number): bigint | undefined {
 }
 
 /** §13, one chunk in place. `weights` has the taps of one column after those of another. */
-export function convolve(rows: readonly Float32Array[], weights: Float32Array): void {
+export function convolve(rows: readonly Float32Array[], weights: Float32Array, dilation = 1): void {
   const before = rows.map((row) => row.slice());
   for (const [p, row] of rows.entries()) {
     const taps = weights.length / row.length;
     for (const c of row.keys()) {
       let a = 0;
       for (let j = 0; j < taps; j++) {
-        const x = before[p - (taps - 1) + j];
+        const x = before[p - (taps - 1 - j) * dilation];
         if (x !== undefined) a = fma(at(weights, c * taps + j), at(x, c), a);
       }
       row[c] = silu(a);
@@ -307,4 +381,56 @@ export function delta({ queries, keys, values, decays, strengths, rate }: DeltaH
       v[c] = dotA(state, q);
     }
   }
+}
+
+/** §15, of a matrix of n × n logits. */
+export function sinkhorn(logits: Float32Array, iterations: number, epsilon: number): Float32Array {
+  const n = Math.sqrt(logits.length);
+  const line = Array.from({ length: n }, (_, i) => i);
+  let rows = line.map((i) => {
+    const z = logits.subarray(i * n, (i + 1) * n);
+    const e = z.map((each) => exp(subtract(each, largest(z))));
+    return Array.from(e, (each) => add(divide(each, sum(e)), round(epsilon)));
+  });
+  const divisor = (numbers: readonly number[]): number => add(inOrder(numbers), round(epsilon));
+  for (let done = 0; done < iterations; done++) {
+    if (done > 0) rows = rows.map((row) => row.map((m) => divide(m, divisor(row))));
+    const columns = line.map((j) => divisor(rows.map((row) => at(row, j))));
+    rows = rows.map((row) => row.map((m, j) => divide(m, at(columns, j))));
+  }
+  return Float32Array.from(rows.flat());
+}
+
+/** §15, of one token. */
+export function connect(
+  logits: Float32Array,
+  { scales, bias }: { readonly scales: Float32Array; readonly bias: Float32Array },
+  { streams: n, iterations, epsilon }: Record<'streams' | 'iterations' | 'epsilon', number>,
+): Float32Array {
+  const z = logits.map((x, i) =>
+    add(multiply(x, at(scales, Math.min(2, Math.floor(i / n)))), at(bias, i)),
+  );
+  return Float32Array.of(
+    ...z.slice(0, n).map((x) => add(sigmoid(x), round(epsilon))),
+    ...z.slice(n, 2 * n).map((x) => multiply(sigmoid(x), 2)),
+    ...sinkhorn(z.slice(2 * n), iterations, epsilon),
+  );
+}
+
+/** §15. */
+export function dot(left: Float32Array, right: Float32Array): number {
+  return overLanes([...left.keys()], 0, (lane, i) => fma(at(left, i), at(right, i), lane), add);
+}
+
+export type PooledRow = Readonly<Record<'values' | 'gates' | 'bias', Float32Array>>;
+
+/** §16, one block. */
+export function pool(rows: readonly PooledRow[]): Float32Array {
+  return Float32Array.from(rows[0]?.values ?? [], (_, c) => {
+    const z = rows.map(({ gates, bias }) => add(at(gates, c), at(bias, c)));
+    const most = largest(z);
+    const e = z.map((each) => exp(subtract(each, most)));
+    const values = rows.map((row) => at(row.values, c));
+    return divide(dotA(e, values), inOrder(e));
+  });
 }

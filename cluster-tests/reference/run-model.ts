@@ -6,6 +6,7 @@
  * It checks the lists of operations and DET-1.md against llama.cpp, and the native executor is compared with it.
  */
 
+import { rowsOf } from '../../daemon/core/models/forward/lookups.ts';
 import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
 import type { ActivationRegister, Layer, Register } from '../../daemon/core/models/forward.ts';
 import { assert } from '../../daemon/util/assert.ts';
@@ -41,7 +42,7 @@ interface Range {
 }
 
 /**
- * @param given what crosses the cut in front of the stage; more is not looked at
+ * @param given what crosses the cut in front of the stage, and what the input stage leaves for its layers
  * @returns beside the runs, what crosses the cut behind it
  */
 export function runStage(
@@ -59,7 +60,7 @@ export function runStage(
   const runs = layers.slice(stage.first, stage.end).map((layer, index) => {
     const first = stage.first + index;
     if (slices) state.set(slices.into, cutSlices(slices, { first, end: first + 1 }));
-    const run = runLayer(model, layer, state);
+    const run = runLayer(model, layer, new Map([...given, ...state]));
     for (const [register, numbers] of pick(run.registers, layer.leaves)) {
       state.set(register, numbers);
     }
@@ -98,11 +99,13 @@ export function cutSlices({ numbers, held, width }: Slices, { first, end }: Rang
 export function runEmbeddings(model: Model, ids: Int32Array): LayerRun {
   const { lookups, layer } = model.forward.front;
   const given = new Map<Register, Float32Array>();
-  for (const { into, table, factor } of lookups) {
+  for (const lookup of lookups) {
+    const { into, table, factor } = lookup;
+    const wanted = rowsOf(lookup, ids);
     const [width = 0] = table.shape;
     const values = must(model.values, table.tensor);
-    const rows = new Float32Array(ids.length * width);
-    for (const [token, id] of ids.entries()) {
+    const rows = new Float32Array(wanted.length * width);
+    for (const [token, id] of wanted.entries()) {
       const row = values.subarray(id * width, (id + 1) * width);
       rows.set(
         row.map((value) => value * factor),

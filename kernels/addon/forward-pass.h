@@ -214,7 +214,7 @@ class EmbedTask : public ForwardTask {
     request_.factor = fields.Real("factor");
     request_.is_rounded = fields.Has("isRounded") && fields.Truth("isRounded");
     if (!fields.fits || request_.table.matrices != 1 || request_.table.IsEightBit() ||
-        !request_.table.form.IsPlain() || request_.table.joined != kNone) {
+        !request_.table.factors.empty() || request_.table.joined != kNone) {
       return "table or factor does not fit";
     }
     const std::string lost = ReadTokens(fields.Get("tokens"));

@@ -65,6 +65,11 @@ class Fields {
     fits = fits && found != texts.end();
     return static_cast<Enumeration>(fits ? found - texts.begin() : 0);
   }
+  size_t CountOrOne(const char* name) { return Has(name) ? Integer(name, kWidthMax) : 1; }
+  float Limit() { return Has("limit") ? Real("limit") : 0.0f; }
+  Function Applied(const char* name) {
+    return OneOf<Function>(name, {"sigmoid", "sqrtsoftplus", "signed root"});
+  }
   Activation Gate() {
     return OneOf<Activation>("activation", {"gelu", "silu", "sigmoid", "clamped"});
   }
@@ -211,6 +216,7 @@ bool ReadExperts(Fields& fields, ExpertsStep& step) {
   step.up_bias = fields.AtOrNone("upBias");
   step.down_bias = fields.AtOrNone("downBias");
   step.hidden = fields.AtOrNone("hidden");
+  step.limit = fields.Limit();
   size_t count = 0;
   return ReadList(fields.Get("statistics"), [&](const Napi::Value& entry) {
            size_t index = 0;
@@ -235,30 +241,48 @@ bool ReadStep(const Napi::Value& value, Step& step) {
   } else if (kind == "bias") {
     step = BiasStep{f.At("into"), f.At("weight")};
   } else if (kind == "product") {
-    step = MatmulStep{f.At("into"), f.At("from"), f.At("weight")};
+    step = MatmulStep{f.At("into"), f.At("from"), f.At("weight"), f.CountOrOne("runs")};
   } else if (kind == "collect") {
     step = CollectStep{f.At("from"), f.At("statistic")};
   } else if (kind == "moments") {
     step = GramStep{f.At("from"), f.At("statistic"), f.AtOrNone("hidden")};
   } else if (kind == "rotate") {
-    step = RopeStep{f.At("into"), f.Integer("width", kWidthMax), f.At("table")};
+    step = RopeStep{f.At("into"), f.Integer("width", kWidthMax), f.At("table"),
+                    f.OneOf<Pairing>("pairing", {"", "neighbours", "neighbours back"})};
   } else if (kind == "unpair") {
     step = UnpairStep{f.At("into"), f.At("from"), f.Integer("width", kWidthMax)};
   } else if (kind == "attention") {
     step = AttentionStep{f.At("into"), f.At("queries"), f.At("keys"), f.At("values"),
                          f.Integer("heads", kWidthMax), f.Integer("keyHeads", kWidthMax),
                          f.Integer("width", kWidthMax), f.Integer("window"), f.Real("scale"),
-                         f.AtOrNone("sinks")};
-  } else if (kind == "take") {
-    step = TakeStep{f.At("into"), f.At("from"), f.Integer("run", kWidthMax),
-                    f.Integer("first", kWidthMax), f.Integer("width", kWidthMax)};
+                         f.AtOrNone("sinks"), f.AtOrNone("summaries"), f.CountOrOne("ratio")};
+  } else if (kind == "take" || kind == "put") {
+    const TakeStep take = {f.At("into"), f.At("from"), f.Integer("run", kWidthMax),
+                           f.Integer("first", kWidthMax), f.Integer("width", kWidthMax)};
+    step = kind == "take" ? Step(take) : Step(PutStep{take});
   } else if (kind == "convolve") {
-    step = ConvolveStep{f.At("into"), f.At("weight")};
+    step = ConvolveStep{f.At("into"), f.At("weight"), f.CountOrOne("dilation")};
   } else if (kind == "delta") {
     step = DeltaStep{f.At("into"), f.At("queries"), f.At("keys"), f.At("decays"),
                      f.At("strengths"), f.At("weight"), f.Integer("width", kWidthMax)};
   } else if (kind == "gate") {
-    step = GateStep{f.At("into"), f.At("gate"), f.At("up"), f.Gate()};
+    step = GateStep{f.At("into"), f.At("gate"), f.At("up"), f.Gate(), f.Limit()};
+  } else if (kind == "choose") {
+    step = ChooseStep{f.At("into"), f.At("logits"), f.Integer("used", kUsedMax),
+                      f.Applied("scoring"), f.AtOrNone("bias"), f.AtOrNone("chosen"),
+                      f.Integer("groups", kWidthMax), f.Integer("groupsUsed", kWidthMax),
+                      f.Truth("normalizes"), f.Real("factor")};
+  } else if (kind == "apply") {
+    step = ApplyStep{f.At("into"), f.Applied("function")};
+  } else if (kind == "dot") {
+    step = DotStep{f.At("into"), f.At("left"), f.At("right")};
+  } else if (kind == "mix") {
+    step = MixStep{f.At("into"), f.At("from"), f.AtOrNone("shares"), f.Integer("width", kWidthMax)};
+  } else if (kind == "connect") {
+    step = ConnectStep{f.At("into"), f.At("scales"), f.At("bias"), f.Integer("streams", kWidthMax),
+                       f.Integer("iterations", kWidthMax), f.Real("epsilon")};
+  } else if (kind == "pool") {
+    step = PoolStep{f.At("into"), f.At("values"), f.At("gate"), f.At("weight")};
   } else if (kind == "route") {
     step = RouteStep{f.At("into"), f.At("logits"), f.Integer("used", kUsedMax),
                      f.AtOrNone("scales")};

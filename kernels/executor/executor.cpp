@@ -10,6 +10,7 @@
 #include "executor/linear.h"
 #include "forward/fixed-point.h"
 #include "executor/micro-batch.h"
+#include "executor/token-steps.h"
 
 namespace quantd {
 namespace {
@@ -44,7 +45,9 @@ struct UbatchMemory {
     for (const Step& step : ubatch.layer.spec.steps) {
       const auto* attention = std::get_if<AttentionStep>(&step);
       if (attention == nullptr) continue;
-      const size_t numbers = ubatch.forward.attention_scratch(ubatch.positions, attention->width);
+      const size_t summaries = attention->summaries == kNone ? 0 : ubatch.positions / attention->ratio;
+      const size_t numbers =
+          ubatch.forward.attention_scratch(ubatch.positions + summaries, attention->width);
       if (numbers > most) most = numbers;
     }
     // Whole cache lines, so that no two threads share one.
@@ -114,7 +117,9 @@ class LayerRun {
 
   void operator()(const CollectStep& step) {
     if (ubatch_.sums == nullptr) return;
-    const size_t width = ubatch_.Width(step.from);
+    const size_t width = ubatch_.layer.spec.statistics[step.statistic].columns;
+    const size_t stride = ubatch_.Width(step.from);
+    const size_t runs = stride / width;
     const float* const from = ubatch_.Rows(step.from);
     ubatch_.ForEach(CeilDivide(width, kCollectColumns), [&](size_t block, size_t member) {
       const size_t column = block * kCollectColumns;
@@ -122,15 +127,16 @@ class LayerRun {
       const float** const rows = memory_.collect.rows + member * ubatch_.positions;
       uint8_t* const into =
           ubatch_.sums + SumsOffset(ubatch_.layer.spec, step.statistic, 0, column);
-      for (size_t chunk = 0; chunk < ubatch_.chunks; ++chunk) {
-        const float* row = from + chunk * ubatch_.positions * width + column;
-        for (size_t t = 0; t < ubatch_.positions; ++t, row += width) rows[t] = row;
+      for (size_t part = 0; part < ubatch_.chunks * runs; ++part) {
+        const size_t chunk = part / runs;
+        const float* row = from + chunk * ubatch_.positions * stride + part % runs * width + column;
+        for (size_t t = 0; t < ubatch_.positions; ++t, row += stride) rows[t] = row;
         CollectSquares(ubatch_, step.statistic, chunk, rows, ubatch_.positions,
                        left < kCollectColumns ? left : kCollectColumns,
                        memory_.collect.sums + member * kCollectColumns, into);
       }
     });
-    AddCount(ubatch_, step.statistic, 0, ubatch_.tokens);
+    AddCount(ubatch_, step.statistic, 0, ubatch_.tokens * runs);
   }
 
   void operator()(const GramStep& step) { memory_.gram.Run(ubatch_, step); }
@@ -143,8 +149,7 @@ class LayerRun {
       for (size_t t = first; t < first + count; ++t) {
         const size_t at = t % ubatch_.positions * table.pairs;
         for (size_t head = t * width; head < (t + 1) * width; head += step.width) {
-          ubatch_.forward.rope(into + head, 1, 2 * table.pairs, table.cosine.data() + at,
-                               table.sine.data() + at);
+          Rotate(step, table.pairs, table.cosine.data() + at, table.sine.data() + at, into + head);
         }
       }
     });
@@ -194,6 +199,19 @@ class LayerRun {
     Written(step.into);
   }
 
+  // Those of token-steps.h.
+  template <typename TokenStep>
+  void operator()(const TokenStep& step) {
+    RunStep(ubatch_, step);
+    Written(step.into);
+  }
+
+  void operator()(const ChooseStep& step) {
+    RunStep(ubatch_, step);
+    Written(step.logits);
+    Written(step.into);
+  }
+
   void operator()(const ConvolveStep& step) {
     const LoadedWeight& weight = ubatch_.Weight(step.weight);
     const size_t taps = weight.columns;
@@ -202,8 +220,13 @@ class LayerRun {
     ubatch_.ForEach(ubatch_.chunks * blocks, [&](size_t index, size_t) {
       const size_t column = index % blocks * kConvolvedColumns;
       float* const chunk = ubatch_.Rows(step.into) + index / blocks * ubatch_.positions * width;
-      ubatch_.forward.convolve(weight.Values() + column * taps, taps, ubatch_.positions,
-                             std::min(kConvolvedColumns, width - column), chunk + column, width);
+      // Positions that are a multiple of the dilation apart form a sequence of their own.
+      for (size_t first = 0; first < std::min(step.dilation, ubatch_.positions); ++first) {
+        ubatch_.forward.convolve(weight.Values() + column * taps, taps,
+                                 CeilDivide(ubatch_.positions - first, step.dilation),
+                                 std::min(kConvolvedColumns, width - column),
+                                 chunk + first * width + column, step.dilation * width);
+      }
     });
     Written(step.into);
   }
@@ -246,7 +269,7 @@ class LayerRun {
           std::fill_n(into + t * width, width, gate[t]);
         gates = into;
       }
-      ubatch_.forward.gate(step.activation, gates + at, up + at, count * width, into + at);
+      ubatch_.Gate(step.activation, step.limit, gates + at, up + at, count * width, into + at);
     });
     Written(step.into);
   }
@@ -302,6 +325,21 @@ class LayerRun {
     Written(index);
   }
 
+  void Rotate(const RopeStep& step, size_t pairs, const float* cosine, const float* sine,
+              float* head) const {
+    if (step.pairing == Pairing::kHalves) {
+      return ubatch_.forward.rope(head, 1, 2 * pairs, cosine, sine);
+    }
+    float halves[2 * kNeighbourPairsMax];
+    float* const last = head + step.width - 2 * pairs;
+    // With the two numbers of a pair exchanged, a rotation goes the other way.
+    const size_t exchange = step.pairing == Pairing::kNeighboursBack ? 1 : 0;
+    const auto place = [&](size_t i) { return ((i % 2) ^ exchange) * pairs + i / 2; };
+    for (size_t i = 0; i < 2 * pairs; ++i) halves[place(i)] = last[i];
+    ubatch_.forward.rope(halves, 1, 2 * pairs, cosine, sine);
+    for (size_t i = 0; i < 2 * pairs; ++i) last[i] = halves[place(i)];
+  }
+
   // One head of the chunk whose first token is `token`.
   AttentionHead HeadOf(const AttentionStep& step, size_t head, size_t token) const {
     const size_t stride = step.heads * step.width;
@@ -322,6 +360,8 @@ class LayerRun {
         .window = step.window,
         .scale = step.scale,
         .sink = step.sinks == kNone ? -__builtin_inff() : ubatch_.Weight(step.sinks).Values()[head],
+        .summaries = step.summaries == kNone ? nullptr : ubatch_.Rows(step.summaries) + key_at,
+        .ratio = step.ratio,
     };
   }
 

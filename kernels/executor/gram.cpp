@@ -30,13 +30,17 @@ GramSteps::GramSteps(Arena& arena, const Ubatch& ubatch) {
   rounded_ = arena.Take<uint8_t>(2 * widest * ubatch.positions);
 }
 
-float GramSteps::Weight(const float* hidden, size_t width, const float* branch, float share) {
+float GramSteps::Weight(const float* hidden, size_t width, size_t streams, const float* branch,
+                        float share) {
   double sum = 0;
-  for (size_t c = 0; c < width; ++c) {
-    const double value = branch == nullptr ? hidden[c] : hidden[c] + share * branch[c];
-    sum += value * value;
+  for (const float* own = hidden; own < hidden + streams * width; own += width) {
+    for (size_t c = 0; c < width; ++c) {
+      const double value = branch == nullptr ? own[c] : own[c] + share * branch[c];
+      sum += value * value;
+    }
   }
-  return static_cast<float>(1 / __builtin_sqrt(sum / static_cast<double>(width) + kEpsilon));
+  const double mean = sum / static_cast<double>(streams * width);
+  return static_cast<float>(1 / __builtin_sqrt(mean + kEpsilon));
 }
 
 void GramSteps::Run(RunningUbatch& ubatch, const GramStep& step) {

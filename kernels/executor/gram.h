@@ -29,9 +29,10 @@ class GramSteps {
     AddWeighted(ubatch, statistic, matrix, rows, count);
   }
 
-  // Of a token whose hidden state is `hidden`, with `share` times `branch` if there is one.
-  static float Weight(const float* hidden, size_t width, const float* branch = nullptr,
-                      float share = 0);
+  // Of a token whose hidden state is `hidden`, with `share` times `branch`, if there is one, in
+  // each of its streams of `width` numbers.
+  static float Weight(const float* hidden, size_t width, size_t streams = 1,
+                      const float* branch = nullptr, float share = 0);
 
  private:
   static constexpr size_t kWeighedRows = 64;

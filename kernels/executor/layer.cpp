@@ -8,6 +8,9 @@ namespace {
 // Numbers of one statistic: 16 GiB.
 constexpr size_t kGramMax = size_t{1} << 32;
 
+// Of Sinkhorn's normalization; models have 20.
+constexpr size_t kIterationsMax = 1000;
+
 constexpr char kBadRegister[] = "names a register that does not exist";
 constexpr char kBadWeight[] = "names a weight that does not exist";
 constexpr char kBadWidth[] = "has registers whose widths do not fit";
@@ -43,11 +46,19 @@ class StepCheck {
   const char* operator()(const MatmulStep& step) const {
     if (!HasRegisters({step.into, step.from})) return kBadRegister;
     if (step.into == step.from) return kInPlace;
-    return CheckMatrix(step.weight, Width(step.from), Width(step.into), 1);
+    if (step.weight >= layer_.weights.size()) return kBadWeight;
+    if (!IsCount(step.runs) || Width(step.into) % step.runs != 0) return kBadCount;
+    const WeightSpec& weight = layer_.weights[step.weight];
+    const bool fits = weight.columns * step.runs == Width(step.from) &&
+                      weight.rows * weight.matrices == Width(step.into) &&
+                      (weight.matrices == 1 || weight.matrices == step.runs);
+    return fits ? nullptr : kBadShape;
   }
   const char* operator()(const CollectStep& step) const {
     if (!HasRegisters({step.from})) return kBadRegister;
-    return CheckStatistic(step.statistic, 1, Width(step.from));
+    if (step.statistic >= layer_.statistics.size()) return kBadStatistic;
+    const StatisticSpec& spec = layer_.statistics[step.statistic];
+    return spec.matrices == 1 && Width(step.from) % spec.columns == 0 ? nullptr : kBadStatistic;
   }
   const char* operator()(const GramStep& step) const {
     if (!HasRegisters({step.from})) return kBadRegister;
@@ -61,7 +72,9 @@ class StepCheck {
     if (step.width < 2 || step.width % 2 != 0) return kBadWidth;
     if (Width(step.into) % step.width != 0) return kBadWidth;
     if (step.table >= layer_.tables.size()) return kBadTable;
-    return layer_.tables[step.table].pairs <= step.width / 2 ? nullptr : kBadTable;
+    const size_t pairs = layer_.tables[step.table].pairs;
+    if (step.pairing != Pairing::kHalves && pairs > kNeighbourPairsMax) return kBadTable;
+    return pairs <= step.width / 2 ? nullptr : kBadTable;
   }
   const char* operator()(const UnpairStep& step) const {
     if (!HasRegisters({step.into, step.from})) return kBadRegister;
@@ -81,6 +94,12 @@ class StepCheck {
     const bool fits = Width(step.into) == queries && Width(step.queries) == queries &&
                       Width(step.keys) == keys && Width(step.values) == keys;
     if (!fits) return kBadWidth;
+    if (!IsCount(step.ratio)) return kBadCount;
+    if (step.summaries != kNone) {
+      if (!HasRegisters({step.summaries})) return kBadRegister;
+      if (step.summaries == step.into) return kInPlace;
+      if (Width(step.summaries) != keys) return kBadWidth;
+    }
     return step.sinks == kNone ? nullptr : CheckVector(step.sinks, step.heads);
   }
   const char* operator()(const TakeStep& step) const {
@@ -93,7 +112,11 @@ class StepCheck {
     const bool fits = Width(step.from) == runs * step.run && Width(step.into) == runs * step.width;
     return fits ? nullptr : kBadWidth;
   }
+  const char* operator()(const PutStep& step) const {
+    return (*this)(TakeStep{step.from, step.into, step.run, step.first, step.width});
+  }
   const char* operator()(const ConvolveStep& step) const {
+    if (!IsCount(step.dilation)) return kBadCount;
     if (!HasRegisters({step.into})) return kBadRegister;
     if (step.weight >= layer_.weights.size()) return kBadWeight;
     const size_t taps = layer_.weights[step.weight].columns;
@@ -112,6 +135,7 @@ class StepCheck {
   }
   const char* operator()(const GateStep& step) const {
     if (!HasRegisters({step.into, step.gate, step.up})) return kBadRegister;
+    if (!IsLimit(step.limit, step.activation)) return kBadCount;
     if (AreAlike({step.into, step.gate, step.up})) return nullptr;
     if (Width(step.gate) != 1 || !AreAlike({step.into, step.up})) return kBadWidth;
     return step.into == step.up ? kInPlace : nullptr;
@@ -124,7 +148,60 @@ class StepCheck {
     if (Width(step.into) != 2 * step.used) return kBadWidth;
     return step.scales == kNone ? nullptr : CheckVector(step.scales, experts);
   }
+  const char* operator()(const ChooseStep& step) const {
+    const char* const wrong = (*this)(RouteStep{step.into, step.logits, step.used, step.bias});
+    if (wrong != nullptr) return wrong;
+    const size_t experts = Width(step.logits);
+    if (experts > kRankedMax || !IsCount(step.groups) || experts % step.groups != 0) {
+      return kBadCount;
+    }
+    const size_t size = experts / step.groups;
+    if (step.groups_used > step.groups || step.used > step.groups_used * size) return kBadCount;
+    if (step.groups > 1 && size < 2) return kBadCount;
+    if (step.chosen == kNone) return nullptr;
+    if (!HasRegisters({step.chosen})) return kBadRegister;
+    return Width(step.chosen) == step.used ? nullptr : kBadWidth;
+  }
+  const char* operator()(const ApplyStep& step) const {
+    return HasRegisters({step.into}) ? nullptr : kBadRegister;
+  }
+  const char* operator()(const DotStep& step) const {
+    if (!HasRegisters({step.into, step.left, step.right})) return kBadRegister;
+    if (step.into == step.left || step.into == step.right) return kInPlace;
+    const bool fits = AreAlike({step.left, step.right}) && Width(step.left) % Width(step.into) == 0;
+    return fits ? nullptr : kBadWidth;
+  }
+  const char* operator()(const MixStep& step) const {
+    if (!HasRegisters({step.into, step.from})) return kBadRegister;
+    if (step.into == step.from || step.into == step.shares) return kInPlace;
+    if (!IsCount(step.width)) return kBadCount;
+    if (Width(step.into) % step.width != 0 || Width(step.from) % step.width != 0) return kBadWidth;
+    if (step.shares == kNone) return nullptr;
+    if (!HasRegisters({step.shares})) return kBadRegister;
+    const size_t shares = (Width(step.into) / step.width) * (Width(step.from) / step.width);
+    return Width(step.shares) == shares ? nullptr : kBadWidth;
+  }
+  const char* operator()(const ConnectStep& step) const {
+    if (!HasRegisters({step.into})) return kBadRegister;
+    if (step.streams < 1 || step.streams > kStreamsMax) return kBadCount;
+    if (step.iterations > kIterationsMax) return kBadCount;
+    const size_t width = Width(step.into);
+    if (width != step.streams && width != step.streams * (2 + step.streams)) return kBadWidth;
+    const char* const wrong = CheckVector(step.scales, width == step.streams ? 1 : 3);
+    return wrong != nullptr ? wrong : CheckVector(step.bias, width);
+  }
+  const char* operator()(const PoolStep& step) const {
+    if (!HasRegisters({step.into, step.values, step.gate})) return kBadRegister;
+    if (step.into == step.values || step.into == step.gate) return kInPlace;
+    const size_t width = Width(step.values);
+    if (width != Width(step.into) && width != 2 * Width(step.into)) return kBadWidth;
+    if (Width(step.gate) != width) return kBadWidth;
+    if (step.weight >= layer_.weights.size()) return kBadWeight;
+    const size_t ratio = layer_.weights[step.weight].rows;
+    return ratio > kRatioMax ? kBadShape : CheckMatrix(step.weight, width, ratio, 1);
+  }
   const char* operator()(const ExpertsStep& step) const {
+    if (!IsLimit(step.limit, step.activation)) return kBadCount;
     if (!HasRegisters({step.into, step.from, step.routing})) return kBadRegister;
     if (step.into == step.from || step.into == step.routing) return kInPlace;
     if (step.gate_up >= layer_.weights.size()) return kBadWeight;
@@ -151,7 +228,7 @@ class StepCheck {
     const char* const second = CheckStatistic(step.statistics[1], experts, inner);
     if (second != nullptr || step.hidden == kNone) return second;
     if (!HasRegisters({step.hidden})) return kBadRegister;
-    if (Width(step.hidden) != hidden) return kBadWidth;
+    if (Width(step.hidden) % hidden != 0) return kBadWidth;
     return layer_.statistics[step.statistics[1]].gram == experts ? nullptr : kBadStatistic;
   }
   const char* operator()(const AddStep& step) const {
@@ -184,6 +261,9 @@ class StepCheck {
 
  private:
   static bool IsCount(size_t value) { return value >= 1 && value <= kWidthMax; }
+  static bool IsLimit(float limit, Activation activation) {
+    return limit == 0 || (limit > 0 && activation == Activation::kSilu);
+  }
   bool HasRegisters(std::initializer_list<Index> registers) const {
     for (const Index index : registers) {
       if (index >= layer_.registers.size()) return false;
@@ -303,6 +383,11 @@ struct VectorRead {
   bool operator()(const AttentionStep& step) const { return step.sinks == weight; }
   bool operator()(const ConvolveStep& step) const { return step.weight == weight; }
   bool operator()(const DeltaStep& step) const { return step.weight == weight; }
+  bool operator()(const PoolStep& step) const { return step.weight == weight; }
+  bool operator()(const ChooseStep& step) const { return step.bias == weight; }
+  bool operator()(const ConnectStep& step) const {
+    return step.scales == weight || step.bias == weight;
+  }
   bool operator()(const ExpertsStep& step) const {
     return step.gate_bias == weight || step.up_bias == weight || step.down_bias == weight ||
            step.gate_scale == weight || step.up_scale == weight;

@@ -136,11 +136,14 @@ struct BiasStep {
   Index into;
   Index weight;
 };
+// Each of `runs` equal parts of `from` is multiplied by its own part of the weight's rows.
 struct MatmulStep {
   Index into;
   Index from;
   Index weight;
+  size_t runs = 1;
 };
+// If `from` has several runs of the statistic's columns, each counts as a token.
 struct CollectStep {
   Index from;
   Index statistic;
@@ -151,11 +154,15 @@ struct GramStep {
   Index statistic;
   Index hidden;
 };
-// Of each head as many pairs as the table has.
+enum class Pairing : uint32_t { kHalves, kNeighbours, kNeighboursBack };
+// Neighbours are put on the stack. Models have 32.
+inline constexpr size_t kNeighbourPairsMax = 256;
+// Of each head as many pairs as the table has: halves at its start, or neighbours at its end.
 struct RopeStep {
   Index into;
   size_t width;
   Index table;
+  Pairing pairing = Pairing::kHalves;
 };
 // Of each head: numbers that are interleaved, 0 and width/2, 1 and width/2 + 1, …, in their order.
 struct UnpairStep {
@@ -174,6 +181,9 @@ struct AttentionStep {
   size_t window;
   float scale;
   Index sinks = kNone;
+  // As a PoolStep leaves them.
+  Index summaries = kNone;
+  size_t ratio = 1;
 };
 // Of each `run` numbers those from `first` on, `width` of them.
 struct TakeStep {
@@ -183,9 +193,12 @@ struct TakeStep {
   size_t first;
   size_t width;
 };
+// The reverse: `into` has the runs, and keeps its other numbers.
+struct PutStep : TakeStep {};
 struct ConvolveStep {
   Index into;
   Index weight;
+  size_t dilation = 1;
 };
 // `into` holds the values before.
 struct DeltaStep {
@@ -203,6 +216,7 @@ struct GateStep {
   Index gate;
   Index up;
   Activation activation;
+  float limit = 0;  // Of silu; 0 is none.
 };
 // A register of routing has 2 * used numbers a token: the number of an expert, its weight, the
 // number of the next.
@@ -211,6 +225,53 @@ struct RouteStep {
   Index logits;
   size_t used;
   Index scales;  // Or kNone.
+};
+// The same from scores, which replace the logits.
+struct ChooseStep {
+  Index into;
+  Index logits;
+  size_t used;
+  Function scoring;
+  Index bias;    // Or kNone.
+  Index chosen;  // Or kNone; else it has the numbers of the experts.
+  size_t groups;
+  size_t groups_used;
+  bool normalizes;
+  float factor;
+};
+struct ApplyStep {
+  Index into;
+  Function function;
+};
+// `into` gets a number for each run of the two.
+struct DotStep {
+  Index into;
+  Index left;
+  Index right;
+};
+// Runs of `width` numbers: `shares` is (runs of from, runs of into), or kNone for all 1.
+struct MixStep {
+  Index into;
+  Index from;
+  Index shares;
+  size_t width;
+};
+// In place on `streams` numbers a token, or on streams + streams + streams * streams.
+struct ConnectStep {
+  Index into;
+  Index scales;
+  Index bias;
+  size_t streams;
+  size_t iterations;
+  float epsilon;
+};
+// A block's result goes to its first position, and 0 to all others. The weight has a row for each
+// position of a block. Blocks overlap if `values` is twice as wide as `into`.
+struct PoolStep {
+  Index into;
+  Index values;
+  Index gate;
+  Index weight;
 };
 struct ExpertsStep {
   Index into;
@@ -231,6 +292,7 @@ struct ExpertsStep {
   // Set if the input of `down` has a Gram matrix; as that of a GramStep, before the experts are
   // added.
   Index hidden = kNone;
+  float limit = 0;  // As that of a GateStep.
 };
 struct AddStep {
   Index into;
@@ -261,7 +323,8 @@ struct CompareStep {
 using Step = std::variant<NormStep, ScaleStep, MultiplyStep, BiasStep, MatmulStep, CollectStep,
                           RopeStep, UnpairStep, AttentionStep, GateStep, RouteStep, ExpertsStep,
                           TakeStep, ConvolveStep, DeltaStep, AddStep, LossStep, CompareStep,
-                          GramStep>;
+                          GramStep, PutStep, ChooseStep, ApplyStep, DotStep, MixStep, ConnectStep,
+                          PoolStep>;
 
 struct LayerSpec {
   std::vector<RegisterSpec> registers;

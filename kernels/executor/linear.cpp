@@ -74,19 +74,21 @@ void MatmulSteps::Reserve(const Ubatch& ubatch, const LoadedWeight& weight) {
   if (shape.span > span_max_) span_max_ = shape.span;
 }
 
-void MatmulSteps::Pack(RunningUbatch& ubatch, Index from, const LoadedWeight& weight) {
-  if (packed_of_ == from && packed_for_ == weight.type) return;
+void MatmulSteps::Pack(RunningUbatch& ubatch, Index from, const LoadedWeight& weight, size_t run) {
+  const size_t stride = ubatch.Width(from);
+  const bool is_whole = stride == weight.columns;
+  if (is_whole && packed_of_ == from && packed_for_ == weight.type) return;
   const Shape shape = ShapeOf(ubatch, weight);
   const MatmulKernel& matmuls = ubatch.MatmulFor(weight);
-  const float* const numbers = ubatch.Rows(from);
+  const float* const numbers = ubatch.Rows(from) + run * weight.columns;
   ubatch.ForEach(shape.spans, [&](size_t span, size_t member) {
     const float** const rows = rows_ + member * span_max_;
     const size_t first = span * shape.span;
     const size_t tokens = Least(shape.span, ubatch.tokens - first);
-    for (size_t t = 0; t < tokens; ++t) rows[t] = numbers + (first + t) * weight.columns;
+    for (size_t t = 0; t < tokens; ++t) rows[t] = numbers + (first + t) * stride;
     matmuls.pack(rows, tokens, weight.columns, packed_ + span * shape.span_bytes);
   });
-  packed_of_ = from;
+  packed_of_ = is_whole ? from : kNone;
   packed_for_ = weight.type;
 }
 
@@ -95,12 +97,17 @@ void MatmulSteps::Forget(Index written) {
 }
 
 void MatmulSteps::Run(RunningUbatch& ubatch, const MatmulStep& step) {
+  for (size_t run = 0; run < step.runs; ++run) MultiplyRun(ubatch, step, run);
+}
+
+void MatmulSteps::MultiplyRun(RunningUbatch& ubatch, const MatmulStep& step, size_t run) {
   const LoadedWeight& weight = ubatch.Weight(step.weight);
-  Pack(ubatch, step.from, weight);
+  Pack(ubatch, step.from, weight, run);
   const Shape shape = ShapeOf(ubatch, weight);
   const MatmulKernel& matmuls = ubatch.MatmulFor(weight);
-  const size_t width = ubatch.Width(step.into);
-  float* const into = ubatch.Rows(step.into);
+  const size_t stride = ubatch.Width(step.into);
+  const size_t width = stride / step.runs;
+  float* const into = ubatch.Rows(step.into) + run * width;
   const size_t work_item =
       RowsOfWorkItem(matmuls, weight.columns, width, shape.span, shape.spans, ubatch.members);
   const size_t blocks = CeilDivide(width, work_item);
@@ -109,9 +116,9 @@ void MatmulSteps::Run(RunningUbatch& ubatch, const MatmulStep& step) {
     const size_t row = index / shape.spans * work_item;
     const size_t span = index % shape.spans;
     const size_t first = span * shape.span;
-    MultiplyRows(matmuls, weight, row, Least(work_item, width - row),
+    MultiplyRows(matmuls, weight, run * width + row, Least(work_item, width - row),
                  packed_ + span * shape.span_bytes, Least(shape.span, ubatch.tokens - first),
-                 into + first * width + row, width);
+                 into + first * stride + row, stride);
   });
 }
 

@@ -44,8 +44,9 @@ class MatmulSteps {
   };
   static Shape ShapeOf(const Ubatch& ubatch, const LoadedWeight& weight);
   void Reserve(const Ubatch& ubatch, const LoadedWeight& weight);
-  // Unless it is there already.
-  void Pack(RunningUbatch& ubatch, Index from, const LoadedWeight& weight);
+  // One run of the register, unless it is there already.
+  void Pack(RunningUbatch& ubatch, Index from, const LoadedWeight& weight, size_t run = 0);
+  void MultiplyRun(RunningUbatch& ubatch, const MatmulStep& step, size_t run);
   void LossOfSpan(RunningUbatch& ubatch, const LossStep& step, size_t first_row, size_t span,
                   float* logits) const;
 

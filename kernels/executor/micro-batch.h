@@ -1,6 +1,6 @@
 // State shared by the parts of the executor while a layer runs over one micro-batch.
 //
-// A part of executor.h, in a file of its own because three sources include it.
+// A part of executor.h, in a file of its own because several sources include it.
 #ifndef QUANTD_EXECUTOR_MICRO_BATCH_H_
 #define QUANTD_EXECUTOR_MICRO_BATCH_H_
 
@@ -45,6 +45,11 @@ struct Ubatch {
   const LoadedWeight& Weight(Index index) const { return layer.loaded.weights[index]; }
   const MatmulKernel& MatmulFor(const LoadedWeight& weight) const {
     return forward.MatmulFor(weight.type);
+  }
+  void Gate(Activation activation, float limit, const float* gate, const float* up, size_t count,
+            float* into) const {
+    if (limit == 0) return forward.gate(activation, gate, up, count, into);
+    forward.limited_gate(limit, gate, up, count, into);
   }
   size_t Width(Index index) const { return layer.spec.registers[index].width; }
 };

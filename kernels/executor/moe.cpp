@@ -251,7 +251,7 @@ void ExpertSteps::GateAndPack(RunningUbatch& ubatch, const ExpertsStep& step, co
       Scale(ubatch, step.up_scale, span.segment->expert, inner, gate + inner);
       AddBias(ubatch, step.gate_bias, span.segment->expert, gate);
       AddBias(ubatch, step.up_bias, span.segment->expert, gate + inner);
-      ubatch.forward.gate(step.activation, gate, gate + inner, inner, gated_ + row * inner);
+      ubatch.Gate(step.activation, step.limit, gate, gate + inner, inner, gated_ + row * inner);
       rows[t] = gated_ + row * inner;
     }
     shape.down->pack(rows, span.count, inner, span.down);
@@ -310,9 +310,10 @@ void ExpertSteps::AddGram(RunningUbatch& ubatch, const ExpertsStep& step, const 
       const size_t token = token_of_[row];
       size_t at = token * step.used;
       while (row_of_[at] != row) ++at;
-      return GramSteps::Weight(ubatch.Rows(step.hidden) + token * shape.hidden, shape.hidden,
-                                 out_ + (row - first_row_) * shape.hidden,
-                                 ubatch.Rows(step.routing)[2 * at + 1]);
+      const size_t width = ubatch.Width(step.hidden);
+      return GramSteps::Weight(ubatch.Rows(step.hidden) + token * width, shape.hidden,
+                               width / shape.hidden, out_ + (row - first_row_) * shape.hidden,
+                               ubatch.Rows(step.routing)[2 * at + 1]);
     });
   }
 }

@@ -333,29 +333,37 @@ LoadReply Embed(const EmbedRequest& request, const Kernels& kernels, const Forwa
   constexpr size_t kWorkItemTokens = 64;
   const WeightSpec& table = request.table;
   const size_t columns = table.columns;
-  const size_t row_bytes = table.Coding().RowBytes();
-  const uint32_t format = table.Coding().format;
   LoadReply reply;
   std::vector<std::unique_ptr<MappedFile>> owned;
   Files files(owned);
   reply.file = files.Map({table}, reply.weight, reply.piece);
   if (reply.file.error != 0) return reply;
   std::vector<size_t> ends;
-  std::vector<const uint8_t*> starts;
+  std::vector<StoredRows> pieces;
   for (const PieceSpec& piece : table.pieces) {
     ends.push_back((ends.empty() ? 0 : ends.back()) + piece.rows);
-    starts.push_back(files.Of(piece.path).At(piece.offset));
+    pieces.push_back({table.Coding(), piece.rows, files.Of(piece.path).At(piece.offset), nullptr,
+                      nullptr, 0});
   }
-  const auto row_at = [&](size_t row) {
-    size_t piece = 0;
-    while (row >= ends[piece]) ++piece;
-    return starts[piece] + (row - (ends[piece] - table.pieces[piece].rows)) * row_bytes;
+  // The piece of a row of the table, and its place there.
+  const auto find = [&](size_t row) {
+    const size_t piece = std::upper_bound(ends.begin(), ends.end(), row) - ends.begin();
+    return std::pair(piece, row - (ends[piece] - pieces[piece].rows));
   };
+  // A table may be larger than the memory. Announced rows are read together, and without the
+  // read-ahead that a page fault starts.
+  const size_t row_bytes = table.Coding().RowBytes();
+  for (const uint32_t token : request.tokens) {
+    const auto [piece, row] = find(token);
+    const PieceSpec& spec = table.pieces[piece];
+    files.Of(spec.path).Announce(spec.offset + row * row_bytes, row_bytes);
+  }
   std::mutex mutex;
   const auto embed_token = [&](size_t at) {
     const uint32_t token = request.tokens[at];
     float* const into = request.into + at * columns;
-    kernels.dequantize[format](row_at(token), columns, into);
+    const auto [piece, row] = find(token);
+    ReadRows(kernels, pieces[piece], row, 1, into);
     const size_t bad = kernels.find_non_finite[kF32](reinterpret_cast<uint8_t*>(into), columns);
     if (bad < columns) {
       const std::lock_guard<std::mutex> lock(mutex);

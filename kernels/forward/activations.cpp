@@ -1,5 +1,5 @@
-// Activation functions and other operations with an exponential: DET-1.md §3, §9 and the perplexity
-// of §11.
+// Activation functions and other operations with an exponential: DET-1.md §3, §9, §15, §16 and the
+// perplexity of §11.
 #include "forward/forward-lanes.h"
 #include "forward/ops.h"
 
@@ -22,6 +22,16 @@ QUANTD_LANE Float<W> Clamped(Float<W> gate, Float<W> up) {
   const F g = Select(gate > limit, limit, gate);
   const F u = Select(up > limit, limit, Select(up < Negate(limit), Negate(limit), up));
   return g / (one + Exp(F::Set(-1.702f) * g)) * (u + one);
+}
+
+// A NaN stays a NaN.
+template <int W>
+QUANTD_LANE Float<W> SignedRoot(Float<W> x) {
+  using F = Float<W>;
+  const F zero = F::Set(0.0f);
+  const F size = Select(x < zero, Negate(x), x);
+  const F root = Sqrt(Select(size < F::Set(1e-6f), F::Set(1e-6f), size));
+  return Select(x > zero, root, Select(x < zero, Negate(root), x));
 }
 
 // values become exp(value - largest); returns their sum.
@@ -55,6 +65,37 @@ QUANTD_LANE void Insert(uint32_t expert, float weight, size_t count, uint32_t* c
   }
   chosen[at] = expert;
   weights[at] = weight;
+}
+
+// The experts of all groups but the best get the lowest rank.
+QUANTD_LANE void DropGroups(const Router& router, float* ranks) {
+  const size_t size = router.experts / router.groups;
+  float sums[kRankedMax / 2];
+  bool is_kept[kRankedMax / 2];
+  for (size_t g = 0; g < router.groups; ++g) {
+    const float* const own = ranks + g * size;
+    const size_t best = NextChoice(own, size, size);
+    sums[g] = own[best] + own[NextChoice(own, size, best)];
+    is_kept[g] = false;
+  }
+  size_t last = router.groups;
+  for (size_t count = 0; count < router.groups_used; ++count) {
+    last = NextChoice(sums, router.groups, last);
+    is_kept[last] = true;
+  }
+  for (size_t i = 0; i < router.experts; ++i) {
+    if (!is_kept[i / size]) ranks[i] = -__builtin_inff();
+  }
+}
+
+// Divides each of n lines, `apart` numbers apart, by the sum of its n numbers, `step` apart.
+QUANTD_LANE void DivideLines(size_t n, size_t apart, size_t step, float epsilon, float* matrix) {
+  for (size_t line = 0; line < n; ++line) {
+    float* const own = matrix + line * apart;
+    float sum = 0.0f;
+    for (size_t i = 0; i < n; ++i) sum += own[i * step];
+    for (size_t i = 0; i < n; ++i) own[i * step] = own[i * step] / (sum + epsilon);
+  }
 }
 
 }  // namespace
@@ -98,6 +139,93 @@ void Route(float* logits, size_t experts, size_t used, const float* scales, uint
     weights[i] = weights[i] / divisor;
     if (scales != nullptr) weights[i] = weights[i] * scales[chosen[i]];
   }
+}
+
+void LimitedGate(float limit, const float* gate, const float* up, size_t count, float* into) {
+  ForColumns(count, [=]<int W>(Width<W>, size_t i) {
+    using F = Float<W>;
+    const F high = F::Set(limit);
+    const F low = F::Set(-limit);
+    const F g = F::Load(gate + i);
+    const F u = F::Load(up + i);
+    const F clamped = Select(u > high, high, Select(u < low, low, u));
+    (Silu(Select(g > high, high, g)) * clamped).Store(into + i);
+  });
+}
+
+void Apply(Function function, size_t count, float* values) {
+  const auto each = [=](auto applied) {
+    ForColumns(count, [=]<int W>(Width<W>, size_t i) {
+      applied(Float<W>::Load(values + i)).Store(values + i);
+    });
+  };
+  switch (function) {
+    case Function::kSigmoid:
+      return each([](auto x) { return Sigmoid(x); });
+    case Function::kRootSoftplus:
+      return each([](auto x) { return Sqrt(Softplus(x)); });
+    case Function::kSignedRoot:
+      return each([](auto x) { return SignedRoot(x); });
+  }
+}
+
+void Choose(const Router& router, const float* scores, uint32_t* chosen) {
+  float ranks[kRankedMax];
+  bool is_finite = true;
+  for (size_t i = 0; i < router.experts; ++i) {
+    ranks[i] = router.bias == nullptr ? scores[i] : scores[i] + router.bias[i];
+    is_finite = is_finite && ranks[i] - ranks[i] == 0.0f;
+  }
+  if (!is_finite) {
+    // The chunk is bad anyway: any will do, as long as they are different.
+    for (uint32_t i = 0; i < router.used; ++i) chosen[i] = i;
+    return;
+  }
+  if (router.groups > 1) DropGroups(router, ranks);
+  size_t last = router.experts;
+  for (size_t count = 0; count < router.used; ++count) {
+    last = NextChoice(ranks, router.experts, last);
+    size_t at = count;
+    for (; at > 0 && chosen[at - 1] > last; --at) chosen[at] = chosen[at - 1];
+    chosen[at] = static_cast<uint32_t>(last);
+  }
+}
+
+void Weigh(const Router& router, const float* scores, const uint32_t* chosen, float* weights) {
+  float total = 0.0f;
+  for (size_t i = 0; i < router.used; ++i) total += scores[chosen[i]];
+  const float divisor = !router.normalizes ? 1.0f : total > 0x1p-14f ? total : 0x1p-14f;
+  for (size_t i = 0; i < router.used; ++i) weights[i] = scores[chosen[i]] / divisor * router.factor;
+}
+
+void Sinkhorn(size_t streams, size_t iterations, float epsilon, float* matrix) {
+  for (float* row = matrix; row < matrix + streams * streams; row += streams) {
+    const float sum = ExpSum(row, streams, LargestColumn(row, streams));
+    for (size_t j = 0; j < streams; ++j) row[j] = row[j] / sum + epsilon;
+  }
+  for (size_t done = 0; done < iterations; ++done) {
+    if (done > 0) DivideLines(streams, streams, 1, epsilon, matrix);
+    DivideLines(streams, 1, streams, epsilon, matrix);
+  }
+}
+
+void Pool(const PooledRow* rows, size_t count, size_t columns, float* into) {
+  ForColumns(columns, [=]<int W>(Width<W>, size_t c) {
+    using F = Float<W>;
+    const auto logit = [=](size_t j) {
+      return F::Load(rows[j].gates + c) + F::Load(rows[j].bias + c);
+    };
+    F most = F::Set(-__builtin_inff());
+    for (size_t j = 0; j < count; ++j) most = Max(most, logit(j));
+    F sum = F::Set(0.0f);
+    F total = F::Set(0.0f);
+    for (size_t j = 0; j < count; ++j) {
+      const F e = Exp(logit(j) - most);
+      total = total + e;
+      sum = Fma(e, F::Load(rows[j].values + c), sum);
+    }
+    (sum / total).Store(into + c);
+  });
 }
 
 void LogSumBlock(float* logits, size_t count, float softcap, float* largest, float* sum) {

@@ -5,7 +5,8 @@
 // Up to 64 queries at a time, side by side in lanes: each has its own chain over the columns of a
 // key, and later its own softmax down the keys. For the values lanes are columns, and e is what is
 // broadcast. Keys that no query of a tile sees are skipped; where some do and others do not, e is
-// 0, which DET-1.md shows to be equivalent.
+// 0, which DET-1.md shows to be equivalent. Summaries are a second set of keys, with a Block of
+// their own, which continues the sums of the first.
 #include "forward/forward-lanes.h"
 #include "forward/ops.h"
 #include "forward/matmul-tile.h"
@@ -37,9 +38,19 @@ struct Range {
   size_t end;
 };
 
-// A block of queries [first, first + count) and where its numbers lie.
+// Key j stands for the positions [j * ratio, (j + 1) * ratio), and is seen from the last of them.
+struct KeySet {
+  const float* keys;
+  const float* values;
+  size_t stride;
+  size_t window;
+  size_t ratio;
+};
+
+// A block of queries [first, first + count), a set of keys, and where their numbers lie.
 struct Block {
   const AttentionHead& head;
+  KeySet set;
   size_t first;
   size_t count;
   float* panels;  // kQueries / kGroup panels (width, kGroup).
@@ -51,9 +62,9 @@ struct Block {
 };
 
 // The keys that some of the queries [first, last] sees.
-QUANTD_LANE Range KeysOf(const AttentionHead& head, size_t first, size_t last) {
-  const bool cut = head.window != 0 && first >= head.window;
-  return {cut ? first - head.window + 1 : 0, last + 1};
+QUANTD_LANE Range KeysOf(const KeySet& set, size_t first, size_t last) {
+  const bool cut = set.window != 0 && first >= set.window;
+  return {cut ? first - set.window + 1 : 0, set.ratio == 1 ? last + 1 : (last + 1) / set.ratio};
 }
 
 QUANTD_LANE size_t Smaller(size_t a, size_t b) { return a < b ? a : b; }
@@ -84,10 +95,9 @@ QUANTD_LANE void PackQueries(const Block& block) {
 // Keys of a tile, packed together: in place, rows may be a power of two apart, which causes cache
 // conflicts. Rows after the last key repeat it; their scores are never read.
 QUANTD_LANE void PackKeys(const Block& block, size_t key, size_t column, size_t count) {
-  const AttentionHead& head = block.head;
   for (int k = 0; k < kScoreKeys; ++k) {
     const size_t row = Smaller(key + static_cast<size_t>(k), block.keys.end - 1);
-    const float* const from = head.keys + row * head.key_stride + column;
+    const float* const from = block.set.keys + row * block.set.stride + column;
     float* const into = block.tile + k * kColumns;
     ForColumns(count, [=]<int V>(Width<V>, size_t i) { Float<V>::Load(from + i).Store(into + i); });
   }
@@ -132,7 +142,7 @@ QUANTD_LANE void ScoreKeys(const Block& block, size_t key, size_t column, size_t
   float* const scores = block.scores + (key - block.keys.start) * kScoreStride;
   for (size_t start = 0; start < block.count; start += kGroup) {
     const size_t last = block.first + Smaller(start + kGroup, block.count) - 1;
-    const Range seen = KeysOf(head, block.first + start, last);
+    const Range seen = KeysOf(block.set, block.first + start, last);
     if (key >= seen.end || key + kScoreKeys <= seen.start) continue;
     ScoreTile(block.panels + start * head.width + column * kGroup, block.tile, count, column == 0,
               scores + start);
@@ -150,55 +160,81 @@ QUANTD_LANE void ScoreBlock(const Block& block) {
 
 // Which of W queries, the first of which is `query`, see a key.
 struct Sight {
-  Int<W> query;
+  Int<W> newest;  // The last key that each one sees; -1 if none.
   Int<W> oldest;  // The first key that each one sees.
-  QUANTD_LANE Sight(size_t first, size_t window) {
+  QUANTD_LANE Sight(size_t first, const KeySet& set) {
+    const size_t window = set.window;
     int32_t positions[W];
     int32_t starts[W];
     for (int l = 0; l < W; ++l) {
       const size_t position = first + static_cast<size_t>(l);
-      positions[l] = static_cast<int32_t>(position);
+      positions[l] = static_cast<int32_t>((position + 1) / set.ratio) - 1;
       starts[l] =
           static_cast<int32_t>(window != 0 && position >= window ? position - window + 1 : 0);
     }
-    query = Int<W>::Load(positions);
+    newest = Int<W>::Load(positions);
     oldest = Int<W>::Load(starts);
   }
   QUANTD_LANE Mask<W> Hides(size_t key) const {
     const Int<W> position = Int<W>::Set(static_cast<int32_t>(key));
-    return (position > query) | (oldest > position);
+    return (position > newest) | (oldest > position);
   }
 };
 
-// Scores of W queries become e; `sums` gets S.
-QUANTD_LANE void SoftmaxLanes(const Block& block, size_t start, float* sums) {
-  const AttentionHead& head = block.head;
-  const Sight sight(block.first + start, head.window);
-  const size_t last = block.first + Smaller(start + W, block.count) - 1;
-  const Range keys = KeysOf(head, block.first + start, last);
-  float* const scores = block.scores + start;
-  const auto at = [&](size_t key) { return scores + (key - block.keys.start) * kScoreStride; };
-  const Float<W> zero = Float<W>::Set(0.0f);
-  const Float<W> scale = Float<W>::Set(head.scale);
-  const Float<W> sink = Float<W>::Set(head.sink);
-  Float<W> most = sink;
-  for (size_t key = keys.start; key < keys.end; ++key) {
-    Float<W> score = Float<W>::Load(at(key));
-    if (head.scale != 1.0f) {
-      score = score * scale;
-      score.Store(at(key));
+// The scores of W queries, from `start` in their block.
+class Scores {
+ public:
+  QUANTD_LANE Scores(const Block& block, size_t start)
+      : block_(block),
+        sight_(block.first + start, block.set),
+        keys_(KeysOf(block.set, block.first + start,
+                     block.first + Smaller(start + W, block.count) - 1)),
+        scores_(block.scores + start) {}
+
+  // Returns the largest of `most` and the visible ones.
+  QUANTD_LANE Float<W> Scale(Float<W> most) const {
+    const float scale = block_.head.scale;
+    for (size_t key = keys_.start; key < keys_.end; ++key) {
+      Float<W> score = Float<W>::Load(At(key));
+      if (scale != 1.0f) {
+        score = score * Float<W>::Set(scale);
+        score.Store(At(key));
+      }
+      most = Select(sight_.Hides(key), most, Max(most, score));
     }
-    most = Select(sight.Hides(key), most, Max(most, score));
+    return most;
   }
+
+  // They become e, and are added to the lanes of §4.
+  QUANTD_LANE void Exponentiate(Float<W> most, Float<W>* lanes) const {
+    const Float<W> zero = Float<W>::Set(0.0f);
+    for (size_t key = block_.keys.start; key < keys_.start; ++key) zero.Store(At(key));
+    for (size_t key = keys_.start; key < keys_.end; ++key) {
+      const Float<W> e = Select(sight_.Hides(key), zero, Exp(Float<W>::Load(At(key)) - most));
+      e.Store(At(key));
+      lanes[key % kSumLanes] = lanes[key % kSumLanes] + e;
+    }
+    for (size_t key = keys_.end; key < block_.keys.end; ++key) zero.Store(At(key));
+  }
+
+ private:
+  QUANTD_LANE float* At(size_t key) const { return scores_ + (key - first_key_) * kScoreStride; }
+
+  const Block& block_;
+  const Sight sight_;
+  const Range keys_;
+  float* const scores_;
+  const size_t first_key_ = block_.keys.start;
+};
+
+// Scores of W queries become e; `sums` gets S.
+QUANTD_LANE void SoftmaxLanes(const Block* blocks, size_t sets, size_t start, float* sums) {
+  const Float<W> sink = Float<W>::Set(blocks->head.sink);
+  Float<W> most = sink;
+  for (size_t s = 0; s < sets; ++s) most = Scores(blocks[s], start).Scale(most);
   Float<W> lanes[kSumLanes];
-  for (int l = 0; l < kSumLanes; ++l) lanes[l] = zero;
-  for (size_t key = block.keys.start; key < keys.start; ++key) zero.Store(at(key));
-  for (size_t key = keys.start; key < keys.end; ++key) {
-    const Float<W> e = Select(sight.Hides(key), zero, Exp(Float<W>::Load(at(key)) - most));
-    e.Store(at(key));
-    lanes[key % kSumLanes] = lanes[key % kSumLanes] + e;
-  }
-  for (size_t key = keys.end; key < block.keys.end; ++key) zero.Store(at(key));
+  for (int l = 0; l < kSumLanes; ++l) lanes[l] = Float<W>::Set(0.0f);
+  for (size_t s = 0; s < sets; ++s) Scores(blocks[s], start).Exponentiate(most, lanes);
   for (int half = kSumLanes / 2; half > 0; half /= 2) {
     for (int l = 0; l < half; ++l) lanes[l] = lanes[l] + lanes[l + half];
   }
@@ -209,7 +245,7 @@ QUANTD_LANE void SoftmaxLanes(const Block& block, size_t start, float* sums) {
 QUANTD_LANE void PackValues(const Block& block, Range keys, size_t column, size_t count) {
   float* into = block.values;
   for (size_t key = keys.start; key < keys.end; ++key, into += kTileColumns) {
-    const float* const from = block.head.values + key * block.head.key_stride + column;
+    const float* const from = block.set.values + key * block.set.stride + column;
     ForColumns(count, [=]<int V>(Width<V>, size_t i) { Float<V>::Load(from + i).Store(into + i); });
   }
 }
@@ -246,10 +282,9 @@ QUANTD_LANE void ValueTile(const float* e, const float* values, size_t count, fl
 
 // Adds the values of some keys to the outputs of all queries.
 QUANTD_LANE void AddKeys(const Block& block, Range packed) {
-  const AttentionHead& head = block.head;
   for (size_t start = 0; start < block.count; start += kValueQueries) {
     const size_t last = block.first + Smaller(start + kValueQueries, block.count) - 1;
-    const Range seen = KeysOf(head, block.first + start, last);
+    const Range seen = KeysOf(block.set, block.first + start, last);
     const size_t from = seen.start > packed.start ? seen.start : packed.start;
     const size_t end = Smaller(seen.end, packed.end);
     if (from >= end) continue;
@@ -271,47 +306,60 @@ QUANTD_LANE void StoreOutputs(const Block& block, const float* sums, size_t colu
   }
 }
 
-QUANTD_LANE void AddValues(const Block& block, const float* sums) {
-  const AttentionHead& head = block.head;
+QUANTD_LANE void AddValues(const Block* blocks, size_t sets, const float* sums) {
+  const AttentionHead& head = blocks->head;
   for (size_t column = 0; column < head.width; column += kTileColumns) {
     const size_t count = Smaller(kTileColumns, head.width - column);
-    for (size_t i = 0; i < kOutputFloats; ++i) block.outputs[i] = 0.0f;
-    for (size_t key = block.keys.start; key < block.keys.end; key += kValueKeys) {
-      const Range packed = {key, Smaller(key + kValueKeys, block.keys.end)};
-      PackValues(block, packed, column, count);
-      AddKeys(block, packed);
+    for (size_t i = 0; i < kOutputFloats; ++i) blocks->outputs[i] = 0.0f;
+    for (size_t s = 0; s < sets; ++s) {
+      const Block block = blocks[s];
+      for (size_t key = block.keys.start; key < block.keys.end; key += kValueKeys) {
+        const Range packed = {key, Smaller(key + kValueKeys, block.keys.end)};
+        PackValues(block, packed, column, count);
+        AddKeys(block, packed);
+      }
     }
-    StoreOutputs(block, sums, column, count);
+    StoreOutputs(*blocks, sums, column, count);
   }
 }
 
 constexpr size_t kValueFloats = kValueKeys * kTileColumns;
 constexpr size_t kTileFloats = kScoreKeys * kColumns;
 size_t PanelFloats(size_t width) { return kQueries * width; }
-size_t ScoreFloats(size_t positions) { return (positions + kScoreKeys) * kScoreStride; }
+size_t ScoreFloats(size_t keys) { return (keys + kScoreKeys) * kScoreStride; }
 
 }  // namespace
 
-size_t AttentionScratch(size_t positions, size_t width) {
-  return PanelFloats(width) + ScoreFloats(positions) + kTileFloats + kValueFloats +
-         kOutputFloats;
+size_t AttentionScratch(size_t keys, size_t width) {
+  // Each set of keys may end in a part of a tile.
+  return PanelFloats(width) + kTileFloats + kValueFloats + kOutputFloats + ScoreFloats(keys) +
+         ScoreFloats(0);
 }
 
 void Attention(const AttentionHead& head, size_t first, size_t count, float* scratch) {
+  float* const tile = scratch + PanelFloats(head.width);
+  float* const values = tile + kTileFloats;
+  float* const outputs = values + kValueFloats;
+  float* const scores = outputs + kOutputFloats;
+  const KeySet own = {head.keys, head.values, head.key_stride, head.window, 1};
+  const KeySet summaries = {head.summaries, head.summaries, head.ratio * head.key_stride, 0,
+                            head.ratio};
+  const size_t sets = head.summaries == nullptr ? 1 : 2;
   for (size_t done = 0; done < count; done += kQueries) {
     const size_t start = first + done;
     const size_t queries = Smaller(kQueries, count - done);
-    float* const scores = scratch + PanelFloats(head.width);
-    float* const tile = scores + ScoreFloats(head.positions);
-    float* const values = tile + kTileFloats;
-    float* const outputs = values + kValueFloats;
-    const Range keys = KeysOf(head, start, start + queries - 1);
-    const Block block = {head, start, queries, scratch, scores, tile, values, outputs, keys};
-    PackQueries(block);
+    const auto block_of = [&](const KeySet& set, float* at) {
+      const Range keys = KeysOf(set, start, start + queries - 1);
+      return Block{head, set, start, queries, scratch, at, tile, values, outputs, keys};
+    };
+    const Block blocks[] = {block_of(own, scores),
+                            block_of(summaries, scores + ScoreFloats(head.positions))};
+    PackQueries(*blocks);
     alignas(64) float sums[kQueries];
-    ScoreBlock(block);
-    for (size_t lanes = 0; lanes < queries; lanes += W) SoftmaxLanes(block, lanes, sums);
-    AddValues(block, sums);
+    // A copy, which stores of numbers cannot alias.
+    for (size_t s = 0; s < sets; ++s) ScoreBlock(Block(blocks[s]));
+    for (size_t lanes = 0; lanes < queries; lanes += W) SoftmaxLanes(blocks, sets, lanes, sums);
+    AddValues(blocks, sets, sums);
   }
 }
 

@@ -67,6 +67,18 @@ QUANTD_LANE Float<W> Sigmoid(Float<W> x) {
   return Float<W>::Set(1.0f) / (Float<W>::Set(1.0f) + Exp(Negate(x)));
 }
 
+// §13.
+template <int W>
+QUANTD_LANE Float<W> Softplus(Float<W> x) {
+  using F = Float<W>;
+  const F zero = F::Set(0.0f);
+  const F e = Exp(Select(x > zero, Negate(x), x));
+  const F s = e / (F::Set(2.0f) + e);
+  F p = F::Set(2.0f / 15.0f);
+  for (int c = 13; c > 0; c -= 2) p = Fma(p, s * s, F::Set(2.0f / static_cast<float>(c)));
+  return Fma(p, s, Max(x, zero));
+}
+
 constexpr int kSumLanes = 16;
 
 #ifdef QUANTD_ISA

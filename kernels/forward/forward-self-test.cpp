@@ -127,6 +127,7 @@ struct Shape {
   size_t window;
   float scale;
   float sink = -__builtin_inff();
+  size_t ratio = 0;  // Of summaries, if there are any.
 };
 
 // Of queries and keys: scores of about the same size, of which many count; or one counts alone.
@@ -137,16 +138,20 @@ void HashHead(const ForwardKernels& kernels, ForwardSamples& samples, Digest& di
               const Shape& shape, const Spread& spread, const Spread& of_values) {
   // Jobs of attention begin at multiples of this.
   constexpr size_t kQueries = 64;
-  const auto [positions, width, window, scale, sink] = shape;
+  const auto [positions, width, window, scale, sink, ratio] = shape;
   const size_t stride = width + 3;
   // The output takes the place of the queries.
   Floats queries = samples.Numbers(positions * stride, spread);
   const Floats keys = samples.Numbers(positions * stride, spread);
   const Floats values = samples.Numbers(positions * stride, of_values);
-  Floats scratch(kernels.attention_scratch(positions, width));
-  const AttentionHead head = {queries.data(), stride, keys.data(), values.data(), stride,
-                              queries.data(), stride, positions,   width,         window,
-                              scale,          sink};
+  const Floats summaries = samples.Numbers(ratio == 0 ? 0 : positions * stride, spread);
+  Floats scratch(kernels.attention_scratch(positions + (ratio == 0 ? 0 : positions / ratio), width));
+  AttentionHead head = {queries.data(), stride,    keys.data(), values.data(), stride, queries.data(),
+                        stride,         positions, width,       window,        scale,  sink};
+  if (ratio != 0) {
+    head.summaries = summaries.data();
+    head.ratio = ratio;
+  }
   for (size_t first = 0; first < positions; first += kQueries) {
     const size_t left = positions - first;
     kernels.attention(head, first, left < kQueries ? left : kQueries, scratch.data());
@@ -328,6 +333,91 @@ void HashMatmulBF16(const ForwardKernels& kernels, ForwardSamples& samples, Dige
   HashMatmuls(kernels, samples, digest, WeightType::kBF16, kTiny);
 }
 
+void HashLimited(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  for (const float limit : {1.5f, 10.0f}) {
+    for (const size_t count : kCounts) {
+      Floats gate = samples.Numbers(count, kAroundOne);
+      const Floats up = samples.Numbers(count, kAroundOne);
+      kernels.limited_gate(limit, gate.data(), up.data(), count, gate.data());
+      digest.Add(gate);
+    }
+  }
+}
+
+void HashApply(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  for (const Function function :
+       {Function::kSigmoid, Function::kRootSoftplus, Function::kSignedRoot}) {
+    for (const Spread& spread : {kUsual, kAroundOne, kFinite}) {
+      Floats values = samples.Numbers(70, spread);
+      kernels.apply(function, values.size(), values.data());
+      digest.Add(values);
+    }
+  }
+}
+
+void HashChoose(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  constexpr size_t kExperts = 40;
+  for (const bool ties : {false, true}) {
+    for (const size_t groups : {1, 4, 10}) {
+      for (const size_t used : {1, 3, 8}) {
+        Floats scores = ties ? samples.Ties(kExperts) : samples.Numbers(kExperts, kAroundOne);
+        kernels.apply(Function::kSigmoid, kExperts, scores.data());
+        const Floats bias = samples.Numbers(kExperts, kBlunt);
+        const Router router = {kExperts, used, groups, groups == 1 ? groups : 2,
+                               ties ? nullptr : bias.data(), used != 3, 2.5f};
+        std::vector<uint32_t> chosen(used);
+        Floats weights(used);
+        kernels.choose(router, scores.data(), chosen.data());
+        kernels.weigh(router, scores.data(), chosen.data(), weights.data());
+        digest.Add(chosen);
+        digest.Add(weights);
+      }
+    }
+  }
+}
+
+void HashSinkhorn(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  for (const size_t streams : {1, 4, 7}) {
+    for (const size_t iterations : {1, 2, 20}) {
+      Floats matrix = samples.Numbers(streams * streams, kUsual);
+      kernels.sinkhorn(streams, iterations, 1e-6f, matrix.data());
+      digest.Add(matrix);
+    }
+  }
+}
+
+void HashDot(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  for (const size_t count : kCounts) {
+    const Floats left = samples.Numbers(count, kEven);
+    const Floats right = samples.Numbers(count, kEven);
+    const float sum = kernels.dot(left.data(), right.data(), count);
+    digest.Add(&sum, 1);
+  }
+}
+
+void HashPool(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  for (const size_t count : {1, 8}) {
+    for (const size_t columns : kCounts) {
+      const Floats numbers = samples.Numbers(3 * count * columns, kUsual);
+      std::vector<PooledRow> rows(count);
+      for (size_t j = 0; j < count; ++j) {
+        const float* const own = numbers.data() + 3 * j * columns;
+        rows[j] = {own, own + columns, own + 2 * columns};
+      }
+      Floats into(columns);
+      kernels.pool(rows.data(), count, columns, into.data());
+      digest.Add(into);
+    }
+  }
+}
+
+void HashSummaries(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  for (const size_t ratio : {2, 4, 65}) {
+    HashHead(kernels, samples, digest, {19, 33, 0, 0.5f, 0.25f, ratio}, kBlunt, kUsual);
+    HashHead(kernels, samples, digest, {70, 6, 3, 0.5f, -1.5f, ratio}, kSharp, kUsual);
+  }
+}
+
 struct Operation {
   const char* name;
   Hash hash;
@@ -353,6 +443,13 @@ const Operation kOperations[] = {
     {"sinks", HashSinks},
     {"convolve", HashConvolve},
     {"delta", HashDelta},
+    {"limited", HashLimited},
+    {"apply", HashApply},
+    {"choose", HashChoose},
+    {"sinkhorn", HashSinkhorn},
+    {"dot", HashDot},
+    {"pool", HashPool},
+    {"summaries", HashSummaries},
 };
 
 constexpr uint32_t kOperationCount = sizeof kOperations / sizeof kOperations[0];

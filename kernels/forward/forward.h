@@ -49,6 +49,35 @@ struct AttentionHead {
   size_t window;  // 0: none.
   float scale;
   float sink = -__builtin_inff();  // This one changes no bit.
+  // If not null: block b of `ratio` positions has one more key, which is also its value, at
+  // b * ratio * key_stride.
+  const float* summaries = nullptr;
+  size_t ratio = 1;
+};
+
+enum class Function : uint32_t { kSigmoid, kRootSoftplus, kSignedRoot };
+
+// These are put on the stack. Models have up to 512 experts, 4 streams and blocks of 128.
+inline constexpr size_t kRankedMax = 4096;
+inline constexpr size_t kStreamsMax = 8;
+inline constexpr size_t kRatioMax = 256;
+
+// The router of §9 that gives each expert a score of its own.
+struct Router {
+  size_t experts;
+  size_t used;
+  size_t groups;  // If there are several, each has at least two experts.
+  size_t groups_used;
+  const float* bias;  // Or null.
+  bool normalizes;
+  float factor;
+};
+
+// One position of a block that is pooled, §16.
+struct PooledRow {
+  const float* values;
+  const float* gates;
+  const float* bias;
 };
 
 // Taps, and a tile of the state, are put on the stack. Models have 4 taps and heads of 128.
@@ -92,8 +121,8 @@ struct ForwardKernels {
   // RoPE, §7, one token: `heads` heads of `width` numbers; cosine and sine of its position, width /
   // 2.
   void (*rope)(float* row, size_t heads, size_t width, const float* cosine, const float* sine);
-  // Floats of scratch that attention over this many positions wants.
-  size_t (*attention_scratch)(size_t positions, size_t width);
+  // Floats of scratch that attention over this many keys wants, summaries included.
+  size_t (*attention_scratch)(size_t keys, size_t width);
   // §8, queries [first, first + count) of one head; first is a multiple of 64.
   void (*attention)(const AttentionHead& head, size_t first, size_t count, float* scratch);
   // §13, in place on at most kConvolvedColumns columns of one chunk; weights (columns, taps).
@@ -103,6 +132,19 @@ struct ForwardKernels {
   // §3, element by element; into may be either.
   void (*gate)(Activation activation, const float* gate, const float* up, size_t count,
                float* into);
+  // §3, silu with a limit.
+  void (*limited_gate)(float limit, const float* gate, const float* up, size_t count, float* into);
+  // §3, in place.
+  void (*apply)(Function function, size_t count, float* values);
+  // §9, one token: the experts with the best scores, ascending; and the weights of any experts.
+  void (*choose)(const Router& router, const float* scores, uint32_t* chosen);
+  void (*weigh)(const Router& router, const float* scores, const uint32_t* chosen, float* weights);
+  // §15, one token, in place: the streams * streams logits become a doubly stochastic matrix.
+  void (*sinkhorn)(size_t streams, size_t iterations, float epsilon, float* matrix);
+  // §15.
+  float (*dot)(const float* left, const float* right, size_t count);
+  // §16, one block.
+  void (*pool)(const PooledRow* rows, size_t count, size_t columns, float* into);
   // §9, one token: logits (experts) are overwritten by probabilities; `chosen` ascending, `used` of
   // them, `weights` beside. scales may be null.
   void (*route)(float* logits, size_t experts, size_t used, const float* scales, uint32_t* chosen,

@@ -12,16 +12,6 @@ namespace {
 constexpr int kTileVectors = 4;
 constexpr size_t kLineFloats = 16;
 
-QUANTD_LANE Float<1> Softplus(Float<1> x) {
-  using F = Float<1>;
-  const F zero = F::Set(0.0f);
-  const F e = Exp(Select(x > zero, Negate(x), x));
-  const F s = e / (F::Set(2.0f) + e);
-  F p = F::Set(2.0f / 15.0f);
-  for (int c = 13; c > 0; c -= 2) p = Fma(p, s * s, F::Set(2.0f / static_cast<float>(c)));
-  return Fma(p, s, Max(x, zero));
-}
-
 // One position: `state` is (width, kVectors), and its values become its outputs.
 template <int W, int kVectors>
 QUANTD_LANE void StepTile(const DeltaHead& head, size_t position, Float<W>* state, float* values) {
@@ -30,7 +20,7 @@ QUANTD_LANE void StepTile(const DeltaHead& head, size_t position, Float<W>* stat
   const float* const query = head.queries + position * head.key_stride;
   const float* const key = head.keys + position * head.key_stride;
   const size_t at = position * head.gate_stride;
-  const F kept = F::Set(Exp(Float<1>{head.rate} * Softplus({head.decays[at]})).v);
+  const F kept = F::Set(Exp(Float<1>{head.rate} * Softplus(Float<1>{head.decays[at]})).v);
   const F strength = F::Set(Sigmoid(Float<1>{head.strengths[at]}).v);
   F sums[kVectors];
   F news[kVectors];

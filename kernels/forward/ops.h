@@ -13,6 +13,7 @@ void Norm(const float* from, size_t from_stride, size_t rows, size_t width, cons
 void Rope(float* row, size_t heads, size_t width, const float* cosine, const float* sine);
 void AddWeighted(const float* y, float weight, size_t count, float* sum);
 void Add(const float* left, const float* right, size_t count, float* into);
+float Dot(const float* left, const float* right, size_t count);
 void Scale(float factor, size_t count, float* values);
 void Multiply(const float* weights, size_t count, float* values);
 void Squares(const float* const* rows, size_t tokens, size_t columns, double* sums);
@@ -23,6 +24,12 @@ void Route(float* logits, size_t experts, size_t used, const float* scales, uint
            float* weights);
 void LogSumBlock(float* logits, size_t count, float softcap, float* largest, float* sum);
 float ExpOne(float x);
+void LimitedGate(float limit, const float* gate, const float* up, size_t count, float* into);
+void Apply(Function function, size_t count, float* values);
+void Choose(const Router& router, const float* scores, uint32_t* chosen);
+void Weigh(const Router& router, const float* scores, const uint32_t* chosen, float* weights);
+void Sinkhorn(size_t streams, size_t iterations, float epsilon, float* matrix);
+void Pool(const PooledRow* rows, size_t count, size_t columns, float* into);
 
 // linear-attention.cpp
 void Convolve(const float* weights, size_t taps, size_t positions, size_t columns, float* rows,
@@ -30,7 +37,7 @@ void Convolve(const float* weights, size_t taps, size_t positions, size_t column
 void Delta(const DeltaHead& head);
 
 // attention.cpp
-size_t AttentionScratch(size_t positions, size_t width);
+size_t AttentionScratch(size_t keys, size_t width);
 void Attention(const AttentionHead& head, size_t first, size_t count, float* scratch);
 
 }  // namespace quantd::QUANTD_ISA

@@ -87,6 +87,12 @@ void Add(const float* left, const float* right, size_t count, float* into) {
   });
 }
 
+float Dot(const float* left, const float* right, size_t count) {
+  return SumColumns(count, [=]<int W>(Float<W> sum, size_t i) {
+    return Fma(Float<W>::Load(left + i), Float<W>::Load(right + i), sum);
+  });
+}
+
 void Scale(float factor, size_t count, float* values) {
   ForColumns(count, [=]<int W>(Width<W>, size_t i) {
     (Float<W>::Load(values + i) * Float<W>::Set(factor)).Store(values + i);

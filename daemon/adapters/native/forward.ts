@@ -211,10 +211,9 @@ function numberTables(
 /** The fields of an operation, with numbers in place of names. */
 function numberOperation(operation: Operation, named: Numbers): object {
   const numbered = Object.entries(operation).map(([field, value]): [string, unknown] => {
+    if (value === undefined) return [field, value];
     if (registerFields.includes(field)) return [field, named.register(String(value))];
-    if (weightFields.includes(field) && value !== undefined) {
-      return [field, named.weight(String(value))];
-    }
+    if (weightFields.includes(field)) return [field, named.weight(String(value))];
     return [field, value];
   });
   return Object.fromEntries(numbered);

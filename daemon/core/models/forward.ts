@@ -38,8 +38,10 @@ export type Operation =
       readonly into: Register;
       readonly from: Register;
       readonly weight: TensorName;
+      /** Set if `from` has this many runs, such as heads, each for its own part of the weight's rows. */
+      readonly runs?: number;
     }
-  /** Σx² of the columns of `from` goes to a statistic of the layer. §12 */
+  /** Σx² of the columns of `from` goes to a statistic of the layer; of each run, if it has several. §12 */
   | { readonly kind: 'collect'; readonly from: Register; readonly statistic: number }
   /** Σ x xᵀ of `from` goes to the Gram matrix of a statistic; each token is weighted by 1 / mean(`hidden`²). */
   | {
@@ -56,6 +58,8 @@ export type Operation =
       readonly table: number;
       /** Set for partial RoPE: how many leading dimensions of a head are rotated. */
       readonly rotated?: number;
+      /** Set if the last dimensions are rotated instead, each with its neighbour. */
+      readonly pairing?: 'neighbours' | 'neighbours back';
     }
   /** De-interleaves each head, in which value i is next to value i + `width` / 2. §7 */
   | {
@@ -80,10 +84,13 @@ export type Operation =
       readonly scale: number;
       /** One for each head. */
       readonly sinks?: TensorName;
+      /** One more key, which is also its value, for each block of `ratio` positions, as `pool` leaves it. */
+      readonly summaries?: Register;
+      readonly ratio?: number;
     }
-  /** Takes `width` values, starting at `first`, from every `run` values. */
+  /** Takes `width` values, starting at `first`, from every `run` values; or puts them there. */
   | {
-      readonly kind: 'take';
+      readonly kind: 'take' | 'put';
       readonly into: Register;
       readonly from: Register;
       readonly run: number;
@@ -91,7 +98,13 @@ export type Operation =
       readonly width: number;
     }
   /** In place, each column along the positions by its row of the weight, then silu. §13 */
-  | { readonly kind: 'convolve'; readonly into: Register; readonly weight: TensorName }
+  | {
+      readonly kind: 'convolve';
+      readonly into: Register;
+      readonly weight: TensorName;
+      /** Positions from one tap to the next; none is 1. */
+      readonly dilation?: number;
+    }
   /** The gated delta recurrence, in place on the values. §13 */
   | {
       readonly kind: 'delta';
@@ -113,6 +126,61 @@ export type Operation =
       readonly gate: Register;
       readonly up: Register;
       readonly activation: Activation;
+      /** Of silu: what gate and up are clamped to. */
+      readonly limit?: number;
+    }
+  /** In place. §3 */
+  | { readonly kind: 'apply'; readonly into: Register; readonly function: UnaryFunction }
+  /** As `route`, by a score for each expert; the scores replace the logits. §9 */
+  | {
+      readonly kind: 'choose';
+      readonly into: Register;
+      readonly logits: Register;
+      readonly used: number;
+      readonly scoring: Scoring;
+      /** Added to the scores for the choice, but not for the weights. */
+      readonly bias?: TensorName;
+      /** Set if the experts are given: their numbers. */
+      readonly chosen?: Register;
+      readonly groups: number;
+      readonly groupsUsed: number;
+      /** Whether a token's weights add up to `factor`. */
+      readonly normalizes: boolean;
+      readonly factor: number;
+    }
+  /** Each run of `into` is a weighted sum of the runs of `from`. §15 */
+  | {
+      readonly kind: 'mix';
+      readonly into: Register;
+      readonly from: Register;
+      /** (runs of `from`, runs of `into`) for each token; none is all 1. */
+      readonly shares?: Register;
+      readonly width: number;
+    }
+  /** In place: logits become the shares of a hyper-connection, or only those of its input. §15 */
+  | {
+      readonly kind: 'connect';
+      readonly into: Register;
+      readonly scales: TensorName;
+      readonly bias: TensorName;
+      readonly streams: number;
+      readonly iterations: number;
+      readonly epsilon: number;
+    }
+  /** Each number of `into` is the dot product of a run of the two. §15 */
+  | {
+      readonly kind: 'dot';
+      readonly into: Register;
+      readonly left: Register;
+      readonly right: Register;
+    }
+  /** Of each block of as many positions as the weight has rows; the result is at the block's first. §16 */
+  | {
+      readonly kind: 'pool';
+      readonly into: Register;
+      readonly values: Register;
+      readonly gate: Register;
+      readonly weight: TensorName;
     }
   /** `into` holds, for each chosen expert in ascending order, its number and its weight. §9 */
   | {
@@ -139,6 +207,7 @@ export type Operation =
       readonly gateScale?: TensorName;
       readonly upScale?: TensorName;
       readonly activation: Activation;
+      readonly limit?: number;
       /** Statistic of what enters `gateUp`, and of what enters `down`. */
       readonly statistics: readonly [number, number];
       /** Set if what enters `down` has a Gram matrix: the hidden state that the experts will be added to. */
@@ -178,6 +247,9 @@ export type Operation =
     };
 
 export type Activation = 'gelu' | 'silu' | 'sigmoid' | 'clamped';
+
+export type Scoring = 'sigmoid' | 'sqrtsoftplus';
+export type UnaryFunction = Scoring | 'signed root';
 
 /** An input shared by several matmuls, whose column sums are collected once. */
 export interface Statistic {
@@ -286,18 +358,35 @@ export interface Layer {
   readonly reads: readonly ActivationRegister[];
   /** What it leaves to those after it, in place of or beside what it read; the hidden state first. */
   readonly leaves: readonly ActivationRegister[];
-  /** Numbers per token that come from the tokens alone: a slice of per-layer inputs, targets. */
+  /** Numbers per token that come from the tokens alone: what the input stage leaves or a slice of it, targets. */
   readonly inputs: readonly ActivationRegister[];
   /** Multiplications of one token with weights, for the plan. */
   readonly multiplications: number;
+  /** Set if the layer is exact only for chunks of up to this many tokens. */
+  readonly positionsMax?: number;
+}
+
+/** How a token and those before it select one row of a table for each head. §17 */
+export interface Ngrams {
+  /** Of the token, the one before it and so on: 64-bit integers in decimal. */
+  readonly multipliers: readonly string[];
+  /** The rows of each head; first the heads of pairs of tokens, then as many of triples. */
+  readonly offsets: readonly number[];
+  readonly sizes: readonly number[];
+  /** The token that ends a text, and stands for all before it. */
+  readonly eos: number;
 }
 
 /** The token's row of a table, each number times `factor`. §11 */
-interface Lookup {
+export interface Lookup {
   readonly into: Register;
   /** Columns and rows: one row per token of the vocabulary. */
   readonly table: Weight;
   readonly factor: number;
+  /** Set if a token has several rows instead, which are put side by side. */
+  readonly ngrams?: Ngrams;
+  /** Set if a row names different experts, each below this number. */
+  readonly experts?: number;
 }
 
 /** The input embeddings, computed before the first layer. */

@@ -92,10 +92,20 @@ function testsOf(operation: Operation, weights: ReadonlyMap<TensorName, Weight>)
     case 'route':
     case 'convolve':
     case 'delta':
+    case 'apply':
+    case 'dot':
+    case 'pool':
       return [operation.kind];
+    case 'choose':
+      return ['apply', 'choose'];
+    case 'connect':
+      return ['apply', 'sinkhorn'];
     case 'attention':
+      if (operation.summaries !== undefined) return ['attention', 'sinks', 'summaries'];
       return operation.sinks === undefined ? ['attention'] : ['attention', 'sinks'];
     case 'take':
+    case 'put':
+    case 'mix':
     case 'scale':
     case 'multiply':
     case 'bias':
@@ -109,10 +119,10 @@ function testsOf(operation: Operation, weights: ReadonlyMap<TensorName, Weight>)
     case 'moments':
       return ['product BF16', 'elements'];
     case 'gate':
-      return [operation.activation];
+      return [operation.limit ? 'limited' : operation.activation];
     case 'experts': {
-      const { activation, gateUp, down } = operation;
-      return [matmul(gateUp), matmul(down), activation, 'squares', 'elements'];
+      const { activation, limit, gateUp, down } = operation;
+      return [matmul(gateUp), matmul(down), limit ? 'limited' : activation, 'squares', 'elements'];
     }
     case 'compare':
       return [matmul(operation.weight), matmul(operation.sourceWeight), 'log-sum', 'exp'];

@@ -6,6 +6,7 @@
  * Only the coordinator has the tokens and the embeddings, whose rows it reads from the source.
  */
 
+import { checkRows, rowsOf } from '../../core/models/forward/lookups.ts';
 import { countedOf, type MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { Forward, Register } from '../../core/models/forward.ts';
 import { roundedOf } from '../../core/score/passes.ts';
@@ -75,11 +76,14 @@ export class InputEmbeddings {
       );
     }
     const { slices } = forward.front;
-    if (inputs.length === 0 || slices === undefined) return [];
+    if (inputs.length === 0) return [];
     const registers = await this.#begin(chunk);
-    const whole = registers.get(slices.from);
-    assert(whole !== undefined, `the front leaves ${slices.from}`);
-    return [cutSlice(whole, slices.width, layer, model.positions)];
+    return inputs.map(({ register, width }) => {
+      const isSlice = register === slices?.into;
+      const whole = registers.get(isSlice ? slices.from : register);
+      assert(whole !== undefined, `the front leaves ${register}`);
+      return isSlice ? cutSlice(whole, width, layer, model.positions) : whole;
+    });
   }
 
   close(): void {
@@ -136,11 +140,13 @@ export class InputEmbeddings {
     for (const { register, width } of [...layer.reads, ...layer.leaves]) {
       registers.set(register, new Float32Array(positions * width));
     }
-    for (const { into, table, factor } of lookups) {
+    for (const lookup of lookups) {
+      const { into, table, factor } = lookup;
       const rows = registers.get(into);
       assert(rows !== undefined, `the front reads ${into}`);
       const isRounded = roundedOf(model, chunk, [table]).length > 0;
-      await kernels.embed(await place(table.tensor), ids, factor, rows, isRounded);
+      await kernels.embed(await place(table.tensor), rowsOf(lookup, ids), factor, rows, isRounded);
+      checkRows(lookup, ids, rows);
     }
     if (layer.operations.length > 0) {
       const prepared = await this.#prepare({ front, place });

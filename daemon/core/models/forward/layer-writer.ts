@@ -18,6 +18,7 @@ import type {
   Register,
   Statistic,
   TensorName,
+  UnaryFunction,
   Weight,
 } from '../forward.ts';
 import { fusionsOf } from '../fused-tensors.ts';
@@ -56,6 +57,8 @@ interface NormOptions {
   readonly weight?: TensorName;
 }
 
+type Fields<Kind> = Omit<Extract<Operation, { kind: Kind }>, 'kind'>;
+
 interface AttentionOptions {
   readonly into: Register;
   readonly queries: Register;
@@ -67,6 +70,8 @@ interface AttentionOptions {
   readonly window: number;
   readonly scale: number;
   readonly sinks?: TensorName;
+  readonly summaries?: Register;
+  readonly ratio?: number;
 }
 
 interface ExpertsOptions {
@@ -75,6 +80,7 @@ interface ExpertsOptions {
   readonly routing: Register;
   readonly used: number;
   readonly activation: Activation;
+  readonly limit?: number;
 }
 
 interface LossOptions {
@@ -102,6 +108,7 @@ export class LayerWriter {
   readonly #leaves: ActivationRegister[] = [];
   readonly #inputs: ActivationRegister[] = [];
   #multiplications = 0;
+  #positionsMax: number | undefined;
 
   /** @param prefix is prepended to every tensor name that a method is given, such as `blk.3.` */
   constructor(weights: ReadonlyMap<TensorName, Weight>, prefix: string) {
@@ -112,6 +119,11 @@ export class LayerWriter {
   /** Whether the model has such a tensor. */
   has(name: TensorName): boolean {
     return this.#weights.has(`${this.#prefix}${name}`);
+  }
+
+  /** A tensor whose rows are looked up, so that the layer does not load it. */
+  table(name: TensorName): Weight {
+    return this.#find(name);
   }
 
   /** Numbers per token. */
@@ -136,6 +148,11 @@ export class LayerWriter {
   /** Says that layers after this one read the register, as it is at the end. */
   leave(register: Register): void {
     this.#leaves.push({ register, width: this.width(register) });
+  }
+
+  /** Says that the layer leaves out an indexer, which selects every key of a chunk up to this length. */
+  limitPositions(positions: number): void {
+    this.#positionsMax = positions;
   }
 
   norm(into: Register, from: Register, { epsilon, weight, width: some }: NormOptions): void {
@@ -213,8 +230,38 @@ export class LayerWriter {
     if (!weight.isKeptF32 && scale !== name && this.has(scale)) this.multiply(into, scale);
   }
 
+  /**
+   * Multiplies each run of `from` by its own matrix of a tensor, or by its own part of the rows, and collects
+   * it. Only separate matrices get separate sums, since a matrix has one weight for each column.
+   */
+  matmulRuns(into: Register, from: Register, name: TensorName): void {
+    const { tensor, shape } = this.#weight(name);
+    const [columns = 0, rows = 1, matrices = 1] = shape;
+    const runs = this.width(from) / columns;
+    assert(
+      Number.isInteger(runs) && (rows * matrices) % runs === 0,
+      `${tensor} does not fit ${from}`,
+    );
+    const sums = { names: [tensor], matrices: 1, columns: columns * matrices };
+    this.#holds(into, rows * matrices);
+    this.#multiplications += columns * rows * matrices;
+    this.#operations.push(
+      { kind: 'collect', from, statistic: this.#statistics.push(sums) - 1 },
+      { kind: 'product', into, from, weight: tensor, runs },
+    );
+  }
+
   /** Says that `from` is about to be multiplied by a matrix. Matrices with the same input share a statistic. */
   collect(from: Register, matrix: TensorName): void {
+    const at = this.measure(from, matrix);
+    this.#use(this.#find(this.#holder(matrix)), at);
+  }
+
+  /**
+   * As `collect`, for a matrix that only llama.cpp multiplies: the layer does not load it.
+   * @returns the index of the operation that collects
+   */
+  measure(from: Register, matrix: TensorName): number {
     const name = this.#holder(matrix);
     const weight = this.#find(name);
     assert(this.width(from) === weight.shape[0], `${weight.tensor} does not fit ${from}`);
@@ -227,17 +274,79 @@ export class LayerWriter {
     // A router, which stays in F32, has a statistic of its own.
     const isRouter = (tensor: TensorName) => this.#weights.get(tensor)?.isKeptF32;
     if (shared === undefined || [weight.tensor, ...shared.names].some(isRouter)) {
-      this.#use(weight);
-      this.#operations.push({ kind: 'collect', from, statistic: this.#statistic([name]) });
-      return;
+      return (
+        this.#operations.push({ kind: 'collect', from, statistic: this.#statistic([name]) }) - 1
+      );
     }
-    this.#use(weight, at);
     this.#statistics[index] = { ...shared, names: [...new Set([...shared.names, weight.tensor])] };
+    return at;
   }
 
   rope(into: Register, width: number, table: number, rotated?: number): void {
     assert(this.width(into) % width === 0, `${into} is no whole number of heads of ${width}`);
     this.#operations.push({ kind: 'rotate', into, width, table, rotated });
+  }
+
+  /** RoPE of the last `rotated` numbers of each head, as neighbours. */
+  ropeLast(options: Required<Fields<'rotate'>>): void {
+    assert(this.width(options.into) % options.width === 0, `${options.into} has no whole heads`);
+    this.#operations.push({ kind: 'rotate', ...options });
+  }
+
+  /** The reverse of `split`: each of the runs of `into` gets a run of every part, in their order. */
+  join(into: Register, parts: readonly Register[], runs = 1): void {
+    const run = parts.reduce((sum, part) => sum + this.width(part), 0) / runs;
+    this.#holds(into, runs * run);
+    let first = 0;
+    for (const from of parts) {
+      const width = this.width(from) / runs;
+      assert(Number.isInteger(width), `${from} is not ${runs} runs`);
+      this.#operations.push({ kind: 'put', into, from, run, first, width });
+      first += width;
+    }
+  }
+
+  /** The first `width` numbers of every `run`. */
+  truncate(into: Register, from: Register, run: number, width: number): void {
+    this.#holds(into, (this.width(from) / run) * width);
+    this.#operations.push({ kind: 'take', into, from, run, first: 0, width });
+  }
+
+  apply(into: Register, applied: UnaryFunction): void {
+    this.width(into);
+    this.#operations.push({ kind: 'apply', into, function: applied });
+  }
+
+  /** Without shares, the sum of the runs. */
+  mix(into: Register, from: Register, width: number, shares?: Register): void {
+    const runs = shares === undefined ? 1 : this.width(shares) / (this.width(from) / width);
+    assert(Number.isInteger(runs), `${shares} does not fit ${from}`);
+    this.#holds(into, runs * width);
+    this.#operations.push({ kind: 'mix', into, from, shares, width });
+  }
+
+  connect(options: Fields<'connect'>): void {
+    const scales = this.#weight(options.scales).tensor;
+    const bias = this.#weight(options.bias, [this.width(options.into)]).tensor;
+    const epsilon = Math.fround(options.epsilon);
+    this.#operations.push({ kind: 'connect', ...options, scales, bias, epsilon });
+  }
+
+  /** @param width of each run */
+  dot(into: Register, left: Register, right: Register, width: number): void {
+    assert(this.width(left) === this.width(right), `${left} does not fit ${right}`);
+    this.#holds(into, this.width(left) / width);
+    this.#operations.push({ kind: 'dot', into, left, right });
+  }
+
+  /** @param width of the result: that of the values, or half of it where blocks overlap */
+  pool(options: Fields<'pool'>, width: number): void {
+    this.#holds(options.into, width);
+    this.#operations.push({
+      kind: 'pool',
+      ...options,
+      weight: this.#weight(options.weight).tensor,
+    });
   }
 
   /** @param parts the widths of the registers that each run of `from` is cut into, in their order */
@@ -253,13 +362,13 @@ export class LayerWriter {
     }
   }
 
-  convolve(into: Register, name: TensorName): void {
+  convolve(into: Register, name: TensorName, dilation?: number): void {
     const weight = this.#weight(name);
     assert(weight.shape[1] === this.width(into), `${weight.tensor} does not fit ${into}`);
-    this.#operations.push({ kind: 'convolve', into, weight: weight.tensor });
+    this.#operations.push({ kind: 'convolve', into, weight: weight.tensor, dilation });
   }
 
-  delta(options: Omit<Extract<Operation, { kind: 'delta' }>, 'kind'>): void {
+  delta(options: Fields<'delta'>): void {
     const { into, width } = options;
     const weight = this.#weight(options.weight, [this.width(into) / width]);
     // Each number of the state is read, decays, is written and is read again.
@@ -284,10 +393,10 @@ export class LayerWriter {
     this.#operations.push({ kind: 'attention', ...options, heads, keyHeads, sinks });
   }
 
-  gate(into: Register, gate: Register, up: Register, activation: Activation): void {
+  gate(into: Register, gate: Register, up: Register, activation: Activation, limit?: number): void {
     assert([1, this.width(up)].includes(this.width(gate)), `${gate} does not fit ${up}`);
     this.#holds(into, this.width(up));
-    this.#operations.push({ kind: 'gate', into, gate, up, activation });
+    this.#operations.push({ kind: 'gate', into, gate, up, activation, limit });
   }
 
   /** Softmax routing. If the results of the experts have scales, they go into the weights. */
@@ -295,6 +404,13 @@ export class LayerWriter {
     const scales = this.#optional('ffn_down_exps.scale');
     this.#holds(into, 2 * used);
     this.#operations.push({ kind: 'route', into, logits, used, scales });
+  }
+
+  /** Routing by scores. */
+  choose(options: Fields<'choose'>): void {
+    this.#holds(options.into, 2 * options.used);
+    const [bias, factor] = [this.#optional(options.bias), Math.fround(options.factor)];
+    this.#operations.push({ kind: 'choose', ...options, bias, factor });
   }
 
   /** The matmuls of the selected experts, with what they collect, and the biases and scales that they have. */
@@ -356,6 +472,7 @@ export class LayerWriter {
       leaves: this.#leaves,
       inputs: this.#inputs,
       multiplications: this.#multiplications,
+      ...(this.#positionsMax !== undefined && { positionsMax: this.#positionsMax }),
     };
   }
 

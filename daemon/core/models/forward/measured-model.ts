@@ -7,6 +7,7 @@
  * where neither is: its matmul is the largest of all.
  */
 
+import { exitCodes, FaultError, type FaultKind } from '../../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../../proto/requests/requests.ts';
 import { assert } from '../../../util/assert.ts';
 import { outputTensor, tokenEmbedding } from '../categories.ts';
@@ -73,11 +74,26 @@ export function headOptionsOf(
 /** Σ loss and Σ loss² over the tokens that count; not an entry of the importance matrix. */
 export const lossStatistic: Statistic = { names: [], matrices: 1, columns: 2 };
 
+const chunksTooLong = {
+  code: 'QD-5424',
+  exit: exitCodes.input,
+  what: 'this model attends to a selection of the tokens in chunks this long, which quantd does not compute',
+  hint: 'use shorter chunks, such as the default of 512 tokens',
+} as const satisfies FaultKind;
+
+/** @throws FaultError chunksTooLong */
 export function measuredModel(
   forward: Forward,
   positions: number,
   options: HeadOptions,
 ): MeasuredModel {
+  const most = forward.layers.reduce(
+    (least, { positionsMax = least }) => Math.min(least, positionsMax),
+    positions,
+  );
+  if (most < positions) {
+    throw new FaultError(chunksTooLong, { why: `${positions} tokens, where ${most} are allowed` });
+  }
   const measured = (layer: Layer): Layer => {
     const statistics = layer.statistics.map((each) => ({ ...each, isSigned: true }) as const);
     const summed = options.signed ? { ...layer, statistics } : layer;

@@ -46,10 +46,15 @@ export function withGram(layer: Layer): Layer {
   const statistics = [...layer.statistics];
   const operations: Operation[] = [];
   let { multiplications } = layer;
-  /** The kind of the operation that has written each register last, and which statistic has its Gram matrix. */
-  const registers = new Map<Register, { kind?: Operation['kind']; statistic?: number }>();
+  /** Of each register: `isRaw` of the operation that has written it last, and the statistic with its Gram matrix. */
+  const registers = new Map<Register, { isRaw?: boolean; statistic?: number }>();
   /** Gram matrices that wait for the hidden state that their matmul is added to. */
   const waiting: Extract<Operation, { kind: 'moments' }>[] = [];
+
+  /** Inputs that are multiplied run by run. Each run would need a Gram matrix; their tensors are not refined. */
+  const inRuns = new Set(
+    layer.operations.flatMap((each) => (each.kind === 'product' && each.runs ? [each.from] : [])),
+  );
 
   /** Adds a Gram matrix for the tensors of a statistic, unless they stay unquantized. */
   const add = (own: number, { shared = own, matrices = 1, tokens = 1 }): boolean => {
@@ -61,11 +66,10 @@ export function withGram(layer: Layer): Layer {
     return shared === own;
   };
   const collect = (from: Register, statistic: number): void => {
-    const { kind, statistic: shared } = registers.get(from) ?? {};
-    if (!add(statistic, { shared })) return;
-    registers.set(from, { kind, statistic });
-    // These are not normalized, so a few tokens can be thousands of times as large as all others.
-    if (kind === 'attention' || kind === 'gate') {
+    const known = registers.get(from);
+    if (inRuns.has(from) || !add(statistic, { shared: known?.statistic })) return;
+    registers.set(from, { ...known, statistic });
+    if (known?.isRaw) {
       waiting.push({ kind: 'moments', from, statistic, hidden });
     } else operations.push({ kind: 'moments', from, statistic });
   };
@@ -81,7 +85,7 @@ export function withGram(layer: Layer): Layer {
     if (!('into' in operation)) continue;
     const { kind, into } = operation;
     assert(!waiting.some(({ from }) => from === into), `${into} stays until its moments are added`);
-    registers.set(into, { kind });
+    registers.set(into, { isRaw: isRaw(operation) });
     if (kind === 'add' && into === hidden) operations.push(...waiting.splice(0));
   }
   assert(waiting.length === 0, 'every branch is added to the hidden state');
@@ -92,6 +96,15 @@ export function withGram(layer: Layer): Layer {
     throw new FaultError(tooLarge, { why: `${numbers} numbers, where ${NUMBERS_MAX} are allowed` });
   }
   return { ...layer, operations, statistics, multiplications };
+}
+
+/**
+ * Whether a result is not normalized, so that a few tokens can be thousands of times as large as all others.
+ * A matmul in runs projects the heads of attention.
+ */
+function isRaw(operation: Operation): boolean {
+  const { kind } = operation;
+  return kind === 'attention' || kind === 'gate' || (kind === 'product' && 'runs' in operation);
 }
 
 /** Routers stay in F32, and experts in MXFP4 were trained that way. */

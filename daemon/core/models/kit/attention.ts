@@ -20,8 +20,8 @@ interface Heads {
 }
 
 interface AttendOptions {
-  /** Whether each head of q and k is normalized before RoPE. */
-  readonly qkNorm?: boolean;
+  /** Whether q and k are normalized before RoPE: each head, or all heads together. */
+  readonly qkNorm?: boolean | 'whole';
   /** In place of the model's; false for a layer without RoPE. */
   readonly rope?: Rope | false;
   /** Keys that a query sees, itself among them; all by default. */
@@ -75,7 +75,8 @@ export function attend(l: LayerBuilder, h: Heads, options: AttendOptions = {}): 
   const { headDim: width } = h;
   const { rope = h.rope, window = 0, scale = 1 / Math.sqrt(width) } = options;
   const position = (part: string, from: 'queries' | 'keys'): void => {
-    if (options.qkNorm) l.norm(`self_attn.${part}_norm`, `attn_${part}_norm`, { from, width });
+    const normed = options.qkNorm === 'whole' ? { from } : { from, width };
+    if (options.qkNorm) l.norm(`self_attn.${part}_norm`, `attn_${part}_norm`, normed);
     if (rope === false) return;
     const tables = ropeTables(rope, width);
     const numbers = { keys: l.table(tables.keys), queries: l.table(tables.queries) };

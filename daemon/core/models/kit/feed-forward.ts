@@ -6,14 +6,20 @@
  * `moe` is the usual pair. A family with another router or other tensors calls the two parts itself.
  */
 
-import type { Activation, Register } from '../forward.ts';
+import type { Activation, Register, Scoring } from '../forward.ts';
 import { type Bias, BRANCH, type LayerBuilder } from './layer-builder.ts';
+
+type Part = 'gate' | 'up' | 'down';
 
 interface MlpOptions {
   readonly activation?: Activation;
+  /** Of silu: what gate and up are clamped to. */
+  readonly limit?: number;
   readonly bias?: Bias;
   /** The module in the checkpoint. */
   readonly source?: string;
+  /** Its matrices, if they are not named `gate_proj` and so on. */
+  readonly parts?: Readonly<Record<Part, string>>;
   /** Of the names in the GGUF, such as `_shexp`. */
   readonly suffix?: string;
   readonly into?: Register;
@@ -22,10 +28,12 @@ interface MlpOptions {
 /** down(activation(gate · x) ⊙ up · x) */
 export function mlp(l: LayerBuilder, x: Register, width: number, options: MlpOptions = {}) {
   const { activation = 'silu', bias, source = 'mlp', suffix = '', into = BRANCH } = options;
-  const linear = (from: Register, part: string, to: Register, rows: number): Register =>
-    l.linear(from, `${source}.${part}_proj`, `ffn_${part}${suffix}`, { into: to, rows, bias });
+  const linear = (from: Register, part: Part, to: Register, rows: number): Register => {
+    const matrix = options.parts?.[part] ?? `${part}_proj`;
+    return l.linear(from, `${source}.${matrix}`, `ffn_${part}${suffix}`, { into: to, rows, bias });
+  };
   const gate = linear(x, 'gate', 'gate', width);
-  l.ops.gate(gate, gate, linear(x, 'up', 'up', width), activation);
+  l.ops.gate(gate, gate, linear(x, 'up', 'up', width), activation, options.limit);
   return linear(gate, 'down', into, l.ops.width(x));
 }
 
@@ -43,6 +51,49 @@ export function softmaxRouter(
 ): Register {
   const options = { into: 'router', rows: h.experts, keepF32: true, bias };
   l.ops.route('routing', l.linear(x, source, 'ffn_gate_inp', options), h.expertsUsed);
+  return 'routing';
+}
+
+export interface Routing extends ExpertCounts {
+  /** Only experts of the best groups can be chosen. One group by default. */
+  readonly expertGroups?: number;
+  readonly expertGroupsUsed?: number;
+  /** Whether a token's weights are divided by their sum; true by default. */
+  readonly normalizesWeights?: boolean;
+  readonly expertScale?: number;
+}
+
+interface ScoredRouterOptions {
+  readonly source: string;
+  /** Sigmoid by default. */
+  readonly scoring?: Scoring;
+  /** The checkpoint's tensor that is added to the scores for the choice. */
+  readonly bias?: string;
+  /** Set if a table gives the experts (token-inputs.ts). */
+  readonly chosen?: Register;
+  /** True by default. */
+  readonly keepF32?: boolean;
+}
+
+/** Selects the experts with the best scores, and weights them by those. */
+export function scoredRouter(
+  l: LayerBuilder,
+  x: Register,
+  h: Routing,
+  { source, scoring = 'sigmoid', bias, chosen, keepF32 = true }: ScoredRouterOptions,
+): Register {
+  l.ops.choose({
+    into: 'routing',
+    logits: l.linear(x, source, 'ffn_gate_inp', { into: 'router', rows: h.experts, keepF32 }),
+    used: h.expertsUsed,
+    scoring,
+    bias: bias && l.tensor(bias, 'exp_probs_b.bias', [h.experts]),
+    chosen,
+    groups: h.expertGroups ?? 1,
+    groupsUsed: h.expertGroupsUsed ?? 1,
+    normalizes: h.normalizesWeights ?? true,
+    factor: h.expertScale ?? 1,
+  });
   return 'routing';
 }
 
@@ -79,9 +130,26 @@ export function moe(
   width: number,
   names = usualNames,
 ): Register {
-  const routing = softmaxRouter(l, x, h, { source: names.router });
+  return experts(l, x, softmaxRouter(l, x, h, { source: names.router }), h, width, { names });
+}
+
+interface ExpertsOptions {
+  readonly names?: Omit<ExpertNames, 'router'>;
+  /** What gate and up are clamped to. */
+  readonly limit?: number;
+}
+
+/** @param width of each expert */
+export function experts(
+  l: LayerBuilder,
+  x: Register,
+  routing: Register,
+  h: ExpertCounts,
+  width: number,
+  { names = usualNames, limit }: ExpertsOptions = {},
+): Register {
   const hidden = l.ops.width(x);
-  const declare = (part: 'gate' | 'up' | 'down', shape: number[], half?: number): void => {
+  const declare = (part: Part, shape: number[], half?: number): void => {
     const { all, each } = names[part] ?? {};
     const { gateUp: source } = names;
     const joined = half === undefined || source === undefined ? undefined : { source, half };
@@ -94,6 +162,6 @@ export function moe(
   declare('gate', [width, hidden], 0);
   declare('up', [width, hidden], 1);
   declare('down', [hidden, width]);
-  l.ops.experts({ into: BRANCH, from: x, routing, used: h.expertsUsed, activation: 'silu' });
+  l.ops.experts({ into: BRANCH, from: x, routing, used: h.expertsUsed, activation: 'silu', limit });
   return BRANCH;
 }

@@ -8,7 +8,7 @@
  */
 
 import type { ModelTensor } from '../family.ts';
-import type { Register } from '../forward.ts';
+import type { Activation, Register } from '../forward.ts';
 import { u32 } from '../key-values.ts';
 import { withForm, withRuns } from '../stored-form.ts';
 import { type Hparam, integer, refuse, type ValuesOf } from './hparams.ts';
@@ -55,7 +55,13 @@ export const linearHparams = {
 
 type Heads = ValuesOf<typeof linearHparams>;
 
-export function linearAttention(l: LayerBuilder, x: Register, h: Heads): Register {
+/** @param activation of the output's gate */
+export function linearAttention(
+  l: LayerBuilder,
+  x: Register,
+  h: Heads,
+  activation: Activation = 'silu',
+): Register {
   const { ops, epsilon } = l;
   const { taps, keyHeads, valueHeads: heads, stateSize: width, innerSize: values } = h;
   const keys = keyHeads * width;
@@ -95,7 +101,7 @@ export function linearAttention(l: LayerBuilder, x: Register, h: Heads): Registe
   // Unlike the other norms, this one is never zero-centered.
   const norm = l.tensor('linear_attn.norm.weight', 'ssm_norm.weight', [width]);
   ops.norm('values', 'values', { width, weight: norm, epsilon });
-  ops.gate('values', gate, 'values', 'silu');
+  ops.gate('values', gate, 'values', activation);
   return l.linear('values', 'linear_attn.out_proj', 'ssm_out', {
     into: BRANCH,
     rows: ops.width(x),
