@@ -32,7 +32,59 @@ const INNER = 7;
 // One full block of logits and a short one.
 const VOCABULARY = 270;
 
+const STREAMS = 2;
+const SHARES = STREAMS * (2 + STREAMS);
+const RANKED = 6;
+const RATIO = 4;
+
 export const POSITIONS_MAX = 90;
+
+const [ALL_HEADS, ALL_KEYS] = [HEADS * HEAD, KEY_HEADS * HEAD];
+
+const choosing = {
+  ...{ kind: 'choose', into: 'routing', logits: 'ranked', used: USED },
+  ...{ groups: 1, groupsUsed: 1, normalizes: true, factor: 2.5 },
+} as const;
+
+/** Those of latent and compressed attention, scored routers and residual streams. All end in `kept`. */
+const streamOperations: Operation[] = [
+  { kind: 'product', into: 'queries', from: 'normed', weight: 'q' },
+  { kind: 'product', into: 'heads', from: 'queries', weight: 'per_head', runs: HEADS },
+  { kind: 'collect', from: 'heads', statistic: 4 },
+  { kind: 'pool', into: 'summaries', values: 'heads', gate: 'queries', weight: 'places' },
+  {
+    kind: 'rotate',
+    into: 'summaries',
+    width: ALL_KEYS,
+    table: 1,
+    rotated: HEAD,
+    pairing: 'neighbours',
+  },
+  {
+    ...{ kind: 'attention', into: 'heads', queries: 'heads', keys: 'keys', values: 'keys' },
+    ...{ heads: HEADS, keyHeads: KEY_HEADS, width: HEAD, window: 9, scale: 0.5 },
+    ...{ summaries: 'summaries', ratio: RATIO },
+  },
+  { kind: 'rotate', into: 'heads', width: HEAD, table: 1, pairing: 'neighbours back' },
+  { kind: 'convolve', into: 'heads', weight: 'taps', dilation: 3 },
+  { kind: 'gate', into: 'heads', gate: 'heads', up: 'queries', activation: 'silu', limit: 0.25 },
+  { kind: 'product', into: 'shares', from: 'heads', weight: 'in_runs', runs: 2 },
+  {
+    ...{ kind: 'connect', into: 'shares', scales: 'share_scales', bias: 'share_bias' },
+    ...{ streams: STREAMS, iterations: 3, epsilon: 1e-6 },
+  },
+  { kind: 'mix', into: 'summaries', from: 'heads', shares: 'shares', width: HEAD },
+  { kind: 'pool', into: 'kept', values: 'queries', gate: 'heads', weight: 'places' },
+  { kind: 'put', into: 'kept', from: 'summaries', run: HEAD, first: 1, width: 3 },
+  { kind: 'mix', into: 'ranked', from: 'heads', width: RANKED },
+  { kind: 'apply', into: 'ranked', function: 'signed root' },
+  { ...choosing, scoring: 'sigmoid', bias: 'rank_bias', groups: 3, groupsUsed: 2 },
+  { kind: 'put', into: 'kept', from: 'routing', run: HEAD, first: 4, width: 1 },
+  { kind: 'take', into: 'chosen', from: 'routing', run: 2, first: 0, width: 1 },
+  { kind: 'dot', into: 'ranked', left: 'heads', right: 'queries' },
+  { ...choosing, scoring: 'sqrtsoftplus', chosen: 'chosen', normalizes: false },
+  { kind: 'put', into: 'kept', from: 'routing', run: HEAD, first: 5, width: 1 },
+];
 
 const operations: Operation[] = [
   { kind: 'norm', into: 'normed', from: 'hidden', width: HIDDEN, weight: 'norm', epsilon: 1e-6 },
@@ -94,6 +146,7 @@ const operations: Operation[] = [
     ...{ kind: 'loss', into: 'loss', from: 'hidden', weight: 'output', targets: 'targets' },
     softcap: 30,
   },
+  ...streamOperations,
 ];
 
 const weight = (
@@ -126,6 +179,12 @@ const weights: Weight[] = [
   weight('gate_bias', 'BF16', [INNER, EXPERTS]),
   weight('up_bias', 'F16', [INNER, EXPERTS]),
   weight('down_bias', 'F32', [HIDDEN, EXPERTS]),
+  weight('per_head', 'BF16', [HEAD, HEAD, HEADS]),
+  weight('places', 'BF16', [ALL_HEADS, RATIO]),
+  weight('in_runs', 'F32', [ALL_HEADS / 2, SHARES]),
+  weight('share_scales', 'F32', [3]),
+  weight('share_bias', 'F32', [SHARES]),
+  weight('rank_bias', 'F32', [RANKED]),
 ];
 
 export const smallLayer: Layer = {
@@ -136,6 +195,7 @@ export const smallLayer: Layer = {
     { names: ['o'], matrices: 1, columns: HEADS * HEAD },
     { names: ['down_exps'], matrices: EXPERTS, columns: INNER },
     { names: ['gate_up_exps'], matrices: EXPERTS, columns: HIDDEN },
+    { names: ['in_runs'], matrices: 1, columns: ALL_HEADS / 2 },
   ],
   registers: new Map([
     ...([
@@ -153,6 +213,11 @@ export const smallLayer: Layer = {
     ['decays', HEADS],
     ['strengths', HEADS],
     ['share', 1],
+    ['heads', ALL_HEADS],
+    ['summaries', ALL_KEYS],
+    ['shares', SHARES],
+    ['ranked', RANKED],
+    ['chosen', USED],
   ]),
   reads: [{ register: 'hidden', width: HIDDEN }],
   leaves: [
@@ -160,6 +225,7 @@ export const smallLayer: Layer = {
     { register: 'keys', width: KEY_HEADS * HEAD },
     { register: 'values', width: KEY_HEADS * HEAD },
     { register: 'loss', width: 3 },
+    { register: 'kept', width: ALL_HEADS },
   ],
   inputs: [{ register: 'targets', width: 1 }],
   multiplications: 0,

@@ -171,3 +171,18 @@ test('Gram matrices that no file could hold are refused', () => {
   };
   expect(() => withGram(layer)).toThrow('too large to refine');
 });
+
+test('experts that are too large for a Gram matrix each keep the one that they share', async () => {
+  const { forward } = await openLayers(`${root}/fixtures/published/qwen3-moe`, POSITIONS);
+  const layer = forward.layers[0] ?? expect.unreachable();
+  const refined = (matrices: number): string[] => {
+    const statistics = layer.statistics.map((each) =>
+      each.names.join().includes('down_exps') ? { ...each, matrices, columns: 2048 } : each,
+    );
+    const all = withGram({ ...layer, statistics }).statistics;
+    return all.flatMap(({ moments }) => moments?.tensors ?? []).filter((name) => /exps/.test(name));
+  };
+  const shared = ['blk.0.ffn_gate_exps.weight', 'blk.0.ffn_up_exps.weight'];
+  expect(refined(128)).toEqual([...shared, 'blk.0.ffn_down_exps.weight']);
+  expect(refined(256)).toEqual(shared);
+});

@@ -31,15 +31,16 @@ constexpr size_t kUsed = 2;
 constexpr size_t kInner = 7;
 constexpr size_t kRowsOfOutput = 600;
 constexpr size_t kPositions = 67;
+constexpr size_t kRatio = 2;
 constexpr size_t kChunks = 11;
 
 enum Register : Index {
   kState, kTargets, kLoss, kNormed, kQueries, kKeys, kValues, kBranch, kGate, kUp, kLogits,
-  kRouting, kMixture, kDecays, kOne, kRegisters
+  kRouting, kMixture, kDecays, kOne, kHeadsOut, kShares, kRanked, kRegisters
 };
 enum Tensor : Index {
   kNorm, kQ, kK, kV, kO, kGateUp, kDown, kRouter, kGateUpExperts, kDownExperts, kOutput,
-  kRates, kTaps, kInnerBias, kDownBias
+  kRates, kTaps, kInnerBias, kDownBias, kPerHead, kPlaces, kShareScales, kShareBias
 };
 
 [[noreturn]] void Fail(const char* what) {
@@ -99,6 +100,22 @@ void AddSteps(LayerSpec& layer) {
       NormStep{kKeys, kKeys, kHead, kNone, 1e-6f},
       ScaleStep{kKeys, 0.4f},
       DeltaStep{kQueries, kValues, kKeys, kDecays, kDecays, kRates, kHead},
+      MatmulStep{kHeadsOut, kQueries, kPerHead, kHeads},
+      CollectStep{kHeadsOut, 3},
+      PoolStep{kValues, kHeadsOut, kQueries, kPlaces},
+      RopeStep{kValues, kHead, 0, Pairing::kNeighboursBack},
+      AttentionStep{kHeadsOut, kHeadsOut, kKeys, kKeys, kHeads, kKeyHeads, kHead, 0, 0.5f, kRates,
+                    kValues, kRatio},
+      ConvolveStep{kHeadsOut, kTaps, 3},
+      GateStep{kHeadsOut, kHeadsOut, kQueries, Activation::kSilu, 0.5f},
+      DotStep{kShares, kHeadsOut, kQueries},
+      ApplyStep{kShares, Function::kSignedRoot},
+      ConnectStep{kShares, kShareScales, kShareBias, 2, 3, 1e-6f},
+      MixStep{kValues, kHeadsOut, kShares, kHead},
+      PutStep{{kQueries, kValues, kHead, 3, 3}},
+      TakeStep{kRanked, kHeadsOut, kHeads, 0, 1},
+      ChooseStep{kRouting, kRanked, kUsed, Function::kRootSoftplus, kNone, kNone, 3, 1, true, 2.5f},
+      PutStep{{kQueries, kRouting, kHead, 0, 1}},
       MatmulStep{kBranch, kQueries, kO},
       AddStep{kState, kState, kBranch},
       MatmulStep{kGate, kState, kGateUp},
@@ -123,11 +140,14 @@ LayerSpec MakeLayer(const std::string& path) {
   AddRegister(layer, 1, true);
   AddRegister(layer, 3, true);
   for (const size_t width : {kHidden, kHeads * kHead, kKeyHeads * kHead, kKeyHeads * kHead, kHidden,
-                             kWide, kWide, kExperts, 2 * kUsed, kHidden, kHeads, size_t{1}}) {
+                             kWide, kWide, kExperts, 2 * kUsed, kHidden, kHeads, size_t{1},
+                             kHeads * kHead, size_t{8}, kHead}) {
     AddRegister(layer, width);
   }
   layer.leaves = {kState, kLoss};
-  layer.statistics = {{1, kHidden}, {kExperts, kHidden}, {kExperts, kInner}};
+  layer.statistics = {{1, kHidden}, {kExperts, kHidden}, {kExperts, kInner}, {1, kHead}};
+  const std::vector<float> angles(kPositions * 2, 0.7f);
+  layer.tables = {{kPositions, 2, angles, angles}};
   layer.statistics[0].is_signed = layer.statistics[2].is_signed = true;
   FILE* const file = fopen(path.c_str(), "wb");
   if (file == nullptr) Fail("cannot write a file beside the program");
@@ -149,6 +169,10 @@ LayerSpec MakeLayer(const std::string& path) {
   AddWeight(layer, file, path, kB, 4, kHeads * kHead);
   AddWeight(layer, file, path, kB, kInner, kExperts, 1, {.alternating = Alternating::kColumns});
   AddWeight(layer, file, path, kB, kHidden, kExperts);
+  AddWeight(layer, file, path, kB, kHead, kHead, kHeads);
+  AddWeight(layer, file, path, kB, kHeads * kHead, kRatio);
+  AddWeight(layer, file, path, WeightType::kF32, 3, 1);
+  AddWeight(layer, file, path, WeightType::kF32, 8, 1);
   fclose(file);
   AddSteps(layer);
   const std::string wrong = CheckLayer(layer);

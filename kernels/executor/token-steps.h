@@ -5,6 +5,8 @@
 #ifndef QUANTD_EXECUTOR_TOKEN_STEPS_H_
 #define QUANTD_EXECUTOR_TOKEN_STEPS_H_
 
+#include <string.h>
+
 #include <algorithm>
 
 #include "executor/micro-batch.h"
@@ -131,7 +133,12 @@ void RunStep(RunningUbatch& ubatch, const PoolStep& step) {
   const size_t ratio = ubatch.layer.spec.weights[step.weight].rows;
   const size_t width = ubatch.Width(step.into);
   const size_t stride = ubatch.Width(step.values);
-  const float* const bias = ubatch.Weight(step.weight).Values();
+  // Files quantize this weight, so a probe must see it rounded.
+  std::vector<float> biases(ratio * stride);
+  ubatch.Weight(step.weight).VisitRows(0, ratio, [&](const uint8_t* rows, size_t first, size_t count) {
+    memcpy(biases.data() + first * stride, rows, count * stride * sizeof(float));
+  });
+  const float* const bias = biases.data();
   ForEachToken(ubatch, stride, [&](size_t token) {
     float* const into = RowOf(ubatch, step.into, token);
     const size_t position = token % ubatch.positions;

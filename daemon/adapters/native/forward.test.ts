@@ -273,6 +273,7 @@ test('a micro-batch with a wrong argument is rejected with a TypeError', async (
 /** The operations of the small layer with one field changed, and which. */
 function spoiledOperations(): [string, unknown[]][] {
   const others: Record<string, unknown[]> = {
+    boolean: ['x', undefined],
     string: ['nothing', 'factor', 'targets', 7, null],
     number: [1e300, -1, Number.NaN, 'x', undefined],
     object: [undefined, [0, 0], [1, 9], [2]],
@@ -282,6 +283,8 @@ function spoiledOperations(): [string, unknown[]][] {
     ...['multiply weight factor', 'multiply into targets', 'scale into targets'],
     ...['norm epsilon -1', 'scale factor -1', 'attention scale -1', 'loss softcap -1'],
     ...['rotate rotated undefined', 'take into targets', 'gate gate targets'],
+    ...['apply into targets', 'dot into targets', 'connect epsilon -1', 'choose factor -1'],
+    ...['convolve dilation undefined', 'attention ratio undefined', 'gate limit undefined'],
   ];
   return smallLayer.operations.flatMap((operation, index) =>
     Object.entries(operation).flatMap(([field, value]) =>

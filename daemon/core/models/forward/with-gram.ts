@@ -40,8 +40,23 @@ export function triangleNumbers(columns: number): number {
   return spansOf(columns).reduce((sum, span) => sum + triangle(span), 0);
 }
 
-/** @throws FaultError tooLarge */
+/**
+ * Where the Gram matrices of all experts would be too large, as in DeepSeek V3, `down` of the experts gets none.
+ * @throws FaultError tooLarge
+ */
 export function withGram(layer: Layer): Layer {
+  let numbers = 0;
+  for (const hasOnePerExpert of [true, false]) {
+    const extended = extend(layer, hasOnePerExpert);
+    numbers = extended.statistics.reduce((sum, { moments, columns }) => {
+      return moments === undefined ? sum : sum + moments.matrices * triangleNumbers(columns);
+    }, 0);
+    if (numbers <= NUMBERS_MAX) return extended;
+  }
+  throw new FaultError(tooLarge, { why: `${numbers} numbers, where ${NUMBERS_MAX} are allowed` });
+}
+
+function extend(layer: Layer, hasOnePerExpert: boolean): Layer {
   const hidden = layer.reads[0]?.register;
   const statistics = [...layer.statistics];
   const operations: Operation[] = [];
@@ -80,7 +95,7 @@ export function withGram(layer: Layer): Layer {
       const [gateUp, down] = operation.statistics;
       collect(operation.from, gateUp);
       const each = { matrices: statistics[down]?.matrices, tokens: operation.used };
-      operations.push(add(down, each) ? { ...operation, hidden } : operation);
+      operations.push(hasOnePerExpert && add(down, each) ? { ...operation, hidden } : operation);
     } else operations.push(operation);
     if (!('into' in operation)) continue;
     const { kind, into } = operation;
@@ -89,12 +104,6 @@ export function withGram(layer: Layer): Layer {
     if (kind === 'add' && into === hidden) operations.push(...waiting.splice(0));
   }
   assert(waiting.length === 0, 'every branch is added to the hidden state');
-  const numbers = statistics.reduce((sum, { moments, columns }) => {
-    return moments === undefined ? sum : sum + moments.matrices * triangleNumbers(columns);
-  }, 0);
-  if (numbers > NUMBERS_MAX) {
-    throw new FaultError(tooLarge, { why: `${numbers} numbers, where ${NUMBERS_MAX} are allowed` });
-  }
   return { ...layer, operations, statistics, multiplications };
 }
 
