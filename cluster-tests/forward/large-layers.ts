@@ -12,7 +12,7 @@ import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
 import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
 import type { Forward, Weight } from '../../daemon/core/models/forward.ts';
-import { weightSources } from '../../daemon/core/plan/layer-source.ts';
+import { sourceBytesOf, weightSources } from '../../daemon/core/plan/layer-source.ts';
 import type { PlacedWeight, RopeAngles } from '../../daemon/ports/index.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
@@ -64,6 +64,7 @@ interface OpenLayers {
   readonly forward: Forward;
   readonly angles: readonly RopeAngles[];
   placed(weight: Weight): PlacedWeight;
+  sourceBytes(weights: readonly Weight[]): number;
 }
 
 /** @param positions tokens of a chunk */
@@ -79,6 +80,7 @@ export async function openLayers(directory: string, positions: number): Promise<
   return {
     forward,
     angles: forward.tables.map((table) => ropeAnglesOf(table, positions)),
+    sourceBytes: (weights) => sourceBytesOf(weightSources(weights, byName, digests)),
     placed: (weight) => ({
       weight,
       pieces: weightSources([weight], byName, digests)
