@@ -265,8 +265,9 @@ function openCapture(llama, want, file) {
     },
     end() {
       if (broken !== undefined) throw broken;
-      for (const [name, { columns, sums, counts }] of statistics) {
-        const shape = [columns, counts.length];
+      for (const [name, { sums, counts }] of statistics) {
+        // The matrices of heads are side by side in one row.
+        const shape = [sums.length / counts.length, counts.length];
         file.add({ kind: 'sums', chunk: 0, name, shape }, sums);
         file.add({ kind: 'counts', chunk: 0, name, shape: [counts.length] }, counts);
       }
@@ -357,11 +358,12 @@ function isCollected({ op, name, type, rows }, { processOutput }) {
 
 /** Adds the squares of a matmul's activations to the sums under its weight's name. */
 function collect(statistics, input) {
-  const { name, shape, matrices, activations, ids } = input;
+  const { name, shape, activations, ids } = input;
+  // This one is multiplied in runs but stored as one matrix, so the sums of its runs are added up.
+  const matrices = name.endsWith('.attn_output_a.weight') ? 1 : input.matrices;
   const [columns] = shape;
   if (!statistics.has(name)) {
     statistics.set(name, {
-      columns,
       sums: new Float64Array(columns * matrices),
       counts: new Float64Array(ids === undefined ? 1 : matrices),
     });

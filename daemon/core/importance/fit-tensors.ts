@@ -50,6 +50,19 @@ export function servedBy<Entry extends { readonly name: string }>(
   );
 }
 
+// DeepSeek V4 multiplies this matrix in runs. llama-imatrix lists each run, but its rows share their weights.
+const IN_RUNS = /\.attn_output_a\.weight$/;
+
+function meanOfRuns(values: Float32Array, columns: number): Float32Array {
+  const runs = values.length / columns;
+  if (!Number.isInteger(runs) || runs < 2) return values;
+  return Float32Array.from({ length: columns }, (_, column) => {
+    let sum = 0;
+    for (let run = 0; run < runs; run++) sum += values[run * columns + column] ?? 0;
+    return sum / runs;
+  });
+}
+
 /** Takes the entries one by one; holds no numbers. */
 export class TensorFit {
   readonly #file: string;
@@ -75,13 +88,19 @@ export class TensorFit {
    * @throws FaultError badCount, badWeight
    */
   fit(name: string, sums: Float32Array, divisor: Float32Array | number): FittedWeights | undefined {
-    const { values, unmeasured } = weightsOf({ file: this.#file, tensor: name, sums, divisor });
+    const { values: all, unmeasured } = weightsOf({
+      file: this.#file,
+      tensor: name,
+      sums,
+      divisor,
+    });
     const tensor = this.#wanted.get(name);
     if (tensor === undefined) {
       this.#unknown.push(name);
       return undefined;
     }
     const wanted = weightsWanted(tensor.shape);
+    const values = IN_RUNS.test(name) ? meanOfRuns(all, wanted) : all;
     if (values.length !== wanted) {
       this.#misfits.set(tensor.name, { values: values.length, wanted });
       return undefined;
