@@ -8,7 +8,7 @@
 
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest';
 import { bytesText } from '../../cli/format.ts';
 import type { Overview } from '../../proto/reports/overview.ts';
 import { type Daemon, endDaemons, startDaemon } from '../support/cluster.ts';
@@ -223,12 +223,14 @@ async function expectAll(
   await expect.poll(() => inPage(firstPage), PATIENT).toMatchObject(wanted);
   const overview = await overviewOf(first);
   for (const [page, daemon] of machines) {
-    const json = inJson(daemon === first ? overview : await overviewOf(daemon));
-    expect(json).toMatchObject(wanted);
-    expect(json.left).toBe(inJson(overview).left);
-    expect(await inTerminal(daemon)).toEqual(json);
-    // A page is up to a second behind.
-    await expect.poll(() => inPage(page), { timeout: 5000 }).toEqual(json);
+    // A page is up to a second behind, and the reason why a machine is away can arrive between two reads.
+    await vi.waitFor(async () => {
+      const json = inJson(await overviewOf(daemon));
+      expect(json).toMatchObject(wanted);
+      expect(json.left).toBe(inJson(overview).left);
+      expect(await inTerminal(daemon)).toEqual(json);
+      expect(await inPage(page)).toEqual(json);
+    }, PATIENT);
   }
   return overview;
 }
