@@ -129,20 +129,24 @@ const timeText = (seconds) =>
 /** Says how long it takes; in a terminal also how far it is. @returns what to call after each object */
 function showProgress(objects) {
   const { stdout } = process;
-  const count = objects.length;
-  const seconds = objects.map(({ flags }) => SECONDS_EACH[flags.includes('-O3') ? '-O3' : '-O2']);
-  const total = seconds.reduce((sum, each) => sum + each, 0);
-  const guess = total / Math.min(count, os.availableParallelism());
-  stdout.write(`compiling the kernels, some ${timeText(guess)}\n`);
+  const workOf = ({ flags }) => SECONDS_EACH[flags.includes('-O3') ? '-O3' : '-O2'];
+  const total = objects.reduce((sum, object) => sum + workOf(object), 0);
+  const cores = os.availableParallelism();
+  const lanes = Math.min(objects.length, cores);
+  // The compilers share the cores with whatever else is running.
+  const guess = (total / lanes) * Math.max(1, (lanes + os.loadavg()[0]) / cores);
+  stdout.write(`compiling the kernels, about ${timeText(guess)}\n`);
   const started = performance.now();
-  let made = 0;
-  return () => {
+  let [made, done] = [0, 0];
+  return (object) => {
     made += 1;
+    done += workOf(object);
     if (!stdout.isTTY) return;
-    const left = (((performance.now() - started) / 1000) * (count - made)) / made;
-    stdout.write(
-      made < count ? `\r${made} of ${count} · ${timeText(left)} left \x1b[K` : '\r\x1b[K',
-    );
+    // The guess counts like a fifth of the work, since the first few objects say little.
+    const seconds = (performance.now() - started) / 1000;
+    const left = ((total - done) * (seconds + guess / 5)) / (done + total / 5);
+    const line = `${made} of ${objects.length} · ${timeText(left)} left `;
+    stdout.write(`\r${made < objects.length ? line : ''}\x1b[K`);
   };
 }
 
@@ -154,7 +158,8 @@ async function compile(objects, compiler) {
   const missing = objects.filter(({ file }) => !present.has(path.basename(file)));
   if (missing.length === 0) return;
   const tell = showProgress(missing);
-  await inParallel(missing, async ({ name, source, flags, file }) => {
+  await inParallel(missing, async (object) => {
+    const { name, source, flags, file } = object;
     const temporary = `${file}.${process.pid}`;
     const input = path.join(kernelsDirectory, `${source}.cpp`);
     await run(compiler.command, [...flags, '-c', input, '-o', temporary]);
@@ -165,7 +170,7 @@ async function compile(objects, compiler) {
         rmSync(path.join(directory, old), { force: true });
       }
     }
-    tell();
+    tell(object);
   });
 }
 

@@ -20,7 +20,7 @@ import { collect } from '../options/option-values.ts';
 import { dataOption, jsonOption, type None, type OptionsOf } from '../options/shared-options.ts';
 import { hubOf, withHubOptions } from '../options/source-options.ts';
 import { HelpLines } from '../run/worker-progress.ts';
-import { renderChange } from '../views/cluster-view.ts';
+import { Outages, renderChange } from '../views/cluster-view.ts';
 import { visitLines } from '../views/guest-view.ts';
 import { hearYes } from './guests.ts';
 
@@ -75,6 +75,8 @@ export interface Foreground {
 }
 
 // Often enough for a person who waits, and cheap.
+// A machine that is so busy that it misses its heartbeats is usually back sooner. Scripts get every change.
+const OUTAGE_MS_MIN = 15_000;
 const FOLLOW_INTERVAL_MS = 1000;
 
 /** Starts a daemon that accepts connections as the options say; Ctrl-C ends it. */
@@ -164,13 +166,15 @@ export async function followCluster(
   ended.then(over, over);
   // A request that is already pending has to be shown too.
   let before: ClusterView | undefined = first && { ...first, visit: first.visit && { asked: [] } };
+  const outages = new Outages(json ? 0 : OUTAGE_MS_MIN);
   const stopHearing = hearYes(cluster, () => before, json);
   const helping = await HelpLines.open(client, json);
   try {
     while (!isOver) {
-      const after = await cluster.view().catch(() => undefined);
+      const now = await cluster.view().catch(() => undefined);
       await helping.look();
-      if (after !== undefined) {
+      if (now !== undefined) {
+        const after = outages.hideBrief(before, now, performance.now());
         reportChange(before, after, json);
         if (isWorker && hasLeft(before, after)) {
           stop();

@@ -5,6 +5,7 @@ import type { ClusterView, InviteView, MemberView } from '../../proto/reports/cl
 import {
   firewallLines,
   nearbyLine,
+  Outages,
   renderChange,
   renderInvite,
   renderInvites,
@@ -95,4 +96,19 @@ test('invites tell how long and how often, and the token stands on a line of its
   );
   expect(renderInvite({ ...invite, token: 'qd1abc' }, nowMs)).toContain('  qd1abc');
   expect(renderInvites([], nowMs)).toEqual(['no invites', '  hint: quantd invite']);
+});
+
+test('a machine is reported offline only if it stays away', () => {
+  const outages = new Outages(15_000);
+  let shown = view(member('tower'));
+  const at = (seconds: number, isConnected: boolean): string[] => {
+    const before = shown;
+    shown = outages.hideBrief(before, view(member('tower', { isConnected })), 1000 * seconds);
+    return renderChange(before, shown);
+  };
+  expect([at(0, false), at(14, false), at(15, true), at(16, false), at(30, false)].flat()).toEqual(
+    [],
+  );
+  expect(at(31, false)).toEqual(['tower (ab12-cd34) is offline']);
+  expect(at(32, true)).toEqual([expect.stringContaining('is connected')]);
 });

@@ -228,6 +228,29 @@ export function renderChange(before: ClusterView | undefined, after: ClusterView
   ];
 }
 
+/** Keeps a busy machine from being reported as offline and connected in turn. */
+export class Outages {
+  readonly #sinceMs = new Map<string, number>();
+  readonly #leastMs: number;
+
+  constructor(leastMs: number) {
+    this.#leastMs = leastMs;
+  }
+
+  /** `after`, but members that have only just disconnected stay as they were `before`. */
+  hideBrief(before: ClusterView | undefined, after: ClusterView, nowMs: number): ClusterView {
+    const members = after.members.map((member) => {
+      const shown = before?.members.find(({ peer }) => peer === member.peer);
+      const sinceMs = this.#sinceMs.get(member.peer) ?? nowMs;
+      const isBrief = !member.isConnected && shown?.isConnected && nowMs - sinceMs < this.#leastMs;
+      if (isBrief) this.#sinceMs.set(member.peer, sinceMs);
+      else this.#sinceMs.delete(member.peer);
+      return isBrief ? shown : member;
+    });
+    return { ...after, members };
+  }
+}
+
 function connection(member: MemberView): string {
   return member.isConnected
     ? `connected · ${member.isa} · ${countedText(member.threads ?? 0, 'thread')} · ${bytesText(member.bytesPerSecond ?? 0)}/s`

@@ -2,6 +2,7 @@
 
 import { buildText } from '../../proto/build.ts';
 import type { HelpView, Status } from '../../proto/events/events.ts';
+import { TRIALS_FROM } from '../../proto/formats/run-record.ts';
 import type { CleanReport } from '../../proto/reports/held-data.ts';
 import { bytesText, countedText, secondsText } from '../format.ts';
 import { renderDisk } from './disk-usage-view.ts';
@@ -27,7 +28,8 @@ export function renderStatus(
   }
   const runs = status.runs.map((run) => {
     const share = run.bytesTotal > 0 ? (100 * run.bytesDone) / run.bytesTotal : 0;
-    return `  run ${run.run}  ${run.kind} ${run.source}  ${run.stage} ${share.toFixed(0)} %`;
+    const name = run.run > TRIALS_FROM ? 'dry run' : `run ${run.run}`;
+    return `  ${name}  ${run.kind} ${run.source}  ${run.stage} ${share.toFixed(0)} %`;
   });
   return [
     `quantd ${buildText(status)} · ${status.name} · pid ${status.pid} · up ${secondsText(status.uptimeSeconds)}`,

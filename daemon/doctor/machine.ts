@@ -2,7 +2,8 @@
 
 import { existsSync } from 'node:fs';
 import { availableParallelism, freemem } from 'node:os';
-import { pathToFileURL } from 'node:url';
+import { dirname } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { type Build, buildText } from '../../proto/build.ts';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import type { Status } from '../../proto/events/events.ts';
@@ -74,7 +75,7 @@ interface Toolchain {
   compilerCommand(): string;
 }
 
-async function checkCompiler({ dataOption }: DoctorRequest): Promise<Finding> {
+async function checkCompiler({ addonPath }: DoctorRequest): Promise<Finding> {
   const file = new URL('../kernels/toolchain.mjs', pathToFileURL(process.argv[1] ?? ''));
   const { findCompiler, compilerCommand } = (await import(file.href)) as Toolchain;
   const text = 'the kernels are not compiled for this machine yet';
@@ -82,9 +83,10 @@ async function checkCompiler({ dataOption }: DoctorRequest): Promise<Finding> {
     const hint = `an administrator must install one: ${compilerCommand()}`;
     return found('no-compiler', `${text}, and there is no C++ compiler`, { hint });
   }
+  const build = [process.execPath, fileURLToPath(new URL('build.mjs', file))];
   return found('kernels-missing', text, {
-    hint: 'any command that starts a daemon compiles them, which takes a few minutes; this one does nothing else but list the types',
-    command: `quantd recipe list${dataOption}`,
+    hint: 'the first run compiles them, which takes a few minutes; to compile them now, run this',
+    command: [...build, `--into=${dirname(addonPath)}`].map(shellWord).join(' '),
   });
 }
 

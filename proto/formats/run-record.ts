@@ -16,7 +16,11 @@ import type { RunRequest } from '../requests/requests.ts';
 export const RUNS_FOLDER = 'runs';
 export const LAST_RUN_FILE = 'last';
 
-const VERSION = 1;
+/** Version 2 added fields to the request. Each is optional, so a record of version 1 reads as it is. */
+export const RECORD_VERSION = 2;
+
+/** Dry runs are numbered apart, so that the user's runs have consecutive numbers. */
+export const TRIALS_FROM = 1_000_000_000;
 
 /**
  * The next daemon continues a run that waits, runs or is paused. A run that its user has stopped continues
@@ -25,7 +29,7 @@ const VERSION = 1;
 export type RunState = 'waits' | 'runs' | 'paused' | 'stopped' | 'done' | 'failed';
 
 export interface RunRecord {
-  readonly v: typeof VERSION;
+  readonly v: 1 | typeof RECORD_VERSION;
   /** Never used again in the same data directory. */
   readonly run: number;
   readonly state: RunState;
@@ -82,7 +86,7 @@ export function parseRecord(text: string): RunRecord | undefined {
   try {
     const record = JSON.parse(text) as Partial<RunRecord> | null;
     const isWhole =
-      record?.v === VERSION &&
+      (record?.v === 1 || record?.v === RECORD_VERSION) &&
       typeof record.run === 'number' &&
       typeof record.state === 'string' &&
       typeof record.request?.kind === 'string';

@@ -11,12 +11,13 @@ import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../../../pro
 import {
   hasEnded,
   isAhead,
-  isCheck,
   isTrial,
   placeOf,
+  RECORD_VERSION,
   type RunProgress,
   type RunRecord,
   type RunState,
+  TRIALS_FROM,
   takesTurns,
 } from '../../../proto/formats/run-record.ts';
 import { type RunRequest, runRequest } from '../../../proto/requests/requests.ts';
@@ -36,8 +37,6 @@ const CRASHES_MAX = 3;
 const PROGRESS_WRITTEN_MS = 30_000;
 /** After this long, the run was probably not the cause of the crash. */
 const STEADY_MS = 600_000;
-/** Checks are numbered apart, so that the user's runs have consecutive numbers. */
-const CHECKS_FROM = 1_000_000_000;
 
 type EndState = Exclude<RunState, 'waits' | 'runs'>;
 
@@ -62,7 +61,7 @@ export class RunQueue implements LocalRuns {
   readonly #resting = new Map<number, RunRecord>();
   readonly #ends = new Set<Promise<void>>();
   #last: number;
-  #lastCheck = CHECKS_FROM;
+  #lastTrial = TRIALS_FROM;
   #isClosed = false;
   #isReplaced = false;
 
@@ -110,7 +109,7 @@ export class RunQueue implements LocalRuns {
     const { run } = held.record;
     this.#held.set(run, held);
     if (isRecorded) await this.#write(held);
-    else if (!isCheck(request)) await this.#ports.records.spend(run).catch(() => undefined);
+    else if (!isTrial(request)) await this.#ports.records.spend(run).catch(() => undefined);
     this.#beginNext();
     return submitted(held, earlier?.asked);
   }
@@ -146,8 +145,8 @@ export class RunQueue implements LocalRuns {
   ): RunRecord {
     const begun = earlier && continued(earlier);
     return {
-      v: 1,
-      run: begun?.run ?? (isCheck(request) ? ++this.#lastCheck : ++this.#last),
+      v: RECORD_VERSION,
+      run: begun?.run ?? (isTrial(request) ? ++this.#lastTrial : ++this.#last),
       secondsBefore: 0,
       asked: this.#ports.date().toISOString(),
       ...begun,
