@@ -22,6 +22,9 @@ const UNPRODUCTIVE_STREAMS_MAX = 3;
 /** After this many missing blocks in a row, a source probably lacks the rest too. */
 const REFUSALS_IN_A_ROW_MAX = 4;
 
+// Shared, since a stack trace for each pull would cost more than a small pull itself.
+const OVER = new Error('the pull is over');
+
 interface PullOptions {
   readonly pool: BlockStreamPool;
   readonly sha256: (bytes: Uint8Array) => Promise<Uint8Array>;
@@ -213,7 +216,7 @@ class Pull {
   }
 
   #end(): void {
-    this.#over.abort(new Error('the pull is over'));
+    this.#over.abort(OVER);
     this.#changed();
   }
 

@@ -96,11 +96,6 @@ export class BlobServer {
     const { blob, offset, bytes, isDigestKnown } = request;
     const { guests, meter } = this.#options;
     const giveBack = await (guests?.take(peer, bytes) ?? this.#budget.take(bytes));
-    const release = (): void => {
-      giveBack();
-      meter.end(peer);
-    };
-    meter.begin(peer);
     try {
       const to = await this.#member(peer);
       for (const { provider } of this.#providers) {
@@ -113,11 +108,17 @@ export class BlobServer {
           provider.sent?.(to, blob, bytes);
         };
         const digest = isDigestKnown ? undefined : await this.#options.sha256(found);
+        // A provider may wait for activations, and that time says nothing about the link.
+        meter.begin(peer);
+        const release = (): void => {
+          giveBack();
+          meter.end(peer);
+        };
         return { found: { bytes: found, digest }, sent, release };
       }
-      return { found: undefined, sent: () => undefined, release };
+      return { found: undefined, sent: () => undefined, release: giveBack };
     } catch (error) {
-      release();
+      giveBack();
       throw error;
     }
   }

@@ -13,9 +13,6 @@ import type { Tally } from './tally.ts';
 /** A peer that disconnects may come back within this time. */
 const RECONNECT_MS_MAX = 10_000;
 
-/** Unused streams that stay open to a peer. */
-const IDLE_MAX = 2;
-
 interface Streams {
   readonly idle: BlockStream[];
   busy: number;
@@ -60,7 +57,7 @@ export class BlockStreamPool {
   giveBack(peer: PeerId, stream: BlockStream): void {
     const streams = this.#peers.get(peer);
     if (streams === undefined) return;
-    if (stream.open && stream.idle && streams.idle.length < IDLE_MAX) streams.idle.push(stream);
+    if (stream.open && stream.idle) streams.idle.push(stream);
     else stream.close();
     this.#done(peer, streams);
   }

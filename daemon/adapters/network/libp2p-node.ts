@@ -7,6 +7,7 @@
  */
 
 import { createHash } from 'node:crypto';
+import { Socket } from 'node:net';
 import { noise } from '@chainsafe/libp2p-noise';
 import { privateKeyFromProtobuf } from '@libp2p/crypto/keys';
 import { type GossipSub, type GossipSubComponents, gossipsub } from '@libp2p/gossipsub';
@@ -16,6 +17,7 @@ import type {
   ConnectionEncrypter,
   Libp2p,
   MessageStream,
+  MultiaddrConnection,
   PrivateKey,
   StreamMessageEvent,
   StreamMuxerFactory,
@@ -114,6 +116,8 @@ export async function makeLibp2p(
       tcp({
         inboundSocketInactivityTimeout: SOCKET_SILENCE_MS_MAX,
         outboundSocketInactivityTimeout: SOCKET_SILENCE_MS_MAX,
+        dialOpts: socketOptions,
+        listenOpts: socketOptions,
       }),
       ...(options.transports ?? []),
     ],
@@ -123,10 +127,15 @@ export async function makeLibp2p(
       // libp2p's default for browsers refuses private addresses; here they are the usual ones.
       denyDialMultiaddr: () => false,
       denyDialPeer: (peer) => !gate.admitsOutbound(peer.toString()),
-      denyInboundEncryptedConnection: (peer) => !admitsInbound(peer.toString()),
-      denyOutboundEncryptedConnection: (peer, { remoteAddr }) =>
-        !gate.admitsOutbound(peer.toString()) ||
-        !race.isFirst(peer.toString(), remoteAddr.toString()),
+      denyInboundEncryptedConnection: (peer, connection) => {
+        batchWrites(connection);
+        return !admitsInbound(peer.toString());
+      },
+      denyOutboundEncryptedConnection: (peer, connection) => {
+        batchWrites(connection);
+        const [id, address] = [peer.toString(), connection.remoteAddr.toString()];
+        return !gate.admitsOutbound(id) || !race.isFirst(id, address);
+      },
     },
     peerDiscovery: options.mdns ? [discovery(options.serviceTag, discovered)] : [],
     services: {
@@ -138,6 +147,26 @@ export async function makeLibp2p(
   const { transports } = libp2p.services;
   const race = new RaceDial((address, dialling) => transports.dial(address, dialling));
   return { libp2p, race, epochs };
+}
+
+// Room for a batch of writes. libp2p passes these on to Node.js.
+const socketOptions = { noDelay: true, keepAlive: true, highWaterMark: 512 * 1024 };
+
+/**
+ * Sends all that one turn of the event loop writes to a TCP connection with one system call. libp2p writes each
+ * Noise frame and its length separately, which costs more than encrypting it.
+ */
+function batchWrites(connection: MultiaddrConnection): void {
+  if (!('socket' in connection && connection.socket instanceof Socket)) return;
+  const { socket } = connection;
+  const send = connection.send.bind(connection);
+  connection.send = (data) => {
+    if (socket.writableCorked === 0) {
+      socket.cork();
+      setImmediate(() => socket.uncork());
+    }
+    return send(data);
+  };
 }
 
 /** @throws FaultError if it can listen nowhere */

@@ -220,18 +220,19 @@ export function withWorkAhead(pass: HomesRequest, work: RunWork, stage: HomeStag
   return { ...pass, layers, mayCut: work.mayCut, ahead: { ...work, tokens } };
 }
 
-// With this many micro-batches for each stage, the machines are busy for four fifths of a pass or more.
-const UBATCHES_A_STAGE = 4;
-// With fewer tokens at a time, reading the weights takes longer than multiplying by them.
-const UBATCH_TOKENS_MIN = 256;
+// Each micro-batch reads the weights again, which takes about as long as multiplying them by this many tokens.
+const UBATCH_COST_TOKENS = 128;
 
-/** The chunks of a micro-batch that keep all stages busy; undefined if whole groups do. */
+/**
+ * The chunks of a micro-batch, a power of two; undefined for whole groups. Large ones leave the machines idle while
+ * the pipeline fills and drains, and small ones read the weights more often. The sum is least where both are equal.
+ */
 export function ubatchHint(
   { chunks, positions }: { readonly chunks: number; readonly positions: number },
   stages: number,
   groupChunks: number,
 ): number | undefined {
-  const most = Math.floor(chunks / (UBATCHES_A_STAGE * stages));
-  const hint = Math.max(most, Math.ceil(UBATCH_TOKENS_MIN / positions));
-  return stages > 1 && hint < groupChunks ? hint : undefined;
+  const tokens = Math.sqrt((chunks * positions * UBATCH_COST_TOKENS) / (stages - 1));
+  const hint = 2 ** Math.max(0, Math.round(Math.log2(tokens / positions)));
+  return hint < groupChunks ? hint : undefined;
 }

@@ -84,6 +84,8 @@ export interface StageIo {
 const REACHED_MS = 30_000;
 // Several finished groups may wait for the next machine, and an interruption costs this much of each.
 const FINISHED_MS = 5000;
+// One request at a time would leave the link idle for a round trip after each chunk.
+const CHUNKS_AT_A_TIME = 3;
 
 export interface StageRunnerParts {
   readonly model: MeasuredModel;
@@ -167,9 +169,8 @@ export class StageRunner {
           break;
         }
         const fetched = this.#fetch(stage, chunks);
-        computed = Promise.all([fetched, computed]).then(([ubatch]) =>
-          this.#compute(stage, ubatch),
-        );
+        const previous = computed;
+        computed = fetched.then((ubatch) => this.#compute(stage, ubatch, previous));
         kept = Promise.all([fetched, computed, kept])
           .then(([ubatch]) => this.#keep(stage, ubatch))
           .finally(() => this.#leave(stage));
@@ -260,14 +261,18 @@ export class StageRunner {
     );
     const ubatch = { chunks, state };
     const cut = model.boundaries[from] ?? [];
-    for (const [at, chunk] of chunks.entries()) {
-      await io.readState(from, chunk, this.#views(ubatch, cut, at), signal);
-      for (let index = from; index < to; index++) {
-        const inputs = inputsOf(model, index);
-        if (inputs.length === 0) continue;
-        await io.readInputs(index, chunk, this.#views(ubatch, inputs, at), signal);
+    const waiting = chunks.entries();
+    const lane = async (): Promise<void> => {
+      for (const [at, chunk] of waiting) {
+        await io.readState(from, chunk, this.#views(ubatch, cut, at), signal);
+        for (let index = from; index < to; index++) {
+          const inputs = inputsOf(model, index);
+          if (inputs.length === 0) continue;
+          await io.readInputs(index, chunk, this.#views(ubatch, inputs, at), signal);
+        }
       }
-    }
+    };
+    await Promise.all(Array.from({ length: CHUNKS_AT_A_TIME }, lane));
     return ubatch;
   }
 
@@ -304,12 +309,14 @@ export class StageRunner {
     });
   }
 
-  async #compute(stage: Stage, ubatch: Ubatch): Promise<void> {
+  async #compute(stage: Stage, ubatch: Ubatch, previous: Promise<void>): Promise<void> {
     const { from, to, signal } = stage;
     const { clock, model } = this.#parts;
-    const stopComputing = await this.#computing.take(1);
+    // Earlier chunks go first. Leases that took turns would end together, and leave the machine idle.
+    const stopComputing = await this.#computing.take(1, ubatch.chunks[0]);
     let reachedMs = clock.now();
     try {
+      await previous;
       for (let index = from; index < to && stage.bad.size === 0; index++) {
         signal.throwIfAborted();
         await this.#runLayer(stage, ubatch, index);
