@@ -214,6 +214,34 @@ test('measured on the way, each machine fetches its own part, once', async () =>
   }
 });
 
+test.each([
+  ['measured', ['--calibration', 'default', '--chunks', '17', '--ctx', '32']],
+  ['plain', []],
+])('the scores of a %s release use the weights that are downloaded already', async (name, more) => {
+  const options = ['--type', 'Q8_0', '--score-chunks', '1', '--json', ...more];
+  const scoresOf = async (run: RunningCommand): Promise<unknown[]> => {
+    await run.done;
+    return run.events.flatMap((event) => (event.type === 'score' ? [event.all] : []));
+  };
+  const alone = ['release', folder(), ...options, '--out', at(`alone-${name}-release`), '--solo'];
+  const wanted = await scoresOf(startRun(alone, at('solo')));
+  const before = total(hub.served);
+  const args = ['release', 'test-org/tiny', ...options, '--out', at(`${name}-release`)];
+  const run = startRun([...args, '--hub-url', hub.url], coordinator.data, { HF_TOKEN: OWN_TOKEN });
+  expect(await scoresOf(run)).toEqual(wanted);
+  expect(wanted).toHaveLength(1);
+  const source = SHARDS.reduce((sum, file) => sum + sizeOf(file), 0);
+  const served = total(hub.served) - before;
+  console.log(`the hub served ${served} bytes for a source of ${source}`);
+  // Besides the layers: the headers, and the embedding for the first and the last stage.
+  const again = (await run.done).peers.reduce((sum, { leases, tasks }) => sum + leases - tasks, 0);
+  const besides = SHARDS.length * MIB + (1 + again) * PIECE_MAX + copiesOf(run.events).bytes;
+  expect(served).toBeLessThanOrEqual(source + besides);
+  for (const { data } of [coordinator, ...workers]) {
+    await until(() => readdirSync(join(data, 'leaves')).length === 0);
+  }
+});
+
 test('a flipped bit is found; what is then fetched anew is right, whoever dies over it', async () => {
   workers.push(await joinAs('w2', 'http://127.0.0.1:9'));
   await untilConnected(3);

@@ -123,10 +123,7 @@ export function scoreSeconds(
   pass: MeasuringWork,
 ): number | null {
   if (placed.unplaced !== undefined) return null;
-  const { isFetchedApart, downloadBytes } = request;
-  const again = isFetchedApart ? downloadBytes * downloadShare(request, placed) : 0;
-  const files = pipelineSeconds(pass, placed, scorePasses(request) - 1);
-  return again / HUB_BYTES_PER_SECOND + pipelineSeconds(pass, placed, 1) + files;
+  return pipelineSeconds(pass, placed, 1) + pipelineSeconds(pass, placed, scorePasses(request) - 1);
 }
 
 /** The largest share of the download that one machine has. */

@@ -23,6 +23,7 @@ import type { MeasuringPeer } from '../../core/schedule/measurement-events.ts';
 import type { Stage } from '../../core/schedule/stages.ts';
 import { byteSeconds } from '../../core/schedule/task-costs.ts';
 import type { ConnectedPeer, Kernels, Network, Source } from '../../ports/index.ts';
+import type { FileChains } from '../proof/file-chains.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { isWorking, LOCAL_PEER, type Offer } from '../shared/offers.ts';
 
@@ -51,6 +52,8 @@ export class Homes {
   #keptShare = 0;
   /** Set once the run has an estimate. Without it, layers are placed for the first pass. */
   work: RunWork | undefined;
+  /** Set once the outputs are sealed, if the homes have downloaded their weights themselves. */
+  downloads: FileChains | undefined;
 
   constructor(ports: HomesPorts, report: Report) {
     this.#ports = ports;

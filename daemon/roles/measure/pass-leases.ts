@@ -31,7 +31,7 @@ export class PassLeases {
   readonly #of: Measuring;
   /** Of each variant's description. */
   readonly #digests: readonly Uint8Array[];
-  readonly #home: string | undefined;
+  readonly #home: string;
 
   constructor(of: Measuring, homes: Homes, sha256: Sha256) {
     const { run, model, weights, calibration, variants, options, chains } = of;
@@ -49,7 +49,7 @@ export class PassLeases {
       ...plan,
       homes: homes.place(of.stage, { ...plan, left }),
     });
-    this.#home = chains ? undefined : homes.open(runId(sha256, ['home', run]));
+    this.#home = chains?.run ?? homes.open(runId(sha256, ['home', run]));
     const gram = gramBytes(model.statistics.flat()) / sourceBytesOf(weights.flat());
     this.hasGram = gram > 0;
     this.keepers = this.hasGram ? homes.withSpaceFor(GRAM_COPIES * gram) : new Set();

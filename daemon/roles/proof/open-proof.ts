@@ -80,7 +80,11 @@ export async function provideSource(
   { progress, drain }: { readonly progress: Progress; readonly drain: AbortSignal },
 ): Promise<SourceProof | undefined> {
   const { assemblers, isMade, release, chains } = proven;
-  if (assemblers.every(({ isSealed }) => isSealed)) return undefined;
+  if (assemblers.every(({ isSealed }) => isSealed)) {
+    // An earlier run may have been interrupted while it scored them.
+    await (await openFiles(release, ports)).drop();
+    return undefined;
+  }
   if (chains !== undefined) return await goOnWith(chains, proven, ports);
   // Everything is made. The source is needed only if it still has to be proven.
   const files = await openFiles(release, ports);

@@ -142,7 +142,7 @@ export class Coordinator {
       if (drain.aborted) onDrain();
       await this.#ended.promise.catch(() => undefined);
       await this.#offloaded?.stop(isSealed());
-      proof?.chains.stop(new FaultError(runFaults.interrupted));
+      if (!isSealed()) proof?.chains.stop(new FaultError(runFaults.interrupted));
       await this.#busy.ended();
       // After a failure, too, what is written is kept.
       await this.#commitWhereDue().catch((error: unknown) => this.#stop.abort(error));
@@ -152,7 +152,8 @@ export class Coordinator {
       stopTicking();
       drain.removeEventListener('abort', onDrain);
       this.#machines.stop(isSealed() || proof?.chains.isWorthless === true);
-      await proof?.chains.end(isSealed());
+      // Scores may still need the downloads.
+      if (!isSealed()) await proof?.chains.end(false);
     }
     if (isSealed()) return;
     throw new FaultError(runFaults.interrupted, { why: `${plan.outputs.length} outputs wanted` });

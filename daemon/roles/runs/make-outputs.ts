@@ -20,6 +20,7 @@ import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
 import { openAssemblers, type TakingOver } from '../outputs/open-assemblers.ts';
 import { type OutputAssembler, storedBytes } from '../outputs/output-assembler.ts';
 import { PlacementRecord, placedBefore } from '../outputs/placement-record.ts';
+import type { FileChains } from '../proof/file-chains.ts';
 import { provideSource } from '../proof/open-proof.ts';
 import { Coordinator, type CoordinatorParts } from '../quantize/coordinator.ts';
 import type { Mismatch } from '../quantize/rechecks.ts';
@@ -31,6 +32,8 @@ import type { PlannedRun } from './run-ports.ts';
 
 export interface Making extends PlannedRun, Pick<CoordinatorParts, 'runner' | 'onAttested'> {
   readonly measured?: Measured;
+  /** Those that end with the run. */
+  readonly chains: FileChains[];
   /** Without it no guest gets any of these tasks. */
   readonly offloading?: Offloading;
 }
@@ -106,6 +109,10 @@ export async function makeOutputs(making: Making): Promise<Made> {
       },
     });
     await coordinator.run(drain);
+    if (proof !== undefined && isScored(making)) {
+      homes.downloads = proof.chains;
+      making.chains.push(proof.chains);
+    } else await proof?.chains.end(true);
     // No score may come from the blocks that a faulty machine has kept.
     if (mismatches.length > 0) homes.close(true);
     if (network !== undefined) {
@@ -122,15 +129,20 @@ export async function makeOutputs(making: Making): Promise<Made> {
   }
 }
 
+function isScored({ request, isRelease }: Making): boolean {
+  if (request.kind !== 'quantize' || request.scoreChunks === undefined) return false;
+  return isRelease || request.best === true;
+}
+
 /** If no other machine has layers, the schedule is free to use them where it can. */
-function atHomes({ request, plan, source, homes, measured, isRelease }: Making) {
-  const isScored = isRelease && request.kind === 'quantize' && request.scoreChunks !== undefined;
+function atHomes(making: Making) {
+  const { plan, source, homes, measured } = making;
   const extents = plan.tasks.flatMap((task) => [...task.extents]);
   const blocks = extents.reduce((sum, { bytes }) => sum + bytes, 0);
   return {
     holds: homes.isShared || measured?.chains ? homes.holds : undefined,
     fragments: homes.fragmentsOf(source),
-    keepers: isScored ? homes.reserve(blocks / plan.sourceBytes) : undefined,
+    keepers: isScored(making) ? homes.reserve(blocks / plan.sourceBytes) : undefined,
   };
 }
 

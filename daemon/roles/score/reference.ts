@@ -12,7 +12,12 @@ import { type LayerPiece, weightSources } from '../../core/plan/layer-source.ts'
 import { OF_SOURCE } from '../../core/score/passes.ts';
 import type { Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import { openFetching, openSums, type Prepared } from '../measure/prepare-measure.ts';
+import {
+  type Fetching,
+  openFetching,
+  openSums,
+  type Prepared,
+} from '../measure/prepare-measure.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { type Known, listsOf, runScoring, type Scored, type Scoring } from './pass.ts';
 
@@ -48,21 +53,36 @@ export async function openReference(
   const isListed = groupSizes(calibration.chunks.length).every((_, group) =>
     store.has(model.layers.length - 1, group),
   );
-  // The copy comes last, when downloaded weights are proven.
   const isThere = isListed && pieces.every((piece) => copied.includes(nameOf(piece)));
   await of.use(async (source) => {
     if (isThere) return steps.addEarlier(calibration.chunks.length * model.layers.length);
-    const fetching = await openFetching({ ...of, source }, prepared, ports, context);
-    store = fetching.store;
-    const variants = [{ ...prepared, source }];
-    await runScoring([of.name], { ...prepared, ...fetching, variants }, scoring);
-    const reader = (fetching.chains && source.remote) ?? source;
-    for (const piece of pieces) {
-      const bytes = new Uint8Array(piece.bytes);
-      await reader.read(piece.file, piece.offset, bytes, context.drain);
-      await source.checkUnchanged();
-      await copy.write(nameOf(piece), bytes);
+    const copyFrom = async (read: Source['read']): Promise<void> => {
+      for (const piece of pieces) {
+        const bytes = new Uint8Array(piece.bytes);
+        await read(piece.file, piece.offset, bytes, context.drain);
+        await source.checkUnchanged();
+        await copy.write(nameOf(piece), bytes);
+      }
+    };
+    const run = (fetching: Fetching): Promise<void> => {
+      const variants = [{ ...prepared, source }];
+      store = fetching.store;
+      return runScoring([of.name], { ...prepared, ...fetching, variants }, scoring);
+    };
+    const chains = context.homes.downloads;
+    const needed = [...prepared.weights.flat(), ...prepared.front].flatMap((each) => each.pieces);
+    if (chains?.isClosed && needed.every((piece) => chains.has(piece))) {
+      // The pass deletes the downloads when it ends.
+      for (const piece of pieces) await chains.keep(piece);
+      await copyFrom(chains.relay.bind(chains));
+      const id = runId(ports.sha256, prepared.fields);
+      return await run({ run: id, chains, store, isRunOn: () => false });
     }
+    const fetching = await openFetching({ ...of, source }, prepared, ports, context);
+    await run(fetching);
+    // The copy comes last, when downloaded weights are proven.
+    const reader = (fetching.chains && source.remote) ?? source;
+    await copyFrom(reader.read.bind(reader));
   }, true);
   return {
     stateOf: listsOf({ store, model }),

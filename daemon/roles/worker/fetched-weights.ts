@@ -20,6 +20,8 @@ import { type PullPorts, provideAll, pullPiece } from './source-pieces.ts';
 
 interface FetchedWeightsParts extends PullPorts {
   readonly run: RunId;
+  /** Where the pieces are stored: an earlier stage of the run may have downloaded them. */
+  readonly folder: RunId;
   readonly origin: SourceOrigin;
   readonly origins: OriginPieces;
   readonly coordinator: PeerId;
@@ -43,7 +45,7 @@ export class FetchedWeights {
     sources: readonly WeightSource[],
     signal: AbortSignal,
   ): Promise<WeightPiece[][]> {
-    const { run, origins } = this.#parts;
+    const { folder, origins } = this.#parts;
     const pieces = sources.flatMap((source) => source.pieces);
     const waiting = pieces.filter((piece) => !this.#fragments.has(pieceKey(piece)));
     await provideAll(waiting, (piece, into) => this.#provide(piece, into, signal));
@@ -51,7 +53,7 @@ export class FetchedWeights {
     await this.#tell(layer, signal);
     return sources.map((source) =>
       source.pieces.map((piece) => ({
-        path: origins.path(run, piece),
+        path: origins.path(folder, piece),
         offset: 0,
         rows: piece.rows,
       })),
@@ -69,13 +71,13 @@ export class FetchedWeights {
   /** @param into a buffer of the piece's length, which may be overwritten afterwards */
   async #provide(piece: LayerPiece, into: Uint8Array, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
-    const { run, origin, origins, coordinator } = this.#parts;
+    const { run, folder, origin, origins, coordinator } = this.#parts;
     // A layer may name a piece twice.
     if (this.#fragments.has(pieceKey(piece))) return;
     const from = { run, sources: [coordinator] };
     const detour = (stop: AbortSignal): Promise<void> =>
       pullPiece(this.#parts, from, { ...piece, fragments: [] }, into, stop);
-    const found = await origins.provide(run, origin, piece, into, detour, signal);
+    const found = await origins.provide(folder, origin, piece, into, detour, signal);
     if (found.unkept !== undefined) throw found.unkept;
     this.detour = found.detour ?? this.detour;
     this.#fragments.set(pieceKey(piece), found.fragments);

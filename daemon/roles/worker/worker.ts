@@ -228,7 +228,8 @@ export class Worker {
       return shared.reference;
     });
     if (origin !== undefined) {
-      shared.fetched = new FetchedWeights({ ...ports, run, origin, coordinator });
+      const folder = lease.home ?? run;
+      shared.fetched = new FetchedWeights({ ...ports, run, folder, origin, coordinator });
       return { ...pass, index: variant ?? 0, weights: shared.fetched };
     }
     const files = [...pass.fileDigests.keys()];
