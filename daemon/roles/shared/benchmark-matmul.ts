@@ -120,7 +120,9 @@ async function perSecond(
 
 function largestMatmul({ operations, weights }: Layer): Weight | undefined {
   const multiplied = new Set(
-    operations.flatMap((operation) => (operation.kind === 'product' ? [operation.weight] : [])),
+    operations.flatMap((operation) =>
+      operation.kind === 'product' && !operation.runs ? [operation.weight] : [],
+    ),
   );
   return weights
     .filter((weight) => multiplied.has(weight.tensor) && bytesOf(weight) <= WEIGHT_BYTES_MAX)
