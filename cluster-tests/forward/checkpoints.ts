@@ -14,6 +14,7 @@ import { assert } from '../../daemon/util/assert.ts';
 import { addBiases } from '../published/add-biases.ts';
 import { models } from '../published/families.ts';
 import { unpackExperts } from '../published/unpack-experts.ts';
+import { packedNames, unpackWeights } from '../published/unpack-weights.ts';
 import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import { seededRandom } from '../support/checkpoints/random.ts';
 import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
@@ -57,6 +58,8 @@ export const endToEndNames: readonly string[] = checkpointNames.filter((name) =>
 export interface Checkpoints {
   /** The checkpoint's directory. */
   checkpoint(name: string): Promise<string>;
+  /** The same without FP8, INT4 or the MXFP4 of DeepSeek. */
+  unpacked(name: string): Promise<string>;
   /** A directory with the same checkpoint in F32: every weight widened, which is exact. */
   f32Checkpoint(name: string): Promise<string>;
   /** What `quantd convert` makes of it. */
@@ -89,20 +92,26 @@ export async function openCheckpoints(): Promise<Checkpoints> {
       await writeCheckpoint(path, spec);
     });
   };
+  const unpacked = async (name: string): Promise<string> => {
+    const source = await checkpoint(name);
+    if (!packedNames.includes(basename(name))) return source;
+    return await once('unpacked', name, (to) => unpackWeights(source, to));
+  };
   const convert = (name: string, type: 'BF16' | 'F32'): Promise<string> =>
     // Each run wants an output directory of its own.
     once(join(type, 'model.gguf'), name, async (path) => {
       // llama.cpp would round to 8 bits what it multiplies by MXFP4.
       const source = await (name === 'published/gpt-oss'
         ? once('unpacked', name, (to) => unpackExperts(fixture('gpt-oss'), to))
-        : checkpoint(name));
+        : unpacked(name));
       const words = ['convert', source, '--type', type, '--out', path];
       await mustRunQuantd([...words, '--name', basename(name)], { data });
     });
   return {
     checkpoint,
+    unpacked,
     f32Checkpoint: (name) =>
-      once('widened', name, async (path) => widenCheckpoint(await checkpoint(name), path)),
+      once('widened', name, async (path) => widenCheckpoint(await unpacked(name), path)),
     bf16Gguf: (name) => convert(name, 'BF16'),
     f32Gguf: (name) => convert(name, 'F32'),
     async close() {

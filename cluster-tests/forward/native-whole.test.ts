@@ -51,8 +51,8 @@ describe.skipIf(whyNoOracle() !== undefined)('the whole model against llama.cpp'
   });
 
   const open = async (name: string, mode: Mode): Promise<NativeModel> => {
-    const directory = await checkpoints.checkpoint(name);
-    if (mode === 'B') return openNative(kernels, directory);
+    if (mode === 'B') return openNative(kernels, await checkpoints.checkpoint(name));
+    const directory = await checkpoints.unpacked(name);
     return inF32(await openNative(kernels, directory, [await checkpoints.f32Checkpoint(name)]));
   };
 

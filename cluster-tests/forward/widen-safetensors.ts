@@ -6,11 +6,11 @@
 
 import { rewriteSafetensors } from '../support/checkpoints/rewrite-safetensors.ts';
 
-/** Tensors keep their names, shapes and order; the bytes of MXFP4 stay. */
+/** Tensors keep their names, shapes and order; integers and the bytes of MXFP4 stay. */
 export function widenSafetensors(bytes: Buffer): Buffer {
   return rewriteSafetensors(bytes, (tensors) =>
     tensors.map((tensor) =>
-      tensor.dtype === 'U8'
+      ['U8', 'I64'].includes(tensor.dtype)
         ? tensor
         : {
             ...tensor,

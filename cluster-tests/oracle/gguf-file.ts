@@ -55,6 +55,7 @@ const blocks: Readonly<Record<number, readonly [number, number]>> = {
   22: [256, 82],
   23: [256, 136],
   29: [256, 56],
+  26: [1, 4],
   30: [1, 2],
   34: [256, 54],
   35: [256, 66],

@@ -107,8 +107,9 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama_model_quantize'
     for (const [type, ftype] of Object.entries(types)) {
       const output = join(scratch.path, `${name}-theirs.gguf`);
       // It refuses experts in MXFP4, unless it is told to leave them.
-      const tensorTypes =
-        name === 'gpt-oss' ? [{ pattern: '_exps', type: blockTypes.MXFP4.id }] : undefined;
+      const tensorTypes = ['gpt-oss', 'deepseek4'].includes(name)
+        ? [{ pattern: '_exps', type: blockTypes.MXFP4.id }]
+        : undefined;
       await oracle.quantize({ input: await ggufOf(name), output, ftype, tensorTypes });
       const ours = await readGguf(join(outputs, `${name}-${type}.gguf`));
       expect(compareGguf({ ours, theirs: await readGguf(output) }), type).toEqual([]);

@@ -8,6 +8,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { Listing } from './listing.ts';
 
 export const published: string = fileURLToPath(
   new URL('../../fixtures/published', import.meta.url),
@@ -18,10 +19,12 @@ export interface PublishedModel {
   readonly name: string;
   /** transformers 4 cannot save it. */
   readonly isNew?: true;
-  /** Its files are as its publisher has them, and config-5.json is what transformers 5 saves. */
+  /** Its files are as its publisher has them, and config-5.json, if any, is what transformers 5 saves. */
   readonly isAsPublished?: true;
   /** llama.cpp's converter writes its keys in an order of their own, which quantd does not copy. */
   readonly hasOwnKeyOrder?: true;
+  /** Keys that quantd writes differently on purpose; docs/families.md says why. */
+  readonly ownKeys?: Listing['keys'];
   /** In place of official.json, whose file has joined tensors that older readers refuse. */
   readonly listing?: string;
   /** transformers 4 saved its chat template in a file of its own already. */
@@ -29,6 +32,21 @@ export interface PublishedModel {
   /** It has a tokenizer.model, and llama.cpp cuts text otherwise than transformers: ids-llama-cpp.json. */
   readonly hasPieceModel?: true;
 }
+
+const addsBos = (value: boolean) => ({ 'tokenizer.ggml.add_bos_token': { type: 'bool', value } });
+
+/** The large mixtures of experts. */
+export const mixtures: readonly PublishedModel[] = [
+  { name: 'glm4-moe' },
+  { name: 'minimax-m2', ownKeys: addsBos(false) },
+  { name: 'deepseek3', ownKeys: addsBos(true) },
+  { name: 'deepseek3-fp8', ownKeys: addsBos(true) },
+  { name: 'glm4-moe-lite' },
+  { name: 'glm-dsa' },
+  { name: 'kimi-k2', ownKeys: addsBos(false) },
+  { name: 'deepseek4' },
+  { name: 'qwen4-exp', listing: 'official-apart.json' },
+].map((model) => ({ ...model, isAsPublished: true, hasOwnKeyOrder: true }));
 
 export const models: readonly PublishedModel[] = [
   { name: 'smollm' },
@@ -49,6 +67,7 @@ export const models: readonly PublishedModel[] = [
   { name: 'gemma3', isAsPublished: true },
   { name: 'phi3', isAsPublished: true, hasOwnKeyOrder: true },
   { name: 'phi4', isAsPublished: true, hasOwnKeyOrder: true },
+  ...mixtures,
 ];
 
 /** Two of them in FP8: Qwen has a factor for each block of a matrix, Mistral one for all of it. */

@@ -18,7 +18,7 @@ import { encodeWeights } from '../support/checkpoints/safetensors.ts';
 const BLOCK = 128;
 const LARGEST = 448;
 /** Of each byte from 0 to 126; the others have a sign, or are no numbers. */
-const values = Array.from({ length: 127 }, (_, byte) => {
+export const values = Array.from({ length: 127 }, (_, byte) => {
   const exponent = byte >> 3;
   const fraction = (byte & 7) / 8;
   return exponent === 0 ? fraction * 2 ** -6 : (1 + fraction) * 2 ** (exponent - 7);

@@ -39,6 +39,7 @@ const tensorTypes: Readonly<Record<number, string>> = {
     14: 'Q6_K',
     20: 'IQ4_NL',
     23: 'IQ4_XS',
+    26: 'I32',
     30: 'BF16',
     39: 'MXFP4',
   },
@@ -90,6 +91,8 @@ function encoded(type: number | undefined, values: readonly unknown[]): Buffer {
 
 /** Of an f32 the shortest decimal that is this number. */
 function short(type: number | undefined, value: unknown): unknown {
+  // As JSON.parse reads the listings.
+  if (typeof value === 'bigint') return Number(value);
   if (valueTypes[type ?? -1] !== 'f32' || typeof value !== 'number') return value;
   const decimals = [6, 7, 8].map((digits) => Number(value.toPrecision(digits)));
   return decimals.find((decimal) => Math.fround(decimal) === value) ?? value;

@@ -67,7 +67,7 @@ test.each(['dense', 'moe-vision', 'e-vision-audio', 'unified'])(
   },
 );
 
-test.each(['qwen3-vl', 'qwen35', 'qwen35-moe'])(
+test.each(['qwen3-vl', 'qwen35', 'qwen35-moe', 'qwen4-exp'])(
   'the vision encoder of %s is converted as by llama.cpp',
   async (name) => {
     for (const type of ['F16', 'BF16']) {

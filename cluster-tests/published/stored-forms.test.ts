@@ -110,7 +110,7 @@ test.each([
   await expect((await withConfig(name, { [key]: value })).describe()).rejects.toThrow(key);
 });
 
-test.each(['qwen35', 'gpt-oss'])(
+test.each(['qwen35', 'gpt-oss', 'deepseek3-fp8', 'kimi-k2', 'deepseek4', 'qwen4-exp'])(
   'a lease of %s is believed only with its own form',
   async (name) => {
     const { model } = await (await openPublished(name)).describe();
@@ -130,7 +130,8 @@ test.each(['qwen35', 'gpt-oss'])(
         assemblers: [],
         fragments,
       });
-      expect(readLease(lease, sha256).group).toEqual(group);
+      const ranges = group.ranges.map(({ file, offset, bytes }) => ({ file, offset, bytes }));
+      expect(readLease(lease, sha256).group).toEqual({ ...group, ranges });
       const form = { ...lease.form, isOdd: !lease.form?.isOdd };
       expect(() => readLease({ ...lease, form }, sha256)).toThrow(BadLease);
     }

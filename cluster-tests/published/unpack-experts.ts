@@ -15,7 +15,7 @@ import {
 import { encodeWeights } from '../support/checkpoints/safetensors.ts';
 
 /** By code; like llama.cpp without a negative zero. */
-const levels = [0, 0.5, 1, 1.5, 2, 3, 4, 6, 0, -0.5, -1, -1.5, -2, -3, -4, -6];
+export const levels = [0, 0.5, 1, 1.5, 2, 3, 4, 6, 0, -0.5, -1, -1.5, -2, -3, -4, -6];
 
 export async function unpackExperts(from: string, to: string): Promise<void> {
   await cp(from, to, { recursive: true });

@@ -9,7 +9,7 @@
 
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../checkpoint/config.ts';
-import { ropeSettingsOf } from './families.ts';
+import { findFamily } from './families.ts';
 import { textConfig } from './kit/hparams.ts';
 import { ropeNotices } from './kit/rope-config.ts';
 import { quoted } from './quoted.ts';
@@ -22,8 +22,10 @@ const NAMES_MAX = 4;
 export function correctionNotices(checkpoint: Checkpoint): readonly string[] {
   const tokenizer = new ConfigReader('tokenizer.json', checkpoint.tokenizer);
   const config = new ConfigReader('config.json', textConfig(checkpoint.config));
+  const { ropeSettings = [], notices } = findFamily(checkpoint) ?? {};
   return [
-    ...ropeNotices(config, ropeSettingsOf(checkpoint)),
+    ...ropeNotices(config, ropeSettings),
+    ...(notices?.(config) ?? []),
     ...ruleNotices(tokenizer),
     ...rowNotices(checkpoint, tokenizer),
   ];

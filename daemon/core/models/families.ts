@@ -11,12 +11,17 @@ import type { CalledModel, GivenMetadata } from '../../../proto/requests/request
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import type { ConfigReader } from '../checkpoint/config.ts';
 import { classStem } from './class-name.ts';
+import { deepseek3 } from './families/deepseek3.ts';
+import { deepseek4 } from './families/deepseek4.ts';
 import { gemma3 } from './families/gemma3.ts';
 import { gemma4 } from './families/gemma4.ts';
 import { gemma4Assistant } from './families/gemma4-assistant.ts';
+import { glm4Moe } from './families/glm4-moe.ts';
+import { glm4MoeLite, glmDsa } from './families/glm5.ts';
 import { gptOss } from './families/gpt-oss.ts';
 import { granite, graniteMoe } from './families/granite.ts';
 import { llama } from './families/llama.ts';
+import { minimaxM2 } from './families/minimax-m2.ts';
 import { mistral3 } from './families/mistral3.ts';
 import { mixtral } from './families/mixtral.ts';
 import { phi3 } from './families/phi3.ts';
@@ -24,12 +29,13 @@ import { qwen2 } from './families/qwen2.ts';
 import { qwen3 } from './families/qwen3.ts';
 import { qwen3Moe } from './families/qwen3-moe.ts';
 import { qwen3Vl } from './families/qwen3-vl.ts';
+import { qwen4Exp } from './families/qwen4-exp.ts';
 import { qwen35, qwen35Moe } from './families/qwen35.ts';
 import { smollm3 } from './families/smollm3.ts';
 import type { Described, DescribeOptions, Model, ModelFamily, ModelTensor } from './family.ts';
 import { modelFaults } from './faults.ts';
 import type { Forward } from './forward.ts';
-import type { GgufFacts } from './gguf-facts.ts';
+import { GgufFacts } from './gguf-facts.ts';
 import { isReleased } from './kit/released-families.ts';
 import { generalKeys } from './metadata/general-keys.ts';
 import { purposeOf, withPurpose, withQuestion } from './metadata/model-task.ts';
@@ -38,13 +44,19 @@ import { quoted } from './quoted.ts';
 import { otherEncoders } from './tensor-table.ts';
 
 const families: readonly ModelFamily[] = [
+  deepseek3,
+  deepseek4,
   gemma3,
   gemma4,
   gemma4Assistant,
+  glm4Moe,
+  glm4MoeLite,
+  glmDsa,
   gptOss,
   granite,
   graniteMoe,
   llama,
+  minimaxM2,
   mistral3,
   mixtral,
   phi3,
@@ -55,6 +67,7 @@ const families: readonly ModelFamily[] = [
   qwen3Vl,
   qwen35,
   qwen35Moe,
+  qwen4Exp,
 ];
 
 export const knownClasses: readonly string[] = families.flatMap(({ classes }) => classes);
@@ -157,17 +170,23 @@ export function familyNamed(architecture: string, facts?: GgufFacts): ModelFamil
   );
 }
 
-/** As ModelFamily.ropeSettings; none for an unknown family. */
-export function ropeSettingsOf({ config: { architectures } }: Checkpoint): readonly string[] {
+/** Undefined for a GGUF that quantd can quantize, but not run. */
+export function familyOfGguf(model: Model): ModelFamily | undefined {
+  return familyNamed(model.shape.architecture, new GgufFacts(model));
+}
+
+export function findFamily({
+  config: { architectures },
+}: Pick<Checkpoint, 'config'>): ModelFamily | undefined {
   const [name] = Array.isArray(architectures) ? architectures : [];
-  return families.find(({ classes }) => classes.includes(name))?.ropeSettings ?? [];
+  return families.find(({ classes }) => classes.includes(name));
 }
 
 /** @throws FaultError QD-2301 */
 export function familyOf({ config }: Pick<Checkpoint, 'config'>): ModelFamily {
   const { architectures } = config;
   const architecture = Array.isArray(architectures) ? architectures[0] : undefined;
-  const family = families.find(({ classes }) => classes.some((known) => known === architecture));
+  const family = findFamily({ config });
   if (family !== undefined) return family;
 
   const known = [...new Set(knownClasses.map(classStem))].sort().join(', ');

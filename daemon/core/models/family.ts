@@ -110,10 +110,12 @@ export interface ModelFamily {
   readonly architecture: string;
   /** The entries of config.json's `architectures` that this file understands. */
   readonly classes: readonly string[];
-  /** Set if another family has the same architecture: whether a GGUF is of this one. */
+  /** Set if other models have the same architecture: whether a GGUF is of this one. */
   readonly claims?: (facts: GgufFacts) => boolean;
   /** RoPE settings of config.json that only this family reads, so that no notice calls them ignored. */
   readonly ropeSettings?: readonly string[];
+  /** What llama.cpp computes differently than config.json says, where no GGUF can change that. */
+  readonly notices?: (config: ConfigReader) => readonly string[];
   /** The tensors of RoPE factors, if not rope_freqs.weight. A forward pass of a GGUF uses the first. */
   readonly ropeTensors?: readonly string[];
   /** @throws FaultError if a tensor is missing, left over or has a different shape from what config.json says */

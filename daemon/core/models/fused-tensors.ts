@@ -13,6 +13,8 @@ const FUSED: Readonly<Record<string, readonly string[]>> = {
   attn_qkv: ['attn_q', 'attn_k', 'attn_v'],
   attn_qkv_gate: ['attn_qkv', 'attn_gate'],
   ssm_beta_alpha: ['ssm_beta', 'ssm_alpha'],
+  hc_attn_down_inject: ['hc_attn_down', 'hc_attn_inject'],
+  hc_ffn_down_inject: ['hc_ffn_down', 'hc_ffn_inject'],
   ffn_gate_up: ['ffn_gate', 'ffn_up'],
   ffn_gate_up_exps: ['ffn_gate_exps', 'ffn_up_exps'],
   ffn_gate_up_shexp: ['ffn_gate_shexp', 'ffn_up_shexp'],

@@ -13,6 +13,8 @@ import { ggufModelFaults } from './gguf-faults.ts';
 interface ReadModel {
   readonly shape: { readonly architecture: string };
   readonly general: readonly KeyValue[];
+  /** Of a model that was described from a checkpoint. */
+  readonly parameters?: readonly KeyValue[];
   readonly tensors: readonly { readonly name: string; readonly shape: readonly number[] }[];
 }
 
@@ -23,10 +25,10 @@ export class GgufFacts {
   readonly #values: ReadonlyMap<string, MetadataValue>;
   readonly #shapes: ReadonlyMap<string, readonly number[]>;
 
-  constructor({ shape, general, tensors }: ReadModel, factors?: Float32Array) {
+  constructor({ shape, general, parameters = [], tensors }: ReadModel, factors?: Float32Array) {
     this.factors = factors && [...factors];
     this.#architecture = shape.architecture;
-    this.#values = byKey(general);
+    this.#values = byKey([...general, ...parameters]);
     this.#shapes = new Map(tensors.map((tensor) => [tensor.name, tensor.shape]));
   }
 
@@ -50,6 +52,18 @@ export class GgufFacts {
     // Some writers use 64 bits.
     const number = typeof value === 'bigint' ? Number(value) : value;
     return typeof number === 'number' ? number : this.#wrong(key);
+  }
+
+  flag(key: string, otherwise: boolean): boolean {
+    const value = this.#find(key)?.value ?? otherwise;
+    return typeof value === 'boolean' ? value : this.#wrong(key);
+  }
+
+  /** A list of any length, with 64-bit integers unrounded; empty if the key is missing. */
+  list(key: string): readonly unknown[] {
+    const value = this.#find(key);
+    if (value === undefined) return [];
+    return value.type === 'array' ? [...value.value] : this.#wrong(key);
   }
 
   text(key: string): string | undefined {

@@ -9,7 +9,7 @@
 import type { Checkpoint, SourceTensor, UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { isJsonObject } from '../checkpoint/config.ts';
 import type { Json, JsonObject } from '../checkpoint/json.ts';
-import { plainName } from './tensor-table.ts';
+import { plainName } from './tensor-sources.ts';
 
 /** The embedding and the output head, where the checkpoint has them. */
 export interface Ends {

@@ -22,6 +22,10 @@ export function i32s(key: string, value: readonly number[]): KeyValue {
   return { key, value: { type: 'array', of: 'i32', value } };
 }
 
+export function u64s(key: string, value: readonly bigint[]): KeyValue {
+  return { key, value: { type: 'array', of: 'u64', value } };
+}
+
 export function f32s(key: string, value: readonly number[]): KeyValue {
   return { key, value: { type: 'array', of: 'f32', value } };
 }

@@ -13,8 +13,8 @@ import type { BlockTypeName } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';
 import type { Scaling, StoredForm } from './forward.ts';
 
-/** A task reads a transposed matrix whole. The largest, of gpt-oss in F32, has 63.3 MiB. */
-export const TRANSPOSED_BYTES_MAX: number = 64 * 1024 * 1024;
+/** A task reads a matrix whole if it is transposed or in halves. The largest, of gpt-oss in F32, has 63.3 MiB. */
+export const WHOLE_BYTES_MAX: number = 64 * 1024 * 1024;
 
 export function formOf({ source }: ModelTensor): StoredForm | undefined {
   return source.kind === 'checkpoint' ? source.form : undefined;

@@ -11,21 +11,26 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
-import {
-  type Checkpoint,
-  isSourceDtype,
-  type SourceTensor,
-  type UnusableTensor,
-} from '../checkpoint/checkpoint.ts';
+import type { Checkpoint, UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
 import { MTP_TENSOR } from '../checkpoint/mtp.ts';
-import { SCALES } from '../checkpoint/normalize/large-mixtures.ts';
-import { isUsable } from '../checkpoint/safetensors.ts';
-import { isBlockType } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';
 import { modelFaults } from './faults.ts';
 import { asStored } from './gguf-forms.ts';
 import { quoted } from './quoted.ts';
+import { scalingOf, sourceRowBytes } from './row-groups.ts';
+import { WHOLE_BYTES_MAX, withForm } from './stored-form.ts';
+import {
+  blocksSource,
+  eightBitSource,
+  FACTORS,
+  fourBitSource,
+  type Held,
+  integerSource,
+  plainName,
+  plainSource,
+  usable,
+} from './tensor-sources.ts';
 
 /** Shapes are as the checkpoint writes them: slowest dimension first. */
 export type SourceShape = readonly number[];
@@ -46,6 +51,8 @@ export interface Expected {
   readonly perExpert?: readonly string[];
   /** A tensor with gate and up of all experts, of which this one is the first or the second half in each. */
   readonly joined?: { readonly source: string; readonly half: number };
+  /** A matrix of the same shape whose columns follow those of this one; `shape` is that of each. */
+  readonly beside?: string;
   /** Set if it holds integers, such as the numbers of experts. */
   readonly isInteger?: boolean;
   /** As in ModelTensor. */
@@ -66,18 +73,6 @@ export interface TensorRow<Config>
 export interface LeaveOut {
   readonly pattern: RegExp;
   readonly reason: string;
-}
-
-/**
- * A source name without what tools wrap a model in when they save it, and with `model.` where an export
- * has only the inner model.
- */
-export function plainName(name: string): string {
-  const inner = name
-    .replaceAll('language_model.', '')
-    .replace(/^(?:(?:_orig_mod|module|base_model\.model|pretrained_model)\.)+/, '')
-    .replace(/^model\.mtp\./, 'mtp.');
-  return /^(?:embed_tokens|layers\.|norm\.|per_layer_)/.test(inner) ? `model.${inner}` : inner;
 }
 
 export const otherEncoders: LeaveOut = {
@@ -113,12 +108,6 @@ export interface Matched {
 }
 
 type Sources = Pick<Checkpoint, 'isGguf' | 'tensors' | 'unusable'>;
-
-interface Held {
-  readonly tensor: SourceTensor | UnusableTensor;
-  /** Position in the checkpoint. */
-  readonly position: number;
-}
 
 /** How many names a fault spells out before it counts the rest: enough to see the pattern. */
 const NAMES_SHOWN_MAX = 3;
@@ -180,7 +169,8 @@ export function matchTensors(
       source,
     };
     const position = parts.reduce((least, part) => Math.min(least, part.position), Infinity);
-    for (const each of [convert?.(tensor) ?? tensor].flat()) found.push({ tensor: each, position });
+    const whole = wanted.beside === undefined ? tensor : sideBySide(tensor);
+    for (const each of [convert?.(whole) ?? whole].flat()) found.push({ tensor: each, position });
   }
   found.sort((one, other) => one.position - other.position);
   return {
@@ -223,7 +213,9 @@ function takeParts(wanted: Expected, unused: Map<string, Held>): Held[] | undefi
   if (whole !== undefined) {
     checkShape(whole.tensor, wanted.shape);
     unused.delete(wanted.source);
-    return [whole];
+    const { beside: source } = wanted;
+    const others = source && takeParts({ ...wanted, source, beside: undefined }, unused);
+    return [whole, ...(others || [])];
   }
   // The first expert shows which form the checkpoint has, without building a million names.
   if (wanted.perExpert?.some((name) => unused.has(expertName(name, 0)))) {
@@ -231,6 +223,18 @@ function takeParts(wanted: Expected, unused: Map<string, Held>): Held[] | undefi
   }
   if (wanted.optional) return undefined;
   throw missing(wanted.source, wanted);
+}
+
+function sideBySide(tensor: ModelTensor): ModelTensor {
+  const [columns = 0, rows = 0] = tensor.shape;
+  const joined = withForm({ ...tensor, shape: [2 * columns, rows] }, { hasHalvesApart: true });
+  if (
+    scalingOf(tensor) === undefined &&
+    rows * sourceRowBytes(joined, 2 * columns) <= WHOLE_BYTES_MAX
+  )
+    return joined;
+  const why = `its two halves must be unquantized, and have at most ${WHOLE_BYTES_MAX} bytes`;
+  throw new FaultError(modelFaults.tensorShape, { tensor: tensor.name, why });
 }
 
 /** One half of each expert's rows; the second half takes the tensor out of `unused`. */
@@ -297,8 +301,9 @@ function showingLeftovers<Taken>(
   } catch (error) {
     if (!(error instanceof FaultError) || error.kind !== modelFaults.missingTensor) throw error;
     const asked = new Set(
-      expected.flatMap(({ source, joined, perExpert = [] }) => [
+      expected.flatMap(({ source, joined, beside, perExpert = [] }) => [
         source,
+        beside,
         joined?.source,
         ...perExpert,
       ]),
@@ -308,7 +313,7 @@ function showingLeftovers<Taken>(
         .replace(FACTORS, '')
         .replace(/(?<=\.weight)_scales$/, '')
         .replace(/_scales$/, '_blocks');
-      const ofAnyExpert = weight.replace(/(?<=experts\.)\d+/, '{E}');
+      const ofAnyExpert = weight.replace(/(?<=experts\.|shard_)\d+/, '{E}');
       return (
         asked.has(weight) ||
         asked.has(ofAnyExpert) ||
@@ -349,34 +354,6 @@ function shapeText(shape: SourceShape): string {
   return `[${shape.join(', ')}]`;
 }
 
-function plainSource({ name }: Expected, held: readonly Held[]): ModelTensor['source'] {
-  const parts = held.flatMap(({ tensor }) => inPieces(usable(tensor)));
-  const [first] = parts;
-  assert(first !== undefined, `${name} has no source`);
-  const other = parts.find(({ dtype }) => dtype !== first.dtype);
-  if (other !== undefined) {
-    throw new FaultError(modelFaults.mixedDtypes, {
-      file: other.file,
-      tensor: other.name,
-      why: `it is ${other.dtype}, ${first.name} is ${first.dtype}`,
-    });
-  }
-  return { kind: 'checkpoint', dtype: first.dtype, parts };
-}
-
-function inPieces(tensor: SourceTensor): SourceTensor[] {
-  const pieces = tensor.saved?.pieces ?? [tensor];
-  const bytes = pieces.reduce((sum, piece) => sum + piece.bytes, 0);
-  assert(bytes === tensor.bytes, `${tensor.name} was cut without regard to its pieces`);
-  return pieces.map((piece) => ({ ...tensor, ...piece }));
-}
-
-/** A tensor of a GGUF, in whatever type. */
-function blocksSource([held]: readonly Held[]): ModelTensor['source'] | undefined {
-  if (held === undefined || !isBlockType(held.tensor.dtype)) return undefined;
-  return { kind: 'checkpoint', dtype: held.tensor.dtype, parts: [held.tensor] };
-}
-
 /** MXFP4 as transformers stores it: `…_blocks` with its `…_scales`, which are taken out of `unused` too. */
 function microscaleSource(
   wanted: Expected,
@@ -399,83 +376,6 @@ function microscaleSource(
     form,
     scales: [scales.tensor],
   };
-}
-
-function integerSource(
-  { isInteger }: Expected,
-  [held]: readonly Held[],
-): ModelTensor['source'] | undefined {
-  if (!isInteger || held === undefined) return undefined;
-  const { file, name, dtype } = held.tensor;
-  if (dtype === 'I32' || dtype === 'I64')
-    return { kind: 'checkpoint', dtype, parts: [held.tensor] };
-  throw new FaultError(checkpointFaults.dtypeUnsupported, { file, tensor: name, why: dtype });
-}
-
-/** Experts in INT4 or MXFP4 as normalize/ presents them, with their scales, which are taken out of `unused` too. */
-function fourBitSource(
-  { perExpert }: Expected,
-  held: readonly Held[],
-  unused: Map<string, Held>,
-): ModelTensor['source'] | undefined {
-  const parts = held.map(({ tensor }) => tensor);
-  const dtype = parts[0]?.dtype;
-  if (perExpert === undefined || (dtype !== 'I4' && dtype !== 'F4')) return undefined;
-  const names = parts.map((part) => `${plainName(part.name)}${SCALES}`);
-  const scales = names.flatMap((each) => unused.get(each)?.tensor ?? []);
-  // Only scales that normalize/ has renamed are known to fit.
-  const fits = scales.length === parts.length && scales.every(({ saved }) => saved !== undefined);
-  if (!fits || parts.some((part) => part.dtype !== dtype)) return undefined;
-  for (const each of names) unused.delete(each);
-  const form = { hasScalesApart: true, ...(dtype === 'I4' && ({ integers: dtype } as const)) };
-  return { kind: 'checkpoint', dtype: dtype === 'I4' ? 'BF16' : 'MXFP4', parts, form, scales };
-}
-
-// As Qwen publishes them; Mistral has one factor for a whole matrix.
-const BLOCK = 128;
-/** Suffixes of the weight's name. */
-const FACTORS = '_scale_inv';
-
-/**
- * FP8 weights with their factors, which are taken out of `unused` too. Only matmul weights are stored this way;
- * undefined for everything else.
- */
-function eightBitSource(
-  { name, shape, keepF32 }: Expected,
-  held: readonly Held[],
-  unused: Map<string, Held>,
-): ModelTensor['source'] | undefined {
-  if (keepF32 || name.endsWith('token_embd.weight')) return undefined;
-  const parts = held.map(({ tensor }) => tensor);
-  const names = parts.map((part) => `${plainName(part.name)}${FACTORS}`);
-  const factors = names.flatMap((each) => unused.get(each)?.tensor ?? []);
-  // A matrix may consist of several parts, such as an expert's gate and up.
-  const [rows = 0, columns = 0] = parts[0]?.shape.slice(-2) ?? [];
-  if (parts[0]?.bytes !== rows * columns) return undefined;
-  const [first] = factors;
-  const isOne = ({ shape: sizes }: UnusableTensor): boolean => sizes.every((size) => size === 1);
-  const isWhole = factors.every(isOne);
-  const block = isWhole
-    ? { rows, columns }
-    : (first?.saved?.block ?? { rows: BLOCK, columns: BLOCK });
-  const grid = [rows / block.rows, columns / block.columns].map(Math.ceil).join();
-  const fits = (factor: UnusableTensor): boolean =>
-    factor.dtype === first?.dtype && (isWhole || factor.shape.join() === grid);
-  if (first === undefined || factors.length !== parts.length || !factors.every(fits))
-    return undefined;
-  const { dtype: type } = first;
-  if (!isSourceDtype(type) && type !== 'F8_E8M0') return undefined;
-  if (!parts.every(({ dtype }) => dtype === 'F8_E4M3')) return undefined;
-  for (const each of names) unused.delete(each);
-  const partRows = rows === shape.at(-2) ? {} : { partRows: rows };
-  const scaling = { type, ...block, ...partRows, factors } as const;
-  return { kind: 'checkpoint', dtype: 'BF16', parts, scaling };
-}
-
-function usable(tensor: SourceTensor | UnusableTensor): SourceTensor {
-  if (isUsable(tensor)) return tensor;
-  const { file, name, dtype } = tensor;
-  throw new FaultError(checkpointFaults.dtypeUnsupported, { file, tensor: name, why: dtype });
 }
 
 function countLeftOut(

@@ -66,9 +66,12 @@ export function checkImportance(
   throw new FaultError(recipeFaults.importanceMissing, missing);
 }
 
+/** Small matrices that no imatrix covers: the last mix of residual streams, and the position biases of compressors. */
+const NEVER_MEASURED = /^output_hc_|_compressor_ape\.weight$/;
+
 /**
  * An MTP layer has no part in a forward pass, so no imatrix covers it. Where `checkImportance` would reject the
- * rules' type for it, as llama-quantize does, it gets Q4_K.
+ * rules' type for it, as llama-quantize does, it gets Q4_K. The few other matrices without an entry get Q8_0.
  * @returns `raised`: what the user should know about it
  */
 export function raiseMtpLayers(
@@ -82,14 +85,18 @@ export function raiseMtpLayers(
   );
   const assignments = pairs(wanted, tensors).map(({ name, assignment }, index): TypeAssignment => {
     if (assignment.type === tensors[index]?.sourceType) return assignment;
-    const isRuled = layers.has(layerOf(name) ?? -1) && assignment.reason !== 'override';
+    const isMtp = layers.has(layerOf(name) ?? -1);
+    const isRuled = (isMtp || NEVER_MEASURED.test(name)) && assignment.reason !== 'override';
     const isRaised = isRuled && needsImportance(name, assignment, ftype) && !measured.has(name);
-    return isRaised ? { type: 'Q4_K', reason: 'mixture' } : assignment;
+    return isRaised ? { type: isMtp ? 'Q4_K' : 'Q8_0', reason: 'mixture' } : assignment;
   });
-  const isChanged = assignments.some((assignment, index) => assignment !== wanted[index]);
-  const notice =
-    'no importance matrix covers the MTP layer: it gets Q4_K in place of types that need one';
-  return { assignments, raised: isChanged ? [notice] : [] };
+  const types = assignments.filter((each, index) => each !== wanted[index]).map(({ type }) => type);
+  const notices = {
+    Q4_K: 'no importance matrix covers the MTP layer: it gets Q4_K in place of types that need one',
+    Q8_0: 'no importance matrix covers output_hc_* and *_ape: they get Q8_0 in place of types that need one',
+  };
+  const raised = (['Q4_K', 'Q8_0'] as const).filter((type) => types.includes(type));
+  return { assignments, raised: raised.map((type) => notices[type]) };
 }
 
 /** The first tensor that `checkImportance` would reject, and a sentence that names some more. */

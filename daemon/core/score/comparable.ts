@@ -4,7 +4,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { MetadataValue } from '../gguf/metadata.ts';
 import type { GgufPart } from '../gguf/reader.ts';
 import { byKey } from '../gguf/split.ts';
-import { familyNamed } from '../models/families.ts';
+import { familyOfGguf } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { scoreFaults } from './faults.ts';
 
@@ -14,7 +14,7 @@ const OTHER_TOKENS_SHARE_MAX = 0.1;
 /** Undefined if the model can be scored. */
 export function whyNotScored(model: Model): string | undefined {
   const { architecture } = model.shape;
-  if (familyNamed(architecture) === undefined) return `unsupported architecture ${architecture}`;
+  if (familyOfGguf(model) === undefined) return `unsupported architecture ${architecture}`;
   const pools = Boolean(metadataOf(model, `${architecture}.pooling_type`)?.value);
   return pools ? 'it embeds or ranks texts, and predicts no tokens' : undefined;
 }

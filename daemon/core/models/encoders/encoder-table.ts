@@ -11,7 +11,8 @@ import { ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
 import type { ModelShape } from '../family.ts';
 import { modelFaults } from '../faults.ts';
-import { otherEncoders, plainName, type SourceShape, type TensorRow } from '../tensor-table.ts';
+import { plainName } from '../tensor-sources.ts';
+import { otherEncoders, type SourceShape, type TensorRow } from '../tensor-table.ts';
 
 export type Row = TensorRow<undefined>;
 

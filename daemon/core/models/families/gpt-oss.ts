@@ -22,7 +22,7 @@ import { softmaxRouter } from '../kit/feed-forward.ts';
 import { derived, fixed, type Hparam, integer, refuse, type ValuesOf } from '../kit/hparams.ts';
 import { BRANCH, type LayerBuilder } from '../kit/layer-builder.ts';
 import { rope } from '../kit/rope-hparams.ts';
-import { TRANSPOSED_BYTES_MAX, withForm } from '../stored-form.ts';
+import { WHOLE_BYTES_MAX, withForm } from '../stored-form.ts';
 
 const expertWidth: Hparam<number, Decoder> = {
   ...derived('expert_feed_forward_length', (h: Decoder) => h.feedForward),
@@ -85,7 +85,7 @@ function projections(
   const source = `mlp.experts.${parts.join('_')}_proj`;
   const isPacked = inBlocks.includes(parts.join('_'));
   const allRows = parts.length * rows;
-  const most = TRANSPOSED_BYTES_MAX / sourceDtypes.F32;
+  const most = WHOLE_BYTES_MAX / sourceDtypes.F32;
   if (!isPacked && !l.isGguf && allRows * columns > most) {
     const why = `quantd transposes experts of up to ${most} numbers`;
     refuse({ file: 'config.json' }, 'intermediate_size', why);

@@ -7,23 +7,20 @@ import { expertCounts, headDim, llamaDecoder } from '../kit/decoder-hparams.ts';
 import { defineFamily, type FamilyDefinition } from '../kit/define-family.ts';
 import { embedding, logits } from '../kit/ends.ts';
 import { type ExpertNames, mlp, moe } from '../kit/feed-forward.ts';
-import { float, type Hparam, type ValuesOf } from '../kit/hparams.ts';
+import { factor, type ValuesOf } from '../kit/hparams.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
 import { llamaVocabulary } from './llama.ts';
 
 /** Rounded as a GGUF has it: both must give the same imatrix. */
-function factor(name: string, key: string): Hparam<number> {
-  const row = float(name, key, { min: 1e-6, max: 1e6, default: 1 });
-  return { ...row, read: (...all) => Math.fround(row.read(...all)) };
-}
+const multiplier = (name: string, key: string) => factor(name, key, { default: 1 });
 
 const dense = {
   ...llamaDecoder,
   headDim: headDim({ isImplicit: true }),
-  attentionScale: factor('attention_multiplier', 'attention.scale'),
-  embeddingScale: factor('embedding_multiplier', 'embedding_scale'),
-  residualScale: factor('residual_multiplier', 'residual_scale'),
-  logitDivisor: factor('logits_scaling', 'logit_scale'),
+  attentionScale: multiplier('attention_multiplier', 'attention.scale'),
+  embeddingScale: multiplier('embedding_multiplier', 'embedding_scale'),
+  residualScale: multiplier('residual_multiplier', 'residual_scale'),
+  logitDivisor: multiplier('logits_scaling', 'logit_scale'),
 };
 type Dense = ValuesOf<typeof dense>;
 

@@ -13,7 +13,7 @@ import { type ExpertNames, moe } from '../kit/feed-forward.ts';
 import { rope } from '../kit/rope-hparams.ts';
 import { llamaVocabulary } from './llama.ts';
 
-const names: ExpertNames = {
+export const mixtralNames: ExpertNames = {
   router: 'block_sparse_moe.gate',
   gate: { each: 'block_sparse_moe.experts.{E}.w1.weight' },
   up: { each: 'block_sparse_moe.experts.{E}.w3.weight' },
@@ -35,7 +35,7 @@ export const mixtral = defineFamily({
     const x = l.norm('input_layernorm', 'attn_norm');
     l.residual(attention(l, x, h, { interleaved: true }));
     const y = l.norm('post_attention_layernorm', 'ffn_norm');
-    l.residual(moe(l, y, h, h.feedForward, names));
+    l.residual(moe(l, y, h, h.feedForward, mixtralNames));
   },
   vocabulary: llamaVocabulary,
 });

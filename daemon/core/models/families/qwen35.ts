@@ -4,18 +4,16 @@
  * Most layers have linear attention; in the others RoPE applies to part of each head, and a gate follows.
  */
 
-import { countMtp } from '../../checkpoint/mtp.ts';
+import type { ConfigReader } from '../../checkpoint/config.ts';
 import { describeQwenEncoder } from '../encoders/qwen.ts';
 import type { Register } from '../forward.ts';
-import type { GgufFacts } from '../gguf-facts.ts';
 import { bools, u32 } from '../key-values.ts';
 import { attention } from '../kit/attention.ts';
-import { type Decoder, decoder, headDim, qwenExperts } from '../kit/decoder-hparams.ts';
+import { decoder, headDim, qwenExperts } from '../kit/decoder-hparams.ts';
 import { defineFamily, type FamilyDefinition } from '../kit/define-family.ts';
 import { mlp, moe } from '../kit/feed-forward.ts';
 import {
   allButEvery,
-  derived,
   fixed,
   type Hparam,
   integer,
@@ -26,63 +24,56 @@ import {
 } from '../kit/hparams.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
 import { linearAttention, linearHparams } from '../kit/linear-attention.ts';
-import { mropeSections, rope } from '../kit/rope-hparams.ts';
+import {
+  type LayerCounts,
+  layers,
+  mtpLayers,
+  textLayersOf,
+  withMtpLayer,
+} from '../kit/mtp-layer.ts';
+import { mropeSections, rope, rotated } from '../kit/rope-hparams.ts';
 
 /** Every fourth layer has full attention. */
 const USUAL_INTERVAL = 4;
 const LINEAR = 'linear_attention';
 const FULL = 'full_attention';
 
-type Counts = { readonly layers: number; readonly mtpLayers: number };
+interface LayerOptions {
+  /** Of the layers with full attention. */
+  readonly otherName?: string;
+  /** Whether a GGUF has the interval of config.json. llama.cpp uses the list, so other files have the usual one. */
+  readonly statesInterval?: boolean;
+}
 
-const textLayersOf = (facts: GgufFacts): number =>
-  facts.number('block_count') - facts.number('nextn_predict_layers', 0);
+const intervalOf = (config: ConfigReader): number =>
+  config.integer('full_attention_interval', { min: 1, max: WIDTH_MAX, default: USUAL_INTERVAL });
 
-/** Without the MTP layer, which drafts a further token and has no part in a forward pass. */
-const layers: Hparam<number, Counts> = {
-  read: decoder.layers.read,
-  write: (count, h) => [u32('block_count', count + h.mtpLayers)],
-  readBack: (facts) => ({ num_hidden_layers: textLayersOf(facts) }),
-};
-
-const mtpLayers: Hparam<number> = {
-  // transformers saves no MTP layer, but keeps mtp_num_hidden_layers.
-  read: (_config, _h, checkpoint) => Math.min(1, countMtp(checkpoint)),
-  write: (count) => (count === 0 ? [] : [u32('nextn_predict_layers', count)]),
-};
-
-const isLinear: Hparam<boolean[], Counts> = {
-  read: (config, { layers: count }) => {
-    if (!config.has('layer_types')) {
-      const range = { min: 1, max: WIDTH_MAX, default: USUAL_INTERVAL };
-      return allButEvery(config.integer('full_attention_interval', range), count);
-    }
-    const kinds = config.strings('layer_types', { lengthMin: count, lengthMax: count });
-    if (kinds.some((kind) => kind !== LINEAR && kind !== FULL)) {
-      refuse(config, 'layer_types', `supported: ${LINEAR} and ${FULL}`);
-    }
-    return kinds.map((kind) => kind === LINEAR);
-  },
-  write: (list, h) => [
-    bools('attention.recurrent_layers', h.mtpLayers === 0 ? list : [...list, false]),
-    // Written regardless of the layers, as llama.cpp's converter does: llama.cpp uses the list.
-    u32('full_attention_interval', USUAL_INTERVAL),
-  ],
-  // Older files have no list.
-  readBack: (facts) => ({
-    layer_types: Array.from({ length: Math.min(textLayersOf(facts), LAYERS_MAX) }, (_, n) =>
-      facts.has(`blk.${n}.ssm_a`) ? LINEAR : FULL,
-    ),
-  }),
-};
-
-const rotated: Hparam<number, Decoder> = {
-  ...derived('rope.dimension_count', (h: Decoder) => h.rope.width ?? h.headDim),
-  readBack: (facts) => {
-    const size = facts.number('attention.key_length');
-    return { partial_rotary_factor: facts.number('rope.dimension_count', size) / size };
-  },
-};
+/** Whether each layer has linear attention. */
+export function linearLayers({
+  otherName,
+  statesInterval,
+}: LayerOptions = {}): Hparam<boolean[], LayerCounts> {
+  return {
+    read: (config, { layers: count }) => {
+      if (!config.has('layer_types')) return allButEvery(intervalOf(config), count);
+      const kinds = config.strings('layer_types', { lengthMin: count, lengthMax: count });
+      if (kinds.some((kind) => ![LINEAR, FULL, otherName].includes(kind))) {
+        refuse(config, 'layer_types', `supported: ${LINEAR} and ${FULL}`);
+      }
+      return kinds.map((kind) => kind === LINEAR);
+    },
+    write: (list, h, config) => [
+      bools('attention.recurrent_layers', h.mtpLayers === 0 ? list : [...list, false]),
+      u32('full_attention_interval', statesInterval ? intervalOf(config) : USUAL_INTERVAL),
+    ],
+    // Older files have no list.
+    readBack: (facts) => ({
+      layer_types: Array.from({ length: Math.min(textLayersOf(facts), LAYERS_MAX) }, (_, n) =>
+        facts.has(`blk.${n}.ssm_a`) ? LINEAR : FULL,
+      ),
+    }),
+  };
+}
 
 const dense = {
   ...decoder,
@@ -93,12 +84,12 @@ const dense = {
   gated: fixed('attn_output_gate', true, 'llama.cpp gates the output of every head'),
   mtpLayers,
   ...linearHparams,
-  isLinear,
+  isLinear: linearLayers(),
   rotated,
 };
 type Dense = ValuesOf<typeof dense>;
 
-const sparse = {
+export const sparse = {
   ...qwenExperts(true),
   sharedWidth: integer('shared_expert_intermediate_size', 'expert_shared_feed_forward_length'),
   ...dense,
@@ -129,11 +120,7 @@ function common<H extends Dense>(feedForward: FeedForward<H>) {
       l.normWeight('pre_fc_norm_hidden', 'hnorm', h.hidden);
       l.normWeight('norm', 'shared_head_norm', h.hidden);
     },
-    // In a GGUF.
-    leaveOut: (h) => [
-      { pattern: new RegExp(`^blk\\.${h.layers}\\.`), reason: 'the MTP layer does not run' },
-    ],
-    shape: (h) => ({ layers: h.layers + h.mtpLayers }),
+    ...withMtpLayer,
   } satisfies Partial<FamilyDefinition<H>>;
 }
 
@@ -148,16 +135,19 @@ export const qwen35Moe = defineFamily({
   architecture: 'qwen35moe',
   classes: ['Qwen3_5MoeForConditionalGeneration', 'Qwen3_5MoeForCausalLM'],
   hparams: sparse,
-  ...common<ValuesOf<typeof sparse>>((l, x, h) => {
-    const routed = moe(l, x, h, h.expertWidth);
-    const share = l.linear(x, 'mlp.shared_expert_gate', 'ffn_gate_inp_shexp', {
-      ...{ into: 'share', rows: 1, keepF32: true },
-      // llama.cpp's converter keeps this dimension of 1.
-      convert: (tensor) => ({ ...tensor, shape: [h.hidden, 1] }),
-    });
-    const names = { source: 'mlp.shared_expert', suffix: '_shexp', into: 'shared' };
-    l.ops.gate('gated shared', share, mlp(l, x, h.sharedWidth, names), 'sigmoid');
-    l.ops.add(routed, routed, 'gated shared');
-    return routed;
-  }),
+  ...common(sharedMoe),
 });
+
+/** Routed experts, and a shared one behind a gate. */
+export function sharedMoe(l: LayerBuilder, x: Register, h: ValuesOf<typeof sparse>): Register {
+  const routed = moe(l, x, h, h.expertWidth);
+  const share = l.linear(x, 'mlp.shared_expert_gate', 'ffn_gate_inp_shexp', {
+    ...{ into: 'share', rows: 1, keepF32: true },
+    // llama.cpp's converter keeps this dimension of 1.
+    convert: (tensor) => ({ ...tensor, shape: [h.hidden, 1] }),
+  });
+  const names = { source: 'mlp.shared_expert', suffix: '_shexp', into: 'shared' };
+  l.ops.gate('gated shared', share, mlp(l, x, h.sharedWidth, names), 'sigmoid');
+  l.ops.add(routed, routed, 'gated shared');
+  return routed;
+}

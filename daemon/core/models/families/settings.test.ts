@@ -27,6 +27,7 @@ const keysOf = (checkpoint: Checkpoint, preTokenizer?: string): Record<string, u
 };
 
 const linear = { rope_type: 'linear', factor: 8 };
+const yarn = { type: 'yarn', factor: 32, original_max_position_embeddings: 64 };
 
 test.each<[string, string, JsonObject]>([
   ['gemma3', 'QD-2307', { query_pre_attn_scalar: 16 }],
@@ -47,6 +48,29 @@ test.each<[string, string, JsonObject]>([
   ['granite-moe', 'QD-2304', { intermediate_size: 16 }],
   ['mixtral', 'QD-2304', { num_local_experts: 4 }],
   ['mixtral', 'QD-2206', { num_experts_per_tok: 9 }],
+  ['glm4-moe', 'QD-2307', { scoring_func: 'softmax' }],
+  ['glm4-moe', 'QD-2303', { use_qk_norm: false }],
+  ['glm4-moe-lite', 'QD-2307', { mlp_layer_types: ['sparse', 'dense', 'sparse'] }],
+  ['glm4-moe-lite', 'QD-2307', { rope_interleave: false }],
+  ['glm4-moe-lite', 'QD-2307', { rope_scaling: linear }],
+  ['glm-dsa', 'QD-2307', { indexer_types: ['shared', 'full', 'full'] }],
+  ['glm-dsa', 'QD-2302', { indexer_types: null }],
+  ['minimax-m2', 'QD-2307', { attn_type_list: [0, 1] }],
+  ['minimax-m2', 'QD-2307', { qk_norm_type: 'per_head' }],
+  ['minimax-m2', 'QD-2307', { sliding_window: 128 }],
+  ['deepseek3', 'QD-2307', { topk_method: 'greedy' }],
+  ['deepseek3', 'QD-2307', { num_hidden_layers: 27 }],
+  ['deepseek3', 'QD-2307', { rope_scaling: yarn }],
+  ['deepseek3', 'QD-2307', { rope_scaling: { ...yarn, mscale: 0.75, mscale_all_dim: 0.75 } }],
+  ['deepseek3', 'QD-2206', { n_group: 5 }],
+  ['deepseek3', 'QD-2206', { n_group: 6, topk_group: 1 }],
+  ['deepseek4', 'QD-2307', { compress_ratios: [0, 4, 64, 4] }],
+  ['deepseek4', 'QD-2307', { scoring_func: 'sigmoid' }],
+  ['deepseek4', 'QD-2307', { rope_scaling: { ...yarn, beta_fast: 1 } }],
+  ['deepseek4', 'QD-2206', { o_groups: 3 }],
+  ['qwen4-exp', 'QD-2307', { ple_layer_ids: [1, 2] }],
+  ['qwen4-exp', 'QD-2307', { output_gate_type: 'silu' }],
+  ['qwen4-exp', 'QD-2206', { heads_per_ngram: 1 }],
 ])('%s: %s for %j', async (name, code, change) => {
   const checkpoint = await changed(name, change);
   expect(() => describeModel(checkpoint, 'x')).toThrow(
@@ -58,6 +82,26 @@ test.each(['gemma3', 'phi3', 'phi4'])('no RoPE setting of %s is called ignored',
   const own: JsonObject = name === 'gemma3' ? { rope_local_base_freq: 500 } : {};
   expect(correctionNotices(await changed(name, own))).toEqual([]);
   expect(correctionNotices(await changed(name, { ...own, rope_ratio: 2 }))).toHaveLength(1);
+});
+
+test.each(['glm4-moe', 'minimax-m2', 'deepseek3', 'deepseek4', 'qwen4-exp'])(
+  'the settings of %s need no note',
+  async (name) => expect(correctionNotices(await changed(name))).toEqual([]),
+);
+
+test("the betas of Kimi K2 Instruct are written, but measured with llama.cpp's, and a note says so", async () => {
+  const usual = { ...yarn, mscale: 1, mscale_all_dim: 1 };
+  const checkpoint = await changed('kimi-k2', { rope_scaling: { ...usual, beta_fast: 1 } });
+  expect(keysOf(checkpoint)['deepseek2.rope.scaling.yarn_beta_fast']).toBe(1);
+  const other = await changed('kimi-k2', { rope_scaling: usual });
+  expect(forwardOf(checkpoint).tables).toEqual(forwardOf(other).tables);
+  expect(correctionNotices(checkpoint).join()).toMatch(/run it with --yarn-beta-fast 1,/);
+  expect(correctionNotices(other).join()).not.toContain('beta');
+});
+
+test('the router of GLM-4.7-Flash is named although config.json does not name it', async () => {
+  const keys = keysOf(await changed('glm4-moe-lite', { scoring_func: null }));
+  expect(keys['deepseek2.expert_gating_func']).toBe(2);
 });
 
 test('the layers of Gemma 3 with a window have a base of their own, and no scaling', async () => {

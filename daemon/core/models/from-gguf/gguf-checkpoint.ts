@@ -16,7 +16,7 @@ import {
 import { mergeShards } from '../../checkpoint/shard-index.ts';
 import { withoutLastOnes } from '../../gguf/tensor-size.ts';
 import { isOfExperts } from '../categories.ts';
-import { familyNamed } from '../families.ts';
+import { familyNamed, familyOfGguf } from '../families.ts';
 import type { Model, ModelTensor } from '../family.ts';
 import { modelFaults } from '../faults.ts';
 import { GgufFacts } from '../gguf-facts.ts';
@@ -28,8 +28,12 @@ export function ropeTensorsOf({ shape }: Model): readonly string[] {
 }
 
 /** Why a GGUF cannot be measured; undefined if it can. */
-export function whyNotMeasured({ shape: { architecture }, tensors }: Model): string | undefined {
-  if (familyNamed(architecture) === undefined) return `unsupported architecture ${architecture}`;
+export function whyNotMeasured(model: Model): string | undefined {
+  const {
+    shape: { architecture },
+    tensors,
+  } = model;
+  if (familyOfGguf(model) === undefined) return `unsupported architecture ${architecture}`;
   const packed = tensors.flatMap(storedTensor).find(
     // gpt-oss and DeepSeek V4 are not published in higher precision.
     ({ name, dtype }) =>

@@ -76,7 +76,9 @@ function compress(l: LayerBuilder, x: Register, width: number, ratio: number): R
       into: `pooled ${part}`,
       rows,
     });
-  const weight = l.tensor('attn.compressor.ape', 'attn_compressor_ape.weight', [ratio, rows]);
+  const weight = l.tensor('attn.compressor.ape', 'attn_compressor_ape.weight', [ratio, rows], {
+    keepF32: true,
+  });
   l.ops.pool({ into: 'summaries', values: linear('kv'), gate: linear('gate'), weight }, width);
   return l.norm('attn.compressor.norm', 'attn_compressor_norm', { from: 'summaries' });
 }

@@ -42,12 +42,14 @@ interface Sizes extends EndSizes {
   readonly kvHeads: number;
   readonly epsilon: number;
   readonly experts?: number;
+  /** Residual streams, if more than one. */
+  readonly streams?: number;
 }
 
 export interface FamilyDefinition<H>
   extends Pick<
     ModelFamily,
-    'architecture' | 'classes' | 'claims' | 'ropeSettings' | 'ropeTensors' | 'encoders'
+    'architecture' | 'classes' | 'claims' | 'ropeSettings' | 'ropeTensors' | 'encoders' | 'notices'
   > {
   readonly hparams: Hparams<H>;
   /** The part of config.json that the rows read; by default the root, with `text_config` on top. */
@@ -87,10 +89,11 @@ export function tokenizerKeys(
 }
 
 export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): ModelFamily {
-  const { architecture, classes, claims, ropeSettings, ropeTensors, encoders, hparams } = family;
+  const { architecture, classes, claims, ropeSettings, ropeTensors, encoders, notices, hparams } =
+    family;
   const [firstClass = ''] = classes;
   return {
-    ...{ architecture, classes, claims, ropeSettings, ropeTensors, encoders },
+    ...{ architecture, classes, claims, ropeSettings, ropeTensors, encoders, notices },
     describe: (checkpoint, options = {}) => {
       const { h, config, tensors, leftOut } = open(family, checkpoint);
       const { layers, heads, kvHeads, experts = 0 } = h;
@@ -170,9 +173,12 @@ function buildOf<H extends Sizes>(family: FamilyDefinition<H>, h: H, from: Check
   };
 }
 
-function startLayer(build: Build, { hidden }: Sizes, prefixes?: Prefixes): LayerBuilder {
+/** Numbers per token of the hidden state. */
+const stateWidth = ({ hidden, streams = 1 }: Sizes): number => hidden * streams;
+
+function startLayer(build: Build, h: Sizes, prefixes?: Prefixes): LayerBuilder {
   const l = new LayerBuilder(build, prefixes);
-  l.ops.read(HIDDEN, hidden);
+  l.ops.read(HIDDEN, stateWidth(h));
   return l;
 }
 
@@ -189,13 +195,13 @@ function run<H extends Sizes>(family: FamilyDefinition<H>, h: H, build: Build): 
     return l.ops.finish();
   });
   return {
-    hiddenWidth: h.hidden,
+    hiddenWidth: stateWidth(h),
     vocabulary: h.vocabulary,
     front: { lookups, layer: front.ops.finish(), ...(slices && { slices }) },
     layers,
     head: head.ops.finish(),
     tables: build.tables,
-    boundaries: boundariesOf(layers, { register: HIDDEN, width: h.hidden }, slices),
+    boundaries: boundariesOf(layers, { register: HIDDEN, width: stateWidth(h) }, slices),
   };
 }
 

@@ -73,6 +73,12 @@ export function float(name: string, key: string, range: Range): Hparam<number> {
   };
 }
 
+/** An f32 that takes part in the arithmetic: rounded as a GGUF has it, so that both give the same imatrix. */
+export function factor(name: string, key: string, range: Range): Hparam<number> {
+  const row = float(name, key, { min: 1e-6, max: 1e6, ...range });
+  return { ...row, read: (...all) => Math.fround(row.read(...all)) };
+}
+
 /** An integer key that follows from other values. */
 export function derived<H>(key: string, of: (h: H) => number): Hparam<number, H> {
   return { read: (_, h) => of(h), write: (value) => [u32(key, value)] };

@@ -76,7 +76,7 @@ function sharesOf(
 ): Register {
   const rows = isOfLayer ? streams * (2 + streams) : streams;
   const tensor = (part: string, shape: number[]) =>
-    l.tensor(`${source}_${part}`, `${name}_${part}.weight`, shape);
+    l.tensor(`${source}_${part}`, `${name}_${part}.weight`, shape, { keepF32: true });
   const weight = tensor('fn', [rows, streams * hidden]);
   l.ops.norm(NORMED_STREAMS, HIDDEN, { epsilon: l.epsilon });
   if (isOfLayer) l.ops.collect(NORMED_STREAMS, weight);

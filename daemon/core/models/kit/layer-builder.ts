@@ -21,7 +21,17 @@ export const BRANCH: Register = 'branch';
 
 export interface TensorOptions
   extends Partial<
-    Pick<Expected, 'keepF32' | 'optional' | 'perExpert' | 'joined' | 'headRows' | 'convert'>
+    Pick<
+      Expected,
+      | 'keepF32'
+      | 'isInteger'
+      | 'optional'
+      | 'perExpert'
+      | 'joined'
+      | 'beside'
+      | 'headRows'
+      | 'convert'
+    >
   > {
   /** The shape in the checkpoint, if `convert` changes it. */
   readonly sourceShape?: SourceShape;
@@ -106,6 +116,8 @@ export class LayerBuilder {
         shape: options.sourceShape ?? shape,
         perExpert: options.perExpert?.map(inLayer),
         joined: joined && { ...joined, source: inLayer(joined.source) },
+        beside: options.beside && inLayer(options.beside),
+        isInteger: options.isInteger,
         headRows: options.headRows,
         convert: options.convert,
       });

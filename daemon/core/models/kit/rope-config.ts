@@ -106,7 +106,7 @@ export function readBase(config: ConfigReader, otherwise = 10_000, name = 'rope_
   return Math.fround(holderOf(config, name).number(name, { ...BASE, default: otherwise }));
 }
 
-function readAngles(config: ConfigReader, base: number, width: number): Rope {
+export function readAngles(config: ConfigReader, base: number, width: number): Rope {
   const [scaling] = partsOf(config);
   const type = typeOf(scaling);
   if (scaling === undefined || type === 'default') return { base };

@@ -10,7 +10,7 @@ import type { ModelTensor } from '../family.ts';
 import type { RopeTable } from '../forward.ts';
 import type { GgufFacts } from '../gguf-facts.ts';
 import { bool, f32, i32s, str, u32 } from '../key-values.ts';
-import { type Hparam, refuse, WIDTH_MAX } from './hparams.ts';
+import { derived, type Hparam, refuse, WIDTH_MAX } from './hparams.ts';
 import { holderOf, type Rope, type RopeDefaults, readRope, STORED } from './rope-config.ts';
 
 interface RopeOptions extends RopeDefaults {
@@ -36,6 +36,17 @@ export function rope(options: RopeOptions = {}): Hparam<Rope, { readonly headDim
   };
 }
 
+type Head = { readonly rope: Rope; readonly headDim: number };
+
+/** The key of a family with partial RoPE. */
+export const rotated: Hparam<number, Head> = {
+  ...derived('rope.dimension_count', (h: Head) => h.rope.width ?? h.headDim),
+  readBack: (facts) => {
+    const size = facts.number('attention.key_length');
+    return { partial_rotary_factor: facts.number('rope.dimension_count', size) / size };
+  },
+};
+
 /** Scaling that no keys express. */
 function storedFactors({ factors, scaling }: Rope): Float32Array | undefined {
   return scaling === undefined ? factors : undefined;
@@ -59,7 +70,7 @@ function scalingKeys({ scaling }: Rope): KeyValue[] {
   ];
 }
 
-function parametersOf(facts: GgufFacts): JsonObject {
+export function parametersOf(facts: GgufFacts): JsonObject {
   const rope_theta = facts.number('rope.freq_base', 10_000);
   if (facts.factors !== undefined) {
     return { rope_theta, rope_type: STORED, factors: facts.factors };

@@ -1,0 +1,223 @@
+/**
+ * DeepSeek V4 Flash and Pro.
+ *
+ * A token has four residual streams. Attention sees a short window, and in most layers compressed blocks of all
+ * earlier tokens. In the first layers a table gives each token its experts.
+ */
+
+import { MTP_TENSOR } from '../../checkpoint/mtp.ts';
+import type { Register } from '../forward.ts';
+import { f32, f32s, i32s } from '../key-values.ts';
+import { compressedAttention } from '../kit/compressed-attention.ts';
+import { decoder, headDim, sizes } from '../kit/decoder-hparams.ts';
+import { defineFamily } from '../kit/define-family.ts';
+import { embeddingRows, logits } from '../kit/ends.ts';
+import { experts, mlp, scoredRouter } from '../kit/feed-forward.ts';
+import {
+  derived,
+  factor,
+  fixed,
+  type Hparam,
+  integer,
+  LAYERS_MAX,
+  refuse,
+  type ValuesOf,
+} from '../kit/hparams.ts';
+import { sinkhornConnection, sinkhornHead, spreadStreams } from '../kit/hyper-connections.ts';
+import { indexerHparams, measured } from '../kit/indexer.ts';
+import { ropeDim } from '../kit/latent-hparams.ts';
+import type { LayerBuilder } from '../kit/layer-builder.ts';
+import { type Rope, readAngles, readBase, readRope, ropeType } from '../kit/rope-config.ts';
+import { rope } from '../kit/rope-hparams.ts';
+import { routedExperts, scoring } from '../kit/scored-experts.ts';
+import { chosenExperts, lookUpExperts } from '../kit/token-inputs.ts';
+
+type Widths = Readonly<Record<'layers' | 'hidden' | 'streams' | 'headDim' | 'ropeDim', number>>;
+
+/** Tokens in a block of the layers that have an indexer. */
+const INDEXED = 4;
+const RATIOS = [0, INDEXED, 128];
+
+/** Tokens in a compressed block, for each layer and for the MTP layer; 0 for a layer with the window alone. */
+const ratios: Hparam<readonly number[], Widths> = {
+  read: (config, { layers }) => {
+    const range = { min: 0, max: 128, lengthMin: layers, lengthMax: LAYERS_MAX };
+    const list = config.integers('compress_ratios', range);
+    if (list.every((ratio) => RATIOS.includes(ratio))) return list;
+    return refuse(config, 'compress_ratios', `supported: ${RATIOS.join(', ')}`);
+  },
+  write: (list) => [i32s('attention.compress_ratios', list)],
+  readBack: (facts) => ({ compress_ratios: facts.list('attention.compress_ratios').map(Number) }),
+};
+
+/** For the keys. Layers with the window alone use only its base. */
+const statedRope: Hparam<Rope, Widths> = {
+  ...rope(),
+  read: (config, h) => {
+    if (h.ropeDim > h.headDim)
+      config.wrong('qk_rope_head_dim', `it is larger than head_dim, ${h.headDim}`);
+    const { base, scaling, growth } = readRope(config, h.ropeDim, {});
+    const isUsual =
+      scaling?.type === 'yarn'
+        ? scaling.betaFast === 32 && scaling.betaSlow === 1 && !scaling.logMultiplier && !growth
+        : ropeType(config) === 'default';
+    if (isUsual) return { base, scaling };
+    return refuse(
+      config,
+      'rope_scaling',
+      'this family supports yarn with the default betas and magnitude',
+    );
+  },
+};
+
+const COMPRESSED_BASE = 'attention.compress_rope_freq_base';
+
+/** The frequencies of YaRN without its magnitude. */
+const compressedRope: Hparam<Rope, Widths> = {
+  read: (config, h) => {
+    const { base, factors } = readAngles(
+      config,
+      readBase(config, 160_000, 'compress_rope_theta'),
+      h.ropeDim,
+    );
+    return { base, factors };
+  },
+  write: ({ base }) => [f32(COMPRESSED_BASE, base)],
+  readBack: (facts) => ({ compress_rope_theta: facts.number(COMPRESSED_BASE) }),
+};
+
+const CLAMPS = ['swiglu_clamp_exp', 'swiglu_clamp_shexp'];
+
+const limit: Hparam<number, Widths> = {
+  read: factor('swiglu_limit', '', { default: 10 }).read,
+  write: (value, h) => CLAMPS.map((key) => f32s(key, new Array(h.layers).fill(value))),
+  readBack: (facts) => {
+    const values = [...new Set(CLAMPS.flatMap((key) => facts.list(key)).map(Number))];
+    // Several different values are refused as a list.
+    return { swiglu_limit: values.length === 1 ? (values[0] ?? 0) : values };
+  },
+};
+
+const outputGroups: Hparam<number, { readonly heads: number }> = {
+  ...integer('o_groups', 'attention.output_group_count'),
+  read: (config, { heads }) => {
+    const count = config.integer('o_groups', { min: 1, max: heads });
+    return heads % count === 0
+      ? count
+      : config.wrong('o_groups', `${heads} heads are not divisible by ${count}`);
+  },
+};
+
+const { feedForward: _unused, ...others } = sizes;
+
+const hparams = {
+  activation: decoder.activation,
+  ...others,
+  ...routedExperts(1.5),
+  ...indexerHparams(),
+  ...{ ropeDim, rope: statedRope, compressedRope, ratios, limit, outputGroups },
+  kvHeads: integer('num_key_value_heads', 'attention.head_count_kv', { max: 1, default: 1 }),
+  headDim: headDim({ default: 512 }),
+  queryRank: integer('q_lora_rank', 'attention.q_lora_rank'),
+  outputRank: integer('o_lora_rank', 'attention.output_lora_rank'),
+  window: integer('sliding_window', 'attention.sliding_window', { default: 128 }),
+  scoring: scoring('sqrtsoftplus'),
+  groups: fixed('n_group', 1, 'llama.cpp has no groups of experts here'),
+  hashLayers: integer('num_hash_layers', 'hash_layer_count', { min: 0, max: LAYERS_MAX }),
+  streams: integer('hc_mult', 'hyper_connection.count', { min: 4, max: 4, default: 4 }),
+  sinkhornIterations: integer('hc_sinkhorn_iters', 'hyper_connection.sinkhorn_iterations', {
+    max: 100,
+    default: 20,
+  }),
+  streamEpsilon: factor('hc_eps', 'hyper_connection.epsilon', {
+    min: 1e-12,
+    max: 0.1,
+    default: 1e-6,
+  }),
+  stateWidth: derived('embedding_length_out', (h: Widths) => h.streams * h.hidden),
+};
+type V4 = ValuesOf<typeof hparams>;
+
+function indexer(l: LayerBuilder, h: V4, x: Register, queries: Register): void {
+  const names = (source: string, name: string) =>
+    [`attn.indexer.${source}`, `indexer${name}`] as const;
+  const width = h.indexerDim;
+  measured(l, queries, names('wq_b', '.attn_q_b'), h.indexerHeads * width);
+  measured(l, x, names('weights_proj', '.proj'), h.indexerHeads);
+  measured(l, x, names('compressor.wkv', '_compressor_kv'), 2 * width);
+  measured(l, x, names('compressor.wgate', '_compressor_gate'), 2 * width);
+  l.tensor(...names('compressor.ape', '_compressor_ape.weight'), [INDEXED, 2 * width], {
+    keepF32: true,
+  });
+  l.normWeight(...names('compressor.norm', '_compressor_norm'), width);
+  l.ops.limitPositions(h.indexerTopK * INDEXED);
+}
+
+const parts = { gate: 'w1', up: 'w3', down: 'w2' };
+const each = (part: string) => ({ each: `ffn.experts.{E}.${part}.weight` });
+const names = {
+  router: 'ffn.gate',
+  gate: each(parts.gate),
+  up: each(parts.up),
+  down: each(parts.down),
+};
+
+function mixture(l: LayerBuilder, x: Register, h: V4, n: number): Register {
+  const choice = n < h.hashLayers ? { chosen: chosenExperts(l, h, n) } : { bias: 'ffn.gate.bias' };
+  const routing = scoredRouter(l, x, h, {
+    source: names.router,
+    scoring: 'sqrtsoftplus',
+    keepF32: false,
+    ...choice,
+  });
+  const routed = experts(l, x, routing, h, h.expertWidth, { names, limit: h.limit });
+  const shared = {
+    source: 'ffn.shared_experts',
+    suffix: '_shexp',
+    into: 'shared',
+    limit: h.limit,
+    parts,
+  };
+  l.ops.add(routed, routed, mlp(l, x, h.sharedExperts * h.expertWidth, shared));
+  return routed;
+}
+
+export const deepseek4 = defineFamily({
+  architecture: 'deepseek4',
+  classes: ['DeepseekV4ForCausalLM'],
+  hparams,
+  embed(l, h) {
+    spreadStreams(l, h, embeddingRows(l, h, 'embedded'));
+    for (let n = 0; n < Math.min(h.hashLayers, h.layers); n++) {
+      const shape = [h.vocabulary, h.expertsUsed];
+      const table = l.tensor(
+        `model.layers.${n}.ffn.gate.tid2eid`,
+        `blk.${n}.ffn_gate_tid2eid.weight`,
+        shape,
+        { isInteger: true },
+      );
+      lookUpExperts(l, h, n, table);
+    }
+  },
+  layer(l, h, n) {
+    const ratio = h.ratios[n] ?? 0;
+    sinkhornConnection(l, h, 'attn', (from) => {
+      const x = l.norm('attn_norm', 'attn_norm', { from });
+      return compressedAttention(l, x, h, {
+        ratio,
+        rope: ratio === 0 ? { base: h.rope.base } : h.compressedRope,
+        indexer: (queries) => ratio === INDEXED && indexer(l, h, x, queries),
+      });
+    });
+    sinkhornConnection(l, h, 'ffn', (from) =>
+      mixture(l, l.norm('ffn_norm', 'ffn_norm', { from }), h, n),
+    );
+  },
+  head: (l, h) =>
+    logits(l, h, {
+      input: () => l.norm('model.norm', 'output_norm', { from: sinkhornHead(l, h) }),
+    }),
+  leaveOut: () => [
+    { pattern: MTP_TENSOR, reason: "llama.cpp's converter drops this MTP layer too" },
+  ],
+});

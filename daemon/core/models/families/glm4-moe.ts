@@ -1,0 +1,82 @@
+/** GLM-4.5 to 4.7, and what the later GLMs share with them: the vocabulary and the MTP layer. */
+
+import { str, u32 } from '../key-values.ts';
+import { attention } from '../kit/attention.ts';
+import { decoder, epsilon } from '../kit/decoder-hparams.ts';
+import { defineFamily, type FamilyDefinition, tokenizerKeys } from '../kit/define-family.ts';
+import type { EndSizes } from '../kit/ends.ts';
+import type { Hparam, ValuesOf } from '../kit/hparams.ts';
+import { type LayerCounts, layers, mtpLayers, withMtpLayer } from '../kit/mtp-layer.ts';
+import { rope, rotated } from '../kit/rope-hparams.ts';
+import { scoredExperts, scoredMoe } from '../kit/scored-experts.ts';
+
+/** No file of the checkpoint names these. */
+const SPECIAL_TOKENS = {
+  bos: '[gMASK]',
+  eot: '<|user|>',
+  unknown: '<|endoftext|>',
+  eom: '<|observation|>',
+};
+
+const vocabulary: typeof tokenizerKeys = (checkpoint, rows, options) => {
+  const keys = tokenizerKeys(checkpoint, rows, options);
+  const tokens = keys.find(({ key }) => key === 'tokenizer.ggml.tokens')?.value;
+  const texts: readonly unknown[] = tokens?.type === 'array' ? [...tokens.value] : [];
+  const ids = Object.entries(SPECIAL_TOKENS)
+    .filter(([, text]) => texts.includes(text))
+    .map(([name, text]) => u32(`tokenizer.ggml.${name}_token_id`, texts.indexOf(text)));
+  // The rule is that of Llama 3, under a name of its own.
+  const named = keys.map((entry) =>
+    entry.key === 'tokenizer.ggml.pre' && entry.value.value === 'llama-bpe'
+      ? str(entry.key, options.preTokenizer ?? 'glm4')
+      : entry,
+  );
+  return [...named.filter(({ key }) => ids.every((id) => id.key !== key)), ...ids];
+};
+
+/** The fields of a GLM with this layer. */
+export function glm<H extends EndSizes & LayerCounts>(layer: FamilyDefinition<H>['layer']) {
+  return {
+    ...withMtpLayer,
+    vocabulary,
+    layer,
+    mtp(builderAt, h) {
+      if (h.mtpLayers === 0) return;
+      layer(builderAt({ source: 'mtp.', name: `blk.${h.layers}.` }), h, h.layers);
+      const l = builderAt({ source: 'mtp.', name: `blk.${h.layers}.nextn.` });
+      l.tensor('eh_proj.weight', 'eh_proj.weight', [h.hidden, 2 * h.hidden]);
+      l.normWeight('enorm', 'enorm', h.hidden);
+      l.normWeight('hnorm', 'hnorm', h.hidden);
+      l.normWeight('shared_head.norm', 'shared_head_norm', h.hidden);
+      for (const name of ['embed_tokens', 'shared_head.head']) {
+        const shape = [h.vocabulary, h.hidden];
+        l.tensor(`${name}.weight`, `${name.replace('.', '_')}.weight`, shape, { optional: true });
+      }
+    },
+  } satisfies Partial<FamilyDefinition<H>>;
+}
+
+const qkNorm: Hparam<boolean> = {
+  read: (config) => config.boolean('use_qk_norm', { default: false }),
+  readBack: (facts) => ({ use_qk_norm: facts.has('blk.0.attn_q_norm.weight') }),
+};
+
+const hparams = {
+  ...decoder,
+  ...scoredExperts({ scale: 1, dense: 1 }),
+  ...{ layers, mtpLayers, rotated, qkNorm },
+  epsilon: epsilon(1e-5),
+  rope: rope({ share: 0.5, lacksFactors: true }),
+};
+
+export const glm4Moe = defineFamily({
+  architecture: 'glm4moe',
+  classes: ['Glm4MoeForCausalLM'],
+  hparams,
+  ...glm<ValuesOf<typeof hparams>>((l, h, n) => {
+    const x = l.norm('input_layernorm', 'attn_norm');
+    l.residual(attention(l, x, h, { qkNorm: h.qkNorm }));
+    const y = l.norm('post_attention_layernorm', 'post_attention_norm');
+    l.residual(scoredMoe(l, y, h, n));
+  }),
+});
