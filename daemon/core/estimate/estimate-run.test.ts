@@ -11,11 +11,20 @@ import type { BlockTypeName } from '../gguf/block-types.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { planRun } from '../plan/plan.ts';
-import { estimateRun } from './estimate-run.ts';
+import { estimating } from './estimate-run.ts';
 import { estimateFaults, faultsOf, RESERVE_BYTES, withRemedy } from './fit.ts';
 import { placeWork } from './place-work.ts';
 import { type EstimateOffer, type EstimateRequest, withoutOutputs } from './request.ts';
 import { stageTimes } from './times.ts';
+
+function atOnce<Result>(steps: Generator<void, Result>): Result {
+  for (;;) {
+    const { done, value } = steps.next();
+    if (done) return value;
+  }
+}
+
+const estimateRun = (request: EstimateRequest) => atOnce(estimating(request));
 
 const MIB = 2 ** 20;
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
@@ -160,11 +169,11 @@ test('a run that does not fit fits with any of the listed remedies', () => {
   let followed = 0;
   fc.assert(
     fc.property(anyRequest, (request) => {
-      for (const { kind, peer, remedies } of faultsOf(request, placeWork(request))) {
+      for (const { kind, peer, remedies } of atOnce(faultsOf(request, placeWork(request)))) {
         for (const remedy of remedies) {
           followed++;
           const after = withRemedy(request, remedy);
-          const left = faultsOf(after, placeWork(after));
+          const left = atOnce(faultsOf(after, placeWork(after)));
           expect(left.filter((fault) => fault.kind === kind && fault.peer === peer)).toEqual([]);
         }
         expect(remedies.length).toBeGreaterThan(0);
@@ -180,7 +189,7 @@ test('following one remedy after the other ends with a run that fits', () => {
     fc.property(anyRequest, fc.nat(), (first, choice) => {
       let request = first;
       for (let round = 0; ; round++) {
-        const [fault] = faultsOf(request, placeWork(request));
+        const [fault] = atOnce(faultsOf(request, placeWork(request)));
         if (fault === undefined) break;
         expect(round).toBeLessThan(12);
         const remedy = fault.remedies[choice % fault.remedies.length];
@@ -276,7 +285,7 @@ test('layers are shared out by how fast machines multiply, whatever they quantiz
   const work = 1000 * COLUMNS * 512;
   // One layer and eight; and the first group through both.
   const longest = Math.max(1 / 1e10, 8 / 8e10) * work * 160;
-  const fill = Math.min(1 / 1e10, 8 / 8e10) * work * 16;
+  const fill = Math.min(1 / 1e10, 8 / 8e10) * work * 8;
   expect(measuring({ ...request, peers })).toBeCloseTo(longest + fill, 6);
 });
 

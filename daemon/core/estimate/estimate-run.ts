@@ -22,8 +22,11 @@ import { sizeText } from './size-text.ts';
 import { spreadOutputs } from './spread-outputs.ts';
 import { peerSeconds, type StageTimes, scoreSeconds, stageTimes, sum } from './times.ts';
 
-export function estimateRun(request: EstimateRequest): RunEstimate {
+/** Yields between its steps, each of which goes through all tasks. */
+export function* estimating(request: EstimateRequest): Generator<void, RunEstimate> {
   const placed = placeWork(request);
+  const faults = yield* faultsOf(request, placed);
+  yield;
   const stages = stageTimes(request, placed);
   const { plan } = request;
   const allBytes = outputBytes(request);
@@ -52,7 +55,7 @@ export function estimateRun(request: EstimateRequest): RunEstimate {
     // The disks may have enough space in total, yet some row group may fit on none of them.
     seconds: placed.unassignedBytes > 0 ? null : wholeSeconds(stages),
     scoreSeconds: request.isRelease ? undefined : releaseSeconds(request),
-    faults: faultsOf(request, placed).map((fault) => toEstimateFault(request, fault)),
+    faults: faults.map((fault) => toEstimateFault(request, fault)),
     basis: basisOf(request),
   };
 }

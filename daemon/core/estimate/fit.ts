@@ -39,18 +39,27 @@ export const RESERVE_BYTES: number = 64 * 1024 * 1024;
 
 type Found = Omit<FitFault, 'remedies'> & { readonly candidates: () => readonly FitRemedy[][] };
 
-export function faultsOf(request: EstimateRequest, placed: PlacedWork): FitFault[] {
-  return findFaults(request, placed).map(({ candidates, ...fault }) => {
-    const isOver = (remedy: FitRemedy): boolean => {
-      const after = withRemedy(request, remedy);
-      return !findFaults(after, placeWork(after)).some(
-        ({ kind, peer }) => kind === fault.kind && peer === fault.peer,
-      );
-    };
-    // The smallest size of each remedy that is enough.
-    const remedies = candidates().flatMap((sizes) => sizes.find(isOver) ?? []);
-    return { ...fault, remedies };
-  });
+export function* faultsOf(
+  request: EstimateRequest,
+  placed: PlacedWork,
+): Generator<void, FitFault[]> {
+  const faults: FitFault[] = [];
+  for (const { candidates, ...fault } of findFaults(request, placed)) {
+    const remedies: FitRemedy[] = [];
+    for (const sizes of candidates()) {
+      // The smallest size of each remedy that is enough.
+      for (const remedy of sizes) {
+        yield;
+        const after = withRemedy(request, remedy);
+        const left = findFaults(after, placeWork(after));
+        if (left.some(({ kind, peer }) => kind === fault.kind && peer === fault.peer)) continue;
+        remedies.push(remedy);
+        break;
+      }
+    }
+    faults.push({ ...fault, remedies });
+  }
+  return faults;
 }
 
 function findFaults(request: EstimateRequest, placed: PlacedWork): Found[] {

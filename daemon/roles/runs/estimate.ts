@@ -1,7 +1,7 @@
 /**
  * Collects what machines offer and how fast this one is, for the estimate of a plan.
  *
- *   Plan + offers + short measurements ──▶ estimateRun ──▶ the event `estimate`
+ *   Plan + offers + short measurements ──▶ estimating ──▶ the event `estimate`
  *
  * Makes and writes nothing, and reads at most one matrix of the source. Read next:
  * core/estimate/estimate-run.ts.
@@ -13,7 +13,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
-import { estimateRun } from '../../core/estimate/estimate-run.ts';
+import { estimating } from '../../core/estimate/estimate-run.ts';
 import { scratchBytesMost } from '../../core/estimate/layer-memory.ts';
 import { underLoad } from '../../core/estimate/load.ts';
 import type {
@@ -41,6 +41,7 @@ import { LAYER_SHARE } from '../../core/schedule/homes.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
 import { inPrecision } from '../../core/score/passes.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
+import { inTurns } from '../../util/in-turns.ts';
 import { layerCosts } from '../measure/layer-costs.ts';
 import { stageRegisters } from '../measure/stage-runner.ts';
 import { leastUbatchBytes } from '../measure/ubatch-plan.ts';
@@ -63,7 +64,7 @@ export async function estimate(run: EstimatedRun): Promise<RunEvent> {
   // A CPU quota slows the benchmarks too, but the speed that this machine offers already includes it.
   const offered = request.peers.find(({ isLocal }) => isLocal)?.speed || request.costs.speed;
   const quota = Math.min(1, offered / request.costs.speed);
-  const found = underLoad(estimateRun(request), crowding * quota);
+  const found = underLoad(await inTurns(estimating(request), clock), crowding * quota);
   return { type: 'estimate', ...(run.head ? withHead(found, run.head) : found) };
 }
 

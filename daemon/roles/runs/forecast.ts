@@ -1,6 +1,6 @@
 /** Computes the `quantd plan` estimate, which is a real run's initial time remaining. */
 
-import { estimateRun } from '../../core/estimate/estimate-run.ts';
+import { estimating } from '../../core/estimate/estimate-run.ts';
 import { runWorkOf, taskSeconds } from '../../core/estimate/request.ts';
 import { stagesOfRun } from '../../core/estimate/time-left.ts';
 import { gramOf } from '../../core/importance/gram.ts';
@@ -47,13 +47,14 @@ export async function forecast(
     () => undefined,
   );
   if (request === undefined) return;
+  const crowding = (clock.now() - startMs) / 1000 / (spentSeconds().process - spent);
   run.homes.work = runWorkOf(request);
-  const estimate = estimateRun(request);
+  const estimate = await inTurns(estimating(request), clock);
   watch.expect({
     estimate,
     stages: stagesOfRun(estimate.stages, run.isRelease),
     secondsOf: (task) => taskSeconds(task, request.costs),
-    crowding: Math.max(1, (clock.now() - startMs) / 1000 / (spentSeconds().process - spent)),
+    crowding: Math.max(1, crowding),
   });
 }
 
