@@ -1,0 +1,146 @@
+// Bench divergence: the KL divergence of GGUFs as libllama runs them on a CPU, on text that people wrote.
+// docs/quality.md has results. It keeps the result of each chunk, so the same command resumes.
+//   node scripts/bench/bench-divergence.mjs BF16.gguf BASELINE.gguf FILE… --work DIR
+//     --text KIND=FILE    one more kind of text (repeatable)
+//     --set tuning        the text for choosing settings; `none` for only --text (default: report)
+//     --chunks N          of each kind (default: 6); DIR takes 1 kB for each chunk and word of the vocabulary
+//     --threads N
+import { createHash } from 'node:crypto';
+import {
+  createReadStream,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { availableParallelism } from 'node:os';
+import { basename, join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { hasLlama } from './bench-programs.mjs';
+import { textsOf } from './bench-texts.mjs';
+
+// The second half of a chunk counts, as in llama-perplexity.
+const [CHUNK_TOKENS, SCORED] = [512, 256];
+// Neighbours are alike, so standard errors come from runs of tokens, as in `quantd score`.
+const RUN_TOKENS = 32;
+// No vocabulary has tokens this long on average.
+const TOKEN_CHARACTERS_MAX = 12;
+
+const { values: options, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    work: { type: 'string' },
+    text: { type: 'string', multiple: true, default: [] },
+    set: { type: 'string', default: 'report' },
+    chunks: { type: 'string', default: '6' },
+    threads: { type: 'string', default: String(availableParallelism()) },
+  },
+});
+const [source, ...files] = positionals;
+if (files.length === 0 || options.work === undefined) {
+  console.error('usage: bench-divergence.mjs BF16.gguf BASELINE.gguf FILE… --work DIR');
+  process.exit(2);
+}
+if (!hasLlama()) process.exit(3);
+const { openModel } = await import('./bench-llama.mjs');
+mkdirSync(options.work, { recursive: true });
+
+/** The numbers that `make` returns, from the work folder if they are there. */
+function kept(key, Numbers, make) {
+  const path = join(options.work, createHash('sha256').update(key.join()).digest('hex'));
+  if (!existsSync(path)) {
+    writeFileSync(`${path}.part`, make());
+    renameSync(`${path}.part`, path);
+  }
+  return new Numbers(new Uint8Array(readFileSync(path)).buffer);
+}
+
+/** Loads the model only when something is missing. */
+async function lazyModel(file) {
+  const hash = createHash('sha256');
+  for await (const bytes of createReadStream(file, { highWaterMark: 2 ** 22 })) hash.update(bytes);
+  let model;
+  const open = () => {
+    model ??= openModel(file, Number(options.threads));
+    return model;
+  };
+  return { digest: hash.digest('hex'), open, close: () => model?.close() };
+}
+
+/** The documents take turns. The chunks start at 1/2, 1/4, 3/4, … so that more chunks only add to fewer. */
+function chunkOf(documents, index, reference) {
+  const document = documents[index % documents.length];
+  const bits = (1 + index).toString(2);
+  const share = Number.parseInt([...bits].reverse().join(''), 2) / 2 ** bits.length;
+  const length = CHUNK_TOKENS * TOKEN_CHARACTERS_MAX;
+  const start = document.indexOf('\n', Math.floor(share * (document.length - length))) + 1;
+  const text = document.slice(start, start + length);
+  const tokens = kept([reference.digest, text], Int32Array, () => reference.open().tokenize(text));
+  if (tokens.length < CHUNK_TOKENS) throw new Error('a text is too short for a chunk');
+  return tokens.slice(0, CHUNK_TOKENS);
+}
+
+function divergences(wanted, found) {
+  const width = wanted.length / SCORED;
+  return Float64Array.from({ length: SCORED }, (_, token) => {
+    let sum = 0;
+    for (let at = token * width; at < (token + 1) * width; at++) {
+      sum += Math.exp(wanted[at]) * (wanted[at] - found[at]);
+    }
+    return sum;
+  });
+}
+
+const mean = (numbers) => numbers.reduce((sum, number) => sum + number, 0) / numbers.length;
+
+function standardError(numbers) {
+  const runs = Array.from({ length: numbers.length / RUN_TOKENS }, (_, run) =>
+    mean(numbers.slice(run * RUN_TOKENS, (run + 1) * RUN_TOKENS)),
+  );
+  const middle = mean(runs);
+  return Math.sqrt(mean(runs.map((run) => (run - middle) ** 2)) / (runs.length - 1));
+}
+
+/** The change has the error of paired tokens. */
+function cell(own, baseline) {
+  if (own === baseline) return `${mean(own).toFixed(4)} ± ${standardError(own).toFixed(4)}`;
+  const ratio = mean(own) / mean(baseline);
+  const error = standardError(own.map((kld, at) => kld - ratio * baseline[at])) / mean(baseline);
+  const change = `${ratio < 1 ? '−' : '+'}${Math.abs(100 * (ratio - 1)).toFixed(0)}`;
+  return `${mean(own).toFixed(4)} (${change} ± ${(100 * error).toFixed(0)} %)`;
+}
+
+const given = options.text.map((text) => {
+  const [, kind, file] = /^(?:([^=/]+)=)?(.*)$/.exec(text);
+  return { kind: kind ?? basename(file), documents: [readFileSync(file, 'utf8')] };
+});
+const texts = [...given, ...(options.set === 'none' ? [] : textsOf(options.set, options.work))];
+const reference = await lazyModel(source);
+const chunks = texts.map(({ documents }) =>
+  Array.from({ length: Number(options.chunks) }, (_, at) => chunkOf(documents, at, reference)),
+);
+const predict = (model, tokens) => model.open().predict(tokens, CHUNK_TOKENS - SCORED);
+
+console.log(`${Number(options.chunks) * SCORED} tokens of each kind\n`);
+console.log(`| file | MB | ${texts.map(({ kind }) => kind).join(' | ')} | all |`);
+console.log(`|${'---|'.repeat(texts.length + 3)}`);
+let baseline;
+for (const file of files) {
+  const model = await lazyModel(file);
+  const score = (tokens) =>
+    kept([reference.digest, model.digest, tokens], Float64Array, () => {
+      const key = [reference.digest, tokens];
+      const wanted = kept(key, Float32Array, () => predict(reference, tokens));
+      return divergences(wanted, predict(model, tokens));
+    });
+  const kinds = chunks.map((ofKind) => ofKind.flatMap((tokens) => [...score(tokens)]));
+  model.close();
+  const columns = [...kinds, kinds.flat()];
+  baseline ??= columns;
+  const cells = columns.map((own, at) => cell(own, baseline[at]));
+  const megabytes = Math.round(statSync(file).size / 1e6);
+  console.log(`| ${basename(file, '.gguf')} | ${megabytes} | ${cells.join(' | ')} |`);
+}
+reference.close();
