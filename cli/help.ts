@@ -14,7 +14,7 @@ const commandGroups: Groups = {
 
 const optionGroups: Groups = {
   'Common options:': 'out type best fits size calibration imatrix dry-run detach',
-  'Quality options:': 'fits-ctx refine keep-moments score no-score score-chunks',
+  'Quality options:': 'fits-ctx refine method keep-moments score no-score score-chunks',
   'Calibration options:': `chunks ctx from-chunk chunk chat no-chat parse-special process-output ppl
     no-ppl old-imatrix share-calibration include-weights exclude-weights tied-output
     min-expert-tokens replicas wave`,

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "forward/forward-dispatch.h"
+#include "refine/keep-grid.h"
 #include "simd/rounding.h"
 #include "stopwatch.h"
 
@@ -63,6 +64,7 @@ bool MakeSpan(const Kernels& kernels, const QuantizeRequest& request, const Span
       JoinBlocks(StoredOf(request), span.start / request.columns, span.rows, into);
     } else {
       made = make(values, span.rows, span.columns, request.importance, into);
+      if (target.keeps_grid) KeepGrid(values, made, into);
     }
     const size_t bad =
         FindBadBlock(kernels, target.format, into, made / format.block_elements) *
@@ -163,8 +165,8 @@ void ReadEightBit(const QuantizeRequest& request, size_t element, size_t count, 
 }
 
 // The elements of a span as they are wanted, whatever the order in which their rows are stored.
-void ReadSpan(const Kernels& kernels, const QuantizeRequest& request, const Span& span,
-              float* values) {
+void ReadSource(const Kernels& kernels, const QuantizeRequest& request, const Span& span,
+                float* values) {
   if (!request.form.IsPlain()) {
     return ReadRows(kernels, StoredOf(request), span.start / request.columns, span.rows, values);
   }
@@ -186,6 +188,18 @@ void ReadSpan(const Kernels& kernels, const QuantizeRequest& request, const Span
   }
 }
 
+void ReadSpan(const Kernels& kernels, const QuantizeRequest& request, const Span& span,
+              float* values) {
+  ReadSource(kernels, request, span, values);
+  if (request.channel_factors == nullptr) return;
+  const float* const of_columns = request.channel_factors + span.start % request.columns;
+  const float* const of_rows =
+      request.channel_factors + request.columns + span.start / request.columns;
+  for (size_t r = 0; r < span.rows; ++r, values += span.columns) {
+    for (size_t c = 0; c < span.columns; ++c) values[c] = values[c] * of_columns[c] * of_rows[r];
+  }
+}
+
 // Refines the finished blocks of a target, a few rows at a time.
 void Refine(const Kernels& kernels, const QuantizeRequest& request, const Target& target,
             const std::function<bool()>& goes_on) {
@@ -197,7 +211,7 @@ void Refine(const Kernels& kernels, const QuantizeRequest& request, const Target
     ReadSpan(kernels, request, {first * request.columns, rows, request.columns}, values.data());
     RefineRows(kernels, *PickForward(kernels.isa),
                {target.format, rows, request.columns, request.gram, values.data(),
-                target.into + first * row_bytes},
+                target.into + first * row_bytes, request.channel_factors},
                goes_on);
   }
 }

@@ -31,6 +31,7 @@ struct Target {
   uint32_t format;  // Index into kFormats.
   uint8_t* into;    // Exactly the bytes of the rows in this format.
   bool is_refined = false;  // Only if the format IsRefinable and there is a Gram matrix.
+  bool keeps_grid = false;  // Only in Q4_0: see refine/keep-grid.h.
 };
 
 struct QuantizeRequest {
@@ -53,6 +54,9 @@ struct QuantizeRequest {
   StoredForm form = {};
   // Of GramBytes, or null. If given, columns <= kWeightedColumnsMax.
   const uint8_t* gram = nullptr;
+  // (columns + rows), or null: each element is multiplied by the factor of its column, then by that of
+  // its row. `importance` is that of the results, `gram` that of the source.
+  const float* channel_factors = nullptr;
 };
 
 struct Digest {

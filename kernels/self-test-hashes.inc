@@ -88,3 +88,5 @@
      "3776df6b97445892b20eecf5d2a418b470819a02ebe31b10637c97e766cc840c"},
     {"refined", true,
      "3ae1d77e558a32429e4dcfc68f217a708ef8fb313852d5b5a8e226582a6d57d0"},
+    {"method 2", true,
+     "b8ba227761daad23ce547b54fb6a2f0cf5e00111fb94c343d490ae049263da22"},

@@ -8,6 +8,7 @@
 #include "forward/forward-dispatch.h"
 #include "forward/forward-self-test.h"
 #include "job.h"
+#include "refine/keep-grid.h"
 #include "simd/rounding.h"
 #include "samples.h"
 
@@ -109,6 +110,21 @@ void HashRow(const Kernels& kernels, const Sha256Code& code, Sha256& state, uint
   Sha256Update(code, state, blocks, made / row.block_elements * row.block_bytes);
 }
 
+constexpr size_t kRows = 2;
+constexpr size_t kWidth = 2 * kBlockElementsMax;
+
+// Of inputs that share a part with their neighbours, and with all others.
+std::vector<uint8_t> SampleGram() {
+  std::vector<uint8_t> gram(GramBytes(kWidth));
+  for (size_t i = 0; i < kWidth; ++i) {
+    for (size_t j = 0; j < kWidth; ++j) {
+      const float near = 1.0f / static_cast<float>(1 + (i > j ? i - j : j - i));
+      StoreU16(&gram[2 * (i * kWidth + j)], Bfloat16FromFloat(0.25f + near));
+    }
+  }
+  return gram;
+}
+
 }  // namespace
 
 void HashKernel(const Kernels& kernels, uint32_t format, bool weighted,
@@ -157,24 +173,15 @@ void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
 }
 
 void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
-  constexpr size_t kRows = 2;
-  constexpr size_t kWidth = 2 * kBlockElementsMax;
   const FpEnvironment controlled;
-  // Inputs that share a part with their neighbours, and with all others.
-  std::vector<uint8_t> gram(GramBytes(kWidth));
-  for (size_t i = 0; i < kWidth; ++i) {
-    for (size_t j = 0; j < kWidth; ++j) {
-      const float near = 1.0f / static_cast<float>(1 + (i > j ? i - j : j - i));
-      StoreU16(&gram[2 * (i * kWidth + j)], Bfloat16FromFloat(0.25f + near));
-    }
-  }
+  const std::vector<uint8_t> gram = SampleGram();
   float values[kRows * kWidth];
   FillSample(kBellSample, 1, kRows * kWidth, values);
   const Sha256Code code = {"scalar", Sha256CompressScalar};
   Sha256 state;
   Sha256Start(state);
   for (uint32_t format = 0; format < kFormatCount; ++format) {
-    if (!IsRefinable(format)) continue;
+    if (!IsRefinable(format) || IsIq2(format)) continue;
     uint8_t blocks[kRows * kWidth];
     FindQuantizer(kernels, format, false)(values, kRows, kWidth, nullptr, blocks);
     RefineRows(kernels, *FindForward(kernels.isa),
@@ -182,6 +189,39 @@ void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
     const Format& row = kFormats[format];
     Sha256Update(code, state, blocks, kRows * kWidth / row.block_elements * row.block_bytes);
   }
+  uint8_t digest[kSha256Bytes];
+  Sha256Finish(code, state, digest);
+  WriteHex(digest, hash);
+}
+
+void HashMethod2(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
+  const FpEnvironment controlled;
+  const std::vector<uint8_t> gram = SampleGram();
+  float values[kRows * kWidth];
+  FillSample(kBellSample, 1, kRows * kWidth, values);
+  float factors[kWidth];
+  for (size_t c = 0; c < kWidth; ++c) factors[c] = 0.7f + 0.1f * static_cast<float>(c % 11);
+  const Sha256Code code = {"scalar", Sha256CompressScalar};
+  Sha256 state;
+  Sha256Start(state);
+  uint8_t blocks[kRows * kWidth];
+  const auto add = [&](uint32_t format) {
+    const Format& row = kFormats[format];
+    Sha256Update(code, state, blocks, kRows * kWidth / row.block_elements * row.block_bytes);
+  };
+  for (const uint32_t format : {kIQ2_XXS, kIQ2_XS, kIQ2_S, kQ4_0}) {
+    FindQuantizer(kernels, format, true)(values, kRows, kWidth, factors, blocks);
+    RefineRows(kernels, *FindForward(kernels.isa),
+               {format, kRows, kWidth, gram.data(), values, blocks, factors}, [] { return true; });
+    add(format);
+  }
+  // The first row gets grids of 1 to 7 steps.
+  for (size_t c = 0; c < kWidth; ++c) {
+    const auto top = static_cast<int>(1 + c / 32 % 7);
+    values[c] = factors[c / 32] * static_cast<float>(static_cast<int>(c) % (2 * top + 1) - top);
+  }
+  KeepGrid(values, kRows * kWidth, blocks);
+  add(kQ4_0);
   uint8_t digest[kSha256Bytes];
   Sha256Finish(code, state, digest);
   WriteHex(digest, hash);
@@ -234,7 +274,9 @@ const char* RunSelfTest(const Kernels& kernels) {
   if (wrong != nullptr) return wrong;
   char refined[2 * kSha256Bytes + 1];
   HashRefined(kernels, refined);
-  return IsStored(kRefined, true, refined) ? nullptr : kRefined;
+  if (!IsStored(kRefined, true, refined)) return kRefined;
+  HashMethod2(kernels, refined);
+  return IsStored(kMethod2, true, refined) ? nullptr : kMethod2;
 }
 
 }  // namespace quantd

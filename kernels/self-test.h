@@ -22,8 +22,13 @@ void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
 inline constexpr char kRefined[] = "refined";
 
-// SHA-256 of refined blocks of every format that has them.
+// SHA-256 of refined blocks of every format that has them in method 1.
 void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
+
+inline constexpr char kMethod2[] = "method 2";
+
+// SHA-256 of what method 2 adds: refined IQ2, scaled channels and kept grids.
+void HashMethod2(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
 // SHA-256 of the floats that random blocks of a format stand for.
 void HashDequantizer(DequantizeBlocks dequantize, uint32_t format,

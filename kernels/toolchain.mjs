@@ -33,7 +33,7 @@ const forwardSources = within('forward', [
 /** Compiled once, for every CPU of the architecture. */
 const commonSources = [
   ...['dispatch', 'samples', 'self-test', 'job', 'hash/sha256', 'hash/crc32c'],
-  ...['quantize/iq/codebooks', 'dequantize/stored-rows', 'refine/refine'],
+  ...['quantize/iq/codebooks', 'dequantize/stored-rows', 'refine/refine', 'refine/keep-grid'],
   ...within('forward', [
     'forward-dispatch',
     'forward-self-test',

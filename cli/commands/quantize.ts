@@ -152,6 +152,12 @@ function withRefineOptions(command: Command) {
       '--refine',
       'also write a refined output, with less error at the same size, as NAME-TYPE_R.gguf (docs/refine.md)',
     )
+    .addOption(
+      new Option(
+        '--method <n>',
+        'how --refine, --size and --fits work: 2 also scales channels and refines IQ2, for less error (default: 1, and 2 with --best)',
+      ).choices(['1', '2']),
+    )
     .option('--keep-moments', 'keep the Gram matrices of --refine for later runs');
 }
 
@@ -236,6 +242,24 @@ function placeOf(
   return { out: dirname(path), file: basename(path) };
 }
 
+/** @param isUsed whether the options ask for a mix or a refined output */
+function methodOf(
+  { method, best, type, recipe }: QuantizeOptions,
+  isUsed: boolean,
+  command: Pick<Command, 'error'>,
+): QuantizeRequest['method'] {
+  // The command that rebuilds a release has its mixes in the recipe.
+  if (method !== undefined && !isUsed && recipe === undefined) {
+    command.error('error: --method needs --refine, --size or --fits');
+  }
+  if (method === '1' && (best || type.some((name) => /_MIXR$/i.test(name)))) {
+    command.error(
+      'error: --best and _MIXR types use method 2; for method 1, use --size with --refine',
+    );
+  }
+  return method === '2' ? 2 : undefined;
+}
+
 export function quantizeRequest(
   source: string,
   options: QuantizeOptions,
@@ -247,10 +271,9 @@ export function quantizeRequest(
   if (keepMoments && !refine && !best && !hasSuffix && options.recipe === undefined) {
     command.error('error: --keep-moments needs --refine');
   }
-  const needsText =
-    (sizes !== undefined || refine === true || best === true || hasSuffix) &&
-    options.imatrix === undefined &&
-    options.recipe === undefined;
+  const isImproved = sizes !== undefined || refine === true || best === true || hasSuffix;
+  const method = methodOf(options, isImproved, command);
+  const needsText = isImproved && options.imatrix === undefined && options.recipe === undefined;
   const imatrix = options.imatrix === undefined ? undefined : matrixFile(options.imatrix);
   return {
     kind: 'quantize',
@@ -259,6 +282,7 @@ export function quantizeRequest(
     sizes,
     best,
     refine,
+    method,
     keepMoments,
     recipe: options.recipe === undefined ? undefined : givenFile(options.recipe),
     ...placeOf(options, sizes?.length),

@@ -30,6 +30,12 @@ export function addScoreCommand(program: Command): void {
       list,
       [],
     )
+    .addOption(
+      new Option(
+        '--human-text',
+        'use the built-in text that people wrote, as --best does',
+      ).conflicts('text'),
+    )
     .option('--chunks <n>', 'maximum number of chunks per text', wholeNumber(2), CHUNKS)
     .option(
       '-c, --ctx <n>',
@@ -39,11 +45,11 @@ export function addScoreCommand(program: Command): void {
     )
     .addHelpText('after', '\ndocs/quality.md explains the figures.');
   withQueueOptions(withSourceOptions(command)).action((model, names, options) => {
-    const { chunks, ctx } = options;
+    const { chunks, ctx, humanText: isHuman } = options;
     const files = [...new Set(names)].map((given) => ({ path: sourceOf(given), given }));
     const source = sourceFields(model, options, files);
     const texts = options.text.map(givenFile);
-    return submit(options, { kind: 'score', ...source, files, texts, chunks, ctx });
+    return submit(options, { kind: 'score', ...source, files, texts, isHuman, chunks, ctx });
   });
 }
 

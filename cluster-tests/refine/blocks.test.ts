@@ -8,6 +8,7 @@ import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../daemon/core/gguf/block-types.ts';
 import { finishGram, isRefinable, squareBytes } from '../../daemon/core/importance/gram.ts';
 import { spansOf } from '../../daemon/core/models/forward/with-gram.ts';
+import type { QuantizeJob } from '../../daemon/ports/index.ts';
 import { joinBytes } from '../../proto/encoding/bytes.ts';
 import { ggmlNumbers, openGgml, whyNoGgml } from '../oracle/ggml.ts';
 import { printLeftOut } from '../oracle/left-out-sets.ts';
@@ -16,7 +17,7 @@ import { addonPath } from '../support/built.ts';
 
 // More than the lanes of any instruction set, and no multiple of them.
 const [ROWS, COLUMNS, TOKENS, SHARED] = [19, 512, 2048, 24];
-const types = (Object.keys(blockTypes) as BlockTypeName[]).filter(isRefinable);
+const types = (Object.keys(blockTypes) as BlockTypeName[]).filter((type) => isRefinable(type, 2));
 const random = new Random(44);
 const bells = (length: number, size = 1): Float32Array =>
   Float32Array.from({ length }, () => size * random.bell());
@@ -50,7 +51,8 @@ function gramOf(tokens: readonly Float32Array[]): Uint8Array {
 }
 
 const weights = bells(ROWS * COLUMNS, 0.02);
-const moments = gramOf(drawTokens(TOKENS));
+const measured = drawTokens(TOKENS);
+const moments = gramOf(measured);
 const unseen = drawTokens(256);
 const fastest = loadKernels({ addonPath, threads: 1 });
 const opened = fastest.info.isas.map((isa) => loadKernels({ addonPath, threads: 1, isa }));
@@ -59,22 +61,34 @@ afterAll(() => {
   for (const kernels of [fastest, ...opened]) kernels.close();
 });
 
+// IQ2 cannot be made without it.
+const importanceOf = (type: BlockTypeName): Float32Array | undefined =>
+  type.startsWith('IQ2') ? new Float32Array(COLUMNS).fill(1) : undefined;
+
 /** Plain blocks without Gram matrices. */
 async function make(
   type: BlockTypeName,
   given: Uint8Array | undefined,
-  { values = weights, columns = COLUMNS, kernels = fastest } = {},
+  {
+    values = weights,
+    columns = COLUMNS,
+    kernels = fastest,
+    job = {} as Partial<QuantizeJob>,
+    keepsGrid = false,
+  } = {},
 ): Promise<Buffer> {
   const rows = values.length / columns;
   const into = Buffer.alloc(rows * rowBytes(type, columns));
   const source = new Uint8Array(values.slice().buffer);
-  const targets = [{ type: blockTypes[type].id, isRefined: given !== undefined, into }];
+  const targets = [{ type: blockTypes[type].id, isRefined: given !== undefined, keepsGrid, into }];
   const result = await kernels.quantize({
     source,
     element: 'F32',
     rows,
     columns,
     moments: given,
+    importance: importanceOf(type),
+    ...job,
     targets,
   });
   expect(result).toMatchObject({ ok: true, digests: [await kernels.sha256(into)] });
@@ -97,7 +111,11 @@ describe.each(types)('%s', (type) => {
         );
       };
       const theirs = new Uint8Array(ROWS * rowBytes(type, COLUMNS));
-      openGgml()(blockTypes[type].id, { values: weights, rows: ROWS, columns: COLUMNS }, theirs);
+      openGgml()(
+        blockTypes[type].id,
+        { values: weights, rows: ROWS, columns: COLUMNS, importance: importanceOf(type) },
+        theirs,
+      );
       const before = errorsOf(theirs);
       const left = errorsOf(await make(type, moments)).map(
         (error, row) => error / (before[row] ?? 0),
@@ -151,6 +169,87 @@ test('a wide row is refined span by span, to its last short run', async () => {
   expect(whole.equals(Buffer.concat(await Promise.all(parts)))).toBe(true);
   expect(whole.equals(await make('Q4_0', undefined, { values, columns }))).toBe(false);
 });
+
+describe('scaled channels', () => {
+  const channelFactors = Float32Array.from(
+    { length: COLUMNS + ROWS },
+    (_, at) => 0.5 + ((at * 7) % 13) / 4,
+  );
+  const factorOf = (at: number): number => channelFactors[at] ?? 0;
+  const scaled = weights.map(
+    (weight, at) =>
+      Math.fround(weight * factorOf(at % COLUMNS)) * factorOf(COLUMNS + Math.floor(at / COLUMNS)),
+  );
+
+  test('give the blocks of scaled weights', async () => {
+    const made = await make('Q4_K', undefined, { job: { channelFactors } });
+    expect(made.equals(await make('Q4_K', undefined, { values: scaled }))).toBe(true);
+  });
+
+  test.skipIf(why !== undefined)(
+    'are refined as well as with the Gram matrix of scaled tokens',
+    async () => {
+      const inverse = (x: Float32Array): Float32Array => x.map((value, at) => value / factorOf(at));
+      const errorOf = (blocks: Uint8Array): number => {
+        const errors = ggmlNumbers('Q4_K', blocks, scaled.length).map(
+          (x, i) => x - (scaled[i] ?? 0),
+        );
+        const outputs = unseen
+          .map(inverse)
+          .flatMap((x) => cut(errors, COLUMNS).map((row) => dot(row, x)));
+        return dot(outputs, outputs);
+      };
+      const direct = errorOf(await make('Q4_K', gramOf(measured.map(inverse)), { values: scaled }));
+      const made = await make('Q4_K', moments, { job: { channelFactors } });
+      expect(errorOf(made) / direct).toBeCloseTo(1, 1);
+      expect(errorOf(await make('Q4_K', moments, { values: scaled })) / direct).toBeGreaterThan(
+        1.2,
+      );
+      for (const kernels of opened) {
+        expect(
+          (await make('Q4_K', moments, { job: { channelFactors }, kernels })).equals(made),
+        ).toBe(true);
+      }
+    },
+  );
+
+  test.each([0, -1, Number.NaN, Infinity])('refuse a factor of %s', async (wrong) => {
+    const job = { channelFactors: channelFactors.with(3, wrong) };
+    await expect(make('Q4_K', undefined, { job })).rejects.toThrow('not positive and finite');
+  });
+});
+
+test.skipIf(why !== undefined)(
+  'Q4_0 keeps every grid, and leaves other blocks as they are',
+  async () => {
+    // Each block has levels from `low` to `high`, and both occur.
+    const ranges = [8, 7, 6, 5, 4, 3, 2, 1].flatMap((low) =>
+      [7, 4, 1, 0].map((high) => [-low, high]),
+    );
+    const onGrid = ranges.flatMap(([low = 0, high = 0], block) =>
+      Array.from({ length: 32 }, (_, at) => ((block + 3) / 1024) * (low + (at % (high - low + 1)))),
+    );
+    const values = Float32Array.from([...onGrid, ...weights.subarray(0, COLUMNS)]);
+    const [plain, kept] = [
+      await make('Q4_0', undefined, { values }),
+      await make('Q4_0', undefined, { values, keepsGrid: true }),
+    ];
+    const worstOf = (blocks: Buffer): number => {
+      const numbers = ggmlNumbers('Q4_0', blocks, values.length);
+      return Math.max(
+        ...onGrid.map((value, at) => value && Math.abs((numbers[at] ?? 0) / value - 1)),
+      );
+    };
+    // The precision of the scale.
+    expect(worstOf(kept)).toBeLessThanOrEqual(2 ** -11);
+    expect(worstOf(plain)).toBeGreaterThan(0.1);
+    const others = rowBytes('Q4_0', onGrid.length);
+    expect(kept.subarray(others).equals(plain.subarray(others))).toBe(true);
+    await expect(make('Q4_K', undefined, { keepsGrid: true })).rejects.toThrow(
+      'cannot keep a grid',
+    );
+  },
+);
 
 test('a job that does not fit its Gram matrices is refused', async () => {
   await expect(make('Q8_0', moments)).rejects.toThrow('type cannot be refined');

@@ -61,10 +61,17 @@ export interface QuantizeJob {
   readonly importance?: Float32Array;
   /** For refined targets: the finished Gram matrix of the rows' input (core/importance/gram.ts). */
   readonly moments?: Uint8Array;
+  /**
+   * A factor > 0 for each column, then for each row, by which the elements are multiplied. `importance` is that of
+   * the results, `moments` that of the source.
+   */
+  readonly channelFactors?: Float32Array;
   /** One entry for each target type; `into` has exactly the bytes that the type needs. */
   readonly targets: readonly {
     readonly type: number;
     readonly isRefined?: boolean;
+    /** Only for Q4_0: blocks whose weights are on a grid of 16 values keep it. */
+    readonly keepsGrid?: boolean;
     readonly into: Uint8Array;
   }[];
 }

@@ -93,6 +93,8 @@ class QuantizeTask : public Promised {
     if (!weightless.empty()) return "importance " + weightless;
     const std::string gram_error = ReadGram(job.Get("moments"), taken);
     if (!gram_error.empty()) return "moments " + gram_error;
+    const std::string factor_error = ReadChannelFactors(job.Get("channelFactors"), taken);
+    if (!factor_error.empty()) return "channelFactors " + factor_error;
     return ReadTargets(job.Get("targets"), taken);
   }
 
@@ -208,6 +210,23 @@ class QuantizeTask : public Promised {
     return "";
   }
 
+  std::string ReadChannelFactors(const Napi::Value& value, std::vector<Bytes>& taken) {
+    if (value.IsUndefined()) return "";
+    Bytes factors = {};
+    const std::string wrong = ReadMemory(value, napi_float32_array, factors);
+    if (!wrong.empty()) return wrong;
+    const size_t count = request_.columns + request_.rows;
+    if (factors.size != count * sizeof(float)) return "has not one value per column and row";
+    const auto* values = reinterpret_cast<const float*>(factors.data);
+    for (size_t i = 0; i < count; ++i) {
+      if (!(values[i] >= FLT_MIN && values[i] <= FLT_MAX)) return "is not positive and finite";
+    }
+    request_.channel_factors = values;
+    taken.push_back(factors);
+    Keep(value, factors);
+    return "";
+  }
+
   std::string ReadTargets(const Napi::Value& value, std::vector<Bytes>& taken) {
     if (!value.IsArray()) return "targets is no array";
     const auto list = value.As<Napi::Array>();
@@ -236,6 +255,8 @@ class QuantizeTask : public Promised {
     target.is_refined = Fields(value).Flag("isRefined");
     if (target.is_refined && request_.gram == nullptr) return "is refined without moments";
     if (target.is_refined && !IsRefinable(target.format)) return "type cannot be refined";
+    target.keeps_grid = Fields(value).Flag("keepsGrid");
+    if (target.keeps_grid && target.format != kQ4_0) return "type cannot keep a grid";
     Bytes into = {};
     const Napi::Value array = entry.Get("into");
     const std::string wrong = ReadBytes(array, into);

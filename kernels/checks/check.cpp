@@ -285,6 +285,8 @@ void PrintHashes() {
   PrintHash(kFarValues, true, hash);
   HashRefined(scalar::kKernels, hash);
   PrintHash(kRefined, true, hash);
+  HashMethod2(scalar::kKernels, hash);
+  PrintHash(kMethod2, true, hash);
 }
 
 void PrintFloatHashes() {

@@ -13,10 +13,10 @@ namespace {
 
 // Without the halves, which are at Format::check_at.
 struct Fields {
-  uint8_t codes[256];  // Of IQ3 the low eight bits of 64 indexes.
+  uint8_t codes[256];  // Of grids the low eight bits of each index.
   uint8_t scales[16];
   uint8_t minima[16];
-  uint8_t ninths[64];
+  uint8_t ninths[64];  // The bits above those.
   uint8_t signs[256];
 };
 
@@ -64,12 +64,26 @@ class Layout {
         Stream(8 * 2, 2, f_.scales, 8, 4);
         Stream(8 * 4, 4, f_.scales, 8);
         return Nibbles(8, 16, 8);
-      case kIQ3_XXS:
+      case kIQ2_XXS:
         for (int j = 0; j < 8; ++j) {
-          const int word = 8 * (66 + 4 * j);
-          for (int k = 0; k < 4; ++k) Stream(word + 7 * k, 1, f_.signs + 32 * j + 8 * k, 7);
-          Stream(word + 28, 4, f_.scales + j, 1);
+          Run(2 + 8 * j, 0, 8, f_.codes + 4 * j, 4);
+          SignsAndScale(6 + 8 * j, j);
         }
+        return;
+      case kIQ2_XS:
+        for (int j = 0; j < 32; ++j) {
+          Run(2 + 2 * j, 0, 8, f_.codes + j, 1);
+          Run(3 + 2 * j, 0, 1, f_.ninths + j, 1);
+          Stream(8 * (3 + 2 * j) + 1, 1, f_.signs + 8 * j, 7);
+        }
+        return Stream(8 * 66, 4, f_.scales, 16);
+      case kIQ2_S:
+        Stream(8 * 34, 1, f_.signs, 256);
+        Stream(8 * 66, 2, f_.ninths, 32);
+        Stream(8 * 74, 4, f_.scales, 16);
+        return Run(2, 0, 8, f_.codes, 32);
+      case kIQ3_XXS:
+        for (int j = 0; j < 8; ++j) SignsAndScale(66 + 4 * j, j);
         return Run(2, 0, 8, f_.codes, 64);
       default:
         Stream(8 * 66, 1, f_.ninths, 64);
@@ -108,6 +122,11 @@ class Layout {
   }
   void TopBits(int at, int place) const {
     for (int k = 0; k < 8; ++k) Run(at, k, 1, f_.codes + 32 * k, 32, place);
+  }
+  // The word at `at`, of sub-block j.
+  void SignsAndScale(int at, int j) const {
+    for (int k = 0; k < 4; ++k) Stream(8 * at + 7 * k, 1, f_.signs + 32 * j + 8 * k, 7);
+    Stream(8 * at + 28, 4, f_.scales + j, 1);
   }
   void SixBits() const {
     for (int k = 0; k < 2; ++k) {

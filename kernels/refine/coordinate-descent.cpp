@@ -126,8 +126,10 @@ class Descent {
       }
     }
     const F factor = p_.d[at / p_.block] * scale;
-    if (r.levels == Levels::kGrid) {
-      for (int j = 0; j < count; j += 4) StepPoint(stretch, j, factor, p_.level + at + j);
+    if (p_.grid.columns == 8) {
+      for (int j = 0; j < count; j += 8) StepPoint<8>(stretch, j, factor, p_.level + at + j);
+    } else if (p_.grid.columns == 4) {
+      for (int j = 0; j < count; j += 4) StepPoint<4>(stretch, j, factor, p_.level + at + j);
     } else {
       for (int j = 0; j < count; ++j) StepCode(stretch, j, factor, p_.level[at + j]);
     }
@@ -181,30 +183,36 @@ class Descent {
     s.Add(j, Select(gains, Zero() - step, Zero()), j + 1);
   }
 
-  // The four columns from j on, which are one point of a grid.
+  // The N columns from j on, which are one point of a grid.
+  template <int N>
   void StepPoint(const Stretch& s, int j, F factor, F* levels) const {
-    F wanted[4];
-    for (int i = 0; i < 4; ++i) {
+    constexpr int kBits = N == 4 ? 3 : 2;
+    constexpr int kTop = N == 4 ? 7 : 2;
+    F wanted[N];
+    for (int i = 0; i < N; ++i) {
       wanted[i] = levels[i] + s.slopes[j + i] / (factor * s.Gram(j + i, j + i));
     }
-    if (p_.format == kIQ3_XXS) KeepParity(s, j, levels, wanted);
+    if (p_.grid.has_parity) KeepParity<N>(s, j, levels, wanted);
     I code = I::Set(0);
-    for (int i = 3; i >= 0; --i) {
-      code = ShiftLeft<3>(code) | Truncate(Min(Magnitude(wanted[i]) * F::Set(0.25f), F::Set(7.0f)));
+    for (int i = N - 1; i >= 0; --i) {
+      const F steps = Magnitude(wanted[i]) * F::Set(N == 4 ? 0.25f : 0.24f);
+      code = ShiftLeft<kBits>(code) | Truncate(Min(steps, F::Set(float{kTop})));
     }
     alignas(64) int32_t near[kNeighbourBatch][W];
     ListNear(code, near);
-    const F largest = F::Set(static_cast<float>(GridLevelMax(p_.format)));
-    F best[4] = {levels[0], levels[1], levels[2], levels[3]};
+    const F largest = F::Set(p_.grid.largest);
+    F best[N];
+    for (int i = 0; i < N; ++i) best[i] = levels[i];
     F most = Zero();
     for (const auto& codes : near) {
-      F to[4];
-      F step[4];
+      F to[N];
+      F step[N];
       F gain = Zero();
       code = I::Load(codes);
-      for (int i = 0; i < 4; ++i, code = ShiftRight<3>(code)) {
-        const I bits = code & I::Set(7);
-        const F size = Select(bits == I::Set(7), largest, ToFloat(ShiftLeft<2>(bits) + I::Set(2)));
+      for (int i = 0; i < N; ++i, code = ShiftRight<kBits>(code)) {
+        const I bits = code & I::Set((1 << kBits) - 1);
+        const F lower = ToFloat(bits) * F::Set(N == 4 ? 4.0f : 4.25f) + F::Set(2.0f);
+        const F size = Select(bits == I::Set(kTop), largest, lower);
         to[i] = Select(wanted[i] < Zero(), Zero() - size, size);
         step[i] = factor * (to[i] - levels[i]);
         F slope = s.slopes[j + i];
@@ -213,21 +221,21 @@ class Descent {
       }
       const Mask<W> gains = gain > most;
       most = Select(gains, gain, most);
-      for (int i = 0; i < 4; ++i) best[i] = Select(gains, to[i], best[i]);
+      for (int i = 0; i < N; ++i) best[i] = Select(gains, to[i], best[i]);
     }
-    for (int i = 0; i < 4; ++i) {
-      s.Add(j + i, factor * (levels[i] - best[i]), j + 4);
+    for (int i = 0; i < N; ++i) {
+      s.Add(j + i, factor * (levels[i] - best[i]), j + N);
       levels[i] = best[i];
     }
   }
 
-  // Eight signs of IQ3_XXS have an even number of minuses: where one would flip alone, the cheapest
-  // of the four goes to its other side.
+  // Where an odd number of signs would flip, the cheapest column goes to its other side.
+  template <int N>
   static void KeepParity(const Stretch& s, int j, const F* levels, F* wanted) {
     Mask<W> is_odd = Zero() < Zero();
     F least = F::Set(__builtin_inff());
     I cheapest = I::Set(0);
-    for (int i = 0; i < 4; ++i) {
+    for (int i = 0; i < N; ++i) {
       for (const Mask<W> minus : {wanted[i] < Zero(), levels[i] < Zero()}) {
         is_odd = (is_odd | minus) & ~(is_odd & minus);
       }
@@ -235,7 +243,7 @@ class Descent {
       cheapest = Select(cost < least, I::Set(i), cheapest);
       least = Min(cost, least);
     }
-    for (int i = 0; i < 4; ++i) {
+    for (int i = 0; i < N; ++i) {
       const F other = Select(wanted[i] < Zero(), F::Set(1.0f), F::Set(-1.0f));
       wanted[i] = Select(is_odd & (cheapest == I::Set(i)), other, wanted[i]);
     }
@@ -245,10 +253,10 @@ class Descent {
   void ListNear(I code, int32_t (&near)[kNeighbourBatch][W]) const {
     for (auto& codes : near) code.Store(codes);
     for (int l = 0; l < W; ++l) {
-      const uint32_t point = p_.book->points[near[0][l]];
+      const uint32_t point = p_.grid.book->points[near[0][l]];
       if ((point & ((1u << kBatchCountBits) - 1)) == 0) continue;
       const uint16_t* const list =
-          p_.book->neighbours + (point >> kBatchCountBits) * kNeighbourBatch;
+          p_.grid.book->neighbours + (point >> kBatchCountBits) * kNeighbourBatch;
       for (uint32_t n = 0; n < kNeighbourBatch; ++n) near[n][l] = list[n];
     }
   }

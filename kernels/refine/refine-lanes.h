@@ -42,13 +42,38 @@ constexpr Ranges RangesOf(uint32_t format) {
     case kQ6_K: return {16, Levels::kEven, -32, 31, -128, 127, 0, 0};
     case kIQ4_NL: return {32, Levels::kCurve, 0, 0, 1, 1, 0, 0};
     case kIQ4_XS: return {32, Levels::kCurve, 0, 0, -32, 31, 0, 0};
+    case kIQ2_XS:
+    case kIQ2_S: return {16, Levels::kGrid, 0, 0, 0.5f, 15.5f, 0, 0};
     default: return {32, Levels::kGrid, 0, 0, 0.5f, 15.5f, 0, 0};
   }
 }
 
-// Of a grid: the size of the three bits `step` of a code, and that of the largest.
-constexpr int GridLevel(int step) { return 4 * step + 2; }
-constexpr int GridLevelMax(uint32_t format) { return format == kIQ3_XXS ? 31 : GridLevel(7); }
+// The points that neighbouring columns of a format take together.
+struct Grid {
+  int columns;
+  bool has_parity;  // Eight signs have an even number of minuses.
+  float largest;    // Level.
+  const uint16_t* points;
+  const Codebook* book;
+
+  // Of a column in a code.
+  int Bits() const { return columns == 4 ? 3 : 2; }
+  float Level(int step) const {
+    if (columns == 8) return step == 2 ? largest : step == 1 ? 6.25f : 2.0f;
+    return step == 7 ? largest : static_cast<float>(4 * step + 2);
+  }
+};
+
+inline Grid GridOf(uint32_t format) {
+  switch (format) {
+    case kIQ2_XXS: return {8, true, 10.75f, kIq2XxsGrid, &Iq2XxsCodebook()};
+    case kIQ2_XS: return {8, true, 10.75f, kIq2XsGrid, &Iq2XsCodebook()};
+    case kIQ2_S: return {8, false, 10.75f, kIq2SGrid, &Iq2SCodebook()};
+    case kIQ3_XXS: return {4, true, 31, kIq3XxsGrid, &Iq3XxsCodebook()};
+    case kIQ3_S: return {4, false, 30, kIq3SGrid, &Iq3SCodebook()};
+    default: return {};
+  }
+}
 
 // By level + 128.
 struct CurveCodes {
@@ -80,7 +105,7 @@ class Parts {
         block(static_cast<int>(kFormats[index].block_elements)),
         has_m(kFormats[index].checked == 2),
         ranges(RangesOf(index)),
-        book(index == kIQ3_XXS ? &Iq3XxsCodebook() : index == kIQ3_S ? &Iq3SCodebook() : nullptr) {}
+        grid(GridOf(index)) {}
 
   void Read(uint8_t* bytes, int columns, int lane) {
     const Format& of = kFormats[format];
@@ -133,7 +158,7 @@ class Parts {
   const int block;  // Columns.
   const bool has_m;
   const Ranges ranges;
-  const Codebook* const book;
+  const Grid grid;
   Float<W> level[kBlockElementsMax];
   Float<W> scale[16];  // By sub-block.
   Float<W> minimum[16];
@@ -146,26 +171,28 @@ class Parts {
   uint8_t ScaleSign() const { return format == kQ6_K ? 0x80 : 0; }
 
   void ReadGrid(Fields& fields, int lane) {
-    const uint16_t* const grid = format == kIQ3_XXS ? kIq3XxsGrid : kIq3SGrid;
-    for (int i = 0; i < block; ++i) {
-      // The eighth sign of IQ3_XXS makes their number even.
-      if (format == kIQ3_XXS && i % 8 < 7) fields.signs[i | 7] ^= fields.signs[i];
-      const int step = grid[fields.codes[i / 4] | fields.ninths[i / 4] << 8] >> 3 * (i % 4) & 7;
-      const int size = step == 7 ? GridLevelMax(format) : GridLevel(step);
-      SetLane(level[i], lane, size * (1 - 2 * fields.signs[i]));
+    const int bits = grid.Bits();
+    for (int point = 0, i = 0; i < block; ++point) {
+      int code = grid.points[fields.codes[point] | fields.ninths[point] << 8];
+      for (int k = 0; k < grid.columns; ++k, ++i, code >>= bits) {
+        // The eighth sign is not stored.
+        if (grid.has_parity && i % 8 < 7) fields.signs[i | 7] ^= fields.signs[i];
+        const float size = grid.Level(code & ((1 << bits) - 1));
+        SetLane(level[i], lane, size * static_cast<float>(1 - 2 * fields.signs[i]));
+      }
     }
   }
 
   void WriteGrid(Fields& fields, int lane) const {
-    for (int point = 0; point < block / 4; ++point) {
+    for (int point = 0, i = 0; i < block; ++point) {
       int code = 0;
-      for (int i = 4 * point; i < 4 * point + 4; ++i) {
+      for (int k = 0; k < grid.columns; ++k, ++i) {
         const float value = GetLane(level[i], lane);
         fields.signs[i] = value < 0;
-        code |= Byte(Magnitude(value)) / 4 << 3 * (i % 4);
+        code |= Byte(Magnitude(value)) / 4 << grid.Bits() * k;
       }
-      fields.codes[point] = static_cast<uint8_t>(book->indices[code]);
-      fields.ninths[point] = static_cast<uint8_t>(book->indices[code] >> 8);
+      fields.codes[point] = static_cast<uint8_t>(grid.book->indices[code]);
+      fields.ninths[point] = static_cast<uint8_t>(grid.book->indices[code] >> 8);
     }
   }
 };

@@ -1,8 +1,10 @@
 #include "refine/refine.h"
 
 #include <algorithm>
+#include <optional>
 #include <vector>
 
+#include "refine/scaled-gram.h"
 #include "simd/rounding.h"
 
 namespace quantd {
@@ -44,11 +46,13 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
       for (size_t c = 0; c < width; ++c) row[c] = values[c] - row[c];
       error_rows[r] = row;
     }
+    std::optional<ScaledGram> scaled;
+    if (given.factors != nullptr) scaled.emplace(gram, width, given.factors + first);
     for (int pass = 0; pass < kPasses; ++pass) {
       for (size_t at = 0; at < width; at += kRun) {
         if (!goes_on()) return;
         const size_t count = std::min(kRun, width - at);
-        const uint8_t* const lines = gram + 2 * at * width;
+        const uint8_t* const lines = scaled ? scaled->Lines(at, count) : gram + 2 * at * width;
         matmuls.pack(error_rows.data(), rows, width, packed[0].bytes);
         matmuls.multiply(packed[0].bytes, rows, width, lines, 2 * width, count, slopes.data(),
                          kRun);

@@ -32,7 +32,12 @@ constexpr size_t GramBytes(size_t columns) {
   return 2 * (columns / span * span * span + columns % span * (columns % span));
 }
 
+constexpr bool IsIq2(uint32_t format) {
+  return format == kIQ2_XXS || format == kIQ2_XS || format == kIQ2_S;
+}
+
 constexpr bool IsRefinable(uint32_t format) {
+  if (IsIq2(format)) return true;
   if (format >= kQ4_0 && format <= kQ6_K) return format != kQ8_0;
   return format == kIQ3_XXS || format == kIQ3_S || format == kIQ4_NL || format == kIQ4_XS;
 }
@@ -47,6 +52,8 @@ struct RefinedRows {
   const uint8_t* gram;  // Of GramBytes.
   const float* values;     // (rows, columns)
   uint8_t* blocks;         // Of the same rows, none of them bad.
+  // (columns), or null: what the columns of `values` were multiplied by since `gram` was measured.
+  const float* factors = nullptr;
 };
 
 // `goes_on` is called every few milliseconds; once it returns false, the blocks are invalid.

@@ -5,10 +5,10 @@
  */
 
 import * as z from 'zod';
-import { calibrationRequest, PATTERNS_MAX } from '../requests/requests.ts';
+import { calibrationRequest, method, PATTERNS_MAX } from '../requests/requests.ts';
 
 /** The supported schema versions. Add one with a new field, or when a field or the rules behind the ftypes change. */
-export const RECIPE_SCHEMAS = [1, 2] as const;
+export const RECIPE_SCHEMAS = [1, 2, 3] as const;
 /** Enough for several mixes of the largest models, with a line for each tensor. */
 export const RECIPE_BYTES_MAX: number = 1024 * 1024;
 
@@ -67,6 +67,7 @@ export const recipeFileOutput = z.strictObject({
   pure: z.boolean().optional(),
   /** Whether its blocks are refined with the Gram matrices of their inputs. */
   refine: z.boolean().optional(),
+  method,
   /** Whether tied embeddings take the importance of the output matrix. */
   'weigh-embeddings': z.boolean().optional(),
   note,

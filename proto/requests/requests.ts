@@ -127,7 +127,11 @@ const shareCalibration = z.boolean().optional();
 const outputFile = z.string().regex(/^[^/\\\p{Cc}]{1,230}\.gguf$/u);
 
 const byteCount = z.number().int().min(1).max(Number.MAX_SAFE_INTEGER);
+/** How mixes and refined outputs are made (docs/refine.md); if absent, by method 1. */
+export const method = z.literal(2).optional();
+export type Method = NonNullable<z.infer<typeof method>>;
 const mix = z.strictObject({
+  method,
   /** Whether only the refined file is made. */
   refine: z.literal(true).optional(),
 });
@@ -166,6 +170,8 @@ export const quantizeRequest = z.strictObject({
   pure: z.boolean().default(false),
   /** Whether each output gets a refined counterpart. */
   refine: z.literal(true).optional(),
+  /** Of the sizes, the refined types and the refined counterparts; a recipe names its own. */
+  method,
   /** Whether the Gram matrices stay in the data directory after the run, for later ones. */
   keepMoments: z.literal(true).optional(),
   /** An importance matrix. */
@@ -274,6 +280,8 @@ const scoreRequest = z.strictObject({
   files: z.array(namedFile).min(1).max(FILES_MAX),
   /** Without any, the text that comes with quantd. */
   texts: z.array(namedFile).max(FILES_MAX).default([]),
+  /** Whether that is the text that people wrote. */
+  isHuman: z.literal(true).optional(),
   /** The most chunks of each text. */
   chunks: count.max(SCORED_CHUNKS_MAX),
   ctx: count.min(CHUNK_TOKENS_MIN).max(SCORED_CHUNK_TOKENS_MAX).default(512),

@@ -8,6 +8,7 @@
  */
 
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
+import type { Method } from '../../../proto/requests/requests.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { spansOf, triangle, triangleNumbers } from '../models/forward/with-gram.ts';
 import type { Statistic } from '../models/forward.ts';
@@ -22,8 +23,10 @@ const refinable: ReadonlySet<BlockTypeName> = new Set([
   ...(['IQ4_NL', 'IQ4_XS', 'IQ3_XXS', 'IQ3_S'] as const),
 ]);
 
-export function isRefinable(type: BlockTypeName): boolean {
-  return refinable.has(type);
+const refinableInMethod2: ReadonlySet<BlockTypeName> = new Set(['IQ2_XXS', 'IQ2_XS', 'IQ2_S']);
+
+export function isRefinable(type: BlockTypeName, method: Method | undefined): boolean {
+  return refinable.has(type) || (method === 2 && refinableInMethod2.has(type));
 }
 
 const NUMBER_BYTES = 4;

@@ -8,6 +8,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
+import { GRID_TYPE } from '../importance/channel-scales.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import type { TensorType } from '../recipe/overrides.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
@@ -28,6 +29,16 @@ export interface TensorErrors {
   readonly probe: number;
   /** Infinite if the type cannot hold its numbers. */
   readonly types: ReadonlyMap<BlockTypeName, number>;
+  /** In Q4_0 with the scales of the grid that its weights are on, if any; only in method 2. */
+  readonly grid?: number;
+}
+
+// Rounding a grid to BF16 leaves a tenth of this, and Q8_0 loses more of any ordinary matrix.
+const GRID_ERROR_MAX = 2e-5;
+
+/** Whether a tensor was trained for a 4-bit grid, or published on one. One of zeros has no error in a probe. */
+export function isOnGrid({ probe, grid = Infinity }: TensorErrors): boolean {
+  return probe > 0 && grid < GRID_ERROR_MAX;
 }
 
 export interface Measurements {
@@ -111,9 +122,16 @@ function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Wa
       return probe.tensors.map((name) => [name, { slope, label: probe.label }] as const);
     }),
   );
-  return free.map(({ tensor, types }) => {
+  return free.map(({ tensor, types: allowed }) => {
     const { slope = 0, label = '' } = known.get(tensor.name) ?? {};
-    const errorOf = (type: BlockTypeName): number => errors.get(tensor.name)?.types.get(type) ?? 0;
+    const own = errors.get(tensor.name);
+    const hasGrid = own !== undefined && isOnGrid(own);
+    // No larger type holds such weights better.
+    const types: readonly BlockTypeName[] = hasGrid
+      ? [...allowed.filter((type) => bitsOf(type) < bitsOf(GRID_TYPE)), GRID_TYPE]
+      : allowed;
+    const errorOf = (type: BlockTypeName): number =>
+      (hasGrid && type === GRID_TYPE ? own.grid : own?.types.get(type)) ?? 0;
     const able = types.filter((type) => Number.isFinite(errorOf(type)));
     // If no type can represent it, quantizing will report the value that is too large.
     const choices = (able.length > 0 ? able : types).map((type) => {
@@ -153,7 +171,7 @@ function outputOf(
   costs: readonly Costs[],
   chosen: readonly number[],
 ): RecipeOutput {
-  const { name, ftype, free, fixed } = target;
+  const { name, ftype, free, fixed, method } = target;
   const patternOf = (tensor: string): string => `^${tensor.replaceAll('.', '\\.')}$`;
   const searched = free.map(({ tensor, isGuarded }, at): TensorType => {
     const { label = '', choices = [] } = costs[at] ?? {};
@@ -178,6 +196,6 @@ function outputOf(
     return { pattern: patternOf(tensor), type, why: 'not searched: as in the ordinary type' };
   });
   const options = { ...defaultOptions, tensorTypes: [...searched, ...others] };
-  const output = { name, ftype, options, weighsEmbeddings: true };
+  const output = { name, ftype, options, weighsEmbeddings: true, ...(method && { method }) };
   return target.refine ? refinedIfAble(output) : output;
 }

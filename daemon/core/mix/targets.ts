@@ -5,7 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { MixSize } from '../../../proto/requests/requests.ts';
+import type { Method, MixSize } from '../../../proto/requests/requests.ts';
 import { assert } from '../../util/assert.ts';
 import { contextOf, FITS_CONTEXT, memoryBytes } from '../advice/memory.ts';
 import { sizeText } from '../estimate/size-text.ts';
@@ -46,6 +46,7 @@ export interface Target {
   readonly ftype: Ftype;
   /** Whether only its refined twin is made. */
   readonly refine: boolean;
+  readonly method: Method | undefined;
   /** The total size of its files. */
   readonly bytes: number;
   readonly free: readonly FreeTensor[];
@@ -143,6 +144,7 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     name: `${ftype.name}_MIX`,
     ftype,
     refine,
+    method: size.method,
     bytes,
     notices,
     ...tensorsOf(below, isSmall, mixing),

@@ -19,6 +19,7 @@ import {
 import { isSourceDtype } from '../checkpoint/checkpoint.ts';
 import { type BlockTypeName, blockTypes, isBlockType, rowBytes } from '../gguf/block-types.ts';
 import type { Sha256, UnitId } from '../ids/unit-id.ts';
+import { type ChannelFactors, GRID_TYPE } from '../importance/channel-scales.ts';
 import { isRefinable, squareBytes } from '../importance/gram.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { StoredForm } from '../models/forward.ts';
@@ -39,6 +40,7 @@ import { type TaskExtentIndex, taskExtents } from './extent-list.ts';
 import {
   digestOf,
   type Extent,
+  factorFields,
   isMadeWithImportance,
   type Plan,
   quantizeUnit,
@@ -78,6 +80,7 @@ export function leaseOf(
             type: blocks.type,
             bytes: blocks.bytes,
             isRefined: blocks.isRefined,
+            keepsGrid: blocks.keepsGrid,
           },
         ];
   });
@@ -109,6 +112,8 @@ export function leaseOf(
     origin,
     ...(importance === undefined || !isWeighted ? {} : { importance: importance.digest }),
     moments: leased.some(({ isRefined }) => isRefined) ? task.moments?.digest : undefined,
+    columnFactors: task.factors?.columns?.digest,
+    rowFactors: task.factors?.rows?.digest,
   };
 }
 
@@ -121,13 +126,16 @@ const GRAM_BYTES_MAX = 2 ** 30;
 // The kernels read a row that has a form whole.
 const FORM_COLUMNS_MAX = 2 ** 20;
 
+// Their factors are pulled whole.
+const CHANNELS_MAX = 2 ** 20;
+
 /** An invalid lease; its sender is broken or hostile. */
 export class BadLease extends Error {
   override readonly name = 'BadLease';
 }
 
 /**
- * The task that a lease asks for; its importance and Gram matrices have no values yet.
+ * The task that a lease asks for; its importance, factors and Gram matrices have no values yet.
  * @throws BadLease if lengths, types and unit ids contradict each other
  */
 export function readLease(lease: Lease, sha256: Sha256): Task {
@@ -173,6 +181,9 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
     ranges: lease.pieces.map(({ file, offset, bytes }) => ({ file, offset, bytes })),
     sourceBytes,
   };
+  const factors = factorsOf(lease);
+  demand(!factors || Math.max(columns, rowsPerSlice) <= CHANNELS_MAX, 'too many scaled channels');
+  demand(!factors || !blockTypes[element].quantized, 'quantized blocks that are scaled');
   const extents = extentsOf(lease, tensor, sha256);
   demand(extents.length > 0, 'no extents');
   const resultBytes = extents.reduce((sum, { bytes }) => sum + bytes, 0);
@@ -188,23 +199,32 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
     extents: taskExtents(extents),
     memoryBytes: sourceBytes + resultBytes,
     ...importance,
+    ...(factors && { factors }),
     moments: lease.moments && { digest: lease.moments },
   };
 }
 
+function factorsOf({ columnFactors, rowFactors }: Lease): ChannelFactors | undefined {
+  const [columns, rows] = [columnFactors, rowFactors].map(
+    (digest) => digest && { digest, values: new Float32Array(0) },
+  );
+  return (columns ?? rows) && { columns, rows };
+}
+
 function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] {
-  const inputs = sourceFields(tensor, lease.pieces);
+  const inputs = [...sourceFields(tensor, lease.pieces), ...factorFields(factorsOf(lease))];
   const { moments, headRows } = lease;
   const { columns } = tensorRows(lease.shape, headRows);
   const element = sourceType(tensor);
   demand(!moments || squareBytes(columns) <= GRAM_BYTES_MAX, 'too many bytes of Gram matrices');
   return lease.extents.map((extent) => {
-    const { isRefined } = extent;
+    const { isRefined, keepsGrid } = extent;
     const type = blockTypeOf(extent.type);
     demand(
-      !isRefined || (moments !== undefined && isRefinable(type)),
+      !isRefined || (moments !== undefined && isRefinable(type, 2)),
       'blocks that cannot be refined',
     );
+    demand(!keepsGrid || type === GRID_TYPE, 'blocks that cannot keep a grid');
     const isWeighted = lease.importance !== undefined && isMadeWithImportance(type, element);
     const unit = quantizeUnit(sha256, {
       tensor: lease.tensor,
@@ -215,9 +235,17 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
       headRows,
       ...(isWeighted ? { importance: lease.importance } : {}),
       moments: isRefined ? moments : undefined,
+      keepsGrid,
     });
     checkExtent(extent, unit, lease.rows * rowBytes(type, columns), columns, type);
-    return { unit, type, isRefined, bytes: extent.bytes, placements: [] };
+    return {
+      unit,
+      type,
+      isRefined,
+      ...(keepsGrid && { keepsGrid }),
+      bytes: extent.bytes,
+      placements: [],
+    };
   });
 }
 

@@ -99,7 +99,7 @@ export function planOutputs(
     sourceType: storedType(tensor, native),
   }));
   const importanceText = importance === undefined ? [] : importanceKeys(importance, options.compat);
-  return outputs.flatMap(({ name, ftype, options: choices, weighsEmbeddings, refine }) => {
+  return outputs.flatMap(({ name, ftype, options: choices, weighsEmbeddings, refine, method }) => {
     const wanted = assignTypes({
       shape: model.shape,
       tensors: recipeTensors,
@@ -134,7 +134,7 @@ export function planOutputs(
       [
         ...options.overrides,
         ...importanceText,
-        ...refiningKeys(refine),
+        ...methodKeys({ refine, method }),
         ...(model.overrides ?? []),
       ],
     );
@@ -145,6 +145,7 @@ export function planOutputs(
       name,
       notices,
       isRefined: refine,
+      method,
       tied,
     });
     const partOf = (shard: Shard): OutputPlan => ({
@@ -269,12 +270,13 @@ export const quantizationVersion: KeyValue = {
   value: { type: 'u32', value: QUANTIZATION_VERSION },
 };
 
-function refiningKeys(isRefined = false): KeyValue[] {
-  if (!isRefined) return [];
-  return [
+function methodKeys({ refine, method }: Pick<RecipeOutput, 'refine' | 'method'>): KeyValue[] {
+  const refining: KeyValue[] = [
     { key: 'quantd.refine.method', value: { type: 'string', value: REFINING.method } },
     { key: 'quantd.refine.version', value: { type: 'u32', value: REFINING.version } },
   ];
+  const own = method && ({ key: 'quantd.method', value: { type: 'u32', value: method } } as const);
+  return [...(refine ? refining : []), ...(own ? [own] : [])];
 }
 
 function fileType({ id }: Ftype): KeyValue {

@@ -8,17 +8,27 @@
  */
 
 import { fromHex } from '../../../proto/encoding/bytes.ts';
+import type { Method } from '../../../proto/requests/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
 import { assert } from '../../util/assert.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { GgufLayout } from '../gguf/layout.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { type Field, outputId, type Sha256, type UnitId, unitId } from '../ids/unit-id.ts';
+import {
+  type ChannelFactors,
+  ChannelScales,
+  type Digested,
+  GRID_TYPE,
+  METHOD_2,
+  type TensorScaling,
+} from '../importance/channel-scales.ts';
 import { type GramOf, isRefinable, REFINED, REFINING } from '../importance/gram.ts';
 import { sliceOf, type TensorImportance, usesImportance } from '../importance/importance.ts';
 import { numberBytes } from '../importance/weights.ts';
 import { tokenEmbedding } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
+import type { ChannelGroup } from '../models/forward/channel-groups.ts';
 import {
   cutRowGroups,
   type RowGroup,
@@ -47,6 +57,7 @@ export interface OutputRequest {
   readonly types: ReadonlyMap<string, BlockTypeName>;
   /** Whether its blocks are refined, wherever type and Gram matrices allow it. */
   readonly isRefined?: boolean;
+  readonly method?: Method;
   /** The importance of its token embeddings, in place of that of other outputs. */
   readonly tied?: TensorImportance;
 }
@@ -61,14 +72,9 @@ export interface Extent {
   readonly unit: UnitId;
   readonly type: BlockTypeName;
   readonly isRefined?: boolean;
+  readonly keepsGrid?: boolean;
   readonly bytes: number;
   readonly placements: readonly Placement[];
-}
-
-/** One weight per column, and the SHA-256 of their little-endian binary32 bytes. */
-export interface Weights {
-  readonly values: Float32Array;
-  readonly digest: Uint8Array;
 }
 
 export interface Task {
@@ -76,7 +82,9 @@ export interface Task {
   readonly group: RowGroup;
   readonly columns: number;
   /** How much each column counts; only where one of the extents depends on it. */
-  readonly importance?: Weights;
+  readonly importance?: Digested;
+  /** Of the matrix that the rows belong to, if its channels are scaled. */
+  readonly factors?: ChannelFactors;
   /** Only where an extent is refined. They are large: whoever runs the task gets their values. */
   readonly moments?: { readonly digest: Uint8Array; readonly values?: Uint8Array };
   readonly extents: TaskExtents<Extent>;
@@ -124,6 +132,8 @@ interface PlanRequest {
   /** By tensor name; tensors without an entry have no importance. */
   readonly importance?: ReadonlyMap<string, TensorImportance>;
   readonly gramOf?: GramOf;
+  /** Called only if an output has method 2. */
+  readonly channels?: () => readonly ChannelGroup[];
   readonly sha256: Sha256;
   /** Of this program; needed to continue outputs. */
   readonly selfTests?: Pick<SelfTests, 'types'>;
@@ -146,8 +156,11 @@ export function planRun(request: PlanRequest): Plan {
 /** Yields after each tensor and each output. */
 export function* planning(request: PlanRequest): Generator<void, Plan> {
   const tasks: DraftTask[] = [];
+  const channels = request.outputs.some(({ method }) => method) ? request.channels?.() : undefined;
+  const scales = channels && new ChannelScales({ ...request, channels });
   for (const tensor of request.tensors) {
-    for (const part of byImportance(tensor, request)) {
+    const parts = byImportance(tensor, request).flatMap((part) => byScaling(tensor, part, scales));
+    for (const part of parts) {
       for (const group of cutRowGroups(tensor)) tasks.push(draftTask(tensor, group, part));
     }
     yield;
@@ -172,6 +185,24 @@ function byImportance({ name }: ModelTensor, request: PlanRequest): PlanRequest[
   return outputs.length === 0 ? [own] : [own, { ...request, outputs }];
 }
 
+type ScaledRequest = PlanRequest & { readonly scaling?: TensorScaling | undefined };
+
+/** The same goes for outputs that scale it differently. */
+function byScaling(
+  { name }: ModelTensor,
+  request: PlanRequest,
+  scales: ChannelScales | undefined,
+): ScaledRequest[] {
+  if (scales === undefined) return [request];
+  const parts = new Map<string | undefined, ScaledRequest>();
+  for (const output of request.outputs.filter(({ types }) => types.has(name))) {
+    const scaling = output.method && scales.scalingOf(name, output.types);
+    const outputs = [...(parts.get(scaling?.key)?.outputs ?? []), output];
+    parts.set(scaling?.key, { ...request, outputs, scaling });
+  }
+  return [...parts.values()];
+}
+
 /** The bytes to read for a row group: none for generated numbers. */
 function rangeBytes({ ranges }: RowGroup): number {
   return ranges.reduce((sum, { bytes }) => sum + bytes, 0);
@@ -186,11 +217,12 @@ interface DraftTask extends Task {
 }
 
 /** The task with every type that any output wants of its rows; not yet placed in the outputs. */
-function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): DraftTask {
+function draftTask(tensor: ModelTensor, group: RowGroup, request: ScaledRequest): DraftTask {
   const { columns, rowsPerSlice } = tensorRows(tensor.shape, tensor.headRows);
-  const inputs = inputFields(tensor, group, request);
   // A row group is in one slice, so it has one weight for each column.
   const matrix = Math.floor(group.rowStart / rowsPerSlice);
+  const factors = request.scaling?.of(matrix);
+  const inputs = [...inputFields(tensor, group, request), ...factorFields(factors)];
   const slice = sliceOf(request.importance?.get(tensor.name), matrix);
   const named = request.gramOf?.(tensor.originalName ?? tensor.name, columns, matrix);
   const digest = named === undefined ? undefined : fromHex(named);
@@ -200,9 +232,9 @@ function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): 
   const wanted = new Map<string, Blocks>();
   for (const output of request.outputs) {
     const blocks = blocksOf(output, tensor, digest !== undefined);
-    if (blocks !== undefined) wanted.set(`${blocks.type} ${blocks.isRefined}`, blocks);
+    if (blocks !== undefined) wanted.set(keyOf(blocks), blocks);
   }
-  const extents = [...wanted.values()].map(({ type, isRefined }) => ({
+  const extents = [...wanted.values()].map(({ type, isRefined, keepsGrid }) => ({
     unit: quantizeUnit(request.sha256, {
       tensor: tensor.name,
       group,
@@ -212,9 +244,11 @@ function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): 
       headRows: tensor.headRows,
       ...(slice !== undefined && isWeighted(type) ? { importance: slice.digest } : {}),
       moments: isRefined ? digest : undefined,
+      keepsGrid,
     }),
     type,
     isRefined,
+    ...(keepsGrid && { keepsGrid }),
     bytes: group.rows * rowBytes(type, columns),
     placements: [],
   }));
@@ -232,13 +266,17 @@ function draftTask(tensor: ModelTensor, group: RowGroup, request: PlanRequest): 
     extents: taskExtents(extents),
     memoryBytes,
     importance,
+    ...(factors && { factors }),
     moments,
     outputs,
     isFaint: importance !== undefined && hasFaintColumns(importance.values),
   };
 }
 
-type Blocks = Pick<Extent, 'type' | 'isRefined'>;
+type Blocks = Pick<Extent, 'type' | 'isRefined' | 'keepsGrid'>;
+
+const keyOf = ({ type, isRefined, keepsGrid }: Blocks): string =>
+  `${type} ${isRefined} ${keepsGrid}`;
 
 /** What an output wants of a tensor. Blocks that are copied stay as they are. */
 function blocksOf(
@@ -248,8 +286,10 @@ function blocksOf(
 ): Blocks | undefined {
   const type = output.types.get(tensor.name);
   if (type === undefined) return undefined;
-  const isRefined = hasGram && output.isRefined && isRefinable(type) && type !== sourceType(tensor);
-  return isRefined ? { type, isRefined } : { type };
+  if (type === sourceType(tensor)) return { type };
+  const isRefined = hasGram && output.isRefined && isRefinable(type, output.method);
+  const keepsGrid = output.method === 2 && type === GRID_TYPE;
+  return { type, ...(isRefined && { isRefined }), ...(keepsGrid && { keepsGrid }) };
 }
 
 /** Whether the weights of a tensor's columns change the blocks of `type` made of `source`. */
@@ -267,6 +307,14 @@ function inputFields(tensor: ModelTensor, group: RowGroup, request: PlanRequest)
     fileDigest: digestOf(request.fileDigests, range.file),
   }));
   return sourceFields(tensor, pieces);
+}
+
+/** The input fields of scaled channels. */
+export function factorFields({ columns, rows }: ChannelFactors = {}): Field[] {
+  return [
+    ...(columns === undefined ? [] : ['column-factors', columns.digest]),
+    ...(rows === undefined ? [] : ['row-factors', rows.digest]),
+  ];
 }
 
 /** The digest of a file that a plan needs. */
@@ -307,6 +355,7 @@ export function quantizeUnit(
     readonly importance?: Uint8Array;
     /** Digest of the Gram matrices, if the blocks are refined. */
     readonly moments?: Uint8Array;
+    readonly keepsGrid?: boolean;
   },
 ): UnitId {
   return unitId(sha256, 'quantize', [
@@ -319,6 +368,7 @@ export function quantizeUnit(
     ...(unit.headRows === undefined ? [] : ['head-rows', unit.headRows]),
     ...(unit.importance === undefined ? [] : ['importance', unit.importance]),
     ...(unit.moments === undefined ? [] : [REFINING.method, REFINING.version, unit.moments]),
+    ...(unit.keepsGrid ? ['keep-grid'] : []),
   ]);
 }
 
@@ -331,12 +381,12 @@ function placeExtents(
 ): PlannedOutput {
   const starts = new Map(output.layout.tensors.map((tensor) => [tensor.name, tensor.offset]));
   const placed = tasks.flatMap((task, taskIndex) => {
-    const { type, isRefined } = blocksOf(output, task.tensor, task.moments !== undefined) ?? {};
-    const extent = task.extents.find((each) => each.type === type && each.isRefined === isRefined);
-    if (type === undefined || extent === undefined || !task.outputs.includes(output)) return [];
+    const blocks = blocksOf(output, task.tensor, task.moments !== undefined);
+    const extent = blocks && task.extents.find((each) => keyOf(each) === keyOf(blocks));
+    if (extent === undefined || !task.outputs.includes(output)) return [];
     const start = starts.get(task.tensor.name);
     assert(start !== undefined, `the layout of ${output.file} has no ${task.tensor.name}`);
-    const offset = start + task.group.rowStart * rowBytes(type, task.columns);
+    const offset = start + task.group.rowStart * rowBytes(extent.type, task.columns);
     return [
       {
         unit: extent.unit,
@@ -364,6 +414,7 @@ function placeExtents(
     ...new Set(tasks.map(({ tensor }) => sourceType(tensor))),
     ...(hasFarValues ? [FAR_VALUES] : []),
     ...(output.isRefined ? [REFINED] : []),
+    ...(output.method ? [METHOD_2] : []),
   ]);
   return { file, previousFiles, layout, extents: outputExtents(extents), id, arithmetic };
 }

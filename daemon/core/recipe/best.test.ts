@@ -12,7 +12,7 @@ function expanded(fields: object, bytes: Record<string, number> = WIDE) {
   const { types, sizes } = expandBest(requestOf(fields), model).request;
   return { types, sizes };
 }
-const best = (...types: string[]) => types.map((type) => ({ type, refine: true }));
+const best = (...types: string[]) => types.map((type) => ({ type, refine: true, method: 2 }));
 
 test('without a size there is a ladder, without steps that have about the size of another', () => {
   expect(expanded({ best: true })).toEqual({
@@ -27,7 +27,7 @@ test('Q8_0 is made from the byte at which it fits, and is never searched for', (
   expect(expanded({ best: true, sizes: [{ fitsBytes: 950 }] })).toEqual({ types: ['Q8_0'] });
   expect(expanded({ best: true, types: ['q8_0', 'Q4_K'], sizes: [{ fitsBytes: 949 }] })).toEqual({
     types: ['Q8_0'],
-    sizes: [...best('Q4_K_M'), { fitsBytes: 949, refine: true }],
+    sizes: [...best('Q4_K_M'), { fitsBytes: 949, refine: true, method: 2 }],
   });
 });
 

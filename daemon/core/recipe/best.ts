@@ -26,7 +26,7 @@ export interface ModelSizes {
 
 /** What `--best` and the names that end in _MIXR make of a size. */
 function bestOf(size: MixSize): MixSize {
-  return { ...size, refine: true };
+  return { ...size, refine: true, method: 2 };
 }
 
 /** @throws FaultError unknownFtype */
@@ -41,9 +41,10 @@ export function expandBest(
   // A mix as large as Q8_0 would leave `--refine` nothing to do.
   const isBlocked = refine && hasOnlySizes && sizes.length > 0 && sizes.every(isRoomy);
   if (!best && !isBlocked) return { request, notices: [] };
+  const twins = best && refine && ({ method: 2 } as const);
   if (hasOnlySizes && sizes.length === 0) {
     const ladder = ladderOf(model).map((type) => bestOf({ type }));
-    return { request: { ...request, types: PLAIN, sizes: ladder }, notices: [] };
+    return { request: { ...request, ...twins, types: PLAIN, sizes: ladder }, notices: [] };
   }
   const wanted = [...types.map((type) => ({ type })), ...sizes].map((size) => {
     if (!('type' in size)) return isRoomy(size) ? 'Q8_0' : bestOf(size);
@@ -53,9 +54,15 @@ export function expandBest(
   const plain = [...new Set(wanted.filter((each) => typeof each === 'string'))];
   const mixes = wanted.filter((each) => typeof each !== 'string');
   const isPlain = mixes.length === 0 && recipe === undefined;
-  const idle = isPlain && { refine: undefined, calibration: undefined };
+  const idle = isPlain && { refine: undefined, method: undefined, calibration: undefined };
   return {
-    request: { ...request, ...idle, types: plain, sizes: mixes.length > 0 ? mixes : undefined },
+    request: {
+      ...request,
+      ...twins,
+      ...idle,
+      types: plain,
+      sizes: mixes.length > 0 ? mixes : undefined,
+    },
     notices: sizes.some(isRoomy) ? ['Q8_0 fits this memory, and no mix would be better'] : [],
   };
 }

@@ -29,7 +29,7 @@ const encoder = new TextEncoder();
 
 /** The recipe as the plain values of its file; `readRecipe` turns them back into the same recipe. */
 export function plainRecipe({ name, outputs, calibration }: Recipe): RecipeFile {
-  // A recipe without the keys of version 2 keeps its digest, and quantd 0.2.0 reads it.
+  // A recipe without the keys of a version keeps its digest, and an earlier quantd reads it.
   const isNewer =
     (calibration?.mixed ?? calibration?.tiedOutput) ||
     outputs.some(
@@ -37,7 +37,7 @@ export function plainRecipe({ name, outputs, calibration }: Recipe): RecipeFile 
         refine || weighsEmbeddings || options.tensorTypes.some(({ why }) => why),
     );
   return {
-    recipe: isNewer ? 2 : 1,
+    recipe: outputs.some(({ method }) => method) ? 3 : isNewer ? 2 : 1,
     ...(name === undefined ? {} : { name }),
     ...(calibration === undefined ? {} : { calibration: plainCalibration(calibration) }),
     output: outputs.map(plainOutput),
@@ -74,6 +74,7 @@ function plainOutput(output: RecipeOutput): RecipeFileOutput {
     ...(leaveOutputTensor ? { 'leave-output-tensor': true } : {}),
     ...(pure ? { pure } : {}),
     ...(output.refine ? { refine: true } : {}),
+    ...(output.method && { method: output.method }),
     ...(weighsEmbeddings ? { 'weigh-embeddings': true } : {}),
     ...(note === undefined ? {} : { note }),
   };

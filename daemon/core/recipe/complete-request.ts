@@ -158,7 +158,13 @@ function isContradiction(
 
 type RecipeRequest = Pick<
   QuantizeRequest,
-  'types' | 'tensorTypes' | 'outputTensorType' | 'tokenEmbeddingType' | 'leaveOutputTensor' | 'pure'
+  | 'types'
+  | 'method'
+  | 'tensorTypes'
+  | 'outputTensorType'
+  | 'tokenEmbeddingType'
+  | 'leaveOutputTensor'
+  | 'pure'
 >;
 
 /**
@@ -166,10 +172,13 @@ type RecipeRequest = Pick<
  * @throws FaultError unknownFtype, unknownBlockType, badTensorTypeOption, badPattern
  */
 export function outputsOfOptions(request: RecipeRequest): RecipeOutput[] {
-  const options = optionsOf(request);
-  return request.types
-    .map(parseTypeName)
-    .map(({ name, ftype, refine }) => ({ name, ftype, options, ...(refine && { refine }) }));
+  const [options, method] = [optionsOf(request), request.method];
+  return request.types.map(parseTypeName).map(({ name, ftype, refine }) => ({
+    name,
+    ftype,
+    options,
+    ...(refine && { refine, ...(method && { method }) }),
+  }));
 }
 
 function optionsOf(request: RecipeRequest): RecipeOptions {

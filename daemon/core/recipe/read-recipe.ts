@@ -159,6 +159,7 @@ class Reader {
         options,
         note,
         refine: output.refine,
+        method: output.method,
         weighsEmbeddings: output['weigh-embeddings'],
       },
     ];

@@ -59,7 +59,7 @@ export function checkSchema(
   const stated = valueAt(document, ['recipe']);
   // In a recipe of another version, other faults would mean nothing.
   if (stated !== undefined && !RECIPE_SCHEMAS.some((known) => known === stated)) {
-    const why = `it says ${shown(stated)}; supported: ${RECIPE_SCHEMAS.join(' and ')}`;
+    const why = `it says ${shown(stated)}; supported: ${RECIPE_SCHEMAS.join(', ')}`;
     return { faults: [new FaultError(faults.otherSchema, { ...place.of(['recipe']), why })] };
   }
   const result = recipeFile.safeParse(document);

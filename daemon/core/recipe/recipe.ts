@@ -6,7 +6,11 @@
  */
 
 import type { RecipeFileCalibration } from '../../../proto/formats/recipe-file.ts';
-import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
+import {
+  type CalibrationRequest,
+  calibrationRequest,
+  type Method,
+} from '../../../proto/requests/requests.ts';
 import type { Ftype } from './ftypes.ts';
 import type { RecipeOptions } from './type-rules.ts';
 
@@ -21,6 +25,8 @@ export interface RecipeOutput {
   readonly weighsEmbeddings?: boolean;
   /** Whether its blocks are refined with the Gram matrices of their inputs. */
   readonly refine?: boolean;
+  /** Method 2 scales channels, keeps grids in Q4_0, and also refines IQ2. */
+  readonly method?: Method;
   /** The line about it in a model card. */
   readonly note?: string;
 }

@@ -21,8 +21,8 @@ function refinedTwin({ note: _, ...output }: RecipeOutput): RecipeOutput {
 }
 
 /** Whether an output is meant to have types that can be refined. */
-function hasRefinable({ ftype, options }: RecipeOutput): boolean {
-  return [ftype, ...options.tensorTypes].some(({ type }) => isRefinable(type));
+function hasRefinable({ ftype, options, method }: RecipeOutput): boolean {
+  return [ftype, ...options.tensorTypes].some(({ type }) => isRefinable(type, method));
 }
 
 /** The refined twin in place of an output, if it has one. */
@@ -33,14 +33,14 @@ export function refinedIfAble(output: RecipeOutput): RecipeOutput {
 /** The outputs with the twins that `--refine` adds; a file that the user has named is the twin alone. */
 export function withRefined(
   outputs: readonly RecipeOutput[],
-  { refine, file }: Pick<QuantizeRequest, 'refine' | 'file'>,
+  { refine, method, file }: Pick<QuantizeRequest, 'refine' | 'method' | 'file'>,
 ): readonly RecipeOutput[] {
   if (refine !== true) return outputs;
   const names = new Set(outputs.map(({ name }) => name));
   return outputs.flatMap((output) => {
-    if (output.refine || !hasRefinable(output) || names.has(refinedName(output.name)))
-      return output;
-    return file === undefined ? [output, refinedTwin(output)] : refinedTwin(output);
+    const twin = refinedTwin({ ...output, ...(method && { method }) });
+    if (output.refine || !hasRefinable(twin) || names.has(twin.name)) return output;
+    return file === undefined ? [output, twin] : twin;
   });
 }
 

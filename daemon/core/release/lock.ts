@@ -21,6 +21,7 @@ import type {
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
+import { METHOD_2 } from '../importance/channel-scales.ts';
 import { REFINED, REFINING } from '../importance/gram.ts';
 import { forwardOf } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
@@ -52,7 +53,7 @@ interface LockFacts {
 
 // Files that the vocabulary and the chat template are read from.
 const TOKENIZER_FILES =
-  /^(tokenizer.*\.json|(added_tokens|vocab)\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|special_tokens_map\.json|tokenizer\.model)$/;
+  /^(tokenizer.*\.json|(added_tokens|vocab)\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|special_tokens_map\.json|(tokenizer|tiktoken)\.model)$/;
 
 export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
   const { model, source, calibration, imatrix } = facts;
@@ -89,6 +90,7 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     ...model.tensors.map(sourceType),
     ...made,
     ...(facts.moments ? [REFINED] : []),
+    ...(hasMethod2(facts.wishes) ? [METHOD_2] : []),
   ]);
   const operations = digestsOf(selfTests.operations, measuringOperations(facts));
   const over = (digests: Digests): string => hex(digestOver(sha256, digests));
@@ -100,6 +102,11 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     refining: facts.moments && REFINING,
     measuring: { name: CONTRACT, selfTest: over(operations), operations },
   };
+}
+
+/** Whether any output of a release has it. */
+export function hasMethod2({ method, recipe }: ReleaseOptions): boolean {
+  return method === 2 || (recipe?.plain.output.some((output) => output.method === 2) ?? false);
 }
 
 function measuringOperations({ calibration, checkpoint }: LockFacts): Iterable<string> {

@@ -5,7 +5,7 @@
  */
 
 import { joinNumbers } from '../../../proto/encoding/bytes.ts';
-import { type TextKind, textKinds } from '../../../proto/events/score.ts';
+import type { TextKind } from '../../../proto/events/score.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
 import { CHUNKS_MIN } from '../../core/calibration/chunks.ts';
@@ -34,12 +34,13 @@ export interface Mixed {
 export async function mixChunks(samples: AsyncIterable<Sample>, mixing: Mixing): Promise<Mixed> {
   const all: Sample[] = [];
   for await (const sample of samples) all.push(sample);
-  const streams = new Map(textKinds.map((kind) => [kind, chunksOf(kind, all, mixing)]));
+  const turns = MIX.filter((kind) => all.some(({ label }) => label?.kind === kind));
+  const streams = new Map(turns.map((kind) => [kind, chunksOf(kind, all, mixing)]));
   const chunks: Int32Array[] = [];
   const kinds: TextKind[] = [];
   let inProportion: number | undefined;
   for (let turn = 0; chunks.length < mixing.chunksMax && streams.size > 0; turn++) {
-    const kind = MIX[turn % MIX.length] ?? 'chat';
+    const kind = turns[turn % turns.length] ?? 'chat';
     const chunk = (await streams.get(kind)?.next())?.value;
     if (chunk !== undefined) {
       chunks.push(chunk);

@@ -13,9 +13,10 @@ import { parseTextFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
 import type { KeyValue } from '../../core/gguf/metadata.ts';
-import { describeModel } from '../../core/models/families.ts';
+import { describeModel, forwardOf } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { modelFaults } from '../../core/models/faults.ts';
+import { type ChannelGroup, channelGroupsOf } from '../../core/models/forward/channel-groups.ts';
 import {
   ggufCheckpoint,
   ropeTensorsOf,
@@ -67,6 +68,12 @@ export interface DescribedSource {
 /** The model with all tensors that its run reads: those of the vision and audio encoders have names of their own. */
 export function modelRead({ model, encoders }: Pick<DescribedSource, 'model' | 'encoders'>): Model {
   return { ...model, tensors: [...model.tensors, ...(encoders?.model.tensors ?? [])] };
+}
+
+/** The channels that method 2 scales; none of a source that cannot be calibrated. */
+export function channelsOf({ measured, whole }: DescribedSource): ChannelGroup[] {
+  const tensors = whole.tensors.map(({ name }) => name);
+  return measured === undefined ? [] : channelGroupsOf(forwardOf(measured()), tensors);
 }
 
 type Found = Omit<DescribedSource, 'whole'> & { readonly stored: readonly StoredTensor[] };

@@ -31,8 +31,10 @@ export class TaskLeases implements BlobProvider {
 
   async leaseFor(peer: PeerId, index: number, extents: readonly TaskExtentIndex[]): Promise<Lease> {
     const { plan, cluster, proof, assemblers, keepers } = this.#parts;
-    const { importance, extents: all } = plan.tasks[index] ?? {};
-    if (importance !== undefined) this.#weights.set(hex(importance.digest), importance.values);
+    const { importance, factors, extents: all } = plan.tasks[index] ?? {};
+    for (const numbers of [importance, factors?.columns, factors?.rows]) {
+      if (numbers !== undefined) this.#weights.set(hex(numbers.digest), numbers.values);
+    }
     const fragments: (readonly Uint8Array[])[] = [];
     // This machine reads the source itself, and needs no digests of it.
     for (const piece of peer === LOCAL_PEER ? [] : taskPieces(plan, index)) {

@@ -9,6 +9,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { firstBadBlock } from '../../core/gguf/block-scales.ts';
 import { type BlockTypeName, blockTypes } from '../../core/gguf/block-types.ts';
+import { scaledJob } from '../../core/importance/channel-scales.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
 import { factorRow, scalingOf, sourceType, tensorRows } from '../../core/models/row-groups.ts';
 import { formOf } from '../../core/models/stored-form.ts';
@@ -209,9 +210,10 @@ export class TaskRunner {
       columns: task.columns,
       headRows: task.tensor.headRows,
       importance: task.importance?.values,
+      ...(task.factors && scaledJob(task.factors, task, task.importance?.values)),
       moments: task.moments?.values,
-      targets: targets.map(({ extent: { type, isRefined }, into }) => {
-        return { type: blockTypes[type].id, isRefined, into };
+      targets: targets.map(({ extent: { type, isRefined, keepsGrid }, into }) => {
+        return { type: blockTypes[type].id, isRefined, keepsGrid, into };
       }),
     });
     if (!result.ok) throw numberFault(task, result, targets[result.target ?? -1]?.extent.type);

@@ -25,7 +25,12 @@ import {
 import { otherContract } from '../../core/release/verify/contracts.ts';
 import type { Clock, Source } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
-import { type DescribePorts, describeSource, modelRead } from '../inputs/describe-source.ts';
+import {
+  channelsOf,
+  type DescribePorts,
+  describeSource,
+  modelRead,
+} from '../inputs/describe-source.ts';
 import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
 import { type ImportancePorts, openImatrix } from '../inputs/open-imatrix.ts';
 import { openRecipe, type RecipePorts } from '../inputs/open-recipe.ts';
@@ -71,6 +76,7 @@ export async function planAgain(
       sha256: ports.sha256,
       importance: importance?.tensors,
       gramOf: gramOf(lock.moments ?? []),
+      channels: () => channelsOf(described),
     }),
     ports.clock,
   );

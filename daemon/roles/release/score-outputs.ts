@@ -10,6 +10,7 @@ import { modelFaults } from '../../core/models/faults.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { shortId } from '../../core/plan/kept-blocks.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
+import { hasMethod2 } from '../../core/release/lock.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -69,7 +70,7 @@ export async function scoreOutputs(
     const options = {
       source: { ...model, ...known, keepSource },
       files,
-      text: { chunks },
+      text: { chunks, isHuman: hasMethod2(lock.wishes) },
       stage: 'score',
     } as const;
     const scores = await scoreFiles(options, { ...ports, network: ports.network() }, context);
@@ -109,6 +110,7 @@ function inputsOf(
     quantd,
     source.files.filter(({ file }) => !/^(README|LICENSE|COPYING)/.test(file)),
     options.scoreChunks ?? 0,
+    hasMethod2(options),
     options.overrideKv,
     outputs.filter(({ file }) => files.includes(file)).map(({ tensors }) => tensors),
   ]);

@@ -76,7 +76,8 @@ export function mixingOf(run: Run, importance: Importance): { mixing: Mixing; ta
   const forward = forwardOf(measuredOf(described));
   const plan: Mixing['plan'] = (output) => outputsWith(importance, output);
   const mixing = { model: described.model, forward, importance, plan };
-  const targets = targetsOf(request.sizes ?? [], mixing);
+  const sizes = request.sizes?.map((size) => ({ method: request.method, ...size }));
+  const targets = targetsOf(sizes ?? [], mixing);
   if (request.refine && !outputsWith(importance).some(({ isRefined }) => isRefined))
     checkRefinable(targets.map((target) => unmeasuredMix(target, mixing)));
   return { mixing, targets };

@@ -29,7 +29,12 @@ import { checkRefined } from '../../core/recipe/refined.ts';
 import { assert } from '../../util/assert.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { once } from '../../util/once.ts';
-import { type DescribedSource, describeSource, modelRead } from '../inputs/describe-source.ts';
+import {
+  channelsOf,
+  type DescribedSource,
+  describeSource,
+  modelRead,
+} from '../inputs/describe-source.ts';
 import { reportRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
 import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
@@ -42,6 +47,7 @@ import { isLeftAlone } from '../shared/offers.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { estimate } from './estimate.ts';
 import { forecast } from './forecast.ts';
+import { adviseGrid } from './grid-advice.ts';
 import { makeImatrix } from './make-imatrix.ts';
 import { type Made, type Making, makeOutputs, planEvent } from './make-outputs.ts';
 import { adviseMatrix } from './matrix-advice.ts';
@@ -165,6 +171,7 @@ export async function makeStage(
 export async function endRun(ready: ReadyRun, made: Made | undefined): Promise<void> {
   const { request, source, homes, measured, moments, ports, report, startMs } = ready;
   await adviseMatrix(ready);
+  await adviseGrid(ready);
   homes.close(true);
   for (const each of ready.chains) await each.end(true);
   await measured?.forget();
@@ -283,6 +290,7 @@ async function plan(
     selfTests,
     order,
     gramOf: gramOf(opened.moments?.entries ?? unmeasured),
+    channels: () => channelsOf(described),
   };
   if (isDryRun(request))
     return {

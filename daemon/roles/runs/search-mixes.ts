@@ -12,10 +12,12 @@ import { FaultError } from '../../../proto/fault.ts';
 import { calibrationRequest, type QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { hex, runId } from '../../core/ids/unit-id.ts';
+import { ChannelScales } from '../../core/importance/channel-scales.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import {
   type Finalist,
   finalistsOf,
+  isOnGrid,
   type TensorErrors,
   unmeasuredMix,
 } from '../../core/mix/finalists.ts';
@@ -36,6 +38,7 @@ import { withRefined } from '../../core/recipe/refined.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
 import type { OutputFile } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { channelsOf } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import { openCalibration } from '../inputs/open-calibration.ts';
 import { optionsOf } from '../inputs/output-options.ts';
@@ -125,16 +128,17 @@ class Search {
       );
     });
     // This machine samples the errors while it waits for the others' layers.
-    const sampling = this.#errors(free);
+    const sampling = this.#errorsByMethod(targets);
     await Promise.allSettled([probing, sampling]);
     const divergences = await probing;
     const measured = {
       probes: probes.map((probe, at) => ({ ...probe, divergence: divergences[at] ?? 0 })),
-      errors: await sampling,
     };
+    const byMethod = await sampling;
     const found: RecipeOutput[] = [];
     for (const target of targets) {
-      const finalists = finalistsOf(target, measured, this.#mixing);
+      const errors = byMethod.get(target.method) ?? new Map();
+      const finalists = finalistsOf(target, { ...measured, errors }, this.#mixing);
       const figures = await this.#score(finalists, tokens);
       const scored = finalists.map(({ way }, at) => ({ way, kld: figures[at] }));
       const least = Math.min(...figures.map(({ value }) => value));
@@ -207,8 +211,31 @@ class Search {
     return result;
   }
 
-  async #errors(free: Target['free']): Promise<Map<string, TensorErrors>> {
-    const { source, ports, drain } = this.#run;
+  async #errorsByMethod(targets: readonly Target[]) {
+    const byMethod = new Map<Target['method'], Map<string, TensorErrors>>();
+    for (const method of new Set(targets.map((target) => target.method))) {
+      const free = targets.flatMap((target) => (target.method === method ? target.free : []));
+      const errors = await this.#errors(free, method);
+      byMethod.set(method, errors);
+      const onGrid = [...errors.values()].filter(isOnGrid).length;
+      if (onGrid === 0) continue;
+      const text = `${onGrid} of ${errors.size} matrices were trained for a 4-bit grid (QAT): Q4_0 keeps it, so they get no larger type`;
+      this.#run.report({ type: 'notice', text });
+    }
+    return byMethod;
+  }
+
+  async #errors(
+    free: Target['free'],
+    method: Target['method'],
+  ): Promise<Map<string, TensorErrors>> {
+    const { source, described, ports, drain } = this.#run;
+    const scales = new ChannelScales({
+      channels: method ? channelsOf(described) : [],
+      tensors: described.model.tensors,
+      importance: this.#mixing.importance.tensors,
+      sha256: ports.sha256,
+    });
     const errors = new Map<string, TensorErrors>();
     for (const one of free) {
       if (drain.aborted)
@@ -217,7 +244,12 @@ class Search {
       const types = new Set(
         free.flatMap(({ tensor, types: own }) => (tensor === one.tensor ? own : [])),
       );
-      const wanted = { ...one, types: [...types] };
+      const wanted = {
+        ...one,
+        types: [...types],
+        method,
+        scaling: scales.scalingOf(one.tensor.name, new Map()),
+      };
       errors.set(
         one.tensor.name,
         await sampleErrors(wanted, { source, kernels: ports.kernels }, drain),
@@ -251,6 +283,7 @@ class Search {
       tensors: model.tensors,
       outputs,
       importance: importance.tensors,
+      channels: () => channelsOf(described),
       fileDigests,
       sha256,
       selfTests,

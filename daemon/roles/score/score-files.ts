@@ -38,8 +38,12 @@ interface ScoreOptions {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
   readonly stage: Scoring['stage'];
-  /** Without files, the text that comes with quantd for it. */
-  readonly text: Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx' | 'mixed'>> | Text;
+  /** Without files, a text that comes with quantd: a language model's, or one that people wrote. */
+  readonly text:
+    | (Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx' | 'mixed'>> & {
+        readonly isHuman?: boolean;
+      })
+    | Text;
 }
 
 interface CheckedFile extends ComparedFile {
@@ -153,11 +157,17 @@ async function openText(
   drain: AbortSignal,
 ): Promise<Text> {
   if ('calibration' in text) return text;
+  const { isHuman, ...options } = text;
   const own = {
-    files: [{ path: `${ports.textDirectory}/evaluation.jsonl`, given: 'default' }],
+    files: [
+      {
+        path: `${ports.textDirectory}/${isHuman ? 'human' : 'evaluation'}.jsonl`,
+        given: 'default',
+      },
+    ],
     mixed: true,
   };
-  const request = { ...text, recognize: true, ...(!text.files?.length && own) };
+  const request = { ...options, recognize: true, ...(!text.files?.length && own) };
   return await openCalibration(calibrationRequest.parse(request), model, ports, drain);
 }
 

@@ -56,9 +56,9 @@ export async function scoreRun(
       use: model.use,
       keepSource: request.keepSource === true,
     };
-    const { texts, chunks, ctx } = request;
+    const { texts, chunks, ctx, isHuman } = request;
     const each = texts.map((file) => ({ ...file, tokens: chunks * ctx }));
-    const text = texts.length === 0 ? { chunks, ctx } : { files: each, ctx };
+    const text = texts.length === 0 ? { chunks, ctx, isHuman } : { files: each, ctx };
     await scoreFiles({ source, files: named, text, stage: 'score' }, ports, context);
     homes.close(true);
   } finally {

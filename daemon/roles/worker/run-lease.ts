@@ -6,6 +6,7 @@
 
 import { hex } from '../../../proto/encoding/bytes.ts';
 import type { Lease, SourcePiece } from '../../../proto/peer/peer-messages.ts';
+import { tensorRows } from '../../core/models/row-groups.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import { readLease } from '../../core/plan/leased-task.ts';
 import type { Work } from '../../ports/index.ts';
@@ -30,7 +31,7 @@ export interface LeasePorts extends PiecePorts {
 export interface LeasesOfRun {
   readonly over: AbortController;
   readonly home: Home;
-  /** Weights of the columns, by their digest. */
+  /** Weights of columns and factors of channels, by their digest. */
   readonly weights: Map<string, Promise<Float32Array>>;
   moments?: GramCache;
   /** The extents that wait to be pulled, by their unit. */
@@ -56,11 +57,16 @@ export async function runLease(
   const giveBack = await ports.memory.take(task.memoryBytes);
   try {
     signal.throwIfAborted();
-    const digest = lease.importance;
-    const importance = digest && { digest, values: await weightsOf(lease, digest, run, ports) };
+    const pulled = async (count: number, digest: Uint8Array | undefined) =>
+      digest && { digest, values: await numbersOf(lease, { digest, count }, run, ports) };
+    const importance = await pulled(task.columns, lease.importance);
+    const factors = task.factors && {
+      columns: await pulled(task.columns, lease.columnFactors),
+      rows: await pulled(tensorRows(lease.shape).rowsPerSlice, lease.rowFactors),
+    };
     const all = [...task.extents.keys()];
     run.moments ??= new GramCache((...gram) => gramOf(lease, ...gram, run, ports));
-    const filled = await run.moments.fill({ ...task, importance });
+    const filled = await run.moments.fill({ ...task, importance, factors });
     await ports.runner.run(filled, all, { read }, signal, async (extents) => {
       const made = extents.map((each) => ({
         ...each,
@@ -99,9 +105,9 @@ async function gramOf(
   return await pullChecked(ports, sources, blob, digest, over.signal);
 }
 
-function weightsOf(
-  { run, sources, shape: [columns = 0] }: Lease,
-  digest: Uint8Array,
+function numbersOf(
+  { run, sources }: Lease,
+  { digest, count }: { readonly digest: Uint8Array; readonly count: number },
   { weights, over }: LeasesOfRun,
   ports: LeasePorts,
 ): Promise<Float32Array> {
@@ -109,7 +115,7 @@ function weightsOf(
     kind: 'importance',
     run,
     digest,
-    bytes: columns * Float32Array.BYTES_PER_ELEMENT,
+    bytes: count * Float32Array.BYTES_PER_ELEMENT,
   } as const;
   const pull = async () =>
     new Float32Array((await pullChecked(ports, sources, blob, digest, over.signal)).buffer);

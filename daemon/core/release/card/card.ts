@@ -16,6 +16,8 @@ import type { ModelUse } from '../../advice/model-use.ts';
 import type { Model } from '../../models/family.ts';
 import { isOfEncoders } from '../../models/tensor-table.ts';
 import { parseFtype } from '../../recipe/ftypes.ts';
+import { refinedName } from '../../recipe/refined.ts';
+import { hasMethod2 } from '../lock.ts';
 import { reproduceLine, variablesOf } from '../shell.ts';
 import { choiceSection, qualitySection } from './card-choice.ts';
 import { companionSections } from './card-companions.ts';
@@ -53,7 +55,7 @@ export function sectionOf(facts: CardFacts): string {
     runSection(rows, facts.use, model),
     ...companionSections(lock, recommended(rows, model), rows, options),
     chatSection(facts.chatFormat),
-    qualitySection(rows),
+    qualitySection(rows, hasMethod2(lock.wishes)),
     madeSection(facts, rows),
     coverageSection(facts),
     verifySection(lock),
@@ -75,11 +77,20 @@ function origin({ model, source: { repository, commit } }: CardFacts['lock']): s
 
 /** Who chose the types and the blocks of which files. */
 function methodLines({ wishes, contracts }: CardFacts['lock'], rows: readonly CardRow[]): string[] {
-  const stated = wishes.recipe?.plain.output.map(({ name, ftype }) => name ?? ftype) ?? [];
+  const outputs = wishes.recipe?.plain.output ?? [];
+  const stated = outputs.map(({ name, ftype }) => name ?? ftype);
   const plain = rows
     .filter(({ name, ftype }) => name === ftype && !stated.includes(name))
     .filter(({ ftype }) => parseFtype(ftype).experts === undefined)
     .map(({ name }) => markdownText(name));
+  const hasMethod = (name: string): boolean =>
+    (wishes.method === 2 && name.endsWith('R') && !stated.includes(name)) ||
+    outputs.some(
+      (output) =>
+        output.method &&
+        [output.name ?? output.ftype].flatMap((own) => [own, refinedName(own)]).includes(name),
+    );
+  const scaled = rows.filter(({ name }) => hasMethod(name)).map(({ name }) => markdownText(name));
   return [
     plain.length > 0 &&
       `- ${plain.join(', ')}: the same tensors as ${contracts.rules} makes with the same options.`,
@@ -87,6 +98,8 @@ function methodLines({ wishes, contracts }: CardFacts['lock'], rows: readonly Ca
       '- In mixes, a search on calibration text chose the type of each tensor; [recipe.toml](recipe.toml) lists them.',
     contracts.refining !== undefined &&
       "- In refined files, quantd re-optimized the codes and scales of llama.cpp's blocks, so that the output of each matrix changes least.",
+    scaled.length > 0 &&
+      `- ${scaled.join(', ')}: channels are scaled, which changes nothing that the model computes but lowers the rounding error. LoRA adapters of the original do not fit these files; control vectors and mmproj files do.`,
   ].filter((line) => line !== false);
 }
 

@@ -1,0 +1,178 @@
+/**
+ * Goal: method 2 lowers the error in llama.cpp, changes no output of method 1, and gives the same bytes on any
+ * machines; a model that was trained for a grid keeps it.
+ * Method: whole processes on small trained models.
+ *
+ * @module-tag long
+ */
+
+import { createHash } from 'node:crypto';
+import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
+import { lockFile } from '../../proto/formats/lockfile.ts';
+import { readGguf } from '../oracle/gguf-file.ts';
+import { openOracle, whyNoOracle } from '../oracle/llama.ts';
+import { scoresOf } from '../score/llama-score.ts';
+import {
+  rewriteSafetensors,
+  type StoredTensor,
+} from '../support/checkpoints/rewrite-safetensors.ts';
+import { endDaemons } from '../support/cluster.ts';
+import { digestsOf, startRun } from '../support/cluster-run.ts';
+import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+
+// Its rows take K types.
+const SOURCE = 'fixtures/tiny-gemma4-k';
+const TEXT = ['--chunks', '16', '--ctx', '64'];
+const TWINS = ['--type', 'Q4_K_M,IQ2_XS', '--refine', ...TEXT];
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+const at = (...names: string[]): string => join(scratch.path, ...names);
+const args = (out: string, source: string, ...more: string[]): string[] => [
+  ...[source, '--name', 'm', '--json', '--out', at(out), ...more],
+];
+const run = async (...all: string[]) => parseEvents(await mustRunQuantd(all, { data: at('data') }));
+
+beforeAll(async () => {
+  scratch = await makeScratch('method-2');
+  await run('quantize', ...args('one', SOURCE, ...TWINS));
+  await run('quantize', ...args('two', SOURCE, ...TWINS, '--method', '2'));
+});
+afterAll(async () => {
+  await endDaemons();
+  await scratch.remove();
+});
+
+/** A copy of SOURCE whose BF16 tensors are edited in place as binary32. */
+function edited(name: string, edit: (values: Float32Array, tensor: StoredTensor) => void): string {
+  cpSync(SOURCE, at(name), { recursive: true });
+  const change = (tensor: StoredTensor): StoredTensor => {
+    const length = tensor.bytes.length / 2;
+    const words = Uint32Array.from({ length }, (_, i) => tensor.bytes.readUInt16LE(2 * i) << 16);
+    edit(new Float32Array(words.buffer), tensor);
+    const halves = Uint16Array.from(words, (word) => (word + 0x7fff + ((word >>> 16) & 1)) >>> 16);
+    return { ...tensor, bytes: Buffer.from(halves.buffer) };
+  };
+  for (const file of readdirSync(SOURCE).filter((each) => each.endsWith('.safetensors'))) {
+    const bytes = rewriteSafetensors(readFileSync(join(SOURCE, file)), (all) => all.map(change));
+    writeFileSync(at(name, file), bytes);
+  }
+  return at(name);
+}
+
+test('only the twins change, and IQ2 is refined too', async () => {
+  const [one, two] = [digestsOf(at('one')), digestsOf(at('two'))];
+  expect(
+    [...two].filter(([file, digest]) => one.get(file) !== digest).map(([file]) => file),
+  ).toEqual(['m-IQ2_XS_R.gguf', 'm-Q4_K_M_R.gguf']);
+  expect(one.has('m-IQ2_XS_R.gguf')).toBe(false);
+  const files = ['m-IQ2_XS.gguf', 'm-IQ2_XS_R.gguf'].map((file) => at('two', file));
+  const [plain, refined] = scoresOf(await run('score', SOURCE, ...files, '--ctx', '64', '--json'));
+  expect(refined?.all.kld.value).toBeLessThan(0.9 * (plain?.all.kld.value ?? 0));
+});
+
+test.each([
+  ['Q4_K_M_R', '2119323285bd52f4533bdb5814ef9df9774642a6af5cf4bedefa094e34fc4f3b'],
+  ['IQ2_XS_R', '6dbfee9eccbc1ef3a4614ce72a0410350f592beac0bb868ec8af3b4581802a83'],
+])('%s has the tensors that lockfiles of method 2 depend on', async (type, digest) => {
+  const { tensors } = await readGguf(at('two', `m-${type}.gguf`));
+  const bytes = Buffer.concat(tensors.map((tensor) => tensor.bytes));
+  expect(createHash('sha256').update(bytes).digest('hex')).toBe(digest);
+});
+
+test.skipIf(whyNoOracle() !== undefined)('outlier channels cost llama.cpp less', async () => {
+  // The same function: a few channels are 32 times as large behind the norms, and their weights as small.
+  const source = edited('outliers', (values, { name, shape }) => {
+    const isNorm = /(input|pre_feedforward)_layernorm\./.test(name);
+    const isReader = /\.(self_attn\.[qkv]|mlp\.(gate|up))_proj\./.test(name);
+    if (!isNorm && !isReader) return;
+    for (let i = 0; i < values.length; i++) {
+      if ((i % (shape.at(-1) ?? 1)) % 100 === 7)
+        values[i] = (values[i] ?? 0) * (isNorm ? 32 : 1 / 32);
+    }
+  });
+  const options = ['--type', 'Q6_K_R', ...TEXT];
+  await run('quantize', ...args('o1', source, ...options, '--type', 'F32'));
+  await run('quantize', ...args('o2', source, ...options, '--method', '2'));
+  const oracle = openOracle();
+  const text = readFileSync('fixtures/evaluation.txt', 'utf8').slice(0, 1000);
+  const [ids = []] = await oracle.tokenize(at('o1/m-F32.gguf'), [text]);
+  const logitsOf = async (file: string): Promise<number[]> =>
+    (await oracle.allLogits(at(file), [ids.slice(0, 128)])).flat().flatMap((row) => [...row]);
+  const wanted = await logitsOf('o1/m-F32.gguf');
+  const errorOf = async (file: string): Promise<number> =>
+    (await logitsOf(file)).reduce((sum, logit, i) => sum + (logit - (wanted[i] ?? 0)) ** 2, 0);
+  const left = (await errorOf('o2/m-Q6_K_R.gguf')) / (await errorOf('o1/m-Q6_K_R.gguf'));
+  await oracle.close();
+  expect(left).toBeLessThan(0.5);
+});
+
+test('a cluster makes the same release, which is scored on human text and reproduces', async () => {
+  const coordinator = await startCoordinator(scratch.path);
+  await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b', isa: 'scalar' }]);
+  const options = [...TWINS, '--method', '2', '--score-chunks', '4'];
+  await startRun(['release', ...args('release', SOURCE, ...options)], coordinator.data).done;
+  const folder = at('release', 'm-GGUF');
+  expect(digestsOf(folder)).toEqual(digestsOf(at('two')));
+  const read = (file: string): string => readFileSync(join(folder, file), 'utf8');
+  const { lock } = lockFile.parse(JSON.parse(read('quantd.lock.json')));
+  expect(lock.contracts.types).toHaveProperty(['method 2']);
+  expect(read('README.md')).toMatch(/tokens of text that people wrote/);
+  expect(read('README.md')).toMatch(/- [^ ]+_R, [^ ]+_R: channels are scaled.*LoRA adapters/);
+  expect(read('REPRODUCE.md')).toContain('--refine --method 2');
+  const file = 'm-Q4_K_M_R.gguf';
+  const scoring = ['score', SOURCE, join(folder, file), '--chunks', '4', '--json'];
+  const [human] = scoresOf(await run(...scoring, '--human-text'));
+  expect(human?.kinds.map(({ kind }) => kind).sort()).toEqual(['code', 'languages', 'prose']);
+  expect(lock.outputs.find((output) => output.file === file)?.score?.all).toEqual(human?.all);
+  await run('verify', folder, '--source', SOURCE, '--spot', '9999', '--json');
+  await run('reproduce', folder, '--source', SOURCE, '--json');
+  const later = ['release', ...args('release', SOURCE, '--type', 'Q8_0', '--refine', ...TEXT)];
+  expect((await runQuantd(later)).stdout).toContain('--method differs from what was used');
+});
+
+test.each([
+  ['--type Q4_K_M --method 2', '--method needs --refine'],
+  ['--type Q4_K_M --best --method 1', 'use method 2'],
+])('%s is refused', async (options, message) => {
+  const { stdout, stderr } = await runQuantd([
+    'quantize',
+    ...args('no', SOURCE, ...options.split(' ')),
+  ]);
+  expect(stdout + stderr).toContain(message);
+});
+
+test('a grid is noticed, and --best keeps it', async () => {
+  const source = edited('trained', (values, { name, shape }) => {
+    if (shape.length < 2 || name.includes('router') || (shape.at(-1) ?? 0) % 32 !== 0) return;
+    for (let start = 0; start < values.length; start += 32) {
+      const block = values.subarray(start, start + 32);
+      const step = Math.max(Math.max(...block) / 7, Math.min(...block) / -8);
+      block.set(block.map((value) => step * Math.round(value / step)));
+    }
+  });
+  const noticesOf = (events: Awaited<ReturnType<typeof run>>): string =>
+    JSON.stringify(events.filter(({ type }) => type === 'notice'));
+  const plain = ['--type', 'Q4_0,Q6_K'];
+  expect(noticesOf(await run('quantize', ...args('usual', SOURCE, ...plain)))).not.toContain(
+    'grid',
+  );
+  expect(noticesOf(await run('quantize', ...args('grid', source, ...plain)))).toContain(
+    '--type Q4_0 --best',
+  );
+  const best = ['--type', 'Q4_0', '--best', '--no-score', ...TEXT];
+  expect(noticesOf(await run('quantize', ...args('grid', source, ...best)))).toMatch(
+    /(\d+) of \1 matrices/,
+  );
+  const files = ['Q4_0', 'Q6_K', 'Q4_0_MIXR'].map((type) => at('grid', `m-${type}.gguf`));
+  const [usual = '', , kept = ''] = files;
+  expect(statSync(kept).size).toBeLessThan(statSync(usual).size);
+  const types = new Set((await readGguf(kept)).tensors.map(({ type }) => type));
+  expect(types).toEqual(new Set([blockTypes.F32.id, blockTypes.Q4_0.id]));
+  const scores = scoresOf(await run('score', source, ...files, '--ctx', '64', '--json'));
+  const [four = 0, six = 0, own = 1] = scores.map(({ all }) => all.kld.value);
+  expect(own).toBeLessThan(Math.min(four / 30, six / 5));
+});

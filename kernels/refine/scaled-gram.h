@@ -1,0 +1,77 @@
+// The Gram matrix of an input whose channels are scaled, computed from that of the source's input.
+//
+//   damped G + column factors s ──▶ G[i][j] / (s[i] · s[j]), damped anew
+//
+// Damping that is scaled along with the rest would lose most of the gain. docs/formats/refine.md defines
+// the numbers. Part of refine.cpp, split out for length.
+#ifndef QUANTD_REFINE_SCALED_GRAM_H_
+#define QUANTD_REFINE_SCALED_GRAM_H_
+
+#include <algorithm>
+#include <vector>
+
+#include "simd/rounding.h"
+
+namespace quantd {
+namespace {
+
+class ScaledGram {
+ public:
+  // `width` is a multiple of kStep.
+  ScaledGram(const uint8_t* square, size_t width, const float* factors)
+      : square_(square), width_(width), inverses_(width), diagonal_(width) {
+    const auto count = static_cast<double>(width);
+    double trace = 0;
+    for (size_t c = 0; c < width; ++c) trace += At(square, c * width + c);
+    // The mean of the diagonal was 1 before damping.
+    const auto damping = static_cast<float>(std::max(0.0, trace / count - 1));
+    trace = 0;
+    for (size_t c = 0; c < width; ++c) {
+      inverses_[c] = 1.0f / factors[c];
+      const float undamped = std::max(0.0f, At(square, c * width + c) - damping);
+      diagonal_[c] = undamped * (inverses_[c] * inverses_[c]);
+      trace += diagonal_[c];
+    }
+    const float added = damping * static_cast<float>(trace / count);
+    for (float& value : diagonal_) value = value + added;
+  }
+
+  // These rows in bfloat16, valid until the next call.
+  const uint8_t* Lines(size_t first, size_t count) {
+    lines_.resize(count * width_);
+    for (size_t row = first; row < first + count; ++row) {
+      uint16_t* const line = &lines_[(row - first) * width_];
+      for (size_t at = 0; at < width_; at += kStep) {
+        Scale(square_ + 2 * (row * width_ + at), inverses_[row], &inverses_[at], line + at);
+      }
+      line[row] = Bfloat16FromFloat(diagonal_[row]);
+    }
+    return reinterpret_cast<const uint8_t*>(lines_.data());
+  }
+
+ private:
+  // A loop of a fixed length is vectorized at any level of optimization.
+  static constexpr size_t kStep = 32;
+
+  static float At(const uint8_t* halves, size_t index) {
+    return FloatOf(uint32_t{LoadU16(halves + 2 * index)} << 16);
+  }
+
+  static void Scale(const uint8_t* __restrict from, float inverse, const float* __restrict inverses,
+                    uint16_t* __restrict into) {
+    for (size_t c = 0; c < kStep; ++c) {
+      into[c] = Bfloat16FromFloat(At(from, c) * (inverse * inverses[c]));
+    }
+  }
+
+  const uint8_t* const square_;
+  const size_t width_;
+  std::vector<float> inverses_;
+  std::vector<float> diagonal_;
+  std::vector<uint16_t> lines_;
+};
+
+}  // namespace
+}  // namespace quantd
+
+#endif
