@@ -1,13 +1,13 @@
 /**
  * Write mixture: a checkpoint with the shapes of a large mixture of experts.
  *
- *   Mixture ──▶ writeWhole ──▶ all its tensors in sparse files, which take no space: enough for a plan
+ *   Mixture ──▶ writeWhole ──▶ all its tensors in sparse files, which take little space: enough for a plan
  *           ──▶ writeSample ──▶ a few layers with fewer experts and random weights, to be run
  *
  * For scripts/bench/bench-mixtures.mjs.
  */
 
-import { open } from 'node:fs/promises';
+import { closeSync, openSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { openPublished, type Values } from '../published/edited.ts';
 import { numbersOf } from '../reference/small-layer.ts';
@@ -29,6 +29,8 @@ interface Stored {
 const BYTES = { F32: 4, BF16: 2, F8_E4M3: 1, F8_E8M0: 1, I8: 1, I32: 4, I64: 8 };
 const SHARD_BYTES = 5e9;
 const FP8_BLOCK = 128;
+// As often as quantd looks for the holes of an unfinished download.
+const MARK_EVERY_BYTES = 32 << 20;
 const GROUP = 32;
 const SAMPLE_VOCABULARY = 1024;
 
@@ -160,16 +162,16 @@ async function write(
   const folder = await model.write(directory);
   for (const [index, tensors] of shards.entries()) {
     const [part, parts] = [index + 1, shards.length].map((n) => String(n).padStart(5, '0'));
-    await writeShard(join(folder, `model-${part}-of-${parts}.safetensors`), tensors, isFilled);
+    writeShard(join(folder, `model-${part}-of-${parts}.safetensors`), tensors, isFilled);
   }
   return folder;
 }
 
-async function writeShard(
+function writeShard(
   path: string,
   tensors: readonly Stored[],
   isFilled: (tensor: Stored) => boolean,
-): Promise<void> {
+): void {
   let end = 0;
   const placed = tensors.map((tensor) => {
     end += bytesOf(tensor);
@@ -179,15 +181,18 @@ async function writeShard(
   const text = JSON.stringify(Object.fromEntries(entries));
   const header = Buffer.from(`${' '.repeat(8)}${text}`.padEnd(8 + Math.ceil(text.length / 8) * 8));
   header.writeBigUInt64LE(BigInt(header.length - 8));
-  const file = await open(path, 'w');
+  const file = openSync(path, 'w');
+  const put = (bytes: Uint8Array, at: number) => writeSync(file, bytes, 0, bytes.length, at);
+  const mark = Uint8Array.of(1);
   try {
-    await file.write(header);
-    await file.truncate(header.length + end);
-    for (const tensor of placed.filter(isFilled)) {
-      const bytes = Buffer.alloc(bytesOf(tensor), tensor.pattern);
-      await file.write(bytes, 0, bytes.length, header.length + tensor.data_offsets[0]);
+    put(header, 0);
+    put(mark, header.length + end - 1);
+    for (const tensor of placed) {
+      const [from, to] = tensor.data_offsets;
+      if (isFilled(tensor)) put(Buffer.alloc(to - from, tensor.pattern), header.length + from);
+      else for (let at = from; at < to; at += MARK_EVERY_BYTES) put(mark, header.length + at);
     }
   } finally {
-    await file.close();
+    closeSync(file);
   }
 }

@@ -41,10 +41,10 @@ export const POSITIONS_MAX = 90;
 
 const [ALL_HEADS, ALL_KEYS] = [HEADS * HEAD, KEY_HEADS * HEAD];
 
-const choosing = {
+const choosing: Omit<Extract<Operation, { kind: 'choose' }>, 'scoring'> = {
   ...{ kind: 'choose', into: 'routing', logits: 'ranked', used: USED },
   ...{ groups: 1, groupsUsed: 1, normalizes: true, factor: 2.5 },
-} as const;
+};
 
 /** Those of latent and compressed attention, scored routers and residual streams. All end in `kept`. */
 const streamOperations: Operation[] = [

@@ -2,7 +2,7 @@
 //   node scripts/bench/bench-mixtures.mjs [NAME]       about 3 minutes, and 3 GB of disk
 //
 // A layer runs on one chunk with an eighth of its experts, so that each expert gets as many tokens as in a real
-// slice of 8 chunks. Sizes, memory and the times of hashing and quantizing are those of `quantd release --dry-run`
+// slice of 8 chunks. Sizes, memory and the times of hashing and quantizing are those of `quantd plan`
 // on sparse files of the whole model.
 import { rmSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
@@ -78,8 +78,8 @@ async function timeSample(mixture) {
 async function planWhole(mixture) {
   const folder = await writeWhole(mixture, join(scratch, 'whole'));
   const { forward, sourceBytes } = await large.openLayers(folder, POSITIONS);
-  const args = ['release', folder, '--type', mixture.type, '--out', join(scratch, 'out')];
-  const more = ['--calibration', 'default', '--chunks', `${CHUNKS}`, '--dry-run'];
+  const args = ['plan', folder, '--type', mixture.type, '--out', join(scratch, 'out')];
+  const more = ['--calibration', 'default', '--chunks', `${CHUNKS}`];
   // It fails where the disk is too small for the outputs, but only after its estimate.
   const ran = await runQuantd([...args, ...more], join(scratch, 'data')).catch((error) => error);
   const estimate = eventsOf(ran).find(({ type }) => type === 'estimate');

@@ -21,9 +21,9 @@ import type {
   UnaryFunction,
   Weight,
 } from '../forward.ts';
-import { fusionsOf } from '../fused-tensors.ts';
 import { scaleName } from '../gguf-forms.ts';
 import { asWeight } from '../stored-form.ts';
+import { LayerWeights } from './layer-weights.ts';
 
 /** The weights of a checkpoint, by the names that layers call them. */
 export function weightsOf(tensors: readonly ModelTensor[]): Map<TensorName, Weight> {
@@ -97,11 +97,8 @@ const GATE_UP = ['ffn_gate_exps.weight', 'ffn_up_exps.weight'];
 const DOWN = 'ffn_down_exps.weight';
 
 export class LayerWriter {
-  readonly #weights: ReadonlyMap<TensorName, Weight>;
-  readonly #prefix: string;
+  readonly #weights: LayerWeights;
   readonly #operations: Operation[] = [];
-  /** With the index of the first operation that needs each. */
-  readonly #used = new Map<TensorName, { readonly weight: Weight; readonly at: number }>();
   readonly #statistics: Statistic[] = [];
   readonly #widths = new Map<Register, number>();
   readonly #reads: ActivationRegister[] = [];
@@ -112,18 +109,17 @@ export class LayerWriter {
 
   /** @param prefix is prepended to every tensor name that a method is given, such as `blk.3.` */
   constructor(weights: ReadonlyMap<TensorName, Weight>, prefix: string) {
-    this.#weights = weights;
-    this.#prefix = prefix;
+    this.#weights = new LayerWeights(weights, prefix, () => this.#operations.length);
   }
 
   /** Whether the model has such a tensor. */
   has(name: TensorName): boolean {
-    return this.#weights.has(`${this.#prefix}${name}`);
+    return this.#weights.has(name);
   }
 
   /** A tensor whose rows are looked up, so that the layer does not load it. */
   table(name: TensorName): Weight {
-    return this.#find(name);
+    return this.#weights.find(name);
   }
 
   /** Numbers per token. */
@@ -165,7 +161,7 @@ export class LayerWriter {
       into,
       from,
       width,
-      ...(weight !== undefined && { weight: this.#weight(weight, [width]).tensor }),
+      ...(weight !== undefined && { weight: this.#weights.use(weight, [width]).tensor }),
       epsilon: Math.fround(epsilon),
     });
   }
@@ -176,20 +172,20 @@ export class LayerWriter {
   }
 
   multiply(into: Register, name: TensorName): void {
-    const weight = this.#weight(name);
+    const weight = this.#weights.use(name);
     const [numbers] = weight.shape;
     assert(numbers === 1 || numbers === this.width(into), `${weight.tensor} does not fit ${into}`);
     this.#operations.push({ kind: 'multiply', into, weight: weight.tensor });
   }
 
   bias(into: Register, name: TensorName): void {
-    const weight = this.#weight(name, [this.width(into)]);
+    const weight = this.#weights.use(name, [this.width(into)]);
     this.#operations.push({ kind: 'bias', into, weight: weight.tensor });
   }
 
   /** Also accepts a part of a fused tensor, whose matmul is computed once for all parts. */
   matmul(into: Register, from: Register, name: TensorName): void {
-    const fused = this.#holder(name);
+    const fused = this.#weights.holder(name);
     if (fused === name) {
       this.#matmul(into, from, name);
       return;
@@ -201,8 +197,8 @@ export class LayerWriter {
       if (this.has(bias)) this.bias(fused, bias);
     }
     let first = 0;
-    for (const { name: part, rows: width } of this.#find(fused).parts ?? []) {
-      if (part === `${this.#prefix}${name}`) {
+    for (const { name: part, rows: width } of this.#weights.find(fused).parts ?? []) {
+      if (part === `${this.#weights.prefix}${name}`) {
         this.#holds(into, width);
         this.#operations.push({
           kind: 'take',
@@ -218,7 +214,7 @@ export class LayerWriter {
   }
 
   #matmul(into: Register, from: Register, name: TensorName): void {
-    const weight = this.#weight(name);
+    const weight = this.#weights.use(name);
     const [columns = 0, rows = 1] = weight.shape;
     assert(columns === this.width(from), `${weight.tensor} does not fit ${from}`);
     assert(into !== from, `${weight.tensor} would overwrite what it reads`);
@@ -235,7 +231,7 @@ export class LayerWriter {
    * it. Only separate matrices get separate sums, since a matrix has one weight for each column.
    */
   matmulRuns(into: Register, from: Register, name: TensorName): void {
-    const { tensor, shape } = this.#weight(name);
+    const { tensor, shape } = this.#weights.use(name);
     const [columns = 0, rows = 1, matrices = 1] = shape;
     const runs = this.width(from) / columns;
     assert(
@@ -254,7 +250,7 @@ export class LayerWriter {
   /** Says that `from` is about to be multiplied by a matrix. Matrices with the same input share a statistic. */
   collect(from: Register, matrix: TensorName): void {
     const at = this.measure(from, matrix);
-    this.#use(this.#find(this.#holder(matrix)), at);
+    this.#weights.add(this.#weights.find(this.#weights.holder(matrix)), at);
   }
 
   /**
@@ -262,8 +258,8 @@ export class LayerWriter {
    * @returns the index of the operation that collects
    */
   measure(from: Register, matrix: TensorName): number {
-    const name = this.#holder(matrix);
-    const weight = this.#find(name);
+    const name = this.#weights.holder(matrix);
+    const weight = this.#weights.find(name);
     assert(this.width(from) === weight.shape[0], `${weight.tensor} does not fit ${from}`);
     const at = this.#operations.findLastIndex((each) =>
       each.kind === 'collect' ? each.from === from : 'into' in each && each.into === from,
@@ -272,7 +268,7 @@ export class LayerWriter {
     const index = last?.kind === 'collect' ? last.statistic : -1;
     const shared = this.#statistics[index];
     // A router, which stays in F32, has a statistic of its own.
-    const isRouter = (tensor: TensorName) => this.#weights.get(tensor)?.isKeptF32;
+    const isRouter = (tensor: TensorName) => this.#weights.isKeptF32(tensor);
     if (shared === undefined || [weight.tensor, ...shared.names].some(isRouter)) {
       return (
         this.#operations.push({ kind: 'collect', from, statistic: this.#statistic([name]) }) - 1
@@ -326,8 +322,8 @@ export class LayerWriter {
   }
 
   connect(options: Fields<'connect'>): void {
-    const scales = this.#weight(options.scales).tensor;
-    const bias = this.#weight(options.bias, [this.width(options.into)]).tensor;
+    const scales = this.#weights.use(options.scales).tensor;
+    const bias = this.#weights.use(options.bias, [this.width(options.into)]).tensor;
     const epsilon = Math.fround(options.epsilon);
     this.#operations.push({ kind: 'connect', ...options, scales, bias, epsilon });
   }
@@ -345,7 +341,7 @@ export class LayerWriter {
     this.#operations.push({
       kind: 'pool',
       ...options,
-      weight: this.#weight(options.weight).tensor,
+      weight: this.#weights.use(options.weight).tensor,
     });
   }
 
@@ -363,14 +359,14 @@ export class LayerWriter {
   }
 
   convolve(into: Register, name: TensorName, dilation?: number): void {
-    const weight = this.#weight(name);
+    const weight = this.#weights.use(name);
     assert(weight.shape[1] === this.width(into), `${weight.tensor} does not fit ${into}`);
     this.#operations.push({ kind: 'convolve', into, weight: weight.tensor, dilation });
   }
 
   delta(options: Fields<'delta'>): void {
     const { into, width } = options;
-    const weight = this.#weight(options.weight, [this.width(into) / width]);
+    const weight = this.#weights.use(options.weight, [this.width(into) / width]);
     // Each number of the state is read, decays, is written and is read again.
     this.#multiplications += 4 * width * this.width(into);
     this.#operations.push({ kind: 'delta', ...options, weight: weight.tensor });
@@ -389,7 +385,7 @@ export class LayerWriter {
     assert(Number.isInteger(heads / keyHeads), `${queries} does not divide among ${keys}`);
     assert(this.width(values) === this.width(keys), `${values} does not fit ${keys}`);
     this.#holds(into, heads * width);
-    const sinks = this.#optional(options.sinks);
+    const sinks = this.#weights.optional(options.sinks);
     this.#operations.push({ kind: 'attention', ...options, heads, keyHeads, sinks });
   }
 
@@ -401,7 +397,7 @@ export class LayerWriter {
 
   /** Softmax routing. If the results of the experts have scales, they go into the weights. */
   route(into: Register, logits: Register, used: number): void {
-    const scales = this.#optional('ffn_down_exps.scale');
+    const scales = this.#weights.optional('ffn_down_exps.scale');
     this.#holds(into, 2 * used);
     this.#operations.push({ kind: 'route', into, logits, used, scales });
   }
@@ -409,17 +405,18 @@ export class LayerWriter {
   /** Routing by scores. */
   choose(options: Fields<'choose'>): void {
     this.#holds(options.into, 2 * options.used);
-    const [bias, factor] = [this.#optional(options.bias), Math.fround(options.factor)];
+    const [bias, factor] = [this.#weights.optional(options.bias), Math.fround(options.factor)];
     this.#operations.push({ kind: 'choose', ...options, bias, factor });
   }
 
   /** The matmuls of the selected experts, with what they collect, and the biases and scales that they have. */
   experts(options: ExpertsOptions): void {
     const { into, from, used } = options;
-    const names = [...new Set(GATE_UP.map((name) => this.#holder(name)))];
+    const names = [...new Set(GATE_UP.map((name) => this.#weights.holder(name)))];
     const [name = '', other] = names;
-    const gateUp = other === undefined ? this.#weight(name) : this.#joined(name, other);
-    const down = this.#weight(DOWN);
+    const gateUp =
+      other === undefined ? this.#weights.use(name) : this.#weights.joined(name, other);
+    const down = this.#weights.use(DOWN);
     const [columns = 0, bothRows = 0, experts = 1] = gateUp.shape;
     const [middle = 0, rows = 0] = down.shape;
     assert(columns === this.width(from) && bothRows === 2 * middle, `${gateUp.tensor} is no pair`);
@@ -431,11 +428,11 @@ export class LayerWriter {
       ...options,
       gateUp: gateUp.tensor,
       down: down.tensor,
-      gateBias: this.#optional('ffn_gate_exps.bias'),
-      upBias: this.#optional('ffn_up_exps.bias'),
-      downBias: this.#optional('ffn_down_exps.bias'),
-      gateScale: this.#optional(scaleName(name)),
-      upScale: this.#optional(scaleName(other ?? name)),
+      gateBias: this.#weights.optional('ffn_gate_exps.bias'),
+      upBias: this.#weights.optional('ffn_up_exps.bias'),
+      downBias: this.#weights.optional('ffn_down_exps.bias'),
+      gateScale: this.#weights.optional(scaleName(name)),
+      upScale: this.#weights.optional(scaleName(other ?? name)),
       statistics: [this.#statistic(names), this.#statistic([DOWN])],
     });
   }
@@ -447,7 +444,7 @@ export class LayerWriter {
   }
 
   loss(options: LossOptions): void {
-    const weight = this.#weight(options.weight);
+    const weight = this.#weights.use(options.weight);
     const [columns = 0, rows = 1] = weight.shape;
     assert(columns === this.width(options.from), `${weight.tensor} does not fit ${options.from}`);
     assert(this.width(options.targets) === 1, 'a token has one target');
@@ -464,8 +461,7 @@ export class LayerWriter {
     }
     return {
       operations: this.#operations,
-      // Their order is hashed into the ids of stored sums.
-      weights: [...this.#used.values()].sort((a, b) => a.at - b.at).map(({ weight }) => weight),
+      weights: this.#weights.used(),
       statistics: this.#statistics,
       registers,
       reads: this.#reads,
@@ -476,54 +472,8 @@ export class LayerWriter {
     };
   }
 
-  /** The tensor that has the rows of a matrix: itself, or the one that it is fused into. */
-  #holder(name: TensorName): TensorName {
-    if (this.has(name)) return name;
-    const fusion = fusionsOf(`${this.#prefix}${name}`).find(({ fused }) =>
-      this.#weights.has(fused),
-    );
-    return fusion?.fused.slice(this.#prefix.length) ?? name;
-  }
-
-  #weight(name: TensorName, shape?: readonly number[]): Weight {
-    return this.#use(this.#find(name, shape));
-  }
-
-  #use(weight: Weight, at = this.#operations.length): Weight {
-    if (!this.#used.has(weight.tensor)) this.#used.set(weight.tensor, { weight, at });
-    return weight;
-  }
-
-  #optional(name: TensorName | undefined): TensorName | undefined {
-    return name !== undefined && this.has(name) ? this.#weight(name).tensor : undefined;
-  }
-
-  /** Two tensors as one weight, which has the name of the first. */
-  #joined(name: TensorName, other: TensorName): Weight {
-    const first = this.#find(name);
-    const second = this.#find(other, first.shape);
-    const isAlike = second.scaling?.type === first.scaling?.type;
-    assert(isAlike, `${second.tensor} is stored in another type than ${first.tensor}`);
-    const [columns = 0, rows = 0, ...more] = first.shape;
-    const [blocks, joinedBlocks] = [first, second].map((each) => each.blocks ?? each.type);
-    const mixed = blocks !== joinedBlocks && ({ type: 'F32', blocks, joinedBlocks } as const);
-    const both = { ...first, ...mixed, joined: second.tensor, shape: [columns, 2 * rows, ...more] };
-    return this.#use(both);
-  }
-
-  #find(name: TensorName, shape?: readonly number[]): Weight {
-    const tensor = `${this.#prefix}${name}`;
-    const weight = this.#weights.get(tensor);
-    assert(weight !== undefined, `the model has no ${tensor}`);
-    if (shape !== undefined) {
-      const fits = weight.shape.join() === shape.join();
-      assert(fits, `${tensor} is ${weight.shape}, not ${shape}`);
-    }
-    return weight;
-  }
-
   #statistic(names: readonly TensorName[]): number {
-    const tensors = names.map((name) => this.#find(name));
+    const tensors = names.map((name) => this.#weights.find(name));
     const [first] = tensors;
     assert(first !== undefined, 'a statistic belongs to no tensor');
     const [columns = 0, , matrices = 1] = first.shape;
