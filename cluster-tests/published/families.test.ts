@@ -193,13 +193,17 @@ test('experts in FP8 give what a BF16 copy of them gives', async () => {
   );
 });
 
-// Goal: several machines measure what one does. Method: the same matrix, byte for byte.
+// Goal: several machines measure and quantize what one does. Method: the same matrix and file, byte for byte.
 test('a cluster measures every family as one machine does', async () => {
+  // forward/mixtures.test.ts runs these on a cluster.
+  const elsewhere = ['glm-dsa', 'deepseek4', 'qwen4-exp'];
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b' }]);
   try {
     for (const source of [
-      ...[...names, ...eightBitNames].map((name) => join(published, name)),
+      ...[...names, ...eightBitNames]
+        .filter((name) => !elsewhere.includes(name))
+        .map((name) => join(published, name)),
       await ggufOf('llama3'),
     ]) {
       const measuring = { source, chunks: 17, ctx: 16 };
@@ -207,6 +211,18 @@ test('a cluster measures every family as one machine does', async () => {
       await startRun([...args, '--overwrite'], coordinator.data).done;
       const together = matrixDigest(scratch.path, 'together');
       expect(together, source).toBe(await measuredAlone(measuring));
+    }
+    // Their leases have forms that no other family has.
+    for (const name of ['deepseek3-fp8', 'kimi-k2']) {
+      const args = (out: string): string[] => {
+        const file = join(scratch.path, `${name}-${out}.gguf`);
+        return ['quantize', join(published, name), '--type', 'Q8_0', '--out', file, '--json'];
+      };
+      await startRun(args('together'), coordinator.data).done;
+      await run([...args('alone'), '--solo']);
+      expect(matrixDigest(scratch.path, `${name}-together`)).toBe(
+        matrixDigest(scratch.path, `${name}-alone`),
+      );
     }
   } finally {
     await endDaemons();

@@ -9,7 +9,7 @@ import { whyNotMeasured } from '../../daemon/core/models/from-gguf/gguf-checkpoi
 import { u32 } from '../../daemon/core/models/key-values.ts';
 import { ofTiktoken } from '../../daemon/core/models/vocabulary/tiktoken.ts';
 import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
-import { raiseMtpLayers } from '../../daemon/core/recipe/requirements.ts';
+import { raiseUnmeasured } from '../../daemon/core/recipe/requirements.ts';
 import { whyNotScored } from '../../daemon/core/score/comparable.ts';
 import { type Edited, openPublished } from './edited.ts';
 import { mixtures } from './families.ts';
@@ -108,7 +108,7 @@ test('matrices that no imatrix covers get Q8_0 in a file of two bits, unless a t
   const wanted = names.map(
     (_, at) => ({ type: 'IQ2_XS', reason: at < 3 ? 'default' : 'override' }) as const,
   );
-  const { assignments, raised } = raiseMtpLayers(wanted, tensors, parseFtype('IQ2_XS'), new Set());
+  const { assignments, raised } = raiseUnmeasured(wanted, tensors, parseFtype('IQ2_XS'), new Set());
   expect(assignments.map(({ type }) => type)).toEqual(['Q8_0', 'Q8_0', 'IQ2_XS', 'IQ2_XS']);
   expect(raised).toEqual([expect.stringContaining('Q8_0')]);
 });

@@ -25,7 +25,7 @@ import {
   checkImportance,
   checkMakeable,
   missingImportance,
-  raiseMtpLayers,
+  raiseUnmeasured,
 } from '../recipe/requirements.ts';
 import { assignTypes } from '../recipe/type-rules.ts';
 import { planFaults } from './faults.ts';
@@ -110,7 +110,7 @@ export function planOutputs(
     const tied = weighsEmbeddings ? importance?.tied : undefined;
     const measured = measuredOf(importance, tied);
     const packed = leavePackedExperts(wanted, recipeTensors, leavesPackedExperts);
-    const { assignments, raised } = raiseMtpLayers(
+    const { assignments, raised } = raiseUnmeasured(
       packed.assignments,
       recipeTensors,
       ftype,

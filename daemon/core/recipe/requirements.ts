@@ -74,7 +74,7 @@ const NEVER_MEASURED = /^output_hc_|_compressor_ape\.weight$/;
  * rules' type for it, as llama-quantize does, it gets Q4_K. The few other matrices without an entry get Q8_0.
  * @returns `raised`: what the user should know about it
  */
-export function raiseMtpLayers(
+export function raiseUnmeasured(
   wanted: readonly TypeAssignment[],
   tensors: readonly RecipeTensor[],
   ftype: Ftype,
