@@ -117,6 +117,12 @@ describe('tiktoken.model', () => {
   const lines = (...tokens: string[]): string =>
     tokens.map((token, rank) => `${btoa(token)} ${rank}\n`).join('');
 
+  test('is named if it is missing', async () => {
+    const model = await openPublished('kimi-k2');
+    model.files.delete('tiktoken.model');
+    await expect(model.describe()).rejects.toThrow(/QD-2225.*tiktoken\.model/);
+  });
+
   test('gives a token the merge that lower ranks leave, or none', () => {
     const { model } = ofTiktoken(lines('a', 'b', ' ', 'b ', 'ab', 'ab ', 'aaa', 'aa'), {});
     expect(model).toMatchObject({ merges: ['b Ġ', 'a b', 'a bĠ', 'a a'] });

@@ -52,7 +52,10 @@ describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOU
     const input = join(scratch.path, path.replace('/', '-'));
     const packed = await writeListed(input, path);
     // llama.cpp dies of a projector with IQ4_XS, whose rules ask for a layer's heads.
-    const types = { Q4_K_M: 15, Q6_K: 18, ...(path.includes('mmproj') ? {} : { IQ4_XS: 30 }) };
+    const usual = { Q4_K_M: 15, Q6_K: 18, ...(path.includes('mmproj') ? {} : { IQ4_XS: 30 }) };
+    // Its matrices are Q8_0 already, which both programs refuse to quantize again.
+    const isEightBit = path.startsWith('deepseek4');
+    const types = isEightBit ? { MXFP4_MOE: 38 } : usual;
     const out = `${input}-out`;
     const ask = ['quantize', input, '--type', Object.keys(types).join(','), '--name', 'ours'];
     const run = await mustRunQuantd([...ask, '--out', out, '--json'], {
@@ -60,7 +63,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOU
     });
     const notice = `${packed} expert tensors are already MXFP4 and are kept`;
     const reported = parseEvents(run).some(({ text }) => String(text).includes(notice));
-    expect(reported).toBe(packed > 0);
+    expect(reported).toBe(packed > 0 && !isEightBit);
     for (const [type, ftype] of Object.entries(types)) {
       const output = `${input}-theirs`;
       // It refuses packed experts, unless it is told to leave them.

@@ -394,7 +394,7 @@ test.each(['Qwen3ForSequenceClassification', 'FSDPMambaForCausalLM'])(
 );
 
 test('an unknown family is not told to download a tokenizer.json that it does not have', async () => {
-  const model = await withConfig('qwen3', { architectures: ['KimiK25ForConditionalGeneration'] });
+  const model = await withConfig('qwen3', { architectures: ['QWenLMHeadModel'] });
   model.files.delete('tokenizer.json');
   await expect(model.describe()).rejects.toThrow('QD-2301');
 });

@@ -13,7 +13,7 @@ import type { Json, JsonObject } from '../../checkpoint/json.ts';
 import { parsePieceModel } from '../../checkpoint/sentencepiece-model.ts';
 import { stepsOfRule } from './pre-tokenizer.ts';
 import { specialTexts } from './special-tokens.ts';
-import { ofTiktoken } from './tiktoken.ts';
+import { ofTiktoken, TIKTOKEN } from './tiktoken.ts';
 import { tokenTypes } from './token-table.ts';
 
 export interface OlderFiles {
@@ -33,14 +33,16 @@ export interface OlderFiles {
 
 /**
  * Undefined if a file is missing.
- * @throws FaultError QD-2225 if only tokenizer.json could say how text is split into words
+ * @throws FaultError QD-2225 if Kimi's ranks are missing, or only tokenizer.json could say how text is split into words
  */
 export function olderTokenizer(files: OlderFiles): JsonObject | undefined {
   const { pieceModel, vocabulary, merges } = files;
   if (pieceModel !== undefined) return ofPieces(pieceModel, files);
   // The file does not say how text is split into words, and other publishers do it differently.
-  const isKimi = /^kimi_k2/.test(String(files.config['model_type']));
-  if (files.ranks !== undefined && isKimi) return ofTiktoken(files.ranks, files.tokenizerConfig);
+  if (/^kimi_k2/.test(String(files.config['model_type']))) {
+    if (files.ranks !== undefined) return ofTiktoken(files.ranks, files.tokenizerConfig);
+    throw new FaultError(checkpointFaults.tokenizerMissing, { file: TIKTOKEN });
+  }
   if (vocabulary === undefined || merges === undefined) return undefined;
   const lines = merges.split(/\r?\n/).filter((line) => line !== '');
   const isTitled = lines[0]?.startsWith('#version') === true;
