@@ -28,6 +28,7 @@ const forwardSources = within('forward', [
   'activations',
   'attention',
   'linear-attention',
+  'decode',
   'forward-table',
 ]);
 /** Compiled once, for every CPU of the architecture. */

@@ -5,7 +5,7 @@
  */
 
 import { createHash } from 'node:crypto';
-import { add, fma, multiply } from './binary32.ts';
+import { add, fma, multiply, toBits } from './binary32.ts';
 import * as det1 from './operations.ts';
 import { SampleSource, type Spread } from './samples.ts';
 
@@ -323,6 +323,40 @@ const hashSummaries: Operation = (samples, hash) => {
   }
 };
 
+function eightBits(code: number): number {
+  const [exponent, fraction] = [(code >> 3) & 15, (code & 7) / 8];
+  const size = exponent === 0 ? fraction * 2 ** -6 : (1 + fraction) * 2 ** (exponent - 7);
+  return code < 128 ? size : -size;
+}
+
+const nibbleLevels = [
+  Array.from({ length: 16 }, (_, code) => code - 8),
+  [0, 1, 2, 3, 4, 6, 8, 12, 0, -1, -2, -3, -4, -6, -8, -12],
+];
+
+const hashDecode: Operation = (samples, hash) => {
+  const widened = (length: number, of: (i: number) => number): Float32Array =>
+    Float32Array.from({ length }, (_, i) => det1.toBfloat16(of(i)));
+  for (const spread of [usual, tiny, subnormal]) {
+    for (const first of [0, 128]) {
+      const factor = samples.number(spread);
+      hash(widened(127, (i) => multiply(eightBits(first + i), factor)));
+    }
+    for (const levels of nibbleLevels) {
+      const scales = samples.numbers(16, spread);
+      // Byte j is j.
+      const level = (i: number): number => levels[i % 2 === 0 ? (i >> 1) & 15 : i >> 5] ?? 0;
+      hash(widened(512, (i) => multiply(level(i), scales[i >> 5] ?? 0)));
+    }
+    const halves = Uint16Array.from(
+      det1.inputB(samples.numbers(141, spread)),
+      (x) => toBits(x) >>> 16,
+    );
+    hash(halves);
+    hash(Uint16Array.of(Math.max(...halves.map((bits) => bits & 0x7fff))));
+  }
+};
+
 /** In the order that gives each one its samples. */
 export const operations: ReadonlyMap<string, Operation> = new Map<string, Operation>([
   ['exp', hashExp],
@@ -362,6 +396,7 @@ export const operations: ReadonlyMap<string, Operation> = new Map<string, Operat
   ['dot', hashDot],
   ['pool', hashPool],
   ['summaries', hashSummaries],
+  ['decode', hashDecode],
 ]);
 
 /** The SHA-256 of what an operation makes, in hexadecimal. */

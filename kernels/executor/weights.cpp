@@ -6,6 +6,8 @@
 #include <map>
 #include <mutex>
 
+#include "quantize/level-tables.h"
+
 namespace quantd {
 namespace {
 
@@ -15,17 +17,50 @@ constexpr size_t kWorkItemBytes = 1 << 20;
 
 size_t CeilDivide(size_t a, size_t b) { return (a + b - 1) / b; }
 
-// A fixed count lets the compiler use vectors.
-constexpr size_t kNarrowed = 32;
+// Numbers that are decoded and then narrowed at a time: they stay in the L1 cache.
+constexpr size_t kWideNumbers = 4096;
+// Of a block of INT4 or MXFP4.
+constexpr size_t kNibbleBlock = 32;
 
-// To bfloat16 as mode B takes it: nearest even, and 0 below 2^-55. Non-finite values are preserved.
-void Narrow(const float* __restrict from, uint16_t* __restrict into) {
-  for (size_t i = 0; i < kNarrowed; ++i) {
-    const uint32_t bits = BitsOf(from[i]);
-    const auto size = static_cast<int32_t>(bits & 0x7FFFFFFF);
-    const uint32_t half = size < 0x7F800000 ? 0x7FFF + (bits >> 16 & 1) : 0;
-    const uint32_t kept = size < (127 - 55) << 23 ? 0 : UINT32_MAX;
-    into[i] = static_cast<uint16_t>(((bits + half) & kept) >> 16);
+void WidenEightBitRow(const ForwardKernels& forward, const StoredRows& stored, size_t row,
+                      float* into) {
+  const FactorGrid& grid = *stored.grid;
+  const size_t columns = stored.coding.columns;
+  const float* factor = grid.factors.data() + (stored.grid_row + row) / grid.rows * grid.across;
+  for (size_t at = 0; at < columns; at += grid.columns) {
+    forward.widen_eight_bits(stored.bytes + row * columns + at, std::min(grid.columns, columns - at),
+                             *factor++, into + at);
+  }
+}
+
+void WidenFourBitRows(const ForwardKernels& forward, const StoredRows& stored, size_t first,
+                      size_t count, float* into) {
+  const RowCoding& coding = stored.coding;
+  const bool is_int4 = coding.form.integers == Integers::kI4;
+  const uint8_t* const from = stored.scales + first * coding.ScaleBytes();
+  thread_local std::vector<float> scales;
+  scales.resize(count * coding.columns / kNibbleBlock);
+  for (size_t i = 0; float& scale : scales) {
+    scale = is_int4 ? FloatOf(uint32_t{LoadU16(from + 2 * i)} << 16) : FloatFromE8M0Half(from[i]);
+    ++i;
+  }
+  forward.widen_four_bits(is_int4 ? Nibbles::kInt4 : Nibbles::kE2M1,
+                          stored.bytes + first * coding.RowBytes(), scales.data(), scales.size(),
+                          into);
+}
+
+// As ReadRows, but faster for the forms that large mixtures of experts are published in.
+void WidenRows(const Kernels& kernels, const ForwardKernels& forward, const StoredRows& stored,
+               size_t first, size_t count, float* into) {
+  const RowCoding& coding = stored.coding;
+  if (coding.is_eight_bit && coding.form.IsPlain()) {
+    for (size_t row = 0; row < count; ++row) {
+      WidenEightBitRow(forward, stored, first + row, into + row * coding.columns);
+    }
+  } else if (coding.form.has_scales_apart && coding.form.alternating == Alternating::kNothing) {
+    WidenFourBitRows(forward, stored, first, count, into);
+  } else {
+    ReadRows(kernels, stored, first, count, into);
   }
 }
 
@@ -134,16 +169,20 @@ size_t LoadedWeight::FindRun(const std::vector<Run>& runs, size_t row) {
 const uint8_t* LoadedWeight::Decode(const StoredRows& stored, size_t first, size_t count) const {
   thread_local std::vector<float> wide;
   thread_local std::vector<uint16_t> narrow;
-  const size_t numbers = CeilDivide(count * columns, kNarrowed) * kNarrowed;
-  if (wide.size() < numbers) wide.resize(numbers);
-  ReadRows(*kernels_, stored, first, count, wide.data());
-  if (is_rounded) Round(*kernels_, count, columns, wide.data());
-  const float* const from = wide.data();
-  if (type == WeightType::kF32) return reinterpret_cast<const uint8_t*>(from);
-  if (narrow.size() < numbers) narrow.resize(numbers);
-  uint16_t* const into = narrow.data();
-  for (size_t i = 0; i < numbers; i += kNarrowed) Narrow(from + i, into + i);
-  return reinterpret_cast<const uint8_t*>(into);
+  const bool narrows = type != WeightType::kF32;
+  // A transposed matrix is read along its cache lines.
+  const bool in_parts = narrows && !stored.coding.form.is_transposed;
+  const size_t part = in_parts ? CeilDivide(kWideNumbers, columns) : count;
+  if (wide.size() < part * columns) wide.resize(part * columns);
+  if (narrows && narrow.size() < count * columns) narrow.resize(count * columns);
+  for (size_t done = 0; done < count; done += part) {
+    const size_t rows = std::min(part, count - done);
+    WidenRows(*kernels_, *forward_, stored, first + done, rows, wide.data());
+    if (is_rounded) Round(*kernels_, rows, columns, wide.data());
+    if (narrows) forward_->narrow(wide.data(), rows * columns, narrow.data() + done * columns);
+  }
+  if (narrows) return reinterpret_cast<const uint8_t*>(narrow.data());
+  return reinterpret_cast<const uint8_t*>(wide.data());
 }
 
 class WeightLoader {
@@ -171,26 +210,12 @@ class WeightLoader {
   // The first bfloat16 that is 2^96 or more, or not finite; `count` when there is none. A product
   // with one could overflow binary32, where multiplying before adding is not what a fused step
   // does.
-  static size_t FindTooLarge(const uint8_t* bytes, size_t count) {
+  size_t FindTooLarge(const uint8_t* bytes, size_t count) const {
     constexpr uint16_t kExponent = (127 + 96) << 7;
-    constexpr size_t kBlock = 4096;
-    for (size_t start = 0; start < count; start += kBlock) {
-      const size_t end = start + kBlock < count ? start + kBlock : count;
-      uint16_t largest = 0;
-      for (size_t i = start; i < end; ++i) {
-        uint16_t bits;
-        memcpy(&bits, bytes + 2 * i, sizeof bits);
-        const uint16_t magnitude = bits & 0x7FFF;
-        largest = magnitude > largest ? magnitude : largest;
-      }
-      if (largest < kExponent) continue;
-      for (size_t i = start; i < end; ++i) {
-        uint16_t bits;
-        memcpy(&bits, bytes + 2 * i, sizeof bits);
-        if ((bits & 0x7FFF) >= kExponent) return i;
-      }
-    }
-    return count;
+    if (forward_.largest_half(bytes, count) < kExponent) return count;
+    size_t at = 0;
+    while (at < count && (LoadU16(bytes + 2 * at) & 0x7FFF) < kExponent) ++at;
+    return at;
   }
 
   void PlanWeight(size_t index) {
@@ -202,6 +227,7 @@ class WeightLoader {
     loaded.columns = spec.columns;
     loaded.row_bytes = spec.columns * kFormats[FormatOf(loaded.type)].block_bytes;
     loaded.kernels_ = &kernels_;
+    loaded.forward_ = &forward_;
     if (widens) loaded.values_.resize(spec.rows * spec.matrices * spec.columns);
     if (spec.IsEightBit()) {
       for (const FactorsSpec& factors : spec.factors)

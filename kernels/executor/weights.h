@@ -70,6 +70,7 @@ class LoadedWeight {
   std::vector<StoredRows> stored_;
   std::vector<FactorGrid> grids_;  // Of eight bits; stored_ points into it.
   const Kernels* kernels_ = nullptr;
+  const ForwardKernels* forward_ = nullptr;
   std::vector<std::unique_ptr<uint8_t[]>> flushed_;
 };
 

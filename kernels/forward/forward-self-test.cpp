@@ -418,6 +418,32 @@ void HashSummaries(const ForwardKernels& kernels, ForwardSamples& samples, Diges
   }
 }
 
+void HashDecode(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  constexpr size_t kBlocks = 16;
+  uint8_t codes[256];
+  for (size_t i = 0; i < sizeof codes; ++i) codes[i] = static_cast<uint8_t>(i);
+  for (const Spread& spread : {kUsual, kTiny, kSubnormal}) {
+    Floats wide(2 * sizeof codes);
+    // Without NaN, and so that some are left over.
+    for (const size_t first : {0, 128}) {
+      kernels.widen_eight_bits(codes + first, 127, samples.Number(spread), wide.data());
+      digest.Add(wide.data(), 127);
+    }
+    for (const Nibbles nibbles : {Nibbles::kInt4, Nibbles::kE2M1}) {
+      const Floats scales = samples.Numbers(kBlocks, spread);
+      kernels.widen_four_bits(nibbles, codes, scales.data(), kBlocks, wide.data());
+      digest.Add(wide);
+    }
+    const Floats values = samples.Numbers(141, spread);
+    std::vector<uint16_t> halves(values.size());
+    kernels.narrow(values.data(), values.size(), halves.data());
+    digest.Add(halves);
+    const uint16_t largest =
+        kernels.largest_half(reinterpret_cast<const uint8_t*>(halves.data()), halves.size());
+    digest.Add(&largest, 1);
+  }
+}
+
 struct Operation {
   const char* name;
   Hash hash;
@@ -450,6 +476,7 @@ const Operation kOperations[] = {
     {"dot", HashDot},
     {"pool", HashPool},
     {"summaries", HashSummaries},
+    {"decode", HashDecode},
 };
 
 constexpr uint32_t kOperationCount = sizeof kOperations / sizeof kOperations[0];

@@ -33,6 +33,9 @@ struct MatmulKernel {
                    size_t row_bytes, size_t count, float* into, size_t stride);
 };
 
+// What four bits stand for: −8 to 7, or twice a number of E2M1.
+enum class Nibbles : uint32_t { kInt4, kE2M1 };
+
 enum class Activation : uint32_t { kGelu, kSilu, kSigmoid, kClamped };
 
 // What attention over one head of one chunk needs, §8.
@@ -112,8 +115,17 @@ struct ForwardKernels {
   // Whether some bfloat16 weight is below 2^-55 and not 0, §6; and the rows with those as +0.
   bool (*needs_flush)(const uint8_t* weights, size_t count);
   void (*flush)(const uint8_t* weights, size_t count, uint8_t* into);
-  // The index of the first weight that is infinite or NaN; `count` when there is none.
-  // (find_non_finite of kernels.h does it.)
+  // The largest magnitude of some bfloat16 weights, as its bits.
+  uint16_t (*largest_half)(const uint8_t* weights, size_t count);
+
+  // An expert's weights are decoded for every hundred or so tokens, which would take longer than
+  // its matmuls in plain code. These give what ReadRows of stored-rows.h gives, §6.
+  void (*widen_eight_bits)(const uint8_t* codes, size_t count, float factor, float* into);
+  // Blocks of 32 numbers in 16 bytes, neighbours in one byte.
+  void (*widen_four_bits)(Nibbles nibbles, const uint8_t* codes, const float* scales, size_t blocks,
+                          float* into);
+  // To bfloat16 as mode B takes it: nearest even, and 0 below 2^-55. Non-finite values stay so.
+  void (*narrow)(const float* values, size_t count, uint16_t* into);
 
   // RMSNorm, §5, over `rows` runs of `width` numbers; from and into may be the same.
   void (*norm)(const float* from, size_t from_stride, size_t rows, size_t width,

@@ -36,6 +36,13 @@ void Convolve(const float* weights, size_t taps, size_t positions, size_t column
               size_t stride);
 void Delta(const DeltaHead& head);
 
+// decode.cpp
+uint16_t LargestHalf(const uint8_t* weights, size_t count);
+void WidenEightBits(const uint8_t* codes, size_t count, float factor, float* into);
+void WidenFourBits(Nibbles nibbles, const uint8_t* codes, const float* scales, size_t blocks,
+                   float* into);
+void Narrow(const float* values, size_t count, uint16_t* into);
+
 // attention.cpp
 size_t AttentionScratch(size_t keys, size_t width);
 void Attention(const AttentionHead& head, size_t first, size_t count, float* scratch);

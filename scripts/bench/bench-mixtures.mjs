@@ -47,9 +47,13 @@ async function timeLayer(layer, { angles, placed }, isMeasured) {
     scratch: new Uint8Array(prepared.scratchBytes(1, POSITIONS)).fill(1),
     sums: isMeasured ? new Uint8Array(large.sumsBytes(layer.statistics)) : undefined,
   };
-  const { bad, seconds } = await timed(() => prepared.run(job));
+  const { bad, seconds, cpu } = await timed(() => prepared.run(job));
   prepared.close();
   if (bad.length > 0) throw new Error('the chunk is not finite');
+  const rate = (POSITIONS * layer.multiplications) / cpu / 1e9;
+  console.error(
+    `  loaded in ${loading.cpu.toFixed(1)} s of CPU, run in ${cpu.toFixed(1)}: ${rate.toFixed(0)} G multiplications a second`,
+  );
   return { load: loading.seconds, chunk: seconds };
 }
 
@@ -110,7 +114,8 @@ const perToken = ({ chunk }) => `${((1000 * chunk) / POSITIONS).toFixed(1)} ms`;
 const columns = new Map();
 for (const [name, mixture] of Object.entries(mixtures)) {
   if (!name.includes(process.argv[2] ?? '')) continue;
-  const whole = await planWhole(mixture);
+  const whole = await timed(() => planWhole(mixture));
+  console.error(`${name}: planned in ${whole.seconds.toFixed(0)} s`);
   const sample = await timeSample(mixture);
   const seconds = releaseSeconds(whole, sample);
   const { sourceBytes, outputBytes, peers } = whole.estimate;
@@ -131,7 +136,6 @@ for (const [name, mixture] of Object.entries(mixtures)) {
       (sourceBytes + outputBytes) / MACHINES,
     ),
   });
-  console.error(`${name}: done`);
 }
 kernels.close();
 
