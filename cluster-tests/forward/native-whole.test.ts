@@ -29,9 +29,10 @@ const others = [...endToEndNames, ...publishedNames, ...changedNames].filter(
 );
 /** Longer than the longest window of the generated checkpoints, which is 40. */
 const TOKENS = 44;
-/** Queries of these grow with their position, first at 64. */
+/** Queries of some grow with their position, first at 64; DeepSeek V4 summarizes blocks of 128. */
 const LONG_TOKENS = 140;
-const tokensOf = (name: string): number => (/ministral|yarn/.test(name) ? LONG_TOKENS : TOKENS);
+const tokensOf = (name: string): number =>
+  /ministral|yarn|deepseek4/.test(name) ? LONG_TOKENS : TOKENS;
 /** Where there are experts, enough in mode B that a token with others is one of many. */
 const CHUNKS = { A: { dense: 1, experts: 1 }, B: { dense: 4, experts: 16 } } as const;
 
