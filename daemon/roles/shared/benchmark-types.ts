@@ -11,6 +11,7 @@ import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { type Making, makingsOf, type QuantizeCosts } from '../../core/estimate/request.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../core/gguf/block-types.ts';
 import { squareBytes } from '../../core/importance/gram.ts';
+import { isReadable } from '../../core/models/from-gguf/gguf-source.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Clock, KernelInfo, Kernels, QuantizeJob } from '../../ports/index.ts';
 import { syntheticSource } from './benchmark-speed.ts';
@@ -124,7 +125,7 @@ class Timer {
   ): Promise<number> {
     const able = types.map((type) => this.#quantizer(type));
     // A copy, or a type without a kernel, takes next to no time.
-    if (types.includes(element) || able.includes(undefined)) return 0;
+    if (types.includes(element) || able.includes(undefined) || !isReadable(element)) return 0;
     const needsWeights = able.some((quantizer) => quantizer?.plain !== true);
     const { rows, columns } = refined ?? USUAL;
     const weights = isWeighted || needsWeights ? new Float32Array(columns).fill(1) : undefined;
