@@ -90,7 +90,7 @@ describe.skipIf(whyNoOracle() !== undefined)('beside llama.cpp', () => {
             tensor.type === blockTypes.MXFP4.id ||
             (type === 'IQ2_XS' && !matrix.has(`${tensor.name}.counts`)),
         )
-        .map((tensor) => ({ pattern: tensor.name, type: tensor.type }));
+        .map((tensor) => ({ pattern: `^${tensor.name}$`, type: tensor.type }));
       const output = at('theirs.gguf');
       await oracle.quantize({ input: converted(name), output, ftype, importance, tensorTypes });
       expect(await differing(made(name, type), output), type).toEqual([]);
