@@ -58,7 +58,7 @@ test('machines, times and what does not fit, within 80 columns', () => {
     '  tower-in-th…   64 %   12-29   30.0 GiB/999 GiB  2.00 GiB/1.00 GiB  1 h 58 m',
     '  left out: pi: it offers 64.0 MiB of RAM, calibrating one layer needs 310 MiB',
     'time     about 2 h 07 m',
-    '  hashing the source   1 m 02 s',
+    '  planning, hashing    1 m 02 s',
     '  sending the weights  4 m 52 s',
     '  measuring            1 h 56 m',
     '  quantizing           3 m 20 s',

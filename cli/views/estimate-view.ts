@@ -64,7 +64,7 @@ function ofText(needed: number, offered: number | null): string {
 
 const stageNames = {
   download: 'downloading',
-  fingerprint: 'hashing the source',
+  fingerprint: 'planning, hashing',
   fetch: 'sending the weights',
   measure: 'measuring',
   quantize: 'quantizing',

@@ -61,6 +61,11 @@ test('the sizes of a plan are those of the files', async () => {
   expect(peers).toMatchObject([{ isLocal: true, share: 1, fetchBytes: 0 }]);
 });
 
+test('a model with a table of integers has a plan too', async () => {
+  const args = ['fixtures/published/deepseek4', '--type', 'Q4_K_M', '--out', at('none'), '--json'];
+  expect(estimateOf(await mustRunQuantd(['plan', ...args])).seconds).toBeGreaterThan(0);
+});
+
 test('a cluster with too little space is told what it lacks, and the plan ends with 3', async () => {
   const coordinator = await startCoordinator(scratch.path);
   const args = ['plan', SOURCE, '--type', 'Q8_0', '--out', at('none'), '--json'];

@@ -52,7 +52,7 @@ export class Homes {
   #keptShare = 0;
   /** Set once the run has an estimate. Without it, layers are placed for the first pass. */
   work: RunWork | undefined;
-  /** Set once the outputs are sealed, if the homes have downloaded their weights themselves. */
+  /** Set after a stage in which the homes have downloaded their weights themselves. */
   downloads: FileChains | undefined;
 
   constructor(ports: HomesPorts, report: Report) {
@@ -96,6 +96,12 @@ export class Homes {
     this.#folder = undefined;
     this.#holds.clear();
     this.#keptShare = 0;
+  }
+
+  /** Closes the homes when the run is over, and ends their downloads. */
+  async end(isSealed: boolean): Promise<void> {
+    this.close(isSealed);
+    await this.downloads?.end(isSealed);
   }
 
   /** The digests of a source, computed once for all stages. */

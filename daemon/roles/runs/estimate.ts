@@ -56,7 +56,8 @@ export interface EstimatedRun extends PlannedRun {
   readonly calibration?: { readonly request: CalibrationRequest; readonly chunks: number };
 }
 
-export async function estimate(run: EstimatedRun): Promise<RunEvent> {
+/** @param begunMs when the dry run began */
+export async function estimate(run: EstimatedRun, begunMs: number): Promise<RunEvent> {
   const { clock, spentSeconds } = run.ports;
   const [startMs, spent] = [clock.now(), spentSeconds().process];
   const request = await estimateRequest(run);
@@ -64,8 +65,19 @@ export async function estimate(run: EstimatedRun): Promise<RunEvent> {
   // A CPU quota slows the benchmarks too, but the speed that this machine offers already includes it.
   const offered = request.peers.find(({ isLocal }) => isLocal)?.speed || request.costs.speed;
   const quota = Math.min(1, offered / request.costs.speed);
-  const found = underLoad(await inTurns(estimating(request), clock), crowding * quota);
+  const loaded = underLoad(await inTurns(estimating(request), clock), crowding * quota);
+  const found = withPlanning(loaded, (clock.now() - begunMs) / 1000);
   return { type: 'estimate', ...(run.head ? withHead(found, run.head) : found) };
+}
+
+/** A real run repeats all that the dry run has done, before it hashes the source. */
+function withPlanning(estimate: RunEstimate, planning: number): RunEstimate {
+  const plus = (seconds: number | null): number | null =>
+    seconds === null ? null : seconds + planning;
+  const stages = estimate.stages.map((each) =>
+    each.stage === 'fingerprint' ? { ...each, seconds: plus(each.seconds) } : each,
+  );
+  return { ...estimate, stages, seconds: plus(estimate.seconds) };
 }
 
 /** The times are unchanged: a head takes less time than their margin of error. */

@@ -20,7 +20,6 @@ import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
 import { openAssemblers, type TakingOver } from '../outputs/open-assemblers.ts';
 import { type OutputAssembler, storedBytes } from '../outputs/output-assembler.ts';
 import { PlacementRecord, placedBefore } from '../outputs/placement-record.ts';
-import type { FileChains } from '../proof/file-chains.ts';
 import { provideSource } from '../proof/open-proof.ts';
 import { Coordinator, type CoordinatorParts } from '../quantize/coordinator.ts';
 import type { Mismatch } from '../quantize/rechecks.ts';
@@ -32,8 +31,6 @@ import type { PlannedRun } from './run-ports.ts';
 
 export interface Making extends PlannedRun, Pick<CoordinatorParts, 'runner' | 'onAttested'> {
   readonly measured?: Measured;
-  /** Those that end with the run. */
-  readonly chains: FileChains[];
   /** Without it no guest gets any of these tasks. */
   readonly offloading?: Offloading;
 }
@@ -109,10 +106,8 @@ export async function makeOutputs(making: Making): Promise<Made> {
       },
     });
     await coordinator.run(drain);
-    if (proof !== undefined && isScored(making)) {
-      homes.downloads = proof.chains;
-      making.chains.push(proof.chains);
-    } else await proof?.chains.end(true);
+    homes.downloads = proof?.chains ?? homes.downloads;
+    if (!isScored(making)) await homes.downloads?.end(true);
     // No score may come from the blocks that a faulty machine has kept.
     if (mismatches.length > 0) homes.close(true);
     if (network !== undefined) {

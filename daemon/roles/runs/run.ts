@@ -41,7 +41,6 @@ import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import { Homes } from '../measure/homes.ts';
-import type { FileChains } from '../proof/file-chains.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { isLeftAlone } from '../shared/offers.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
@@ -63,8 +62,6 @@ import { searchMixes } from './search-mixes.ts';
 export interface BegunRun
   extends Pick<Run, 'request' | 'source' | 'ports' | 'report' | 'progress' | 'drain' | 'homes'> {
   readonly startMs: number;
-  /** Of weights that machines have downloaded themselves: they end with the run. */
-  readonly chains: FileChains[];
 }
 
 export type OpenedRun = Run &
@@ -123,12 +120,10 @@ export async function withSource<Result>(
   const [startMs, progress] = [ports.clock.now(), new Progress(ports.clock, report)];
   const source = await ports.openSource(request.source, { ...request, signal: drain });
   const homes = new Homes({ ...ports, network: ports.network() }, report);
-  const chains: FileChains[] = [];
   try {
-    return await use({ ...of, source, progress, homes, startMs, chains });
+    return await use({ ...of, source, progress, homes, startMs });
   } finally {
-    homes.close(false);
-    for (const each of chains) await each.end(false);
+    await homes.end(false);
     await source.close();
   }
 }
@@ -145,15 +140,17 @@ export async function describeRun(begun: BegunRun): Promise<DescribedSource> {
 export async function planStages(opened: OpenedRun): Promise<ReadyRun> {
   const weighed = await importanceOf(opened);
   const { importance, measured, moments } = weighed;
-  if (measured?.chains) opened.chains.push(measured.chains);
+  opened.homes.downloads = measured?.chains;
   if (!isDryRun(opened.request)) await forecast(opened, importance);
   const mixes = await searchMixes(opened, importance);
   const runner = new TaskRunner(opened.ports.kernels);
   const planned = await plan({ ...opened.withMixes(mixes), moments }, weighed, runner);
   if (isDryRun(opened.request)) {
-    const { request } = opened;
+    const { request, startMs } = opened;
     opened.report(planEvent(planned, []));
-    opened.report(await estimate({ ...planned, request, calibration: weighed.calibration }));
+    opened.report(
+      await estimate({ ...planned, request, calibration: weighed.calibration }, startMs),
+    );
   }
   return { ...opened, ...weighed, ...planned, runner };
 }
@@ -172,8 +169,7 @@ export async function endRun(ready: ReadyRun, made: Made | undefined): Promise<v
   const { request, source, homes, measured, moments, ports, report, startMs } = ready;
   await adviseMatrix(ready);
   await adviseGrid(ready);
-  homes.close(true);
-  for (const each of ready.chains) await each.end(true);
+  await homes.end(true);
   await measured?.forget();
   await moments?.forget(request.kind === 'quantize' && request.keepMoments === true);
   await source.remote?.forget(isDryRun(request));

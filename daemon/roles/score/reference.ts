@@ -69,7 +69,7 @@ export async function openReference(
       store = fetching.store;
       return runScoring([of.name], { ...prepared, ...fetching, variants }, scoring);
     };
-    const chains = context.homes.downloads;
+    const chains = scoring.stage === 'score' ? context.homes.downloads : undefined;
     const needed = [...prepared.weights.flat(), ...prepared.front].flatMap((each) => each.pieces);
     if (chains?.isClosed && needed.every((piece) => chains.has(piece))) {
       // The pass deletes the downloads when it ends.
