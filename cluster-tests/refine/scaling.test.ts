@@ -64,9 +64,17 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
     });
     const files = [at(source, 'm-F32.gguf'), at(source, 'm-scaled.gguf')] as const;
     const [plain, scaled] = await Promise.all([readGguf(files[0]), readGguf(files[1])]);
-    const changed = plain.tensors
+    const names = plain.tensors
       .filter(({ bytes }, index) => !scaled.tensors[index]?.bytes.equals(bytes))
-      .map(({ name }) => name.replace(/^blk\.\d+\.|\.weight$/g, ''));
+      .map(({ name }) => name);
+    // An indexer reads the norms of its layer, and matters only for more tokens than are compared here.
+    const indexed = plain.tensors.flatMap(({ name }) => /^blk\.\d+\.(?=indexer)/.exec(name) ?? []);
+    expect(
+      names.filter(
+        (name) => name.includes('norm') && indexed.some((layer) => name.startsWith(layer)),
+      ),
+    ).toEqual([]);
+    const changed = names.map((name) => name.replace(/^blk\.\d+\.|\.weight$/g, ''));
     expect(changed).not.toEqual([]);
     if (source in SCALED) expect([...new Set(changed)].sort().join(' ')).toBe(SCALED[source]);
 
