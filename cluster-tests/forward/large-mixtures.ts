@@ -18,8 +18,6 @@ export type Listed =
 
 export interface Mixture {
   readonly fixture: string;
-  /** The type that a release would have. */
-  readonly type: string;
   /** The key of config.json with the number of experts. */
   readonly expertsKey: string;
   readonly config: Values;
@@ -236,7 +234,6 @@ const v3 = {
 const ungrouped = { num_attention_heads: 64, num_key_value_heads: 64, n_group: 1, topk_group: 1 };
 const oneLayer = { num_hidden_layers: 1, first_k_dense_replace: 0 };
 const latent = {
-  type: 'Q4_K_M',
   expertsKey: 'n_routed_experts',
   sample: { config: oneLayer, shares: [1] },
 };
@@ -275,7 +272,6 @@ export const mixtures: Readonly<Record<string, Mixture>> = {
   },
   'DeepSeek V4 Flash': {
     fixture: 'deepseek4',
-    type: 'MXFP4_MOE',
     expertsKey: 'n_routed_experts',
     config: {
       ...{ num_hidden_layers: 43, num_hash_layers: 3, hidden_size: 4096, vocab_size: 129_280 },
@@ -293,7 +289,6 @@ export const mixtures: Readonly<Record<string, Mixture>> = {
   },
   'Qwen3.8-Flash-Next': {
     fixture: 'qwen4-exp',
-    type: 'Q4_K_M',
     expertsKey: 'num_experts',
     config: {
       ...{ num_hidden_layers: 48, hidden_size: 2560, vocab_size: 248_320, hc_lowrank: 320 },

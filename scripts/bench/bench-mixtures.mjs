@@ -17,6 +17,7 @@ const CHUNKS = 64;
 // One pass through the source, one through the file.
 const [SCORE_CHUNKS, SCORE_PASSES] = [16, 2];
 const MACHINES = 4;
+const TYPE = 'Q4_K_M';
 // Gigabit Ethernet.
 const LINK_BYTES_PER_SECOND = 110e6;
 
@@ -82,7 +83,7 @@ async function timeSample(mixture) {
 async function planWhole(mixture) {
   const folder = await writeWhole(mixture, join(scratch, 'whole'));
   const { forward, sourceBytes } = await large.openLayers(folder, POSITIONS);
-  const args = ['plan', folder, '--type', mixture.type, '--out', join(scratch, 'out')];
+  const args = ['plan', folder, '--type', TYPE, '--out', join(scratch, 'out')];
   const more = ['--calibration', 'default', '--chunks', `${CHUNKS}`];
   // It fails where the disk is too small for the outputs, but only after its estimate.
   const ran = await runQuantd([...args, ...more], join(scratch, 'data')).catch((error) => error);
@@ -121,7 +122,7 @@ for (const [name, mixture] of Object.entries(mixtures)) {
   const { sourceBytes, outputBytes, peers } = whole.estimate;
   columns.set(name, {
     source: gigabytes(sourceBytes),
-    output: `${gigabytes(outputBytes)}, ${mixture.type}`,
+    output: `${gigabytes(outputBytes)}, ${TYPE}`,
     'a token in a layer, imatrix (timed)': perToken(sample.measuring),
     'a token in a layer, score (timed)': perToken(sample.scoring),
     [`imatrix of ${CHUNKS} chunks`]: hours(seconds.measure),
