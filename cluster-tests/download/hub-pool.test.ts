@@ -218,6 +218,17 @@ test.each([
   ['measured', ['--calibration', 'default', '--chunks', '17', '--ctx', '32']],
   ['plain', []],
 ])('the scores of a %s release use the weights that are downloaded already', async (name, more) => {
+  // With a single worker no layer moves, however busy this computer is.
+  const desk = await startDaemon(
+    ['up', '--threads', '0', '--repeat', '0', '--listen', '127.0.0.1:0'],
+    { data: at(`${name}-desk`) },
+  );
+  const environment = { HF_ENDPOINT: hub.url, HF_TOKEN: tokenOf('w0') };
+  const worker = await startDaemon(['join', desk.token, '--threads', '1'], {
+    data: at(`${name}-worker`),
+    environment,
+  });
+  await untilCluster(desk, (view) => connectedNames(view).length === 1, 'whole');
   const options = ['--type', 'Q8_0', '--score-chunks', '1', '--json', ...more];
   const scoresOf = async (run: RunningCommand): Promise<unknown[]> => {
     await run.done;
@@ -227,17 +238,15 @@ test.each([
   const wanted = await scoresOf(startRun(alone, at('solo')));
   const before = total(hub.served);
   const args = ['release', 'test-org/tiny', ...options, '--out', at(`${name}-release`)];
-  const run = startRun([...args, '--hub-url', hub.url], coordinator.data, { HF_TOKEN: OWN_TOKEN });
+  const run = startRun([...args, '--hub-url', hub.url], desk.data, { HF_TOKEN: OWN_TOKEN });
   expect(await scoresOf(run)).toEqual(wanted);
   expect(wanted).toHaveLength(1);
   const source = SHARDS.reduce((sum, file) => sum + sizeOf(file), 0);
   const served = total(hub.served) - before;
   console.log(`the hub served ${served} bytes for a source of ${source}`);
   // Besides the layers: the headers, and the embedding for the first and the last stage.
-  const again = (await run.done).peers.reduce((sum, { leases, tasks }) => sum + leases - tasks, 0);
-  const besides = SHARDS.length * MIB + (1 + again) * PIECE_MAX + copiesOf(run.events).bytes;
-  expect(served).toBeLessThanOrEqual(source + besides);
-  for (const { data } of [coordinator, ...workers]) {
+  expect(served).toBeLessThanOrEqual(source + SHARDS.length * MIB + PIECE_MAX);
+  for (const { data } of [desk, worker]) {
     await until(() => readdirSync(join(data, 'leaves')).length === 0);
   }
 });
