@@ -33,6 +33,7 @@ test.each(isas)('the estimate covers what a layer takes on %s, and little more',
       'tiny-gemma4-e',
       'published/qwen35-moe',
       'published/gpt-oss',
+      'published/deepseek4',
     ]) {
       const model = await openNative(kernels, fixture(name));
       const { layers, head } = model.forward;

@@ -3,7 +3,8 @@
 //
 // A layer runs on one chunk with an eighth of its experts, so that each expert gets as many tokens as in a real
 // slice of 8 chunks. Sizes, memory and the times of hashing and quantizing are those of `quantd plan`
-// on sparse files of the whole model.
+// on sparse files of the whole model. Several machines share the computing evenly, after the coordinator has sent
+// their part of the source over Gigabit Ethernet and before their blocks return; a real run overlaps these.
 import { rmSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { join } from 'node:path';
@@ -18,7 +19,6 @@ const CHUNKS = 64;
 const [SCORE_CHUNKS, SCORE_PASSES] = [16, 2];
 const MACHINES = 4;
 const TYPE = 'Q4_K_M';
-// Gigabit Ethernet.
 const LINK_BYTES_PER_SECOND = 110e6;
 
 await setup({ dev: true });
@@ -109,7 +109,8 @@ function releaseSeconds({ forward, estimate }, { measuring, scoring }) {
   return { measure, quantize: stage('quantize'), score, one: hashing + computing, several };
 }
 
-const hours = (seconds) => `${(seconds / 3600).toFixed(1)} h`;
+const duration = (seconds) =>
+  seconds < 3600 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`;
 const gigabytes = (bytes) => `${(bytes / 1e9).toFixed(bytes < 1e10 ? 1 : 0)} GB`;
 const perToken = ({ chunk }) => `${((1000 * chunk) / POSITIONS).toFixed(1)} ms`;
 const columns = new Map();
@@ -125,11 +126,11 @@ for (const [name, mixture] of Object.entries(mixtures)) {
     output: `${gigabytes(outputBytes)}, ${TYPE}`,
     'a token in a layer, imatrix (timed)': perToken(sample.measuring),
     'a token in a layer, score (timed)': perToken(sample.scoring),
-    [`imatrix of ${CHUNKS} chunks`]: hours(seconds.measure),
-    quantizing: hours(seconds.quantize),
-    scoring: hours(seconds.score),
-    'release on one machine': hours(seconds.one),
-    [`release on ${MACHINES} machines`]: hours(seconds.several),
+    [`imatrix of ${CHUNKS} chunks`]: duration(seconds.measure),
+    quantizing: duration(seconds.quantize),
+    scoring: duration(seconds.score),
+    'release on one machine': duration(seconds.one),
+    [`release on ${MACHINES} machines`]: duration(seconds.several),
     'least RAM of a machine': gigabytes(peers[0].ramBytes),
     'page cache for a layer': gigabytes(whole.layerBytes),
     'disk of the coordinator': gigabytes(sourceBytes + outputBytes),
