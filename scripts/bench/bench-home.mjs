@@ -62,6 +62,19 @@ const release = (source, out) => [
   ...(smoke ? ['--score-chunks', '1'] : []),
 ];
 
+const imatrix = (tokens) => ({
+  source: () => (smoke ? generated(tiny) : realModel()),
+  command: (source, out) => [
+    'imatrix',
+    source,
+    ...chunks(70, tokens),
+    '--out',
+    join(out, 'm.gguf'),
+  ],
+  plan: (source) => ['plan', source, '--type', 'Q8_0', ...measured(70, tokens)],
+  without: ['quantize', 'verify'],
+});
+
 // `plan` is the command that predicts the run; of its stages those in `without` are not part of it.
 const cases = {
   quantize: {
@@ -69,12 +82,8 @@ const cases = {
     command: (source, out) => ['quantize', source, '--type', 'Q4_K_M', '--out', out],
     plan: (source) => ['plan', source, '--type', 'Q4_K_M'],
   },
-  imatrix: {
-    source: () => (smoke ? generated(tiny) : realModel()),
-    command: (source, out) => ['imatrix', source, ...chunks(70, 96), '--out', join(out, 'm.gguf')],
-    plan: (source) => ['plan', source, '--type', 'Q8_0', ...measured(70, 96)],
-    without: ['quantize', 'verify'],
-  },
+  imatrix: imatrix(96),
+  'imatrix-long': imatrix(320),
   release: {
     source: () => generated(smoke ? tiny : mixture),
     command: release,
@@ -220,7 +229,7 @@ async function runAll(names, sources) {
 
 function printSummary(names, sources) {
   console.log(
-    '\ncase      cluster  seconds  speed-up  predicted s  speed-up  SHA-256 of the files',
+    '\ncase          cluster  seconds  speed-up  predicted s  speed-up  SHA-256 of the files',
   );
   for (const name of sources.keys()) {
     const own = names.flatMap((cluster) =>
@@ -232,7 +241,7 @@ function printSummary(names, sources) {
         result[key].toFixed(1).padStart(width) +
         (alone ? (alone[key] / result[key]).toFixed(2) : '').padStart(10);
       const figures = `${pair('seconds', 8)}${pair('predicted', 13)}  ${result.digest ?? 'FAILED'}`;
-      console.log(`${name.padEnd(10)}${result.cluster.padEnd(8)}${figures}`);
+      console.log(`${name.padEnd(14)}${result.cluster.padEnd(8)}${figures}`);
     }
     if (own.every(({ digest }) => digest !== undefined && digest === own[0].digest)) continue;
     console.log(`${name}: the clusters did NOT all make the same bytes`);
