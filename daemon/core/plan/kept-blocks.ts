@@ -71,3 +71,9 @@ export function partsOf<Extent extends Span>(
   }
   return parts;
 }
+
+/** The `shortId` of each of these files. */
+export function shortIds({ outputs }: Plan, files: readonly string[]): Map<string, string> {
+  const own = outputs.filter(({ file }) => files.includes(file));
+  return new Map(own.map((output) => [output.file, shortId(output)]));
+}

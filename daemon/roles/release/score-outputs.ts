@@ -8,7 +8,7 @@ import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { modelFaults } from '../../core/models/faults.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
-import { shortId } from '../../core/plan/kept-blocks.ts';
+import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
 import { hasMethod2 } from '../../core/release/lock.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
@@ -97,8 +97,7 @@ export async function scoreOutputs(
 /** Undefined if a part is on another machine: this one would have to store its layers of all files at once. */
 function idsOf(files: readonly string[], { plan, left }: FinishedRun): Scored['outputIds'] {
   if (left.outputs.some(({ file }) => files.includes(file))) return undefined;
-  const own = plan.outputs.filter(({ file }) => files.includes(file));
-  return new Map(own.map((output) => [output.file, shortId(output)]));
+  return shortIds(plan, files);
 }
 
 /** Everything that determines the score of the output with these files. */

@@ -4,6 +4,7 @@ import type { FileScore } from '../../../proto/events/score.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { MixSize } from '../../../proto/requests/requests.ts';
 import { adviceOn } from '../../core/advice/best-file.ts';
+import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
 import { knownOf, type Scored, scoreFiles, sealedSource } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
@@ -60,7 +61,11 @@ async function scoresOf(made: FinishedRun, chunks: number | undefined): Promise<
     const entries = parts.map(({ file, layout }) => {
       return { file, bytes: layout.fileBytes, sha256: sealed.get(file) ?? '' };
     });
-    return { name, use: (work) => work(sealedSource(entries, place, ports)) };
+    const outputIds = shortIds(
+      made.plan,
+      entries.map(({ file }) => file),
+    );
+    return { name, outputIds, use: (work) => work(sealedSource(entries, place, ports)) };
   });
   const context = { report, drain, homes, progress: new Progress(ports.clock, report) };
   const model: Scored = { name: described.name, use: (work) => work(source) };
