@@ -91,7 +91,7 @@ function estimatedPeer(
   };
 }
 
-function wholeSeconds(stages: StageTimes): number | null {
+export function wholeSeconds(stages: StageTimes): number | null {
   return stages.reduce<number | null>((sum, { seconds }) => {
     return sum === null || seconds === null ? null : sum + seconds;
   }, 0);

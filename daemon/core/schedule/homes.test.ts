@@ -36,6 +36,17 @@ test('with much work ahead, the shares are equal', () => {
   ]);
 });
 
+test('noise in the speed that a machine has measured does not change the shares', () => {
+  const ahead = { tokens: 60_000, quantizing: 5000, returned: 1 };
+  const request = { ...requestOf([GIGABIT, GIGABIT, GIGABIT], 8000), ahead };
+  for (const noisy of request.peers) {
+    const peers = request.peers.map((peer) =>
+      peer === noisy ? { ...peer, speed: 0.7 * peer.speed } : peer,
+    );
+    expect(sharesOf({ ...request, peers })).toEqual(sharesOf(request));
+  }
+});
+
 test('a machine whose link is too slow gets no layers, and is named', () => {
   const { stages, linkBound } = placeHomes(requestOf([GIGABIT, 1e6, GIGABIT], 8000));
   expect(stages.flatMap(({ peers }) => peers)).toEqual(['local', 'worker 0', 'worker 2']);

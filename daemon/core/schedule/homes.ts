@@ -63,8 +63,9 @@ export function whyLinkBound(link: LinkSpeed): string {
   return `at ${speed}, sending the weights and activations would take longer than it saves`;
 }
 
-export function placeHomes(request: HomesRequest): HomesPlacement {
-  const balanced = placeStages(request);
+export function placeHomes(asked: HomesRequest): HomesPlacement {
+  const request = { ...asked, peers: levelled(asked.peers) };
+  const balanced = placeStages(asked);
   if (request.homes !== undefined || balanced.unplaced !== undefined) return balanced;
   // With replicas the user has chosen to send the weights several times.
   if ((request.replicas ?? 1) > 1) return balanced;
@@ -85,11 +86,16 @@ export function placeHomes(request: HomesRequest): HomesPlacement {
   return { ...placement, linkBound: idle };
 }
 
-/** Lists of peers, with the speeds that give each its share of the layers. */
-function candidatesOf(request: HomesRequest): StagePeer[][] {
-  const working = request.peers.filter(({ speed }) => speed > 0);
+/** The working peers. Small differences in their speeds are noise, which must not decide a placement. */
+function levelled(all: readonly StagePeer[]): StagePeer[] {
+  const working = all.filter(({ speed }) => speed > 0);
   const levels = levelSpeeds(working.map(({ speed }) => speed));
-  const peers = working.map((peer, at) => ({ ...peer, speed: levels[at] ?? 0 }));
+  return working.map((peer, at) => ({ ...peer, speed: levels[at] ?? 0 }));
+}
+
+/** Lists of peers, with the speeds that give each its share of the layers. */
+function candidatesOf(request: HomesRequest): (readonly StagePeer[])[] {
+  const { peers } = request;
   const best = Math.max(...peers.map(({ lan }) => lan?.toBytesPerSecond ?? 0));
   const fast = peers.filter(({ lan }) => !lan || SLOW_LINK_TIMES * lan.toBytesPerSecond > best);
   const lists = fast.length < peers.length ? [peers, fast] : [peers];

@@ -13,7 +13,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
-import { estimating } from '../../core/estimate/estimate-run.ts';
+import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
 import { scratchBytesMost } from '../../core/estimate/layer-memory.ts';
 import { underLoad } from '../../core/estimate/load.ts';
 import type {
@@ -70,14 +70,15 @@ export async function estimate(run: EstimatedRun, begunMs: number): Promise<RunE
   return { type: 'estimate', ...(run.head ? withHead(found, run.head) : found) };
 }
 
-/** A real run repeats all that the dry run has done, before it hashes the source. */
+// Each of these describes the model, reads a text and plans, as the dry run has done.
+const PLANNING_STAGES = new Set(['fingerprint', 'search', 'score']);
+
 function withPlanning(estimate: RunEstimate, planning: number): RunEstimate {
-  const plus = (seconds: number | null): number | null =>
-    seconds === null ? null : seconds + planning;
-  const stages = estimate.stages.map((each) =>
-    each.stage === 'fingerprint' ? { ...each, seconds: plus(each.seconds) } : each,
-  );
-  return { ...estimate, stages, seconds: plus(estimate.seconds) };
+  const stages = estimate.stages.map(({ stage, seconds }) => {
+    const isPlanned = seconds !== null && PLANNING_STAGES.has(stage);
+    return { stage, seconds: isPlanned ? seconds + planning : seconds };
+  });
+  return { ...estimate, stages, seconds: estimate.seconds === null ? null : wholeSeconds(stages) };
 }
 
 /** The times are unchanged: a head takes less time than their margin of error. */
