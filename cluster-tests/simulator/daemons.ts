@@ -148,6 +148,7 @@ export async function coordinate(
       cluster: { network, run, isSigned },
     });
     await coordinator.run(drain);
+    await measured?.chains?.end(true);
     measured?.homes.close(true);
     if (pool === undefined || record === undefined) return;
     await finishOutputs(
