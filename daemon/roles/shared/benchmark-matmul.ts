@@ -18,7 +18,8 @@ import { type BusyClock, timed } from './benchmark-types.ts';
 
 // With more tokens, a dense matmul gets no faster.
 const TOKENS = 512;
-const ITERATIONS = 3;
+// A small matrix takes less than a millisecond, so it needs many tries to run undisturbed once.
+const ITERATIONS = 24;
 const ITERATIONS_MS = 400;
 // A disk reads this much almost instantly.
 const WEIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
