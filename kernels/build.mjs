@@ -131,21 +131,18 @@ function showProgress(objects) {
   const { stdout } = process;
   const workOf = ({ flags }) => SECONDS_EACH[flags.includes('-O3') ? '-O3' : '-O2'];
   const total = objects.reduce((sum, object) => sum + workOf(object), 0);
-  const cores = os.availableParallelism();
-  const lanes = Math.min(objects.length, cores);
-  // The compilers share the cores with whatever else is running.
-  const guess = (total / lanes) * Math.max(1, (lanes + os.loadavg()[0]) / cores);
-  stdout.write(`compiling the kernels, about ${timeText(guess)}\n`);
+  const guess = total / Math.min(objects.length, os.availableParallelism());
+  stdout.write(`compiling the kernels, up to ${timeText(guess)} on an idle machine\n`);
   const started = performance.now();
   let [made, done] = [0, 0];
   return (object) => {
     made += 1;
     done += workOf(object);
     if (!stdout.isTTY) return;
-    // The guess counts like a fifth of the work, since the first few objects say little.
-    const seconds = (performance.now() - started) / 1000;
-    const left = ((total - done) * (seconds + guess / 5)) / (done + total / 5);
-    const line = `${made} of ${objects.length} · ${timeText(left)} left `;
+    const left = (((performance.now() - started) / 1000) * (total - done)) / done;
+    // The first few objects say little about the rest.
+    const estimate = done < total / 5 ? '' : ` · ${timeText(left)} left`;
+    const line = `${made} of ${objects.length}${estimate} `;
     stdout.write(`\r${made < objects.length ? line : ''}\x1b[K`);
   };
 }

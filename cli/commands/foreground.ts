@@ -74,9 +74,9 @@ export interface Foreground {
   stop(): void;
 }
 
-// Often enough for a person who waits, and cheap.
 // A machine that is so busy that it misses its heartbeats is usually back sooner. Scripts get every change.
 const OUTAGE_MS_MIN = 15_000;
+// Often enough for a person who waits, and cheap.
 const FOLLOW_INTERVAL_MS = 1000;
 
 /** Starts a daemon that accepts connections as the options say; Ctrl-C ends it. */

@@ -31,10 +31,9 @@ export function addScoreCommand(program: Command): void {
       [],
     )
     .addOption(
-      new Option(
-        '--human-text',
-        'use the built-in text that people wrote, as --best does',
-      ).conflicts('text'),
+      new Option('--human-text', 'use the built-in human-written text, as --best does').conflicts(
+        'text',
+      ),
     )
     .option('--chunks <n>', 'maximum number of chunks per text', wholeNumber(2), CHUNKS)
     .option(

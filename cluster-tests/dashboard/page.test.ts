@@ -223,14 +223,15 @@ async function expectAll(
   await expect.poll(() => inPage(firstPage), PATIENT).toMatchObject(wanted);
   const overview = await overviewOf(first);
   for (const [page, daemon] of machines) {
-    // A page is up to a second behind, and the reason why a machine is away can arrive between two reads.
-    await vi.waitFor(async () => {
-      const json = inJson(await overviewOf(daemon));
-      expect(json).toMatchObject(wanted);
-      expect(json.left).toBe(inJson(overview).left);
-      expect(await inTerminal(daemon)).toEqual(json);
-      expect(await inPage(page)).toEqual(json);
-    }, PATIENT);
+    const read = async (): Promise<Seen> => inJson(await overviewOf(daemon));
+    const json = daemon === first ? inJson(overview) : await read();
+    expect(json).toMatchObject(wanted);
+    expect(json.left).toBe(inJson(overview).left);
+    // The reason why a machine is offline can arrive between two reads.
+    const terminal = await inTerminal(daemon);
+    expect([json, await read()]).toContainEqual(terminal);
+    // A page is up to a second behind.
+    await vi.waitFor(async () => expect(await inPage(page)).toEqual(await read()), 5000);
   }
   return overview;
 }

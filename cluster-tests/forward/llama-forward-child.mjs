@@ -12,20 +12,10 @@ import { closeSync, openSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import process from 'node:process';
 import koffi from 'koffi';
-import { openLibraries } from '../oracle/llama-libraries.mjs';
+import { bindInference, openLibraries } from '../oracle/llama-libraries.mjs';
 
 const [directory, output] = process.argv.slice(2);
 
-koffi.struct('Words', { words: koffi.array('uint32', 64) });
-koffi.struct('Batch', {
-  tokenCount: 'int32',
-  tokens: 'int32 *',
-  embeddings: 'float *',
-  positions: 'int32 *',
-  sequenceCounts: 'int32 *',
-  sequences: 'int32 **',
-  wanted: 'int8 *',
-});
 const Tensor = koffi.struct('Tensor', {
   type: 'int32',
   buffer: 'void *',
@@ -112,21 +102,9 @@ function bind(cpu) {
   }
   lib.func('void llama_backend_init()')();
   return {
+    ...bindInference(lib),
     opName: base.func('const char *ggml_op_name(int32 op)'),
-    modelDefaults: lib.func('Words llama_model_default_params()'),
-    contextDefaults: lib.func('Words llama_context_default_params()'),
-    load: lib.func('void *llama_model_load_from_file(const char *file, Words params)'),
-    free: lib.func('void llama_model_free(void *model)'),
     layers: lib.func('int32 llama_model_n_layer(void *model)'),
-    open: lib.func('void *llama_init_from_model(void *model, Words params)'),
-    close: lib.func('void llama_free(void *context)'),
-    vocabulary: lib.func('void *llama_model_get_vocab(void *model)'),
-    vocabularySize: lib.func('int32 llama_vocab_n_tokens(void *vocabulary)'),
-    setThreads: lib.func('void llama_set_n_threads(void *context, int32 one, int32 batch)'),
-    memory: lib.func('void *llama_get_memory(void *context)'),
-    clearMemory: lib.func('void llama_memory_clear(void *memory, bool data)'),
-    decode: lib.func('int32 llama_decode(void *context, Batch batch)'),
-    logits: lib.func('void *llama_get_logits_ith(void *context, int32 index)'),
   };
 }
 

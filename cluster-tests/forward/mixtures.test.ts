@@ -113,7 +113,7 @@ describe.skipIf(whyNoOracle() !== undefined)('beside llama.cpp', () => {
   });
 });
 
-test.each(names)('%s: refining passes over what is multiplied head by head', async (name) => {
+test.each(names)('%s: refinement skips per-head matmuls', async (name) => {
   const refined = await differing(made(name, 'Q4_K_M'), made(name, 'Q4_K_M_R'));
   expect(refined).toContain('blk.1.ffn_down_shexp.weight');
   expect(refined.filter((tensor) => /attn_([kv]_b|output_a)/.test(tensor))).toEqual([]);

@@ -9,22 +9,11 @@
 
 import process from 'node:process';
 import koffi from 'koffi';
-import { GGML_TYPE_COUNT, openLibraries } from './llama-libraries.mjs';
+import { bindInference, GGML_TYPE_COUNT, openLibraries } from './llama-libraries.mjs';
 
 const [directory, threadsText] = process.argv.slice(2);
 const threads = Number(threadsText);
 
-/** Parameter structs travel by value on the stack: a larger array than the struct is harmless. */
-koffi.struct('Words', { words: koffi.array('uint32', 64) });
-koffi.struct('Batch', {
-  tokenCount: 'int32',
-  tokens: 'int32 *',
-  embeddings: 'float *',
-  positions: 'int32 *',
-  sequenceCounts: 'int32 *',
-  sequences: 'int32 **',
-  wanted: 'int8 *',
-});
 const TensorType = koffi.struct('TensorType', { pattern: 'const char *', type: 'int32' });
 const Importance = koffi.struct('Importance', {
   name: 'const char *',
@@ -80,21 +69,8 @@ function bind() {
   ggml.func('void ggml_backend_load_all_from_path(const char *directory)')(directory);
   lib.func('void llama_backend_init()')();
   return {
-    modelDefaults: lib.func('Words llama_model_default_params()'),
-    contextDefaults: lib.func('Words llama_context_default_params()'),
+    ...bindInference(lib),
     quantizeDefaults: lib.func('QuantizeParams llama_model_quantize_default_params()'),
-    load: lib.func('void *llama_model_load_from_file(const char *file, Words params)'),
-    free: lib.func('void llama_model_free(void *model)'),
-    open: lib.func('void *llama_init_from_model(void *model, Words params)'),
-    close: lib.func('void llama_free(void *context)'),
-    vocabulary: lib.func('void *llama_model_get_vocab(void *model)'),
-    vocabularySize: lib.func('int32 llama_vocab_n_tokens(void *vocabulary)'),
-    tokenize: lib.func(
-      'int32 llama_tokenize(void *vocabulary, uint8 *text, int32 bytes, _Out_ int32 *ids, int32 idsMax, bool addSpecial, bool parseSpecial)',
-    ),
-    setThreads: lib.func('void llama_set_n_threads(void *context, int32 one, int32 batch)'),
-    decode: lib.func('int32 llama_decode(void *context, Batch batch)'),
-    logitsAt: lib.func('float *llama_get_logits_ith(void *context, int32 index)'),
     metaCount: lib.func('int32 llama_model_meta_count(void *model)'),
     metaKey: lib.func(
       'int32 llama_model_meta_key_by_index(void *model, int32 index, _Out_ uint8 *text, size_t bytes)',
@@ -249,7 +225,7 @@ function decodeOnce(model, vocabulary, ids, positions) {
     const first = positions === 'all' ? 0 : ids.length - 1;
     const rows = [];
     for (let index = first; index < ids.length; index++) {
-      const row = llama.logitsAt(context, index);
+      const row = llama.logits(context, index);
       rows.push(Float32Array.from(koffi.decode(row, koffi.array('float', vocabulary))));
     }
     return rows;

@@ -120,7 +120,7 @@ test('a cluster makes the same release, which is scored on human text and reprod
   const read = (file: string): string => readFileSync(join(folder, file), 'utf8');
   const { lock } = lockFile.parse(JSON.parse(read('quantd.lock.json')));
   expect(lock.contracts.types).toHaveProperty(['method 2']);
-  expect(read('README.md')).toMatch(/tokens of text that people wrote/);
+  expect(read('README.md')).toMatch(/tokens of human-written text/);
   expect(read('README.md')).toMatch(/- [^ ]+_R, [^ ]+_R: channels are scaled.*LoRA adapters/);
   expect(read('REPRODUCE.md')).toContain('--refine --method 2');
   const file = 'm-Q4_K_M_R.gguf';

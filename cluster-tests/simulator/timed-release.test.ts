@@ -92,10 +92,10 @@ beforeAll(async () => {
 
 test.each([
   ['one machine', [1], LAN_BYTES_PER_SECOND, 95.5],
-  ['four machines', [1, 1, 1, 1], LAN_BYTES_PER_SECOND, 38.5],
-  ['eight machines', [1, 1, 1, 1, 1, 1, 1, 1], LAN_BYTES_PER_SECOND, 34],
-  ['four, of which one is slow', [1, 1, 1, 1 / 3], LAN_BYTES_PER_SECOND, 43],
-  ['four over Wi-Fi', [1, 1, 1, 1], WIFI_BYTES_PER_SECOND, 82],
+  ['four machines', [1, 1, 1, 1], LAN_BYTES_PER_SECOND, 37.5],
+  ['eight machines', [1, 1, 1, 1, 1, 1, 1, 1], LAN_BYTES_PER_SECOND, 33],
+  ['four, of which one is slow', [1, 1, 1, 1 / 3], LAN_BYTES_PER_SECOND, 41.5],
+  ['four over Wi-Fi', [1, 1, 1, 1], WIFI_BYTES_PER_SECOND, 80],
 ])(
   '%s: %j at %d bytes a second take at most %d minutes',
   async (_, speeds, bytesPerSecond, most) => {

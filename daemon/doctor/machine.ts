@@ -85,7 +85,7 @@ async function checkCompiler({ addonPath }: DoctorRequest): Promise<Finding> {
   }
   const build = [process.execPath, fileURLToPath(new URL('build.mjs', file))];
   return found('kernels-missing', text, {
-    hint: 'the first run compiles them, which takes a few minutes; to compile them now, run this',
+    hint: 'the first run compiles them in a few minutes, or you can compile them now',
     command: [...build, `--into=${dirname(addonPath)}`].map(shellWord).join(' '),
   });
 }

@@ -19,8 +19,8 @@ export const LAST_RUN_FILE = 'last';
 /** Version 2 added fields to the request. Each is optional, so a record of version 1 reads as it is. */
 export const RECORD_VERSION = 2;
 
-/** Dry runs are numbered apart, so that the user's runs have consecutive numbers. */
-export const TRIALS_FROM = 1_000_000_000;
+/** Checks are numbered apart, so that the user's runs have consecutive numbers. */
+export const CHECKS_FROM = 1_000_000_000;
 
 /**
  * The next daemon continues a run that waits, runs or is paused. A run that its user has stopped continues

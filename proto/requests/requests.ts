@@ -280,7 +280,7 @@ const scoreRequest = z.strictObject({
   files: z.array(namedFile).min(1).max(FILES_MAX),
   /** Without any, the text that comes with quantd. */
   texts: z.array(namedFile).max(FILES_MAX).default([]),
-  /** Whether that is the text that people wrote. */
+  /** Whether that is the human-written text. */
   isHuman: z.literal(true).optional(),
   /** The most chunks of each text. */
   chunks: count.max(SCORED_CHUNKS_MAX),

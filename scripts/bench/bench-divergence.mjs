@@ -1,4 +1,4 @@
-// Bench divergence: the KL divergence of GGUFs as libllama runs them on a CPU, on text that people wrote.
+// Bench divergence: the KL divergence of GGUFs as libllama runs them on a CPU, on human-written text.
 // docs/quality.md has results. It keeps the result of each chunk, so the same command resumes.
 //   node scripts/bench/bench-divergence.mjs BF16.gguf BASELINE.gguf FILE… --work DIR
 //     --text KIND=FILE    one more kind of text (repeatable)

@@ -1,20 +1,9 @@
 // Bench llama: a model in libllama as users run it on a CPU: no BLAS, so activations are rounded to 8 bits, and
 // the default cache and attention.
 import koffi from 'koffi';
-import { openLibraries } from '../../cluster-tests/oracle/llama-libraries.mjs';
+import { bindInference, openLibraries } from '../../cluster-tests/oracle/llama-libraries.mjs';
 import { libraries } from './bench-programs.mjs';
 
-// Larger than llama.cpp's parameter structs, which only pass through.
-koffi.struct('Words', { words: koffi.array('uint32', 64) });
-koffi.struct('Batch', {
-  tokenCount: 'int32',
-  tokens: 'int32 *',
-  embeddings: 'float *',
-  positions: 'int32 *',
-  sequenceCounts: 'int32 *',
-  sequences: 'int32 **',
-  wanted: 'int8 *',
-});
 const Log = koffi.proto('void Log(int32 level, void *text, void *user)');
 
 const { ggml, llama: lib } = openLibraries(libraries);
@@ -24,24 +13,7 @@ lib.func('void llama_log_set(Log *log, void *user)')(
 );
 ggml.func('void ggml_backend_load_all_from_path(const char *directory)')(libraries);
 lib.func('void llama_backend_init()')();
-const llama = {
-  modelDefaults: lib.func('Words llama_model_default_params()'),
-  contextDefaults: lib.func('Words llama_context_default_params()'),
-  load: lib.func('void *llama_model_load_from_file(const char *file, Words params)'),
-  free: lib.func('void llama_model_free(void *model)'),
-  open: lib.func('void *llama_init_from_model(void *model, Words params)'),
-  close: lib.func('void llama_free(void *context)'),
-  vocabulary: lib.func('void *llama_model_get_vocab(void *model)'),
-  vocabularySize: lib.func('int32 llama_vocab_n_tokens(void *vocabulary)'),
-  tokenize: lib.func(
-    'int32 llama_tokenize(void *vocabulary, uint8 *text, int32 bytes, _Out_ int32 *ids, int32 idsMax, bool addSpecial, bool parseSpecial)',
-  ),
-  setThreads: lib.func('void llama_set_n_threads(void *context, int32 one, int32 batch)'),
-  memory: lib.func('void *llama_get_memory(void *context)'),
-  clearMemory: lib.func('void llama_memory_clear(void *memory, bool data)'),
-  decode: lib.func('int32 llama_decode(void *context, Batch batch)'),
-  logits: lib.func('void *llama_get_logits_ith(void *context, int32 index)'),
-};
+const llama = bindInference(lib);
 
 /** Its context has llama.cpp's default of 512 tokens. */
 export function openModel(file, threads) {

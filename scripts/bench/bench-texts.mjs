@@ -1,4 +1,4 @@
-// Bench texts: text that people wrote, for bench-divergence.mjs. It comes from Debian's packages, which need
+// Bench texts: human-written text, for bench-divergence.mjs. It comes from Debian's packages, which need
 // no root to download and unpack. Settings are chosen on `tuning`, and only `report` is reported.
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync } from 'node:fs';

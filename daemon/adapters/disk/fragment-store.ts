@@ -97,11 +97,9 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     kept.bytes += bytes;
     const partial = `${path}.${this.#temporary++}.part`;
     try {
+      await mkdir(join(this.#directory, run), { recursive: true, mode: 0o700 });
       const before = (await sizeOf(path)) ?? 0;
-      await writeFile(partial, parts).catch(async () => {
-        await mkdir(join(this.#directory, run), { recursive: true, mode: 0o700 });
-        await writeFile(partial, parts);
-      });
+      await writeFile(partial, parts);
       await rename(partial, path);
       kept.bytes -= before;
     } catch (error) {

@@ -90,5 +90,6 @@ test('micro-batches are smaller than a group only where a pipeline would otherwi
   expect(ubatchHint({ chunks: 70, positions: 512 }, 4, 16)).toBe(2);
   expect(ubatchHint({ chunks: 16, positions: 64 }, 4, 16)).toBe(4);
   expect(ubatchHint({ chunks: 70, positions: 512 }, 1, 16)).toBeUndefined();
+  expect(ubatchHint({ chunks: 700, positions: 512 }, 4, 16)).toBe(8);
   expect(ubatchHint({ chunks: 7000, positions: 512 }, 4, 16)).toBeUndefined();
 });

@@ -89,6 +89,14 @@ test('long runs take turns; others, and what is to run beside, begin at once', a
   expect(life.running.has('/b')).toBe(true);
 });
 
+test('a dry run takes the next number; the check before a run does not', async () => {
+  const { queue } = new Life(new Map());
+  const dryRun = await queue.submit(request('/a', { dryRun: true }), {});
+  await queue.submit(request('/b', { dryRun: true, isStrict: true }), {});
+  const real = await queue.submit(request('/b'), {});
+  expect([dryRun.run, real.run]).toEqual([1, 2]);
+});
+
 test('the same request finds its run, and continues it where it was stopped', async () => {
   const life = new Life(new Map());
   const first = await life.queue.submit(request('/a'), {});

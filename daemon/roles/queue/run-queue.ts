@@ -9,15 +9,16 @@
 import type { EventOf, RunEvent } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../../../proto/fault.ts';
 import {
+  CHECKS_FROM,
   hasEnded,
   isAhead,
+  isCheck,
   isTrial,
   placeOf,
   RECORD_VERSION,
   type RunProgress,
   type RunRecord,
   type RunState,
-  TRIALS_FROM,
   takesTurns,
 } from '../../../proto/formats/run-record.ts';
 import { type RunRequest, runRequest } from '../../../proto/requests/requests.ts';
@@ -61,7 +62,7 @@ export class RunQueue implements LocalRuns {
   readonly #resting = new Map<number, RunRecord>();
   readonly #ends = new Set<Promise<void>>();
   #last: number;
-  #lastTrial = TRIALS_FROM;
+  #lastCheck = CHECKS_FROM;
   #isClosed = false;
   #isReplaced = false;
 
@@ -109,7 +110,7 @@ export class RunQueue implements LocalRuns {
     const { run } = held.record;
     this.#held.set(run, held);
     if (isRecorded) await this.#write(held);
-    else if (!isTrial(request)) await this.#ports.records.spend(run).catch(() => undefined);
+    else if (!isCheck(request)) await this.#ports.records.spend(run).catch(() => undefined);
     this.#beginNext();
     return submitted(held, earlier?.asked);
   }
@@ -146,7 +147,7 @@ export class RunQueue implements LocalRuns {
     const begun = earlier && continued(earlier);
     return {
       v: RECORD_VERSION,
-      run: begun?.run ?? (isTrial(request) ? ++this.#lastTrial : ++this.#last),
+      run: begun?.run ?? (isCheck(request) ? ++this.#lastCheck : ++this.#last),
       secondsBefore: 0,
       asked: this.#ports.date().toISOString(),
       ...begun,

@@ -38,7 +38,7 @@ interface ScoreOptions {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
   readonly stage: Scoring['stage'];
-  /** Without files, a text that comes with quantd: a language model's, or one that people wrote. */
+  /** Without files, a text that comes with quantd: model-written or human-written. */
   readonly text:
     | (Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx' | 'mixed'>> & {
         readonly isHuman?: boolean;

@@ -33,7 +33,7 @@ const hasIndexer: Hparam<boolean[], LayerCounts> = {
     const all = new Array<string>(count).fill('full');
     const kinds = config.strings(TYPES, { lengthMin: count, lengthMax: count, default: all });
     if (kinds[0] !== 'full' || kinds.some((kind) => kind !== 'full' && kind !== 'shared')) {
-      refuse(config, TYPES, 'supported: full, and shared behind the first layer');
+      refuse(config, TYPES, 'supported: full, and shared in any layer but the first');
     }
     return kinds.map((kind) => kind === 'full');
   },

@@ -11,7 +11,6 @@ import { factor, type ValuesOf } from '../kit/hparams.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
 import { llamaVocabulary } from './llama.ts';
 
-/** Rounded as a GGUF has it: both must give the same imatrix. */
 const multiplier = (name: string, key: string) => factor(name, key, { default: 1 });
 
 const dense = {

@@ -8,6 +8,7 @@
  * decide the bytes of method 2, so they must not change once it is released.
  */
 
+import { layerOf } from '../categories.ts';
 import type { Forward, Layer, Operation, Register, TensorName, Weight } from '../forward.ts';
 
 export interface ChannelGroup {
@@ -68,8 +69,6 @@ export function channelGroupsOf(
       [producer.tensor, ...readers].every((tensor) => (uses.get(tensor) ?? 1) === 1),
     );
 }
-
-const layerOf = (tensor: TensorName): string | undefined => /^blk\.\d+/.exec(tensor)?.[0];
 
 function groupsOf(layer: Layer): ChannelGroup[] {
   const weights = new Map(layer.weights.map((weight) => [weight.tensor, weight]));

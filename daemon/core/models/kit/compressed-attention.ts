@@ -32,7 +32,7 @@ interface CompressedOptions {
 }
 
 /** With this ratio a summary covers the block before its own too. */
-export const OVERLAPPING_RATIO = 4;
+const OVERLAPPING_RATIO = 4;
 
 export function compressedAttention(
   l: LayerBuilder,

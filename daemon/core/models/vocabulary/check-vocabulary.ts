@@ -11,7 +11,7 @@ import { FaultError } from '../../../../proto/fault.ts';
 import type { Model } from '../family.ts';
 import { tokenizerFaults } from '../faults.ts';
 import { quoted } from '../quoted.ts';
-import { tokenTypes } from './token-table.ts';
+import { printableByte, tokenTypes } from './token-table.ts';
 
 const SAMPLE = 'The quick brown fox jumps over the lazy dog, 1234567890 times.\n"Café?" 你好 🙂';
 const CHARACTERS_SHOWN_MAX = 8;
@@ -69,11 +69,4 @@ function listOf(characters: readonly string[]): string {
 
 function byteToken(byte: number): string {
   return `<0x${byte.toString(16).toUpperCase().padStart(2, '0')}>`;
-}
-
-/** Byte-level vocabularies write the unprintable bytes, in order, as the characters from U+0100 on. */
-function printableByte(byte: number): string {
-  if (byte <= 0x20) return String.fromCharCode(0x100 + byte);
-  if (byte >= 0x7f && byte <= 0xa0) return String.fromCharCode(0x121 + byte - 0x7f);
-  return String.fromCharCode(byte === 0xad ? 0x143 : byte);
 }

@@ -11,6 +11,7 @@ import { isJsonObject } from '../../checkpoint/config.ts';
 import type { JsonObject } from '../../checkpoint/json.ts';
 import { tokenizerFaults } from '../faults.ts';
 import { stepsOfRule } from './pre-tokenizer.ts';
+import { printableByte } from './token-table.ts';
 
 export const TIKTOKEN = 'tiktoken.model';
 // Kimi's has 2.8 MB.
@@ -19,15 +20,6 @@ export const TIKTOKEN_BYTES_MAX: number = 2 ** 23;
 const LINE = /^([A-Za-z0-9+/=]{4,680}) (\d{1,7})$/;
 /** They follow the ranks. */
 const SPECIAL_TOKENS = 256;
-
-/** By byte: the printable character that stands for it. */
-const characters: readonly string[] = (() => {
-  let next = 256;
-  return Array.from({ length: 256 }, (_, byte) => {
-    const isPrintable = (byte > 32 && byte < 127) || (byte > 160 && byte !== 173);
-    return String.fromCharCode(isPrintable ? byte : next++);
-  });
-})();
 
 /** @throws FaultError QD-2401 if a line is not a token with the next rank */
 export function ofTiktoken(text: string, tokenizerConfig: JsonObject): JsonObject {
@@ -56,7 +48,7 @@ function readToken(line: string, index: number): string {
   if (!isBase64 || Number(rank) !== index) {
     refuse(`line ${index + 1} is not a token in base64 with the rank ${index}`);
   }
-  return Array.from(atob(encoded), (byte) => characters[byte.charCodeAt(0)]).join('');
+  return Array.from(atob(encoded), (byte) => printableByte(byte.charCodeAt(0))).join('');
 }
 
 function mergeOf(token: string, own: number, ranks: ReadonlyMap<string, number>) {

@@ -246,3 +246,10 @@ export function paddedTokens({ tokens, base }: TokenTable, types: readonly numbe
     return type === tokenTypes.userDefined && !base.has(text) ? text.replaceAll('▁', ' ') : text;
   });
 }
+
+/** Byte-level vocabularies write the unprintable bytes, in order, as the characters from U+0100 on. */
+export function printableByte(byte: number): string {
+  if (byte <= 0x20) return String.fromCharCode(0x100 + byte);
+  if (byte >= 0x7f && byte <= 0xa0) return String.fromCharCode(0x121 + byte - 0x7f);
+  return String.fromCharCode(byte === 0xad ? 0x143 : byte);
+}

@@ -135,7 +135,7 @@ function verdict({ note, score, ftype }: CardRow): string {
   return score === undefined ? typeAdvice[parseFtype(ftype).name] : verdictOf(score.all.kld.value);
 }
 
-/** @param isHuman whether the scores are on the text that people wrote */
+/** @param isHuman whether the scores are on the human-written text */
 export function qualitySection(rows: readonly CardRow[], isHuman: boolean): string {
   const scored = rows.flatMap(({ name, bytes, score }) => (score ? [{ name, bytes, score }] : []));
   const first = scored[0]?.score;
@@ -147,7 +147,7 @@ export function qualitySection(rows: readonly CardRow[], isHuman: boolean): stri
   return [
     '## Quality',
     "KL divergence is how far a file's prediction of the next token is from the original's: 0 is the same, less is better. " +
-      `Same top token is how often both find the same token most likely. quantd measured both on ${first.all.tokens} tokens${isHuman ? ' of text that people wrote' : ''}; ± is the standard error.`,
+      `Same top token is how often both find the same token most likely. quantd measured both on ${first.all.tokens} tokens${isHuman ? ' of human-written text' : ''}; ± is the standard error.`,
     ...(pictureOf(rows) === undefined ? [] : [`![KL divergence over size](${PICTURE_FILE})`]),
     tableOf(['KL divergence on', ...first.kinds.map(({ kind }) => markdownText(kind))], lines),
     ...scored.flatMap((file) => gainText(file, scored)),
