@@ -195,7 +195,7 @@ describe('a disk without space', () => {
         expect(parseEvents(run).at(-1)).toMatchObject({ code: 'QD-6003', exit: 3 });
         expect(readdirSync(disk).filter((file) => file.endsWith('.gguf'))).toEqual([]);
       } finally {
-        execFileSync('umount', [disk]);
+        execFileSync('umount', ['--lazy', disk]);
       }
     },
   );

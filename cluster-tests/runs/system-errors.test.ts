@@ -168,7 +168,8 @@ test.skipIf(noExfat !== undefined)('a drive without sockets', async () => {
       exit: 3,
     });
   } finally {
-    execFileSync('umount', [drive]);
+    // The daemon reports the fault before it exits, so it may still have its log open.
+    execFileSync('umount', ['--lazy', drive]);
     execFileSync('losetup', ['-d', device]);
   }
 });
