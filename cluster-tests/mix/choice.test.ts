@@ -1,13 +1,18 @@
-/** Goal: what the search decides without measuring: safe types, small and split files, giant columns. */
+/** Goal: what the search decides without measuring: safe types, speed, small and split files, giant columns. */
 
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Importance } from '../../daemon/core/importance/importance.ts';
 import { ErrorSums, weighingOf } from '../../daemon/core/mix/errors.ts';
-import { unmeasuredMix } from '../../daemon/core/mix/finalists.ts';
+import { finalistsOf, unmeasuredMix } from '../../daemon/core/mix/finalists.ts';
+import { probesOf } from '../../daemon/core/mix/probes.ts';
+import { activeWeights, SLOWDOWN_MAX, timeOf } from '../../daemon/core/mix/speed.ts';
 import { bitsOf, bytesOf, type Mixing, targetsOf } from '../../daemon/core/mix/targets.ts';
 import { forwardOf } from '../../daemon/core/models/families.ts';
 import { type OutputOptions, planOutputs } from '../../daemon/core/plan/outputs.ts';
+import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
+import type { RecipeOutput } from '../../daemon/core/recipe/recipe.ts';
+import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
 import { optionsOf } from '../../daemon/roles/inputs/output-options.ts';
 import { quantizeRequest } from '../../proto/requests/requests.ts';
 import { openModel } from '../score/open-model.ts';
@@ -79,6 +84,47 @@ test.each([undefined, { limit: { of: 'bytes', most: 400_000 }, above: 0 } as con
     }
   },
 );
+
+test('a token is multiplied by its own experts, and by tied embeddings once', () => {
+  const { model, forward } = mixingOf();
+  const active = activeWeights(model, forward);
+  const matrices = model.tensors.filter(({ shape }) => shape.length > 1);
+  expect(matrices.reduce((sum, { name }) => sum + (active.get(name) ?? 0), 0)).toBe(
+    [...forward.layers, forward.head].reduce((sum, layer) => sum + layer.multiplications, 0),
+  );
+});
+
+test.each(['Q2_K', 'Q4_K_M'])('method 2 keeps the size and nearly the speed of %s', (type) => {
+  const mixing = mixingOf();
+  const active = activeWeights(mixing.model, mixing.forward);
+  const tokenTime = (output: RecipeOutput): number =>
+    mixing
+      .plan(output)
+      .flatMap(({ types }) => [...types])
+      .reduce((sum, [name, own]) => sum + (active.get(name) ?? 0) * timeOf(own), 0);
+  const plain = tokenTime({ name: type, ftype: parseFtype(type), options: defaultOptions });
+  const [first, second] = targetsOf([{ type }, { type, method: 2, refine: true }], mixing).map(
+    (target) => {
+      const probes = probesOf(target.free.map(({ tensor }) => tensor.name));
+      const errors = target.free.map(({ tensor, types }) => {
+        const own = new Map(types.map((one) => [one, 4 ** -bitsOf(one)]));
+        return [tensor.name, { probe: 1, types: own }] as const;
+      });
+      const measured = {
+        probes: probes.map((probe, at) => ({ ...probe, divergence: 1 + (at % 4) })),
+        errors: new Map(errors),
+      };
+      return finalistsOf(target, measured, mixing).map(({ output }) => {
+        expect(bytesOf(mixing.plan(output)) / target.bytes).toBeGreaterThanOrEqual(0.995);
+        return tokenTime(output) / plain;
+      });
+    },
+  );
+  expect(Math.min(...(first ?? []))).toBeGreaterThan(SLOWDOWN_MAX);
+  expect(Math.max(...(second ?? []))).toBeLessThanOrEqual(SLOWDOWN_MAX);
+  // The limit is used, since faster mixes have more error.
+  expect(Math.min(...(second ?? []))).toBeGreaterThan(1.04);
+});
 
 test('an exact giant column does not hide the error of the others', () => {
   const importance = new Float32Array(256).fill(1).fill(1e9, 0, 1);

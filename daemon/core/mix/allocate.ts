@@ -3,9 +3,11 @@
 export interface Choice {
   readonly bytes: number;
   readonly cost: number;
+  /** Counts like cost between moves, but never leaves bytes unused. */
+  readonly penalty?: number;
 }
 
-interface Move extends Choice {
+interface Move extends Required<Choice> {
   readonly item: number;
   readonly to: number;
 }
@@ -24,18 +26,19 @@ export function allocate(
   let left = items.reduce((rest, [first]) => rest - (first?.bytes ?? 0), budget);
   const movesOf = (item: number): Move[] => {
     const choices = items[item] ?? [];
-    const { bytes = 0, cost = 0 } = choices[chosen[item] ?? 0] ?? {};
+    const { bytes = 0, cost = 0, penalty = 0 } = choices[chosen[item] ?? 0] ?? {};
     return choices.map((other, to) => ({
       item,
       to,
       bytes: other.bytes - bytes,
       cost: other.cost - cost,
+      penalty: (other.penalty ?? 0) - penalty,
     }));
   };
   const moves = items.map((_, item) => movesOf(item));
   for (;;) {
-    const all = moves.flat();
-    const next = bestGain(all, left) ?? (left > slack ? filling(all, left, slack) : undefined);
+    const next =
+      bestGain(moves, left) ?? (left > slack ? filling(moves.flat(), left, slack) : undefined);
     if (next === undefined) return chosen;
     for (const { item, to, bytes } of next) {
       chosen[item] = to;
@@ -46,14 +49,22 @@ export function allocate(
 }
 
 /** The move with the best gain per byte; free moves come first. */
-function bestGain(moves: readonly Move[], left: number): [Move] | undefined {
+function bestGain(moves: readonly (readonly Move[])[], left: number): [Move] | undefined {
   let best: Move | undefined;
-  const rateOf = ({ cost, bytes }: Move): number => (bytes === 0 ? -Infinity : cost / bytes);
-  for (const move of moves) {
-    if (move.bytes < 0 || move.bytes > left || move.cost >= 0) continue;
-    if (best === undefined || rateOf(move) < rateOf(best)) best = move;
+  let bestRate = Infinity;
+  for (const ofItem of moves) {
+    for (const move of ofItem) {
+      const rate = move.bytes > left ? Infinity : rateOf(move);
+      if (rate < bestRate) [best, bestRate] = [move, rate];
+    }
   }
   return best && [best];
+}
+
+/** Infinite for a move that gains nothing. */
+function rateOf({ bytes, cost, penalty }: Move): number {
+  if (bytes === 0) return cost + penalty < 0 ? -Infinity : Infinity;
+  return bytes > 0 && cost < 0 ? (cost + penalty) / bytes : Infinity;
 }
 
 /** One move up, alone or with one down: the cheapest that leaves no more than the slack, else the largest. */
@@ -63,7 +74,8 @@ function filling(moves: readonly Move[], left: number, slack: number): Move[] | 
   const weigh = (up: Move, down?: Move): void => {
     const bytes = up.bytes + (down?.bytes ?? 0);
     if (bytes <= 0 || bytes > left || down?.item === up.item) return;
-    const [over, cost] = [Math.max(0, left - bytes - slack), up.cost + (down?.cost ?? 0)];
+    const over = Math.max(0, left - bytes - slack);
+    const cost = up.cost + up.penalty + (down === undefined ? 0 : down.cost + down.penalty);
     if (best !== undefined && (over - best.over || cost - best.cost) >= 0) return;
     best = { pair: down === undefined ? [up] : [up, down], over, cost };
   };

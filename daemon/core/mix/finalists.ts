@@ -1,7 +1,7 @@
 /**
  * Builds the few candidate mixes of a size that the measurements favour, as recipe outputs.
  *
- *   divergence of each probe + error of each tensor in each type ──▶ costs ──▶ allocate.ts ──▶ RecipeOutput
+ *   divergence of each probe + error of each tensor in each type ──▶ costs ──▶ speed.ts, allocate.ts ──▶ RecipeOutput
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -14,9 +14,9 @@ import type { TensorType } from '../recipe/overrides.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import { refinedIfAble } from '../recipe/refined.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
-import { allocate, type Choice } from './allocate.ts';
 import { mixFaults } from './faults.ts';
 import type { Probe } from './probes.ts';
+import { allocateWithin, type TimedChoice, timeOf } from './speed.ts';
 import { bitsOf, bytesOf, type Mixing, SLACK, type Target, tensorBytes } from './targets.ts';
 
 export interface MeasuredProbe extends Probe {
@@ -79,13 +79,13 @@ export function finalistsOf(target: Target, measured: Measurements, mixing: Mixi
   return [...byTypes.values()];
 }
 
-/** A mix of the right size for a plan: all weights count equally, and each bit quarters the error. */
+/** A mix of the right size for a plan: all weights count equally, each bit quarters the error, and none takes time. */
 export function unmeasuredMix(target: Target, mixing: Mixing): RecipeOutput {
   const costs = target.free.map(({ tensor, types }) => ({
     label: 'not measured',
     choices: types.map((type) => {
       const cost = elementsOf(tensor.shape) * 4 ** -bitsOf(type);
-      return { type, cost, bytes: tensorBytes(tensor, type) };
+      return { type, cost, bytes: tensorBytes(tensor, type), time: 0 };
     }),
   }));
   return mixOf(target, costs, mixing);
@@ -93,7 +93,7 @@ export function unmeasuredMix(target: Target, mixing: Mixing): RecipeOutput {
 
 interface Costs {
   readonly label: string;
-  readonly choices: readonly (Choice & { readonly type: BlockTypeName })[];
+  readonly choices: readonly (TimedChoice & { readonly type: BlockTypeName })[];
 }
 
 /** A tensor costs its error times what a unit of error has cost in its probe. */
@@ -122,7 +122,7 @@ function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Wa
       return probe.tensors.map((name) => [name, { slope, label: probe.label }] as const);
     }),
   );
-  return free.map(({ tensor, types: allowed }) => {
+  return free.map(({ tensor, types: allowed, active }) => {
     const { slope = 0, label = '' } = known.get(tensor.name) ?? {};
     const own = errors.get(tensor.name);
     const hasGrid = own !== undefined && isOnGrid(own);
@@ -135,7 +135,8 @@ function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Wa
     const able = types.filter((type) => Number.isFinite(errorOf(type)));
     // If no type can represent it, quantizing will report the value that is too large.
     const choices = (able.length > 0 ? able : types).map((type) => {
-      return { type, bytes: tensorBytes(tensor, type), cost: slope * errorOf(type) };
+      const time = active * timeOf(type);
+      return { type, bytes: tensorBytes(tensor, type), cost: slope * errorOf(type), time };
     });
     return { label, choices };
   });
@@ -151,7 +152,7 @@ function mixOf(target: Target, costs: readonly Costs[], { plan }: Mixing): Recip
     const output = outputOf(
       target,
       costs,
-      allocate(items, least + space, (SLACK * target.bytes) / 2),
+      allocateWithin(target.timeMax, items, least + space, (SLACK * target.bytes) / 2),
     );
     const over = bytesOf(plan(output)) - target.bytes;
     if (over <= 0) return output;

@@ -21,6 +21,7 @@ import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { mixFaults } from './faults.ts';
+import { activeWeights, SLOWDOWN_MAX, timeOf } from './speed.ts';
 
 export interface Mixing {
   readonly model: Model;
@@ -38,6 +39,8 @@ export interface FreeTensor {
   readonly types: readonly BlockTypeName[];
   /** Whether smaller types are left out, since some of its experts have hardly seen a token. */
   readonly isGuarded: boolean;
+  /** The weights that one token is multiplied by. */
+  readonly active: number;
 }
 
 export interface Target {
@@ -50,6 +53,8 @@ export interface Target {
   /** The total size of its files. */
   readonly bytes: number;
   readonly free: readonly FreeTensor[];
+  /** What a token may take in these tensors, as speed.ts counts it; method 1 has no limit. */
+  readonly timeMax: number;
   /** The types of matrices that no token passes, such as those of an MTP layer. */
   readonly fixed: ReadonlyMap<string, BlockTypeName>;
   readonly notices: readonly string[];
@@ -140,6 +145,9 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   const isSmall = ordinary.some((one) => one.ftype.name === 'Q3_K_S' && bytes < one.bytes);
   const notices = isAbove ? ['even Q8_0 fits this memory, so the mix has its size'] : [];
   const refine = size.refine === true;
+  const active = activeWeights(mixing.model, mixing.forward);
+  const tensors = tensorsOf(below, isSmall, active, mixing);
+  const rival = ordinary.find((one) => one.ftype.name === ftype.name) ?? nearest;
   return {
     name: `${ftype.name}_MIX`,
     ftype,
@@ -147,14 +155,30 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     method: size.method,
     bytes,
     notices,
-    ...tensorsOf(below, isSmall, mixing),
+    ...tensors,
+    timeMax: size.method ? timeLimit(rival, { bytes, ...tensors }, active) : Infinity,
   };
+}
+
+/** A mix that is larger than its rival may be slower by as much. */
+function timeLimit(
+  rival: Ordinary,
+  { bytes, free }: Pick<Target, 'bytes' | 'free'>,
+  active: ReadonlyMap<string, number>,
+): number {
+  const searched = new Set(free.map(({ tensor }) => tensor.name));
+  const slowdown = SLOWDOWN_MAX * Math.max(1, bytes / rival.bytes);
+  return [...rival.types].reduce((sum, [name, type]) => {
+    const time = (active.get(name) ?? 0) * timeOf(type);
+    return sum + time * (searched.has(name) ? slowdown : slowdown - 1);
+  }, 0);
 }
 
 /** @param below the largest ordinary type that fits: with its types the mix fits too */
 function tensorsOf(
   below: Ordinary,
   isSmall: boolean,
+  active: ReadonlyMap<string, number>,
   mixing: Mixing,
 ): Pick<Target, 'free' | 'fixed'> {
   const { model, forward, importance: matrix } = mixing;
@@ -176,7 +200,10 @@ function tensorsOf(
       continue;
     }
     const importance = (name === tokenEmbedding && matrix.tied) || matrix.tensors.get(name);
-    free.push(freeTensor(tensor, importance, ordinary, isSmall));
+    free.push({
+      ...freeTensor(tensor, importance, ordinary, isSmall),
+      active: active.get(name) ?? 0,
+    });
   }
   return { free, fixed };
 }
@@ -186,7 +213,7 @@ function freeTensor(
   importance: TensorImportance | undefined,
   ordinary: BlockTypeName,
   isSmall: boolean,
-): FreeTensor {
+): Omit<FreeTensor, 'active'> {
   const isWide = (tensor.shape[0] ?? 0) % blockTypes.Q4_K.blockElements === 0;
   const grids = isWide && isSmall && importance ? GRID_TYPES : [];
   const all = [...grids, ...(isWide ? WIDE_TYPES : NARROW_TYPES)];

@@ -22,7 +22,7 @@ import { PROBE_TYPE } from '../../core/score/passes.ts';
 import type { Kernels, Source } from '../../ports/index.ts';
 import { TaskRunner } from './task-runner.ts';
 
-interface Sampled extends Omit<FreeTensor, 'isGuarded'> {
+interface Sampled extends Pick<FreeTensor, 'tensor' | 'importance' | 'types'> {
   /** With method 2 the error of keeping a grid is among the results. */
   readonly method?: Method | undefined;
   readonly scaling?: TensorScaling | undefined;
