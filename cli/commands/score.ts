@@ -35,6 +35,7 @@ export function addScoreCommand(program: Command): void {
         'text',
       ),
     )
+    .option('--round-activations', 'round activations to 8 bits, as llama.cpp does on a CPU')
     .option('--chunks <n>', 'maximum number of chunks per text', wholeNumber(2), CHUNKS)
     .option(
       '-c, --ctx <n>',
@@ -48,7 +49,8 @@ export function addScoreCommand(program: Command): void {
     const files = [...new Set(names)].map((given) => ({ path: sourceOf(given), given }));
     const source = sourceFields(model, options, files);
     const texts = options.text.map(givenFile);
-    return submit(options, { kind: 'score', ...source, files, texts, isHuman, chunks, ctx });
+    const how = { isHuman, chunks, ctx, roundsActivations: options.roundActivations };
+    return submit(options, { kind: 'score', ...source, files, texts, ...how });
   });
 }
 

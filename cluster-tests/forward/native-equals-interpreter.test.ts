@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { ActivationRegister, Layer } from '../../daemon/core/models/forward.ts';
-import { inF32 } from '../reference/mutations.ts';
+import { inF32, withRoundedInputs } from '../reference/mutations.ts';
 import { type ChunkRun, type LayerRun, runChunk } from '../reference/run-model.ts';
 import { groupSums } from '../reference/sums.ts';
 import { loadModel } from '../reference/weights.ts';
@@ -68,7 +68,7 @@ function joined(parts: readonly Float32Array[]): Float32Array {
 
 interface Case {
   readonly name: string;
-  readonly mode: 'as it is' | 'in F32';
+  readonly mode: 'as it is' | 'in F32' | 'inputs in 8 bits';
 }
 
 const cases: readonly Case[] = [
@@ -76,6 +76,7 @@ const cases: readonly Case[] = [
   { name: 'tiny-gemma4-e', mode: 'as it is' },
   { name: 'moe-odd', mode: 'as it is' },
   { name: 'moe-odd', mode: 'in F32' },
+  { name: 'moe-odd', mode: 'inputs in 8 bits' },
   { name: 'per-layer-narrow', mode: 'as it is' },
 ];
 
@@ -85,7 +86,8 @@ const cases: readonly Case[] = [
 test.each(cases)('$name, $mode: bits are those of the interpreter', async ({ name, mode }) => {
   const directory = await directoryOf(name);
   const source = await loadModel(directory);
-  const model = mode === 'in F32' ? inF32(source) : source;
+  const changed = { 'in F32': inF32, 'inputs in 8 bits': withRoundedInputs };
+  const model = mode === 'as it is' ? source : changed[mode](source);
   const others = mode === 'in F32' ? [`${directory}-f32`] : [];
   for (const other of others) await widenCheckpoint(directory, other);
   const { vocabulary, front, layers, head } = model.forward;

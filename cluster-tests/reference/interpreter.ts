@@ -463,12 +463,13 @@ class LayerInterpreter implements LayerRun {
   }
 
   #matmul(tensor: TensorName, matrix: number, x: Float32Array, some?: number): Float32Array {
-    const { type, isKeptF32, shape } = this.#weight(tensor);
+    const { type, isKeptF32, shape, inputBlock } = this.#weight(tensor);
     const [columns = 0, all = 1] = shape;
     const rows = some ?? all;
     const numbers = this.#numbers(tensor).subarray(matrix * rows * columns);
     const isModeB = type === 'BF16' && !isKeptF32;
-    const input = isModeB ? det1.inputB(x) : x;
+    const given = inputBlock === undefined ? x : det1.inEightBits(x, inputBlock);
+    const input = isModeB ? det1.inputB(given) : given;
     const chain = isModeB ? det1.chainB : det1.dotA;
     const made = new Float32Array(rows);
     for (let row = 0; row < rows; row++) {

@@ -20,6 +20,14 @@ export function inF32<Model extends Listed>(model: Model): Model {
   return mapLayers(model, (layer) => ({ ...layer, weights: layer.weights.map(widened) }));
 }
 
+/** Every weight rounds its input to 8 bits; neighbours, which may read the same, in other blocks. */
+export function withRoundedInputs<Model extends Listed>(model: Model): Model {
+  const rounding = (weight: Weight, at: number): Weight => {
+    return { ...weight, inputBlock: at % 2 === 0 ? 32 : 256 };
+  };
+  return mapLayers(model, (layer) => ({ ...layer, weights: layer.weights.map(rounding) }));
+}
+
 type Mutation = <Model extends Listed>(model: Model) => Model;
 
 export const mutations: Readonly<Record<string, Mutation>> = {

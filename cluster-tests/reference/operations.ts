@@ -129,6 +129,19 @@ export function toBfloat16(value: number): number {
   return fromBits(upper * 0x10000);
 }
 
+/** §6: an input in 8 bits. */
+export function inEightBits(x: Float32Array, block: number): Float32Array {
+  const whole = (value: number): number => subtract(add(value, 12582912), 12582912);
+  return x.map((value, column) => {
+    const own = x.subarray(column - (column % block)).subarray(0, block);
+    const d = divide(Math.max(...own.map(Math.abs)), 127);
+    if (d === 0) return value;
+    const lastBitOfHalf = 2 ** (Math.max(-14, Math.floor(Math.log2(d))) - 10);
+    const stored = block === 32 ? whole(d / lastBitOfHalf) * lastBitOfHalf : d;
+    return multiply(whole(divide(value, d)), stored);
+  });
+}
+
 /** §6, mode B: the input as every row of weights sees it. */
 export const inputB = (x: ArrayLike<number>): Float32Array =>
   Float32Array.from(x, (value) => toBfloat16(flush(value)));

@@ -31,11 +31,16 @@ interface Difference {
 export const scoresOf = (events: readonly { readonly type?: unknown }[]): EventOf<'score'>[] =>
   events.filter((event): event is EventOf<'score'> => event.type === 'score');
 
-/** Every figure of the scores beside that of llama.cpp. @param source a GGUF */
+/**
+ * Every figure of the scores beside that of llama.cpp.
+ * @param source a GGUF
+ * @param files llama.cpp rounds activations only for files that are not widened
+ */
 export async function besideLlama(
   source: string,
   scores: readonly EventOf<'score'>[],
   text: { readonly chunks: number; readonly ctx: number },
+  files: 'widened' | 'as they are' = 'widened',
 ): Promise<Difference[]> {
   const { calibration, kinds } = await chunksOf(source, text);
   const oracle = openOracle({ threads: 1 });
@@ -46,13 +51,13 @@ export async function besideLlama(
     }
     for (const [chunk, ids] of calibration.chunks.entries()) {
       const logits = async (file: string): Promise<Float64Array[]> => {
-        const [all = []] = await oracle.allLogits(`${file}.f32`, [[...ids]]);
+        const [all = []] = await oracle.allLogits(file, [[...ids]]);
         return all.slice(text.ctx / 2, -1).map(logSoftmax);
       };
-      const wanted = await logits(source);
+      const wanted = await logits(`${source}.f32`);
       const kind = kinds[chunk] ?? '';
       for (const [index, { file }] of scores.entries()) {
-        const found = await logits(file);
+        const found = await logits(files === 'widened' ? `${file}.f32` : file);
         tokens[index]?.push(
           ...wanted.map((p, at) => ({
             kind,

@@ -72,6 +72,30 @@ describe.skipIf(whyNoOracle() !== undefined)('beside the logits of llama.cpp', (
     expect(figures.filter(isFar)).toEqual([]);
   });
 
+  test('--round-activations adds the error that a CPU adds', { tags: 'long' }, async () => {
+    const [source, type] = ['fixtures/tiny-gemma4', 'Q8_0'];
+    await mustRunQuantd([
+      'quantize',
+      source,
+      '--type',
+      `BF16,${type}`,
+      '--name=g',
+      '--out',
+      at('made'),
+    ]);
+    const scores = [
+      ...(await score(source, file(type, 'g'))),
+      ...(await score(source, file(type, 'g'), '--round-activations')),
+    ];
+    const figures = await besideLlama(file('BF16', 'g'), scores, TEXT, 'as they are');
+    // Single tokens differ, since the last bit of an activation can decide how it is rounded.
+    const [exact, rounded] = figures
+      .filter(({ what }) => what.endsWith('all kldMedian'))
+      .map(({ ours, theirs, error }) => Math.abs(ours - theirs) / error);
+    expect(exact).toBeGreaterThan(4);
+    expect(rounded).toBeLessThan(4);
+  });
+
   test.each(['qwen35-moe', 'gpt-oss'])('%s', { tags: 'long' }, async (name) => {
     const source = `fixtures/published/${name}`;
     await quantize(source, name);
@@ -94,6 +118,12 @@ describe.skipIf(whyNoOracle() !== undefined)('beside the logits of llama.cpp', (
     const figures = await besideLlama(file('BF16', 'e'), scores, { chunks: 2, ctx: 300 });
     expect(figures.filter(isFar)).toEqual([]);
   });
+});
+
+test('--round-activations leaves an unquantized file alone, and has scores of its own', async () => {
+  const [whole, rounded] = await score(SOURCE, file('BF16'), file('Q3_K_M'), '--round-activations');
+  expect(whole?.all.kld.value).toBe(0);
+  expect(rounded?.all.kld.value).not.toBe(alone[1]?.all.kld.value);
 });
 
 test("each of the user's texts has a row", async () => {

@@ -176,6 +176,7 @@ bool ReadWeight(const Napi::Value& value, WeightSpec& spec) {
   spec.columns = fields.Integer("columns", kWidthMax);
   spec.rows = fields.Integer("rows", kRowsMax);
   spec.matrices = fields.Integer("matrices", kWidthMax);
+  if (fields.Has("inputBlock")) spec.input_block = fields.Integer("inputBlock", kWidthMax);
   if (fields.Has("scaling") && !ReadScaling(fields.Get("scaling"), spec)) return false;
   if (fields.Has("blocks") && !ReadElement(fields.Get("blocks"), spec.blocks)) return false;
   if (fields.Has("form") && !ReadForm(fields.Get("form"), spec.form)) return false;

@@ -33,7 +33,7 @@ class Side {
     const float* rows[kWorkItemTokens];
     for (size_t t = 0; t < tokens; ++t)
       rows[t] = ubatch.Rows(of_.from) + (first + t) * weight_.columns;
-    matmuls_.pack(rows, tokens, weight_.columns, packed_);
+    PackInput(matmuls_, weight_, rows, tokens, packed_);
   }
 
   void Multiply(size_t row, size_t count, size_t tokens) {

@@ -84,6 +84,8 @@ struct WeightSpec {
   // row start + m · stride.
   size_t stride = 0;
   size_t start = 0;
+  // If not 0, what it multiplies is rounded to 8 bits, in blocks of this many columns.
+  size_t input_block = 0;
 
   bool IsEightBit() const { return block_rows != 0; }
   // Of one matrix.

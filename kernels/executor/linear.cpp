@@ -1,5 +1,7 @@
 #include "executor/linear.h"
 
+#include "simd/rounding.h"
+
 namespace quantd {
 namespace {
 
@@ -18,6 +20,23 @@ constexpr size_t kLossRows = 4 * kLogitBlock;
 
 size_t Least(size_t a, size_t b) { return a < b ? a : b; }
 
+// DET-1.md §6. All instruction sets share this code: it is little work beside the matmul.
+void RoundToEightBits(const float* from, size_t columns, size_t block, float* into) {
+  constexpr float kWhole = 12582912.0f;
+  for (size_t first = 0; first < columns; first += block) {
+    const size_t end = Least(first + block, columns);
+    float largest = 0;
+    for (size_t c = first; c < end; ++c) largest = std::max(largest, Magnitude(from[c]));
+    const float step = largest / 127;
+    const float stored = block == kFormats[kQ8_0].block_elements
+                             ? FloatFromHalf(HalfFromFloat(step))
+                             : step;
+    for (size_t c = first; c < end; ++c) {
+      into[c] = step == 0 ? from[c] : ((from[c] / step + kWhole) - kWhole) * stored;
+    }
+  }
+}
+
 }  // namespace
 
 size_t SpanTokens(const MatmulKernel& matmuls) {
@@ -34,6 +53,17 @@ size_t RowsOfWorkItem(const MatmulKernel& matmuls, size_t columns, size_t rows, 
     work_item /= 2;
   }
   return work_item;
+}
+
+void PackInput(const MatmulKernel& matmuls, const LoadedWeight& weight, const float** rows,
+               size_t tokens, uint8_t* into) {
+  std::vector<float> rounded(weight.input_block == 0 ? 0 : tokens * weight.columns);
+  for (size_t t = 0; t < tokens && weight.input_block != 0; ++t) {
+    float* const row = &rounded[t * weight.columns];
+    RoundToEightBits(rows[t], weight.columns, weight.input_block, row);
+    rows[t] = row;
+  }
+  matmuls.pack(rows, tokens, weight.columns, into);
 }
 
 void MultiplyRows(const MatmulKernel& matmuls, const LoadedWeight& weight, size_t first,
@@ -77,7 +107,8 @@ void MatmulSteps::Reserve(const Ubatch& ubatch, const LoadedWeight& weight) {
 void MatmulSteps::Pack(RunningUbatch& ubatch, Index from, const LoadedWeight& weight, size_t run) {
   const size_t stride = ubatch.Width(from);
   const bool is_whole = stride == weight.columns;
-  if (is_whole && packed_of_ == from && packed_for_ == weight.type) return;
+  const bool is_alike = packed_for_ == weight.type && packed_block_ == weight.input_block;
+  if (is_whole && packed_of_ == from && is_alike) return;
   const Shape shape = ShapeOf(ubatch, weight);
   const MatmulKernel& matmuls = ubatch.MatmulFor(weight);
   const float* const numbers = ubatch.Rows(from) + run * weight.columns;
@@ -86,10 +117,11 @@ void MatmulSteps::Pack(RunningUbatch& ubatch, Index from, const LoadedWeight& we
     const size_t first = span * shape.span;
     const size_t tokens = Least(shape.span, ubatch.tokens - first);
     for (size_t t = 0; t < tokens; ++t) rows[t] = numbers + (first + t) * stride;
-    matmuls.pack(rows, tokens, weight.columns, packed_ + span * shape.span_bytes);
+    PackInput(matmuls, weight, rows, tokens, packed_ + span * shape.span_bytes);
   });
   packed_of_ = is_whole ? from : kNone;
   packed_for_ = weight.type;
+  packed_block_ = weight.input_block;
 }
 
 void MatmulSteps::Forget(Index written) {

@@ -21,6 +21,10 @@ size_t SpanTokens(const MatmulKernel& matmuls);
 size_t RowsOfWorkItem(const MatmulKernel& matmuls, size_t columns, size_t rows, size_t span,
                       size_t spans, size_t members);
 
+// Packs the inputs of `tokens` tokens as the weight takes them. It may change the pointers in `rows`.
+void PackInput(const MatmulKernel& matmuls, const LoadedWeight& weight, const float** rows,
+               size_t tokens, uint8_t* into);
+
 // Rows [first, first + count) of a weight times `tokens` packed ones, into (tokens, stride) where
 // the first of those rows has its column.
 void MultiplyRows(const MatmulKernel& matmuls, const LoadedWeight& weight, size_t first,
@@ -59,6 +63,7 @@ class MatmulSteps {
   // What is currently packed, and for which weights.
   Index packed_of_ = kNone;
   WeightType packed_for_ = WeightType::kF32;
+  size_t packed_block_ = 0;
 };
 
 }  // namespace quantd

@@ -235,7 +235,7 @@ void ExpertSteps::PackInputs(RunningUbatch& ubatch, const ExpertsStep& step, con
     const float** const rows = rows_ + member * sizes_.span_tokens;
     const uint32_t* const tokens = token_of_ + first_row_ + span.first;
     for (size_t t = 0; t < span.count; ++t) rows[t] = from + tokens[t] * shape.hidden;
-    shape.up->pack(rows, span.count, shape.hidden, span.up);
+    PackInput(*shape.up, ubatch.Weight(step.gate_up), rows, span.count, span.up);
   });
 }
 
@@ -254,7 +254,7 @@ void ExpertSteps::GateAndPack(RunningUbatch& ubatch, const ExpertsStep& step, co
       ubatch.Gate(step.activation, step.limit, gate, gate + inner, inner, gated_ + row * inner);
       rows[t] = gated_ + row * inner;
     }
-    shape.down->pack(rows, span.count, inner, span.down);
+    PackInput(*shape.down, ubatch.Weight(step.down), rows, span.count, span.down);
   });
 }
 

@@ -225,6 +225,7 @@ class WeightLoader {
     const bool is_f32 = widens || (spec.IsCoded() && spec.type != WeightType::kBF16);
     loaded.type = is_f32 ? WeightType::kF32 : spec.type;
     loaded.columns = spec.columns;
+    loaded.input_block = spec.input_block;
     loaded.row_bytes = spec.columns * kFormats[FormatOf(loaded.type)].block_bytes;
     loaded.kernels_ = &kernels_;
     loaded.forward_ = &forward_;

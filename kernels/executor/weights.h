@@ -29,6 +29,7 @@ class LoadedWeight {
   WeightType type = WeightType::kF32;
   size_t columns = 0;
   size_t row_bytes = 0;
+  size_t input_block = 0;  // As that of a WeightSpec.
   // Whether rows are given as Q4_0 would hold them. Each micro-batch sets it before it runs.
   mutable bool is_rounded = false;
 

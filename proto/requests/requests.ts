@@ -282,6 +282,8 @@ const scoreRequest = z.strictObject({
   texts: z.array(namedFile).max(FILES_MAX).default([]),
   /** Whether that is the human-written text. */
   isHuman: z.literal(true).optional(),
+  /** Whether the inputs of the files' matmuls are rounded to 8 bits. */
+  roundsActivations: z.literal(true).optional(),
   /** The most chunks of each text. */
   chunks: count.max(SCORED_CHUNKS_MAX),
   ctx: count.min(CHUNK_TOKENS_MIN).max(SCORED_CHUNK_TOKENS_MAX).default(512),

@@ -222,7 +222,7 @@ function numberOperation(operation: Operation, named: Numbers): object {
 function weightSpec({ weight, pieces }: PlacedWeight): object {
   const [columns, rows = 1, matrices = 1, ...more] = weight.shape;
   if (more.length > 0) throw new TypeError(`${weight.tensor} has more than three dimensions`);
-  const { type, isKeptF32, scaling, blocks, joinedBlocks, form } = weight;
+  const { type, isKeptF32, scaling, blocks, joinedBlocks, form, inputBlock } = weight;
   return {
     type,
     isKeptF32,
@@ -234,6 +234,7 @@ function weightSpec({ weight, pieces }: PlacedWeight): object {
     scaling,
     blocks,
     form,
+    inputBlock,
     joined: weight.joined && (joinedBlocks ?? blocks ?? type),
   };
 }

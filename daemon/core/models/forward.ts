@@ -334,6 +334,8 @@ export interface Weight {
   /** Set if `joined` is stored in another type. */
   readonly joinedBlocks?: BlockTypeName;
   readonly form?: StoredForm;
+  /** Set if what it multiplies is rounded to 8 bits, in blocks of this many columns. §6 */
+  readonly inputBlock?: number;
   /** Set if it is stored as FP8. */
   readonly scaling?: Scaling;
   /** A BF16 GGUF holds it in F32, so that it is multiplied in mode A whatever `type` is. */

@@ -8,6 +8,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
+import { blockTypes } from '../gguf/block-types.ts';
 import { SUM_BYTES } from '../importance/statistics.ts';
 import { forwardOf, tensorsOf } from '../models/families.ts';
 import type { ModelTensor } from '../models/family.ts';
@@ -52,7 +53,8 @@ export function passOf(description: Uint8Array, referenceOf = sourcePassOf): Pas
     const forward = inPrecision('BF16', plain);
     return probingPass({ forward, tensors, fileDigests }, positions, pass.probes);
   }
-  const forward = inPrecision(pass.precision, plain);
+  const rounds = pass.kind === 'comparison' && pass.roundsActivations;
+  const forward = inPrecision(pass.precision, rounds ? withWeights(plain, roundingInput) : plain);
   if (pass.kind === 'reference') {
     return { forward, model: scoredModel(forward, positions), tensors, fileDigests };
   }
@@ -148,6 +150,12 @@ export function inPrecision(precision: Precision, forward: Forward): Forward {
 /** The layers of a pass that return something; the others only pass their activations on. */
 export function resultLayers({ layers, listed }: MeasuredModel): number[] {
   return listed === undefined ? [...layers.keys()] : [layers.length - 1];
+}
+
+/** llama.cpp multiplies blocks of 256 weights by Q8_K, and other blocks by Q8_0 or Q8_1. */
+export function roundingInput(weight: Weight): Weight {
+  const { quantized, blockElements } = blockTypes[weight.blocks ?? weight.type];
+  return quantized ? { ...weight, inputBlock: blockElements === 256 ? 256 : 32 } : weight;
 }
 
 function countedAs(type: Weight['type'], weight: Weight): Weight {

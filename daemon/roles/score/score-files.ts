@@ -38,6 +38,7 @@ interface ScoreOptions {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
   readonly stage: Scoring['stage'];
+  readonly roundsActivations?: true | undefined;
   /** Without files, a text that comes with quantd: model-written or human-written. */
   readonly text:
     | (Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx' | 'mixed'>> & {
@@ -60,7 +61,7 @@ const FORMAT = 1;
  * @throws FaultError if a file cannot be scored, or the run cannot finish; the same options resume it
  */
 export async function scoreFiles(
-  { source, files, text, stage }: ScoreOptions,
+  { source, files, text, stage, roundsActivations }: ScoreOptions,
   ports: MeasurePorts,
   context: Context,
 ): Promise<FileScore[]> {
@@ -79,7 +80,12 @@ export async function scoreFiles(
     (open) => prepareScored({ ...source, source: open }, scoring, { kind: 'reference', precision }),
     false,
   );
-  const pass = { kind: 'comparison', precision, against: first.description } as const;
+  const pass = {
+    kind: 'comparison',
+    precision,
+    against: first.description,
+    roundsActivations,
+  } as const;
   const checked: CheckedFile[] = [];
   const splitFiles = new Set<string>();
   for (const scored of files) {

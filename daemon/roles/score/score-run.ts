@@ -56,10 +56,14 @@ export async function scoreRun(
       use: model.use,
       keepSource: request.keepSource === true,
     };
-    const { texts, chunks, ctx, isHuman } = request;
+    const { texts, chunks, ctx, isHuman, roundsActivations } = request;
     const each = texts.map((file) => ({ ...file, tokens: chunks * ctx }));
     const text = texts.length === 0 ? { chunks, ctx, isHuman } : { files: each, ctx };
-    await scoreFiles({ source, files: named, text, stage: 'score' }, ports, context);
+    await scoreFiles(
+      { source, files: named, text, stage: 'score', roundsActivations },
+      ports,
+      context,
+    );
     homes.close(true);
   } finally {
     homes.close(false);

@@ -34,7 +34,13 @@ export type PassKind =
   /** Through a source, to the input of its output matrix. */
   | { readonly kind: 'reference'; readonly precision: Precision }
   /** Through a file, whose logits are compared with those of the source that `against` describes. */
-  | { readonly kind: 'comparison'; readonly precision: Precision; readonly against: Uint8Array }
+  | {
+      readonly kind: 'comparison';
+      readonly precision: Precision;
+      readonly against: Uint8Array;
+      /** Set if the inputs of quantized weights are rounded to 8 bits, as in llama.cpp on a CPU. */
+      readonly roundsActivations?: true | undefined;
+    }
   /** Through a source, compared with itself: each group of chunks rounds other tensors. Always in BF16. */
   | { readonly kind: 'probe'; readonly probes: readonly (readonly string[])[] };
 
@@ -72,9 +78,9 @@ export function encodeDescription(description: Description): Uint8Array {
   const against = pass.kind === 'comparison' ? text(pass.against) : undefined;
   const isBf16 = 'precision' in pass && pass.precision === 'BF16';
   const probes = pass.kind === 'probe' ? pass.probes : isBf16 ? [] : undefined;
-  return encoder.encode(
-    JSON.stringify({ positions, head, config: text(config), files: listed, against, probes }),
-  );
+  const rounds = pass.kind === 'comparison' ? pass.roundsActivations : undefined;
+  const model = { config: text(config), files: listed };
+  return encoder.encode(JSON.stringify({ positions, head, ...model, against, probes, rounds }));
 }
 
 // Longer than the context of any model.
@@ -86,7 +92,7 @@ const DIGEST = /^[0-9a-f]{64}$/;
  * @throws FaultError if they are not a description, or do not describe a checkpoint
  */
 export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
-  const { positions, head, config, files, against, probes } = parseJsonFile(NAME, bytes);
+  const { positions, head, config, files, ...scoring } = parseJsonFile(NAME, bytes);
   const isCount = typeof positions === 'number' && Number.isInteger(positions);
   if (!isCount || positions < 1 || positions > POSITIONS_MAX) throw broken('positions');
   if (typeof config !== 'string') throw broken('config');
@@ -113,17 +119,17 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
     },
     fileDigests: new Map(listed.map(({ file, digest }) => [file, digest])),
     positions,
-    pass:
-      head === 'score' ? readScoring(against, probes) : { kind: 'imatrix', head: readHead(head) },
+    pass: head === 'score' ? readScoring(scoring) : { kind: 'imatrix', head: readHead(head) },
   };
 }
 
-function readScoring(against: unknown, listed: unknown): PassKind {
+function readScoring({ against, probes: listed, rounds }: Record<string, unknown>): PassKind {
   const probes = listed === undefined ? undefined : readProbes(listed);
   if (probes?.length) return { kind: 'probe', probes };
   const precision = probes === undefined ? 'F32' : 'BF16';
   if (typeof against !== 'string') return { kind: 'reference', precision };
-  return { kind: 'comparison', precision, against: encoder.encode(against) };
+  const rounding = rounds === true && ({ roundsActivations: true } as const);
+  return { kind: 'comparison', precision, against: encoder.encode(against), ...rounding };
 }
 
 // Far more than a search for a mix uses.
