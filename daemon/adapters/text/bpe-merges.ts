@@ -6,8 +6,9 @@
  * Results are cached by word.
  */
 
-import { Tokenizer } from '@huggingface/tokenizers';
+import { BPE, Tokenizer } from '@huggingface/tokenizers';
 import { FaultError } from '../../../proto/fault.ts';
+import { assert } from '../../util/assert.ts';
 import { textFaults } from './text-faults.ts';
 
 // Such a run takes a few hundred milliseconds, in which the daemon does nothing else.
@@ -15,12 +16,14 @@ export const RUN_CHARACTERS_MAX = 65_536;
 // A longer word is unlikely to come again. A full cache takes about ten megabytes.
 const CACHED_CHARACTERS_MAX = 64;
 const CACHED_WORDS_MAX = 100_000;
+// Tokens or merges that are entered between two pauses, in a few milliseconds.
+const ENTRIES_AT_A_TIME = 8192;
 
 export type Merge = (word: string) => readonly number[];
 
 interface MergerOptions {
   readonly tokens: readonly string[];
-  readonly merges: readonly (readonly [string, string])[];
+  readonly merges: readonly string[];
   /** Whether it merges the characters of a word, or its bytes under their printable names. */
   readonly of: 'characters' | 'bytes';
   /** Whether a word that is a token becomes that token, whatever the merges say. */
@@ -28,8 +31,8 @@ interface MergerOptions {
 }
 
 /** @returns a function that throws FaultError QD-8431 if a word is too long */
-export function openMerger(options: MergerOptions): Merge {
-  const merge = openPairMerger(options);
+export function* openMerger(options: MergerOptions): Generator<void, Merge> {
+  const merge = yield* openPairMerger(options);
   const cache = new Map<string, readonly number[]>();
   return (word) => {
     refuseLongRun(word);
@@ -57,11 +60,12 @@ export function mergeParts(merge: string): readonly [string, string] {
 }
 
 /** Merges pairs and does nothing else: no normalization, pre-tokenization or added tokens. */
-function openPairMerger({ tokens, merges, of, wholeWords }: MergerOptions): Merge {
+function* openPairMerger(options: MergerOptions): Generator<void, Merge> {
+  const { tokens, merges, of, wholeWords } = options;
   const model = {
     type: 'BPE',
-    vocab: Object.fromEntries(tokens.map((token, id) => [token, id])),
-    merges,
+    vocab: {},
+    merges: [],
     // Characters without a token become the tokens of their bytes.
     byte_fallback: of === 'characters',
     fuse_unk: false,
@@ -77,6 +81,17 @@ function openPairMerger({ tokens, merges, of, wholeWords }: MergerOptions): Merg
     decoder: null,
   };
   const tokenizer = new Tokenizer({ model, ...around }, {});
+  // The constructor would fill these tables in one go, which takes seconds for a large vocabulary.
+  const { model: bpe } = tokenizer;
+  assert(bpe instanceof BPE, 'the library has made the model that was asked for');
+  for (const [id, token] of tokens.entries()) {
+    bpe.tokens_to_ids.set(token, id);
+    if (id % ENTRIES_AT_A_TIME === 0) yield;
+  }
+  for (const [rank, merge] of merges.entries()) {
+    bpe.bpe_ranks.set(JSON.stringify(mergeParts(merge)), rank);
+    if (rank % ENTRIES_AT_A_TIME === 0) yield;
+  }
   return (text) => {
     const { ids }: { readonly ids: readonly number[] } = tokenizer.encode(text, {
       add_special_tokens: false,

@@ -4,14 +4,7 @@
  *   text ──▶ pre-tokenizers.ts ──▶ words ──▶ merged bytes ──▶ ids
  */
 
-import type { TextVocabulary } from '../../ports/index.ts';
-import {
-  type Merge,
-  mergeParts,
-  openMerger,
-  RUN_CHARACTERS_MAX,
-  refuseLongRun,
-} from './bpe-merges.ts';
+import { type Merge, RUN_CHARACTERS_MAX, refuseLongRun } from './bpe-merges.ts';
 import { type PreTokenizer, splitPoints } from './pre-tokenizers.ts';
 import { SplitPoints } from './split-points.ts';
 import type { Words } from './words.ts';
@@ -24,15 +17,11 @@ export class ByteLevelBpe implements Words {
   readonly #merge: Merge;
 
   /** @param specials the texts of tokens that were cut out before */
-  constructor(
-    { tokens, merges }: TextVocabulary,
-    { word, first, wholeWords }: PreTokenizer,
-    specials: readonly string[],
-  ) {
+  constructor(merge: Merge, { word, first }: PreTokenizer, specials: readonly string[]) {
     this.#word = word;
     this.#first = first;
     this.#splitPoints = new SplitPoints([], specials);
-    this.#merge = openMerger({ tokens, merges: merges.map(mergeParts), of: 'bytes', wholeWords });
+    this.#merge = merge;
   }
 
   nextSplitPoint(text: string, from: number): number {

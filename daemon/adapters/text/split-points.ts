@@ -10,6 +10,8 @@
  * sections without changing the result, and the tokens of a known section come from a cache.
  */
 
+import { mergeParts } from './bpe-merges.ts';
+
 // Below this a table is used, above it a set.
 const TABLE_SIZE = 128;
 // The number of Unicode code points.
@@ -22,8 +24,11 @@ export class SplitPoints {
   readonly #table = new Uint8Array(TABLE_SIZE * TABLE_SIZE);
   readonly #rest = new Set<number>();
 
-  constructor(merges: readonly (readonly [string, string])[], specials: readonly string[]) {
-    for (const [left, right] of merges) this.#join(lastCharacter(left), firstCharacter(right));
+  constructor(merges: readonly string[], specials: readonly string[]) {
+    for (const merge of merges) {
+      const [left, right] = mergeParts(merge);
+      this.#join(lastCharacter(left), firstCharacter(right));
+    }
     for (const text of specials) {
       const characters = [...text].map(firstCharacter);
       for (const [index, character] of characters.slice(1).entries()) {

@@ -6,6 +6,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { TextVocabulary } from '../../ports/index.ts';
+import { openMerger } from './bpe-merges.ts';
 import { openTextTokenizer } from './text-tokenizer.ts';
 
 const bytes = Array.from(
@@ -98,6 +99,13 @@ test('other work has its turn within a long text, and can end it', async () => {
   const encoding = tokenizer.encode('ab q '.repeat(50_000), aborting.signal);
   await expect(encoding).rejects.toThrow(/abort/i);
   expect(turns).toBe(5);
+});
+
+test('other work has its turn while the tables of a large vocabulary are built', () => {
+  const many = Array.from({ length: 50_000 }, (_, at) => `${at}`);
+  const options = { tokens: many, merges: many.map((text) => `${text} 0`), wholeWords: false };
+  const pauses = [...openMerger({ ...options, of: 'characters' })];
+  expect(pauses.length).toBeGreaterThanOrEqual(10);
 });
 
 test('a run that cannot be cut is refused, one that can is not', async () => {

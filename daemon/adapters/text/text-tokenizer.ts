@@ -10,7 +10,9 @@
 
 import { joinNumbers } from '../../../proto/encoding/bytes.ts';
 import type { TextTokenizer, TextVocabulary } from '../../ports/index.ts';
-import { type Merge, mergeParts, openMerger } from './bpe-merges.ts';
+import { inTurns } from '../../util/in-turns.ts';
+import { once } from '../../util/once.ts';
+import { type Merge, openMerger } from './bpe-merges.ts';
 import { ByteLevelBpe } from './byte-level-bpe.ts';
 import { preTokenizers } from './pre-tokenizers.ts';
 import { SentencePiece } from './sentencepiece.ts';
@@ -31,29 +33,39 @@ export function openTextTokenizer(
 ): TextTokenizer {
   const specials = vocabulary.specials.filter(({ always }) => always || parseSpecial);
   const texts = specials.map(({ text }) => text);
-  return new SectionTokenizer(new SpecialTokens(specials), wordsOf(vocabulary, texts), {
+  const timers = {
+    now: () => performance.now(),
+    after: (ms: number, work: () => void) => setTimeout(work, ms),
+  };
+  const words = once(() => inTurns(wordsOf(vocabulary, texts), timers));
+  return new SectionTokenizer(new SpecialTokens(specials), words, {
     addsSpace: vocabulary.addsSpace ?? false,
   });
 }
 
-function wordsOf(vocabulary: TextVocabulary, specials: readonly string[]): Words {
+function* wordsOf(vocabulary: TextVocabulary, specials: readonly string[]): Generator<void, Words> {
   const { rule } = vocabulary;
-  if (rule === 'gemma4') return new GemmaBpe(vocabulary, specials);
   if (rule === 'llama') return new SentencePiece(vocabulary, specials);
-  return new ByteLevelBpe(vocabulary, preTokenizers[rule], specials);
+  if (rule === 'gemma4') {
+    const merge = yield* openMerger({ ...vocabulary, of: 'characters', wholeWords: false });
+    return new GemmaBpe(merge, vocabulary, specials);
+  }
+  const { wholeWords } = preTokenizers[rule];
+  const merge = yield* openMerger({ ...vocabulary, of: 'bytes', wholeWords });
+  return new ByteLevelBpe(merge, preTokenizers[rule], specials);
 }
 
 /** Tokenizes long texts section by section, and lets other work run in between. */
 class SectionTokenizer implements TextTokenizer {
   readonly #specials: SpecialTokens;
-  readonly #words: Words;
+  readonly #words: () => Promise<Words>;
   readonly #addsSpace: boolean;
   /** Characters since the last yield: many short texts take as long as a long one. */
   #characters = 0;
 
   constructor(
     specials: SpecialTokens,
-    words: Words,
+    words: () => Promise<Words>,
     { addsSpace }: { readonly addsSpace: boolean },
   ) {
     this.#specials = specials;
@@ -66,16 +78,17 @@ class SectionTokenizer implements TextTokenizer {
     signal?: AbortSignal,
     idsMax = Number.POSITIVE_INFINITY,
   ): Promise<Int32Array> {
+    const words = await this.#words();
     const parts: Int32Array[] = [];
     let count = 0;
     // The start of the text counts as the end of a special token.
     let previous: Special | undefined = START;
     for (let start = 0; start < text.length && count < idsMax; ) {
       signal?.throwIfAborted();
-      const end = this.#words.nextSplitPoint(text, start + SECTION_CHARACTERS);
+      const end = words.nextSplitPoint(text, start + SECTION_CHARACTERS);
       const ids: number[] = [];
       for (const fragment of this.#specials.cutOut(text.slice(start, end))) {
-        previous = this.#encodeFragment(fragment, previous, ids);
+        previous = this.#encodeFragment(words, fragment, previous, ids);
       }
       parts.push(Int32Array.from(ids));
       count += ids.length;
@@ -92,14 +105,14 @@ class SectionTokenizer implements TextTokenizer {
    * @param previous the special token that the fragment follows directly, if any
    * @returns the same for the next fragment
    */
-  #encodeFragment(fragment: Fragment, previous: Special | undefined, ids: number[]) {
+  #encodeFragment(words: Words, fragment: Fragment, previous: Special | undefined, ids: number[]) {
     if (typeof fragment !== 'string') {
       ids.push(fragment.id);
       return fragment;
     }
     const text = previous?.stripsAfter ? fragment.replace(/^[ \t-\r]+/, '') : fragment;
     if (text === '') return previous;
-    this.#words.encode(this.#addsSpace && previous !== undefined ? ` ${text}` : text, ids);
+    words.encode(this.#addsSpace && previous !== undefined ? ` ${text}` : text, ids);
     return undefined;
   }
 }
@@ -189,13 +202,12 @@ class GemmaBpe implements Words {
   readonly #merge: Merge;
 
   /** @param specials the texts of tokens that were cut out before */
-  constructor({ tokens, merges }: TextVocabulary, specials: readonly string[]) {
+  constructor(merge: Merge, { tokens, merges }: TextVocabulary, specials: readonly string[]) {
     this.#newlines = new Map(
       [...tokens.entries()].flatMap(([id, text]) => (/^\n+$/.test(text) ? [[text, id]] : [])),
     );
-    const pairs = merges.map(mergeParts);
-    this.#splitPoints = new SplitPoints(pairs, specials);
-    this.#merge = openMerger({ tokens, merges: pairs, of: 'characters', wholeWords: false });
+    this.#splitPoints = new SplitPoints(merges, specials);
+    this.#merge = merge;
   }
 
   nextSplitPoint(text: string, from: number): number {
