@@ -54,6 +54,9 @@ interface Pass {
   readonly seconds: number;
 }
 
+// For a byte that is sent or received at the full speed of a link, in the unit of `taskWork`: docs/bench.md.
+const MOVING_WORK = 2;
+
 class Resource {
   readonly #process: Process;
   #freeMs = 0;
@@ -180,7 +183,7 @@ class Run {
     if (from === to) return;
     const seconds = bytes / this.#link.toBytesPerSecond;
     const moving = [from, to].map(({ processor, speed }) =>
-      processor.use(bytes * byteSeconds(speed * this.#workPerSecond)),
+      processor.use((bytes * MOVING_WORK) / (speed * this.#workPerSecond)),
     );
     // Transfers interrupt computing, and do not wait for it.
     void Promise.all(moving);

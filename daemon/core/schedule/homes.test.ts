@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type HomesRequest, placeHomes, stagesUpTo, ubatchHint } from './homes.ts';
 import type { StagePeer } from './stages.ts';
+import { byteSeconds } from './task-costs.ts';
 
 // A dense model of 24 layers and 24 GB, on machines of 8 cores.
 const layers = Array.from({ length: 24 }, () => {
@@ -53,6 +54,37 @@ test('a machine whose link is too slow gets no layers, and is named', () => {
   expect(linkBound).toEqual(['worker 1']);
   expect(sharesOf(requestOf([1e6, 1e6], 8000))).toEqual([24]);
 });
+
+// The machines and the models of scripts/bench/bench-home.mjs. Over Wi-Fi, sharing made both runs slower.
+test.each([
+  [
+    'release',
+    16,
+    [4.76e6, 2e6, 1024],
+    23_000,
+    { tokens: 118_000, quantizing: 8700, returned: 1.4 },
+  ],
+  ['imatrix', 30, [7.08e6, 3.54e6, 2304], 6720, undefined],
+] as const)(
+  'the %s of the bench is shared over a cable, but not over Wi-Fi',
+  (_, length, sizes, tokens, ahead) => {
+    const [sourceBytes, multiplications, state] = sizes;
+    const layer = { sourceBytes, multiplications, travel: { state, inputs: 0, sums: 0 } };
+    const placedAt = (link: number) => {
+      const { peers, ...request } = requestOf([link, link, link], tokens);
+      return placeHomes({
+        ...{ ...request, ahead, byteSeconds: byteSeconds(115e6) },
+        layers: Array.from({ length }, () => layer),
+        peers: peers.map((peer) => ({ ...peer, speed: 27e9 })),
+      });
+    };
+    expect(placedAt(3.2e6).stages.length).toBeGreaterThan(1);
+    for (const wifi of [0.6e6, 0.7e6, 0.75e6]) {
+      expect(placedAt(wifi).stages).toEqual([{ from: 0, to: length, peers: ['local'] }]);
+      expect(placedAt(wifi).linkBound).toHaveLength(3);
+    }
+  },
+);
 
 test('machines that download their own weights get equal shares', () => {
   const request = { ...requestOf([GIGABIT, GIGABIT, GIGABIT], 8000), isFetchedApart: true };

@@ -5,7 +5,7 @@
  *
  * The coordinator sends the weights over one link, in the order of the layers. A later stage therefore starts
  * later, and deserves fewer layers in the first pass; in the passes after it, equal shares are best. Over a slow
- * link the coordinator is faster alone.
+ * link the coordinator is faster alone, so it gives layers away only for a clear gain.
  */
 
 import { levelSpeeds } from './placement.ts';
@@ -45,6 +45,8 @@ export interface HomesRequest extends StageRequest {
 export const LAYER_SHARE = 0.7;
 // The speeds of links and machines are not known well enough to save less.
 const SECONDS_MIN = 3;
+// The model leaves out the messages, and the waits between passes. A smaller gain may turn out to be a loss.
+const GAIN_MIN = 0.05;
 // The parts of the sending time that a placement makes up for: none suits a long run, all a single pass.
 const SKEWS = [0, 0.125, 0.25, 0.5, 1, 2, 4];
 // The coordinator also serves the others, so it may deserve fewer layers than its speed suggests.
@@ -74,13 +76,21 @@ export function placeHomes(asked: HomesRequest): HomesPlacement {
   if (seconds - runSeconds({ ...request, peers: unlinked }, balanced.stages) < SECONDS_MIN) {
     return balanced;
   }
-  const others = candidatesOf(request).map((peers) =>
-    placeStages({ ...request, peers, isOrdered: true }),
-  );
-  const timed = [balanced, ...others]
-    .filter(({ unplaced }) => unplaced === undefined)
-    .map((placement) => ({ placement, seconds: runSeconds(request, placement.stages) }));
-  const { placement } = timed.reduce((best, each) => (each.seconds < best.seconds ? each : best));
+  const timed = (peers: readonly StagePeer[]) => {
+    const placement = placeStages({ ...request, peers, isOrdered: true });
+    const isPlaced = placement.unplaced === undefined;
+    return { placement, seconds: isPlaced ? runSeconds(request, placement.stages) : Infinity };
+  };
+  const alone = timed(request.peers.filter(({ lan }) => lan === undefined));
+  const shared = candidatesOf(request)
+    .map(timed)
+    .reduce((best, each) => (each.seconds < best.seconds ? each : best), {
+      placement: balanced,
+      seconds,
+    });
+  // Machines that download their own weights also gain by that, which the model leaves out.
+  const gainMin = request.isFetchedApart ? 0 : GAIN_MIN;
+  const { placement } = shared.seconds <= (1 - gainMin) * alone.seconds ? shared : alone;
   const used = new Set(placement.stages.flatMap(({ peers }) => peers));
   const idle = balanced.stages.flatMap(({ peers }) => peers).filter((peer) => !used.has(peer));
   return { ...placement, linkBound: idle };
@@ -100,7 +110,6 @@ function candidatesOf(request: HomesRequest): (readonly StagePeer[])[] {
   const fast = peers.filter(({ lan }) => !lan || SLOW_LINK_TIMES * lan.toBytesPerSecond > best);
   const lists = fast.length < peers.length ? [peers, fast] : [peers];
   return [
-    peers.filter(({ lan }) => lan === undefined),
     ...lists.flatMap((list) => SKEWS.map((skew) => skewed(request, list, skew))),
     ...OWN_SHARES.map((share) =>
       peers.map((peer) => (peer.isLocal ? { ...peer, speed: share * peer.speed } : peer)),
@@ -149,17 +158,25 @@ export function sendingSeconds(request: Sending, stages: readonly Stage[]): numb
   return Math.min(1, uplink * byteSeconds) * Math.max(0, ...arrivalSeconds(request, stages));
 }
 
-/** The time of a token in a stage, with the activations that enter and leave it. */
+/**
+ * The time of a token in a stage, with the activations that enter and leave it. The two ends of a pipeline move as
+ * much as the other stages, since they exchange the results of a pass and the reference for the next.
+ */
 export function tokenSeconds(
   { layers, peers, byteSeconds = 0 }: Sending,
   { from, to }: Pick<Stage, 'from' | 'to'>,
   computing: number,
   link: LinkSpeed | undefined,
 ): number {
-  if (peers.every(({ lan }) => lan === undefined)) return computing;
-  const [entering = 0, leaving = 0] = [layers[from]?.travel?.state, layers[to]?.travel?.state];
-  const moving = byteSeconds * ((link ? entering : 0) + leaving);
-  return Math.max(computing + moving, entering / (link?.toBytesPerSecond ?? Infinity));
+  const isAlone = link === undefined && from === 0 && to >= layers.length;
+  if (isAlone || peers.every(({ lan }) => lan === undefined)) return computing;
+  const state = layers[from]?.travel?.state ?? 0;
+  return Math.max(computing + 2 * byteSeconds * state, stateSeconds(layers[from], link));
+}
+
+/** The time that the activations of a token take to reach a layer. */
+function stateSeconds(layer: LayerCost | undefined, link: LinkSpeed | undefined): number {
+  return (layer?.travel?.state ?? 0) / (link?.toBytesPerSecond ?? Infinity);
 }
 
 /** The pass that is about to start, the later passes, and quantizing. */
@@ -168,6 +185,7 @@ function runSeconds(request: HomesRequest, stages: readonly Stage[]): number {
   const arrivals = arrivalSeconds(request, stages);
   const sending = sendingSeconds(request, stages);
   let [first, slowest, quantizing, returning, own, received] = [0, 0, 0, 0, 0, 0];
+  const ubatch = ubatchTokens(left.tokens, Math.max(2, stages.length));
   for (const [at, { from, to, peers: ids }] of stages.entries()) {
     const home = peers.find(({ peer }) => peer === ids[0]);
     if (home === undefined) continue;
@@ -176,6 +194,8 @@ function runSeconds(request: HomesRequest, stages: readonly Stage[]): number {
     const computing = sumOf(held, 'multiplications') / (LAYER_SHARE * home.speed);
     const token = tokenSeconds(request, { from, to }, computing, link);
     const bytes = sumOf(held, 'sourceBytes');
+    // The last micro-batch of the stage before still has to get here, and pass.
+    first += Math.min(1, at) * ubatch * (computing + stateSeconds(layers[from], link));
     first = Math.max(first, (home.isLocal ? sending : (arrivals[at] ?? 0)) + left.tokens * token);
     slowest = Math.max(slowest, token);
     quantizing = Math.max(quantizing, (bytes * ahead.quantizing) / home.speed);
@@ -230,15 +250,20 @@ export function withWorkAhead(pass: HomesRequest, work: RunWork, stage: HomeStag
 const UBATCH_COST_TOKENS = 128;
 
 /**
- * The chunks of a micro-batch, a power of two; undefined for whole groups. Large ones leave the machines idle while
- * the pipeline fills and drains, and small ones read the weights more often. The sum is least where both are equal.
+ * Large micro-batches leave the machines idle while the pipeline fills and drains, and small ones read the weights
+ * more often. The sum is least where both are equal.
  */
+function ubatchTokens(tokens: number, stages: number): number {
+  return Math.sqrt((tokens * UBATCH_COST_TOKENS) / (stages - 1));
+}
+
+/** The chunks of a micro-batch, a power of two; undefined for whole groups. */
 export function ubatchHint(
   { chunks, positions }: { readonly chunks: number; readonly positions: number },
   stages: number,
   groupChunks: number,
 ): number | undefined {
-  const tokens = Math.sqrt((chunks * positions * UBATCH_COST_TOKENS) / (stages - 1));
+  const tokens = ubatchTokens(chunks * positions, stages);
   const hint = 2 ** Math.max(0, Math.round(Math.log2(tokens / positions)));
   return hint < groupChunks ? hint : undefined;
 }

@@ -55,6 +55,8 @@ const TASK_WORK = 200_000;
 // Hashing, encrypting and copying a byte at its sender and at its receiver: docs/bench.md.
 const SENDING_WORK = 2;
 const RECEIVING_WORK = 2.5;
+// Weights and activations come in small portions, each of which interrupts a pass: docs/bench.md.
+const PASS_MOVING_WORK = 8;
 // The messages and signatures of a lease cost as much as sending this many bytes.
 const LEASE_BYTES = 500_000;
 // The model is rough, so the coordinator gives work away only if that clearly saves it time.
@@ -103,9 +105,9 @@ function movingSeconds(
   );
 }
 
-/** Processor seconds for each byte that a machine of this speed sends, or receives. */
+/** Processor seconds for each byte that a machine of this speed sends or receives during a pass. */
 export function byteSeconds(speed: number): number {
-  return speed === 0 ? 0 : SENDING_WORK / speed;
+  return speed === 0 ? 0 : PASS_MOVING_WORK / speed;
 }
 
 /** Seconds for which a worker's load keeps the coordinator from computing. */
