@@ -18,7 +18,7 @@ import {
   tokenSeconds,
   ubatchHint,
 } from '../schedule/homes.ts';
-import { quantizeSeconds } from '../schedule/placement.ts';
+import { levelSpeeds, quantizeSeconds } from '../schedule/placement.ts';
 import type { Stage } from '../schedule/stages.ts';
 import { travelSeconds } from '../schedule/transfer-time.ts';
 import type { PeerWork, PlacedWork } from './place-work.ts';
@@ -45,8 +45,10 @@ const VERIFY_SHARE = 0.6;
 export function stageTimes(request: EstimateRequest, placed: PlacedWork): StageTimes {
   const { hashing, measuring, scoring, isRelease, plan, downloadBytes } = request;
   const outputs = plan.outputs.map(({ layout }) => layout.fileBytes);
-  const reading = hashing.bytesPerSecond * FINGERPRINT_SHARE;
-  const verifying = hashing.bytesPerSecond * VERIFY_SHARE;
+  // A CPU quota is in the speed that this machine offers, but not in the short benchmarks of a plan.
+  const offered = request.peers.find(({ isLocal }) => isLocal)?.speed || request.costs.speed;
+  const hashed = hashing.bytesPerSecond * Math.min(1, offered / request.costs.speed);
+  const [reading, verifying] = [hashed * FINGERPRINT_SHARE, hashed * VERIFY_SHARE];
   const longest = downloadBytes * downloadShare(request, placed);
   const download = { stage: 'download', seconds: longest / HUB_BYTES_PER_SECOND } as const;
   const quantizing = quantizingSeconds(request, placed);
@@ -159,8 +161,12 @@ function measureSeconds(measuring: MeasuringWork, placed: PlacedWork): number | 
   const last = placed.peers.find(
     ({ stage }) => stage !== undefined && stage === placed.stages.at(-1),
   );
-  const gram = (measuring.gramBytes ?? 0) / placed.stages.length;
-  return (1 + late) / rate + gram / (last?.offer.link?.fromBytesPerSecond ?? Infinity);
+  const { gramBytes = 0, chunks } = measuring;
+  const gram = gramBytes / placed.stages.length;
+  // A home stores and adds those of each group, and the coordinator finishes all. A byte costs as much as sending it.
+  const handled = gram * Math.ceil(chunks / GROUP_CHUNKS) + gramBytes;
+  const handling = handled * (placed.homes?.request.byteSeconds ?? 0);
+  return (1 + late) / rate + handling + gram / (last?.offer.link?.fromBytesPerSecond ?? Infinity);
 }
 
 /**
@@ -194,9 +200,12 @@ function aloneSeconds(
   pass: MeasuringWork,
   { homes }: PlacedWork,
   stage: Stage,
-  { multiplicationsPerSecond: speed, link, isFar }: EstimateOffer,
+  { multiplicationsPerSecond: offered, link, isFar }: EstimateOffer,
 ): number {
   const tokens = pass.chunks * pass.positions;
+  // A machine that differs from this one by no more than noise counts as equal.
+  const own = homes?.request.peers.find(({ isLocal }) => isLocal)?.speed ?? 0;
+  const speed = new Set(levelSpeeds([own, offered])).size === 1 ? own : offered;
   const rate = (pass.multiplicationsPerSecond * speed) / pass.speed;
   const computing = stageSum(pass, stage, 'multiplications') / rate;
   if (link !== undefined && isFar)
