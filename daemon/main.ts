@@ -117,17 +117,21 @@ function openLog({ dataDirectory, name, logsMessages, hub }: Settings): LogFile 
   return log;
 }
 
+// Hashing so few bytes takes less time than handing them to another thread and back.
+const HASHED_HERE_BYTES_MAX = 256 * 1024;
+
 /** Everything that executes runs, for this machine and for others. */
 async function openWork(settings: Settings, log: LogFile) {
   const usage = new OwnUsage(clock, settings.threads);
-  const kernels = usage.timeQuantizing(
-    loadKernels({
-      addonPath: settings.addonPath,
-      // A machine that computes nothing for others still hashes, and executes its own runs.
-      threads: Math.max(1, settings.threads),
-      isa: settings.isa,
-    }),
-  );
+  const addon = loadKernels({
+    addonPath: settings.addonPath,
+    // A machine that computes nothing for others still hashes, and executes its own runs.
+    threads: Math.max(1, settings.threads),
+    isa: settings.isa,
+  });
+  const hash = async (bytes: Uint8Array): Promise<Uint8Array> =>
+    bytes.length <= HASHED_HERE_BYTES_MAX ? new Uint8Array(sha256(bytes)) : addon.sha256(bytes);
+  const kernels = usage.timeQuantizing({ ...addon, sha256: hash });
   const openForward: MeasureTools['openForward'] = (threads) =>
     usage.timeLayers(forwardOpener(settings)(threads));
   const multiplicationsPerSecond = multiplyingSpeed(settings, openForward, clock);

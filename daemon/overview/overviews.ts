@@ -126,12 +126,13 @@ export class Overviews implements LocalOverviews {
 
   #tick(): void {
     const { usage, service, helped } = this.#parts;
+    const view = this.#view();
     usage.tick();
     service.watches.tick();
     // A guest and its coordinator do not trust each other, and exchange none of this.
-    if (this.#view().visit === undefined) this.#exchange?.tick();
+    if (view.visit === undefined) this.#exchange?.tick();
     this.#followed = this.#running() ? undefined : (helped()[0] ?? this.#followed);
-    this.#machines(this.#running());
+    this.#machines(this.#running(), view);
   }
 
   /** Undefined if this machine shows its own run, or its coordinator does not answer. */
@@ -204,7 +205,7 @@ export class Overviews implements LocalOverviews {
     });
   }
 
-  #machines(record: RunRecord | undefined): MachineLine[] {
+  #machines(record: RunRecord | undefined, cluster = this.#view()): MachineLine[] {
     const watched = record && this.#parts.service.watches.of(record.run);
     const [watch, stage] = [watched?.watch, record && watched && stageOf(record, watched)];
     const activities = stage === 'verify' ? undefined : watch?.snapshot?.machines();
@@ -212,7 +213,7 @@ export class Overviews implements LocalOverviews {
     const own = watch?.history.outputs(stage).filter(({ machine }) => machine === undefined) ?? [];
     const outputBytes = own.reduce((sum, { bytesDone }) => sum + bytesDone, 0);
     const usageOf = (member: MemberView) => this.#usageOf(member, outputBytes);
-    return this.#timed(machineLines({ cluster: this.#view(), usageOf, run }));
+    return this.#timed(machineLines({ cluster, usageOf, run }));
   }
 
   #timed(lines: readonly UntimedLine[]): MachineLine[] {

@@ -10,6 +10,7 @@
 import type { Connection, Stream } from '@libp2p/interface';
 import { decode, encode } from 'it-length-prefixed';
 import { pipe } from 'it-pipe';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import {
   BLOCK_REQUEST_BYTES_MAX,
   decodeBlockRequest,
@@ -33,6 +34,9 @@ const STALL_MS_MAX = 20_000;
 
 /** A peer may ask before its hello has arrived. */
 const HELLO_WAIT_MS = 5000;
+
+/** Copying so few bytes costs less than a frame of their own. */
+const JOINED_BYTES_MAX: number = 128 * 1024;
 
 const REQUESTS_BYTES_MAX: number = 4 * BLOCKS_ASKED_MAX * BLOCK_REQUEST_BYTES_MAX;
 
@@ -210,5 +214,6 @@ class Service {
 function replyOf({ found }: Block): Chunk[] {
   if (found === undefined) return [encode.single(encodeBlockReply({ bytes: 0 }))];
   const { bytes, digest } = found;
-  return [encode.single(encodeBlockReply({ digest, bytes: bytes.length })), bytes];
+  const reply = encode.single(encodeBlockReply({ digest, bytes: bytes.length }));
+  return bytes.length <= JOINED_BYTES_MAX ? [joinBytes([reply.subarray(), bytes])] : [reply, bytes];
 }

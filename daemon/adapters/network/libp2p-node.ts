@@ -36,6 +36,7 @@ import { networkFaults } from './faults.ts';
 import { GUEST_CONNECTIONS_MAX, limitGuests } from './guest-limits.ts';
 import type { NetworkKey, NodeOptions } from './node-options.ts';
 import { type DialOptions, RaceDial } from './race-dial.ts';
+import { batchWindowUpdates } from './window-updates.ts';
 
 /** More than the machines of a home or an office; each connection takes buffers of a few MiB. */
 const CONNECTIONS_MAX = 64;
@@ -122,7 +123,7 @@ export async function makeLibp2p(
       ...(options.transports ?? []),
     ],
     connectionEncrypters: encrypters,
-    streamMuxers: [() => guardFrames(yamux(muxing)(), WINDOW_BYTES_MAX)],
+    streamMuxers: [() => guardFrames(batchWindowUpdates(yamux(muxing)()), WINDOW_BYTES_MAX)],
     connectionGater: {
       // libp2p's default for browsers refuses private addresses; here they are the usual ones.
       denyDialMultiaddr: () => false,
