@@ -5,9 +5,12 @@ import type { StagePeer } from './stages.ts';
 import { byteSeconds } from './task-costs.ts';
 
 // A dense model of 24 layers and 24 GB, on machines of 8 cores.
-const layers = Array.from({ length: 24 }, () => {
-  return { sourceBytes: 1e9, multiplications: 5e8, travel: { state: 16_384, inputs: 0, sums: 0 } };
-});
+const travel = { state: 16_384, inputs: 0, sums: 0 };
+const layers = Array.from({ length: 24 }, () => ({
+  sourceBytes: 1e9,
+  multiplications: 5e8,
+  travel,
+}));
 const GIGABIT = 110e6;
 
 function requestOf(links: readonly number[], tokens: number): HomesRequest {
@@ -45,6 +48,17 @@ test('noise in the speed that a machine has measured does not change the shares'
       peer === noisy ? { ...peer, speed: 0.7 * peer.speed } : peer,
     );
     expect(sharesOf({ ...request, peers })).toEqual(sharesOf(request));
+  }
+});
+
+test('a slower coordinator has the first layers, so that the embeddings stay on it', () => {
+  const ahead = { tokens: 200_000, quantizing: 5000, returned: 1 };
+  const { peers, ...request } = requestOf([GIGABIT, GIGABIT, GIGABIT], 8000);
+  const slowed = peers.map((peer) => (peer.isLocal ? { ...peer, speed: 0.6 * peer.speed } : peer));
+  for (const heavy of layers.keys()) {
+    const uneven = layers.with(heavy, { sourceBytes: 1e9, multiplications: 5.4e8, travel });
+    const { stages } = placeHomes({ ...request, layers: uneven, peers: slowed, ahead });
+    expect(stages[0]?.peers).toEqual(['local']);
   }
 });
 

@@ -82,12 +82,12 @@ export function placeHomes(asked: HomesRequest): HomesPlacement {
     return { placement, seconds: isPlaced ? runSeconds(request, placement.stages) : Infinity };
   };
   const alone = timed(request.peers.filter(({ lan }) => lan === undefined));
+  // Where the coordinator is not first, it sends the embeddings beside its own activations.
+  const isFirst = balanced.stages[0]?.peers.includes(alone.placement.stages[0]?.peers[0] ?? '');
+  const unordered = { placement: balanced, seconds: isFirst ? seconds : seconds / (1 - GAIN_MIN) };
   const shared = candidatesOf(request)
     .map(timed)
-    .reduce((best, each) => (each.seconds < best.seconds ? each : best), {
-      placement: balanced,
-      seconds,
-    });
+    .reduce((best, each) => (each.seconds < best.seconds ? each : best), unordered);
   // Machines that download their own weights also gain by that, which the model leaves out.
   const gainMin = request.isFetchedApart ? 0 : GAIN_MIN;
   const { placement } = shared.seconds <= (1 - gainMin) * alone.seconds ? shared : alone;
