@@ -52,6 +52,7 @@ import {
 import type { Sha256 } from './core/ids/unit-id.ts';
 import { cleanName } from './core/membership/names.ts';
 import { planRegisters } from './core/models/forward/registers.ts';
+import { limitHeapGrowth } from './heap.ts';
 import { Lifetime } from './lifetime.ts';
 import { Leaving } from './overview/leaving.ts';
 import { Overviews } from './overview/overviews.ts';
@@ -184,6 +185,7 @@ async function begin(
   const trim = () => trimSourceCache(join(settings.dataDirectory, 'hub')).catch(() => false);
   await trim();
   setInterval(() => void trim(), CACHE_TRIM_MS).unref();
+  limitHeapGrowth();
   const { kernels, opened, working, service, overviews } = await openWork(settings, log);
   const page = new PageServer(settings.dataDirectory, QUANTD_PAGE);
   const path = socketPath(settings.dataDirectory);

@@ -16,7 +16,13 @@ import { LOOPBACK_BYTES_PER_SECOND } from '../../../proto/peer/peer-messages.ts'
 import { limitTexts } from '../schedule/balance.ts';
 import { whyLinkBound } from '../schedule/homes.ts';
 import { type FitFault, type FitRemedy, faultsOf, RESERVE_BYTES } from './fit.ts';
-import { type PeerWork, type PlacedWork, placeWork, type WeakPeer } from './place-work.ts';
+import {
+  type PeerWork,
+  type PlacedWork,
+  placeLayers,
+  placeWork,
+  type WeakPeer,
+} from './place-work.ts';
 import { type EstimateOffer, type EstimateRequest, outputBytes } from './request.ts';
 import { sizeText } from './size-text.ts';
 import { spreadOutputs } from './spread-outputs.ts';
@@ -28,6 +34,7 @@ export function* estimating(request: EstimateRequest): Generator<void, RunEstima
   const faults = yield* faultsOf(request, placed);
   yield;
   const stages = stageTimes(request, placed);
+  yield;
   const { plan } = request;
   const allBytes = outputBytes(request);
   const spread =
@@ -38,6 +45,7 @@ export function* estimating(request: EstimateRequest): Generator<void, RunEstima
     const seconds = peerSeconds(request, placed, stages, work);
     return estimatedPeer(request, work, seconds, outputsOn(work.offer));
   });
+  yield;
   return {
     sourceBytes: plan.sourceBytes,
     outputBytes: allBytes,
@@ -63,7 +71,7 @@ export function* estimating(request: EstimateRequest): Generator<void, RunEstima
 /** The time of the scores, if the run were a release. */
 function releaseSeconds(request: EstimateRequest): number | null | undefined {
   const release = { ...request, isRelease: true };
-  return request.scoring && scoreSeconds(release, placeWork(release), request.scoring);
+  return request.scoring && scoreSeconds(release, placeLayers(release), request.scoring);
 }
 
 function estimatedPeer(

@@ -62,32 +62,44 @@ export interface PlacedWork {
   readonly unplaced: UnplacedLayers | undefined;
 }
 
-export function placeWork(request: EstimateRequest): PlacedWork {
+/** Enough for the time of a pass, and quick even for a large plan. */
+export type PlacedLayers = Omit<PlacedWork, 'peers' | 'held' | 'limit' | 'unassignedBytes'> & {
+  readonly peers: readonly Pick<PeerWork, 'offer'>[];
+};
+
+export function placeLayers(request: EstimateRequest): PlacedLayers {
   // The machine with SOURCE always takes part: it runs the tasks without source bytes, and writes the outputs.
   const computing = request.peers.filter((offer) => offer.isLocal || isComputing(offer));
   const weak: WeakPeer[] = [];
   // If the machine with SOURCE has too little memory, the run fails, so it is not left out.
   const strong = (from: readonly EstimateOffer[], part: WeakPeer['for']): EstimateOffer[] =>
     from.filter((offer) => {
-      const neededBytes = leastBytes(request, offer, part);
-      const isStrong = offer.isLocal || neededBytes <= offer.memoryBytes;
+      const neededBytes = offer.isLocal ? 0 : leastBytes(request, offer, part);
+      const isStrong = neededBytes <= offer.memoryBytes;
       if (!isStrong) weak.push({ offer, for: part, neededBytes });
       return isStrong;
     });
   const workers = strong(computing, 'task');
-  const layers = stagesOf(request, workers, strong);
+  const peers = workers.map((offer) => ({ offer }));
+  return { ...stagesOf(request, workers, strong), peers, weak };
+}
+
+export function placeWork(request: EstimateRequest): PlacedWork {
+  const layers = placeLayers(request);
+  const workers = layers.peers.map(({ offer }) => offer);
   const { stages, whole, homes } = layers;
   const held = heldLayers([...(homes?.stages ?? []), ...whole], workers[0]?.peer);
   const { shares, limit } = sharesOf(request, workers, held);
-  const isPlaced = new Set([...shares.values()].flat());
+  const isPlaced = new Uint8Array(request.plan.tasks.length);
+  for (const tasks of shares.values()) for (const task of tasks) isPlaced[task] = 1;
   const unassignedBytes = request.plan.tasks.reduce((sum, task, index) => {
-    return hasSource(task) && !isPlaced.has(index) ? sum + task.group.sourceBytes : sum;
+    return hasSource(task) && isPlaced[index] === 0 ? sum + task.group.sourceBytes : sum;
   }, 0);
   const peers = workers.map((offer) => {
     const stage = [...stages, ...whole].find((one) => one.peers.includes(offer.peer));
     return workOf(request, offer, shares.get(offer.peer) ?? [], stage);
   });
-  return { ...layers, peers, held, limit, weak, unassignedBytes };
+  return { ...layers, peers, held, limit, unassignedBytes };
 }
 
 /** Memory for the smallest task with a source, or for the smallest layer. */

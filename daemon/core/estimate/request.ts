@@ -29,7 +29,7 @@ export interface Making {
   readonly type: BlockTypeName;
   readonly isWeighted: boolean;
   /** Set if the blocks are refined: the Gram matrix entries per column. */
-  readonly moments?: number;
+  readonly moments?: number | undefined;
 }
 
 /** The time of quantizing on the machine that was measured, with all its threads. */
@@ -120,12 +120,8 @@ export function makingsOf({ tensor, extents, importance, columns }: Task): Makin
   const element = sourceType(tensor);
   return extents.map(({ type, isRefined }) => {
     const isWeighted = importance !== undefined && isMadeWithImportance(type, element);
-    return {
-      element,
-      type,
-      isWeighted,
-      ...(isRefined && { moments: squareBytes(columns) / 2 / columns }),
-    };
+    const moments = isRefined ? squareBytes(columns) / 2 / columns : undefined;
+    return { element, type, isWeighted, moments };
   });
 }
 

@@ -21,7 +21,7 @@ import {
 import { levelSpeeds, quantizeSeconds } from '../schedule/placement.ts';
 import type { Stage } from '../schedule/stages.ts';
 import { travelSeconds } from '../schedule/transfer-time.ts';
-import type { PeerWork, PlacedWork } from './place-work.ts';
+import type { PeerWork, PlacedLayers, PlacedWork } from './place-work.ts';
 import {
   type EstimateOffer,
   type EstimateRequest,
@@ -121,7 +121,7 @@ function searchTimes(
 /** A pass through the source, and one through all outputs. */
 export function scoreSeconds(
   request: EstimateRequest,
-  placed: PlacedWork,
+  placed: PlacedLayers,
   pass: MeasuringWork,
 ): number | null {
   if (placed.unplaced !== undefined) return null;
@@ -176,7 +176,7 @@ function measureSeconds(measuring: MeasuringWork, placed: PlacedWork): number | 
  */
 function pipelineSeconds(
   pass: MeasuringWork,
-  placed: PlacedWork,
+  placed: PlacedLayers,
   times: number,
   arrivals: readonly number[] = [],
 ): number {
@@ -198,7 +198,7 @@ function pipelineSeconds(
 /** The time of one machine for all chunks in a stage. */
 function aloneSeconds(
   pass: MeasuringWork,
-  { homes }: PlacedWork,
+  { homes }: PlacedLayers,
   stage: Stage,
   { multiplicationsPerSecond: offered, link, isFar }: EstimateOffer,
 ): number {

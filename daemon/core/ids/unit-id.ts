@@ -39,12 +39,17 @@ export function digestFields(sha256: Sha256, fields: readonly Field[]): Uint8Arr
     ).charCodeAt(0);
     at = bytes.writeUInt32LE(length, at + 1);
     if (typeof field === 'string') bytes.write(field, at);
-    else if (typeof field === 'number')
-      bytes.writeBigUInt64LE(BigInt.asUintN(64, BigInt(field)), at);
+    else if (typeof field === 'number') writeNumber(bytes, field, at);
     else bytes.set(field, at);
     at += length;
   }
   return sha256(bytes);
+}
+
+/** As a u64; most numbers are small, and need no BigInt. */
+function writeNumber(bytes: Buffer, number: number, at: number): void {
+  if (number >>> 0 === number) bytes.writeUInt32LE(0, bytes.writeUInt32LE(number, at));
+  else bytes.writeBigUInt64LE(BigInt.asUintN(64, BigInt(number)), at);
 }
 
 /** The id of a unit of `kind` with these parameters and inputs, under the current contract. */

@@ -11,7 +11,7 @@
 import { layerOf, outputTensor, tokenEmbedding } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { type Importance, sentence, weightsWanted } from './importance.ts';
-import { weightsOf } from './weights.ts';
+import { type Weights, weightsOf } from './weights.ts';
 
 export type WeightedTensor = Pick<ModelTensor, 'name' | 'originalName' | 'aliases' | 'shape'>;
 
@@ -71,6 +71,8 @@ export class TensorFit {
   readonly #misfits = new Map<string, { values: number; wanted: number }>();
   readonly #unknown: string[] = [];
   readonly #unmeasured: string[] = [];
+  /** By size. A plan has only such entries, which would take gigabytes for the largest models. */
+  readonly #blank = new Map<string, Weights>();
 
   /** @param file for faults */
   constructor(file: string, tensors: readonly WeightedTensor[]) {
@@ -88,12 +90,7 @@ export class TensorFit {
    * @throws FaultError badCount, badWeight
    */
   fit(name: string, sums: Float32Array, divisor: Float32Array | number): FittedWeights | undefined {
-    const { values: all, unmeasured } = weightsOf({
-      file: this.#file,
-      tensor: name,
-      sums,
-      divisor,
-    });
+    const { values: all, unmeasured } = this.#weightsOf(name, sums, divisor);
     const tensor = this.#wanted.get(name);
     if (tensor === undefined) {
       this.#unknown.push(name);
@@ -108,6 +105,17 @@ export class TensorFit {
     const slices = wanted / (tensor.shape[0] ?? 1);
     if (unmeasured > 0) this.#unmeasured.push(`${name} (${unmeasured} of ${slices})`);
     return { tensor: tensor.name, weights: values, slices };
+  }
+
+  /** Entries that no token has reached share their weights. */
+  #weightsOf(tensor: string, sums: Float32Array, divisor: Float32Array | number): Weights {
+    const request = { file: this.#file, tensor, sums, divisor };
+    if (typeof divisor === 'number' || divisor.some((count) => count !== 0))
+      return weightsOf(request);
+    const size = `${sums.length} ${divisor.length}`;
+    const weights = this.#blank.get(size) ?? weightsOf(request);
+    this.#blank.set(size, weights);
+    return weights;
   }
 
   findings(): Pick<Importance, 'misfits' | 'notices'> {

@@ -10,7 +10,7 @@
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { Method } from '../../../proto/requests/requests.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
-import { spansOf, triangle, triangleNumbers } from '../models/forward/with-gram.ts';
+import { spanOf, spansOf, triangle, triangleNumbers } from '../models/forward/with-gram.ts';
 import type { Statistic } from '../models/forward.ts';
 
 /** Raise the version with a change of any step: it is a part of ids, headers and lockfiles. */
@@ -34,7 +34,8 @@ const DAMPING_MIN = 0.3;
 
 /** Bytes of the finished Gram matrix of one input. */
 export function squareBytes(columns: number): number {
-  return spansOf(columns).reduce((sum, span) => sum + 2 * span * span, 0);
+  const span = spanOf(columns);
+  return 2 * (Math.floor(columns / span) * span * span + (columns % span) ** 2);
 }
 
 const matrixBytes = (columns: number): number => NUMBER_BYTES * (1 + triangleNumbers(columns));

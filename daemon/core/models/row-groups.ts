@@ -114,17 +114,29 @@ export function cutRowGroups(tensor: ModelTensor): RowGroup[] {
   const rowsMax = isReadWhole(formOf(tensor)) ? rowsPerSlice : headsMax * headRows;
   const together = matrixRows(tensor);
   const groups: RowGroup[] = [];
+  const cursor = { part: 0, start: 0 };
   for (let first = 0; first < slices * rowsPerSlice; first += together) {
     for (let rowStart = first; rowStart < first + together; rowStart += rowsMax) {
       const rows = Math.min(rowsMax, first + together - rowStart);
-      groups.push(rowGroupAt(tensor, rowStart, rows));
+      groups.push(rowGroupAt(tensor, rowStart, rows, cursor));
     }
   }
   return groups;
 }
 
+/** A part of a tensor, and its first byte in the tensor. It only moves on: a stack of experts has hundreds of parts. */
+interface Cursor {
+  part: number;
+  start: number;
+}
+
 /** The rows must be of one matrix, and of a transposed one all. */
-export function rowGroupAt(tensor: ModelTensor, rowStart: number, rows: number): RowGroup {
+export function rowGroupAt(
+  tensor: ModelTensor,
+  rowStart: number,
+  rows: number,
+  cursor: Cursor = { part: 0, start: 0 },
+): RowGroup {
   const bytesPerRow = sourceRowBytes(tensor, tensorRows(tensor.shape, tensor.headRows).columns);
   const factors = factorsOf(tensor, rowStart, rows);
   const bytes = rows * bytesPerRow;
@@ -132,7 +144,8 @@ export function rowGroupAt(tensor: ModelTensor, rowStart: number, rows: number):
     rowStart,
     rows,
     sourceBytes: factors.reduce((sum, range) => sum + range.bytes, bytes),
-    ranges: [...rangesOf(tensor, rowStart * bytesPerRow, bytes), ...factors],
+    // Unlike spreading, this reserves no spare space: a plan has up to a million of these lists.
+    ranges: rangesOf(tensor, rowStart * bytesPerRow, bytes, cursor).concat(factors),
   };
 }
 
@@ -154,17 +167,27 @@ function factorsOf(tensor: ModelTensor, rowStart: number, rows: number): readonl
 }
 
 /** The source ranges that hold bytes [start, start + bytes) of the tensor's elements. */
-function rangesOf(tensor: ModelTensor, start: number, bytes: number): SourceRange[] {
+function rangesOf(
+  tensor: ModelTensor,
+  start: number,
+  bytes: number,
+  cursor: Cursor,
+): SourceRange[] {
   if (tensor.source.kind === 'generated') return [];
   const ranges: SourceRange[] = [];
-  let partStart = 0;
-  for (const part of tensor.source.parts) {
-    const from = Math.max(start, partStart);
-    const to = Math.min(start + bytes, partStart + part.bytes);
+  const { parts } = tensor.source;
+  for (let part = parts[cursor.part]; part !== undefined; part = parts[++cursor.part]) {
+    const end = cursor.start + part.bytes;
+    const [from, to] = [Math.max(start, cursor.start), Math.min(start + bytes, end)];
     if (from < to) {
-      ranges.push({ file: part.file, offset: part.offset + (from - partStart), bytes: to - from });
+      ranges.push({
+        file: part.file,
+        offset: part.offset + (from - cursor.start),
+        bytes: to - from,
+      });
     }
-    partStart += part.bytes;
+    if (end >= start + bytes) break;
+    cursor.start = end;
   }
   const found = ranges.reduce((sum, range) => sum + range.bytes, 0);
   assert(found === bytes, `the parts of ${tensor.name} hold fewer bytes than its shape`);

@@ -47,7 +47,8 @@ export function weightSources(
       return wanted.map((range) => {
         const rows = range === factors ? 0 : range.bytes / bytesPerRow;
         assert(Number.isInteger(rows), `a piece of ${name} is cut between rows`);
-        return { ...range, fileDigest: digestOf(fileDigests, range.file), rows };
+        const { file, offset, bytes } = range;
+        return { file, offset, bytes, fileDigest: digestOf(fileDigests, file), rows };
       });
     });
   };
@@ -91,7 +92,12 @@ export function fragmentsOf({ bytes }: Pick<LayerPiece, 'bytes'>): number {
 
 /** Source bytes of some weights; a piece that two tensors share counts once. */
 export function sourceBytesOf(sources: readonly WeightSource[]): number {
-  const all = sources.flatMap(({ pieces }) => pieces);
-  const sizes = new Map(all.map(({ file, offset, bytes }) => [`${offset} ${file}`, bytes]));
-  return [...sizes.values()].reduce((sum, bytes) => sum + bytes, 0);
+  const offsets = new Map<string, Set<number>>();
+  let sum = 0;
+  for (const { file, offset, bytes } of sources.flatMap(({ pieces }) => pieces)) {
+    const counted = offsets.get(file) ?? new Set();
+    if (!counted.has(offset)) sum += bytes;
+    offsets.set(file, counted.add(offset));
+  }
+  return sum;
 }

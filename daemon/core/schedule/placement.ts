@@ -59,14 +59,17 @@ export class TaskInputs {
     this.tasks = tasks;
     this.isFetchedApart = isFetchedApart;
     this.#work = tasks.map(workOf);
-    const names = tasks.map(({ tensor }) => tensor.originalName ?? tensor.name);
+    const nameOf = ({ tensor }: Task): string => tensor.originalName ?? tensor.name;
+    const names = [...new Set(tasks.map(nameOf))];
     // MTP layers follow the last layer, and no pass runs them.
     const mtp = new Set(names.filter((name) => name.includes('.nextn.')).map(layerOf));
     const output = names.includes('output.weight') ? 'output.weight' : tokenEmbedding;
-    this.#layers = names.map((name) => {
+    const placeOf = (name: string): number | 'head' | undefined => {
       if (name === output || name.startsWith('output_norm.')) return 'head';
       return mtp.has(layerOf(name)) ? undefined : layerOf(name);
-    });
+    };
+    const places = new Map(names.map((name) => [name, placeOf(name)]));
+    this.#layers = tasks.map((task) => places.get(nameOf(task)));
     this.#lastLayer = this.#layers.reduce<number>(
       (last, layer) => (typeof layer === 'number' ? Math.max(last, layer) : last),
       -1,

@@ -429,7 +429,7 @@ test('pinned tasks leave only a home that is far behind, and go to the coordinat
   expect([local > 53, a]).toEqual([true, 50]);
 });
 
-test('75,000 tasks take steps in proportion to their number', () => {
+test('the 282,000 tasks of a model of 1 T take steps in proportion to their number', () => {
   const readsFor = (count: number): number => {
     const sample = samplePlan(2);
     let reads = 0;
@@ -443,5 +443,5 @@ test('75,000 tasks take steps in proportion to their number', () => {
     expect(Object.values(made).reduce((sum, each) => sum + each)).toBe(count);
     return reads;
   };
-  expect(readsFor(75_000)).toBeLessThan(110 * readsFor(750));
+  expect(readsFor(282_000)).toBeLessThan(110 * readsFor(2820));
 });

@@ -10,7 +10,7 @@
 
 import { assert } from '../../util/assert.ts';
 import type { OutputExtentIndex, TaskExtentIndex } from '../plan/extent-list.ts';
-import type { Plan, Task } from '../plan/plan.ts';
+import type { Placement, Plan, Task } from '../plan/plan.ts';
 import { Backlog } from './backlog.ts';
 import type { Limit } from './balance.ts';
 import { placeTasks, TaskInputs } from './placement.ts';
@@ -327,12 +327,13 @@ export class Schedule {
   /** The task's extents, by index, that some output lacks and that are not written yet. */
   #wanted(task: number): TaskExtentIndex[] {
     const written = this.#written.get(task);
-    return this.#task(task).extents.flatMap(({ placements }, index) =>
-      written?.has(index) !== true &&
-      placements.some(({ output, extent }) => this.#stored[output]?.[extent] !== 1)
-        ? [index]
-        : [],
-    );
+    const isLacking = ({ output, extent }: Placement): boolean =>
+      this.#stored[output]?.[extent] !== 1;
+    const wanted: TaskExtentIndex[] = [];
+    this.#task(task).extents.forEach(({ placements }, index) => {
+      if (written?.has(index) !== true && placements.some(isLacking)) wanted.push(index);
+    });
+    return wanted;
   }
 
   #task(index: number): Task {

@@ -114,6 +114,7 @@ async function importanceFrom<E extends { readonly name: string }>(
   const entries = chooseEntries(servedBy(source.entries, tensors), filters);
   const fit = new TensorFit(given, tensors);
   const fitted = new Map<string, TensorImportance>();
+  const digested = new Map<Float32Array, Uint8Array[]>();
   for (const { name, entry } of entries) {
     const sums = await source.sums(entry);
     const divisor = await source.divisor(entry);
@@ -121,7 +122,10 @@ async function importanceFrom<E extends { readonly name: string }>(
     if (weighted === undefined) continue;
     const { tensor, weights, slices } = weighted;
     const tokensMin = typeof divisor === 'number' ? undefined : divisor.toSorted()[0];
-    fitted.set(tensor, { weights, digests: await digestsOf(weights, slices, kernels), tokensMin });
+    const known = digested.get(weights);
+    const digests = known?.length === slices ? known : await digestsOf(weights, slices, kernels);
+    digested.set(weights, digests);
+    fitted.set(tensor, { weights, digests, tokensMin });
   }
   const tied = fitted.get(TIED);
   fitted.delete(TIED);

@@ -103,7 +103,9 @@ async function readingSeconds(timer: Timer, element: BlockTypeName): Promise<num
 }
 
 function waysOf({ tasks }: Plan): Map<string, Making> {
-  return new Map(tasks.flatMap(makingsOf).map((way) => [keyOf(way), way]));
+  const ways = new Map<string, Making>();
+  for (const task of tasks) for (const way of makingsOf(task)) ways.set(keyOf(way), way);
+  return ways;
 }
 
 class Timer {

@@ -28,9 +28,14 @@ const tooLarge = {
 
 /** The widths of the runs of columns that each get a Gram matrix. */
 export function spansOf(columns: number): number[] {
-  const span = SPAN_STEP * Math.ceil(columns / Math.ceil(columns / SPAN_MAX) / SPAN_STEP);
+  const span = spanOf(columns);
   const length = Math.ceil(columns / span);
   return Array.from({ length }, (_, at) => Math.min(span, columns - at * span));
+}
+
+/** The length of all spans but the last. */
+export function spanOf(columns: number): number {
+  return SPAN_STEP * Math.ceil(columns / Math.ceil(columns / SPAN_MAX) / SPAN_STEP);
 }
 
 export const triangle = (rows: number): number => (rows * (rows + 1)) / 2;
