@@ -6,9 +6,8 @@
  * Results are cached by word.
  */
 
-import { BPE, Tokenizer } from '@huggingface/tokenizers';
+import { Tokenizer } from '@huggingface/tokenizers';
 import { FaultError } from '../../../proto/fault.ts';
-import { assert } from '../../util/assert.ts';
 import { textFaults } from './text-faults.ts';
 
 // Such a run takes a few hundred milliseconds, in which the daemon does nothing else.
@@ -82,8 +81,7 @@ function* openPairMerger(options: MergerOptions): Generator<void, Merge> {
   };
   const tokenizer = new Tokenizer({ model, ...around }, {});
   // The constructor would fill these tables in one go, which takes seconds for a large vocabulary.
-  const { model: bpe } = tokenizer;
-  assert(bpe instanceof BPE, 'the library has made the model that was asked for');
+  const bpe: Record<'tokens_to_ids' | 'bpe_ranks', Map<string, number>> = tokenizer.model;
   for (const [id, token] of tokens.entries()) {
     bpe.tokens_to_ids.set(token, id);
     if (id % ENTRIES_AT_A_TIME === 0) yield;
