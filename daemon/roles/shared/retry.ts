@@ -1,7 +1,7 @@
 /** Repeats a pull that may fail because of a broken connection or a busy machine. */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
-import { type BlobName, FRAGMENT_BYTES, type PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { BlobName, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Clock, Kernels, Network } from '../../ports/index.ts';
 
 /** @throws the error of the last attempt, or of the first after the signal */
@@ -38,9 +38,7 @@ export async function pullChecked(
 ): Promise<Uint8Array> {
   const into = new Uint8Array(blob.bytes);
   const pull = async (): Promise<void> => {
-    // The digest of a single fragment spares both ends from hashing it once more.
-    const known = blob.bytes <= FRAGMENT_BYTES && { digests: [digest] };
-    await network.pull(sources, blob, into, { ...known, signal });
+    await network.pull(sources, blob, into, { signal });
     if (hex(await kernels.sha256(into)) === hex(digest)) return;
     throw new Error(`the ${blob.kind} does not match its digest`);
   };
