@@ -15,6 +15,7 @@ import {
   arrivalSeconds,
   sendingSeconds,
   stagesUpTo,
+  stateSeconds,
   tokenSeconds,
   ubatchHint,
 } from '../schedule/homes.ts';
@@ -40,6 +41,8 @@ const HUB_BYTES_PER_SECOND = 11e6;
 // shares of the speed of a single digest in memory, docs/bench.md.
 const FINGERPRINT_SHARE = 0.75;
 const VERIFY_SHARE = 0.6;
+// The messages of a pull cost as much as moving this many bytes.
+const PULL_BYTES = 150_000;
 
 /** The time of a stage is null if it is unknown. */
 export function stageTimes(request: EstimateRequest, placed: PlacedWork): StageTimes {
@@ -163,8 +166,8 @@ function measureSeconds(measuring: MeasuringWork, placed: PlacedWork): number | 
   );
   const { gramBytes = 0, chunks } = measuring;
   const gram = gramBytes / placed.stages.length;
-  // A home stores and adds those of each group, and the coordinator finishes all. A byte costs as much as sending it.
-  const handled = gram * Math.ceil(chunks / GROUP_CHUNKS) + gramBytes;
+  // A home stores and adds those of each group, at the cost of sending them. Finishing all costs twice that.
+  const handled = gram * Math.ceil(chunks / GROUP_CHUNKS) + 2 * gramBytes;
   const handling = handled * (placed.homes?.request.byteSeconds ?? 0);
   return (1 + late) / rate + handling + gram / (last?.offer.link?.fromBytesPerSecond ?? Infinity);
 }
@@ -188,7 +191,8 @@ function pipelineSeconds(
     const team = placed.peers.filter(({ offer }) => stage.peers.includes(offer.peer));
     const alone = team.map(({ offer }) => times * aloneSeconds(pass, placed, stage, offer));
     const first = Math.min(...alone) * Math.min(1, ubatch / chunks);
-    filling += first;
+    const arriving = stateSeconds(pass.layers[stage.from], team[0]?.offer.link);
+    filling += first + arriving * pass.positions * Math.min(ubatch, chunks);
     slowest = Math.max(slowest, 1 / sum(alone.map((each) => 1 / each)) - first);
     end = Math.max(end, (arrivals[at] ?? 0) + filling + slowest);
   }
@@ -211,7 +215,11 @@ function aloneSeconds(
   if (link !== undefined && isFar)
     return tokens * Math.max(computing, travelSeconds(link, pass.layers, stage.from, stage.to));
   const sending = { peers: [], ...homes?.request, layers: pass.layers };
-  return tokens * tokenSeconds(sending, stage, computing, link);
+  // The activations of each chunk are pulled on their own, into the stage and out of it.
+  const isShared = (homes?.stages.length ?? 0) > 1 && sending.peers.some(({ lan }) => lan);
+  const pulls = isShared ? 2 * pass.chunks : 0;
+  const asking = pulls * PULL_BYTES * (sending.byteSeconds ?? 0);
+  return tokens * tokenSeconds(sending, stage, computing, link) + asking;
 }
 
 /** The time until a machine across the internet has the weights of its stage. */

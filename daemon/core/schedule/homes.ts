@@ -175,7 +175,7 @@ export function tokenSeconds(
 }
 
 /** The time that the activations of a token take to reach a layer. */
-function stateSeconds(layer: LayerCost | undefined, link: LinkSpeed | undefined): number {
+export function stateSeconds(layer: LayerCost | undefined, link: LinkSpeed | undefined): number {
   return (layer?.travel?.state ?? 0) / (link?.toBytesPerSecond ?? Infinity);
 }
 
