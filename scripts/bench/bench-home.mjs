@@ -3,6 +3,7 @@
 //   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize] [--clusters=1,4,8,wifi,slow]
 //     --program=DIR  another checkout, set up      --core=0.2   each machine's share of a core
 //     --keep=DIR     saves events and logs         --quota=1.6  cores for all clusters that run at a time
+// QUANTD_ISA=avx2 holds all machines to that instruction set, with which they compute longer for the same bytes.
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -171,7 +172,8 @@ async function runCase(name, cluster, home, source) {
   });
   clearInterval(sampling);
   marks.push(home.sample());
-  printRun(`${name}, cluster ${cluster}`, { marks, events }, home, source);
+  const isa = process.env.QUANTD_ISA ? `, ${process.env.QUANTD_ISA}` : '';
+  printRun(`${name}, cluster ${cluster}${isa}`, { marks, events }, home, source);
   const kept = JSON.stringify({ core, estimate, events, marks, samples });
   if (keep) fs.writeFileSync(join(keep, `${name}-${cluster}.json`), kept);
   const digest = events.some(({ type }) => type === 'done') ? await digestOf(out) : undefined;

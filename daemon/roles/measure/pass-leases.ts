@@ -94,8 +94,12 @@ export class PassLeases {
     const { peer, group, from, to, collect, leavesState } = effect;
     const [whole, leftOut] = [this.whole(group), this.leftOutOf(group)];
     const isAlone = this.measurement.stages.some(({ peers }) => peers.join() === peer);
+    // No stage waits for the very last lease. As one micro-batch it completes layer after layer, so that their
+    // Gram matrices travel while it computes.
+    const isLast = this.hasGram && !leavesState && group === this.groups.length - 1;
+    const hint = isLast ? undefined : this.ubatchHint;
     return {
-      ...{ ...whole, from, to, collect, leavesState, leftOut, ubatchHint: this.ubatchHint },
+      ...{ ...whole, from, to, collect, leavesState, leftOut, ubatchHint: hint },
       chunks: whole.chunks.filter((chunk) => !leftOut.includes(chunk)),
       waveChunks: this.#of.options.waveChunks ?? 0,
       keepsSums: isAlone && this.keepers.has(peer),
