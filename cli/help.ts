@@ -22,7 +22,7 @@ const optionGroups: Groups = {
     leave-output-tensor pure allow-requantize prune-layers`,
   'Output options:': `overwrite name metadata override-kv card replace-types add-rebuilt mmproj mtp
     split-max-size split-max-tensors keep-split flat-parts compat pool-outputs leave`,
-  'Hub options:': 'hub-url hub-token-file keep-source',
+  'Hub options:': 'hub-url hub-token-file keep-source stream',
   'Run options:': 'yes plan now notify solo data threads ram max-buffer-size json',
 };
 

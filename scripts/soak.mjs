@@ -67,6 +67,18 @@ const parts = [
     'run',
     'cluster-tests/published/real-experts.test.ts',
   ],
+  [
+    'a source of 12 GB streamed past small disks',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/download/stream.test.ts',
+  ],
+  [
+    'every family streamed',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/download/stream-option.test.ts',
+  ],
 ];
 
 const page = `${root}/docs/soak.md`;

@@ -139,6 +139,12 @@ export function withRecipeOptions(command: Command) {
     withCalibrationOptions<[], None>,
   );
   return withSourceOptions(measured)
+    .addOption(
+      new Option(
+        '--stream',
+        'download, use and delete the source a few files at a time (default: if it does not fit on the disk)',
+      ).conflicts(['keepSource', 'keepMoments', 'minExpertTokens']),
+    )
     .option(
       '--pool-outputs',
       'write the outputs to the disks of all machines, then collect them here',
@@ -284,6 +290,7 @@ export function quantizeRequest(
     refine,
     method,
     keepMoments,
+    stream: options.stream,
     recipe: options.recipe === undefined ? undefined : givenFile(options.recipe),
     ...placeOf(options, sizes?.length),
     name: options.name,

@@ -10,6 +10,7 @@ import type {
   Remedy,
   RunEstimate,
 } from '../../proto/events/estimate.ts';
+import { streamText } from '../../proto/events/estimate.ts';
 import { bytesText, secondsText, tableText } from '../format.ts';
 
 const WIDTH = 80;
@@ -23,6 +24,7 @@ export function renderEstimate(estimate: RunEstimate): string[] {
   const fetched = fetchBytes > 0 ? `, ${bytesText(fetchBytes)} forwarded` : '';
   return [
     `needs    ${bytesText(sourceBytes)} to read${downloaded}${fetched} · ${bytesText(outputBytes)} to write`,
+    ...(estimate.stream ? wrapped(streamText(estimate.stream, bytesText), '  ') : []),
     ...renderPeers(peers),
     ...weak.flatMap(({ name, why }) => wrapped(`left out: ${name}: ${why}`, '  ')),
     `time     ${seconds === null ? 'not known' : `about ${secondsText(seconds)}`}`,

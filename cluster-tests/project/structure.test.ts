@@ -9,7 +9,7 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 const LINES_MAX = 500;
 const FILES_MAX = 30;
 /** Of daemon, cli and proto without tests. Whoever raises it says in the commit what a user gets for it. */
-const LINES_BUDGET = 96_500;
+const LINES_BUDGET = 99_500;
 
 function filesBelow(directory: string, ending: RegExp): string[] {
   return readdirSync(join(root, directory), { recursive: true, withFileTypes: true })

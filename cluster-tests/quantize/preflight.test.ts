@@ -5,7 +5,7 @@
  * @module-tag long
  */
 
-import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { Connection } from '../../cli/client/daemon.ts';
@@ -112,13 +112,18 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
     await withSmallDisk(at('shared'), '75m', async (disk) => {
       const out = ['--type', 'Q4_K_M', '--out', join(disk.path, 'out')];
       const args = ['quantize', 'test-org/tiny', ...out, '--hub-url', hub.url, '--json'];
-      const run = await runQuantd(args, { data: join(disk.path, 'data') });
+      const run = await runQuantd([...args, '--keep-source'], { data: join(disk.path, 'data') });
       const fault = parseEvents(run).at(-1);
       expect(fault).toMatchObject({ code: 'QD-6003', why: expect.stringContaining('of SOURCE') });
       // Two headers, of a fragment each.
       const fetched = [...hub.served].filter(([file]) => file.endsWith('.safetensors'));
       expect(fetched.map(([, bytes]) => bytes)).toEqual([2 ** 20, 2 ** 20]);
-      await mustRunQuantd(args, { data: at('data-elsewhere') });
+      await mustRunQuantd([...args, '--keep-source'], { data: at('data-elsewhere') });
+      // There is space for one shard at a time.
+      for (const folder of ['out', 'data/hub'])
+        rmSync(join(disk.path, folder), { recursive: true });
+      const streamed = await mustRunQuantd(args, { data: join(disk.path, 'data') });
+      expect(streamed.stdout).toContain('the source is streamed');
     });
     await hub.close();
   });

@@ -53,6 +53,13 @@ export interface RemoteFiles {
   ): Promise<void>;
   /** Fills `into` with bytes of a file; missing ones are downloaded and not stored. */
   read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
+  /** Bytes of other sources in the cache, which is emptied when a run needs the space. */
+  cachedBytes(): Promise<number>;
+  /**
+   * Deletes downloaded files. Nothing may be reading the source meanwhile.
+   * @param files with the length of the header of each, which stays
+   */
+  evict(files: ReadonlyMap<string, number>): Promise<void>;
   /**
    * Removes the downloaded files, unless the user keeps them; nothing can be read afterwards.
    * @param isDry whether nothing was written: then files of an earlier run stay

@@ -42,7 +42,7 @@ export interface EstimatedPeer {
   readonly layers?: { readonly from: number; readonly to: number };
   /** Source bytes that it receives, or downloads itself. */
   readonly fetchBytes: number;
-  /** Bytes on its disk: of the source, and for the local machine of the outputs. */
+  /** Bytes on its disk: of the source, of outputs, and of temporary files. */
   readonly diskBytes: number;
   /** null if it is unknown. */
   readonly diskOffered: number | null;
@@ -58,6 +58,8 @@ export interface RunEstimate {
   readonly outputBytes: number;
   /** Bytes that a hub still has to send. */
   readonly downloadBytes: number;
+  /** Set if the source is streamed: how often it is downloaded, and the most of it that is on the disk at a time. */
+  readonly stream?: { readonly downloads: number; readonly sourceBytes: number };
   /** Source bytes that pass between machines. */
   readonly fetchBytes: number;
   readonly peers: readonly EstimatedPeer[];
@@ -83,4 +85,12 @@ export interface RunEstimate {
   readonly faults: readonly EstimateFault[];
   /** The measured figures behind the times, a sentence each. */
   readonly basis: readonly string[];
+}
+
+export function streamText(
+  { downloads, sourceBytes }: NonNullable<RunEstimate['stream']>,
+  sizeText: (bytes: number) => string,
+): string {
+  const times = downloads === 1 ? 'once' : `${downloads} times, to search for a mix`;
+  return `the source is streamed: it is downloaded ${times}, and at most ${sizeText(sourceBytes)} of it is on the disk at a time`;
 }

@@ -57,6 +57,7 @@ export type StageName =
   | 'measure'
   | 'search'
   | 'quantize'
+  | 'stream'
   | 'copy'
   | 'publish'
   | 'verify'

@@ -8,6 +8,7 @@ const words: Readonly<Record<StageName, string>> = {
   measure: 'measuring',
   search: 'searching for a mix',
   quantize: 'quantizing',
+  stream: 'streaming the source',
   copy: 'copying',
   verify: 'reading back',
   collect: 'collecting outputs',

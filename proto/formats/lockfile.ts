@@ -51,6 +51,7 @@ export const wishes = quantizeRequest
     hub: true,
     keepSource: true,
     keepMoments: true,
+    stream: true,
     out: true,
     overwrite: true,
     imatrix: true,

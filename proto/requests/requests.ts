@@ -174,6 +174,8 @@ export const quantizeRequest = z.strictObject({
   method,
   /** Whether the Gram matrices stay in the data directory after the run, for later ones. */
   keepMoments: z.literal(true).optional(),
+  /** Whether a source on a hub is streamed even if it fits on the disk. */
+  stream: z.literal(true).optional(),
   /** An importance matrix. */
   imatrix: namedFile.optional(),
   /** Computes an importance matrix first. Cannot be combined with `imatrix`. */

@@ -69,6 +69,8 @@ export class FakeHub {
         }),
       read: (file, offset, into, signal) =>
         reader.read({ file, fileDigest: '' }, offset, into, signal),
+      cachedBytes: async () => 0,
+      evict: () => Promise.reject(new Error('no simulated run streams its source')),
       forget: async () => undefined,
     };
   }

@@ -42,6 +42,7 @@ interface HubSourceOptions extends SourceDirectoryOptions {
   readonly cache?: HubCache;
   /** Bounds the cache of sources; without it, a source is deleted after its run. */
   readonly trimCache?: () => Promise<unknown>;
+  readonly cachedBytes?: () => Promise<number>;
   readonly dryRun?: boolean;
   readonly onClosed?: () => void;
 }
@@ -109,6 +110,8 @@ class HubSource implements Source {
         return this.#bring(files, { onBytes, signal });
       },
       read: (file, offset, into, signal) => this.#readRange(file, offset, into, signal),
+      cachedBytes: async () => (await options.cachedBytes?.()) ?? 0,
+      evict: (files) => this.#turns.run(() => this.#evict(files)),
       forget: (isDry) => this.#forget(isDry),
     };
   }
@@ -296,6 +299,16 @@ class HubSource implements Source {
     }
     const found = await (await this.#whole()).digest(file.file, signal);
     if (found !== file.sha256) throw await this.#store.refuse(file, found);
+  }
+
+  async #evict(files: ReadonlyMap<string, number>): Promise<void> {
+    // The space of a file is free only once it is closed.
+    await this.#closeLocal();
+    for (const [name, headerBytes] of files) {
+      const file = this.#file(name);
+      this.#verified.delete(file);
+      await this.#store.evict(file, headerBytes);
+    }
   }
 
   async #forget(isDry: boolean): Promise<void> {

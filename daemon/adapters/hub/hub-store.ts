@@ -19,6 +19,7 @@ import {
   rm,
   rmdir,
   symlink,
+  truncate,
   writeFile,
 } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -191,6 +192,21 @@ export class HubStore {
     });
   }
 
+  /** Turns a complete file back into a part that has only its header. A borrowed file stays. */
+  async evict(file: HubFile, headerBytes: number): Promise<void> {
+    if (!(await this.isWhole(file)) || (await this.isBorrowed(file))) return;
+    const [path, listPath] = this.#partPaths(file.file);
+    const fragments = Math.ceil(headerBytes / FRAGMENT_BYTES);
+    const lines = Array.from({ length: fragments }, (_, fragment) => `${fragment}\n`);
+    await this.release(file);
+    await stored(file.file, async () => {
+      await mkdir(dirname(path), { recursive: true });
+      await writeFile(listPath, listHead(file) + lines.join(''), { mode: 0o600 });
+      await rename(join(this.filesDirectory, file.file), path);
+      await truncate(path, Math.min(file.bytes, fragments * FRAGMENT_BYTES));
+    });
+  }
+
   /** @throws FaultError QD-2519 */
   async checkSpace(bytes: number): Promise<void> {
     const free = await freeBytes(this.#directory);
@@ -244,7 +260,7 @@ class PartFile {
 
   static async open(file: HubFile, path: string, listPath: string): Promise<PartFile> {
     await mkdir(dirname(path), { recursive: true });
-    const head = `${file.bytes} ${file.sha256 ?? file.blob}\n`;
+    const head = listHead(file);
     const text = (await sizeOf(path)) === undefined ? '' : await readList(listPath);
     const isSame = text.startsWith(head);
     // A line without an end was torn by a crash.
@@ -345,6 +361,10 @@ class PartFile {
     await this.#data.close();
     await this.#list.close();
   }
+}
+
+function listHead({ bytes, sha256, blob }: HubFile): string {
+  return `${bytes} ${sha256 ?? blob}\n`;
 }
 
 function fragmentEnd({ bytes }: HubFile, fragment: number): number {

@@ -23,7 +23,7 @@ import { openHubSource } from './hub-source.ts';
 import { HubStore } from './hub-store.ts';
 import { HubTransport, parseHubUrl } from './hub-transport.ts';
 import { openCachedRepository, openHubRepository } from './open-repository.ts';
-import { trimSourceCache } from './source-cache.ts';
+import { cachedSourceBytes, trimSourceCache } from './source-cache.ts';
 import { taggedFile } from './tagged-file.ts';
 
 const HUB_URL = 'https://huggingface.co';
@@ -77,7 +77,16 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
     await store.mark(keep);
     if (isBeside) await borrowFrom(shared, repository, store);
     const trimCache = () => trimSourceCache(options.directory);
-    const wanted = { ...options, name: { ...name, file }, cache, keep, onClosed, trimCache };
+    const cachedBytes = () => cachedSourceBytes(options.directory, repository.repository);
+    const wanted = {
+      ...options,
+      name: { ...name, file },
+      cache,
+      keep,
+      onClosed,
+      trimCache,
+      cachedBytes,
+    };
     return await openHubSource(repository, store, wanted);
   } catch (error) {
     await (isBeside ? store?.drop() : store?.close())?.finally(onClosed);

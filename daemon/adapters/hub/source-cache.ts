@@ -37,12 +37,7 @@ export async function trimSourceCache(
   bytesMax = BYTES_MAX,
   spared = '',
 ): Promise<boolean> {
-  const cached = [];
-  for (const { name, path, bytes } of await sourcesIn({ directory, idleSecondsMin: 0 })) {
-    if (parseHubName(spared)?.repository === name.replace(/@.*/, '')) continue;
-    const mark = await stat(join(path, CACHED_MARK)).catch(() => undefined);
-    if (mark !== undefined) cached.push({ path, bytes, usedMs: mark.mtimeMs });
-  }
+  const cached = await cachedSources(directory, parseHubName(spared)?.repository);
   if (cached.length === 0) return false;
   const space = cached.reduce((sum, { bytes }) => sum + bytes, await freeBytes(directory));
   let room = Math.min(bytesMax, DISK_SHARE_MAX * space);
@@ -52,6 +47,22 @@ export async function trimSourceCache(
     else if (await evict(path)) hasDeleted = true;
   }
   return hasDeleted;
+}
+
+/** @param spared a repository, as `org/name` */
+export async function cachedSourceBytes(directory: string, spared: string): Promise<number> {
+  const cached = await cachedSources(directory, spared);
+  return cached.reduce((sum, { path, bytes }) => sum + (isFolderInUse(path) ? 0 : bytes), 0);
+}
+
+async function cachedSources(directory: string, spared: string | undefined) {
+  const cached = [];
+  for (const { name, path, bytes } of await sourcesIn({ directory, idleSecondsMin: 0 })) {
+    if (spared === name.replace(/@.*/, '')) continue;
+    const mark = await stat(join(path, CACHED_MARK)).catch(() => undefined);
+    if (mark !== undefined) cached.push({ path, bytes, usedMs: mark.mtimeMs });
+  }
+  return cached;
 }
 
 /** Whether a download has failed for lack of space. */

@@ -77,7 +77,8 @@ function outputsFault(request: EstimateRequest): Found[] {
   const { otherBytes = 0 } = space;
   const missing = needed + otherBytes + RESERVE_BYTES - space.freeBytes;
   if (needed === 0 || missing <= 0) return [];
-  const beside = otherBytes === 0 ? '' : ` beside ${sizeText(otherBytes)} of SOURCE`;
+  const beside =
+    otherBytes === 0 ? '' : ` beside ${sizeText(otherBytes)} of SOURCE and temporary files`;
   const why = `${sizeText(needed)} must be written${beside}, ${sizeText(space.freeBytes)} are free`;
   const candidates = (): FitRemedy[][] => [
     [{ kind: 'room', bytes: roundUp(missing) }],

@@ -24,7 +24,8 @@ export function spreadOutputs(
   reserveBytes: number,
 ): SpreadOutputs {
   const held = new Map(placed.peers.map(({ offer, heldBytes }) => [offer.peer, heldBytes]));
-  const own = space === undefined ? 0 : space.freeBytes + space.allocatedBytes - reserveBytes;
+  const { freeBytes = 0, allocatedBytes = 0, otherBytes = 0 } = space ?? {};
+  const own = freeBytes + allocatedBytes - otherBytes - reserveBytes;
   const spaces = peers.map(({ peer, isLocal, diskBytes }) => {
     return { peer, bytes: Math.max(0, isLocal ? own : diskBytes - (held.get(peer) ?? 0)) };
   });

@@ -26,6 +26,8 @@ export interface MappedOutput {
   readonly id: Uint8Array;
   /** As PlannedOutput.arithmetic. */
   readonly arithmetic?: string;
+  /** As PlannedOutput.draft. */
+  readonly draft?: Uint8Array | undefined;
 }
 
 const UNIT_BYTES = 32;
@@ -61,7 +63,7 @@ export class BadAssembly extends Error {
  * @throws BadAssembly if extents overlap or lie outside the file, or the id does not match
  */
 export function readAssemblyMap(claim: Assemble, bytes: Uint8Array, sha256: Sha256): MappedOutput {
-  const { fileBytes, headerBytes, extentCount, arithmetic } = claim;
+  const { fileBytes, headerBytes, extentCount, arithmetic, draft } = claim;
   demand(headerBytes <= fileBytes, 'the header extends past the end of the file');
   demand(bytes.length === assemblyMapBytes(headerBytes, extentCount), 'a map of the wrong length');
   const header = bytes.slice(0, headerBytes);
@@ -81,7 +83,7 @@ export function readAssemblyMap(claim: Assemble, bytes: Uint8Array, sha256: Sha2
   demand(hex(id) === hex(claim.id), 'the id of another output');
   const { file } = claim.output;
   const mapped = { file, layout: { header, fileBytes }, extents: outputExtents(extents), id };
-  return arithmetic === undefined ? mapped : { ...mapped, arithmetic };
+  return { ...mapped, ...(arithmetic && { arithmetic }), ...(draft && { draft }) };
 }
 
 function size(value: bigint): number {

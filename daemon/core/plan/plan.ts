@@ -110,6 +110,8 @@ export interface PlannedOutput {
   readonly id: Uint8Array;
   /** As `blocksArithmetic`, for its blocks; not part of its id. */
   readonly arithmetic?: string;
+  /** The seed of its draft, if a streamed run may have written one; see draft-output.ts. */
+  readonly draft?: Uint8Array | undefined;
 }
 
 export interface Plan {
@@ -124,8 +126,10 @@ export interface Plan {
 
 export type TaskOrder = 'outputs' | 'source';
 
-interface PlanRequest {
+export interface PlanRequest {
   readonly tensors: readonly ModelTensor[];
+  /** Those to plan, if not all: a streamed run plans each step when it gets there. */
+  readonly part?: readonly ModelTensor[];
   readonly outputs: readonly OutputRequest[];
   /** SHA-256 of each source file, lower-case hex. */
   readonly fileDigests: ReadonlyMap<string, string>;
@@ -158,7 +162,7 @@ export function* planning(request: PlanRequest): Generator<void, Plan> {
   const tasks: DraftTask[] = [];
   const channels = request.outputs.some(({ method }) => method) ? request.channels?.() : undefined;
   const scales = channels && new ChannelScales({ ...request, channels });
-  for (const tensor of request.tensors) {
+  for (const tensor of request.part ?? request.tensors) {
     const parts = byImportance(tensor, request).flatMap((part) => byScaling(tensor, part, scales));
     for (const part of parts) {
       for (const group of cutRowGroups(tensor)) tasks.push(draftTask(tensor, group, part));

@@ -4,7 +4,8 @@
  *   wanted output + header and journal that are there ──▶ previousOutput ──▶ offset and digest of its extents
  *
  * Nothing is taken on trust: the journal names the output by its id, which covers the header and the units. If
- * the wanted units and the existing header give that id, the existing blocks are the wanted ones.
+ * the wanted units and the existing header give that id, the existing blocks are the wanted ones. The same goes
+ * for the units of the output's draft.
  */
 
 import { assert } from '../../util/assert.ts';
@@ -14,6 +15,7 @@ import { withoutLastOnes } from '../gguf/tensor-size.ts';
 import type { Sha256 } from '../ids/unit-id.ts';
 import { outputId } from '../ids/unit-id.ts';
 import type { MappedOutput } from './assembly-map.ts';
+import { draftExtents } from './draft-output.ts';
 import { readExtentJournal } from './extent-journal.ts';
 import { type OutputExtentIndex, outputExtents } from './extent-list.ts';
 
@@ -44,6 +46,20 @@ export interface PreviousOutput {
 
 /** Undefined if the file has other blocks. */
 export function previousOutput(
+  sha256: Sha256,
+  wanted: MappedOutput,
+  found: FoundOutput,
+): PreviousOutput | undefined {
+  const own = withUnitsOf(sha256, wanted, found);
+  if (own !== undefined || wanted.draft === undefined) return own;
+  const extents = outputExtents(draftExtents(wanted.draft, [...wanted.extents]));
+  const draft = withUnitsOf(sha256, { ...wanted, extents }, found);
+  // The seed covers the kernels.
+  const { arithmetic } = wanted;
+  return draft && { ...draft, output: { ...draft.output, ...(arithmetic && { arithmetic }) } };
+}
+
+function withUnitsOf(
   sha256: Sha256,
   wanted: MappedOutput,
   { header, gguf, journal }: FoundOutput,

@@ -128,6 +128,7 @@ export function requestedOptionsOf(
     hub,
     keepSource,
     keepMoments,
+    stream,
     out,
     overwrite,
     imatrix,

@@ -42,7 +42,7 @@ export class GramWriter {
   readonly #id: string;
   readonly #ports: GramPorts;
   readonly #drain: AbortSignal;
-  readonly #entries: LockedGram[] = [];
+  readonly entries: LockedGram[] = [];
 
   constructor(id: string, ports: GramPorts, drain: AbortSignal) {
     this.#id = id;
@@ -61,14 +61,14 @@ export class GramWriter {
         if (squares && digest) await files.write(digest, squares);
         digests.push(digest ?? null);
       }
-      this.#entries.push({ ...entry, digests });
+      this.entries.push({ ...entry, digests });
     }
   }
 
   async end(): Promise<GramStore> {
     const files = await this.#ports.measurements.open(this.#id);
-    await files.write(GRAM_INDEX, new TextEncoder().encode(JSON.stringify(this.#entries)));
-    return keptIn(this.#id, files, this.#entries, this.#ports);
+    await files.write(GRAM_INDEX, new TextEncoder().encode(JSON.stringify(this.entries)));
+    return gramStoreOf(this.#id, files, this.entries, this.#ports);
   }
 }
 
@@ -76,7 +76,7 @@ export async function findGram(id: string, ports: GramPorts): Promise<GramStore 
   const files = await ports.measurements.open(id);
   try {
     const index = new TextDecoder().decode(await files.read(GRAM_INDEX));
-    return keptIn(id, files, JSON.parse(index), ports);
+    return gramStoreOf(id, files, JSON.parse(index), ports);
   } catch {
     // There is no index, or the disk has damaged it.
     return undefined;
@@ -96,7 +96,7 @@ export async function findLocked(
   return undefined;
 }
 
-function keptIn(
+export function gramStoreOf(
   id: string,
   files: DurableFiles,
   entries: readonly LockedGram[],

@@ -1,7 +1,7 @@
 /**
- * Computes the importance matrix of a source, for every command that needs one.
+ * Describes the measurement of a source, for every command that needs an importance matrix.
  *
- *   DescribedSource + CalibrationRequest ──▶ measure.ts ──▶ Measured, or Reused
+ *   DescribedSource + CalibrationRequest ──▶ MeasureRequest (measure.ts), or a blank matrix for a plan
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -22,38 +22,26 @@ import { whyNotMeasured } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
-import { type Measured, measure, type Reused } from './measure.ts';
 import { measureFaults } from './measure-faults.ts';
-import type { MeasureContext, MeasurePorts, MeasureRequest } from './prepare-measure.ts';
+import type { MeasureRequest } from './prepare-measure.ts';
+
+interface MeasuredRun {
+  readonly calibration: CalibrationRequest;
+  readonly kind: string;
+  readonly keepSource?: boolean;
+  readonly shareCalibration?: boolean;
+}
 
 /**
- * Measures a described and fingerprinted source, unless an earlier run has. The weights on a hub are downloaded
- * by this machine, or by each machine for its layers.
+ * What to measure for a command whose source is described and fingerprinted.
  * @throws FaultError QD-5305 if it is a GGUF that cannot be measured
  */
-export async function measureSource(
-  request: {
-    readonly calibration: CalibrationRequest;
-    readonly kind: string;
-    readonly keepSource?: boolean;
-    readonly shareCalibration?: boolean;
-  },
+export function measureRequestOf(
+  request: MeasuredRun,
   described: DescribedSource,
   fileDigests: ReadonlyMap<string, string>,
   source: Source,
-  {
-    ports,
-    context,
-    onBegin,
-  }: {
-    readonly ports: Omit<MeasurePorts, 'network'> & {
-      readonly network: () => MeasurePorts['network'];
-    };
-    readonly context: MeasureContext;
-    readonly onBegin: MeasureRequest['onBegin'];
-  },
-): Promise<Measured | Reused> {
-  const checkpoint = measuredOf(described);
+): MeasureRequest {
   // The location of the source does not matter, but every option that changes the result does.
   const purpose = JSON.stringify({
     ...request,
@@ -66,21 +54,16 @@ export async function measureSource(
     keepMoments: undefined,
     shareCalibration: undefined,
   });
-  const wanted = {
+  return {
     calibration: request.calibration,
     source,
-    checkpoint,
+    checkpoint: measuredOf(described),
     described: { ...described, model: described.whole },
     fileDigests,
     purpose,
-    onBegin,
     keepSource: request.keepSource === true,
     isNamed: request.shareCalibration === true,
   };
-  const network = ports.network();
-  const measured = await measure(wanted, { ...ports, network }, context);
-  await source.checkUnchanged();
-  return measured;
 }
 
 /** @throws FaultError QD-5305 */

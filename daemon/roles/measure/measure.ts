@@ -85,13 +85,12 @@ const GRAM_NOTICE_BYTES = 2 ** 30;
 // Without --min-expert-tokens, experts with fewer tokens than this are named.
 const FLOOR_TOKENS = 32;
 
-/** @throws FaultError if the measurement cannot finish; the same request resumes it */
-export async function measure(
+/** Cuts the texts into chunks, reports them, and names the measurement. */
+export async function openMeasurement(
   request: MeasureRequest,
-  ports: MeasurePorts & GuestPorts,
-  context: MeasureContext,
-): Promise<Measured | Reused> {
-  const { report, drain } = context;
+  ports: MeasurePorts,
+  { report, drain }: Pick<MeasureContext, 'report' | 'drain'>,
+) {
   const { model } = request.described;
   const opened = await openCalibration(request.calibration, model, ports, drain);
   const datasets = datasetsOf(opened.files, request.isNamed || request.calibration.default);
@@ -104,6 +103,22 @@ export async function measure(
   reportCalibration(opened, noting);
   const prepared = await prepare(request, calibration, ports, report);
   const name = finishedId(ports.sha256, prepared.id, request.calibration);
+  return { calibration, prepared, name, events, noting };
+}
+
+/** @throws FaultError if the measurement cannot finish; the same request resumes it */
+export async function measure(
+  request: MeasureRequest,
+  ports: MeasurePorts & GuestPorts,
+  context: MeasureContext,
+): Promise<Measured | Reused> {
+  const { report, drain } = context;
+  const { calibration, prepared, name, events, noting } = await openMeasurement(
+    request,
+    ports,
+    context,
+  );
+  const { datasets } = calibration;
   const folder = request.calibration.moments && gramId(ports.sha256, name);
   const finished = await findFinished(name, ports);
   const moments = folder === undefined ? undefined : await findGram(folder, ports);
@@ -114,6 +129,7 @@ export async function measure(
     await prepared.files.drop();
     await offloading?.dropSums(prepared.id, async () => undefined);
     for (const event of finished.events) noting(event);
+    await request.source.checkUnchanged();
     const { measuredAt } = finished;
     return { matrix: { ...finished.matrix, datasets }, measuredAt, moments, events };
   }
@@ -142,6 +158,7 @@ export async function measure(
     throw error;
   });
   for (const event of ran.events) report(event);
+  await source.checkUnchanged();
   const forget = async (): Promise<void> => {
     const offloaded = offloading?.comparisons.filter(({ sums }) => sums?.id === prepared.id);
     await keepFinished(name, { matrix, events: events.filter(isMatrixEvent), offloaded }, ports);
@@ -210,9 +227,9 @@ export async function runPass(
   }
 }
 
-async function matrixOf(
-  { chunks, sumsOf }: Ran,
-  { model, calibration, options }: Measuring,
+export async function matrixOf(
+  { chunks, sumsOf }: Pick<Ran, 'chunks' | 'sumsOf'>,
+  { model, calibration, options }: Pick<Measuring, 'model' | 'calibration' | 'options'>,
   writer: GramWriter | undefined,
   report: MeasureContext['report'],
 ): Promise<ImportanceMatrix> {
@@ -334,7 +351,7 @@ async function finish(
 // The most disk space that a measurement takes on the coordinator's machine.
 
 /** @param others machines that also measure, and get activations from here */
-function measuringSpace(
+export function measuringSpace(
   { statistics, boundaries, positions }: MeasuredModel,
   chunks: number,
   others: number,

@@ -23,8 +23,29 @@ export interface OwnStage {
 // Embeddings are a small part of the work.
 const EMBEDDING_THREADS = 1;
 
+/** What the weights and inputs of a pass follow from. */
+export type OwnPass = Pick<
+  Measuring,
+  'forward' | 'model' | 'variants' | 'calibration' | 'reference'
+> &
+  Partial<Pick<Measuring, 'chains'>>;
+
 export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
-  const { run, reference, forward, model, chains, calibration } = of;
+  const { front, variantOf, close: closeWeights } = openOwnWeights(of, ports);
+  const kept = new BlobStore({ ...ports, memoryBytes: ports.offer.memoryBytes });
+  const stage = new Stage(
+    { ...ports, kept, memoryBytes: ports.offer.memoryBytes },
+    { run: of.run, first: variantOf(), open: async ({ variant }) => variantOf(variant) },
+  );
+  const close = (): void => {
+    stage.close();
+    closeWeights();
+  };
+  return { front, stage, kept, close };
+}
+
+export function openOwnWeights(of: OwnPass, ports: MeasurePorts) {
+  const { reference, forward, model, chains, calibration } = of;
   const embeddingKernels = ports.openForward(EMBEDDING_THREADS);
   const locate = (
     wanted: readonly WeightSource[],
@@ -58,15 +79,10 @@ export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
     assert(passed !== undefined, `the pass has a file ${index}`);
     return { ...passed, index, weights: { locate: (_, wanted) => locate(wanted, passed) } };
   };
-  const kept = new BlobStore({ ...ports, memoryBytes: ports.offer.memoryBytes });
-  const stage = new Stage(
-    { ...ports, kept, memoryBytes: ports.offer.memoryBytes },
-    { run, first: variantOf(), open: async ({ variant }) => variantOf(variant) },
-  );
   const close = (): void => {
-    for (const each of [front, stage, embeddingKernels]) each.close();
+    for (const each of [front, embeddingKernels]) each.close();
   };
-  return { front, stage, kept, close };
+  return { front, variantOf, close };
 }
 
 /** The locations of each weight's pieces on this machine, once they are downloaded. */

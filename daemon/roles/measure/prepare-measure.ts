@@ -138,6 +138,8 @@ export interface PassedModel extends Prepared {
   readonly source: Pick<Source, 'read' | 'path'>;
   /** The location of a piece on this machine, if the source has no paths. */
   readonly place?: (piece: LayerPiece) => Promise<WeightPiece[]>;
+  /** Frees what `place` has stored; a streamed pass calls it after each step. */
+  readonly release?: (() => Promise<void>) | undefined;
   /** As in StageLease. */
   readonly outputs?: readonly string[] | undefined;
 }
@@ -157,7 +159,7 @@ export interface Measuring extends Prepared, Fetching {
 
 /** The variant that a chunk of a pass runs through, and its number in the calibration. */
 export function chunkOf(
-  { calibration, variants }: Measuring,
+  { calibration, variants }: Pick<Measuring, 'calibration' | 'variants'>,
   number: number,
 ): { readonly variant: number; readonly chunk: number } {
   if (variants.length === 1) return { variant: 0, chunk: number };

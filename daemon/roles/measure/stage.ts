@@ -299,7 +299,7 @@ function checkLease(lease: StageLease, { layers, boundaries }: MeasuredModel): S
 
 // Holds a stage's layers in memory, ready to run. Weights stay mapped: the OS evicts pages that are not needed.
 
-class StageWeights {
+export class StageWeights {
   readonly variant: Variant;
   readonly #kernels: ForwardKernels;
   readonly #angles: readonly RopeAngles[];

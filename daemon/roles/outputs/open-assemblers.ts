@@ -69,6 +69,8 @@ interface SpreadParts {
   /** Whether sealed outputs stay on their machines; then this one needs no space for them. */
   readonly isLeft: boolean;
   readonly offer: Offer;
+  /** Set if the source is streamed: the space that this machine needs for it. The others store none of it. */
+  readonly workBytes?: number | undefined;
   /** A notice for the user, who may be able to act in time. */
   readonly onNotice: (text: string) => void;
 }
@@ -351,9 +353,13 @@ class Opening {
   }
 
   /** The space for outputs on each machine, without its share of the source; this machine first. */
-  async #spaces({ network, offer }: SpreadParts): Promise<{ peer: string; bytes: number }[]> {
+  async #spaces({
+    network,
+    offer,
+    workBytes,
+  }: SpreadParts): Promise<{ peer: string; bytes: number }[]> {
     const { plan, directory } = this.#parts;
-    const shares = sourceShares(plan, offer, network);
+    const shares = workBytes === undefined ? sourceShares(plan, offer, network) : undefined;
     const others = network.peers().filter(({ peer }) => !this.#refusals.has(peer));
     const taken = (peer: string): number =>
       [...this.#remotes.values()].reduce(
@@ -362,9 +368,9 @@ class Opening {
       );
     const own = (await directory.freeBytes()) - RESERVE_BYTES - this.#bytesToWriteHere();
     return [
-      { peer: LOCAL_PEER, bytes: Math.max(0, own) },
+      { peer: LOCAL_PEER, bytes: Math.max(0, own - (workBytes ?? 0)) },
       ...others.map(({ peer, hello }) => {
-        const share = shares.get(peer) ?? 0;
+        const share = shares?.get(peer) ?? 0;
         return { peer, bytes: Math.max(0, hello.diskBytes - share - taken(peer)) };
       }),
     ];

@@ -85,7 +85,7 @@ export class RemoteAssembler implements OutputAssembler {
   /** Resolves when the machine has listed what it has. @throws FaultError if it refuses, or stays offline */
   open(begun: BegunThere = { formers: [], whereBegun: false }): Promise<void> {
     const { network, run, sha256 } = this.#parts;
-    const { id, layout, extents, arithmetic } = this.output;
+    const { id, layout, extents, arithmetic, draft } = this.output;
     const map = sha256(assemblyMap(this.output));
     // As large as the header, so it is in memory only while it is pulled.
     let mapBytes: Uint8Array | undefined;
@@ -119,6 +119,7 @@ export class RemoteAssembler implements OutputAssembler {
       id,
       map,
       arithmetic,
+      draft,
       ...sizes,
       ...begun,
     };

@@ -12,7 +12,7 @@ import { hex } from '../../core/ids/unit-id.ts';
 import type { Forward } from '../../core/models/forward.ts';
 import { partsOf, shortId } from '../../core/plan/kept-blocks.ts';
 import type { LayerPiece } from '../../core/plan/layer-source.ts';
-import type { Plan, PlannedOutput } from '../../core/plan/plan.ts';
+import type { Plan, PlannedOutput, Task } from '../../core/plan/plan.ts';
 import type { Kernels, Network, OutputFile, Source, WeightPiece } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { Homes } from '../measure/homes.ts';
@@ -61,15 +61,18 @@ export class FinalistBlocks {
   readonly #runner: TaskRunner;
   /** Of each unit in the scratch file. */
   readonly #offsets = new Map<string, number>();
+  #end = 0;
   readonly #made = new Map<number, Promise<string>>();
+  readonly #tasksOf = new Map<Task['tensor'], number[]>();
 
   constructor(parts: FinalistParts) {
     this.#parts = parts;
     this.#runner = new TaskRunner(parts.kernels);
-    let offset = 0;
-    for (const { unit, bytes } of parts.plan.tasks.flatMap((task) => [...task.extents])) {
-      this.#offsets.set(unit, offset);
-      offset += aligned(bytes);
+    for (const [index, { tensor }] of parts.plan.tasks.entries()) {
+      this.#tasksOf
+        .set(tensor, this.#tasksOf.get(tensor) ?? [])
+        .get(tensor)
+        ?.push(index);
     }
   }
 
@@ -162,8 +165,15 @@ export class FinalistBlocks {
       checkUnchanged: () => this.#parts.source.checkUnchanged(),
       close: async () => undefined,
     };
-    const place = (piece: LayerPiece): Promise<WeightPiece[]> => this.#partsOf(output, piece);
-    return { source, place, outputIds: new Map([[file, shortId(output)]]) };
+    const place = async (piece: LayerPiece): Promise<WeightPiece[]> => {
+      await this.#makeTensor(partsOf(output.extents, piece)?.[0]?.extent.task ?? 0);
+      return await this.#partsOf(output, piece);
+    };
+    const release = async (): Promise<void> => {
+      this.#made.clear();
+      this.#end = 0;
+    };
+    return { source, place, release, outputIds: new Map([[file, shortId(output)]]) };
   }
 
   /** Resolves when no task writes to the scratch file any more. */
@@ -181,6 +191,22 @@ export class FinalistBlocks {
     });
   }
 
+  /** A pass asks for one piece after the other, which would leave all threads but one idle. */
+  async #makeTensor(task: number): Promise<void> {
+    const { plan, offer } = this.#parts;
+    const { tensor, memoryBytes = 1 } = plan.tasks[task] ?? {};
+    if (tensor === undefined || this.#made.has(task)) return;
+    const waiting = (this.#tasksOf.get(tensor) ?? []).values();
+    const length = Math.max(
+      1,
+      Math.min(offer.leasesMax, Math.floor(offer.memoryBytes / memoryBytes)),
+    );
+    const lane = async (): Promise<void> => {
+      for (const index of waiting) await this.#make(index);
+    };
+    await Promise.all(Array.from({ length }, lane));
+  }
+
   /** @returns the digests of its extents */
   #make(index: number): Promise<string> {
     const made = this.#made.get(index) ?? this.#write(index);
@@ -193,6 +219,10 @@ export class FinalistBlocks {
     const task = plan.tasks[index];
     assert(task !== undefined, `the plan has a task ${index}`);
     let digests = '';
+    for (const { unit, bytes } of task.extents) {
+      this.#offsets.set(unit, this.#end);
+      this.#end += aligned(bytes);
+    }
     await this.#runner.run(task, [...task.extents.keys()], source, drain, async (extents) => {
       digests = digestsOf(extents);
       for (const { extent, bytes } of extents) {

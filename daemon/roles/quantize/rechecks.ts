@@ -8,12 +8,14 @@
  * outputs is recomputed.
  */
 
+import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Lease, LeaseAnswer, MadeUnit, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Plan, Task } from '../../core/plan/plan.ts';
+import { encodeAttestation } from '../../core/release/attestations.ts';
 import type { Clock } from '../../ports/index.ts';
 import { TaskGroup } from '../../util/task-group.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
@@ -203,4 +205,11 @@ function differing(made: readonly MadeUnit[], right: readonly MadeUnit[]): Diffe
     if (hex(digest) !== expected) return { unit, digest: hex(digest), expected };
   }
   return undefined;
+}
+
+/** The event has the line that the machine has signed, as evidence. */
+export function mismatchEvent({ made, signature, ...mismatch }: Mismatch): RunEvent {
+  const { peer } = mismatch;
+  const evidence = encodeAttestation({ peer, made, signature }).trimEnd();
+  return { type: 'mismatch', ...mismatch, evidence };
 }

@@ -31,7 +31,7 @@ interface Sampled extends Pick<FreeTensor, 'tensor' | 'importance' | 'types'> {
 /** @throws FaultError if the source cannot be read, or has a number that is not finite */
 export async function sampleErrors(
   { tensor, importance, types, method, scaling }: Sampled,
-  { source, kernels }: { readonly source: Source; readonly kernels: Kernels },
+  { source, kernels }: { readonly source: Pick<Source, 'read'>; readonly kernels: Kernels },
   signal: AbortSignal,
 ): Promise<TensorErrors> {
   const { columns, rowsPerSlice } = tensorRows(tensor.shape);

@@ -194,16 +194,15 @@ class ReleaseProducer {
     const { previousNames } = placesOf(request, found, source, ports);
     const { place, previous } = releasePlaces(this.#request.out, found.name, previousNames);
     const { requested } = await checkRequest(await this.#complete(place, found), ports);
+    const { openFolder } = ports;
+    const log = new AttestationLog(openFolder(place), this.#making.key, previous.map(openFolder));
     const destination = { place, previous, previousNames, requested, asked, head: this.#head };
-    const ready = await planStages(
-      await openRun(begun, found, { ...destination, isRelease: true }),
-    );
+    const ofRelease = { isRelease: true, onAttested: log.attest.bind(log) };
+    const ready = await planStages(await openRun(begun, found, { ...destination, ...ofRelease }));
     if (this.quantize.dryRun) return await endRun(ready, undefined);
     // Once it has a plan, a resumed run overwrites nothing. The head is built much later.
     if (this.#head !== undefined) await clearHead(this.#head, ports);
-    const { openFolder } = ports;
-    const log = new AttestationLog(openFolder(place), this.#making.key, previous.map(openFolder));
-    const made = await makeStage(ready, (attested) => log.attest(attested));
+    const made = await makeStage(ready);
     const outputs = await this.#finish(made, log);
     await recommend(
       made,

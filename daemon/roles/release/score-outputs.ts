@@ -63,7 +63,8 @@ export async function scoreOutputs(
     }
   }
   if (files.length === 0) return scored();
-  const context = { report, drain, homes: made.homes, progress: new Progress(ports.clock, report) };
+  const progress = new Progress(ports.clock, report);
+  const context = { report, drain, homes: made.homes, progress, stream: made.streaming?.stream };
   const model: Scored = { name: made.described.name, use: (work) => work(made.source) };
   try {
     const known = await knownOf(model.name, made.source, made.described, context);

@@ -13,7 +13,9 @@ import { FaultError } from '../../../proto/fault.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
+import type { WrittenPart } from '../../core/estimate/disk-space.ts';
 import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
+import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import { scratchBytesMost } from '../../core/estimate/layer-memory.ts';
 import { underLoad } from '../../core/estimate/load.ts';
 import type {
@@ -22,6 +24,7 @@ import type {
   MeasuringWork,
   QuantizeCosts,
 } from '../../core/estimate/request.ts';
+import { spreadOutputs } from '../../core/estimate/spread-outputs.ts';
 import { gramBytes } from '../../core/importance/gram.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { FINALIST_TOKENS, probesOf, searchTokens } from '../../core/mix/probes.ts';
@@ -36,6 +39,7 @@ import {
 import type { Forward, Weight } from '../../core/models/forward.ts';
 import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
+import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
@@ -48,12 +52,15 @@ import { leastUbatchBytes } from '../measure/ubatch-plan.ts';
 import { benchmarkMatmul } from '../shared/benchmark-matmul.ts';
 import { type BusyClock, benchmarkHashing, benchmarkTypes } from '../shared/benchmark-types.ts';
 import { isWorking, localOffer, offerOf } from '../shared/offers.ts';
-import { filesOf, isLeft } from './preflight.ts';
+import { workParts } from './disk-use.ts';
+import { filesOf, isLeft, sourceParts } from './preflight.ts';
 import type { LaterOutput, PlannedRun, RunPorts } from './run-ports.ts';
 
 export interface EstimatedRun extends PlannedRun {
   /** The calibration, if the run measures first. */
   readonly calibration?: { readonly request: CalibrationRequest; readonly chunks: number };
+  /** Those of the outputs that a search finds. */
+  readonly mixes?: readonly OutputPlan[];
 }
 
 /** @param begunMs when the dry run began */
@@ -66,7 +73,7 @@ export async function estimate(run: EstimatedRun, begunMs: number): Promise<RunE
   const offered = request.peers.find(({ isLocal }) => isLocal)?.speed || request.costs.speed;
   const quota = Math.min(1, offered / request.costs.speed);
   const loaded = underLoad(await inTurns(estimating(request), clock), crowding * quota);
-  const found = withPlanning(loaded, (clock.now() - begunMs) / 1000);
+  const found = await withDisks(withPlanning(loaded, (clock.now() - begunMs) / 1000), request, run);
   return { type: 'estimate', ...(run.head ? withHead(found, run.head) : found) };
 }
 
@@ -79,6 +86,39 @@ function withPlanning(estimate: RunEstimate, planning: number): RunEstimate {
     return { stage, seconds: isPlanned ? seconds + planning : seconds };
   });
   return { ...estimate, stages, seconds: estimate.seconds === null ? null : wholeSeconds(stages) };
+}
+
+/** What this machine stores besides the outputs and the pieces that it downloads as one of several. */
+async function temporaryParts(run: EstimatedRun): Promise<readonly WrittenPart[]> {
+  const { streaming, mixes = [], calibration, ports } = run;
+  if (streaming !== undefined) return streaming.parts;
+  return [
+    ...(await sourceParts(run, ports)),
+    ...(await workParts(run, mixes, calibration?.chunks)),
+  ];
+}
+
+async function withDisks(
+  estimate: RunEstimate,
+  request: EstimateRequest,
+  run: EstimatedRun,
+): Promise<RunEstimate> {
+  const bytes = (await temporaryParts(run)).reduce((sum, part) => sum + part.bytes, 0);
+  const peers = estimate.peers.map((peer) =>
+    peer.isLocal ? { ...peer, diskBytes: peer.diskBytes + bytes } : peer,
+  );
+  if (run.streaming === undefined) return { ...estimate, peers };
+  const spread = request.isSpread
+    ? spreadOutputs(request, { peers: [] }, RESERVE_BYTES)
+    : undefined;
+  const others = request.peers.flatMap(({ peer, name, isLocal, diskBytes, memoryBytes }) => {
+    const offered = { diskOffered: diskBytes, ramOffered: memoryBytes };
+    const idle = { share: 0, fetchBytes: 0, ramBytes: 0, seconds: 0 };
+    return isLocal
+      ? []
+      : { name, isLocal, diskBytes: spread?.bytes.get(peer) ?? 0, ...offered, ...idle };
+  });
+  return { ...estimate, peers: [...peers, ...others], stream: run.streaming.summary };
 }
 
 /** The times are unchanged: a head takes less time than their margin of error. */
@@ -96,20 +136,24 @@ function withHead(estimate: RunEstimate, head: LaterOutput): RunEstimate {
 }
 
 export async function estimateRequest(run: EstimatedRun): Promise<EstimateRequest> {
-  const { plan, outputs, described, place, source, ports } = run;
+  const { plan, outputs, described, place, source, streaming, ports } = run;
   const { kernels } = ports;
   const clock = busyClock(ports, 'kernels');
   const costs = await benchmarkTypes(plan, kernels, clock);
   const measuring = await measuringOf(run, ports);
   const scoring = await scoringOf(run, ports);
   const searching = await searchingOf(run);
-  const peers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass);
-  const downloadBytes = (await source.remote?.missingBytes(neededFiles(plan))) ?? 0;
+  // In a stream the others may help with the tasks of a step, but nothing counts on that.
+  const peers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass).map((offer) =>
+    streaming && !offer.isLocal ? { ...offer, speed: 0, multiplicationsPerSecond: 0 } : offer,
+  );
+  const missing = (await source.remote?.missingBytes(neededFiles(plan))) ?? 0;
+  const downloadBytes = missing + ((streaming?.summary.downloads ?? 1) - 1) * plan.sourceBytes;
   // As open-proof.ts decides.
   const isFetchedApart =
-    downloadBytes > 0 && !run.request.keepSource && !searching && peers.length > 1;
+    downloadBytes > 0 && !run.request.keepSource && !searching && !streaming && peers.length > 1;
   const space = await ports.freeSpaceOf(place, filesOf(outputs));
-  const data = isFetchedApart ? undefined : await ports.freeSpaceOf(ports.dataDirectory, []);
+  const beside = (await temporaryParts(run)).filter(({ disk }) => disk?.id === space?.disk);
   return {
     plan,
     names: outputs.map(({ name }) => name),
@@ -134,7 +178,7 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
     isSpread: isLeft(run),
     space: space && {
       ...space,
-      otherBytes: (data?.disk === space.disk ? downloadBytes : 0) + (run.head?.bytesOn() ?? 0),
+      otherBytes: beside.reduce((sum, { bytes }) => sum + bytes, run.head?.bytesOn() ?? 0),
     },
   };
 }

@@ -5,14 +5,12 @@ import { runWorkOf, taskSeconds } from '../../core/estimate/request.ts';
 import { stagesOfRun } from '../../core/estimate/time-left.ts';
 import { gramOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
-import { unmeasuredMix } from '../../core/mix/finalists.ts';
-import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { planning } from '../../core/plan/plan.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { modelRead } from '../inputs/describe-source.ts';
 import { plannedGram } from '../measure/measure-source.ts';
 import { type EstimatedRun, estimateRequest } from './estimate.ts';
-import { isSearched, mixingOf } from './preflight.ts';
+import { mixesOf } from './preflight.ts';
 import type { Run } from './run-ports.ts';
 
 // Benchmarking the machine takes longer than quantizing a smaller source.
@@ -27,6 +25,8 @@ export async function forecast(
   const { described, ports } = run;
   const { watch, sha256, selfTests, clock, spentSeconds } = ports;
   const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
+  // A stream is one stage, which has its own time remaining.
+  if (run.streaming !== undefined) return;
   if (watch === undefined || watch.forecast !== undefined || sourceBytes < SOURCE_BYTES_MIN) return;
   const outputs = [...run.outputsWith(importance), ...mixesOf(run, importance)];
   const fileDigests = new Map(described.files.map(({ file }) => [file, 'not read']));
@@ -56,11 +56,4 @@ export async function forecast(
     secondsOf: (task) => taskSeconds(task, request.costs),
     crowding: Math.max(1, crowding),
   });
-}
-
-/** Outputs of the sizes that a search will find types for. */
-function mixesOf(run: Run, importance: Importance | undefined): OutputPlan[] {
-  if (importance === undefined || !isSearched(run.request)) return [];
-  const { mixing, targets } = mixingOf(run, importance);
-  return targets.flatMap((target) => mixing.plan(unmeasuredMix(target, mixing)));
 }

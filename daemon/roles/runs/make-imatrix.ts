@@ -17,8 +17,8 @@ import { reportRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
 import { readMatrix } from '../inputs/read-imatrix.ts';
 import { Homes } from '../measure/homes.ts';
-import type { Measured, Reused } from '../measure/measure.ts';
-import { measureSource } from '../measure/measure-source.ts';
+import { type Measured, measure, type Reused } from '../measure/measure.ts';
+import { measureRequestOf } from '../measure/measure-source.ts';
 import type { BeginningMeasurement, MeasureContext } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { measuringParts, requireSpace, sourceParts } from './preflight.ts';
@@ -92,5 +92,6 @@ async function measureAlone(
     const parts = await sourceParts({ request, described, source }, ports);
     requireSpace([...parts, ...(await measuringParts(directory, measurement, ports))]);
   };
-  return await measureSource(request, described, digests, source, { ports, context, onBegin });
+  const wanted = { ...measureRequestOf(request, described, digests, source), onBegin };
+  return await measure(wanted, { ...ports, network: ports.network() }, context);
 }

@@ -7,29 +7,27 @@
 import type { OutputSummary, PeerWork, RunEvent } from '../../../proto/events/events.ts';
 import type { RemoteOutputsRecord } from '../../../proto/formats/remote-outputs-record.ts';
 import { fitsGb } from '../../core/advice/memory.ts';
-import { hex, runId } from '../../core/ids/unit-id.ts';
+import { hex } from '../../core/ids/unit-id.ts';
 import { elementsOf } from '../../core/models/metadata/size-label.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
-import { encodeAttestation } from '../../core/release/attestations.ts';
-import type { OutputDirectory } from '../../ports/index.ts';
 import type { Guests, Offloading } from '../guests/offloading.ts';
 import type { Measured } from '../measure/measure.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
-import { openAssemblers, type TakingOver } from '../outputs/open-assemblers.ts';
 import { type OutputAssembler, storedBytes } from '../outputs/output-assembler.ts';
-import { PlacementRecord, placedBefore } from '../outputs/placement-record.ts';
+import { PlacementRecord } from '../outputs/placement-record.ts';
 import { provideSource } from '../proof/open-proof.ts';
 import { Coordinator, type CoordinatorParts } from '../quantize/coordinator.ts';
-import type { Mismatch } from '../quantize/rechecks.ts';
+import { type Mismatch, mismatchEvent } from '../quantize/rechecks.ts';
 import { placesIn } from '../quantize/task-runner.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
-import { placesInUse } from './output-paths.ts';
-import { isLeft } from './preflight.ts';
+import { openOutputs, poolOf } from './open-outputs.ts';
+import { isLeft, isScored } from './preflight.ts';
 import type { PlannedRun } from './run-ports.ts';
+import { deletedSource, type StreamedMaking, streamOutputs, withDrafts } from './stream-outputs.ts';
 
-export interface Making extends PlannedRun, Pick<CoordinatorParts, 'runner' | 'onAttested'> {
+export interface Making extends StreamedMaking {
   readonly measured?: Measured;
   /** Without it no guest gets any of these tasks. */
   readonly offloading?: Offloading;
@@ -61,10 +59,11 @@ export async function makeOutputs(making: Making): Promise<Made> {
   const directory = await ports.openOutputs(place);
   let opened: OpenedAssemblers | undefined;
   try {
-    opened = await openAll(making, directory, pool);
+    opened = await openOutputs(withDrafts(making), directory, overwrites(making));
     const { assemblers, outputBytes } = opened;
     report(planEvent(making, assemblers));
-    const isMade = assemblers.every(isMadeAlready);
+    await streamOutputs(making, opened);
+    const isMade = making.streaming !== undefined || assemblers.every(isMadeAlready);
     const wanted = { ...making, ...pool, assemblers, isMade, chains: measured?.chains };
     const proof = await provideSource(wanted, ports, making);
     if (opened.remotes().length > 0) report(assemblyEvent(opened));
@@ -75,8 +74,7 @@ export async function makeOutputs(making: Making): Promise<Made> {
     const coordinator = new Coordinator({
       offer: ports.offer,
       plan,
-      source,
-      moments: making.moments,
+      ...(making.streaming ? deletedSource(assemblers) : { source, moments: making.moments }),
       runner,
       kernels: ports.kernels,
       assemblers,
@@ -117,16 +115,11 @@ export async function makeOutputs(making: Making): Promise<Made> {
       await finishOutputs(opened, isLeft(making), parts, { onOutput, onNotice });
     }
     const left = { release, outputs: isLeft(making) ? leftOf(opened) : [] };
-    return { unitsMade: coordinator.unitsMade, peers: workOf(coordinator, measured), sealed, left };
+    return { ...totalsOf(making, coordinator), sealed, left };
   } finally {
     await opened?.close();
     await directory.close();
   }
-}
-
-function isScored({ request, isRelease }: Making): boolean {
-  if (request.kind !== 'quantize' || request.scoreChunks === undefined) return false;
-  return isRelease || request.best === true;
 }
 
 /** If no other machine has layers, the schedule is free to use them where it can. */
@@ -157,57 +150,17 @@ function overwrites({ request, ports }: PlannedRun): boolean {
   return request.overwrite || (isMeasured && (ports.offloading?.matrices.size ?? 0) > 1);
 }
 
-/** `release` is the same for every run of the same outputs, so that machines recognize one that resumes. */
-function poolOf({ plan, homes, ports }: Making) {
-  const ids = plan.outputs.map(({ id }) => id);
-  const release = runId(ports.sha256, ids);
-  return { network: ports.network(), release, run: homes.open(release) };
-}
-
-/** Chooses a machine for each output, if there are several, and opens the output there. */
-async function openAll(
-  planned: PlannedRun,
-  directory: OutputDirectory,
-  { network, run, release }: ReturnType<typeof poolOf>,
-): Promise<OpenedAssemblers> {
-  const { plan, request, place, ports, report, progress, drain } = planned;
-  const { sha256, clock, offer, placements } = ports;
-  const onNotice = (text: string): void => report({ type: 'notice', text });
-  const onTaken: TakingOver['onTaken'] = ({ extents: runs, ...taken }) =>
-    report({ type: 'taken-over', ...taken, runs });
-  const spread = network && {
-    network,
-    clock,
-    run,
-    release,
-    offer,
-    record: new PlacementRecord(await placements.open(release), place),
-    placedBefore: await placedBefore(placements, release, place),
-    isWanted: request.kind === 'quantize' && request.assembly !== undefined,
-    isLeft: isLeft(planned),
-    onNotice,
-  };
-  const places: { name: string; directory: OutputDirectory }[] = [];
-  try {
-    for (const previous of await placesInUse(planned, planned.outputs, ports)) {
-      const name = ports.splitPath(previous).file;
-      places.push({ name, directory: await ports.openOutputs(previous) });
-    }
-    const takingOver = { progress, drain, places, onTaken };
-    const overwrite = overwrites(planned);
-    const parts = { plan, directory, overwrite, sha256, onNotice, takingOver, spread };
-    return await openAssemblers(parts);
-  } finally {
-    await Promise.all(places.map((previous) => previous.directory.close()));
-  }
-}
-
-function workOf(coordinator: Coordinator, measured: Measured | undefined): PeerWork[] {
+function totalsOf(
+  { streaming, measured }: Making,
+  coordinator: Coordinator,
+): Pick<Made, 'unitsMade' | 'peers'> {
+  if (streaming !== undefined) return streaming.totals();
   const pulled = new Map(measured?.shares.map(({ peer, sourceBytes }) => [peer, sourceBytes]));
-  return coordinator.shares().map(({ peer, sourceBytes, ...work }) => {
+  const peers = coordinator.shares().map(({ peer, sourceBytes, ...work }) => {
     // A machine quantizes with the weights that it got for measuring.
     return { ...work, sourceBytes: sourceBytes + (pulled.get(peer) ?? 0) };
   });
+  return { unitsMade: coordinator.unitsMade, peers };
 }
 
 function assemblyEvent({ assemblers, remotes }: OpenedAssemblers): RunEvent {
@@ -231,13 +184,6 @@ function leftOf(opened: OpenedAssemblers): RemoteOutputsRecord['outputs'] {
     const { file, id, layout } = output;
     return { file, bytes: layout.fileBytes, sha256, id: hex(id), machine: name, peer, path };
   });
-}
-
-/** The event has the line that the machine has signed, as evidence. */
-function mismatchEvent({ made, signature, ...mismatch }: Mismatch): RunEvent {
-  const { peer } = mismatch;
-  const evidence = encodeAttestation({ peer, made, signature }).trimEnd();
-  return { type: 'mismatch', ...mismatch, evidence };
 }
 
 function summary({ file, ftype, layout, bitsPerWeight }: OutputPlan): OutputSummary {

@@ -37,8 +37,12 @@ export async function preflight(
   run: Run,
   outputs: readonly OutputPlan[],
 ): Promise<readonly WrittenPart[]> {
-  const { request, place, ports } = run;
-  const parts = [await outputsPart(run, outputs), ...(await sourceParts(run, ports))];
+  const { request, place, streaming, ports } = run;
+  // A stream checks its own space, if it turns out to have work to do.
+  const parts = [
+    await outputsPart(run, outputs),
+    ...(streaming ? [] : await sourceParts(run, ports)),
+  ];
   parts.push(...(await headParts(run)));
   requireSpace(parts);
   const directory = await ports.openOutputs(place);
@@ -62,6 +66,18 @@ export async function preflight(
 
 export function isSearched(request: ModelRequest): boolean {
   return request.kind === 'quantize' && request.sizes !== undefined;
+}
+
+export function isScored({ request, isRelease }: Run): boolean {
+  if (request.kind !== 'quantize' || request.scoreChunks === undefined) return false;
+  return isRelease || request.best === true;
+}
+
+/** Outputs of the sizes that a search will find types for. */
+export function mixesOf(run: Run, importance: Importance | undefined): OutputPlan[] {
+  if (importance === undefined || !isSearched(run.request)) return [];
+  const { mixing, targets } = mixingOf(run, importance);
+  return targets.flatMap((target) => mixing.plan(unmeasuredMix(target, mixing)));
 }
 
 /** @throws FaultError if no mix can be searched for, none has a size of the request, or nothing can be refined */
@@ -91,6 +107,7 @@ export async function searchParts(
   if (!isSearched(run.request)) return [];
   const { mixing, targets } = mixingOf(run, importance);
   const files = targets.flatMap((target) => mixing.plan(unmeasuredMix(target, mixing)));
+  if (run.streaming) return [{ ...(await outputsPart(run, files)), name: 'mixes' }];
   const space = await run.ports.freeSpaceOf(run.place, filesOf(files));
   // With a file of a mix there, its search has ended.
   if (space?.allocatedBytes) return [];
@@ -147,12 +164,15 @@ async function headParts({ head, place, ports }: Run): Promise<WrittenPart[]> {
   return disks.map((disk) => ({ name: 'MTP head', bytes: head.bytesOn(disk?.id), disk }));
 }
 
-async function diskOf(directory: string, { freeSpaceOf }: RunPorts): Promise<WrittenPart['disk']> {
+export async function diskOf(
+  directory: string,
+  { freeSpaceOf }: RunPorts,
+): Promise<WrittenPart['disk']> {
   const space = await freeSpaceOf(directory, []);
   return space && { id: space.disk, freeBytes: space.freeBytes };
 }
 
-async function outputsPart(
+export async function outputsPart(
   { request, place, ports }: Run,
   outputs: readonly OutputPlan[],
 ): Promise<WrittenPart> {

@@ -67,7 +67,8 @@ async function scoresOf(made: FinishedRun, chunks: number | undefined): Promise<
     );
     return { name, outputIds, use: (work) => work(sealedSource(entries, place, ports)) };
   });
-  const context = { report, drain, homes, progress: new Progress(ports.clock, report) };
+  const progress = new Progress(ports.clock, report);
+  const context = { report, drain, homes, progress, stream: made.streaming?.stream };
   const model: Scored = { name: described.name, use: (work) => work(source) };
   try {
     const known = await knownOf(model.name, source, described, context);

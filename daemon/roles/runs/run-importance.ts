@@ -1,12 +1,12 @@
 /**
  * Reads or measures the importance matrix for the outputs of a run.
  *
- *   QuantizeRequest ──▶ openImatrix, or measureSource + writeImatrix ──▶ Weighed  (read next: run.ts)
+ *   QuantizeRequest ──▶ openImatrix, or measure + writeImatrix ──▶ Weighed  (read next: run.ts)
  */
 
 import type { RunEvent } from '../../../proto/events/events.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
-import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import type { CalibrationRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { WrittenPart } from '../../core/estimate/disk-space.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import type { ImportanceMatrix } from '../../core/importance/importance-matrix.ts';
@@ -16,18 +16,23 @@ import { fetchSource } from '../inputs/fetch-source.ts';
 import { openCalibration, reportCalibration } from '../inputs/open-calibration.ts';
 import { openImatrix, useMatrix } from '../inputs/open-imatrix.ts';
 import type { GramStore } from '../measure/gram-store.ts';
-import type { Measured } from '../measure/measure.ts';
+import { type Measured, measure, type Reused } from '../measure/measure.ts';
 import {
   checkRunnable,
-  measureSource,
+  measureRequestOf,
   plannedGram,
   unmeasuredMatrix,
 } from '../measure/measure-source.ts';
-import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
+import type { BeginningMeasurement, MeasureRequest } from '../measure/prepare-measure.ts';
+import { StreamedMeasurement } from '../stream/measure-job.ts';
+import type { Streaming } from '../stream/streaming.ts';
+import { openStreaming } from './disk-use.ts';
 import type { EstimatedRun } from './estimate.ts';
 import { forecast } from './forecast.ts';
 import { isSearched, measuringParts, preflight, requireSpace, searchParts } from './preflight.ts';
 import type { Run, RunPorts } from './run-ports.ts';
+import { searchJobs } from './search-mixes.ts';
+import { leavingOut, measureAndDraft } from './stream-outputs.ts';
 import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 
 /** The importance for the outputs, and what is left of a measurement. */
@@ -41,34 +46,49 @@ export interface Weighed {
   readonly unmeasured?: readonly LockedGram[];
   /** In a dry run, the calibration that would be measured. */
   readonly calibration?: EstimatedRun['calibration'];
+  readonly streaming?: Streaming | undefined;
+  /** Set if it was measured from a streamed source. */
+  readonly measurement?: StreamedMeasurement | undefined;
 }
 
 const NO_TEXT = { datasets: [], chunks: [], chunkTokens: 0 };
 
 /** @throws FaultError if the file is wrong or the measurement cannot end */
 export async function importanceOf(run: Run): Promise<Weighed> {
-  const { request, described, source, place, ports, report, progress, drain } = run;
-  if (request.kind !== 'quantize') return { importance: undefined };
-  const { model } = described;
+  const { request, described, ports, report, drain } = run;
+  if (request.kind !== 'quantize') return await known(run, undefined);
   const { calibration, imatrix, dryRun } = request;
   checkRunnable(request, described);
-  if (imatrix !== undefined) return { importance: await given(run, request, imatrix) };
-  if (calibration === undefined) return { importance: undefined };
-  if (dryRun) {
-    const opened = await openCalibration(calibration, model, ports, drain);
-    const chunks = reportCalibration(opened, report);
-    const isNamed = request.shareCalibration === true || calibration.default;
-    const named = { ...opened.calibration, datasets: datasetsOf(opened.files, isNamed) };
-    const matrix = unmeasuredMatrix(described, calibration, named);
-    // Nothing is measured, so notices about experts without tokens would mean all of them.
-    const importance = { ...(await use(matrix, request, described, ports)), notices: [] };
-    const unmeasured = plannedGram(described, calibration);
-    return { importance, unmeasured, calibration: { request: calibration, chunks } };
-  }
-  const calibrated = { ...request, calibration };
+  if (imatrix !== undefined) return await known(run, await given(run, request, imatrix));
+  if (calibration === undefined) return await known(run, undefined);
+  if (!dryRun) return await measuredFor(run, { ...request, calibration });
+  const opened = await openCalibration(calibration, described.model, ports, drain);
+  const chunks = reportCalibration(opened, report);
+  const isNamed = request.shareCalibration === true || calibration.default;
+  const named = { ...opened.calibration, datasets: datasetsOf(opened.files, isNamed) };
+  const matrix = unmeasuredMatrix(described, calibration, named);
+  // Nothing is measured, so notices about experts without tokens would mean all of them.
+  const importance = { ...(await use(matrix, request, described, ports)), notices: [] };
+  const unmeasured = plannedGram(described, calibration);
+  const streaming = await openStreaming(run, importance, chunks);
+  return { importance, unmeasured, streaming, calibration: { request: calibration, chunks } };
+}
+
+async function known(run: Run, importance: Importance | undefined): Promise<Weighed> {
+  const { request } = run;
+  const streaming = await openStreaming(run, importance);
+  if (importance && request.kind === 'quantize' && isSearched(request) && !request.dryRun)
+    await checkWith({ ...run, streaming }, importance);
+  return { importance, streaming };
+}
+
+type Calibrated = QuantizeRequest & { readonly calibration: CalibrationRequest };
+
+async function measuredFor(opened: Run, request: Calibrated): Promise<Weighed> {
+  const { described, source, place, homes, ports, report, progress, drain } = opened;
+  const { calibration } = request;
   // A search needs the whole source on this machine.
   const resumes = !isSearched(request);
-  const context = { report, progress, drain, resumes, homes: run.homes };
   const matrices = ports.offloading?.matrices;
   // A run that starts again finds its own file, which may have withdrawn sums.
   const overwrite = request.overwrite || (matrices?.size ?? 0) > 0;
@@ -77,6 +97,8 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   // The outputs as they will be; only the values of their imatrix are still unknown.
   const blank = unmeasuredMatrix(described, calibration, NO_TEXT);
   const unmeasured = await use(blank, request, described, ports);
+  const streaming = await openStreaming(opened, unmeasured);
+  const run = { ...opened, streaming };
   const parts = await checkWith(run, unmeasured);
   const onBegin = async (measurement: BeginningMeasurement): Promise<void> => {
     await checkImatrixPlace(into, measurement.calibration, ports);
@@ -84,28 +106,63 @@ export async function importanceOf(run: Run): Promise<Weighed> {
     const chunks = measurement.calibration.chunks.length;
     await forecast(run, unmeasured, { request: calibration, chunks });
   };
-  const fileDigests = await run.digests();
-  if (!resumes) await fetchSource(source, described, progress, drain);
-  const measured = await measureSource(calibrated, described, fileDigests, source, {
-    ports,
-    context,
-    onBegin,
-  });
+  const wanted = { ...measureRequestOf(request, described, await run.digests(), source), onBegin };
+  const measuring = { ...ports, network: ports.network() };
+  const measurement = streaming && (await StreamedMeasurement.open(wanted, measuring, run));
+  if (!resumes && !streaming) await fetchSource(source, described, progress, drain);
+  const measured =
+    streaming && measurement
+      ? await measureStreamed({ ...run, streaming }, request, measurement, wanted)
+      : await measure(wanted, measuring, { report, progress, drain, resumes, homes });
   const { matrix, measuredAt, moments } = measured;
   try {
     const written = await writeImatrix(matrix, into, ports, measuredAt);
     matrices?.add(written.sha256);
     report(written);
     const importance = await use(matrix, request, described, ports);
-    const facts = [...measured.events, written];
-    if (measured.measuredAt !== undefined) return { importance, moments, facts };
-    if (resumes) return { importance, moments, facts, measured };
+    const weighed = {
+      importance,
+      moments,
+      facts: [...measured.events, written],
+      streaming,
+      measurement,
+    };
+    if (measured.measuredAt !== undefined) return weighed;
+    if (resumes) return { ...weighed, measured };
     await measured.forget();
-    return { importance, moments, facts, measured: { ...measured, forget: async () => undefined } };
+    return { ...weighed, measured: { ...measured, forget: async () => undefined } };
   } catch (error) {
     if (measured.measuredAt === undefined) await measured.chains?.end(false);
     throw error;
   }
+}
+
+/** One download measures, and does all else that is possible before the importance is complete. */
+async function measureStreamed(
+  run: Run & { readonly streaming: Streaming },
+  request: Calibrated,
+  measurement: StreamedMeasurement,
+  { onBegin }: MeasureRequest,
+): Promise<Measured | Reused> {
+  const { described, streaming, ports } = run;
+  const earlier = await measurement.findEarlier();
+  if (earlier !== undefined) return earlier;
+  const { calibration } = measurement.opened;
+  // Its space has been checked with that of the stream.
+  await onBegin?.({ calibration, sumsBytes: 0, matrixBytes: 0 });
+  await leavingOut(measurement, async () => {
+    if (measurement.isFinished) return;
+    const matrix = unmeasuredMatrix(described, request.calibration, calibration);
+    const blank = await use(
+      { ...matrix, chunkCount: measurement.chunks },
+      request,
+      described,
+      ports,
+    );
+    if (!isSearched(request)) return await measureAndDraft(run, measurement, blank);
+    await streaming.stream.run([await measurement.job(), ...(await searchJobs(run, blank))]);
+  });
+  return await measurement.finish();
 }
 
 async function given(
@@ -121,9 +178,7 @@ async function given(
   );
   // The tool whose header is being imitated writes the names.
   const isNamed = request.shareCalibration ?? request.compat !== undefined;
-  const importance = isNamed ? read : withoutNames(read, described);
-  if (isSearched(request) && !request.dryRun) await checkWith(run, importance);
-  return importance;
+  return isNamed ? read : withoutNames(read, described);
 }
 
 async function checkWith(run: Run, importance: Importance): Promise<readonly WrittenPart[]> {

@@ -27,10 +27,12 @@ import type { GramStore } from '../measure/gram-store.ts';
 import type { Homes } from '../measure/homes.ts';
 import type { MeasureTools } from '../measure/prepare-measure.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
+import type { CoordinatorParts } from '../quantize/coordinator.ts';
 import type { RecheckOptions } from '../quantize/rechecks.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import type { Watched } from '../shared/watch.ts';
+import type { Streaming } from '../stream/streaming.ts';
 
 /** Receives the events of a run, and can end it. */
 export interface RunContext {
@@ -116,6 +118,10 @@ export interface Run extends RunContext {
   /** The MTP head of a release. */
   readonly head?: LaterOutput | undefined;
   readonly described: DescribedSource;
+  /** Set once it is decided that the source is streamed. */
+  readonly streaming?: Streaming | undefined;
+  /** Records which machine has made each block of a release. */
+  readonly onAttested?: CoordinatorParts['onAttested'];
   /** The directory of the outputs. */
   readonly place: string;
   /** Directories that earlier versions would have chosen. */

@@ -51,7 +51,7 @@ import { makeImatrix } from './make-imatrix.ts';
 import { type Made, type Making, makeOutputs, planEvent } from './make-outputs.ts';
 import { adviseMatrix } from './matrix-advice.ts';
 import { type OutputPlaces, placesOf } from './output-paths.ts';
-import { filesOf, preflight } from './preflight.ts';
+import { filesOf, mixesOf, preflight } from './preflight.ts';
 import { keepDefaultText } from './previous-calibration.ts';
 import { recommend } from './recommend.ts';
 import { importanceOf, type Weighed } from './run-importance.ts';
@@ -139,28 +139,25 @@ export async function describeRun(begun: BegunRun): Promise<DescribedSource> {
 /** The stages before any block of an output is made. A dry run only learns their sizes. */
 export async function planStages(opened: OpenedRun): Promise<ReadyRun> {
   const weighed = await importanceOf(opened);
-  const { importance, measured, moments } = weighed;
+  const { importance, measured, moments, streaming } = weighed;
   opened.homes.downloads = measured?.chains;
-  if (!isDryRun(opened.request)) await forecast(opened, importance);
-  const mixes = await searchMixes(opened, importance);
+  if (!isDryRun(opened.request)) await forecast({ ...opened, streaming }, importance);
+  const mixes = await searchMixes({ ...opened, streaming }, importance);
   const runner = new TaskRunner(opened.ports.kernels);
-  const planned = await plan({ ...opened.withMixes(mixes), moments }, weighed, runner);
+  const planned = await plan({ ...opened.withMixes(mixes), moments, streaming }, weighed, runner);
   if (isDryRun(opened.request)) {
     const { request, startMs } = opened;
     opened.report(planEvent(planned, []));
-    opened.report(
-      await estimate({ ...planned, request, calibration: weighed.calibration }, startMs),
-    );
+    const { calibration } = weighed;
+    const searched = mixesOf(opened, importance);
+    opened.report(await estimate({ ...planned, request, calibration, mixes: searched }, startMs));
   }
   return { ...opened, ...weighed, ...planned, runner };
 }
 
 /** Quantizes, and seals every output. */
-export async function makeStage(
-  ready: ReadyRun,
-  onAttested?: Making['onAttested'],
-): Promise<FinishedRun> {
-  const made = await makeOutputs({ ...ready, onAttested, offloading: ready.ports.offloading });
+export async function makeStage(ready: ReadyRun): Promise<FinishedRun> {
+  const made = await makeOutputs({ ...ready, offloading: ready.ports.offloading });
   return { ...ready, ...made };
 }
 
@@ -172,6 +169,8 @@ export async function endRun(ready: ReadyRun, made: Made | undefined): Promise<v
   await homes.end(true);
   await measured?.forget();
   await moments?.forget(request.kind === 'quantize' && request.keepMoments === true);
+  if (made !== undefined)
+    await Promise.all([ready.measurement?.drop(), ready.streaming?.files.drop()]);
   await source.remote?.forget(isDryRun(request));
   report({ ...doneEvent(ports.clock, startMs), ...totalsOf(ready, made) });
 }
@@ -197,7 +196,9 @@ export async function checkRequest(
   return { request, requested: read && { ...read, options: optionsOf(read.request) } };
 }
 
-interface Destination extends OutputPlaces, Partial<Pick<Run, 'isRelease' | 'head'>> {
+interface Destination
+  extends OutputPlaces,
+    Partial<Pick<Run, 'isRelease' | 'head' | 'onAttested'>> {
   readonly previousNames: readonly string[];
   readonly requested: ReleaseOptions | undefined;
   /** The recipe of the command, without what a release's folder adds to it. */

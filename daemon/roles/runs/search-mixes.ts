@@ -11,9 +11,10 @@ import type { Figure, FileScore } from '../../../proto/events/score.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { calibrationRequest, type QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
-import { hex, runId } from '../../core/ids/unit-id.ts';
+import { digestFields, hex, runId } from '../../core/ids/unit-id.ts';
 import { ChannelScales } from '../../core/importance/channel-scales.ts';
 import type { Importance } from '../../core/importance/importance.ts';
+import { sampleOf } from '../../core/mix/errors.ts';
 import {
   type Finalist,
   finalistsOf,
@@ -23,9 +24,9 @@ import {
 } from '../../core/mix/finalists.ts';
 import {
   excerptOf,
-  FINALIST_NAMES,
   FINALIST_TOKENS,
   PROBE_TOKENS,
+  type Probe,
   probesOf,
   searchTokens,
 } from '../../core/mix/probes.ts';
@@ -46,10 +47,13 @@ import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { FinalistBlocks, scratchBytes } from '../quantize/finalist-blocks.ts';
 import { sampleErrors } from '../quantize/sample-errors.ts';
 import type { Scoring } from '../score/pass.ts';
-import { probeSource } from '../score/probe.ts';
+import { probeSource, streamProbes } from '../score/probe.ts';
+import { referenceJobs } from '../score/reference-jobs.ts';
 import { knownOf, type Scored, scoreFiles } from '../score/score-files.ts';
 import { runFaults } from '../shared/faults.ts';
 import { Progress } from '../shared/progress.ts';
+import type { StreamJob } from '../stream/source-stream.ts';
+import type { Streaming } from '../stream/streaming.ts';
 import { finalistFiles, mixingOf } from './preflight.ts';
 import type { Run } from './run-ports.ts';
 
@@ -64,26 +68,39 @@ export async function searchMixes(
   run: Run,
   importance: Importance | undefined,
 ): Promise<RecipeOutput[]> {
-  const { request, source, described, ports, report, progress, drain } = run;
+  const { request, source, described, streaming, report, progress, drain } = run;
   if (request.kind !== 'quantize' || request.sizes === undefined) return [];
   assert(importance !== undefined, 'a request with sizes has a matrix');
   const { mixing, targets } = mixingOf(run, importance);
   for (const text of targets.flatMap(({ notices }) => notices)) report({ type: 'notice', text });
   if (request.dryRun) return targets.map((target) => unmeasuredMix(target, mixing));
-  await fetchSource(source, described, progress, drain);
+  if (streaming === undefined) await fetchSource(source, described, progress, drain);
+  const search = await openSearch(run, request, mixing);
+  await streaming?.stream.run(await search.jobs(targets, streaming));
+  return await search.find(targets);
+}
+
+/** What a search needs of a streamed source before it has finalists; the values of the importance do not matter. */
+export async function searchJobs(run: Run, importance: Importance): Promise<StreamJob[]> {
+  const { request, streaming } = run;
+  if (request.kind !== 'quantize' || request.sizes === undefined || !streaming) return [];
+  const { mixing, targets } = mixingOf(run, importance);
+  return await (await openSearch(run, request, mixing)).jobs(targets, streaming);
+}
+
+async function openSearch(run: Run, request: QuantizeRequest, mixing: Mixing): Promise<Search> {
+  const { source, described, ports, drain } = run;
   const text =
     request.calibration ??
     calibrationRequest.parse({ default: true, mixed: true, chunks: DEFAULT_CHUNKS });
   const { calibration } = await openCalibration(text, described.model, ports, drain);
   const known = await knownOf(described.name, source, described, run);
-  const search = new Search(
-    run,
-    request,
-    mixing,
-    { ...known, name: described.name, source },
-    calibration,
-  );
-  return await search.find(targets);
+  return new Search(run, request, mixing, { ...known, name: described.name, source }, calibration);
+}
+
+function probesFor(targets: readonly Target[]): Probe[] {
+  const free = targets.flatMap((target) => target.free);
+  return probesOf([...new Set(free.map(({ tensor }) => tensor.name))]);
 }
 
 type Probed = Parameters<typeof probeSource>[0];
@@ -109,24 +126,44 @@ class Search {
     this.#text = text;
   }
 
+  /** The probes, the source's pass for the finalists, and the sampled rows. */
+  async jobs(targets: readonly Target[], streaming: Streaming): Promise<StreamJob[]> {
+    const { stream } = streaming;
+    const context = { ...this.#run, stream };
+    const scoring = this.#probing(context);
+    const probes = probesFor(targets).map(({ tensors }) => tensors);
+    const probing = await streamProbes(this.#source, probes, scoring);
+    if (probing.length === 0) return [];
+    const options = { text: this.#finalistText, stage: 'search' } as const;
+    const reference = await referenceJobs(this.#run, options, scoring.ports, context);
+    const sampled = new Set(targets.flatMap(({ free }) => free.map(({ tensor }) => tensor)));
+    const ranges = [...sampled].flatMap(sampleOf).flatMap((group) => group.ranges);
+    return [...probing, ...reference, streaming.excerptJob(ranges)];
+  }
+
+  #probing(context: Scoring['context']): Scoring {
+    const ports = { ...this.#run.ports, network: this.#run.ports.network() };
+    const calibration = this.#excerpt(PROBE_TOKENS);
+    return { stage: 'search', calibration, context, ports, steps: context.progress };
+  }
+
+  get #finalistText() {
+    const excerpt = this.#excerpt(FINALIST_TOKENS);
+    // With short chunks the probes have the same text, and would delete the source's pass for the finalists.
+    const own = digestFields(this.#run.ports.sha256, ['finalists', excerpt.digest]);
+    const calibration = excerpt.chunkTokens > PROBE_TOKENS ? excerpt : { ...excerpt, digest: own };
+    return { calibration, kinds: calibration.chunks.map(() => 'calibration'), notices: [] };
+  }
+
   async find(targets: readonly Target[]): Promise<RecipeOutput[]> {
-    const { ports, report, progress, isRelease } = this.#run;
-    const free = targets.flatMap((target) => target.free);
-    const probes = probesOf([...new Set(free.map(({ tensor }) => tensor.name))]);
+    const { report, progress, isRelease, streaming } = this.#run;
+    const probes = probesFor(targets);
     const tokens = searchTokens(probes.length);
     progress.begin('search', tokens.probes + targets.length * (tokens.building + tokens.finalists));
-    const probing = this.#part(tokens.probes, (context) => {
-      const scoring = {
-        ...({ stage: 'search', calibration: this.#excerpt(PROBE_TOKENS), context } as const),
-        ports: { ...ports, network: ports.network() },
-        steps: context.progress,
-      };
-      return probeSource(
-        this.#source,
-        probes.map(({ tensors }) => tensors),
-        scoring,
-      );
-    });
+    const rounded = probes.map(({ tensors }) => tensors);
+    const probing = this.#part(tokens.probes, (context) =>
+      probeSource(this.#source, rounded, this.#probing(context)),
+    );
     // This machine samples the errors while it waits for the others' layers.
     const sampling = this.#errorsByMethod(targets);
     await Promise.allSettled([probing, sampling]);
@@ -136,10 +173,17 @@ class Search {
     };
     const byMethod = await sampling;
     const found: RecipeOutput[] = [];
-    for (const target of targets) {
+    const rounds = targets.map((target) => {
       const errors = byMethod.get(target.method) ?? new Map();
-      const finalists = finalistsOf(target, { ...measured, errors }, this.#mixing);
-      const figures = await this.#score(finalists, tokens);
+      return { target, finalists: finalistsOf(target, { ...measured, errors }, this.#mixing) };
+    });
+    // A streamed source is downloaded once for the finalists of all sizes.
+    const rivals = rounds.flatMap(({ finalists }) => (finalists.length > 1 ? finalists : []));
+    const together = streaming && (await this.#score(rivals, tokens));
+    for (const { target, finalists } of rounds) {
+      const figures = together
+        ? finalists.flatMap((each) => together[rivals.indexOf(each)] ?? [])
+        : await this.#score(finalists, tokens);
       const scored = finalists.map(({ way }, at) => ({ way, kld: figures[at] }));
       const least = Math.min(...figures.map(({ value }) => value));
       const best =
@@ -189,7 +233,7 @@ class Search {
     steps: number,
     work: (context: Scoring['context']) => Promise<Result>,
   ): Promise<Result> {
-    const { ports, report, progress, drain, homes } = this.#run;
+    const { ports, report, progress, drain, homes, streaming } = this.#run;
     let done = 0;
     const own: Report = (event) => {
       if (event.type === 'notice') report(event);
@@ -206,6 +250,7 @@ class Search {
       progress: new Progress(ports.clock, own),
       drain,
       homes,
+      stream: streaming?.stream,
     });
     progress.addEarlier(steps - done);
     return result;
@@ -229,7 +274,8 @@ class Search {
     free: Target['free'],
     method: Target['method'],
   ): Promise<Map<string, TensorErrors>> {
-    const { source, described, ports, drain } = this.#run;
+    const { described, streaming, ports, drain } = this.#run;
+    const source = streaming?.excerpts ?? this.#run.source;
     const scales = new ChannelScales({
       channels: method ? channelsOf(described) : [],
       tensors: described.model.tensors,
@@ -269,7 +315,7 @@ class Search {
     const { sha256, selfTests } = ports;
     const wanted = finalists.map(({ output }, at) => ({
       ...output,
-      name: FINALIST_NAMES[at] ?? '',
+      name: `finalist-${at + 1}`,
       refine: undefined,
     }));
     const whole = { stem: undefined, parts: undefined, keepSplit: false, overrides: [] };
@@ -288,23 +334,20 @@ class Search {
       sha256,
       selfTests,
     });
-    const calibration = this.#excerpt(FINALIST_TOKENS);
     const id = runId(sha256, [
       'finalists',
-      calibration.digest,
+      this.#finalistText.calibration.digest,
       ...plan.outputs.map((each) => hex(each.id)),
     ]);
     const earlier = await findChecked(id, ports);
-    if (earlier !== undefined || finalists.length === 1) {
+    if (earlier !== undefined || finalists.length <= 1) {
       progress.addEarlier(tokens.building + tokens.finalists);
       await this.#withScratch(0, async () => undefined);
       return earlier ? JSON.parse(new TextDecoder().decode(earlier.bytes)) : [];
     }
     const scores = await this.#withScratch(scratchBytes(plan), (scratch) => {
       const blocks = new FinalistBlocks({ ...this.#run, ...ports, plan, scratch });
-      return this.#scoreBlocks(blocks, { plan, id, calibration }, tokens).finally(() =>
-        blocks.settled(),
-      );
+      return this.#scoreBlocks(blocks, { plan, id }, tokens).finally(() => blocks.settled());
     });
     const figures = scores.map(({ all }) => all.kld);
     await keepChecked(id, new TextEncoder().encode(JSON.stringify(figures)), ports);
@@ -313,10 +356,10 @@ class Search {
 
   async #scoreBlocks(
     blocks: FinalistBlocks,
-    { plan, id, calibration }: { plan: Plan; id: string; calibration: Calibration },
+    { plan, id }: { plan: Plan; id: string },
     tokens: ReturnType<typeof searchTokens>,
   ): Promise<FileScore[]> {
-    const { ports, homes, progress, report } = this.#run;
+    const { ports, homes, streaming, progress, report } = this.#run;
     const network = ports.network();
     let done = 0;
     const onDone = (share: number): void => {
@@ -326,15 +369,10 @@ class Search {
     };
     homes.settle('search', false);
     const onNotice = (text: string): void => report({ type: 'notice', text });
-    await blocks.build({
-      forward: this.#mixing.forward,
-      homes,
-      network,
-      run: id,
-      repeats: ports.repeats,
-      onDone,
-      onNotice,
-    });
+    const { forward } = this.#mixing;
+    const building = { forward, homes, network, run: id, repeats: ports.repeats, onDone, onNotice };
+    // The blocks of a streamed source are made when their layer is scored.
+    if (streaming === undefined) await blocks.build(building);
     onDone(1);
     const files = plan.outputs.map((output): Scored => {
       const { source, ...found } = blocks.open(output);
@@ -342,7 +380,7 @@ class Search {
     });
     const use: Scored['use'] = (work) => work(this.#run.source);
     const source = { ...this.#source, use, keepSource: true };
-    const text = { calibration, kinds: calibration.chunks.map(() => 'calibration'), notices: [] };
+    const text = this.#finalistText;
     return await this.#part(tokens.finalists, (context) =>
       scoreFiles({ source, files, text, stage: 'search' }, { ...ports, network }, context),
     );

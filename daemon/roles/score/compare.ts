@@ -13,7 +13,8 @@ import { assert } from '../../util/assert.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import { openSums, type PassedModel, type Prepared } from '../measure/prepare-measure.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
-import { type Known, listsOf, runScoring, type Scored, type Scoring } from './pass.ts';
+import type { SourceStream, StreamJob } from '../stream/source-stream.ts';
+import { type Known, listsOf, runScoring, type Scored, type Scoring, scoringJob } from './pass.ts';
 import type { Reference } from './reference.ts';
 
 export interface ComparedFile {
@@ -66,6 +67,9 @@ export async function compare<File extends ComparedFile>(
     if (file === undefined) {
       const pass = { ...sums, run, store, variants, reference: reference.stateOf };
       const names = files.map(({ scored }) => scored.name);
+      const { stream } = context;
+      if (stream && variants.some(({ release }) => release))
+        return await runInSteps(files, await scoringJob(names, pass, scoring), stream, scoring);
       return await runScoring(names, { ...pass, chains: undefined, isRunOn: () => false }, scoring);
     }
     await file.scored.use(async (own) => {
@@ -83,6 +87,20 @@ export async function compare<File extends ComparedFile>(
     await take(file, numbers);
   }
   await sums.files.drop();
+}
+
+/** For files that this machine has no space for: finalists of a streamed source, or outputs on other machines. */
+async function runInSteps(
+  files: readonly ComparedFile[],
+  job: StreamJob,
+  stream: SourceStream,
+  { calibration, steps }: Scoring,
+): Promise<void> {
+  if (files.some(({ scored }) => scored.place)) return await stream.run([job]);
+  for (const step of stream.steps) {
+    if (job.needs(step)) await job.run(step);
+    steps.add(files.length * calibration.chunks.length * (step.to - step.from));
+  }
 }
 
 function variantOf(
@@ -110,6 +128,11 @@ function variantOf(
     await copies.get(key);
     return [{ path: ports.store.path(run, key), offset: 0, rows }];
   };
+  const dropCopies = async (): Promise<void> => {
+    copies.clear();
+    await ports.store.drop(run);
+  };
+  const release = scored.place ? scored.release : own.path ? undefined : dropCopies;
   const ids = [...prepared.fileDigests.keys()].flatMap((file) => scored.outputIds?.get(file) ?? []);
-  return { ...prepared, source: { read }, place, outputs: ids.slice(0, PARTS_MAX) };
+  return { ...prepared, source: { read }, place, release, outputs: ids.slice(0, PARTS_MAX) };
 }

@@ -5,7 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
+import { type Calibration, GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
 import type { PassKind, Precision } from '../../core/models/forward/description.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
@@ -14,6 +14,7 @@ import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { runPass } from '../measure/measure.ts';
 import {
+  chunkOf,
   describePass,
   type MeasureContext,
   type MeasurePorts,
@@ -22,6 +23,8 @@ import {
   type Prepared,
   preparePass,
 } from '../measure/prepare-measure.ts';
+import { PassJob } from '../stream/pass-job.ts';
+import type { SourceStream, StreamJob } from '../stream/source-stream.ts';
 
 /** The source or a file. */
 export interface Scored {
@@ -36,6 +39,7 @@ export interface Scored {
   readonly outputIds?: ReadonlyMap<string, string>;
   /** Set if it is not a file. */
   readonly place?: PassedModel['place'];
+  readonly release?: PassedModel['release'];
 }
 
 /** What the headers of a source or file say. */
@@ -50,7 +54,10 @@ export interface Scoring {
   readonly stage: 'search' | 'score';
   readonly calibration: Calibration;
   readonly ports: MeasurePorts;
-  readonly context: Omit<MeasureContext, 'resumes'>;
+  readonly context: Omit<MeasureContext, 'resumes'> & {
+    /** Set if the source is not on the disk. */
+    readonly stream?: SourceStream | undefined;
+  };
   /** Counts the steps of all passes; downloads are reported separately. */
   readonly steps: MeasureContext['progress'];
 }
@@ -96,6 +103,31 @@ export async function runScoring(
   });
   for (const event of ran.events) report(event);
   await ports.store.drop(of.run);
+}
+
+/** The same pass as a job, for a streamed source. @param files as in `runScoring` */
+export async function scoringJob(
+  files: readonly string[],
+  of: Prepared & Pick<Measuring, 'store' | 'variants' | 'reference'>,
+  { calibration, ports, context }: Scoring,
+): Promise<StreamJob> {
+  const { store, model, variants } = of;
+  const pass = { ...of, calibration };
+  const keepSums = (layer: number, group: number, sums: Uint8Array): Promise<void> =>
+    store.put(layer, [group], [], sums);
+  const badChunks = ([chunk = 0]: readonly number[]): FaultError =>
+    new FaultError(scoreFaults.notFinite, { file: files[chunkOf(pass, chunk).variant] });
+  const job = await PassJob.open({ ...pass, keepSums, badChunks }, ports, context.drain);
+  const groups = variants.flatMap(() => groupSizes(calibration.chunks.length));
+  const isListed = (): boolean => groups.every((_, at) => store.has(model.layers.length - 1, at));
+  if (isListed() || job.boundary === model.layers.length) await job.drop();
+  return {
+    needs: (step) => !isListed() && job.needs(step),
+    run: async (step) => {
+      await job.run(step);
+      if (isListed()) await job.drop();
+    },
+  };
 }
 
 /** The numbers that the head has listed for a chunk. One group at a time is in memory. */

@@ -19,7 +19,9 @@ import {
   type Prepared,
 } from '../measure/prepare-measure.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
-import { type Known, listsOf, runScoring, type Scored, type Scoring } from './pass.ts';
+import { copyJob } from '../stream/copy-job.ts';
+import type { SourceStream, StreamJob } from '../stream/source-stream.ts';
+import { type Known, listsOf, runScoring, type Scored, type Scoring, scoringJob } from './pass.ts';
 
 export interface ScoredSource extends Scored, Known {
   /** Whether all of a repository comes to this machine, and stays. */
@@ -34,6 +36,33 @@ export interface Reference {
   readonly drop: () => Promise<void>;
 }
 
+/** The folder for the pieces of the source's output matrix. */
+async function openCopy({ forward, tensors, fileDigests, id }: Prepared, { ports }: Scoring) {
+  const pieces = weightSources(forward.head.weights, tensors, fileDigests).flatMap(
+    (each) => each.pieces,
+  );
+  const nameOf = (piece: LayerPiece): string => fragmentKey(ports.sha256, piece);
+  const folder = runId(ports.sha256, ['output matrix', id]);
+  const copy = await ports.measurements.open(folder);
+  const copied = new Set(await copy.list());
+  const missing = pieces.filter((piece) => !copied.has(nameOf(piece)));
+  return { pieces, missing, nameOf, folder, copy };
+}
+
+/** The jobs that store a reference while the source is streamed. @param store of `prepared` */
+export async function streamReference(
+  { name, source }: { readonly name: string; readonly source: Source },
+  prepared: Prepared & Pick<Fetching, 'store'>,
+  { steps }: SourceStream,
+  scoring: Scoring,
+): Promise<StreamJob[]> {
+  const { missing, nameOf, copy } = await openCopy(prepared, scoring);
+  return [
+    await scoringJob([name], { ...prepared, variants: [{ ...prepared, source }] }, scoring),
+    copyJob(missing, steps, source, (piece, bytes) => copy.write(nameOf(piece), bytes)),
+  ];
+}
+
 /** Computes whatever an earlier run has not stored. */
 export async function openReference(
   of: ScoredSource,
@@ -41,21 +70,19 @@ export async function openReference(
   scoring: Scoring,
 ): Promise<Reference> {
   const { calibration, ports, context, steps } = scoring;
-  const { forward, model, tensors, fileDigests } = prepared;
-  const pieces = weightSources(forward.head.weights, tensors, fileDigests).flatMap(
-    (each) => each.pieces,
-  );
-  const nameOf = (piece: LayerPiece): string => fragmentKey(ports.sha256, piece);
-  const folder = runId(ports.sha256, ['output matrix', prepared.id]);
-  const copy = await ports.measurements.open(folder);
-  const copied = await copy.list();
+  const { model } = prepared;
+  const { pieces, missing, nameOf, folder, copy } = await openCopy(prepared, scoring);
   let store = await openSums(prepared, ports);
   const isListed = groupSizes(calibration.chunks.length).every((_, group) =>
     store.has(model.layers.length - 1, group),
   );
-  const isThere = isListed && pieces.every((piece) => copied.includes(nameOf(piece)));
   await of.use(async (source) => {
-    if (isThere) return steps.addEarlier(calibration.chunks.length * model.layers.length);
+    const { stream } = context;
+    await stream?.run(
+      await streamReference({ ...of, source }, { ...prepared, store }, stream, scoring),
+    );
+    if (stream || (isListed && missing.length === 0))
+      return steps.addEarlier(calibration.chunks.length * model.layers.length);
     const copyFrom = async (read: Source['read']): Promise<void> => {
       for (const piece of pieces) {
         const bytes = new Uint8Array(piece.bytes);

@@ -34,7 +34,7 @@ type Context = Scoring['context'];
 
 type Text = Pick<OpenedCalibration, 'calibration' | 'kinds' | 'notices'>;
 
-interface ScoreOptions {
+export interface ScoreOptions {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
   readonly stage: Scoring['stage'];
@@ -156,7 +156,7 @@ class Scores {
   }
 }
 
-async function openText(
+export async function openText(
   text: ScoreOptions['text'],
   model: Model,
   ports: MeasurePorts,

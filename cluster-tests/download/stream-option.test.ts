@@ -1,0 +1,151 @@
+/**
+ * Goal: with `--stream`, every kind of run and of model gives the bytes of an ordinary run.
+ * Method: fixtures in small shards on the loopback hub, made both ways. The soak sets QUANTD_SOAK, and takes every family.
+ *
+ * @module-tag long
+ */
+
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { eightBitNames, models } from '../published/families.ts';
+import { root } from '../support/built.ts';
+import type { StoredTensor } from '../support/checkpoints/rewrite-safetensors.ts';
+import { endDaemons, startDaemon } from '../support/cluster.ts';
+import { digestsOf, type RunningCommand, startRun } from '../support/cluster-run.ts';
+import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
+import type { Repository, RepositoryFile } from '../support/hub/repository.ts';
+import { reshardedRepository } from '../support/hub/resharded.ts';
+import { makeScratch } from '../support/quantd.ts';
+import { resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
+
+const CALIBRATION = ['--calibration', 'default', '--chunks', '18', '--ctx', '16'];
+const REFINED = [
+  '--type',
+  'Q4_K_M',
+  '--refine',
+  '--method',
+  '2',
+  '--process-output',
+  ...CALIBRATION,
+];
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let hub: LoopbackHub;
+let repositories = 0;
+const at = (name: string): string => join(scratch.path, name);
+
+beforeAll(async () => {
+  scratch = await makeScratch('stream-option');
+  hub = await startHub();
+  await Promise.all(['ordinary', 'streamed'].map((way) => startDaemon(['up'], { data: at(way) })));
+});
+afterAll(async () => {
+  await endDaemons();
+  await hub.close();
+  await scratch.remove();
+});
+
+/** Under a new name, so that no earlier test has downloaded it. */
+function serve(fixture: string, shards = 6, change?: (tensor: StoredTensor) => void): Repository {
+  const name = `test-org/model${repositories++}`;
+  const repository = reshardedRepository(join(root, 'fixtures', fixture), { name, shards, change });
+  hub.serve(repository);
+  return repository;
+}
+
+async function quantize(
+  way: 'ordinary' | 'streamed',
+  { name }: Repository,
+  options: readonly string[],
+): Promise<RunningCommand> {
+  const args = [
+    'quantize',
+    name,
+    '--hub-url',
+    hub.url,
+    '--out',
+    at(`${name}/${way}`),
+    '--json',
+    ...options,
+  ];
+  const run = startRun(way === 'streamed' ? [...args, '--stream'] : args, at(way));
+  await run.done;
+  return run;
+}
+
+/** @returns the streamed run, and how often it has downloaded the source */
+async function compare(repository: Repository, options: readonly string[]) {
+  const ordinary = await quantize('ordinary', repository, options);
+  const before = servedBytes(hub);
+  const { events } = await quantize('streamed', repository, options);
+  expect(events.some(streamedPast(1))).toBe(true);
+  expect(resultsOf(events)).toEqual(resultsOf(ordinary.events));
+  const digests = digestsOf(at(`${repository.name}/streamed`));
+  expect(digests.size).toBeGreaterThan(0);
+  expect(digests).toEqual(digestsOf(at(`${repository.name}/ordinary`)));
+  return { events, downloads: (servedBytes(hub) - before) / tensorFileBytes(repository) };
+}
+
+test('plain types take one download', async () => {
+  const { downloads } = await compare(serve('tiny-gemma4', 3), ['--type', 'Q4_K_M,Q8_0']);
+  expect(downloads).toBe(1);
+});
+
+test('mixes of two sizes take at most three', async () => {
+  const options = ['--type', 'Q4_K_M_MIXR,Q5_K_M_MIXR,Q8_0', '--chunks', '4', '--ctx', '16'];
+  const { events } = await compare(serve('published/qwen3-moe', 3), options);
+  const starts = events.filter(
+    (event) => event.type === 'progress' && event.stage === 'stream' && event.bytesDone === 0,
+  );
+  // Each download reports its start twice: before and after it has counted what is done already.
+  expect(starts.length / 2).toBe(3);
+});
+
+// Shared keys and inputs for each layer; a table of n-grams and an MTP layer; a vision encoder.
+const unusual = ['tiny-gemma4-e', 'published/qwen4-exp', 'published/gemma4-moe-vision'];
+const all = [...models.map(({ name }) => name), ...eightBitNames].map(
+  (name) => `published/${name}`,
+);
+test.each(process.env['QUANTD_SOAK'] ? [...new Set([...unusual, ...all])] : unusual)(
+  '%s is refined with scaled channels in one download',
+  async (name) => {
+    const options = name.endsWith('vision') ? [...REFINED, '--mmproj', 'F16'] : REFINED;
+    const { downloads } = await compare(serve(name), options);
+    expect(downloads).toBeLessThanOrEqual(1);
+  },
+);
+
+test('chunks that overflow are left out', async () => {
+  const repository = serve('tiny-gemma4', 3, ({ name, bytes, shape: [rows = 1] }) => {
+    const row = bytes.length / rows;
+    // The largest BF16, for a token that a few chunks have.
+    if (name.endsWith('embed_tokens.weight')) bytes.fill(0x7f, 400 * row, 401 * row);
+  });
+  const options = ['--type', 'Q4_K_M_R', '--token-embedding-type', 'BF16', ...CALIBRATION];
+  const { events } = await compare(repository, options);
+  expect(JSON.stringify(events)).toContain('streaming starts again');
+});
+
+test('a wrong shard, and later a damaged block, each stop the run; the same command finishes it', async () => {
+  const repository = serve('tiny-gemma4', 3);
+  const files = repository.files.map((file): RepositoryFile => {
+    const read: RepositoryFile['read'] = async (offset, bytes) =>
+      Uint8Array.from(await file.read(offset, bytes), (byte, at) =>
+        offset + at === file.bytes - 9 ? byte ^ 1 : byte,
+      );
+    return file.path.startsWith('model-00003') ? { ...file, read } : file;
+  });
+  hub.serve({ ...repository, files });
+  await expect(quantize('streamed', repository, REFINED)).rejects.toThrow('QD-2514');
+  const out = at(`${repository.name}/streamed`);
+  expect(digestsOf(out).size).toBe(0);
+  hub.serve(repository);
+  for (const part of readdirSync(out).filter((file) => file.endsWith('.part'))) {
+    const bytes = readFileSync(join(out, part));
+    const block = bytes.findLastIndex((byte) => byte !== 0);
+    writeFileSync(join(out, part), bytes.fill(0, block, block + 1));
+  }
+  await expect(quantize('streamed', repository, REFINED)).rejects.toThrow('QD-6007');
+  await compare(repository, REFINED);
+});

@@ -1,0 +1,195 @@
+/**
+ * Goal: a source that does not fit on the disk is streamed, is downloaded once, and gives the files and scores of an
+ * ordinary run, also after crashes and on the disks of several machines.
+ * Method: the loopback hub, which counts what it serves; file systems that are too small for the source. The soak sets
+ * QUANTD_SOAK, and has a source of 12 GB.
+ *
+ * @module-tag long
+ */
+
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { type MemoryGroup, makeMemoryGroup, whyNoMemoryGroups } from '../support/cgroups.ts';
+import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
+import type { CheckpointSpec } from '../support/checkpoints/spec.ts';
+import {
+  connectedNames,
+  type Daemon,
+  endDaemons,
+  startDaemon,
+  untilCluster,
+} from '../support/cluster.ts';
+import { type RunningCommand, startRun } from '../support/cluster-run.ts';
+import { allocatedBytes, watchDisk } from '../support/disk-use.ts';
+import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
+import { directoryRepository } from '../support/hub/repository.ts';
+import { requireOrSkip, whyFails } from '../support/privileges.ts';
+import { makeScratch } from '../support/quantd.ts';
+import { resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
+
+const MIB = 1 << 20;
+const isLarge = process.env['QUANTD_SOAK'] !== undefined;
+const small: CheckpointSpec = {
+  ...{ name: 'streamed', seed: 7, dtype: 'F32', shards: 16, vocabulary: 512, hidden: 256 },
+  ...{ layers: 'SSSF'.repeat(2), heads: 4, kvHeads: 2, globalKvHeads: 1, headDim: 32 },
+  ...{ globalHeadDim: 64, keysAreValues: true, dense: 256 },
+  experts: { count: 8, used: 2, width: 256, form: 'single' },
+};
+const SPEC: CheckpointSpec = isLarge
+  ? {
+      ...{ ...small, dtype: 'BF16', shards: 32, hidden: 512, layers: 'SSSSSF'.repeat(5) },
+      experts: { count: 512, used: 16, width: 256, form: 'single' },
+    }
+  : small;
+// Of the source, beside the outputs. For a small one its headers and what quantd leaves free count too.
+const ROOM = isLarge
+  ? { alone: 0.25, pooled: 0.15, reserve: 0 }
+  : { alone: 0.7, pooled: 0.7, reserve: 64 * MIB };
+const MEMORY_BYTES = 2e9;
+const TIMEOUT_MS = isLarge ? 3 * 3600_000 : 600_000;
+const NAME = 'test-org/streamed';
+const OPTIONS = [
+  ...['--type', 'Q4_K_M_R', '--split-max-size', isLarge ? '200M' : '1M', '--score-chunks', '1'],
+  // Two groups, whose Gram matrices have to be added.
+  ...['--calibration', 'default', '--chunks', '18', '--ctx', isLarge ? '64' : '16'],
+];
+
+const why = whyNoMemoryGroups() ?? whyFails('which', 'mkfs.ext4');
+describe.skipIf(requireOrSkip('small disks', why))(
+  'a streamed release',
+  { timeout: TIMEOUT_MS },
+  () => {
+    let scratch: Awaited<ReturnType<typeof makeScratch>>;
+    let hub: LoopbackHub;
+    let memory: MemoryGroup;
+    let ordinary: RunningCommand;
+    let [sourceBytes, outputBytes] = [0, 0];
+    const mounted: string[] = [];
+    const at = (name: string): string => join(scratch.path, name);
+
+    /** Not a tmpfs, whose files would count as memory. */
+    function mountDisk(name: string, bytes: number): string {
+      const [image, path] = [at(`${name}.img`), at(name)];
+      execFileSync('truncate', ['-s', String(Math.ceil(ROOM.reserve + bytes)), image]);
+      execFileSync('mkfs.ext4', [
+        '-q',
+        '-m0',
+        '-b4096',
+        '-N2048',
+        '-O^has_journal,^resize_inode',
+        image,
+      ]);
+      mkdirSync(path);
+      execFileSync('mount', ['-o', 'loop', image, path]);
+      mounted.push(path);
+      return path;
+    }
+
+    async function removeDisks(): Promise<void> {
+      await endDaemons();
+      for (const path of mounted.splice(0)) {
+        execFileSync('umount', ['--lazy', path]);
+        rmSync(`${path}.img`);
+      }
+    }
+
+    const up = (disk: string, ...more: string[]): Promise<Daemon> =>
+      startDaemon(['up', '--repeat', '0', ...more], {
+        data: `${disk}/data`,
+        prefix: memory.prefix,
+      });
+
+    const release = (disk: string, ...more: string[]): RunningCommand => {
+      const args = ['release', NAME, '--hub-url', hub.url, '--out', `${disk}/out`, '--json'];
+      return startRun([...args, ...OPTIONS, ...more], `${disk}/data`);
+    };
+
+    const finished = async (run: RunningCommand): Promise<RunningCommand> =>
+      run.done.then(() => run);
+
+    /** Without the facts of its run. */
+    const lockOn = (disk: string): unknown =>
+      JSON.parse(readFileSync(`${disk}/out/streamed-GGUF/quantd.lock.json`, 'utf8')).lock;
+
+    beforeAll(async () => {
+      scratch = await makeScratch('stream');
+      await writeRepeatedCheckpoint(at('source'), SPEC);
+      const repository = await directoryRepository(at('source'), { name: NAME });
+      sourceBytes = tensorFileBytes(repository);
+      hub = await startHub(repository);
+      const daemon = await startDaemon(['up', '--repeat', '0'], { data: at('ordinary/data') });
+      ordinary = await finished(release(at('ordinary')));
+      await daemon.stop();
+      rmSync(at('ordinary/data'), { recursive: true });
+      outputBytes = allocatedBytes(at('ordinary'));
+      memory = makeMemoryGroup(MEMORY_BYTES);
+    }, TIMEOUT_MS);
+    afterEach(removeDisks);
+    afterAll(async () => {
+      await memory.remove();
+      await hub.close();
+      await scratch.remove();
+    }, TIMEOUT_MS);
+
+    test('killed twice, it needs the disk that its plan says, and gives the same release', async () => {
+      expect(ordinary.events.some(streamedPast(0))).toBe(false);
+      const disk = mountDisk('alone', outputBytes + ROOM.alone * sourceBytes);
+      let daemon = await up(disk);
+      const planned = await finished(release(disk, '--dry-run'));
+      const estimate = planned.events.find((event) => event.type === 'estimate');
+      expect(estimate).toMatchObject({ faults: [], stream: { downloads: 1 } });
+      const before = servedBytes(hub);
+      const interrupted = async (): Promise<RunningCommand> => {
+        let run = release(disk, '--overwrite');
+        for (const share of [0.3, 0.7]) {
+          await run.until(streamedPast(share));
+          await daemon.kill();
+          const files = readdirSync(`${disk}/out`, { recursive: true, encoding: 'utf8' });
+          expect(files.filter((file) => file.endsWith('.gguf'))).toEqual([]);
+          daemon = await up(disk);
+          run = startRun(['attach', '--json'], daemon.data);
+        }
+        return await finished(run);
+      };
+      const running = interrupted();
+      const most = await watchDisk([disk], running, 50);
+      const { events } = await running;
+      const served = servedBytes(hub) - before;
+      console.log(
+        `source ${sourceBytes}, served ${served}; outputs ${outputBytes}, disk ${most}, planned ${estimate?.peers[0]?.diskBytes}`,
+      );
+      expect(resultsOf(events)).toEqual(resultsOf(ordinary.events));
+      expect(lockOn(disk)).toEqual(lockOn(at('ordinary')));
+      // A kill loses the downloads that were not yet durable.
+      expect(served).toBeLessThan(sourceBytes * (1 + 5 / SPEC.shards));
+      // The plan has found the first MiB of each shard on the disk already.
+      expect(most - SPEC.shards * MIB).toBeLessThan(estimate?.peers[0]?.diskBytes ?? 0);
+      expect(allocatedBytes(`${disk}/data/measurements`)).toBe(0);
+      expect(memory.killCount()).toBe(0);
+      expect((await finished(release(disk))).events.some(streamedPast(0))).toBe(false);
+    });
+
+    test('three machines keep the outputs, of which each has room for half', async () => {
+      const bytes = outputBytes / 2 + ROOM.pooled * sourceBytes;
+      const disk = mountDisk('nas', bytes);
+      const nas = await up(disk, '--name', 'nas', '--listen', '127.0.0.1:0');
+      for (const name of ['a', 'b']) {
+        const offer = `${Math.floor((isLarge ? bytes : outputBytes / 2) / MIB)}MiB`;
+        const args = ['join', nas.token, '--name', name, '--threads', '1', '--disk', offer];
+        await startDaemon(args, { data: `${mountDisk(name, bytes)}/data` });
+      }
+      await untilCluster(nas, (view) => connectedNames(view).length === 2, 'whole');
+      const before = servedBytes(hub);
+      const { events } = await finished(release(disk, '--leave'));
+      expect(events.some(streamedPast(1))).toBe(true);
+      expect(servedBytes(hub) - before).toBe(sourceBytes);
+      expect(resultsOf(events)).toEqual(resultsOf(ordinary.events));
+      const machines = events.flatMap((event) => (event.type === 'output' && event.machine) || []);
+      expect(new Set(machines)).toEqual(new Set(['a', 'b']));
+      expect(JSON.stringify(events)).not.toContain('signatures are no longer available');
+      expect((await finished(release(disk, '--leave'))).events.some(streamedPast(0))).toBe(false);
+    });
+  },
+);

@@ -1,0 +1,33 @@
+/** What the tests of streamed sources look at. */
+
+import type { RunEvent } from '../../proto/events/events.ts';
+import type { LoopbackHub } from '../support/hub/loopback-hub.ts';
+import type { Repository } from '../support/hub/repository.ts';
+
+const isTensorFile = (path: string): boolean => path.endsWith('.safetensors');
+
+export function tensorFileBytes({ files }: Repository): number {
+  return files.reduce((sum, { path, bytes }) => sum + (isTensorFile(path) ? bytes : 0), 0);
+}
+
+export function servedBytes({ served }: LoopbackHub): number {
+  return [...served].reduce((sum, [path, bytes]) => sum + (isTensorFile(path) ? bytes : 0), 0);
+}
+
+/** The digests, mixes and scores of a run. */
+export function resultsOf(events: readonly RunEvent[]): Record<string, unknown> {
+  const results = events.flatMap((event): [string, unknown][] => {
+    if (event.type === 'output') return [[event.file, event.sha256]];
+    if (event.type === 'imatrix') return [['imatrix', event.sha256]];
+    if (event.type === 'mix') return [[event.name, [event.probes, event.finalists]]];
+    return event.type === 'score' ? [[`score of ${event.file}`, event.all]] : [];
+  });
+  return Object.fromEntries(results);
+}
+
+export const streamedPast =
+  (share: number) =>
+  (event: RunEvent): boolean =>
+    event.type === 'progress' &&
+    event.stage === 'stream' &&
+    event.bytesDone >= share * event.bytesTotal;
