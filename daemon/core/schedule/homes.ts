@@ -1,13 +1,14 @@
 /**
  * Chooses the home of each layer: the machine that runs it in every pass of a run, and quantizes it.
  *
- *   layers + peers + the work ahead ──▶ a few placements (stages.ts) ──▶ the one with which the run ends first
+ *   layers + peers + the work ahead ──▶ a few placements (stages.ts) ──▶ the one with which the run ends first ──▶ move-layers.ts
  *
  * The coordinator sends the weights over one link, in the order of the layers. A later stage therefore starts
  * later, and deserves fewer layers in the first pass; in the passes after it, equal shares are best. Over a slow
  * link the coordinator is faster alone, so it gives layers away only for a clear gain.
  */
 
+import { moveLayers } from './move-layers.ts';
 import { levelSpeeds } from './placement.ts';
 import {
   type LayerCost,
@@ -49,8 +50,6 @@ const SECONDS_MIN = 3;
 const GAIN_MIN = 0.05;
 // The parts of the sending time that a placement makes up for: none suits a long run, all a single pass.
 const SKEWS = [0, 0.125, 0.25, 0.5, 1, 2, 4];
-// The coordinator also serves the others, so it may deserve fewer layers than its speed suggests.
-const OWN_SHARES = [0.8, 0.6, 0.4];
 // A link that is this many times slower than the best may be worth leaving out.
 const SLOW_LINK_TIMES = 2;
 
@@ -90,7 +89,9 @@ export function placeHomes(asked: HomesRequest): HomesPlacement {
     .reduce((best, each) => (each.seconds < best.seconds ? each : best), unordered);
   // Machines that download their own weights also gain by that, which the model leaves out.
   const gainMin = request.isFetchedApart ? 0 : GAIN_MIN;
-  const { placement } = shared.seconds <= (1 - gainMin) * alone.seconds ? shared : alone;
+  const stages = moveLayers(request, shared.placement.stages, (each) => runSeconds(request, each));
+  const isGain = runSeconds(request, stages) <= (1 - gainMin) * alone.seconds;
+  const placement = isGain ? { ...shared.placement, stages } : alone.placement;
   const used = new Set(placement.stages.flatMap(({ peers }) => peers));
   const idle = balanced.stages.flatMap(({ peers }) => peers).filter((peer) => !used.has(peer));
   return { ...placement, linkBound: idle };
@@ -109,12 +110,7 @@ function candidatesOf(request: HomesRequest): (readonly StagePeer[])[] {
   const best = Math.max(...peers.map(({ lan }) => lan?.toBytesPerSecond ?? 0));
   const fast = peers.filter(({ lan }) => !lan || SLOW_LINK_TIMES * lan.toBytesPerSecond > best);
   const lists = fast.length < peers.length ? [peers, fast] : [peers];
-  return [
-    ...lists.flatMap((list) => SKEWS.map((skew) => skewed(request, list, skew))),
-    ...OWN_SHARES.map((share) =>
-      peers.map((peer) => (peer.isLocal ? { ...peer, speed: share * peer.speed } : peer)),
-    ),
-  ];
+  return lists.flatMap((list) => SKEWS.map((skew) => skewed(request, list, skew)));
 }
 
 /** All end together if each gets the layers that it can receive and run in the time that the link leaves it. */
@@ -132,22 +128,29 @@ function skewed(request: HomesRequest, peers: readonly StagePeer[], skew: number
   });
 }
 
-type Sending = Pick<HomesRequest, 'layers' | 'peers' | 'isFetchedApart' | 'byteSeconds'>;
+type Sending = Pick<HomesRequest, 'layers' | 'peers' | 'isFetchedApart' | 'byteSeconds'> &
+  Pick<StageRequest, 'left'>;
 
 /** The seconds after which the machine of each stage has its weights, if none are across the internet. */
 export function arrivalSeconds(
-  { layers, peers, isFetchedApart }: Sending,
+  { layers, peers, isFetchedApart, left }: Sending,
   stages: readonly Stage[],
 ): number[] {
-  let sent = 0;
+  let [sent, states] = [0, 0];
   return stages.map(({ from, to, peers: ids }) => {
     const before = sent;
-    for (const { peer, lan, holds } of isFetchedApart ? [] : peers) {
-      if (lan === undefined || !ids.includes(peer)) continue;
+    for (const { lan, holds } of isFetchedApart
+      ? []
+      : peers.filter(({ peer }) => ids.includes(peer))) {
       const lacking = layers.slice(from, to).filter((_, at) => !holds(from + at));
-      sent += sumOf(lacking, 'sourceBytes') / lan.toBytesPerSecond;
+      sent += sumOf(lacking, 'sourceBytes') / (lan?.toBytesPerSecond ?? Infinity);
     }
-    return sent > before ? sent : 0;
+    if (sent === before) return 0;
+    if (before > 0) return sent + Math.min(states, sent / 2);
+    // The first stage to get weights then gets activations, which delay the weights of the others.
+    const { lan } = peers.find(({ peer }) => peer === ids[0]) ?? {};
+    states = (left?.tokens ?? 0) * stateSeconds(layers[from], lan);
+    return sent;
   });
 }
 
