@@ -20,6 +20,7 @@ import type {
   MultiaddrConnection,
   PrivateKey,
   StreamMessageEvent,
+  StreamMuxer,
   StreamMuxerFactory,
 } from '@libp2p/interface';
 import { tcp } from '@libp2p/tcp';
@@ -36,7 +37,6 @@ import { networkFaults } from './faults.ts';
 import { GUEST_CONNECTIONS_MAX, limitGuests } from './guest-limits.ts';
 import type { NetworkKey, NodeOptions } from './node-options.ts';
 import { type DialOptions, RaceDial } from './race-dial.ts';
-import { batchWindowUpdates } from './window-updates.ts';
 
 /** More than the machines of a home or an office; each connection takes buffers of a few MiB. */
 const CONNECTIONS_MAX = 64;
@@ -358,6 +358,42 @@ function guard(connection: MessageStream, frameBytesMax: number): void {
     if (data instanceof Uint8Array) take(data);
     else for (const part of data) take(part);
   });
+}
+
+// Makes yamux reopen the window of a stream only after a good part of it is used. The library answers every data
+// frame, even a heartbeat, with a window update, which doubles the messages that both machines handle.
+
+/** The parts of @libp2p/yamux that it does not export. window-updates.test.ts fails if they change. */
+interface Yamux extends StreamMuxer {
+  _newStream(...wanted: unknown[]): {
+    readonly recvWindow: number;
+    readonly recvWindowCapacity: number;
+    sendWindowUpdate(): void;
+  };
+}
+
+// The sender always has the rest of the window.
+const USED_SHARE = 1 / 4;
+
+export function batchWindowUpdates<Factory extends StreamMuxerFactory>(factory: Factory): Factory {
+  const create = factory.createStreamMuxer.bind(factory);
+  const createStreamMuxer = (connection: MessageStream): StreamMuxer => {
+    const muxer = create(connection) as Yamux;
+    const newStream = muxer._newStream.bind(muxer);
+    muxer._newStream = (...wanted) => {
+      const stream = newStream(...wanted);
+      const update = stream.sendWindowUpdate.bind(stream);
+      // The first update also opens or accepts the stream.
+      let isFirst = true;
+      stream.sendWindowUpdate = () => {
+        if (isFirst || stream.recvWindowCapacity <= (1 - USED_SHARE) * stream.recvWindow) update();
+        isFirst = false;
+      };
+      return stream;
+    };
+    return muxer;
+  };
+  return Object.assign(factory, { createStreamMuxer });
 }
 
 // One Noise handshake for each network key. A handshake fails unless both ends have the same prologue, so

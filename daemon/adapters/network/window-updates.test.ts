@@ -3,7 +3,7 @@ import { multiaddrConnectionPair } from '@libp2p/utils';
 import { yamux } from '@libp2p/yamux';
 import { expect, test, vi } from 'vitest';
 import { sendAll } from './byte-streams.ts';
-import { batchWindowUpdates } from './window-updates.ts';
+import { batchWindowUpdates } from './libp2p-node.ts';
 
 const WINDOW_BYTES = 256 * 1024;
 
