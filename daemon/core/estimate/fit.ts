@@ -50,8 +50,7 @@ export function* faultsOf(
       // The smallest size of each remedy that is enough.
       for (const remedy of sizes) {
         yield;
-        const after = withRemedy(request, remedy);
-        const left = findFaults(after, placeWork(after));
+        const left = faultsAfter(request, fault, remedy);
         if (left.some(({ kind, peer }) => kind === fault.kind && peer === fault.peer)) continue;
         remedies.push(remedy);
         break;
@@ -60,6 +59,18 @@ export function* faultsOf(
     faults.push({ ...fault, remedies });
   }
   return faults;
+}
+
+function faultsAfter(
+  request: EstimateRequest,
+  { kind }: Pick<Found, 'kind'>,
+  remedy: FitRemedy,
+): Found[] {
+  // Going through all tasks is slow, and the size of the outputs does not depend on them.
+  if (kind === estimateFaults.outputs && request.isSpread !== true)
+    return outputsFault(withRemedy({ ...request, plan: { ...request.plan, tasks: [] } }, remedy));
+  const after = withRemedy(request, remedy);
+  return findFaults(after, placeWork(after));
 }
 
 function findFaults(request: EstimateRequest, placed: PlacedWork): Found[] {
@@ -145,7 +156,7 @@ function sourceFault(request: EstimateRequest, placed: PlacedWork): Found[] {
 function sizesFor(request: EstimateRequest, missing: number): number[] {
   const { plan, measuring, peers } = request;
   const largest = Math.max(
-    ...plan.tasks.map(({ group }) => group.sourceBytes),
+    plan.tasks.reduce((most, { group }) => Math.max(most, group.sourceBytes), 0),
     ...(measuring?.layers ?? []).map(({ sourceBytes }) => sourceBytes),
   );
   const layers = (measuring?.layers ?? []).reduce((sum, { sourceBytes }) => sum + sourceBytes, 0);
@@ -162,7 +173,7 @@ function moreDisk(request: EstimateRequest, { peer }: EstimateOffer, missing: nu
 
 function machineFor(request: EstimateRequest, missing: number): FitRemedy[] {
   const { plan, measuring } = request;
-  const largest = Math.max(0, ...plan.tasks.map(({ memoryBytes }) => memoryBytes));
+  const largest = plan.tasks.reduce((most, { memoryBytes }) => Math.max(most, memoryBytes), 0);
   // It may get any layers, so it needs memory for all of them.
   const layers = measuring?.layers.length ?? 0;
   const stageRam = measuring?.stageRam(0, layers, ADDED_THREADS) ?? 0;

@@ -165,7 +165,7 @@ export function* planning(request: PlanRequest): Generator<void, Plan> {
   for (const tensor of request.part ?? request.tensors) {
     const parts = byImportance(tensor, request).flatMap((part) => byScaling(tensor, part, scales));
     for (const part of parts) {
-      for (const group of cutRowGroups(tensor)) tasks.push(draftTask(tensor, group, part));
+      for (const task of draftTasks(tensor, part)) tasks.push(task);
     }
     yield;
   }
@@ -217,67 +217,89 @@ interface DraftTask extends Task {
   readonly outputs: readonly OutputRequest[];
   /** Whether some of its columns have next to no importance. */
   readonly isFaint: boolean;
-  readonly extents: TaskExtents<Extent & { readonly placements: Placement[] }>;
+  readonly extents: TaskExtents<Omit<Extent, 'placements'> & { placements: readonly Placement[] }>;
 }
 
-/** The task with every type that any output wants of its rows; not yet placed in the outputs. */
-function draftTask(tensor: ModelTensor, group: RowGroup, request: ScaledRequest): DraftTask {
-  const { columns, rowsPerSlice } = tensorRows(tensor.shape, tensor.headRows);
-  // A row group is in one slice, so it has one weight for each column.
-  const matrix = Math.floor(group.rowStart / rowsPerSlice);
+/** The tasks of a tensor. Those of one matrix share what they can, since a plan has up to a million. */
+function draftTasks(tensor: ModelTensor, request: ScaledRequest): DraftTask[] {
+  const { rowsPerSlice } = tensorRows(tensor.shape, tensor.headRows);
+  const drafts: ((group: RowGroup) => DraftTask)[] = [];
+  return cutRowGroups(tensor).map((group) => {
+    // A row group is in one slice, so it has one weight for each column.
+    const matrix = Math.floor(group.rowStart / rowsPerSlice);
+    drafts[matrix] ??= drafting(tensor, matrix, request);
+    return drafts[matrix](group);
+  });
+}
+
+/** Makes the tasks of a matrix, with every type that any output wants of its rows; not yet placed in the outputs. */
+function drafting(
+  tensor: ModelTensor,
+  matrix: number,
+  request: ScaledRequest,
+): (group: RowGroup) => DraftTask {
+  const { outputs, sha256 } = request;
+  const { columns } = tensorRows(tensor.shape, tensor.headRows);
   const factors = request.scaling?.of(matrix);
-  const inputs = [...inputFields(tensor, group, request), ...factorFields(factors)];
   const slice = sliceOf(request.importance?.get(tensor.name), matrix);
   const named = request.gramOf?.(tensor.originalName ?? tensor.name, columns, matrix);
   const digest = named === undefined ? undefined : fromHex(named);
   // The weights do not change copied or rounded blocks, so they must not change their ids.
-  const isWeighted = (type: BlockTypeName): boolean =>
-    slice !== undefined && isMadeWithImportance(type, sourceType(tensor));
-  const wanted = new Map<string, Blocks>();
-  for (const output of request.outputs) {
-    const blocks = blocksOf(output, tensor, digest !== undefined);
-    if (blocks !== undefined) wanted.set(keyOf(blocks), blocks);
-  }
-  const extents = [...wanted.values()].map(({ type, isRefined, keepsGrid }) => ({
-    unit: quantizeUnit(request.sha256, {
-      tensor: tensor.name,
+  const weightsOf = ({ type }: Blocks): Uint8Array | undefined =>
+    isMadeWithImportance(type, sourceType(tensor)) ? slice?.digest : undefined;
+  const all = outputs.flatMap((output) => blocksOf(output, tensor, digest !== undefined) ?? []);
+  const wanted = [...new Map(all.map((blocks) => [keyOf(blocks), blocks])).values()];
+  const importance =
+    slice && wanted.some(weightsOf) ? { values: slice.weights, digest: slice.digest } : undefined;
+  const moments = digest && wanted.some(({ isRefined }) => isRefined) ? { digest } : undefined;
+  const isFaint = importance !== undefined && hasFaintColumns(importance.values);
+  return (group) => {
+    const inputs = [...inputFields(tensor, group, request), ...factorFields(factors)];
+    const extents = wanted.map((blocks) => {
+      const { type, isRefined, keepsGrid } = blocks;
+      const unit = quantizeUnit(sha256, {
+        tensor: tensor.name,
+        group,
+        columns,
+        type,
+        inputs,
+        headRows: tensor.headRows,
+        importance: weightsOf(blocks),
+        moments: isRefined ? digest : undefined,
+        keepsGrid,
+      });
+      const bytes = group.rows * rowBytes(type, columns);
+      return {
+        unit,
+        type,
+        isRefined,
+        bytes,
+        placements: UNPLACED,
+        ...(keepsGrid && { keepsGrid }),
+      };
+    });
+    const memoryBytes = extents.reduce((sum, extent) => sum + extent.bytes, group.sourceBytes);
+    return {
+      tensor,
       group,
       columns,
-      type,
-      inputs,
-      headRows: tensor.headRows,
-      ...(slice !== undefined && isWeighted(type) ? { importance: slice.digest } : {}),
-      moments: isRefined ? digest : undefined,
-      keepsGrid,
-    }),
-    type,
-    isRefined,
-    ...(keepsGrid && { keepsGrid }),
-    bytes: group.rows * rowBytes(type, columns),
-    placements: [],
-  }));
-  const memoryBytes = extents.reduce((sum, extent) => sum + extent.bytes, group.sourceBytes);
-  const importance =
-    slice !== undefined && extents.some(({ type }) => isWeighted(type))
-      ? { values: slice.weights, digest: slice.digest }
-      : undefined;
-  const { outputs } = request;
-  const moments = digest && extents.some(({ isRefined }) => isRefined) ? { digest } : undefined;
-  return {
-    tensor,
-    group,
-    columns,
-    extents: taskExtents(extents),
-    memoryBytes,
-    importance,
-    ...(factors && { factors }),
-    moments,
-    outputs,
-    isFaint: importance !== undefined && hasFaintColumns(importance.values),
+      extents: taskExtents(extents),
+      memoryBytes,
+      importance,
+      moments,
+      outputs,
+      isFaint,
+      ...(factors && { factors }),
+    };
   };
 }
 
+const UNPLACED: readonly Placement[] = [];
+
 type Blocks = Pick<Extent, 'type' | 'isRefined' | 'keepsGrid'>;
+
+const isAlike = (a: Blocks, b: Blocks): boolean =>
+  a.type === b.type && a.isRefined === b.isRefined && a.keepsGrid === b.keepsGrid;
 
 const keyOf = ({ type, isRefined, keepsGrid }: Blocks): string =>
   `${type} ${isRefined} ${keepsGrid}`;
@@ -386,28 +408,19 @@ function placeExtents(
   const starts = new Map(output.layout.tensors.map((tensor) => [tensor.name, tensor.offset]));
   const placed = tasks.flatMap((task, taskIndex) => {
     const blocks = blocksOf(output, task.tensor, task.moments !== undefined);
-    const extent = blocks && task.extents.find((each) => keyOf(each) === keyOf(blocks));
+    const extent = blocks && task.extents.find((each) => isAlike(each, blocks));
     if (extent === undefined || !task.outputs.includes(output)) return [];
     const start = starts.get(task.tensor.name);
     assert(start !== undefined, `the layout of ${output.file} has no ${task.tensor.name}`);
     const offset = start + task.group.rowStart * rowBytes(extent.type, task.columns);
-    return [
-      {
-        unit: extent.unit,
-        task: taskIndex,
-        offset,
-        bytes: extent.bytes,
-        placements: extent.placements,
-      },
-    ];
+    return [{ extent, task: taskIndex, offset }];
   });
   placed.sort((a, b) => a.offset - b.offset);
-  const extents = outputExtents(placed).map(
-    ({ placements, unit, task, offset, bytes }, position) => {
-      placements.push({ output: index, extent: position });
-      return { unit, task, offset, bytes };
-    },
-  );
+  const extents = outputExtents(placed).map(({ extent, task, offset }, position) => {
+    // Unlike `push`, this reserves no spare space.
+    extent.placements = extent.placements.concat({ output: index, extent: position });
+    return { unit: extent.unit, task, offset, bytes: extent.bytes };
+  });
   const { file, previousFiles = [], layout } = output;
   const id = outputId(sha256, layout.header, layout.fileBytes, extents);
   const hasFarValues = tasks.some(
