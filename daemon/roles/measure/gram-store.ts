@@ -12,11 +12,14 @@ import { GRAM_INDEX, GRAM_KEPT } from '../../../proto/reports/held-data.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { finishGram, REFINING } from '../../core/importance/gram.ts';
+import { groupSet } from '../../core/importance/group-set.ts';
 import type { MeasuredLayer } from '../../core/importance/measured.ts';
-import type { DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
+import type { Clock, DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
 import { readBytes } from '../inputs/read-file.ts';
 import type { OpenFile } from '../inputs/read-given-file.ts';
 import { GramCache } from '../shared/gram-cache.ts';
+import { every } from '../shared/interval.ts';
+import type { SumsStore } from './sums-store.ts';
 
 export interface GramPorts {
   readonly measurements: DurableFolders;
@@ -38,10 +41,21 @@ export function gramId(sha256: Sha256, matrix: string): string {
   return runId(sha256, ['moments', REFINING.version, matrix]);
 }
 
+interface EarlySums {
+  readonly store: Pick<SumsStore, 'files' | 'sums'>;
+  readonly statistics: readonly MeasuredLayer['statistics'][];
+  /** How many a complete layer has. */
+  readonly groups: number;
+}
+
+const LOOK_MS = 500;
+
 export class GramWriter {
   readonly #id: string;
   readonly #ports: GramPorts;
   readonly #drain: AbortSignal;
+  /** By layer: what `writeEarly` has written, unless the layer's sums have changed since. */
+  readonly #early = new Map<number, () => readonly LockedGram[] | undefined>();
   readonly entries: LockedGram[] = [];
 
   constructor(id: string, ports: GramPorts, drain: AbortSignal) {
@@ -50,7 +64,47 @@ export class GramWriter {
     this.#ports = ports;
   }
 
-  async add({ statistics, bytes }: MeasuredLayer): Promise<void> {
+  /** In the order of the layers. */
+  async add(measured: MeasuredLayer, layer = -1): Promise<void> {
+    this.entries.push(...(this.#early.get(layer)?.() ?? (await this.#write(measured))));
+  }
+
+  /**
+   * Writes those of each layer that has all groups, while later stages still compute.
+   * @returns the function that stops it
+   */
+  writeEarly(of: EarlySums, clock: Pick<Clock, 'after'>): () => Promise<void> {
+    let writing: Promise<void> | undefined;
+    const stop = new AbortController();
+    const stopLooking = every(clock, LOOK_MS, () => {
+      // If an error matters, `add` hits it again.
+      writing ??= this.#writeComplete(of, stop.signal).then(() => {
+        writing = undefined;
+      }, stopLooking);
+    });
+    return async () => {
+      stopLooking();
+      stop.abort();
+      await writing;
+    };
+  }
+
+  async #writeComplete({ store, statistics, groups }: EarlySums, stop: AbortSignal): Promise<void> {
+    for (const [layer, own] of statistics.entries()) {
+      const filesNow = () => store.files.filter((file) => file.layer === layer);
+      const stored = filesNow().flatMap((file) => file.groups);
+      if (stop.aborted || this.#early.has(layer) || stored.length !== groups) continue;
+      // A file is named by its digest.
+      const namesNow = (): string => String(filesNow().map(({ name }) => name));
+      const names = namesNow();
+      const bytes = await store.sums(layer, groupSet(stored));
+      const entries = await this.#write({ statistics: own, bytes });
+      this.#early.set(layer, () => (namesNow() === names ? entries : undefined));
+    }
+  }
+
+  async #write({ statistics, bytes }: MeasuredLayer): Promise<LockedGram[]> {
+    const entries: LockedGram[] = [];
     const files = await this.#ports.measurements.open(this.#id);
     for (const { matrices, ...entry } of finishGram(statistics, bytes)) {
       const digests: LockedGram['digests'] = [];
@@ -61,8 +115,9 @@ export class GramWriter {
         if (squares && digest) await files.write(digest, squares);
         digests.push(digest ?? null);
       }
-      this.entries.push({ ...entry, digests });
+      entries.push({ ...entry, digests });
     }
+    return entries;
   }
 
   async end(): Promise<GramStore> {

@@ -152,7 +152,11 @@ export async function measure(
   if (of.chains !== undefined && context.resumes) context.homes.open(of.run);
   context.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
   const writer = folder === undefined ? undefined : new GramWriter(folder, ports, drain);
-  const ran = await runPass(of, ports, context, guests);
+  const groups = groupSizes(calibration.chunks.length).length;
+  const sums = { store: of.store, statistics: of.model.statistics, groups };
+  // Alone, this machine is never idle.
+  const stopWriting = others > 0 ? writer?.writeEarly(sums, ports.clock) : undefined;
+  const ran = await runPass(of, ports, context, guests).finally(stopWriting);
   const matrix = await matrixOf(ran, of, writer, noting).catch(async (error: unknown) => {
     await ran.chains?.end(false);
     throw error;
@@ -341,7 +345,7 @@ async function finish(
   for (const [layer, own] of statistics.entries()) {
     const measured = { statistics: own, bytes: await sumsOf(layer) };
     entries.push(...layerEntries(measured));
-    await writer?.add(measured);
+    await writer?.add(measured, layer);
     for (const { counts } of expertCounts([measured])) experts.push({ layer, counts });
     if (loss?.layer === layer) losses = measured;
   }

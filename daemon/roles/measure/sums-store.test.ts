@@ -5,11 +5,12 @@
 
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import type { DurableFiles } from '../../ports/index.ts';
+import { type GramPorts, GramWriter } from './gram-store.ts';
 import { SumsStore } from './sums-store.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
@@ -44,6 +45,43 @@ class Files implements DurableFiles {
     this.files.clear();
   }
 }
+
+test.each([false, true])(
+  'Gram matrices are finished during a pass, and again if their sums change: %s',
+  async (isChanged) => {
+    const own = [{ names: [], matrices: 0, columns: 2, moments: { tensors: ['a'], matrices: 1 } }];
+    const sumsOf = (corner: number) => new Uint8Array(Float32Array.of(8, 4, corner, 4).buffer);
+    const store = await SumsStore.open(new Files(), [own], sha256);
+    const written = new Files();
+    const writes = vi.spyOn(written, 'write');
+    const ports = { measurements: { open: async () => written }, kernels: { sha256 } };
+    const writerOf = () =>
+      new GramWriter('', ports as unknown as GramPorts, new AbortController().signal);
+    const timers: (() => void)[] = [];
+    const after = (_: number, work: () => void) => {
+      timers.push(work);
+      return () => undefined;
+    };
+    const look = async (): Promise<void> => {
+      timers.shift()?.();
+      await new Promise(setImmediate);
+    };
+    const [early, late] = [writerOf(), writerOf()];
+    const stop = early.writeEarly({ store, statistics: [own], groups: 2 }, { after });
+    for (const group of [0, 1]) {
+      await store.put(0, [group], [], sumsOf(1));
+      await look();
+      expect(writes).toHaveBeenCalledTimes(group);
+    }
+    if (isChanged) await store.drop(1).then(() => store.put(0, [1], [16], sumsOf(2)));
+    await stop();
+    const measured = { statistics: own, bytes: await store.sums(0, groupSet([0, 1])) };
+    await early.add(measured, 0);
+    expect(writes).toHaveBeenCalledTimes(isChanged ? 2 : 1);
+    await late.add(measured, 0);
+    expect(early.entries).toEqual(late.entries);
+  },
+);
 
 test('Gram matrices are added in the order of their groups, however they arrive and are joined', async () => {
   const moments = { tensors: ['a'], matrices: 1 };

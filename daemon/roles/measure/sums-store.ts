@@ -211,12 +211,15 @@ export class SumsStore {
 
   async #sum(layer: number, parts: readonly Stored[]): Promise<LayerSums> {
     const statistics = this.#statistics[layer] ?? [];
-    let whole: LayerSums = { layer, groups: [], bytes: new Uint8Array(sumsBytes(statistics)) };
+    let whole: LayerSums | undefined;
     for (const stored of parts) {
-      const bytes = await this.#readBytes(stored);
-      whole = mergeSums(statistics, whole, { layer, groups: groupSet(stored.groups), bytes });
+      const part = { layer, groups: groupSet(stored.groups), bytes: await this.#readBytes(stored) };
+      // The copy is aligned.
+      whole = whole
+        ? mergeSums(statistics, whole, part)
+        : { ...part, bytes: new Uint8Array(part.bytes) };
     }
-    return whole;
+    return whole ?? { layer, groups: [], bytes: new Uint8Array(sumsBytes(statistics)) };
   }
 
   async #write(parts: Header, bytes: Uint8Array): Promise<void> {
