@@ -3,7 +3,7 @@
 import { basename, resolve } from 'node:path';
 import { hasLlama, median, withLlama } from './bench-programs.mjs';
 
-const [TURNS, ANSWER_TOKENS, PROMPT_TOKENS] = [2, 8, 32];
+const [TURNS, ANSWER_TOKENS, PROMPT_TOKENS] = [3, 24, 32];
 if (!hasLlama()) process.exit(3);
 const prompt = Array.from({ length: PROMPT_TOKENS }, (_, at) => 100 + at);
 // The first reads the weights into memory, and is left out.
