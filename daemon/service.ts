@@ -38,6 +38,7 @@ import { openPublishTarget } from './adapters/hub/hub-publish.ts';
 import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
 import { isDownloadFull, trimSourceCache } from './adapters/hub/source-cache.ts';
 import type { Addon } from './adapters/native/kernels.ts';
+import { pageOutTo } from './adapters/native/page-out.ts';
 import { openChatTemplate } from './adapters/text/chat-template.ts';
 import { openTextTokenizer } from './adapters/text/text-tokenizer.ts';
 import { parseToml } from './adapters/text/toml.ts';
@@ -174,6 +175,7 @@ export class Service implements LocalService {
       parseYaml: async (text) => (await import('./adapters/text/yaml.ts')).parseYaml(text),
       identity: () => loadIdentity(settings.dataDirectory),
       startDigest,
+      pageOut: pageOutTo(settings.dataDirectory, kernels.mapFile),
       build: buildOf(settings),
       selfTests: settings.selfTests,
     };

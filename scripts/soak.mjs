@@ -74,9 +74,10 @@ const parts = [
     'cluster-tests/download/stream.test.ts',
   ],
   [
-    'every family streamed',
+    'every family streamed, and the plan of a trillion weights',
     'node_modules/vitest/vitest.mjs',
     'run',
+    'cluster-tests/download/large-plans.test.ts',
     'cluster-tests/download/stream-option.test.ts',
   ],
 ];

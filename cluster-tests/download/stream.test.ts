@@ -7,8 +7,7 @@
  * @module-tag long
  */
 
-import { execFileSync } from 'node:child_process';
-import { mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { type MemoryGroup, makeMemoryGroup, whyNoMemoryGroups } from '../support/cgroups.ts';
@@ -27,6 +26,7 @@ import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { makeScratch } from '../support/quantd.ts';
+import { ImageDisks } from '../support/small-disk.ts';
 import { resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
 
 const MIB = 1 << 20;
@@ -66,34 +66,11 @@ describe.skipIf(requireOrSkip('small disks', why))(
     let memory: MemoryGroup;
     let ordinary: RunningCommand;
     let [sourceBytes, outputBytes] = [0, 0];
-    const mounted: string[] = [];
+    const disks = new ImageDisks();
     const at = (name: string): string => join(scratch.path, name);
 
-    /** Not a tmpfs, whose files would count as memory. */
-    function mountDisk(name: string, bytes: number): string {
-      const [image, path] = [at(`${name}.img`), at(name)];
-      execFileSync('truncate', ['-s', String(Math.ceil(ROOM.reserve + bytes)), image]);
-      execFileSync('mkfs.ext4', [
-        '-q',
-        '-m0',
-        '-b4096',
-        '-N2048',
-        '-O^has_journal,^resize_inode',
-        image,
-      ]);
-      mkdirSync(path);
-      execFileSync('mount', ['-o', 'loop', image, path]);
-      mounted.push(path);
-      return path;
-    }
-
-    async function removeDisks(): Promise<void> {
-      await endDaemons();
-      for (const path of mounted.splice(0)) {
-        execFileSync('umount', ['--lazy', path]);
-        rmSync(`${path}.img`);
-      }
-    }
+    const mountDisk = (name: string, bytes: number): string =>
+      disks.mount(at(name), ROOM.reserve + bytes);
 
     const up = (disk: string, ...more: string[]): Promise<Daemon> =>
       startDaemon(['up', '--repeat', '0', ...more], {
@@ -126,7 +103,10 @@ describe.skipIf(requireOrSkip('small disks', why))(
       outputBytes = allocatedBytes(at('ordinary'));
       memory = makeMemoryGroup(MEMORY_BYTES);
     }, TIMEOUT_MS);
-    afterEach(removeDisks);
+    afterEach(async () => {
+      await endDaemons();
+      disks.removeAll();
+    });
     afterAll(async () => {
       await memory.remove();
       await hub.close();

@@ -11,8 +11,9 @@ import { join } from 'node:path';
 import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
 import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
-import type { Forward, Weight } from '../../daemon/core/models/forward.ts';
+import type { Weight } from '../../daemon/core/models/forward.ts';
 import { sourceBytesOf, weightSources } from '../../daemon/core/plan/layer-source.ts';
+import type { Pass } from '../../daemon/core/score/passes.ts';
 import type { PlacedWeight, RopeAngles } from '../../daemon/ports/index.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
@@ -60,8 +61,7 @@ export async function writeLargeLayers(directory: string, isSmall: boolean): Pro
   await writeRepeatedCheckpoint(directory, isSmall ? small : large);
 }
 
-interface OpenLayers {
-  readonly forward: Forward;
+interface OpenLayers extends Omit<Pass, 'model'> {
   readonly angles: readonly RopeAngles[];
   placed(weight: Weight): PlacedWeight;
   sourceBytes(weights: readonly Weight[]): number;
@@ -79,6 +79,8 @@ export async function openLayers(directory: string, positions: number): Promise<
   const forward = forwardOf(checkpoint);
   return {
     forward,
+    tensors: byName,
+    fileDigests: digests,
     angles: forward.tables.map((table) => ropeAnglesOf(table, positions)),
     sourceBytes: (weights) => sourceBytesOf(weightSources(weights, byName, digests)),
     placed: (weight) => ({

@@ -4,7 +4,8 @@ import { basename, join } from 'node:path';
 import { gguf } from '@huggingface/gguf';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { encodeDat, encodeGguf } from '../../daemon/core/importance/encode-imatrix.ts';
+import { joinBytes } from '../../proto/encoding/bytes.ts';
+import { imatrixPieces } from '../../daemon/core/importance/encode-imatrix.ts';
 import { writeFixed } from '../../daemon/core/importance/fixed-point.ts';
 import { importanceKeys } from '../../daemon/core/importance/importance-keys.ts';
 import type { ImportanceMatrix } from '../../daemon/core/importance/importance-matrix.ts';
@@ -24,6 +25,11 @@ import { checkpointSpecs } from '../support/checkpoints/spec.ts';
 import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { measuredEntries } from './measured-entries.ts';
 import { imatrixDat, imatrixGguf, meansOf } from './write-imatrix.ts';
+
+type Matrix = Parameters<typeof imatrixPieces>[0];
+const encodeGguf = (matrix: Matrix): Uint8Array =>
+  joinBytes([...imatrixPieces(matrix, 'gguf')]);
+const encodeDat = (matrix: Matrix): Uint8Array => joinBytes([...imatrixPieces(matrix, 'dat')]);
 
 const sha256 = (bytes: Uint8Array): Uint8Array =>
   Uint8Array.from(createHash('sha256').update(bytes).digest());

@@ -2,10 +2,11 @@
  * Small disk: a file system of a test's own, which is full or read-only when the test wants it.
  *
  *   path, size ──▶ withSmallDisk ──▶ a mounted tmpfs, for as long as the work takes
+ *   path, size ──▶ ImageDisks ──▶ ext4 in a sparse file: of any size, and its files do not count as memory
  */
 
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, statfsSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 interface SmallDisk {
@@ -36,5 +37,34 @@ export async function withSmallDisk(
     });
   } finally {
     execFileSync('umount', ['--lazy', path]);
+  }
+}
+
+/** Needs root and mkfs.ext4. */
+export class ImageDisks {
+  readonly #mounted: string[] = [];
+
+  mount(path: string, bytes: number): string {
+    const image = `${path}.img`;
+    execFileSync('truncate', ['-s', String(Math.ceil(bytes)), image]);
+    execFileSync('mkfs.ext4', [
+      '-q',
+      '-m0',
+      '-b4096',
+      '-N8192',
+      '-O^has_journal,^resize_inode',
+      image,
+    ]);
+    mkdirSync(path);
+    execFileSync('mount', ['-o', 'loop', image, path]);
+    this.#mounted.push(path);
+    return path;
+  }
+
+  removeAll(): void {
+    for (const path of this.#mounted.splice(0)) {
+      execFileSync('umount', ['--lazy', path]);
+      rmSync(`${path}.img`);
+    }
   }
 }

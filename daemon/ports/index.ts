@@ -425,6 +425,9 @@ export interface DurableFolders {
   rename(id: string, to: string): Promise<void>;
 }
 
+/** Returns the same numbers, in a mapped file if they are many. */
+export type PageOut = (numbers: Float32Array) => Promise<Float32Array>;
+
 /** Results that later runs can reuse. Any of them may have been deleted the next time. */
 export interface FinishedFiles {
   find(id: string): Promise<{ readonly bytes: Uint8Array; readonly writtenAt: Date } | undefined>;

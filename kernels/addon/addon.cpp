@@ -2,6 +2,7 @@
 //
 //   new Kernels({threads, isa?}) ──▶ quantize(job), sha256(bytes), sha256File(path), …  ──▶ promises
 //   lockFile(descriptor) ──▶ errno, or 0 if the lock is held until the file is closed
+//   mapFile(descriptor, bytes) ──▶ an ArrayBuffer whose pages the system reads from the file
 //
 // Every argument is checked here, because a kernel checks nothing: an invalid one rejects the
 // promise with a TypeError. Buffers are referenced while a task uses them; their owner must neither
@@ -202,10 +203,26 @@ Napi::Value LockFile(const Napi::CallbackInfo& call) {
   return Napi::Number::New(env, failed == 0 ? 0 : errno);
 }
 
+// Undefined if the file cannot be mapped. Writes to the buffer do not reach the file.
+Napi::Value MapFile(const Napi::CallbackInfo& call) {
+  const Napi::Env env = call.Env();
+  size_t size = 0;
+  if (!call[0].IsNumber() || !ReadInteger(call[1], 1, 4294967295.0, size)) {
+    Napi::TypeError::New(env, "no descriptor and size").ThrowAsJavaScriptException();
+    return env.Undefined();
+  }
+  const int descriptor = call[0].As<Napi::Number>().Int32Value();
+  void* const memory = mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_PRIVATE, descriptor, 0);
+  if (memory == MAP_FAILED) return env.Undefined();
+  return Napi::ArrayBuffer::New(env, memory, size,
+                                [size](Napi::Env, void* data) { munmap(data, size); });
+}
+
 Napi::Object Initialize(Napi::Env env, Napi::Object exports) {
   exports.Set("Kernels", Border::Define(env));
   exports.Set("ForwardKernels", ForwardBorder::Define(env));
   exports.Set("lockFile", Napi::Function::New(env, LockFile, "lockFile"));
+  exports.Set("mapFile", Napi::Function::New(env, MapFile, "mapFile"));
   return exports;
 }
 

@@ -18,21 +18,29 @@ uint64_t PageBytes() {
 
 MappedFile::~MappedFile() {
   if (memory_ != nullptr) munmap(memory_, static_cast<size_t>(end_ - begin_));
-  if (file_ >= 0) close(file_);
 }
 
 FileError MappedFile::Open(const char* path, uint64_t begin, uint64_t end) {
   // A pipe must not wait for a writer.
-  file_ = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-  if (file_ < 0) return {errno, "open"};
+  const int file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+  if (file < 0) return {errno, "open"};
+  path_ = path;
+  const FileError error = Map(file, begin, end);
+  close(file);
+  return error;
+}
+
+FileError MappedFile::Map(int file, uint64_t begin, uint64_t end) {
   struct stat status;
-  if (fstat(file_, &status) != 0) return {errno, "fstat"};
+  if (fstat(file, &status) != 0) return {errno, "fstat"};
   if (!S_ISREG(status.st_mode)) return {EINVAL, "open"};
   if (static_cast<uint64_t>(status.st_size) < end) return {ENODATA, "mmap"};
+  device_ = status.st_dev;
+  inode_ = status.st_ino;
   begin_ = begin - begin % PageBytes();
   end_ = end;
   void* const memory = mmap(nullptr, static_cast<size_t>(end_ - begin_), PROT_READ, MAP_SHARED,
-                            file_, static_cast<off_t>(begin_));
+                            file, static_cast<off_t>(begin_));
   if (memory == MAP_FAILED) return {errno, "mmap"};
   memory_ = static_cast<uint8_t*>(memory);
   return {};
@@ -45,8 +53,15 @@ void MappedFile::Announce(uint64_t offset, uint64_t size) const {
 }
 
 bool MappedFile::IsIntact() const {
+  // A file that was deleted or replaced stays mapped as it was.
+  const int file = open(path_.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+  if (file < 0) return true;
   struct stat status;
-  return fstat(file_, &status) == 0 && static_cast<uint64_t>(status.st_size) >= end_;
+  const int failed = fstat(file, &status);
+  close(file);
+  if (failed != 0) return false;
+  if (status.st_dev != device_ || status.st_ino != inode_) return true;
+  return static_cast<uint64_t>(status.st_size) >= end_;
 }
 
 }  // namespace quantd

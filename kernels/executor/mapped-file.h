@@ -10,6 +10,9 @@
 
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
+
+#include <string>
 
 namespace quantd {
 
@@ -35,7 +38,12 @@ class MappedFile {
   bool IsIntact() const;
 
  private:
-  int file_ = -1;
+  FileError Map(int file, uint64_t begin, uint64_t end);
+
+  // No descriptor stays open: a worker may map tens of thousands of files.
+  std::string path_;
+  dev_t device_ = 0;
+  ino_t inode_ = 0;
   uint8_t* memory_ = nullptr;
   uint64_t begin_ = 0;  // At the beginning of a page.
   uint64_t end_ = 0;

@@ -1,4 +1,5 @@
-import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
@@ -380,6 +381,17 @@ test('weights that are not finite, missing or cut off are faults with their plac
     kind: kernelFaults.weightUnreadable,
     why: expect.stringContaining('ENOENT'),
   });
+});
+
+test.runIf(process.platform === 'linux')('a layer keeps no file open', async () => {
+  const own = mkdtempSync(join(directory, 'closed-'));
+  const prepared = await prepare(forward, writeSmallLayer(own));
+  await prepared.run(jobOf(prepared, ubatchOf(1, 2)));
+  expect(readFileSync('/proc/self/maps', 'utf8')).toContain(own);
+  expect(execFileSync('ls', ['-l', `/proc/${process.pid}/fd`], { encoding: 'utf8' })).not.toContain(
+    own,
+  );
+  prepared.close();
 });
 
 test('a file that becomes shorter between two micro-batches is a fault, not a crash', async () => {

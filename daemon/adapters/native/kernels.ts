@@ -24,6 +24,7 @@ import type { PageMemory } from '../disk/direct-file.ts';
 import type { FileHasher, FilePieces, StepHasher } from '../disk/direct-hash.ts';
 import type { LockDescriptor } from '../disk/lock-file.ts';
 import { kernelFaults } from './kernel-faults.ts';
+import type { MapFile } from './page-out.ts';
 
 export interface KernelOptions {
   /** The path of the file that kernels/build.mjs makes. */
@@ -46,6 +47,7 @@ interface ThreadSeconds {
 
 export interface Addon extends Kernels, FileHasher, PageMemory {
   readonly lockFile: LockDescriptor;
+  readonly mapFile: MapFile;
   sha256Step: StepHasher['sha256Step'];
   memory(bytes: number): ArrayBuffer;
   pageOffset(bytes: Uint8Array): number;
@@ -110,6 +112,7 @@ export function loadKernels(options: KernelOptions): Addon {
     pageOffset: (bytes) => native.pageOffset(bytes),
     spent: () => ({ ...native.spent, hash: native.spent.hash + hasher.spent.hash }),
     lockFile: loadFileLock(options.addonPath),
+    mapFile: fromAddon(options.addonPath, 'mapFile') as MapFile,
     close: () => {
       native.close();
       hasher.close();

@@ -1,7 +1,7 @@
 /**
  * Encodes an imatrix as GGUF or in the legacy .dat format.
  *
- *   ImportanceMatrix ──▶ encodeGguf, encodeDat ──▶ bytes  (read by gguf-entries.ts, dat-entries.ts)
+ *   ImportanceMatrix ──▶ imatrixPieces ──▶ bytes  (read by gguf-entries.ts, dat-entries.ts)
  *
  * Keys, names and order are those of llama-imatrix; docs/imatrix.md describes the formats. Local paths are
  * never written, only the base names of the texts.
@@ -23,14 +23,17 @@ import {
 } from './importance-matrix.ts';
 import { numberBytes } from './weights.ts';
 
-/** The GGUF format: sums and counts as they are; a matrix with signed sums also gets its stats. */
-export function encodeGguf(matrix: ImportanceMatrix): Uint8Array {
-  return joinBytes([...ggufPieces(matrix)]);
+/** The bytes of the file, a few MB at a time. @throws FaultError datTooLarge */
+export function imatrixPieces(
+  matrix: ImportanceMatrix,
+  format: 'gguf' | 'dat',
+): Iterable<Uint8Array> {
+  return format === 'dat' ? datPieces(matrix) : ggufPieces(matrix);
 }
 
 const NAN = [0x00, 0x00, 0xc0, 0x7f];
 
-/** The header, then each tensor with its padding. */
+/** Sums and counts as they are; a matrix with signed sums also gets its stats. */
 function* ggufPieces(matrix: ImportanceMatrix): Generator<Uint8Array> {
   const stats = hasSigned(matrix) ? statsOf(matrix.entries) : undefined;
   const numbers = sortedByName(matrix.entries).flatMap((entry) => {
@@ -76,12 +79,7 @@ const INT_MAX = 2 ** 31 - 1;
 /**
  * The .dat format: means multiplied by a call count, which is stored with them. Entries that no row has reached
  * are left out, and so are all texts but the first.
- * @throws FaultError datTooLarge
  */
-export function encodeDat(matrix: ImportanceMatrix): Uint8Array {
-  return joinBytes([...datPieces(matrix)]);
-}
-
 function* datPieces(matrix: ImportanceMatrix): Generator<Uint8Array> {
   const { entries, datasets, chunkCount, chunkSize } = matrix;
   const reached = sortedByName(entries).filter(({ counts }) => counts.some((count) => count > 0));

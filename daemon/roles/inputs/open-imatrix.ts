@@ -27,7 +27,7 @@ import {
   type MatrixEntry,
 } from '../../core/importance/importance-matrix.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
-import type { Kernels } from '../../ports/index.ts';
+import type { Kernels, PageOut } from '../../ports/index.ts';
 import type { OpenFile } from './read-given-file.ts';
 import { withMatrix } from './read-imatrix.ts';
 
@@ -43,6 +43,8 @@ export interface ImportancePorts {
   readonly openFile: OpenFile;
   readonly splitPath: (path: string) => { file: string };
   readonly kernels: Pick<Kernels, 'sha256'>;
+  /** Without it all weights are in memory. */
+  readonly pageOut?: PageOut | undefined;
 }
 
 /**
@@ -52,8 +54,9 @@ export interface ImportancePorts {
 export async function openImatrix(
   { path, given, filters }: ImportanceRequest,
   tensors: readonly WeightedTensor[],
-  { openFile, splitPath, kernels }: ImportancePorts,
+  ports: ImportancePorts,
 ): Promise<Importance> {
+  const { openFile, splitPath } = ports;
   return await withMatrix(openFile, { path, file: given }, async ({ index, numbers, divisor }) => {
     const { entries, datasets, chunks } = index;
     const source = {
@@ -67,7 +70,7 @@ export async function openImatrix(
       source,
       { file: splitPath(path).file, given, filters },
       tensors,
-      kernels,
+      ports,
     );
   });
 }
@@ -81,7 +84,7 @@ export async function useMatrix(
   { entries, datasets, chunkCount }: ImportanceMatrix,
   request: MatrixRequest,
   tensors: readonly WeightedTensor[],
-  { kernels }: Pick<ImportancePorts, 'kernels'>,
+  ports: Pick<ImportancePorts, 'kernels' | 'pageOut'>,
 ): Promise<Importance> {
   const source: MatrixSource<MatrixEntry> = {
     entries,
@@ -91,7 +94,7 @@ export async function useMatrix(
     sums: async ({ sums }) => sums,
     divisor: async ({ counts }) => Float32Array.from(counts),
   };
-  return await importanceFrom(source, request, tensors, kernels);
+  return await importanceFrom(source, request, tensors, ports);
 }
 
 type MatrixRequest = Pick<Importance, 'file' | 'given'> & { readonly filters: EntryFilters };
@@ -109,12 +112,12 @@ async function importanceFrom<E extends { readonly name: string }>(
   source: MatrixSource<E>,
   { file, given, filters }: MatrixRequest,
   tensors: readonly WeightedTensor[],
-  kernels: ImportancePorts['kernels'],
+  { kernels, pageOut }: Pick<ImportancePorts, 'kernels' | 'pageOut'>,
 ): Promise<Importance> {
   const entries = chooseEntries(servedBy(source.entries, tensors), filters);
   const fit = new TensorFit(given, tensors);
   const fitted = new Map<string, TensorImportance>();
-  const digested = new Map<Float32Array, Uint8Array[]>();
+  const digested = new WeakMap<Float32Array, TensorImportance>();
   for (const { name, entry } of entries) {
     const sums = await source.sums(entry);
     const divisor = await source.divisor(entry);
@@ -123,9 +126,15 @@ async function importanceFrom<E extends { readonly name: string }>(
     const { tensor, weights, slices } = weighted;
     const tokensMin = typeof divisor === 'number' ? undefined : divisor.toSorted()[0];
     const known = digested.get(weights);
-    const digests = known?.length === slices ? known : await digestsOf(weights, slices, kernels);
-    digested.set(weights, digests);
-    fitted.set(tensor, { weights, digests, tokensMin });
+    const kept =
+      known?.digests.length === slices
+        ? known
+        : {
+            weights: (await pageOut?.(weights)) ?? weights,
+            digests: await digestsOf(weights, slices, kernels),
+          };
+    digested.set(weights, kept);
+    fitted.set(tensor, { ...kept, tokensMin });
   }
   const tied = fitted.get(TIED);
   fitted.delete(TIED);

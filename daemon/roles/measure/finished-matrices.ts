@@ -31,6 +31,8 @@ interface Found extends FinishedMatrix {
 // Bump it when the file format changes.
 const FORMAT = 1;
 const DIGEST_BYTES = 32;
+// As much as the cache holds: a larger matrix would be encoded in memory for nothing.
+const MATRIX_BYTES_MAX = 1024 ** 3;
 
 /**
  * The file name of a matrix.
@@ -50,12 +52,17 @@ export async function findFinished(name: string, ports: FinishedPorts): Promise<
   return file && { ...decodeFinished(file.bytes), measuredAt: file.writtenAt };
 }
 
-export function keepFinished(
+export async function keepFinished(
   name: string,
   matrix: FinishedMatrix,
   ports: FinishedPorts,
 ): Promise<void> {
-  return keepChecked(name, encodeFinished(matrix), ports);
+  const { entries } = matrix.matrix;
+  const bytes = entries.reduce(
+    (sum, { sums, signed }) => sum + (signed ? 2 : 1) * sums.byteLength,
+    0,
+  );
+  if (bytes <= MATRIX_BYTES_MAX) await keepChecked(name, encodeFinished(matrix), ports);
 }
 
 /** What `keepChecked` has stored, unless the disk has damaged it. */

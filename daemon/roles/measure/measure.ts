@@ -157,7 +157,7 @@ export async function measure(
   // Alone, this machine is never idle.
   const stopWriting = others > 0 ? writer?.writeEarly(sums, ports.clock) : undefined;
   const ran = await runPass(of, ports, context, guests).finally(stopWriting);
-  const matrix = await matrixOf(ran, of, writer, noting).catch(async (error: unknown) => {
+  const matrix = await matrixOf(ran, of, { ...ports, writer }, noting).catch(async (error: unknown) => {
     await ran.chains?.end(false);
     throw error;
   });
@@ -234,7 +234,7 @@ export async function runPass(
 export async function matrixOf(
   { chunks, sumsOf }: Pick<Ran, 'chunks' | 'sumsOf'>,
   { model, calibration, options }: Pick<Measuring, 'model' | 'calibration' | 'options'>,
-  writer: GramWriter | undefined,
+  keeping: Keeping,
   report: MeasureContext['report'],
 ): Promise<ImportanceMatrix> {
   const large = gramBytes(model.statistics.flat());
@@ -242,7 +242,7 @@ export async function matrixOf(
     const text = `writing ${sizeText(large)} of Gram matrices to the data directory`;
     report({ type: 'notice', text });
   }
-  const { entries, experts, losses } = await finish(sumsOf, model, writer);
+  const { entries, experts, losses } = await finish(sumsOf, model, keeping);
   if (experts.length > 0) report(coverageEvent(experts, options.minExpertTokens));
   const perplexity = losses && perplexityOf(losses);
   if (perplexity !== undefined) report({ type: 'perplexity', ...perplexity });
@@ -327,11 +327,33 @@ function coverageEvent(experts: readonly ExpertCounts[], floor = FLOOR_TOKENS): 
 // A terminal shows no more experts of a layer.
 const EXPERTS_NAMED_MAX = 32;
 
+/** Where the results of each layer go. */
+interface Keeping extends Pick<MeasurePorts, 'pageOut'> {
+  readonly writer?: GramWriter | undefined;
+}
+
+/** Entries that share their numbers still do. */
+async function pagedOut(
+  entries: MatrixEntry[],
+  pageOut: Keeping['pageOut'],
+): Promise<MatrixEntry[]> {
+  if (pageOut === undefined) return entries;
+  const paged = new Map<Float32Array | undefined, Float32Array>();
+  for (const numbers of new Set(entries.flatMap(({ sums, signed }) => [sums, signed]))) {
+    if (numbers !== undefined) paged.set(numbers, await pageOut(numbers));
+  }
+  return entries.map((entry) => ({
+    ...entry,
+    sums: paged.get(entry.sums) ?? entry.sums,
+    ...(entry.signed && { signed: paged.get(entry.signed) }),
+  }));
+}
+
 /** Rounds the sums, from 16 bytes each to 4. */
 async function finish(
   sumsOf: Ran['sumsOf'],
   { statistics, loss }: MeasuredModel,
-  writer?: GramWriter,
+  { writer, pageOut }: Keeping = {},
 ): Promise<{
   readonly entries: readonly MatrixEntry[];
   readonly experts: readonly ExpertCounts[];
@@ -344,7 +366,7 @@ async function finish(
   // One layer at a time, since together they are large.
   for (const [layer, own] of statistics.entries()) {
     const measured = { statistics: own, bytes: await sumsOf(layer) };
-    entries.push(...layerEntries(measured));
+    entries.push(...(await pagedOut(layerEntries(measured), pageOut)));
     await writer?.add(measured, layer);
     for (const { counts } of expertCounts([measured])) experts.push({ layer, counts });
     if (loss?.layer === layer) losses = measured;

@@ -30,6 +30,7 @@ import type {
   FragmentStore,
   Kernels,
   Network,
+  PageOut,
   Source,
   WeightPiece,
 } from '../../ports/index.ts';
@@ -62,6 +63,8 @@ export interface MeasureTools {
   readonly store: FragmentStore;
   /** Bytes of weights that fit into memory, beside the memory for tasks. */
   readonly cacheBytes: number;
+  /** Without it the whole matrix is in memory. */
+  readonly pageOut?: PageOut | undefined;
   /** Returns a new random number below 2^31. */
   readonly drawNumber: () => number;
 }

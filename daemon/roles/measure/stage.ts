@@ -16,6 +16,7 @@ import type {
   StateBlob,
   SumsHeld,
 } from '../../../proto/peer/peer-messages.ts';
+import { scratchBytesMost } from '../../core/estimate/layer-memory.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
@@ -297,17 +298,25 @@ function checkLease(lease: StageLease, { layers, boundaries }: MeasuredModel): S
   throw new Error('the lease does not name a valid stage of the model');
 }
 
-// Holds a stage's layers in memory, ready to run. Weights stay mapped: the OS evicts pages that are not needed.
+// A worker has a file for each piece, and Linux allows a process 65,530 mappings.
+const MAPPINGS_MAX = 16_384;
 
+/**
+ * Holds a stage's layers in memory, ready to run. Weights stay mapped: the OS evicts pages that are not needed. Layers
+ * beyond the limit are mapped for each slice, which costs little beside reading so many weights from the disk.
+ */
 export class StageWeights {
   readonly variant: Variant;
   readonly #kernels: ForwardKernels;
   readonly #angles: readonly RopeAngles[];
   readonly #closing = new AbortController();
   readonly #prepared = new Map<number, Promise<PreparedLayer>>();
+  /** How many more files may stay mapped. */
+  #mappings: number;
 
-  constructor(variant: Variant, kernels: ForwardKernels) {
+  constructor(variant: Variant, kernels: ForwardKernels, mappings = MAPPINGS_MAX) {
     const { forward, model } = variant;
+    this.#mappings = mappings;
     this.variant = variant;
     this.#kernels = kernels;
     this.#angles = forward.tables.map((table) => ropeAnglesOf(table, model.positions));
@@ -342,6 +351,17 @@ export class StageWeights {
     const sources = weightSources(layer.weights, tensors, fileDigests);
     const pieces = await weights.locate(index, sources, signal);
     const placed = layer.weights.map((weight, at) => ({ weight, pieces: pieces[at] ?? [] }));
-    return await this.#kernels.prepareLayer(layer, placed, this.#angles, signal);
+    const map = () => this.#kernels.prepareLayer(layer, placed, this.#angles, signal);
+    this.#mappings -= new Set(pieces.flat().map(({ path }) => path)).size;
+    if (this.#mappings >= 0) return await map();
+    const { threads } = this.#kernels;
+    return {
+      scratchBytes: (chunks, positions) => scratchBytesMost(layer, { chunks, positions, threads }),
+      run: async (...job) => {
+        const mapped = await map();
+        return await mapped.run(...job).finally(() => mapped.close());
+      },
+      close: () => undefined,
+    };
   }
 }

@@ -34,7 +34,7 @@ import { reproducePageOf } from '../../core/release/reproduce-page.ts';
 import { RECIPE_FILE } from '../../core/release/shell.ts';
 import type { Verify } from '../../core/release/signature.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';
-import type { FolderFiles, Identity, RunningDigest, Source } from '../../ports/index.ts';
+import type { FolderFiles, Identity, Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { madeEncoders } from '../inputs/open-encoders.ts';
@@ -78,7 +78,6 @@ import { scoreOutputs } from './score-outputs.ts';
 export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {
   /** The key of this machine; made if there is none. */
   readonly identity: () => Promise<Identity>;
-  readonly startDigest: () => RunningDigest;
   readonly build: Build;
   readonly verify: Verify;
 }

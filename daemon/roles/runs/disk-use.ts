@@ -73,7 +73,10 @@ function passBytes(run: Run, chunks?: number) {
     const space = measuringSpace(measured, count, ports.network()?.peers().length ?? 0);
     const gram = Math.max(...measured.statistics.map(gramBytes));
     sizes.streamedSums = measured.statistics.reduce((sum, layer) => sum + gramOffset(layer), gram);
-    [sizes.sums, sizes.matrix] = [space.sumsBytes, space.matrixBytes];
+    sizes.matrix = space.matrixBytes;
+    // The matrix is paged out beside them.
+    sizes.sums = space.sumsBytes + sizes.matrix;
+    sizes.streamedSums += sizes.matrix;
     tokens += count * calibration.ctx;
   }
   // Those before a step, and those after it.

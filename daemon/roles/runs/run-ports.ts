@@ -16,6 +16,7 @@ import type {
   Kernels,
   Network,
   OutputDirectory,
+  RunningDigest,
   Source,
 } from '../../ports/index.ts';
 import type { GuestPorts } from '../guests/offloading.ts';
@@ -67,6 +68,7 @@ export interface RunPorts
   /** Seconds that processors have given to the threads of the kernels, and to the whole process. */
   readonly spentSeconds: () => { readonly kernels: number; readonly process: number };
   readonly sha256: Sha256;
+  readonly startDigest: () => RunningDigest;
   /** The self-test digests of this program. */
   readonly selfTests: SelfTests;
   /** Directory and base name of a path, as the operating system writes them. */

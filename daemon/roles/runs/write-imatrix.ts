@@ -8,7 +8,7 @@ import type { EventOf } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import { hex } from '../../core/ids/unit-id.ts';
-import { encodeDat, encodeGguf } from '../../core/importance/encode-imatrix.ts';
+import { imatrixPieces } from '../../core/importance/encode-imatrix.ts';
 import type { ImportanceIndex } from '../../core/importance/entries.ts';
 import {
   hasSigned,
@@ -19,7 +19,7 @@ import {
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { hideNames, isHidden } from '../../core/importance/text-names.ts';
 import { outputTensor } from '../../core/models/categories.ts';
-import type { Kernels, OutputDirectory } from '../../ports/index.ts';
+import type { OutputDirectory, RunningDigest } from '../../ports/index.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import { readMatrix, withMatrix } from '../inputs/read-imatrix.ts';
 import { outputFaults } from '../shared/faults.ts';
@@ -33,7 +33,7 @@ interface ImatrixPlace {
 
 interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
   readonly openOutputs: (directory: string) => Promise<OutputDirectory>;
-  readonly kernels: Pick<Kernels, 'sha256'>;
+  readonly startDigest: () => RunningDigest;
 }
 
 /**
@@ -45,12 +45,10 @@ interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
 export async function writeImatrix(
   matrix: ImportanceMatrix,
   { directory: place, file: name, format, overwrite }: ImatrixPlace,
-  { openOutputs, openFile, kernels }: WritePorts,
+  { openOutputs, openFile, startDigest }: WritePorts,
   measuredAt?: Date,
 ): Promise<EventOf<'imatrix'>> {
-  const whole = encoded(matrix, format);
-  const bytes = whole.length;
-  const sha256 = hex(await kernels.sha256(whole));
+  const { bytes, sha256 } = digestOf(imatrixPieces(matrix, format), startDigest());
   const directory = await openOutputs(place);
   try {
     let file = await directory.open(name, bytes, { overwrite: false });
@@ -61,11 +59,17 @@ export async function writeImatrix(
       if (isThere && !overwrite) {
         const at = { path: `${place}/${name}`, file: name };
         const there = await asThere(matrix, at, openFile);
-        const isSame = there && hex(await kernels.sha256(encoded(there, format))) === found;
+        const isSame =
+          there && digestOf(imatrixPieces(there, format), startDigest()).sha256 === found;
         if (isSame !== true) throw new FaultError(outputFaults.otherPlan, { file: name });
       }
       file = await directory.open(name, bytes, { overwrite: true });
-      await file.restart(new TextEncoder().encode(sha256), whole);
+      await file.restart(new TextEncoder().encode(sha256), new Uint8Array(0));
+      let offset = 0;
+      for (const piece of imatrixPieces(matrix, format)) {
+        await file.write(offset, piece);
+        offset += piece.length;
+      }
       await file.commit(new Uint8Array(0));
       await file.seal();
       await file.close();
@@ -87,8 +91,13 @@ export async function writeImatrix(
   };
 }
 
-function encoded(matrix: ImportanceMatrix, format: ImatrixPlace['format']): Uint8Array {
-  return format === 'dat' ? encodeDat(matrix) : encodeGguf(matrix);
+function digestOf(pieces: Iterable<Uint8Array>, digest: RunningDigest) {
+  let bytes = 0;
+  for (const piece of pieces) {
+    digest.update(piece);
+    bytes += piece.length;
+  }
+  return { bytes, sha256: hex(digest.digest()) };
 }
 
 /** The matrix with the file's format, texts and entry for the output matrix; undefined if the file is not an imatrix. */

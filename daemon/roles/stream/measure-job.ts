@@ -151,7 +151,7 @@ export class StreamedMeasurement {
     const matrix = await matrixOf(
       { chunks: this.chunks, sumsOf: (layer) => this.#files.read(`sums/${layer}`) },
       { model: { ...prepared.model, statistics }, calibration, options: this.#request.calibration },
-      undefined,
+      ports,
       noting,
     );
     const gram: LockedGram[] = [];
