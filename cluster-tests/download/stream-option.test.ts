@@ -14,7 +14,11 @@ import type { StoredTensor } from '../support/checkpoints/rewrite-safetensors.ts
 import { endDaemons, startDaemon } from '../support/cluster.ts';
 import { digestsOf, type RunningCommand, startRun } from '../support/cluster-run.ts';
 import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
-import { directoryRepository, type Repository, type RepositoryFile } from '../support/hub/repository.ts';
+import {
+  directoryRepository,
+  type Repository,
+  type RepositoryFile,
+} from '../support/hub/repository.ts';
 import { reshardedRepository } from '../support/hub/resharded.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
@@ -94,9 +98,17 @@ test('plain types take one download', async () => {
 
 test('so does a split GGUF with a given matrix', async () => {
   const checkpoint = serve('tiny-gemma4', 1);
-  await quantize('ordinary', checkpoint, ['--type', 'BF16', '--split-max-tensors', '40', ...CALIBRATION]);
+  await quantize('ordinary', checkpoint, [
+    '--type',
+    'BF16',
+    '--split-max-tensors',
+    '40',
+    ...CALIBRATION,
+  ]);
   const folder = at(`${checkpoint.name}/ordinary`);
-  const [part, matrix] = ['-00001-of-', 'imatrix'].map((word) => readdirSync(folder).find((file) => file.includes(word)));
+  const [part, matrix] = ['-00001-of-', 'imatrix'].map((word) =>
+    readdirSync(folder).find((file) => file.includes(word)),
+  );
   const repository = await directoryRepository(folder, { name: 'test-org/gguf' });
   hub.serve(repository);
   const name = `${repository.name}/${part}`;

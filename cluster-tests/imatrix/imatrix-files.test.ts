@@ -4,7 +4,6 @@ import { basename, join } from 'node:path';
 import { gguf } from '@huggingface/gguf';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { joinBytes } from '../../proto/encoding/bytes.ts';
 import { imatrixPieces } from '../../daemon/core/importance/encode-imatrix.ts';
 import { writeFixed } from '../../daemon/core/importance/fixed-point.ts';
 import { importanceKeys } from '../../daemon/core/importance/importance-keys.ts';
@@ -16,6 +15,7 @@ import type { Statistic } from '../../daemon/core/models/forward.ts';
 import { openImatrix, useMatrix } from '../../daemon/roles/inputs/open-imatrix.ts';
 import type { OpenFile } from '../../daemon/roles/inputs/read-given-file.ts';
 import { readMatrix } from '../../daemon/roles/inputs/read-imatrix.ts';
+import { joinBytes } from '../../proto/encoding/bytes.ts';
 import { compareGguf } from '../oracle/compare-gguf.ts';
 import { readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
@@ -27,8 +27,7 @@ import { measuredEntries } from './measured-entries.ts';
 import { imatrixDat, imatrixGguf, meansOf } from './write-imatrix.ts';
 
 type Matrix = Parameters<typeof imatrixPieces>[0];
-const encodeGguf = (matrix: Matrix): Uint8Array =>
-  joinBytes([...imatrixPieces(matrix, 'gguf')]);
+const encodeGguf = (matrix: Matrix): Uint8Array => joinBytes([...imatrixPieces(matrix, 'gguf')]);
 const encodeDat = (matrix: Matrix): Uint8Array => joinBytes([...imatrixPieces(matrix, 'dat')]);
 
 const sha256 = (bytes: Uint8Array): Uint8Array =>

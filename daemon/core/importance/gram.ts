@@ -29,6 +29,9 @@ export function isRefinable(type: BlockTypeName, method: Method | undefined): bo
   return refinable.has(type) || (method === 2 && refinableInMethod2.has(type));
 }
 
+/** A worker has the sums so far, those of one more group and their total, then the finished Gram matrices. */
+export const GRAM_COPIES = 3;
+
 const NUMBER_BYTES = 4;
 const DAMPING_MIN = 0.3;
 

@@ -157,10 +157,12 @@ export async function measure(
   // Alone, this machine is never idle.
   const stopWriting = others > 0 ? writer?.writeEarly(sums, ports.clock) : undefined;
   const ran = await runPass(of, ports, context, guests).finally(stopWriting);
-  const matrix = await matrixOf(ran, of, { ...ports, writer }, noting).catch(async (error: unknown) => {
-    await ran.chains?.end(false);
-    throw error;
-  });
+  const matrix = await matrixOf(ran, of, { ...ports, writer }, noting).catch(
+    async (error: unknown) => {
+      await ran.chains?.end(false);
+      throw error;
+    },
+  );
   for (const event of ran.events) report(event);
   await source.checkUnchanged();
   const forget = async (): Promise<void> => {

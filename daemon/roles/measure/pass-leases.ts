@@ -7,7 +7,7 @@
 import type { PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
-import { gramBytes } from '../../core/importance/gram.ts';
+import { GRAM_COPIES, gramBytes } from '../../core/importance/gram.ts';
 import { sourceBytesOf } from '../../core/plan/layer-source.ts';
 import { ubatchHint } from '../../core/schedule/homes.ts';
 import { Measurement } from '../../core/schedule/measurement.ts';
@@ -17,9 +17,6 @@ import { assert } from '../../util/assert.ts';
 import type { Homes } from './homes.ts';
 import { layerCosts } from './layer-costs.ts';
 import { chunkOf, type Measuring } from './prepare-measure.ts';
-
-// A worker has the sums so far, those of one more group and their total, then the finished Gram matrices.
-const GRAM_COPIES = 3;
 
 export class PassLeases {
   readonly measurement: Measurement;

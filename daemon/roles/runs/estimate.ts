@@ -7,7 +7,7 @@
  * core/estimate/estimate-run.ts.
  */
 
-import type { RunEstimate } from '../../../proto/events/estimate.ts';
+import type { EstimatedPeer, RunEstimate } from '../../../proto/events/estimate.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
@@ -25,9 +25,9 @@ import type {
   QuantizeCosts,
 } from '../../core/estimate/request.ts';
 import { spreadOutputs } from '../../core/estimate/spread-outputs.ts';
-import { gramBytes } from '../../core/importance/gram.ts';
+import { GRAM_COPIES, gramBytes } from '../../core/importance/gram.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
-import { FINALIST_TOKENS, probesOf, searchTokens } from '../../core/mix/probes.ts';
+import { FINALIST_TOKENS, FINALISTS_MAX, probesOf, searchTokens } from '../../core/mix/probes.ts';
 import { mayBeQuantized } from '../../core/models/categories.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import type { Precision } from '../../core/models/forward/description.ts';
@@ -104,9 +104,10 @@ async function withDisks(
   run: EstimatedRun,
 ): Promise<RunEstimate> {
   const bytes = (await temporaryParts(run)).reduce((sum, part) => sum + part.bytes, 0);
-  const peers = estimate.peers.map((peer) =>
-    peer.isLocal ? { ...peer, diskBytes: peer.diskBytes + bytes } : peer,
-  );
+  const peers = estimate.peers.map((peer) => ({
+    ...peer,
+    diskBytes: peer.diskBytes + (peer.isLocal ? bytes : keptBytes(peer, estimate, request)),
+  }));
   if (run.streaming === undefined) return { ...estimate, peers };
   const spread = request.isSpread
     ? spreadOutputs(request, { peers: [] }, RESERVE_BYTES)
@@ -119,6 +120,17 @@ async function withDisks(
       : { name, isLocal, diskBytes: spread?.bytes.get(peer) ?? 0, ...offered, ...idle };
   });
   return { ...estimate, peers: [...peers, ...others], stream: run.streaming.summary };
+}
+
+/** The Gram matrices and blocks that a worker keeps beside the weights of its layers, as far as it has the space. */
+function keptBytes(
+  { share, diskBytes, diskOffered }: EstimatedPeer,
+  { outputBytes }: RunEstimate,
+  { measuring, searching, isRelease }: EstimateRequest,
+): number {
+  const blocks = (isRelease ? outputBytes : 0) + (searching ? FINALISTS_MAX * outputBytes : 0);
+  const wanted = share * (GRAM_COPIES * (measuring?.gramBytes ?? 0) + blocks);
+  return Math.round(Math.max(0, Math.min(wanted, (diskOffered ?? 0) - diskBytes)));
 }
 
 /** The times are unchanged: a head takes less time than their margin of error. */
