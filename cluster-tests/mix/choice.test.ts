@@ -103,27 +103,27 @@ test.each(['Q2_K', 'Q4_K_M'])('method 2 keeps the size and nearly the speed of %
       .flatMap(({ types }) => [...types])
       .reduce((sum, [name, own]) => sum + (active.get(name) ?? 0) * timeOf(own), 0);
   const plain = tokenTime({ name: type, ftype: parseFtype(type), options: defaultOptions });
-  const [first, second] = targetsOf([{ type }, { type, method: 2, refine: true }], mixing).map(
-    (target) => {
-      const probes = probesOf(target.free.map(({ tensor }) => tensor.name));
-      const errors = target.free.map(({ tensor, types }) => {
-        const own = new Map(types.map((one) => [one, 4 ** -bitsOf(one)]));
-        return [tensor.name, { probe: 1, types: own }] as const;
-      });
-      const measured = {
-        probes: probes.map((probe, at) => ({ ...probe, divergence: 1 + (at % 4) })),
-        errors: new Map(errors),
-      };
-      return finalistsOf(target, measured, mixing).map(({ output }) => {
-        expect(bytesOf(mixing.plan(output)) / target.bytes).toBeGreaterThanOrEqual(0.995);
-        return tokenTime(output) / plain;
-      });
-    },
-  );
+  const targets = targetsOf([{ type }, { type, method: 2, refine: true }], mixing);
+  const hurried = targets.slice(1).map((target) => ({ ...target, timeMax: 0 }));
+  const [first, second, fastest] = [...targets, ...hurried].map((target) => {
+    const probes = probesOf(target.free.map(({ tensor }) => tensor.name));
+    const errors = target.free.map(({ tensor, types }) => {
+      const own = new Map(types.map((one) => [one, 4 ** -bitsOf(one)]));
+      return [tensor.name, { probe: 1, types: own }] as const;
+    });
+    const measured = {
+      probes: probes.map((probe, at) => ({ ...probe, divergence: 1 + (at % 4) })),
+      errors: new Map(errors),
+    };
+    return finalistsOf(target, measured, mixing).map(({ output }) => {
+      expect(bytesOf(mixing.plan(output)) / target.bytes).toBeGreaterThanOrEqual(0.995);
+      return tokenTime(output) / plain;
+    });
+  });
   expect(Math.min(...(first ?? []))).toBeGreaterThan(SLOWDOWN_MAX);
   expect(Math.max(...(second ?? []))).toBeLessThanOrEqual(SLOWDOWN_MAX);
-  // The limit is used, since faster mixes have more error.
-  expect(Math.min(...(second ?? []))).toBeGreaterThan(1.04);
+  // It is no faster than it must be, since that costs error.
+  expect(Math.min(...(second ?? []))).toBeGreaterThan(Math.max(...(fastest ?? [])));
 });
 
 test('an exact giant column does not hide the error of the others', () => {
