@@ -66,7 +66,8 @@ function passBytes(run: Run, chunks?: number) {
   const { calibration, scoreChunks = 0, sizes: mixes = [] } = request;
   const scored = isScored(run) ? scoreChunks * SCORED_TOKENS : 0;
   const { probes, finalists } = searchTokens(PROBES_ASSUMED);
-  let tokens = Math.max(scored, mixes.length && probes + finalists, mixes.length * finalists);
+  // The most that are on their way through the layers in one download.
+  let tokens = Math.max(scored, mixes.length > 0 ? probes + mixes.length * finalists : 0);
   if (calibration !== undefined) {
     const measured = measuredModel(forward, calibration.ctx, headOptionsOf(calibration, forward));
     const count = chunks ?? calibration.chunks ?? CHUNKS_ASSUMED;
@@ -112,7 +113,7 @@ function modelOf(run: Run): StreamedModel | undefined {
 }
 
 /**
- * The temporary files of a run that is not streamed, without its source, and its matrix.
+ * What a run that is not streamed stores besides its source and its outputs.
  * @param mixes the outputs that a search finds
  */
 export async function workParts(

@@ -28,6 +28,8 @@ interface StreamingParts {
   readonly sha256: Sha256;
 }
 
+const COUNTS = ['leases', 'tasks', 'units', 'sourceBytes', 'resultBytes'] as const;
+
 const keyOf = ({ file, offset, bytes }: SourceRange): string => `${offset} ${bytes} ${file}`;
 
 export class Streaming {
@@ -80,12 +82,10 @@ export class Streaming {
   };
 
   count(shares: readonly PeerShare[]): void {
-    for (const { peer, name, ...counts } of shares) {
+    for (const { peer, ...work } of shares) {
       const before = this.#peers.get(peer);
-      const sums = Object.entries(counts).map(([key, count]) => {
-        return [key, count + (before?.[key as keyof typeof counts] ?? 0)];
-      });
-      this.#peers.set(peer, { name, ...(Object.fromEntries(sums) as typeof counts) });
+      for (const key of COUNTS) work[key] += before?.[key] ?? 0;
+      this.#peers.set(peer, work);
     }
   }
 
