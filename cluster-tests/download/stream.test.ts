@@ -115,6 +115,13 @@ describe.skipIf(requireOrSkip('small disks', why))(
 
     test('killed twice, it needs the disk that its plan says, and gives the same release', async () => {
       expect(ordinary.events.some(streamedPast(0))).toBe(false);
+      // Its first parts are read back while the others are still made.
+      const verifying = ordinary.events.flatMap((event) =>
+        event.type === 'progress' && event.stage === 'verify'
+          ? event.bytesDone / event.bytesTotal
+          : [],
+      );
+      expect(Math.max(...verifying)).toBe(1);
       const disk = mountDisk('alone', outputBytes + ROOM.alone * sourceBytes);
       let daemon = await up(disk);
       const planned = await finished(release(disk, '--dry-run'));

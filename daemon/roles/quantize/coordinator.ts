@@ -42,6 +42,9 @@ const WAITING_NOTICE_MS = 5000;
 const COUNTS = { tasks: 0, units: 0, resultBytes: 0 };
 export type PeerShare = Share & typeof COUNTS;
 
+const isWhole = (assembler: OutputAssembler): boolean =>
+  assembler.storedExtents().length === assembler.output.extents.length;
+
 export class Coordinator {
   readonly #parts: CoordinatorParts;
   readonly #schedule: Schedule;
@@ -63,6 +66,7 @@ export class Coordinator {
   #stopReading = this.#stop.signal;
   #isCommitting = false;
   #isVerifying = false;
+  #verifiedBytes = 0;
   #isLimitNoticed = false;
   #waitingSinceMs: number | undefined;
   /** Units made in this run, even if an earlier run had made them too. */
@@ -386,13 +390,16 @@ export class Coordinator {
     return task;
   }
 
-  /** The outputs are usually finished together, so one progress bar counts the verification of all. */
-  #beginVerifying(): void {
-    if (this.#isVerifying) return;
+  /** One progress bar counts the verification of all outputs. It waits for the last block: parts of a split output end early. */
+  #countVerified(bytes: number): void {
+    const { plan, assemblers, progress } = this.#parts;
+    this.#verifiedBytes += bytes;
+    if (this.#isVerifying) progress.add(bytes);
+    if (this.#isVerifying || !assemblers.every(isWhole)) return;
     this.#isVerifying = true;
-    const { outputs } = this.#parts.plan;
-    const bytes = outputs.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
-    this.#parts.progress.begin('verify', bytes);
+    const total = plan.outputs.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
+    progress.begin('verify', total);
+    if (this.#verifiedBytes > 0) progress.addEarlier(this.#verifiedBytes);
   }
 
   async #taints(output: number): Promise<boolean | undefined> {
@@ -400,16 +407,16 @@ export class Coordinator {
   }
 
   async #seal(output: number): Promise<void> {
-    const { assemblers, progress, proof, checkSource, onSealed } = this.#parts;
+    const { assemblers, proof, checkSource, onSealed } = this.#parts;
     const assembler = assemblers[output];
     if (assembler === undefined) throw new Error(`the plan has no output ${output}`);
     if (await this.#taints(output)) return;
     await checkSource();
     await proof?.chains.closed();
     // Meanwhile its machine may have lost extents: the schedule asks again when they are made.
-    if (assembler.storedExtents().length < assembler.output.extents.length) return;
-    this.#beginVerifying();
-    const lost = await assembler.verify((bytes) => progress.add(bytes), this.#stop.signal);
+    if (!isWhole(assembler)) return;
+    this.#countVerified(0);
+    const lost = await assembler.verify((bytes) => this.#countVerified(bytes), this.#stop.signal);
     if (lost.length > 0) {
       const attempts = (this.#verifyAttempts.get(output) ?? 0) + 1;
       this.#verifyAttempts.set(output, attempts);
