@@ -128,6 +128,12 @@ test('a pipe that is closed ends it without a word', () => {
   expect(run.stderr).toBe('');
 });
 
+test('an --out below a file', async () => {
+  writeFileSync(at('a-file'), '');
+  const run = await runQuantd([...args(at('a-file/out')), '--dry-run']);
+  expect(parseEvents(run).at(-1)).toMatchObject({ exit: 3, file: at('a-file/out') });
+});
+
 test('sums that somebody deletes while they are measured', async () => {
   const data = at('data-deleted');
   const daemon = await connectQuantd(data, ['--threads', '1']);

@@ -71,7 +71,9 @@ export async function outputFreeSpace(
 ): Promise<{ disk: string; freeBytes: number; allocatedBytes: number } | undefined> {
   const sizes = await Promise.all(
     files.flatMap((file) => [file, `${file}.part`]).map((file) => sizeOf(join(path, file))),
-  );
+  ).catch((error: unknown) => {
+    throw diskFault(error, path);
+  });
   const allocatedBytes = sizes.reduce((sum, size) => sum + (size?.allocated ?? 0), 0);
   for (let place = path; ; place = dirname(place)) {
     try {
