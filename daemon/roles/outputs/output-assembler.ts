@@ -89,6 +89,11 @@ export interface OutputAssembler {
   drain?(): void;
 }
 
+/** Whether all its extents are durable. */
+export function isWhole(assembler: OutputAssembler): boolean {
+  return assembler.storedExtents().length === assembler.output.extents.length;
+}
+
 /** The bytes of its extents that are durable. */
 export function storedBytes(assembler: OutputAssembler | undefined): number {
   if (assembler === undefined) return 0;

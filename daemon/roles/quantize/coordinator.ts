@@ -19,7 +19,7 @@ import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { TaskGroup } from '../../util/task-group.ts';
 import { COMMIT_BYTES } from '../outputs/assembler.ts';
-import type { OutputAssembler } from '../outputs/output-assembler.ts';
+import { isWhole, type OutputAssembler } from '../outputs/output-assembler.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import { every } from '../shared/interval.ts';
 import { Machines, type Share } from '../shared/machines.ts';
@@ -41,9 +41,6 @@ const WAITING_NOTICE_MS = 5000;
 
 const COUNTS = { tasks: 0, units: 0, resultBytes: 0 };
 export type PeerShare = Share & typeof COUNTS;
-
-const isWhole = (assembler: OutputAssembler): boolean =>
-  assembler.storedExtents().length === assembler.output.extents.length;
 
 export class Coordinator {
   readonly #parts: CoordinatorParts;

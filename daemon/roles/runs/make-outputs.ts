@@ -15,7 +15,7 @@ import type { Guests, Offloading } from '../guests/offloading.ts';
 import type { Measured } from '../measure/measure.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
-import { type OutputAssembler, storedBytes } from '../outputs/output-assembler.ts';
+import { isWhole, type OutputAssembler, storedBytes } from '../outputs/output-assembler.ts';
 import { PlacementRecord } from '../outputs/placement-record.ts';
 import { provideSource } from '../proof/open-proof.ts';
 import { Coordinator, type CoordinatorParts } from '../quantize/coordinator.ts';
@@ -74,7 +74,9 @@ export async function makeOutputs(making: Making): Promise<Made> {
     const coordinator = new Coordinator({
       offer: ports.offer,
       plan,
-      ...(making.streaming ? deletedSource(assemblers) : { source, moments: making.moments }),
+      ...(making.streaming
+        ? deletedSource(assemblers, ports.clock)
+        : { source, moments: making.moments }),
       runner,
       kernels: ports.kernels,
       assemblers,
@@ -173,8 +175,7 @@ function assemblyEvent({ assemblers, remotes }: OpenedAssemblers): RunEvent {
 
 /** A complete output on another machine is not read back there again. */
 function isMadeAlready(assembler: OutputAssembler): boolean {
-  const { isSealed, isLocal, output } = assembler;
-  return isSealed || (!isLocal && assembler.storedExtents().length === output.extents.length);
+  return assembler.isSealed || (!assembler.isLocal && isWhole(assembler));
 }
 
 /** The sealed outputs that stay on other machines. */

@@ -16,12 +16,12 @@ import { draftOf } from '../../core/plan/draft-output.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { PlannedOutput } from '../../core/plan/plan.ts';
 import type { StreamStep } from '../../core/plan/stream-steps.ts';
-import type { OutputDirectory } from '../../ports/index.ts';
+import type { Clock, OutputDirectory, Source } from '../../ports/index.ts';
 import { channelsOf, modelRead } from '../inputs/describe-source.ts';
 import { useMatrix } from '../inputs/open-imatrix.ts';
 import { findPrevious } from '../outputs/find-previous.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
-import type { OutputAssembler } from '../outputs/output-assembler.ts';
+import { isWhole, type OutputAssembler } from '../outputs/output-assembler.ts';
 import type { CoordinatorParts } from '../quantize/coordinator.ts';
 import { mismatchEvent } from '../quantize/rechecks.ts';
 import { referenceJobs } from '../score/reference-jobs.ts';
@@ -43,6 +43,7 @@ type Streamed = Run & { readonly streaming: Streaming };
 
 // A machine may lose an output while later steps run, which takes one more download.
 const DOWNLOADS_MAX = 3;
+const LOOK_MS = 100;
 
 const blocksLost = {
   code: 'QD-6007',
@@ -141,8 +142,14 @@ export async function streamOutputs(
 /** In place of a streamed source while the outputs are verified: blocks that turn out damaged are left to the next run. */
 export function deletedSource(
   assemblers: readonly OutputAssembler[],
+  clock: Clock,
 ): Pick<CoordinatorParts, 'source'> {
-  const read = async (): Promise<void> => {
+  const read: Source['read'] = async (_file, _offset, _into, signal) => {
+    // The others may turn out damaged too, and one more download should mend all.
+    while (assemblers.some((each) => !each.isSealed && isWhole(each))) {
+      signal?.throwIfAborted();
+      await new Promise<void>((resolve) => clock.after(LOOK_MS, resolve));
+    }
     for (const each of assemblers) {
       await each.invalidate?.([...each.output.extents.keys()].filter((at) => !each.holds(at)));
     }
