@@ -170,7 +170,7 @@ describe.skipIf(requireOrSkip('large disks', whyNoRoot() ?? whyFails('which', 'm
       const needs = peers.map(({ diskBytes, ramBytes }) => ({ diskBytes, ramBytes }));
       console.log(JSON.stringify({ sourceBytes, outputBytes, stream, needs, seconds, peak }));
       expect(estimate).toMatchObject({ faults: [], stream: { downloads: 1 } });
-      expect(peak).toBeLessThan(1.1 * GB);
+      expect(peak).toBeLessThan(GB);
       return estimate;
     }
 

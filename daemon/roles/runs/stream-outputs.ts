@@ -145,7 +145,7 @@ export function deletedSource(
   clock: Clock,
 ): Pick<CoordinatorParts, 'source'> {
   const read: Source['read'] = async (_file, _offset, _into, signal) => {
-    // The others may turn out damaged too, and one more download should mend all.
+    // The others may turn out damaged too, and one more download should repair them all.
     while (assemblers.some((each) => !each.isSealed && isWhole(each))) {
       signal?.throwIfAborted();
       await new Promise<void>((resolve) => clock.after(LOOK_MS, resolve));

@@ -183,7 +183,6 @@ export class StreamedMeasurement {
     const { source, calibration: options } = this.#request;
     const keepSums = async (layer: number, group: number, bytes: Uint8Array): Promise<void> => {
       const sums = { layer, groups: groupSet([group]), bytes };
-      // An ordinary measurement starts from zeros too, which turns -0 into 0.
       const before = this.#sums.get(layer) ?? {
         layer,
         groups: [],
