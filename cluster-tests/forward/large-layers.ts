@@ -57,8 +57,12 @@ const small = {
   experts: { count: 8, used: 2, width: 64, form: 'stacked' },
 } as const satisfies CheckpointSpec;
 
-export async function writeLargeLayers(directory: string, isSmall: boolean): Promise<void> {
-  await writeRepeatedCheckpoint(directory, isSmall ? small : large);
+export async function writeLargeLayers(
+  directory: string,
+  isSmall: boolean,
+  changes: Partial<CheckpointSpec> = {},
+): Promise<void> {
+  await writeRepeatedCheckpoint(directory, { ...(isSmall ? small : large), ...changes });
 }
 
 interface OpenLayers extends Omit<Pass, 'model'> {

@@ -19,9 +19,10 @@ function liesIn(what) {
   return results++ === (what === 'unit' ? RIGHT_UNITS : 0);
 }
 
+// By both clocks, since a machine takes the shorter time, and other threads make the CPU time jump.
 function spin(milliseconds) {
-  const begun = process.cpuUsage();
-  while (process.cpuUsage(begun).user < 1000 * milliseconds);
+  const [cpu, end] = [process.cpuUsage(), performance.now() + milliseconds];
+  while (process.cpuUsage(cpu).user < 1000 * milliseconds || performance.now() < end);
 }
 
 const load = process.dlopen;
