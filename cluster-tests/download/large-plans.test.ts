@@ -140,7 +140,7 @@ describe.skipIf(requireOrSkip('large disks', whyNoRoot() ?? whyFails('which', 'm
     afterAll(() => scratch.remove());
 
     const machine = (name: string, ...args: string[]): Promise<Daemon> =>
-      startDaemon([...args, '--name', name, '--ram', '8GiB'], {
+      startDaemon([...args, '--name', name], {
         data: `${disks.mount(join(scratch.path, name), 250 * GB)}/data`,
       });
 
@@ -180,8 +180,8 @@ describe.skipIf(requireOrSkip('large disks', whyNoRoot() ?? whyFails('which', 'm
       expect(peers[0]?.diskBytes).toBeGreaterThan(outputBytes + 2 * SHARD_BYTES);
     });
 
-    if (process.env['QUANTD_SOAK'] === undefined) return;
-    test('four machines make a model of a trillion weights', async () => {
+    test('four machines make a model of a trillion weights', async ({ skip }) => {
+      skip(process.env['QUANTD_SOAK'] === undefined, 'it takes a minute: npm run soak');
       const nas = await machine('nas', 'up', '--listen', '127.0.0.1:0');
       for (const name of ['a', 'b', 'c']) await machine(name, 'join', nas.token, '--disk', '240GB');
       await untilCluster(nas, (view) => connectedNames(view).length === 3, 'whole');

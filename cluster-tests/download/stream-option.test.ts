@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { eightBitNames, models } from '../published/families.ts';
 import { root } from '../support/built.ts';
+import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
 import type { StoredTensor } from '../support/checkpoints/rewrite-safetensors.ts';
 import { endDaemons, startDaemon } from '../support/cluster.ts';
 import { digestsOf, type RunningCommand, startRun } from '../support/cluster-run.ts';
@@ -112,7 +113,10 @@ test('so does a split GGUF with a given matrix', async () => {
   const repository = await directoryRepository(folder, { name: 'test-org/gguf' });
   hub.serve(repository);
   const name = `${repository.name}/${part}`;
-  await compare({ ...repository, name }, ['--type', 'IQ4_XS', '--imatrix', `${folder}/${matrix}`]);
+  const parts = repository.files.filter(({ path }) => path !== matrix);
+  const options = ['--type', 'IQ4_XS', '--imatrix', `${folder}/${matrix}`];
+  const { downloads } = await compare({ ...repository, name, files: parts }, options);
+  expect(downloads).toBe(1);
 });
 
 test('mixes of two sizes take at most three', async () => {
@@ -138,6 +142,25 @@ test.each(process.env['QUANTD_SOAK'] ? [...new Set([...unusual, ...all])] : unus
     expect(downloads).toBeLessThanOrEqual(1);
   },
 );
+
+test('the Gram matrices of a layer may be larger than the offered memory', async () => {
+  // 64 triangles of 768 columns take 72 MiB.
+  await writeRepeatedCheckpoint(at('wide'), {
+    ...{ name: 'wide', seed: 3, dtype: 'BF16', shards: 3, vocabulary: 512, hidden: 64 },
+    ...{ layers: 'SF', heads: 2, kvHeads: 1, globalKvHeads: 1, headDim: 32 },
+    ...{ globalHeadDim: 64, keysAreValues: true, dense: 64 },
+    experts: { count: 64, used: 8, width: 768, form: 'single' },
+  });
+  const repository = await directoryRepository(at('wide'), { name: 'test-org/wide' });
+  hub.serve(repository);
+  const options = ['--type', 'Q4_0', '--refine', ...CALIBRATION];
+  await quantize('ordinary', repository, options);
+  const { data } = await startDaemon(['up', '--ram', '64MiB'], { data: at('small') });
+  const args = ['quantize', repository.name, '--hub-url', hub.url, '--out', at('paged'), '--json'];
+  await expect(startRun([...args, ...options], data).done).rejects.toThrow('are offered');
+  await startRun([...args, ...options, '--stream'], data).done;
+  expect(digestsOf(at('paged'))).toEqual(digestsOf(at(`${repository.name}/ordinary`)));
+});
 
 test('chunks that overflow are left out', async () => {
   const repository = serve('tiny-gemma4', 3, ({ name, bytes, shape: [rows = 1] }) => {

@@ -63,7 +63,7 @@ describe.skipIf(requireOrSkip('small disks', why))(
   () => {
     let scratch: Awaited<ReturnType<typeof makeScratch>>;
     let hub: LoopbackHub;
-    let memory: MemoryGroup;
+    const memory = new Map<string, MemoryGroup>();
     let ordinary: RunningCommand;
     let [sourceBytes, outputBytes] = [0, 0];
     const disks = new ImageDisks();
@@ -72,11 +72,18 @@ describe.skipIf(requireOrSkip('small disks', why))(
     const mountDisk = (name: string, bytes: number): string =>
       disks.mount(at(name), ROOM.reserve + bytes);
 
+    /** Each machine has its own memory, also after a restart. */
+    function start(disk: string, ...args: string[]): Promise<Daemon> {
+      const group = memory.get(disk) ?? makeMemoryGroup(MEMORY_BYTES);
+      memory.set(disk, group);
+      return startDaemon(args, { data: `${disk}/data`, prefix: group.prefix });
+    }
+
     const up = (disk: string, ...more: string[]): Promise<Daemon> =>
-      startDaemon(['up', '--repeat', '0', ...more], {
-        data: `${disk}/data`,
-        prefix: memory.prefix,
-      });
+      start(disk, 'up', '--repeat', '0', ...more);
+
+    const memoryKills = (): number =>
+      [...memory.values()].reduce((sum, group) => sum + group.killCount(), 0);
 
     const release = (disk: string, ...more: string[]): RunningCommand => {
       const args = ['release', NAME, '--hub-url', hub.url, '--out', `${disk}/out`, '--json'];
@@ -101,14 +108,13 @@ describe.skipIf(requireOrSkip('small disks', why))(
       await daemon.stop();
       rmSync(at('ordinary/data'), { recursive: true });
       outputBytes = allocatedBytes(at('ordinary'));
-      memory = makeMemoryGroup(MEMORY_BYTES);
     }, TIMEOUT_MS);
     afterEach(async () => {
       await endDaemons();
       disks.removeAll();
     });
     afterAll(async () => {
-      await memory.remove();
+      for (const group of memory.values()) await group.remove();
       await hub.close();
       await scratch.remove();
     }, TIMEOUT_MS);
@@ -154,24 +160,32 @@ describe.skipIf(requireOrSkip('small disks', why))(
       // The plan has found the first MiB of each shard on the disk already.
       expect(most - SPEC.shards * MIB).toBeLessThan(estimate?.peers[0]?.diskBytes ?? 0);
       expect(allocatedBytes(`${disk}/data/measurements`)).toBe(0);
-      expect(memory.killCount()).toBe(0);
+      expect(memoryKills()).toBe(0);
       expect((await finished(release(disk))).events.some(streamedPast(0))).toBe(false);
     });
 
-    test('three machines keep the outputs, of which each has room for half', async () => {
+    test('three machines keep the outputs, of which each has room for half; two are killed', async () => {
       const bytes = outputBytes / 2 + ROOM.pooled * sourceBytes;
-      const disk = mountDisk('nas', bytes);
-      const nas = await up(disk, '--name', 'nas', '--listen', '127.0.0.1:0');
-      for (const name of ['a', 'b']) {
-        const offer = `${Math.floor((isLarge ? bytes : outputBytes / 2) / MIB)}MiB`;
-        const args = ['join', nas.token, '--name', name, '--threads', '1', '--disk', offer];
-        await startDaemon(args, { data: `${mountDisk(name, bytes)}/data` });
-      }
+      const [disk = '', a = '', b = ''] = ['nas', 'a', 'b'].map((name) => mountDisk(name, bytes));
+      const offer = `${Math.floor((isLarge ? bytes : outputBytes / 2) / MIB)}MiB`;
+      const limits = ['--threads', '1', '--disk', offer];
+      const startNas = (): Promise<Daemon> => up(disk, '--name', 'nas', '--listen', '127.0.0.1:0');
+      const nas = await startNas();
+      const worker = await start(a, 'join', nas.token, '--name', 'a', ...limits);
+      await start(b, 'join', nas.token, '--name', 'b', ...limits);
       await untilCluster(nas, (view) => connectedNames(view).length === 2, 'whole');
       const before = servedBytes(hub);
-      const { events } = await finished(release(disk, '--leave'));
-      expect(events.some(streamedPast(1))).toBe(true);
-      expect(servedBytes(hub) - before).toBe(sourceBytes);
+      await release(disk, '--leave').until(streamedPast(0.3));
+      await nas.kill();
+      const resumed = startRun(['attach', '--json'], (await startNas()).data);
+      await resumed.until(streamedPast(0.6));
+      await worker.kill();
+      await start(a, 'join', '--name', 'a', ...limits);
+      const { events } = await finished(resumed);
+      const served = servedBytes(hub) - before;
+      console.log(`source ${sourceBytes}, served ${served}`);
+      expect(served).toBeLessThan(sourceBytes * (1 + 5 / SPEC.shards));
+      expect(memoryKills()).toBe(0);
       expect(resultsOf(events)).toEqual(resultsOf(ordinary.events));
       const machines = events.flatMap((event) => (event.type === 'output' && event.machine) || []);
       expect(new Set(machines)).toEqual(new Set(['a', 'b']));

@@ -4,7 +4,7 @@ import type { RunEvent } from '../../proto/events/events.ts';
 import type { LoopbackHub } from '../support/hub/loopback-hub.ts';
 import type { Repository } from '../support/hub/repository.ts';
 
-const isTensorFile = (path: string): boolean => path.endsWith('.safetensors');
+const isTensorFile = (path: string): boolean => /\.(safetensors|gguf)$/.test(path);
 
 export function tensorFileBytes({ files }: Repository): number {
   return files.reduce((sum, { path, bytes }) => sum + (isTensorFile(path) ? bytes : 0), 0);

@@ -425,7 +425,7 @@ export interface DurableFolders {
   rename(id: string, to: string): Promise<void>;
 }
 
-/** Returns the same numbers, in a mapped file if they are many. */
+/** Returns the same numbers, in a mapped file if they are many. They may be changed there. */
 export type PageOut = (numbers: Float32Array) => Promise<Float32Array>;
 
 /** Results that later runs can reuse. Any of them may have been deleted the next time. */

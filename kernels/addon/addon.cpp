@@ -2,7 +2,7 @@
 //
 //   new Kernels({threads, isa?}) ──▶ quantize(job), sha256(bytes), sha256File(path), …  ──▶ promises
 //   lockFile(descriptor) ──▶ errno, or 0 if the lock is held until the file is closed
-//   mapFile(descriptor, bytes) ──▶ an ArrayBuffer whose pages the system reads from the file
+//   mapFile(descriptor, bytes) ──▶ an ArrayBuffer whose pages the system keeps in the file
 //
 // Every argument is checked here, because a kernel checks nothing: an invalid one rejects the
 // promise with a TypeError. Buffers are referenced while a task uses them; their owner must neither
@@ -98,7 +98,7 @@ class Border : public Promising<Border> {
       return env.Undefined();
     }
     void* const memory =
-        mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+        mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (memory == MAP_FAILED) {
       Napi::Error::New(env, "no memory").ThrowAsJavaScriptException();
       return env.Undefined();
@@ -203,7 +203,7 @@ Napi::Value LockFile(const Napi::CallbackInfo& call) {
   return Napi::Number::New(env, failed == 0 ? 0 : errno);
 }
 
-// Undefined if the file cannot be mapped. Writes to the buffer do not reach the file.
+// Undefined if the file cannot be mapped. Writes to the buffer go to the file.
 Napi::Value MapFile(const Napi::CallbackInfo& call) {
   const Napi::Env env = call.Env();
   size_t size = 0;

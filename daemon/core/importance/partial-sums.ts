@@ -48,18 +48,27 @@ export function mergeSums(
   other: LayerSums,
 ): LayerSums {
   assert(one.layer === other.layer, 'only sums of one layer are merged');
-  assert(one.bytes.length === other.bytes.length, 'sums of one layer have one size');
   assert(areDisjoint(one.groups, other.groups), 'only disjoint groups are merged');
   const bytes = one.bytes.slice();
+  addSums(statistics, bytes, other.bytes);
+  return { layer: one.layer, groups: unionOf(one.groups, other.groups), bytes };
+}
+
+/** The same in place. @throws FaultError sumsOverflow */
+export function addSums(
+  statistics: readonly Statistic[],
+  into: Uint8Array,
+  added: Uint8Array,
+): void {
+  assert(into.length === added.length, 'sums of one layer have one size');
   const end = countsOffset(statistics);
-  const overflow = addFixed(bytes.subarray(0, end), other.bytes.subarray(0, end));
+  const overflow = addFixed(into.subarray(0, end), added.subarray(0, end));
   if (overflow !== undefined) {
     throw new FaultError(importanceFaults.sumsOverflow, placeOfSum(statistics, overflow));
   }
-  const moments = gramOffset(statistics);
-  addCounts(bytes.subarray(end, moments), other.bytes.subarray(end, moments));
-  addGram(bytes.subarray(moments), other.bytes.subarray(moments));
-  return { layer: one.layer, groups: unionOf(one.groups, other.groups), bytes };
+  const gram = gramOffset(statistics);
+  addCounts(into.subarray(end, gram), added.subarray(end, gram));
+  addGram(into.subarray(gram), added.subarray(gram));
 }
 
 function addCounts(into: Uint8Array, added: Uint8Array): void {

@@ -76,6 +76,8 @@ export interface StageIo {
   prepared?(): void;
   /** Called with the number of chunks that have passed one more layer, unless it only replays them. */
   passed(chunks: number): void;
+  /** Zeros for the sums of a layer that take none of the offered memory. */
+  pagedSums?: ((layer: number, bytes: number) => Promise<Uint8Array>) | undefined;
   /** Stores a layer's sums over all chunks of the lease. */
   keepSums(layer: number, sums: Uint8Array): Promise<void>;
 }
@@ -218,7 +220,7 @@ export class StageRunner {
     }
     io.prepared?.();
     const registers = stageRegisters(model, indexes);
-    const plan = this.#plan(task, prepared, registers);
+    const plan = this.#plan(task, io, prepared, registers);
     if (this.#scratch.length < plan.scratchBytes) this.#scratch = new Uint8Array(plan.scratchBytes);
     const empty = { sums: new Map(), bad: new Set<number>(), ubatches: 0, computeMs: 0 };
     return { ...task, prepared, registers, plan, io, signal, ...empty };
@@ -226,13 +228,15 @@ export class StageRunner {
 
   #plan(
     task: StageTask,
+    io: StageIo,
     prepared: readonly PreparedLayer[],
     registers: readonly ActivationRegister[],
   ): UbatchPlan {
     const { model, memoryBytes, cacheBytes, sourceBytes } = this.#parts;
     const { positions } = model;
     const widths = registers.reduce((sum, { width }) => sum + width, 0);
-    const sums = [...task.collect].map((index) => sumsBytes(model.statistics[index] ?? []));
+    const inMemory = io.pagedSums ? [] : [...task.collect];
+    const sums = inMemory.map((index) => sumsBytes(model.statistics[index] ?? []));
     let weights = 0;
     for (let index = task.from; index < task.to; index++) weights += sourceBytes(index);
     return planUbatches({
@@ -351,7 +355,7 @@ export class StageRunner {
     const layer = model.layers[index];
     const prepared = stage.prepared[index - stage.from];
     assert(layer !== undefined && prepared !== undefined, `layer ${index} is prepared`);
-    const account = stage.collect.has(index) ? this.#account(stage, layer, index) : undefined;
+    const account = stage.collect.has(index) ? await this.#account(stage, layer, index) : undefined;
     const { sliceChunks } = stage.plan;
     const isCounted = account !== undefined || model.listed !== undefined;
     const sums = account === undefined || model.listed ? {} : { sums: account.own };
@@ -380,13 +384,12 @@ export class StageRunner {
     }
   }
 
-  #account(stage: Stage, layer: Layer, index: number): LayerAccount {
+  async #account(stage: Stage, layer: Layer, index: number): Promise<LayerAccount> {
     const known = stage.sums.get(index);
     if (known !== undefined) return known;
     const { model } = this.#parts;
-    const own = new Uint8Array(
-      sumsBytes((model.listed && model.statistics[index]) ?? layer.statistics),
-    );
+    const bytes = sumsBytes((model.listed && model.statistics[index]) ?? layer.statistics);
+    const own = (await stage.io.pagedSums?.(index, bytes)) ?? new Uint8Array(bytes);
     const losses = model.loss?.layer === index ? new LossSums(model.positions) : undefined;
     const account = { own, statistics: layer.statistics, losses };
     stage.sums.set(index, account);

@@ -31,6 +31,7 @@ import { stateBytes } from '../measure/stage-io.ts';
 import { isWorking } from '../shared/offers.ts';
 import { Progress } from '../shared/progress.ts';
 import { CheckedFiles } from '../stream/checked-files.ts';
+import { pagedSumsBytes } from '../stream/paged-sums.ts';
 import { SourceStream } from '../stream/source-stream.ts';
 import { Streaming } from '../stream/streaming.ts';
 import {
@@ -77,7 +78,7 @@ function passBytes(run: Run, chunks?: number) {
     sizes.matrix = space.matrixBytes;
     // The matrix is paged out beside them.
     sizes.sums = space.sumsBytes + sizes.matrix;
-    sizes.streamedSums += sizes.matrix;
+    sizes.streamedSums += sizes.matrix + 2 * pagedSumsBytes(measured, ports.offer.memoryBytes);
     tokens += count * calibration.ctx;
   }
   // Those before a step, and those after it.

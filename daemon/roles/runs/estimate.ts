@@ -52,6 +52,7 @@ import { leastUbatchBytes } from '../measure/ubatch-plan.ts';
 import { benchmarkMatmul } from '../shared/benchmark-matmul.ts';
 import { type BusyClock, benchmarkHashing, benchmarkTypes } from '../shared/benchmark-types.ts';
 import { isWorking, localOffer, offerOf } from '../shared/offers.ts';
+import { pagedSumsBytes } from '../stream/paged-sums.ts';
 import { workParts } from './disk-use.ts';
 import { filesOf, isLeft, sourceParts } from './preflight.ts';
 import type { LaterOutput, PlannedRun, RunPorts } from './run-ports.ts';
@@ -267,7 +268,7 @@ async function searchingOf(run: EstimatedRun): Promise<EstimateRequest['searchin
 }
 
 async function measuringOf(
-  { calibration, described, plan, source }: EstimatedRun,
+  { calibration, described, plan, source, streaming }: EstimatedRun,
   ports: RunPorts,
   precision?: Precision,
 ): Promise<MeasuringWork | undefined> {
@@ -290,13 +291,15 @@ async function measuringOf(
     };
   };
   const speed = await ports.multiplicationsPerSecond();
+  const isPaged = streaming && pagedSumsBytes(measured, ports.offer.memoryBytes) > 0;
+  const inMemory = isPaged ? { ...measured, statistics: [] } : measured;
   return {
     layers: layerCosts(
       measured,
       measured.layers.map(({ weights }) => sourceBytesOf(sources(weights))),
     ),
     mayCut: (boundary) => measured.boundaries[boundary] !== undefined,
-    stageRam: (from, to, threads) => stageRam(measured, { from, to }, calibration.chunks, threads),
+    stageRam: (from, to, threads) => stageRam(inMemory, { from, to }, calibration.chunks, threads),
     // Where the weights are not here yet, synthetic ones give nearly the same result.
     multiplicationsPerSecond: (await matmulSpeed(forward, place, ports)) ?? LAYER_SHARE * speed,
     speed,

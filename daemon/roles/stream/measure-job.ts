@@ -7,10 +7,9 @@
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import { runId } from '../../core/ids/unit-id.ts';
-import { groupSet } from '../../core/importance/group-set.ts';
 import type { MatrixEntry } from '../../core/importance/importance-matrix.ts';
 import { layerEntries } from '../../core/importance/measured.ts';
-import { type LayerSums, mergeSums } from '../../core/importance/partial-sums.ts';
+import { addSums } from '../../core/importance/partial-sums.ts';
 import { gramOffset } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import type { StreamStep } from '../../core/plan/stream-steps.ts';
@@ -26,6 +25,7 @@ import { type Measured, matrixOf, openMeasurement, type Reused } from '../measur
 import { measureFaults } from '../measure/measure-faults.ts';
 import type { MeasureContext, MeasurePorts, MeasureRequest } from '../measure/prepare-measure.ts';
 import { CheckedFiles } from './checked-files.ts';
+import { PagedSums, pagedSumsBytes } from './paged-sums.ts';
 import { PassJob } from './pass-job.ts';
 import type { StreamJob } from './source-stream.ts';
 
@@ -54,7 +54,10 @@ export class StreamedMeasurement {
   /** The folder of the Gram matrices. */
   readonly #folder: string;
   /** The sums of the step in progress, by layer. */
-  readonly #sums = new Map<number, LayerSums>();
+  readonly #sums = new Map<number, Uint8Array>();
+  readonly #paged: PagedSums | undefined;
+  /** The first layer of that step. */
+  #from = 0;
   leftOut: readonly number[] = [];
 
   private constructor(
@@ -70,6 +73,8 @@ export class StreamedMeasurement {
     this.#ports = ports;
     this.#context = context;
     this.#folder = runId(ports.sha256, ['streamed moments', opened.name]);
+    const bytes = pagedSumsBytes(opened.prepared.model, ports.offer.memoryBytes);
+    this.#paged = bytes > 0 && ports.pageOut ? new PagedSums(bytes, ports.pageOut) : undefined;
   }
 
   static async open(request: MeasureRequest, ports: MeasurePorts, context: Context) {
@@ -113,8 +118,9 @@ export class StreamedMeasurement {
       run: async (step) => {
         await (await this.#ports.measurements.open(this.#folder)).drop();
         this.#sums.clear();
+        this.#from = step.from;
         await pass.compute(step);
-        for (const [layer, { bytes }] of this.#sums) await this.#keep(layer, bytes);
+        for (const [layer, bytes] of this.#sums) await this.#keep(layer, bytes);
         this.#sums.clear();
         await pass.advance(step);
       },
@@ -181,17 +187,17 @@ export class StreamedMeasurement {
   #openPass(): Promise<PassJob> {
     const { prepared, calibration } = this.opened;
     const { source, calibration: options } = this.#request;
-    const keepSums = async (layer: number, group: number, bytes: Uint8Array): Promise<void> => {
-      const sums = { layer, groups: groupSet([group]), bytes };
-      const before = this.#sums.get(layer) ?? {
-        layer,
-        groups: [],
-        bytes: new Uint8Array(bytes.length),
-      };
-      this.#sums.set(layer, mergeSums(prepared.model.statistics[layer] ?? [], before, sums));
+    const paged = this.#paged;
+    const zeros = async (copy: string, layer: number, bytes: number): Promise<Uint8Array> =>
+      paged?.zeros(`${copy} ${layer - this.#from}`, bytes) ?? new Uint8Array(bytes);
+    const keepSums = async (layer: number, _group: number, bytes: Uint8Array): Promise<void> => {
+      const total = this.#sums.get(layer) ?? (await zeros('total', layer, bytes.length));
+      addSums(prepared.model.statistics[layer] ?? [], total, bytes);
+      this.#sums.set(layer, total);
     };
     const pass = {
       ...{ ...prepared, variants: [{ ...prepared, source }], calibration, keepSums },
+      pagedSums: paged && ((layer: number, bytes: number) => zeros('group', layer, bytes)),
       ...{ leftOut: this.leftOut, waveChunks: options.waveChunks },
       badChunks: (chunks: readonly number[]) => new ChunksLeftOut(chunks),
     };

@@ -18,7 +18,7 @@ import { type StageIo, StageRunner } from '../measure/stage-runner.ts';
 import { CheckedFiles } from './checked-files.ts';
 import type { StreamJob } from './source-stream.ts';
 
-export interface StreamedPass extends OwnPass, Pick<Measuring, 'id'> {
+export interface StreamedPass extends OwnPass, Pick<Measuring, 'id'>, Pick<StageIo, 'pagedSums'> {
   /** The numbers of chunks that do not take part. */
   readonly leftOut?: readonly number[];
   readonly waveChunks?: number | undefined;
@@ -135,6 +135,7 @@ export class PassJob implements StreamJob {
       readInputs: async (layer, chunk, into) =>
         scatter(gather(await front.inputs(layer, chunk)), into),
       keepState: (boundary, chunk, from) => files.write(`${boundary}/${chunk}`, gather(from)),
+      pagedSums: this.#of.pagedSums,
       keepSums: (layer, sums) => this.#of.keepSums(layer, group, sums),
       reached: async () => undefined,
       passed: () => undefined,
