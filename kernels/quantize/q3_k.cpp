@@ -153,9 +153,9 @@ QUANTD_LANE Int<W> SearchAll(const Float<W>* x, const float* const* importance, 
     into.scales[j] = fit.scale;
     StoredLevels<W, kLevels>(x + 16 * j, fit, into.levels + 4 * j);
   }
-  Float<W> matmuls[16];
-  for (int j = 0; j < 16; ++j) matmuls[j] = sums[j] * into.scales[j];
-  const SymmetricFit<W> fit = FitSymmetric<W, 16, 32, false>(into.scales, sums, matmuls);
+  Float<W> products[16];
+  for (int j = 0; j < 16; ++j) products[j] = sums[j] * into.scales[j];
+  const SymmetricFit<W> fit = FitSymmetric<W, 16, 32, false>(into.scales, sums, products);
   for (int j = 0; j < 16; ++j) codes[j] = StoredLevel<W, 32>(into.scales[j], fit);
   return HalfBits(fit.scale);
 }

@@ -19,6 +19,7 @@ using I = Int<W>;
 constexpr int kRun = kBlockElementsMax;
 constexpr int kSubBlockMax = 32;
 // Sums that stay in registers.
+constexpr int kCodesTogether = 8;
 constexpr int kTile = W == 16 ? 16 : 8;
 
 QUANTD_LANE F Zero() { return F::Set(0.0f); }
@@ -38,10 +39,7 @@ QUANTD_LANE F NearestOnCurve(F value) {
   return level;
 }
 
-F NearestHalf(F value) {
-  for (int l = 0; l < W; ++l) SetLane(value, l, FloatFromHalf(HalfFromFloat(GetLane(value, l))));
-  return value;
-}
+F NearestHalf(F value) { return FloatOfHalf(HalfBits(value)); }
 
 // sums[c] += u[k] · G[k][c], k ascending.
 void AddProduct(const float* gram, const F* u, int count, int columns, F* sums) {
@@ -82,21 +80,29 @@ class Descent {
   // Lanes without a row repeat the last one.
   void Run(size_t first) {
     const int rows = request_.rows - first < W ? static_cast<int>(request_.rows - first) : W;
+    const float* slopes[W];
     for (int l = 0; l < W; ++l) {
       const size_t row = first + static_cast<size_t>(l < rows ? l : rows - 1);
-      p_.Read(request_.blocks + row * request_.row_bytes, columns_, l);
-      for (int c = 0; c < columns_; ++c) SetLane(slopes_[c], l, request_.slopes[row * kRun + c]);
+      p_.Read(request_.blocks + row * request_.row_bytes, columns_, l, rows_.of[l]);
+      slopes[l] = request_.slopes + row * kRun;
     }
+    rows_.Load(columns_, p_.level);
+    LoadElements<W>(slopes, 0, columns_, slopes_);
     for (int c = 0; c < columns_; ++c) added_[c] = Zero();
     const int sub = p_.ranges.sub_block;
     for (int at = 0; at < columns_; at += sub) StepSubBlock(at, 0);
     if (p_.block == kRun) StepHalves({kRun, request_.gram, slopes_, added_}, 0);
     for (int at = 0; at < columns_; at += sub) StepSubBlock(at, at + sub);
+    rows_.Store(p_.level, columns_);
     for (int l = 0; l < rows; ++l) {
-      const size_t row = first + static_cast<size_t>(l);
-      p_.Write(request_.blocks + row * request_.row_bytes, columns_, l);
-      float* const errors = request_.errors + row * request_.error_stride;
-      for (int c = 0; c < columns_; ++c) errors[c] = errors[c] + GetLane(added_[c], l);
+      p_.Write(request_.blocks + (first + l) * request_.row_bytes, columns_, l, rows_.of[l]);
+    }
+    rows_.Store(added_, columns_);
+    for (int l = 0; l < rows; ++l) {
+      float* const errors = request_.errors + (first + l) * request_.error_stride;
+      for (int c = 0; c < columns_; c += W) {
+        (F::Load(errors + c) + F::Load(rows_.of[l] + c)).Store(errors + c);
+      }
     }
   }
 
@@ -131,7 +137,7 @@ class Descent {
     } else if (p_.grid.columns == 4) {
       for (int j = 0; j < count; j += 4) StepPoint<4>(stretch, j, factor, p_.level + at + j);
     } else {
-      for (int j = 0; j < count; ++j) StepCode(stretch, j, factor, p_.level[at + j]);
+      for (int j = 0; j < count; j += kCodesTogether) StepCodes(stretch, j, factor, p_.level + at);
     }
     AddProduct(gram + needed, added, count, columns_ - needed, slopes_ + needed);
     for (int j = 0; j < count; ++j) added_[at + j] = added_[at + j] + added[j];
@@ -169,18 +175,38 @@ class Descent {
     }
   }
 
-  void StepCode(const Stretch& s, int j, F factor, F& level) const {
+  // The slopes of the columns from `first` on stay in registers; later ones get all their errors at once.
+  void StepCodes(const Stretch& s, int first, F factor, F* levels) const {
+    F errors[kCodesTogether];
+#pragma GCC unroll 8
+    for (int i = 0; i < kCodesTogether; ++i) {
+      const int j = first + i;
+      F slope = s.slopes[j];
+#pragma GCC unroll 8
+      for (int k = 0; k < i; ++k) slope = slope + errors[k] * s.Gram(first + k, j);
+      errors[i] = StepCode(slope, s.Gram(j, j), factor, levels[j]);
+      s.added[j] = s.added[j] + errors[i];
+    }
+    for (int j = first + kCodesTogether; j < s.count; ++j) {
+      F slope = s.slopes[j];
+#pragma GCC unroll 8
+      for (int k = 0; k < kCodesTogether; ++k) slope = slope + errors[k] * s.Gram(first + k, j);
+      s.slopes[j] = slope;
+    }
+  }
+
+  // Returns what the error of the column grows by.
+  QUANTD_LANE F StepCode(F slope, F diagonal, F factor, F& level) const {
     const Ranges& r = p_.ranges;
-    const F slope = s.slopes[j];
-    const F wanted = level + slope * (F::Set(1.0f) / (factor * s.Gram(j, j)));
+    const F wanted = level + slope * (F::Set(1.0f) / (factor * diagonal));
     const F to = r.levels == Levels::kCurve
                      ? NearestOnCurve(wanted)
                      : NearestStep(wanted, static_cast<float>(r.level_low),
                                    static_cast<float>(r.level_high));
     const F step = factor * (to - level);
-    const Mask<W> gains = step * (slope + slope - step * s.Gram(j, j)) > Zero();
+    const Mask<W> gains = step * (slope + slope - step * diagonal) > Zero();
     level = Select(gains, to, level);
-    s.Add(j, Select(gains, Zero() - step, Zero()), j + 1);
+    return Select(gains, Zero() - step, Zero());
   }
 
   // The N columns from j on, which are one point of a grid.
@@ -264,6 +290,7 @@ class Descent {
   const DescentRequest& request_;
   const int columns_;
   Parts<W> p_;
+  Rows<W> rows_;
   F slopes_[kRun];
   F added_[kRun];
   F u_[kRun];

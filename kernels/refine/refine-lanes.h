@@ -6,9 +6,9 @@
 #ifndef QUANTD_REFINE_REFINE_LANES_H_
 #define QUANTD_REFINE_REFINE_LANES_H_
 
+#include "quantize/block-lanes.h"
 #include "quantize/iq/codebook-grids.h"
 #include "quantize/iq/codebooks.h"
-#include "simd/lanes.h"
 #include "quantize/level-tables.h"
 #include "refine/block-fields.h"
 
@@ -97,6 +97,29 @@ QUANTD_LANE void SetLane(Float<W>& lanes, int lane, Number number) {
   memcpy(reinterpret_cast<char*>(&lanes) + lane * sizeof value, &value, sizeof value);
 }
 
+// A run of columns of W rows, on its way into lanes or out of them.
+template <int W>
+struct Rows {
+  Rows() {
+    for (int l = 0; l < W; ++l) of[l] = numbers_[l];
+  }
+  void Load(int columns, Float<W>* into) const { LoadElements<W>(of, 0, columns, into); }
+  void Store(const Float<W>* from, int columns) {
+    for (int at = 0; at < columns; at += 4) {
+      const Int<W> words[] = {Bits(from[at]), Bits(from[at + 1]), Bits(from[at + 2]),
+                              Bits(from[at + 3])};
+      uint8_t* bytes[W];
+      for (int l = 0; l < W; ++l) bytes[l] = reinterpret_cast<uint8_t*>(numbers_[l]);
+      StoreFour<W>(words, at, bytes);
+    }
+  }
+
+  float* of[W];
+
+ private:
+  alignas(64) float numbers_[W][kRefinedStride];
+};
+
 template <int W>
 class Parts {
  public:
@@ -107,7 +130,8 @@ class Parts {
         ranges(RangesOf(index)),
         grid(GridOf(index)) {}
 
-  void Read(uint8_t* bytes, int columns, int lane) {
+  // The levels go to `levels`, not yet into the lane.
+  void Read(uint8_t* bytes, int columns, int lane, float* __restrict levels) {
     const Format& of = kFormats[format];
     for (int at = 0; at < columns; at += block, bytes += of.block_bytes) {
       Fields fields = {};
@@ -119,17 +143,17 @@ class Parts {
         SetLane(minimum[sub], lane, ranges.minimum_high - fields.minima[j]);
       }
       if (ranges.levels == Levels::kGrid) {
-        ReadGrid(fields, lane);
+        ReadGrid(fields, levels);
       } else if (ranges.levels == Levels::kCurve) {
-        for (int i = 0; i < block; ++i) SetLane(level[at + i], lane, kCurveLevels[fields.codes[i]]);
+        for (int i = 0; i < block; ++i) levels[at + i] = kCurveLevels[fields.codes[i]];
       } else {
-        for (int i = 0; i < block; ++i)
-          SetLane(level[at + i], lane, fields.codes[i] + ranges.level_low);
+        const auto low = static_cast<float>(ranges.level_low);
+        for (int i = 0; i < block; ++i) levels[at + i] = fields.codes[i] + low;
       }
     }
   }
 
-  void Write(uint8_t* bytes, int columns, int lane) const {
+  void Write(uint8_t* bytes, int columns, int lane, const float* __restrict levels) const {
     const Format& of = kFormats[format];
     for (int at = 0; at < columns; at += block, bytes += of.block_bytes) {
       Fields fields = {};
@@ -138,14 +162,12 @@ class Parts {
         fields.minima[j] = Byte(ranges.minimum_high - GetLane(minimum[sub], lane));
       }
       if (ranges.levels == Levels::kGrid) {
-        WriteGrid(fields, lane);
+        WriteGrid(fields, levels);
       } else if (ranges.levels == Levels::kCurve) {
-        for (int i = 0; i < block; ++i) {
-          fields.codes[i] = kCurveCodes.of[Byte(GetLane(level[at + i], lane) + 128)];
-        }
+        for (int i = 0; i < block; ++i) fields.codes[i] = kCurveCodes.of[Byte(levels[at + i] + 128)];
       } else {
         const auto low = static_cast<float>(ranges.level_low);
-        for (int i = 0; i < block; ++i) fields.codes[i] = Byte(GetLane(level[at + i], lane) - low);
+        for (int i = 0; i < block; ++i) fields.codes[i] = Byte(levels[at + i] - low);
       }
       memset(bytes, 0, of.block_bytes);
       Layout<true>(bytes, fields).Transfer(format);
@@ -170,7 +192,7 @@ class Parts {
   // Q6_K alone has its scales in two's complement.
   uint8_t ScaleSign() const { return format == kQ6_K ? 0x80 : 0; }
 
-  void ReadGrid(Fields& fields, int lane) {
+  void ReadGrid(Fields& fields, float* levels) const {
     const int bits = grid.Bits();
     for (int point = 0, i = 0; i < block; ++point) {
       int code = grid.points[fields.codes[point] | fields.ninths[point] << 8];
@@ -178,18 +200,17 @@ class Parts {
         // The eighth sign is not stored.
         if (grid.has_parity && i % 8 < 7) fields.signs[i | 7] ^= fields.signs[i];
         const float size = grid.Level(code & ((1 << bits) - 1));
-        SetLane(level[i], lane, size * static_cast<float>(1 - 2 * fields.signs[i]));
+        levels[i] = size * static_cast<float>(1 - 2 * fields.signs[i]);
       }
     }
   }
 
-  void WriteGrid(Fields& fields, int lane) const {
+  void WriteGrid(Fields& fields, const float* levels) const {
     for (int point = 0, i = 0; i < block; ++point) {
       int code = 0;
       for (int k = 0; k < grid.columns; ++k, ++i) {
-        const float value = GetLane(level[i], lane);
-        fields.signs[i] = value < 0;
-        code |= Byte(Magnitude(value)) / 4 << grid.Bits() * k;
+        fields.signs[i] = levels[i] < 0;
+        code |= Byte(Magnitude(levels[i])) / 4 << grid.Bits() * k;
       }
       fields.codes[point] = static_cast<uint8_t>(grid.book->indices[code]);
       fields.ninths[point] = static_cast<uint8_t>(grid.book->indices[code] >> 8);

@@ -34,7 +34,16 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
   std::vector<float> slopes(rows * kRun);
   std::vector<float> square(kRun * kRefinedStride);
   std::vector<Line> packed(matmuls.packed_bytes(rows, span) / sizeof(Line));
-  std::vector<const float*> error_rows(rows);
+  std::vector<const float*> error_rows(matmuls.panel_tokens);
+  // A panel has its columns in order, so those that have changed can be packed alone.
+  const auto pack = [&](size_t width, size_t at, size_t count) {
+    for (size_t first = 0; first < rows; first += matmuls.panel_tokens) {
+      const size_t some = std::min(matmuls.panel_tokens, rows - first);
+      for (size_t r = 0; r < some; ++r) error_rows[r] = &errors[(first + r) * span + at];
+      const size_t offset = matmuls.packed_bytes(first, width) + matmuls.packed_bytes(some, at);
+      matmuls.pack(error_rows.data(), some, count, reinterpret_cast<uint8_t*>(&packed[0]) + offset);
+    }
+  };
   const uint8_t* gram = given.gram;
   for (size_t first = 0; first < given.columns; first += span) {
     const size_t width = std::min(span, given.columns - first);
@@ -44,8 +53,8 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
       const float* const values = given.values + r * given.columns + first;
       kernels.dequantize[given.format](blocks + r * row_bytes, width, row);
       for (size_t c = 0; c < width; ++c) row[c] = values[c] - row[c];
-      error_rows[r] = row;
     }
+    pack(width, 0, width);
     std::optional<ScaledGram> scaled;
     if (given.factors != nullptr) scaled.emplace(gram, width, given.factors + first);
     for (int pass = 0; pass < kPasses; ++pass) {
@@ -53,7 +62,6 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
         if (!goes_on()) return;
         const size_t count = std::min(kRun, width - at);
         const uint8_t* const lines = scaled ? scaled->Lines(at, count) : gram + 2 * at * width;
-        matmuls.pack(error_rows.data(), rows, width, packed[0].bytes);
         matmuls.multiply(packed[0].bytes, rows, width, lines, 2 * width, count, slopes.data(),
                          kRun);
         for (size_t c = 0; c < count; ++c) {
@@ -62,6 +70,7 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
         }
         kernels.descend({given.format, rows, count, square.data(), slopes.data(),
                          errors.data() + at, span, blocks + bytes_of(at), row_bytes});
+        pack(width, at, count);
       }
     }
     gram += 2 * width * width;

@@ -156,21 +156,6 @@ QUANTD_LANE Int<W> Clamp(Int<W> value, int low, int high) {
   return Min(Max(value, Int<W>::Set(low)), Int<W>::Set(high));
 }
 
-// into[i] holds element i of every lane: lane l reads from lanes[l][0 .. count).
-template <int W>
-QUANTD_LANE void LoadLanes(const float* const* lanes, int count, Float<W>* into) {
-  if constexpr (W == 1) {
-    for (int i = 0; i < count; ++i) into[i] = Float<1>::Load(lanes[0] + i);
-  } else {
-    // Small squares keep both sides in the L1 cache; the compiler does no better by itself.
-    alignas(64) float square[W];
-    for (int i = 0; i < count; ++i) {
-      for (int l = 0; l < W; ++l) square[l] = lanes[l][i];
-      into[i] = Float<W>::Load(square);
-    }
-  }
-}
-
 }  // namespace
 }  // namespace quantd
 

@@ -9,6 +9,7 @@
 #ifndef QUANTD_QUANTIZE_IQ_CODEBOOK_FIT_H_
 #define QUANTD_QUANTIZE_IQ_CODEBOOK_FIT_H_
 
+#include "quantize/block-lanes.h"
 #include "quantize/iq/codebook-search.h"
 #include "simd/lanes.h"
 
@@ -111,7 +112,7 @@ struct Panel {
 
   Float<W> x[kElements];
   Float<W> weights[kElements];
-  Float<W> matmuls[kElements];  // weights * x
+  Float<W> products[kElements];  // weights * x
   const float* lane_x[W];
   const float* lane_roots[W];
   Int<W> codes[kGroups];    // The current points.
@@ -129,9 +130,9 @@ struct Panel {
       lane_weights[l] = block.weights + start;
       lane_roots[l] = block.roots + start;
     }
-    LoadLanes(lane_x, kElements, x);
-    LoadLanes(lane_weights, kElements, weights);
-    for (int i = 0; i < kElements; ++i) matmuls[i] = weights[i] * x[i];
+    LoadElements(lane_x, 0, kElements, x);
+    LoadElements(lane_weights, 0, kElements, weights);
+    for (int i = 0; i < kElements; ++i) products[i] = weights[i] * x[i];
     failed = 0;
   }
 
@@ -189,7 +190,7 @@ struct Panel {
         const Int<W> level = rest & Int<W>::Set((1 << Type::kLevelBits) - 1);
         rest = ShiftRight<Type::kLevelBits>(rest);
         const Float<W> q = ToFloat(level + level + Int<W>::Set(1));
-        xq = xq + matmuls[i] * q;
+        xq = xq + products[i] * q;
         qq = qq + weights[i] * q * q;
       }
     }

@@ -56,8 +56,8 @@ struct SplitPanel {
       lane_x[l] = block.x + start;
       lane_weights[l] = block.weights + start;
     }
-    LoadLanes(lane_x, kElements, x);
-    LoadLanes(lane_weights, kElements, weights);
+    LoadElements(lane_x, 0, kElements, x);
+    LoadElements(lane_weights, 0, kElements, weights);
     failed = 0;
   }
 
