@@ -4,12 +4,13 @@
  *   triangles of binary32, group after group ──▶ addGram ──▶ finishGram ──▶ squares of bfloat16
  *
  * Fixed point would take four times the space, so they are floats, and groups must be added in order.
- * docs/formats/refine.md defines the numbers.
+ * docs/internals/refine.md defines the numbers.
  */
 
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { Method } from '../../../proto/requests/requests.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
+import { categoryOf } from '../models/categories.ts';
 import { spanOf, spansOf, triangle, triangleNumbers } from '../models/forward/with-gram.ts';
 import type { Statistic } from '../models/forward.ts';
 
@@ -27,6 +28,21 @@ const refinableInMethod2: ReadonlySet<BlockTypeName> = new Set(['IQ2_XXS', 'IQ2_
 
 export function isRefinable(type: BlockTypeName, method: Method | undefined): boolean {
   return refinable.has(type) || (method === 2 && refinableInMethod2.has(type));
+}
+
+// In Granite and SmolLM2, such columns exceed the median by 500,000 times or more, and no others by 10,000.
+const MASSIVE = 1e5;
+
+/**
+ * Whether a down projection reads massive activations, with which the first token becomes an attention sink. Its
+ * Gram matrix counts that token like any other, so refining would give up the weights that all tokens depend on.
+ */
+export function hasMassiveInput(tensor: string, importance: Float32Array): boolean {
+  if (categoryOf(tensor) !== 'down') return false;
+  let [most, small] = [0, 0];
+  for (const weight of importance) most = Math.max(most, weight);
+  for (const weight of importance) if (weight * MASSIVE < most) small++;
+  return 2 * small > importance.length;
 }
 
 /** A worker has the sums so far, those of one more group and their total, then the finished Gram matrices. */

@@ -209,6 +209,38 @@ test('an output tells its kernels where 0.1.0 may have made other blocks of it',
   expect(tellsThem(0)).toEqual([true, false]);
 });
 
+test('method 2 alone leaves the down projection of an expert with massive activations unrefined', () => {
+  const refinedOf = (name: string, largest: number): (boolean | undefined)[][] => {
+    const shape = [256, 1, 2];
+    const part = { name, dtype: 'BF16', shape, file: 'm', offset: 0, bytes: 1024 } as const;
+    const source = { kind: 'checkpoint', dtype: 'BF16', parts: [part] } as const;
+    const weights = new Float32Array(512).fill(1).fill(largest, 300, 301);
+    const digests = [1, 2].map((byte) => new Uint8Array(32).fill(byte));
+    const output = {
+      layout: layoutGguf({ metadata: [], tensors: [{ name, shape, type: 'Q4_K' }] }),
+      types: new Map([[name, 'Q4_K' as const]]),
+      isRefined: true,
+    };
+    const { tasks, outputs } = planRun({
+      ...{ sha256, fileDigests: new Map([['m', 'aa']]), gramOf: () => 'ab'.repeat(32) },
+      tensors: [{ name, shape, keepF32: false, source }],
+      importance: new Map([[name, { weights, digests }]]),
+      outputs: [
+        { ...output, file: 'one.gguf' },
+        { ...output, file: 'two.gguf', method: 2 },
+      ],
+    });
+    const made = tasks.flatMap(({ extents }) => [...extents]);
+    return outputs.map(({ extents }) =>
+      extents.map(({ unit }) => made.find((extent) => extent.unit === unit)?.isRefined),
+    );
+  };
+  const all = [true, true];
+  expect(refinedOf('blk.0.ffn_down_exps.weight', 1e6)).toEqual([all, [true, undefined]]);
+  expect(refinedOf('blk.0.ffn_down_exps.weight', 1e4)).toEqual([all, all]);
+  expect(refinedOf('blk.0.ffn_up_exps.weight', 1e6)).toEqual([all, all]);
+});
+
 test('rows of a run are whole blocks of its type', () => {
   const plan = planOf(['Q6_K']);
   for (const { extents, group, columns } of plan.tasks) {

@@ -23,7 +23,13 @@ import {
   METHOD_2,
   type TensorScaling,
 } from '../importance/channel-scales.ts';
-import { type GramOf, isRefinable, REFINED, REFINING } from '../importance/gram.ts';
+import {
+  type GramOf,
+  hasMassiveInput,
+  isRefinable,
+  REFINED,
+  REFINING,
+} from '../importance/gram.ts';
 import { sliceOf, type TensorImportance, usesImportance } from '../importance/importance.ts';
 import { numberBytes } from '../importance/weights.ts';
 import { tokenEmbedding } from '../models/categories.ts';
@@ -41,6 +47,7 @@ import {
   type OutputExtentIndex,
   type OutputExtents,
   outputExtents,
+  type TaskExtentIndex,
   type TaskExtents,
   taskExtents,
 } from './extent-list.ts';
@@ -170,9 +177,12 @@ export function* planning(request: PlanRequest): Generator<void, Plan> {
     yield;
   }
   tasks.sort(request.order === 'source' ? bySource : byPlace(request.outputs));
+  const taken = extentsByOutput(tasks, request.outputs);
+  const arithmeticOf = arithmetics(tasks, request);
   const outputs: PlannedOutput[] = [];
   for (const [index, output] of request.outputs.entries()) {
-    outputs.push(placeExtents(output, index, tasks, request));
+    const placed = placeExtents(output, index, taken.get(output) ?? [], request.sha256);
+    outputs.push({ ...placed, arithmetic: arithmeticOf(output) });
     yield;
   }
   const sourceBytes = tasks.reduce((sum, task) => sum + rangeBytes(task.group), 0);
@@ -213,8 +223,8 @@ function rangeBytes({ ranges }: RowGroup): number {
 }
 
 interface DraftTask extends Task {
-  /** The outputs that take its extents. */
-  readonly outputs: readonly OutputRequest[];
+  /** The outputs that take its extents, and what each takes. */
+  readonly taken: ReadonlyMap<OutputRequest, Blocks>;
   /** Whether some of its columns have next to no importance. */
   readonly isFaint: boolean;
   readonly extents: TaskExtents<Omit<Extent, 'placements'> & { placements: readonly Placement[] }>;
@@ -247,8 +257,16 @@ function drafting(
   // The weights do not change copied or rounded blocks, so they must not change their ids.
   const weightsOf = ({ type }: Blocks): Uint8Array | undefined =>
     isMadeWithImportance(type, sourceType(tensor)) ? slice?.digest : undefined;
-  const all = outputs.flatMap((output) => blocksOf(output, tensor, digest !== undefined) ?? []);
-  const wanted = [...new Map(all.map((blocks) => [keyOf(blocks), blocks])).values()];
+  const mayRefine = ({ method }: OutputRequest): boolean =>
+    digest !== undefined && !(method === 2 && slice && hasMassiveInput(tensor.name, slice.weights));
+  const wanted: Blocks[] = [];
+  const taken = new Map<OutputRequest, Blocks>();
+  for (const output of outputs) {
+    const blocks = blocksOf(output, tensor, mayRefine(output));
+    if (blocks === undefined) continue;
+    taken.set(output, blocks);
+    if (!wanted.some((other) => isAlike(other, blocks))) wanted.push(blocks);
+  }
   const importance =
     slice && wanted.some(weightsOf) ? { values: slice.weights, digest: slice.digest } : undefined;
   const moments = digest && wanted.some(({ isRefined }) => isRefined) ? { digest } : undefined;
@@ -287,7 +305,7 @@ function drafting(
       memoryBytes,
       importance,
       moments,
-      outputs,
+      taken,
       isFaint,
       ...(factors && { factors }),
     };
@@ -301,19 +319,16 @@ type Blocks = Pick<Extent, 'type' | 'isRefined' | 'keepsGrid'>;
 const isAlike = (a: Blocks, b: Blocks): boolean =>
   a.type === b.type && a.isRefined === b.isRefined && a.keepsGrid === b.keepsGrid;
 
-const keyOf = ({ type, isRefined, keepsGrid }: Blocks): string =>
-  `${type} ${isRefined} ${keepsGrid}`;
-
 /** What an output wants of a tensor. Blocks that are copied stay as they are. */
 function blocksOf(
   output: OutputRequest,
   tensor: ModelTensor,
-  hasGram: boolean,
+  mayRefine: boolean,
 ): Blocks | undefined {
   const type = output.types.get(tensor.name);
   if (type === undefined) return undefined;
   if (type === sourceType(tensor)) return { type };
-  const isRefined = hasGram && output.isRefined && isRefinable(type, output.method);
+  const isRefined = mayRefine && output.isRefined && isRefinable(type, output.method);
   const keepsGrid = output.method === 2 && type === GRID_TYPE;
   return { type, ...(isRefined && { isRefined }), ...(keepsGrid && { keepsGrid }) };
 }
@@ -398,22 +413,36 @@ export function quantizeUnit(
   ]);
 }
 
-/** Gives every extent that `output` needs its offset, and records the placement in the task. */
+interface TakenExtent {
+  readonly extent: DraftTask['extents'][TaskExtentIndex];
+  readonly task: number;
+  readonly of: DraftTask;
+}
+
+/** In one pass, since each part of a split output takes few of the tasks. */
+function extentsByOutput(tasks: readonly DraftTask[], outputs: readonly OutputRequest[]) {
+  const taken = new Map(outputs.map((output): [OutputRequest, TakenExtent[]] => [output, []]));
+  for (const [task, of] of tasks.entries()) {
+    for (const [output, blocks] of of.taken) {
+      const extent = of.extents.find((each) => isAlike(each, blocks));
+      if (extent !== undefined) taken.get(output)?.push({ extent, task, of });
+    }
+  }
+  return taken;
+}
+
+/** Gives every extent that `output` takes its offset, and records the placement in the task. */
 function placeExtents(
   output: OutputRequest,
   index: number,
-  tasks: readonly DraftTask[],
-  { sha256, selfTests }: PlanRequest,
+  taken: readonly TakenExtent[],
+  sha256: Sha256,
 ): PlannedOutput {
   const starts = new Map(output.layout.tensors.map((tensor) => [tensor.name, tensor.offset]));
-  const placed = tasks.flatMap((task, taskIndex) => {
-    const blocks = blocksOf(output, task.tensor, task.moments !== undefined);
-    const extent = blocks && task.extents.find((each) => isAlike(each, blocks));
-    if (extent === undefined || !task.outputs.includes(output)) return [];
-    const start = starts.get(task.tensor.name);
-    assert(start !== undefined, `the layout of ${output.file} has no ${task.tensor.name}`);
-    const offset = start + task.group.rowStart * rowBytes(extent.type, task.columns);
-    return [{ extent, task: taskIndex, offset }];
+  const placed = taken.map(({ extent, task, of: { tensor, group, columns } }) => {
+    const start = starts.get(tensor.name);
+    assert(start !== undefined, `the layout of ${output.file} has no ${tensor.name}`);
+    return { extent, task, offset: start + group.rowStart * rowBytes(extent.type, columns) };
   });
   placed.sort((a, b) => a.offset - b.offset);
   const extents = outputExtents(placed).map(({ extent, task, offset }, position) => {
@@ -423,17 +452,23 @@ function placeExtents(
   });
   const { file, previousFiles = [], layout } = output;
   const id = outputId(sha256, layout.header, layout.fileBytes, extents);
-  const hasFarValues = tasks.some(
-    ({ tensor, isFaint }) => isFaint && affineTypes.has(output.types.get(tensor.name) ?? ''),
-  );
-  const arithmetic = blocksArithmetic(sha256, selfTests?.types ?? {}, [
-    ...output.types.values(),
-    ...new Set(tasks.map(({ tensor }) => sourceType(tensor))),
-    ...(hasFarValues ? [FAR_VALUES] : []),
-    ...(output.isRefined ? [REFINED] : []),
-    ...(output.method ? [METHOD_2] : []),
-  ]);
-  return { file, previousFiles, layout, extents: outputExtents(extents), id, arithmetic };
+  return { file, previousFiles, layout, extents: outputExtents(extents), id };
+}
+
+/** `PlannedOutput.arithmetic` for the outputs of these tasks. */
+function arithmetics(tasks: readonly DraftTask[], { sha256, selfTests }: PlanRequest) {
+  const read = new Set(tasks.map(({ tensor }) => sourceType(tensor)));
+  const faint = new Set(tasks.flatMap(({ tensor, isFaint }) => (isFaint ? tensor.name : [])));
+  return ({ types, isRefined, method }: OutputRequest): string | undefined => {
+    const hasFarValues = [...faint].some((name) => affineTypes.has(types.get(name) ?? ''));
+    return blocksArithmetic(sha256, selfTests?.types ?? {}, [
+      ...types.values(),
+      ...read,
+      ...(hasFarValues ? [FAR_VALUES] : []),
+      ...(isRefined ? [REFINED] : []),
+      ...(method ? [METHOD_2] : []),
+    ]);
+  };
 }
 
 type TaskPlace = Pick<Task, 'tensor' | 'group'>;
