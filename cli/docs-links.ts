@@ -10,5 +10,5 @@ import { fileURLToPath } from 'node:url';
 const home = fileURLToPath(new URL('..', import.meta.url));
 
 export function withPages(text: string): string {
-  return text.replace(/(?<![\w/])docs\/[\w-]+\.md\b/g, (page) => home + page);
+  return text.replace(/(?<![\w/])docs\/[\w/-]+\.md\b/g, (page) => home + page);
 }

@@ -1,7 +1,7 @@
 // The table of GGUF block formats: one entry per type, describing how a row's elements are laid
 // out.
 //
-//   block type id ──▶ FindFormat ──▶ Format   (read next: kernels.h; layouts: docs/formats/quantization.md)
+//   block type id ──▶ FindFormat ──▶ Format   (read next: kernels.h; layouts: docs/internals/quantization.md)
 //
 // Constants only, so that every translation unit may include it, whatever it is compiled for.
 #ifndef QUANTD_FORMATS_H_

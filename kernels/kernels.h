@@ -24,7 +24,7 @@ using QuantizeRows = size_t (*)(const float* values, size_t rows, size_t columns
                                 const float* importance, uint8_t* into);
 
 // blocks: whole ones, of `count` elements, at any alignment. What the elements of a source are, as
-// docs/formats/quantization.md defines them.
+// docs/internals/quantization.md defines them.
 using DequantizeBlocks = void (*)(const uint8_t* blocks, size_t count, float* into);
 
 // The index of the first element that is infinite or NaN; `count` when there is none.

@@ -1,5 +1,5 @@
 // Soak: what takes longer than every commit should wait. The last result of each part is kept in
-// docs/soak.md.
+// docs/internals/soak.md.
 //   npm run soak                  all of it, in an hour or more
 //   npm run soak -- 3 7           some parts, by their numbers in that page
 import { spawnSync } from 'node:child_process';
@@ -79,10 +79,17 @@ const parts = [
     'run',
     'cluster-tests/download/large-plans.test.ts',
     'cluster-tests/download/stream-option.test.ts',
+    'cluster-tests/cluster/large-plan.test.ts',
+  ],
+  [
+    'a best release on a cluster, with 30 random kills',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/cluster/random-kills.test.ts',
   ],
 ];
 
-const page = `${root}/docs/soak.md`;
+const page = `${root}/docs/internals/soak.md`;
 const chosen = process.argv.slice(2).map(Number);
 const unknown = chosen.find((number) => parts[number - 1] === undefined);
 if (unknown !== undefined) {

@@ -156,7 +156,7 @@ function withRefineOptions(command: Command) {
   return command
     .option(
       '--refine',
-      'also write a refined output, with less error at the same size, as NAME-TYPE_R.gguf (docs/refine.md)',
+      'also write a refined output, with less error at the same size, as NAME-TYPE_R.gguf (docs/quantize.md)',
     )
     .addOption(
       new Option(

@@ -10,7 +10,7 @@ export function withSizeOptions(command: Command) {
   return command
     .option(
       '--best',
-      'make the best file of each size: calibrate, search for a mix and refine (docs/best.md)',
+      'make the best file of each size: calibrate, search for a mix and refine (docs/quantize.md)',
     )
     .option(
       '--size <sizes>',
@@ -20,7 +20,7 @@ export function withSizeOptions(command: Command) {
     )
     .option(
       '--fits <size>',
-      'search for the best mix that runs in this much VRAM or RAM, such as 16GB',
+      'search for the best mix that runs in this much VRAM or RAM, such as 16GB (here GB means GiB)',
       memorySize,
     )
     .option(

@@ -3,7 +3,7 @@
  *
  *   ImportanceStatistics ──▶ renderStatistics ──▶ lines, none wider than the terminal
  *
- * The column headings are those of llama-imatrix --show-statistics; docs/imatrix.md says what they mean.
+ * The column headings are those of llama-imatrix --show-statistics; docs/internals/imatrix.md says what they mean.
  */
 
 import { printable } from '../../proto/encoding/escape.ts';

@@ -1,4 +1,4 @@
-/** That docs/commands.md has what the program says to --help. */
+/** That the generated pages are up to date. */
 
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -7,9 +7,12 @@ import process from 'node:process';
 import { expect, test } from 'vitest';
 import { root } from '../support/built.ts';
 
-test('docs/commands.md is what --help says; else run: node scripts/commands.mjs', () => {
-  const args = [join(root, 'scripts/commands.mjs'), '--print'];
+test.each([
+  ['commands', '## quantd quantize'],
+  ['errors', '| QD-7105 | 3 |'],
+])('docs/%s.md is up to date; if not, run the script of that name', (name, sample) => {
+  const args = [join(root, `scripts/${name}.mjs`), '--print'];
   const output = execFileSync(process.execPath, args, { encoding: 'utf8' });
-  expect(output).toContain('## quantd quantize');
-  expect(readFileSync(join(root, 'docs/commands.md'), 'utf8')).toBe(output);
+  expect(output).toContain(sample);
+  expect(readFileSync(join(root, `docs/${name}.md`), 'utf8')).toBe(output);
 });

@@ -144,16 +144,16 @@ test.each(process.env['QUANTD_SOAK'] ? [...new Set([...unusual, ...all])] : unus
 );
 
 test('the Gram matrices of a layer may be larger than the offered memory', async () => {
-  // 64 triangles of 768 columns take 72 MiB.
+  // 16 triangles of 1536 columns take 72 MiB.
   await writeRepeatedCheckpoint(at('wide'), {
     ...{ name: 'wide', seed: 3, dtype: 'BF16', shards: 3, vocabulary: 512, hidden: 64 },
     ...{ layers: 'SF', heads: 2, kvHeads: 1, globalKvHeads: 1, headDim: 32 },
     ...{ globalHeadDim: 64, keysAreValues: true, dense: 64 },
-    experts: { count: 64, used: 8, width: 768, form: 'single' },
+    experts: { count: 16, used: 2, width: 1536, form: 'single' },
   });
   const repository = await directoryRepository(at('wide'), { name: 'test-org/wide' });
   hub.serve(repository);
-  const options = ['--type', 'Q4_0', '--refine', ...CALIBRATION];
+  const options = ['--type', 'Q4_0_R', ...CALIBRATION];
   await quantize('ordinary', repository, options);
   const { data } = await startDaemon(['up', '--ram', '64MiB'], { data: at('small') });
   const args = ['quantize', repository.name, '--hub-url', hub.url, '--out', at('paged'), '--json'];

@@ -55,7 +55,7 @@ interface Choice {
 // Goal: quantizing with importance, straight from a checkpoint, gives what llama-quantize gives in
 // two steps, header and all. Method: draw an importance matrix over the model's tensors, hand our
 // program the file and llama_model_quantize the weights and the four keys that the tool around it
-// adds (docs/imatrix.md), and compare whole files, for every ftype that there are kernels for.
+// adds (docs/internals/imatrix.md), and compare whole files, for every ftype that there are kernels for.
 describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama-quantize --imatrix', () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;

@@ -5,7 +5,7 @@
  *   node cluster-tests/oracle/quantizers-long.mjs [--write] [--isa=scalar] [--types=Q4_K,…]
  *       [--weights=50000000]
  *
- * Prints a table; --write also puts it into docs/quantizers-result.md. Bundles quantizers-long.ts,
+ * Prints a table; --write also puts it into docs/internals/quantizers-result.md. Bundles quantizers-long.ts,
  * which is the comparison itself, because Node 20 does not read TypeScript.
  */
 

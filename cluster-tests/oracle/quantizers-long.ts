@@ -201,7 +201,7 @@ async function main(): Promise<void> {
       console.log(`llama.cpp took ${seconds.toFixed(0)} s for ${type.name}, ${variant}`);
     }
   }
-  if (options.write) writeFileSync(inRoot('docs/quantizers-result.md'), text);
+  if (options.write) writeFileSync(inRoot('docs/internals/quantizers-result.md'), text);
   process.exitCode = comparison.tallies.every(({ differing }) => differing === 0) ? 0 : 1;
 }
 

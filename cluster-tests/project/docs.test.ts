@@ -115,7 +115,7 @@ describe.each(pages)('%s', (page) => {
   });
 });
 
-test('every fault code of a page is one of the program', () => {
+test('the pages have every fault code of the program, and no other', () => {
   const code = files
     .filter((file) => /^(proto|daemon|cli)\/.*(?<!\.test)\.ts$/.test(file))
     .map(read);
@@ -126,6 +126,23 @@ test('every fault code of a page is one of the program', () => {
       .map((found) => `${page}: ${found}`),
   );
   expect(unknown).toEqual([]);
+  expect(read('docs/errors.md').match(/QD-\d{4}(?= \| \d+ \|)/g)).toEqual([...known].sort());
+});
+
+test('the manual stays short', () => {
+  const generated = ['docs/errors.md', COMMANDS];
+  const manual = pages.filter((page) => dirname(page) === 'docs' && !generated.includes(page));
+  expect(Buffer.byteLength(manual.map(read).join(''))).toBeLessThanOrEqual(110_000);
+});
+
+test('pages that the code names exist, and so do those that released versions print', () => {
+  const released = ['calibration', 'formats/gguf', 'gguf', 'membership', 'quality', 'recipe'];
+  const code = files.filter((file) => /\.(ts|mjs|cpp|h|proto)$/.test(file)).map(read);
+  const named = [
+    ...[...released, 'refine', 'runs'].map((page) => `docs/${page}.md`),
+    ...(code.join('\n').match(/\bdocs\/[\w/-]+\.md\b/g) ?? []),
+  ];
+  expect(named.filter((page) => !existsSync(join(root, page)))).toEqual([]);
 });
 
 test('packages have the name of this version', () => {

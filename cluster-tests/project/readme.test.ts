@@ -40,9 +40,11 @@ const places: Readonly<Record<string, string>> = {
 
 test('its first screen has the command for the best file, and those of a fresh clone', () => {
   const screen = readFileSync(join(root, 'README.md'), 'utf8').split('\n', 20).join('\n');
-  const [main, ...others] = screen.match(/(?<=^ {4})\S.*?(?= {2,}#|$)/gm) ?? [];
-  expect(main).toMatch(/^cli\/quantd quantize \S+\/\S+ --fits \S+ --best /);
-  expect(others).toEqual(expect.arrayContaining(['npm run demo', 'npm test']));
+  expect(screen.match(/(?<=^ {4})\S.*?(?= {2,}#|$)/gm)).toEqual([
+    'npm run demo',
+    'npm test',
+    expect.stringMatching(/^cli\/quantd quantize \S+\/\S+ --fits \S+ --best /),
+  ]);
 });
 
 test('there are commands', () => {

@@ -23,7 +23,7 @@ export interface PublishedModel {
   readonly isAsPublished?: true;
   /** llama.cpp's converter writes its keys in an order of their own, which quantd does not copy. */
   readonly hasOwnKeyOrder?: true;
-  /** Keys that quantd writes differently on purpose; docs/families.md says why. */
+  /** Keys that quantd writes differently on purpose; docs/internals/families.md says why. */
   readonly ownKeys?: Listing['keys'];
   /** In place of official.json, whose file has joined tensors that older readers refuse. */
   readonly listing?: string;

@@ -4,7 +4,7 @@
  *   kernels, layers, bytes sent and received ──▶ a machine's one processor
  *   blocks ──▶ the sender's wire and the receiver's, each shared by all peers of that machine
  *
- * The figures are those of docs/bench.md for four cores and 1 Gbit/s, slowed alike so that a small model will do.
+ * The figures are those of docs/internals/costs.md for four cores and 1 Gbit/s, slowed alike so that a small model will do.
  */
 
 import type { BlockTypeName } from '../../daemon/core/gguf/block-types.ts';

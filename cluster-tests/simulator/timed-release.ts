@@ -54,7 +54,7 @@ interface Pass {
   readonly seconds: number;
 }
 
-// For a byte that is sent or received at the full speed of a link, in the unit of `taskWork`: docs/bench.md.
+// For a byte that is sent or received at the full speed of a link, in the unit of `taskWork`: docs/internals/costs.md.
 const MOVING_WORK = 2;
 
 class Resource {

@@ -4,7 +4,7 @@
  *   a dial to its port, a small request and a large one, multicast ──▶ LinkCheck
  *
  * A machine dials only addresses that it has stored for a member, never any that a request names. Read next:
- * docs/formats/membership-format.md, which has the bytes.
+ * docs/internals/membership-format.md, which has the bytes.
  */
 
 import { createSocket } from 'node:dgram';

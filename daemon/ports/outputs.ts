@@ -6,7 +6,7 @@ export interface PieceDigests {
   readonly pieces: readonly Uint8Array[];
   /** SHA-256 of all bytes of the chain: of the file up to here, if the chain started at its start. */
   readonly digest: Uint8Array;
-  /** Continues the chain after the last piece, on any machine: docs/formats/links.md, "Chains". */
+  /** Continues the chain after the last piece, on any machine: docs/internals/links.md, "Chains". */
   readonly chain: Uint8Array;
 }
 

@@ -1,6 +1,6 @@
 // Dequantizes blocks of every quantized format to floats.
 //
-//   blocks of a GGUF source ──▶ DequantizeX ──▶ floats   (docs/formats/quantization.md: layouts, formulas)
+//   blocks of a GGUF source ──▶ DequantizeX ──▶ floats   (docs/internals/quantization.md: layouts, formulas)
 //
 // One rounding per written operation, from left to right, so that what is made of a quantized
 // source does not depend on the machine either. Read next: dequantize.cpp (small blocks),

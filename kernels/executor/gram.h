@@ -1,4 +1,4 @@
-// Accumulates the Gram matrix Σ x xᵀ of an input, for refining. docs/formats/refine.md.
+// Accumulates the Gram matrix Σ x xᵀ of an input, for refining. docs/internals/refine.md.
 //
 //   rows of one chunk ──▶ weighted, transposed (as tokens and as weights) ──▶ matmul ──▶ triangle
 //

@@ -6,7 +6,7 @@
 // An accepted candidate moves the minimum that the later candidates start from, so the search is
 // sequential; what runs beside it are other lanes and, to fill the pipelines, kSide sub-blocks of
 // each lane. Levels are not kept: the few callers that need them recompute them (AffineLevel). The
-// order of the operations is part of the contract (docs/formats/quantization.md).
+// order of the operations is part of the contract (docs/internals/quantization.md).
 #ifndef QUANTD_QUANTIZE_AFFINE_FIT_H_
 #define QUANTD_QUANTIZE_AFFINE_FIT_H_
 

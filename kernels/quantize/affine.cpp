@@ -4,7 +4,7 @@
 //
 // Lanes are different super-blocks (the 256 types) or blocks (Q4_1, Q5_1). A lane whose values are
 // too small for the quick rounding is recomputed in the one-lane form of the same source. The order
-// of the float operations is part of the contract (docs/formats/quantization.md).
+// of the float operations is part of the contract (docs/internals/quantization.md).
 #include "quantize/q4_1-q5_1.h"
 #include "quantize/q4_k-q5_k.h"
 #include "quantize/q2_k.h"

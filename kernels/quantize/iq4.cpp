@@ -1,6 +1,6 @@
 // IQ4_NL, IQ4_XS: 16 non-linear levels that are closer together near 0.
 //
-// The order of the float operations is part of the contract (docs/formats/quantization.md): one
+// The order of the float operations is part of the contract (docs/internals/quantization.md): one
 // binary32 rounding per written operation, sums from +0 in ascending order. Every lane is another
 // block; which level is nearest is in iq4-nearest.h.
 #include "quantize/quantizers.h"

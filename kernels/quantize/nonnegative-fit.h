@@ -4,7 +4,7 @@
 //
 // Two users: the scales and minima of a super-block are coded with it (affine.cpp), and the
 // magnitudes of the codebook types. The order of the operations is part of the contract
-// (docs/formats/quantization.md); lanes never interact (lanes.h).
+// (docs/internals/quantization.md); lanes never interact (lanes.h).
 #ifndef QUANTD_QUANTIZE_NONNEGATIVE_FIT_H_
 #define QUANTD_QUANTIZE_NONNEGATIVE_FIT_H_
 

@@ -1,7 +1,7 @@
 // Q3_K: without importance its levels are found by coordinate descent, one element after the other;
 // with importance by the search of symmetric-fit.h, and the scales by another one.
 //
-// The order of the float operations is part of the contract (docs/formats/quantization.md): one
+// The order of the float operations is part of the contract (docs/internals/quantization.md): one
 // binary32 rounding per written operation, sums from +0 in ascending order. Every lane is another
 // super-block.
 #include "quantize/quantizers.h"

@@ -1,6 +1,6 @@
 // Q4_0, Q5_0, Q8_0, Q6_K: blocks with a scale and no minimum. Levels run from -N to N - 1.
 //
-// The order of the float operations is part of the contract (docs/formats/quantization.md): one
+// The order of the float operations is part of the contract (docs/internals/quantization.md): one
 // binary32 rounding per written operation, sums from +0 in ascending order. Every lane is another
 // block; the search for a scale is in symmetric-fit.h.
 #include "quantize/quantizers.h"

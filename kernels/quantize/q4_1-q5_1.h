@@ -2,7 +2,7 @@
 //
 //   rows ──▶ QuantizeAffineBlocks ──▶ blocks   (read next: affine-fit.h)
 //
-// The layout is drawn in docs/formats/quantization.md.
+// The layout is drawn in docs/internals/quantization.md.
 #ifndef QUANTD_QUANTIZE_Q4_1_Q5_1_H_
 #define QUANTD_QUANTIZE_Q4_1_Q5_1_H_
 

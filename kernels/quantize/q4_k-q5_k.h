@@ -2,7 +2,7 @@
 //
 //   W super-blocks in lanes ──▶ SixBitType<N>::Make ──▶ their blocks   (read next: affine-fit.h)
 //
-// The layout is drawn in docs/formats/quantization.md.
+// The layout is drawn in docs/internals/quantization.md.
 #ifndef QUANTD_QUANTIZE_Q4_K_Q5_K_H_
 #define QUANTD_QUANTIZE_Q4_K_Q5_K_H_
 

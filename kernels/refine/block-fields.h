@@ -1,6 +1,6 @@
 // Unpacks blocks into integer fields and packs them again, for refining.
 //
-//   block ◀──▶ Fields   one definition for both directions (docs/formats/quantization.md)
+//   block ◀──▶ Fields   one definition for both directions (docs/internals/quantization.md)
 //
 // Part of coordinate-descent.cpp, split out for length.
 #ifndef QUANTD_REFINE_BLOCK_FIELDS_H_

@@ -4,7 +4,7 @@
 //   Parts, slopes g = e G ──▶ scales and codes of each sub-block ──▶ d and m ──▶ each sub-block again
 //
 // A lane is a row. Lanes never interact, so that their number changes no bit.
-// docs/formats/refine.md defines the steps.
+// docs/internals/refine.md defines the steps.
 #include <initializer_list>
 
 #include "quantize/quantizers.h"

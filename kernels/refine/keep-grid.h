@@ -2,7 +2,7 @@
 //
 //   32 weights ──▶ whole multiples, −8 to 7, of one step? ──▶ that step is the scale of their Q4_0 block
 //
-// llama.cpp's scale assumes that the largest weight is −8 steps. docs/formats/refine.md defines the search.
+// llama.cpp's scale assumes that the largest weight is −8 steps. docs/internals/refine.md defines the search.
 #ifndef QUANTD_REFINE_KEEP_GRID_H_
 #define QUANTD_REFINE_KEEP_GRID_H_
 

@@ -3,7 +3,7 @@
 //
 //   row errors e, Gram matrix G ──▶ per 256 columns: g = e G ──▶ descent ──▶ blocks, errors
 //
-// docs/formats/refine.md defines every step. Read next: coordinate-descent.cpp, the descent in one run.
+// docs/internals/refine.md defines every step. Read next: coordinate-descent.cpp, the descent in one run.
 #ifndef QUANTD_REFINE_REFINE_H_
 #define QUANTD_REFINE_REFINE_H_
 

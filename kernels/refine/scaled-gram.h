@@ -2,7 +2,7 @@
 //
 //   damped G + column factors s ──▶ G[i][j] / (s[i] · s[j]), damped anew
 //
-// Damping that is scaled along with the rest would lose most of the gain. docs/formats/refine.md defines
+// Damping that is scaled along with the rest would lose most of the gain. docs/internals/refine.md defines
 // the numbers. Part of refine.cpp, split out for length.
 #ifndef QUANTD_REFINE_SCALED_GRAM_H_
 #define QUANTD_REFINE_SCALED_GRAM_H_

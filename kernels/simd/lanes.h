@@ -2,7 +2,7 @@
 //
 //   Float<W>, Int<W>, Mask<W> ──▶ the families of fits, written once over W
 //
-// A sum runs down one lane in the order docs/formats/quantization.md writes; lanes never interact.
+// A sum runs down one lane in the order docs/internals/quantization.md writes; lanes never interact.
 // Float<1> is the scalar form of the same source, for the blocks that are left over and for CPUs
 // without more. kWidth is the width of the instruction set being compiled.
 //

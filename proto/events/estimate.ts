@@ -3,7 +3,7 @@
  *
  *   the plan, the offers of machines ──▶ RunEstimate (an event of events.ts) ──▶ a table, or JSON
  *
- * docs/plan.md explains how each figure is estimated.
+ * docs/internals/estimates.md explains how each figure is estimated.
  */
 
 /** A change that would make the run fit. */

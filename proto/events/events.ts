@@ -191,7 +191,7 @@ export type RunEvent =
         readonly bytesDone: number;
         /** Tensors in another type, because their rows do not fit the blocks of the wanted one. */
         readonly fallbacks: number;
-        /** The smallest usual memory in which llama.cpp runs it (docs/choose.md). */
+        /** The smallest usual memory in which llama.cpp runs it (docs/quantize.md). */
         readonly fitsGb?: number;
       })[];
       readonly isa: string;

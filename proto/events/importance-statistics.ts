@@ -6,7 +6,7 @@
  * All but `stats` are computed from the mean squares of columns that some token has reached.
  */
 
-/** The numbers of today's llama-imatrix, by their names in a file; docs/imatrix.md has the formulas. */
+/** The numbers of today's llama-imatrix, by their names in a file; docs/internals/imatrix.md has the formulas. */
 export interface EntryStats extends Partial<Distances> {
   readonly sum_sq: number;
   readonly mean: number;

@@ -3,7 +3,7 @@
  *
  *   { lock, run }      lock: the pure part, the same in every cluster; run: how this run went
  *
- * Two releases are the same if and only if their pure parts are. docs/release.md explains the fields.
+ * Two releases are the same if and only if their pure parts are. docs/internals/releases.md explains the fields.
  */
 
 import * as z from 'zod';

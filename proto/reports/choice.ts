@@ -1,4 +1,4 @@
-/** The answer to `quantd choose`. docs/choose.md explains it. */
+/** The answer to `quantd choose`. docs/quantize.md explains it. */
 
 import type { MemorySplit } from '../events/score.ts';
 

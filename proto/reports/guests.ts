@@ -1,4 +1,4 @@
-/** What the local API and a release say about guests (untrusted machines). Read next: docs/guests.md. */
+/** What the local API and a release say about guests (untrusted machines). Read next: docs/cluster.md. */
 
 import * as z from 'zod';
 import { attestationLine } from '../formats/lockfile.ts';

@@ -1,5 +1,5 @@
 /**
- * The state that the dashboard, `quantd status` and its JSON show. docs/dashboard.md explains it.
+ * The state that the dashboard, `quantd status` and its JSON show. docs/cluster.md explains it.
  *
  *   GET  /v1/overview          Overview
  *   POST /v1/page              PageRequest ──▶ PageAddress: the daemon serves the page from now on

@@ -127,7 +127,7 @@ const shareCalibration = z.boolean().optional();
 const outputFile = z.string().regex(/^[^/\\\p{Cc}]{1,230}\.gguf$/u);
 
 const byteCount = z.number().int().min(1).max(Number.MAX_SAFE_INTEGER);
-/** How mixes and refined outputs are made (docs/refine.md); if absent, by method 1. */
+/** How mixes and refined outputs are made (docs/quantize.md); if absent, by method 1. */
 export const method = z.literal(2).optional();
 export type Method = NonNullable<z.infer<typeof method>>;
 const mix = z.strictObject({

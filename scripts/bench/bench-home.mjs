@@ -1,5 +1,5 @@
 // Bench of a home: what several machines gain beside one, with the ratio of compute to bandwidth that 8 cores
-// have on 1 Gbit/s. Needs root, cgroups, ip and tc. docs/bench.md has the results.
+// have on 1 Gbit/s. Needs root, cgroups, ip and tc. docs/speed.md has the results.
 //   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize] [--clusters=1,4,8,wifi,slow]
 //     --program=DIR  another checkout, set up      --core=0.2   each machine's share of a core
 //     --keep=DIR     saves events and logs         --quota=1.6  cores for all clusters that run at a time
@@ -84,7 +84,7 @@ const cases = {
     plan: (source) => ['plan', source, '--type', 'Q4_K_M'],
   },
   imatrix: imatrix(96),
-  'imatrix-long': imatrix(320),
+  'imatrix-long': imatrix(512),
   release: {
     source: () => generated(smoke ? tiny : mixture),
     command: release,

@@ -1,5 +1,5 @@
 // Bench measure: two layers of real size as a measurement runs them, beside llama.cpp decoding the
-// same chunks, in turns. docs/bench.md has the method and the results.
+// same chunks, in turns.
 //   node scripts/bench/bench-measure.mjs            some minutes; QUANTD_ISA=avx2 holds both to AVX2
 //     --chunks=8 --turns=3 --threads=2        other numbers
 //     --smoke                                 small layers, to see that the bench still runs

@@ -1,6 +1,6 @@
 // Time left: compares what a run says of its time left with the time that it then takes.
 //   node scripts/bench/bench-time-left.mjs [--workers N] [--share 0.1] [--kill-after SECONDS] -- quantize SOURCE --type Q4_K_M
-// --share holds each daemon to that share of a core, as on a slow machine; it needs root. docs/plan.md has results.
+// --share holds each daemon to that share of a core, as on a slow machine; it needs root.
 import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

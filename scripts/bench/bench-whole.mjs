@@ -1,8 +1,9 @@
 // Bench, end to end: `quantd quantize --solo` beside llama.cpp's own quantizer, and six types at
-// once beside one after the other. docs/bench.md has the method and the results.
+// once beside one after the other. docs/speed.md has the method and the results.
 //   node scripts/bench/bench-whole.mjs              4.2 GB of BF16, outputs in memory and on disk
 //     --smoke                                 half a GB, one row: whether the bench still runs
 //     --turns=2 --only=tmpfs-warm,six         other or fewer measurements
+//     --type=IQ2_XXS                          or IQ3_XXS, in place of Q4_K_M
 //     --bytes=1e9                             another size of the source
 //     --threads=1                             fewer than the two of both programs
 import { execFileSync } from 'node:child_process';
@@ -14,11 +15,12 @@ import { setup } from '../setup.mjs';
 import { eventsOf, hasLlama, runQuantd, scratchIn, timed, withLlama } from './bench-programs.mjs';
 import { makeGguf } from './bench-source.mjs';
 
-const Q4_K_M = 15;
+const FTYPES = { Q4_K_M: 15, IQ2_XXS: 19, IQ3_XXS: 23 };
 const SIX = ['Q2_K', 'Q3_K_M', 'Q4_K_M', 'Q5_K_M', 'Q6_K', 'Q8_0'];
 const { values } = parseArgs({
   options: {
     smoke: { type: 'boolean' },
+    type: { type: 'string', default: 'Q4_K_M' },
     turns: { type: 'string', default: '3' },
     only: { type: 'string', default: 'tmpfs-warm,tmpfs-cold,disk-warm,disk-cold,six' },
     bytes: { type: 'string', default: '4.2e9' },
@@ -26,7 +28,7 @@ const { values } = parseArgs({
   },
 });
 const small = values.smoke && { turns: 1, only: 'disk-warm', bytes: 5e8 };
-const { turns, only, bytes, threads } = { ...values, ...small };
+const { type, turns, only, bytes, threads } = { ...values, ...small };
 await setup({ dev: true });
 const source = await makeGguf(scratchIn(), Number(bytes));
 
@@ -48,7 +50,7 @@ async function timeQuantd(types, cache, out, data) {
   const ran = await runQuantd([...args, ...alike, '--solo', '--threads', threads], data);
   rmSync(out, { recursive: true });
   const events = eventsOf(ran);
-  const digests = events.filter(({ type }) => type === 'output').map(({ sha256 }) => sha256);
+  const digests = events.filter((event) => event.type === 'output').map(({ sha256 }) => sha256);
   return { ...ran, done: events.at(-1), digests };
 }
 
@@ -65,7 +67,14 @@ async function timeLlama(cache, output) {
   setCache(cache);
   const ran = await withLlama('oracle/llama-child.mjs', threads, async (child, answer) => {
     await answer();
-    child.send({ id: 0, task: 'quantize', input: source.path, output, ftype: Q4_K_M, options });
+    child.send({
+      id: 0,
+      task: 'quantize',
+      input: source.path,
+      output,
+      ftype: FTYPES[type],
+      options,
+    });
     return timed(answer, child.pid);
   });
   const [digest] = String(execFileSync('sha256sum', [output])).split(' ');
@@ -84,7 +93,7 @@ async function compare(place, cache) {
   const [first, again, llama] = [[], [], []];
   for (let turn = 0; turn < Number(turns); turn++) {
     const data = scratchIn();
-    for (const runs of [first, again]) runs.push(await timeQuantd(['Q4_K_M'], cache, out, data));
+    for (const runs of [first, again]) runs.push(await timeQuantd([type], cache, out, data));
     if (hasLlama()) llama.push(await timeLlama(cache, out));
   }
   checkBytes([...first, ...again, ...llama], 1);
@@ -100,7 +109,7 @@ async function compareSix() {
   const cold = await timeQuantd(SIX, 'cold', out, data);
   const warm = await timeQuantd(SIX, 'warm', out, data);
   const apart = [];
-  for (const type of SIX) apart.push(await timeQuantd([type], 'cold', out, scratchIn()));
+  for (const one of SIX) apart.push(await timeQuantd([one], 'cold', out, scratchIn()));
   checkBytes([cold, warm, ...apart], SIX.length);
   const stages = apart.flatMap(({ done }) => done.stages);
   const compute = sumOf(stages, (one) => one.computeThreadSeconds + one.digestThreadSeconds);

@@ -5,7 +5,7 @@
  *
  * This class requests ranges itself, because the library would lose everything when a connection breaks, and
  * does not compare the responses with the request. It stores nothing, so another machine that knows the commit
- * and the file's entry can read ranges too. Read next: hub-source.ts, docs/hub.md.
+ * and the file's entry can read ranges too. Read next: hub-source.ts, docs/internals/downloads.md.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

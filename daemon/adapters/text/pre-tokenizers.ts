@@ -4,7 +4,7 @@
  *   `tokenizer.ggml.pre` ──▶ preTokenizers ──▶ an expression, each match of which is a word
  *
  * The expressions are those of the published tokenizer.json files, written for JavaScript, except
- * where llama.cpp differs: docs/calibration.md says where.
+ * where llama.cpp differs: docs/internals/tokenization.md says where.
  */
 
 import type { TextRule } from '../../ports/index.ts';

@@ -27,7 +27,7 @@ const vocabulary: TextVocabulary = {
   specials: specialTexts.map((text, id) => ({ id, text, always: id === 2 })),
 };
 
-/** The rules of docs/calibration.md, one after the other over the whole text. */
+/** The rules of docs/internals/tokenization.md, one after the other over the whole text. */
 function slowly(text: string, parseSpecial: boolean): number[] {
   const order = vocabulary.specials
     .filter(({ always }) => always || parseSpecial)

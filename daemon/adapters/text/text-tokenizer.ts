@@ -4,7 +4,7 @@
  *   TextVocabulary ──▶ openTextTokenizer ──▶ encode(text) ──▶ ids
  *
  * Hugging Face's library merges; the rest is done here, because it
- * differs from llama.cpp. docs/calibration.md has the rules. Read next:
+ * differs from llama.cpp. docs/internals/tokenization.md has the rules. Read next:
  * byte-level-bpe.ts and sentencepiece.ts for the text between special tokens.
  */
 

@@ -7,7 +7,7 @@ export const wanFaults = inArea('cluster', {
     code: 'QD-8281',
     exit: exitCodes.environment,
     what: 'this system cannot find machines over the internet',
-    hint: 'it needs macOS, or Linux with glibc 2.33 or newer; or forward a TCP port: docs/membership.md',
+    hint: 'it needs macOS, or Linux with glibc 2.33 or newer; or forward a TCP port: docs/cluster.md',
   },
   forbidden: {
     code: 'QD-8282',

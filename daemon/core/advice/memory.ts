@@ -3,7 +3,7 @@
  *
  *   model + bytes of its file + context ──▶ memoryBytes: file + KV cache + checkpoints + buffers + the program
  *
- * docs/choose.md compares the formula with what llama.cpp reports, and with what it takes.
+ * docs/internals/estimates.md compares the formula with what llama.cpp reports, and with what it takes.
  */
 
 import type { MemorySplit } from '../../../proto/events/score.ts';

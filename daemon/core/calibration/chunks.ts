@@ -4,7 +4,7 @@
  *   ids of each file ──▶ cutFile, chooseChunks ──▶ Calibration (chunks, digest)
  *
  * Each chunk is a separate context. A group is 16 consecutive chunks, the smallest part of a measurement that
- * leaves a machine. The rules are in docs/calibration.md. Read next: vocabulary.ts, samples.ts.
+ * leaves a machine. The rules are in docs/internals/tokenization.md. Read next: vocabulary.ts, samples.ts.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

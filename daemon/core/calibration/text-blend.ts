@@ -1,4 +1,4 @@
-/** Defines how a blended calibration text interleaves chunks of each kind. docs/calibration.md has the rules. */
+/** Defines how a blended calibration text interleaves chunks of each kind. docs/internals/tokenization.md has the rules. */
 
 import { type TextKind, textKinds } from '../../../proto/events/score.ts';
 import { isJsonObject } from '../checkpoint/config.ts';

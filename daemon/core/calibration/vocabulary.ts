@@ -4,7 +4,7 @@
  *   keys `tokenizer.*` of a Model ──▶ vocabularyOf ──▶ Vocabulary  (read next: chunks.ts)
  *
  * It reads the keys of the outputs and not tokenizer.json, so that a checkpoint and its GGUF tokenize to the
- * same ids. docs/calibration.md has the rules.
+ * same ids. docs/internals/tokenization.md has the rules.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

@@ -3,7 +3,7 @@
  *
  *   EstimateRequest ──▶ placeWork ──▶ stageTimes, faultsOf ──▶ RunEstimate
  *
- * The same plan and offers give the same estimate. docs/plan.md explains each figure.
+ * The same plan and offers give the same estimate. docs/internals/estimates.md explains each figure.
  */
 
 import type {

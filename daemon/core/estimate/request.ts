@@ -135,7 +135,7 @@ export function taskSeconds(task: Task, costs: QuantizeCosts): number {
 }
 
 // The share of a machine's processor time that kernels and their digests take while it quantizes; the
-// rest goes to reading and writing: docs/bench.md, between 0.73 for six types and 0.84 for one.
+// rest goes to reading and writing: docs/internals/costs.md, between 0.73 for six types and 0.84 for one.
 export const KERNELS_SHARE = 0.78;
 
 /** The passes of a score: one through the source, and one for each file. */

@@ -5,7 +5,7 @@
  *
  * The running stage shows how much slower or faster than its estimate the machines are. Long stages that have
  * not started are expected to differ as the earlier long ones have, and reading back as hashing has.
- * docs/plan.md compares it with real runs.
+ * docs/internals/estimates.md describes it.
  */
 
 export interface ExpectedStage {

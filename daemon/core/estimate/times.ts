@@ -38,7 +38,7 @@ export type StageTimes = RunEstimate['stages'];
 // From a hub at 100 Mbit/s, a lower bound for anyone who downloads large models.
 const HUB_BYTES_PER_SECOND = 11e6;
 // Hashed bytes come from the page cache, and a verification computes two digests at once:
-// shares of the speed of a single digest in memory, docs/bench.md.
+// shares of the speed of a single digest in memory, docs/internals/costs.md.
 const FINGERPRINT_SHARE = 0.75;
 const VERIFY_SHARE = 0.6;
 // The messages of a pull cost as much as moving this many bytes.

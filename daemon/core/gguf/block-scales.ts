@@ -4,7 +4,7 @@
  *   bytes of whole blocks ──▶ firstBadBlock ──▶ its index, or undefined if all are finite
  *
  * Copied blocks pass through no kernel. A scale that is infinite or NaN is the
- * only sign of damage that every type can show. The layouts are in docs/formats/quantization.md.
+ * only sign of damage that every type can show. The layouts are in docs/internals/quantization.md.
  */
 
 import { type BlockTypeName, blockTypes } from './block-types.ts';

@@ -2,7 +2,7 @@
  * The table of ggml types that a tensor in a GGUF can have.
  *
  * The ids, block sizes and byte counts are those of the GGUF format (`ggml_type`); the layouts
- * are in docs/formats/quantization.md. A new type needs its kernels too: ARCHITECTURE.md, "Where do I change it?".
+ * are in docs/internals/quantization.md. A new type needs its kernels too: ARCHITECTURE.md, "Where do I change it?".
  */
 
 import { assert } from '../../util/assert.ts';

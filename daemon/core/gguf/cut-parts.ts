@@ -4,7 +4,7 @@
  *   GgufFile + limit ──▶ planSplit ──▶ CopiedFile[]        parts ──▶ planMerge ──▶ CopiedFile
  *
  * Tensors keep their order. The first part has the metadata of the model; every part ends with
- * three keys, in the order in which llama-gguf-split writes them. Format: docs/formats/gguf.md.
+ * three keys, in the order in which llama-gguf-split writes them. Format: docs/internals/gguf.md.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

@@ -29,7 +29,7 @@ export const ggufFaults = {
     code: 'QD-3104',
     exit: input,
     what: 'the header of the GGUF exceeds a limit',
-    hint: 'no known model comes near the limits of docs/formats/gguf.md: do not trust this file',
+    hint: 'no known model comes near the limits of docs/internals/gguf.md: do not trust this file',
   },
   impossibleCount: {
     code: 'QD-3105',
@@ -168,7 +168,7 @@ export const ggufFaults = {
     code: 'QD-3205',
     exit: input,
     what: 'the GGUF would exceed a limit of the format',
-    hint: 'see the limits in docs/formats/gguf.md',
+    hint: 'see the limits in docs/internals/gguf.md',
   },
   alignmentDisagrees: {
     code: 'QD-3206',

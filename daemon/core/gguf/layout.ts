@@ -4,7 +4,7 @@
  *   metadata + names, shapes, types ──▶ layoutGguf ──▶ header bytes + offsets + file size
  *
  * Sizes follow from shapes and types alone, so blocks can be written straight to their final offset, in any
- * order and by any machine. The reader is reader.ts; the format is docs/formats/gguf.md.
+ * order and by any machine. The reader is reader.ts; the format is docs/internals/gguf.md.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

@@ -1,7 +1,7 @@
 /**
  * Limits of a GGUF's header, for the reader and the writer.
  *
- * Every number here limits how much memory or time an untrusted file can cost. Format: docs/formats/gguf.md.
+ * Every number here limits how much memory or time an untrusted file can cost. Format: docs/internals/gguf.md.
  */
 
 // The header's fixed part: magic, version, number of tensors, number of keys.

@@ -5,7 +5,7 @@
  *
  * Pure: the caller reads the file and passes a longer prefix when asked to. Strict: anything that a
  * correct writer would not write is a fault with a code, the byte and the reason. The
- * limits are limits.ts, the format is docs/formats/gguf.md, writing is layout.ts.
+ * limits are limits.ts, the format is docs/internals/gguf.md, writing is layout.ts.
  */
 
 import { shellWord } from '../../../proto/encoding/escape.ts';

@@ -2,7 +2,7 @@
  * Validates a split GGUF, whose parts are each a valid GGUF.
  *
  * Only the first part has the model's metadata; in every part, three keys say which one it
- * is and how many tensors there are in all. Format: docs/formats/gguf.md.
+ * is and how many tensors there are in all. Format: docs/internals/gguf.md.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

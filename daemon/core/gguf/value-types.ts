@@ -1,4 +1,4 @@
-/** Value types of GGUF metadata: their ids and sizes in the file. Format: docs/formats/gguf.md. */
+/** Value types of GGUF metadata: their ids and sizes in the file. Format: docs/internals/gguf.md. */
 
 import type { NumberType, WideType } from './metadata.ts';
 

@@ -4,7 +4,7 @@
  *   ChannelGroup[] + importance + an output's types ──▶ ChannelScales ──▶ factors of a tensor's columns and rows
  *
  * llama.cpp rounds the input of a matmul to 8 bits with one scale for up to 256 columns, so one large channel
- * takes the precision of all its neighbours. docs/formats/refine.md defines the numbers.
+ * takes the precision of all its neighbours. docs/internals/refine.md defines the numbers.
  */
 
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';

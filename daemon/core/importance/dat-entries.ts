@@ -5,7 +5,7 @@
  *
  * The format has no magic and no table: entries follow each other, each with a length prefix. So the caller
  * walks through the file with short reads, and no length is trusted before it is known to fit into what is left
- * of the file. The format is in docs/imatrix.md.
+ * of the file. The format is in docs/internals/imatrix.md.
  */
 
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';

@@ -3,7 +3,7 @@
  *
  *   ImportanceMatrix ──▶ imatrixPieces ──▶ bytes  (read by gguf-entries.ts, dat-entries.ts)
  *
- * Keys, names and order are those of llama-imatrix; docs/imatrix.md describes the formats. Local paths are
+ * Keys, names and order are those of llama-imatrix; docs/internals/imatrix.md describes the formats. Local paths are
  * never written, only the base names of the texts.
  */
 

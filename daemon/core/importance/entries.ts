@@ -4,7 +4,7 @@
  *   gguf-entries.ts or dat-entries.ts ──▶ ImportanceIndex ──▶ chooseEntries ──▶ weights.ts
  *
  * Both file formats reduce to the same list: for every tensor a run of sums, and how often each of its slices
- * was seen. docs/imatrix.md describes the formats.
+ * was seen. docs/internals/imatrix.md describes the formats.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

@@ -4,7 +4,7 @@
  *   MatrixEntry[] ──▶ statsOf ──▶ EntryStats ──▶ encode-imatrix.ts, show-statistics.ts
  *
  * They become bytes of a release, so they use only basic arithmetic and square roots, in binary64 and in the
- * order of the columns. docs/imatrix.md has the formulas.
+ * order of the columns. docs/internals/imatrix.md has the formulas.
  */
 
 import type { EntryStats } from '../../../proto/events/importance-statistics.ts';

@@ -4,7 +4,7 @@
  *   entries, one by one ──▶ TensorFit.fit ──▶ weights of a tensor
  *                       ──▶ TensorFit.findings ──▶ what fits nothing, and the notices
  *
- * Loaded and freshly computed matrices both go through here, so they behave the same. docs/imatrix.md lists the
+ * Loaded and freshly computed matrices both go through here, so they behave the same. docs/internals/imatrix.md lists the
  * possible mismatches.
  */
 

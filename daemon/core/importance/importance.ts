@@ -3,7 +3,7 @@
  *
  *   entries' weights + tensors ──▶ Importance ──▶ plan/outputs.ts (types, keys), plan/plan.ts (ids)
  *
- * Entries are used exactly as in llama-quantize; docs/imatrix.md lists the cases. Reading the file:
+ * Entries are used exactly as in llama-quantize; docs/internals/imatrix.md lists the cases. Reading the file:
  * roles/inputs/open-imatrix.ts.
  */
 

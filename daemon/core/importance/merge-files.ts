@@ -5,7 +5,7 @@
  *
  * Sums and counts add up, in binary32 and in the order given, the fresh measurement last: its exact sums have
  * been rounded once before. One file alone is converted: what was read in one format can be written in the
- * other. docs/imatrix.md has the rules.
+ * other. docs/internals/imatrix.md has the rules.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

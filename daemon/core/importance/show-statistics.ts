@@ -3,7 +3,7 @@
  *
  *   ImportanceMatrix ──▶ statisticsOf ──▶ ImportanceStatistics (proto) ──▶ cli/views/statistics-view.ts
  *
- * The numbers of llama-imatrix --show-statistics, by the definitions in docs/imatrix.md. They are for display
+ * The numbers of llama-imatrix --show-statistics, by the definitions in docs/internals/imatrix.md. They are for display
  * only.
  */
 

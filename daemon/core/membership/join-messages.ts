@@ -4,7 +4,7 @@
  *   joiner ── invite id, nonce, proof, name ──▶ coordinator
  *   joiner ◀── records, network key, or the code of a fault ──
  *
- * The handshake has proven both peer ids by then. The layout is in docs/formats/membership-format.md.
+ * The handshake has proven both peer ids by then. The layout is in docs/internals/membership-format.md.
  */
 
 import { fromHex } from '../../../proto/encoding/bytes.ts';

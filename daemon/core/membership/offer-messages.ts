@@ -9,7 +9,7 @@
  *
  * So the box joins over the connection that the coordinator has opened, even if it cannot open one itself.
  * The handshake has proven both peer ids. Names prove nothing, so people
- * compare fingerprints. The layout is in docs/formats/membership-format.md.
+ * compare fingerprints. The layout is in docs/internals/membership-format.md.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

@@ -4,7 +4,7 @@
  *   MemberRecord ──▶ sealRecord ──▶ bytes ──▶ openRecord ──▶ MemberRecord   (read next: roster.ts)
  *
  * The cluster's name is its owner's peer id, which contains a public key: whoever knows the name can
- * check every record, wherever it comes from. The layout is in docs/formats/membership-format.md.
+ * check every record, wherever it comes from. The layout is in docs/internals/membership-format.md.
  */
 
 import { fromHex, joinBytes } from '../../../proto/encoding/bytes.ts';

@@ -5,7 +5,7 @@
  *
  * It names the coordinator by its key, so the joiner knows whom it talks to before it sends
  * anything. Its secret is never sent: the joiner proves that it has it (join-messages.ts).
- * The layout is in docs/formats/membership-format.md.
+ * The layout is in docs/internals/membership-format.md.
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';

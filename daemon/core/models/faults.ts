@@ -60,7 +60,7 @@ export const modelFaults = {
     code: 'QD-2309',
     exit: exitCodes.input,
     what: '--metadata has a key or a kind of value that is not one of `general.*`',
-    hint: 'docs/formats/gguf.md lists them; any other key is set with --override-kv KEY=TYPE:VALUE',
+    hint: 'docs/internals/gguf.md lists them; any other key is set with --override-kv KEY=TYPE:VALUE',
   },
   noEncoders: {
     code: 'QD-2310',

@@ -4,7 +4,7 @@
  *   name, alias or number ──▶ parseFtype ──▶ Ftype  (read next: type-rules.ts)
  *
  * An ftype is not the type of every tensor: it is a default type and a set of exceptions (ftype-rules.ts).
- * docs/recipe.md describes the whole procedure.
+ * docs/internals/types.md describes the whole procedure.
  */
 
 import { FaultError } from '../../../proto/fault.ts';

@@ -1,6 +1,6 @@
 /**
  * Names and checks refined outputs, whose blocks are re-optimized with the Gram matrices of their inputs
- * (docs/refine.md).
+ * (docs/quantize.md).
  *
  *   RecipeOutput ──▶ refinedTwin ──▶ the same types under another name
  */

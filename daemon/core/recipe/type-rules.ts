@@ -5,7 +5,7 @@
  *
  * The same types as llama-quantize gives, for every ftype. requirements.ts then checks which of them
  * quantd can make, so the rules also cover types without a kernel.
- * Read next: ftype-rules.ts (the tables) and docs/recipe.md (the order in prose).
+ * Read next: ftype-rules.ts (the tables) and docs/internals/types.md (the order in prose).
  */
 
 import { FaultError } from '../../../proto/fault.ts';

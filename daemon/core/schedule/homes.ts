@@ -42,7 +42,7 @@ export interface HomesRequest extends StageRequest {
 }
 
 // A whole layer, with attention, norms, experts of few tokens and sums, does this share of the multiplications
-// that the matmul of an offer does in the same time: docs/bench.md.
+// that the matmul of an offer does in the same time: docs/internals/costs.md.
 export const LAYER_SHARE = 0.7;
 // The speeds of links and machines are not known well enough to save less.
 const SECONDS_MIN = 3;

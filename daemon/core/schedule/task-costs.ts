@@ -52,10 +52,10 @@ const GRAM_ENTRY_WORK = 0.005;
 // Reading a source byte, and writing and verifying its blocks; and the bookkeeping of a task.
 const FILE_WORK = 0.4;
 const TASK_WORK = 200_000;
-// Hashing, encrypting and copying a byte at its sender and at its receiver: docs/bench.md.
+// Hashing, encrypting and copying a byte at its sender and at its receiver: docs/internals/costs.md.
 const SENDING_WORK = 2;
 const RECEIVING_WORK = 2.5;
-// Weights and activations come in small portions, each of which interrupts a pass: docs/bench.md.
+// Weights and activations come in small portions, each of which interrupts a pass: docs/internals/costs.md.
 const PASS_MOVING_WORK = 8;
 // The messages and signatures of a lease cost as much as sending this many bytes.
 const LEASE_BYTES = 500_000;

@@ -211,5 +211,6 @@ test('the examples of docs/recipe.md are right', async () => {
     ['Q4_K_M_ATTN', 2],
   ]);
   const options = asked({ types: ['Q4_K_M'], tensorTypes: ['ffn_down=q8_0'] });
-  expect(page).toContain(`    ${canonicalRecipe(completeRequest(options, undefined).recipe)}\n`);
+  const rules = readFileSync(join(root, 'docs/internals/types.md'), 'utf8');
+  expect(rules).toContain(`    ${canonicalRecipe(completeRequest(options, undefined).recipe)}\n`);
 });

@@ -5,7 +5,7 @@
 //   (read next: iq1.cpp, iq2.cpp, iq3.cpp)
 //
 // A type is a struct of constants, named below as kWhat; lanes are blocks of kElements elements.
-// The order of the float operations is part of the contract (docs/formats/codebooks.md).
+// The order of the float operations is part of the contract (docs/internals/codebooks.md).
 #ifndef QUANTD_QUANTIZE_IQ_CODEBOOK_FIT_H_
 #define QUANTD_QUANTIZE_IQ_CODEBOOK_FIT_H_
 

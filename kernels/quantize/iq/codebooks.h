@@ -3,7 +3,7 @@
 //   codebook-grids.h ──▶ ReadyCodebook ──▶ Codebook   (read next: codebook-search.h)
 //
 // A code is a point as a number: the level of element i at bits 2i (eight elements, levels 0..2) or
-// 3i (four elements, levels 0..7). docs/formats/codebooks.md explains how the lists are built.
+// 3i (four elements, levels 0..7). docs/internals/codebooks.md explains how the lists are built.
 #ifndef QUANTD_QUANTIZE_IQ_CODEBOOKS_H_
 #define QUANTD_QUANTIZE_IQ_CODEBOOKS_H_
 

@@ -2,7 +2,7 @@
 // by an eighth.
 //
 //   rows, importance ──▶ iq1-split.h ──▶ points ──▶ blocks
-//   (layouts and arithmetic: docs/formats/codebooks.md)
+//   (layouts and arithmetic: docs/internals/codebooks.md)
 #include "quantize/iq/quantizers.h"
 #include "quantize/iq/codebook-fit.h"
 #include "quantize/iq/iq1-split.h"

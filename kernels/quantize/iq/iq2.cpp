@@ -1,6 +1,6 @@
 // IQ2_XXS, IQ2_XS, IQ2_S: eight elements to a point of three levels.
 //
-//   rows, importance ──▶ codebook-fit.h ──▶ blocks   (layouts and arithmetic: docs/formats/codebooks.md)
+//   rows, importance ──▶ codebook-fit.h ──▶ blocks   (layouts and arithmetic: docs/internals/codebooks.md)
 #include "quantize/iq/quantizers.h"
 #include "quantize/iq/codebook-fit.h"
 #include "quantize/nonnegative-fit.h"

@@ -1,6 +1,6 @@
 // IQ3_XXS, IQ3_S: four elements to a point of eight levels.
 //
-//   rows, importance ──▶ codebook-fit.h ──▶ blocks   (layouts and arithmetic: docs/formats/codebooks.md)
+//   rows, importance ──▶ codebook-fit.h ──▶ blocks   (layouts and arithmetic: docs/internals/codebooks.md)
 #include "quantize/iq/quantizers.h"
 #include "quantize/iq/codebook-fit.h"
 

@@ -2,7 +2,7 @@
  * The parts that the descriptions of all vision and audio encoders share.
  *
  * llama.cpp's loader silently skips a misspelt tensor, so the tables are as strict as those of the text model.
- * Source of every fact: docs/formats/mmproj.md.
+ * Source of every fact: docs/internals/mmproj.md.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';

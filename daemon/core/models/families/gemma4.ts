@@ -2,7 +2,7 @@
  * Gemma 4 in its three variants: MoE (26B-A4B), dense (31B, 12B), and per-layer embeddings with shared keys and
  * values (E2B, E4B).
  *
- * docs/formats/gemma4.md is its specification. No weight is changed on the way: norms get no +1 (unlike Gemma 1
+ * docs/internals/gemma4.md is its specification. No weight is changed on the way: norms get no +1 (unlike Gemma 1
  * to 3), and q and k are not permuted. Read next: gemma4-hparams.ts.
  */
 

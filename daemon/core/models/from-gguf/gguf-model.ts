@@ -4,7 +4,7 @@
  *   headers of all its files ──▶ describeGguf ──▶ Model  (read next: plan/outputs.ts)
  *
  * Nothing is converted: every key and tensor comes through under its own name, and what the recipe asks about
- * the model is in the keys `<architecture>.*`. Format: docs/formats/gguf.md.
+ * the model is in the keys `<architecture>.*`. Format: docs/internals/gguf.md.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';

@@ -3,7 +3,7 @@
  *
  *   hparams (hparams.ts) + layer (layer-builder.ts) ──▶ defineFamily ──▶ ModelFamily
  *
- * docs/adding-a-family.md is the guide, and families/qwen3.ts the shortest example.
+ * docs/internals/adding-a-family.md is the guide, and families/qwen3.ts the shortest example.
  */
 
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';

@@ -4,7 +4,7 @@
  *   name + model card + generation_config.json ──▶ generalKeys ──▶ `general.*`
  *
  * The keys, their order and where each value is from are those of llama.cpp's own converter. What the
- * card says wins over what the name says. docs/formats/gguf.md has the table.
+ * card says wins over what the name says. docs/internals/gguf.md has the table.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';

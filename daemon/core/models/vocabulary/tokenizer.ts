@@ -6,7 +6,7 @@
  * For byte-pair encoders with SentencePiece conventions: spaces become ▁ before encoding, bytes
  * without a token of their own are written <0xHH>. Order of the keys: model, tokens, scores,
  * token_type, merges, special ids, chat_template, add_*, as llama.cpp's own converter writes them.
- * Source of the facts: docs/formats/gemma4.md. Read next: special-tokens.ts.
+ * Source of the facts: docs/internals/gemma4.md. Read next: special-tokens.ts.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
