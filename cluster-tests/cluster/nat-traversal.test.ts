@@ -8,6 +8,7 @@
  */
 
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import {
   connectedNames,
@@ -30,6 +31,8 @@ const EVEN_SECONDS = 3;
 const REFUSED_SECONDS = 10;
 const RENUMBERED_SECONDS = 15;
 const UNEVEN_SECONDS = 45;
+// After 4.5 s of silence a machine counts as gone.
+const SILENT_MS = 6000;
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let homes: Homes;
@@ -74,9 +77,14 @@ describe.skipIf(requireOrSkip('routers of two homes', obstacle))('two homes', ()
     // The links break without a word, and are there again when the DHT knows the new address.
     const startMs = performance.now();
     homes.renumber();
-    await untilCluster(desk, (view) => connectedNames(view).length === 0, 'lost');
+    // A new link may be there before the loss can be seen, but by now a silent one has been dropped.
+    await delay(SILENT_MS);
     await untilCluster(desk, (view) => connectedNames(view).length === 1, 'found again');
     expect(performance.now() - startMs).toBeLessThan(1000 * RENUMBERED_SECONDS);
+    // The coordinator has no threads, so this needs the link.
+    const again = join(scratch.path, 'again');
+    await mustRunQuantd([...words, '--out', again], { data: desk.data });
+    expect(digestsOf(again)).toEqual(digestsOf(alone));
   });
 
   test('eight pulls at once fill a thin link, and what keeps it alive still passes', async () => {
