@@ -20,7 +20,7 @@ if (process.env['QUANTD_SOAK'] === undefined) {
   soakTests.push('cluster-tests/score/real-model.test.ts');
   soakTests.push('cluster-tests/published/real-experts.test.ts');
   // Minutes of restarts, and of planning; the simulator crashes machines in every run.
-  soakTests.push('cluster-tests/cluster/{random-kills,large-plan}.test.ts');
+  soakTests.push('cluster-tests/cluster/{random-kills,busy-coordinator}.test.ts');
 }
 
 // These mock modules, timers or the environment, or watch their process, so each needs its own. The

@@ -79,7 +79,7 @@ const parts = [
     'run',
     'cluster-tests/download/large-plans.test.ts',
     'cluster-tests/download/stream-option.test.ts',
-    'cluster-tests/cluster/large-plan.test.ts',
+    'cluster-tests/cluster/busy-coordinator.test.ts',
   ],
   [
     'a best release on a cluster, with 30 random kills',

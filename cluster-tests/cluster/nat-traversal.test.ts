@@ -8,7 +8,6 @@
  */
 
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import {
   connectedNames,
@@ -31,8 +30,6 @@ const EVEN_SECONDS = 3;
 const REFUSED_SECONDS = 10;
 const RENUMBERED_SECONDS = 15;
 const UNEVEN_SECONDS = 45;
-// After 4.5 s of silence a machine counts as gone.
-const SILENT_MS = 6000;
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let homes: Homes;
@@ -70,15 +67,18 @@ describe.skipIf(requireOrSkip('routers of two homes', obstacle))('two homes', ()
     homes.machines[0].run('tc qdisc add dev e0 root tbf rate 8mbit burst 16kb latency 100ms');
     await mustRunQuantd([...words, '--out', together], { data: desk.data });
     expect(digestsOf(together)).toEqual(digestsOf(alone));
-    const { stdout } = await mustRunQuantd(['logs'], { data: desk.data });
-    expect(stdout).toContain('attic is connected');
-    expect(stdout).not.toContain('attic is disconnected');
+    const log = async (): Promise<string> =>
+      (await mustRunQuantd(['logs'], { data: desk.data })).stdout;
+    const links = async (): Promise<number> => (await log()).split('attic is connected').length - 1;
+    const linksBefore = await links();
+    expect(linksBefore).toBeGreaterThan(0);
+    expect(await log()).not.toContain('attic is disconnected');
 
     // The links break without a word, and are there again when the DHT knows the new address.
     const startMs = performance.now();
     homes.renumber();
-    // A new link may be there before the loss can be seen, but by now a silent one has been dropped.
-    await delay(SILENT_MS);
+    // The log, because the new link may replace the old one before the cluster view shows a loss.
+    await expect.poll(links, { timeout: 1000 * RENUMBERED_SECONDS }).toBeGreaterThan(linksBefore);
     await untilCluster(desk, (view) => connectedNames(view).length === 1, 'found again');
     expect(performance.now() - startMs).toBeLessThan(1000 * RENUMBERED_SECONDS);
     // The coordinator has no threads, so this needs the link.

@@ -164,9 +164,12 @@ describe.skipIf(requireOrSkip('small disks', why))(
       expect((await finished(release(disk))).events.some(streamedPast(0))).toBe(false);
     });
 
-    test('three machines keep the outputs, of which each has room for half; two are killed', async () => {
+    /** A coordinator and two workers, each with room for half of the outputs. */
+    async function startThree(prefix: string) {
       const bytes = outputBytes / 2 + ROOM.pooled * sourceBytes;
-      const [disk = '', a = '', b = ''] = ['nas', 'a', 'b'].map((name) => mountDisk(name, bytes));
+      const [disk = '', a = '', b = ''] = ['nas', 'a', 'b'].map((name) =>
+        mountDisk(`${prefix}-${name}`, bytes),
+      );
       const offer = `${Math.floor((isLarge ? bytes : outputBytes / 2) / MIB)}MiB`;
       const limits = ['--threads', '1', '--disk', offer];
       const startNas = (): Promise<Daemon> => up(disk, '--name', 'nas', '--listen', '127.0.0.1:0');
@@ -174,23 +177,42 @@ describe.skipIf(requireOrSkip('small disks', why))(
       const worker = await start(a, 'join', nas.token, '--name', 'a', ...limits);
       await start(b, 'join', nas.token, '--name', 'b', ...limits);
       await untilCluster(nas, (view) => connectedNames(view).length === 2, 'whole');
-      const before = servedBytes(hub);
-      await release(disk, '--leave').until(streamedPast(0.3));
-      await nas.kill();
-      const resumed = startRun(['attach', '--json'], (await startNas()).data);
-      await resumed.until(streamedPast(0.6));
-      await worker.kill();
-      await start(a, 'join', '--name', 'a', ...limits);
-      const { events } = await finished(resumed);
-      const served = servedBytes(hub) - before;
-      console.log(`source ${sourceBytes}, served ${served}`);
-      expect(served).toBeLessThan(sourceBytes * (1 + 5 / SPEC.shards));
+      const startWorker = (): Promise<Daemon> => start(a, 'join', '--name', 'a', ...limits);
+      return { disk, nas, worker, startNas, startWorker };
+    }
+
+    async function expectKeptByWorkers(disk: string, { events }: RunningCommand): Promise<void> {
       expect(memoryKills()).toBe(0);
       expect(resultsOf(events)).toEqual(resultsOf(ordinary.events));
       const machines = events.flatMap((event) => (event.type === 'output' && event.machine) || []);
       expect(new Set(machines)).toEqual(new Set(['a', 'b']));
       expect(JSON.stringify(events)).not.toContain('signatures are no longer available');
       expect((await finished(release(disk, '--leave'))).events.some(streamedPast(0))).toBe(false);
+    }
+
+    test('three machines keep the outputs, of which each has room for half', async () => {
+      const { disk } = await startThree('steady');
+      const before = servedBytes(hub);
+      const run = await finished(release(disk, '--leave'));
+      expect(run.events.some(streamedPast(1))).toBe(true);
+      expect(servedBytes(hub) - before).toBe(sourceBytes);
+      await expectKeptByWorkers(disk, run);
+    });
+
+    test('three machines finish although the coordinator and a worker are killed', async () => {
+      const { disk, nas, worker, startNas, startWorker } = await startThree('killed');
+      const before = servedBytes(hub);
+      await release(disk, '--leave').until(streamedPast(0.3));
+      await nas.kill();
+      const resumed = startRun(['attach', '--json'], (await startNas()).data);
+      await resumed.until(streamedPast(0.6));
+      await worker.kill();
+      await startWorker();
+      await finished(resumed);
+      const served = servedBytes(hub) - before;
+      console.log(`source ${sourceBytes}, served ${served}`);
+      expect(served).toBeLessThan(sourceBytes * (1 + 5 / SPEC.shards));
+      await expectKeptByWorkers(disk, resumed);
     });
   },
 );

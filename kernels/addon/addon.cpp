@@ -98,7 +98,7 @@ class Border : public Promising<Border> {
       return env.Undefined();
     }
     void* const memory =
-        mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+        mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (memory == MAP_FAILED) {
       Napi::Error::New(env, "no memory").ThrowAsJavaScriptException();
       return env.Undefined();
@@ -212,7 +212,7 @@ Napi::Value MapFile(const Napi::CallbackInfo& call) {
     return env.Undefined();
   }
   const int descriptor = call[0].As<Napi::Number>().Int32Value();
-  void* const memory = mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_PRIVATE, descriptor, 0);
+  void* const memory = mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_SHARED, descriptor, 0);
   if (memory == MAP_FAILED) return env.Undefined();
   return Napi::ArrayBuffer::New(env, memory, size,
                                 [size](Napi::Env, void* data) { munmap(data, size); });

@@ -18,8 +18,9 @@ using F = Float<W>;
 using I = Int<W>;
 constexpr int kRun = kBlockElementsMax;
 constexpr int kSubBlockMax = 32;
-// Sums that stay in registers.
+// Columns whose codes are chosen before the slopes of later columns are updated.
 constexpr int kCodesTogether = 8;
+// Sums that stay in registers.
 constexpr int kTile = W == 16 ? 16 : 8;
 
 QUANTD_LANE F Zero() { return F::Set(0.0f); }

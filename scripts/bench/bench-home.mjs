@@ -84,7 +84,7 @@ const cases = {
     plan: (source) => ['plan', source, '--type', 'Q4_K_M'],
   },
   imatrix: imatrix(96),
-  'imatrix-long': imatrix(512),
+  'imatrix-long': imatrix(320),
   release: {
     source: () => generated(smoke ? tiny : mixture),
     command: release,

@@ -1,4 +1,12 @@
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import {
+  closeSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
@@ -24,7 +32,17 @@ test('many numbers move into a mapped file that has no name', async () => {
   expect(readdirSync(directory)).toEqual([]);
 });
 
-test('they stay in memory if they are few, or cannot be written', async () => {
+test('writes go to the file, so that changed pages can leave memory too', () => {
+  const path = join(directory, 'written');
+  writeFileSync(path, new Uint8Array(4));
+  const descriptor = openSync(path, 'r+');
+  new Uint8Array(kernels.mapFile(descriptor, 4) ?? []).fill(7);
+  closeSync(descriptor);
+  expect([...readFileSync(path)]).toEqual([7, 7, 7, 7]);
+  rmSync(path);
+});
+
+test('arrays stay in memory if they are small, or cannot be written', async () => {
   const few = many.subarray(0, 100);
   expect(await pageOutTo(directory, kernels.mapFile)(few)).toBe(few);
   expect(await pageOutTo(join(directory, 'missing'), kernels.mapFile)(many)).toBe(many);

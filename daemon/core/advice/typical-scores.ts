@@ -1,4 +1,4 @@
-/** Mean KL divergences of types on a real model. docs/quality.md says how they were measured. */
+/** Mean KL divergences of types on real models. docs/quality.md says how they were measured. */
 
 import type { TypicalScores } from '../../../proto/reports/choice.ts';
 
@@ -15,6 +15,20 @@ export const typicalScores: readonly TypicalScores[] = [
       Q3_K_M: 0.11,
       Q2_K: 0.48,
       IQ2_M: 0.52,
+    },
+  },
+  {
+    model: 'SmolLM2-135M-Instruct',
+    how: 'on chat, code and prose; its narrow rows always keep over 4 bits',
+    divergences: {
+      Q8_0: 0.0016,
+      Q6_K: 0.0042,
+      Q5_K_M: 0.018,
+      Q4_K_M: 0.046,
+      IQ4_XS: 0.11,
+      Q3_K_M: 0.12,
+      Q2_K: 0.3,
+      IQ2_M: 0.39,
     },
   },
 ];

@@ -54,7 +54,7 @@ export function mergeSums(
   return { layer: one.layer, groups: unionOf(one.groups, other.groups), bytes };
 }
 
-/** The same in place. @throws FaultError sumsOverflow */
+/** Like `mergeSums`, but in place. @throws FaultError sumsOverflow */
 export function addSums(
   statistics: readonly Statistic[],
   into: Uint8Array,

@@ -178,7 +178,7 @@ export function* planning(request: PlanRequest): Generator<void, Plan> {
   }
   tasks.sort(request.order === 'source' ? bySource : byPlace(request.outputs));
   const taken = extentsByOutput(tasks, request.outputs);
-  const arithmeticOf = arithmetics(tasks, request);
+  const arithmeticOf = arithmeticFor(tasks, request);
   const outputs: PlannedOutput[] = [];
   for (const [index, output] of request.outputs.entries()) {
     const placed = placeExtents(output, index, taken.get(output) ?? [], request.sha256);
@@ -257,8 +257,9 @@ function drafting(
   // The weights do not change copied or rounded blocks, so they must not change their ids.
   const weightsOf = ({ type }: Blocks): Uint8Array | undefined =>
     isMadeWithImportance(type, sourceType(tensor)) ? slice?.digest : undefined;
+  const isMassive = digest && slice && hasMassiveInput(tensor.name, slice.weights);
   const mayRefine = ({ method }: OutputRequest): boolean =>
-    digest !== undefined && !(method === 2 && slice && hasMassiveInput(tensor.name, slice.weights));
+    digest !== undefined && !(method === 2 && isMassive);
   const wanted: Blocks[] = [];
   const taken = new Map<OutputRequest, Blocks>();
   for (const output of outputs) {
@@ -456,7 +457,7 @@ function placeExtents(
 }
 
 /** `PlannedOutput.arithmetic` for the outputs of these tasks. */
-function arithmetics(tasks: readonly DraftTask[], { sha256, selfTests }: PlanRequest) {
+function arithmeticFor(tasks: readonly DraftTask[], { sha256, selfTests }: PlanRequest) {
   const read = new Set(tasks.map(({ tensor }) => sourceType(tensor)));
   const faint = new Set(tasks.flatMap(({ tensor, isFaint }) => (isFaint ? tensor.name : [])));
   return ({ types, isRefined, method }: OutputRequest): string | undefined => {

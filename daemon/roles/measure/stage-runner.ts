@@ -76,7 +76,7 @@ export interface StageIo {
   prepared?(): void;
   /** Called with the number of chunks that have passed one more layer, unless it only replays them. */
   passed(chunks: number): void;
-  /** Zeros for the sums of a layer that take none of the offered memory. */
+  /** Allocates a layer's sums in a mapped file, where they do not count against the offered memory. */
   pagedSums?: ((layer: number, bytes: number) => Promise<Uint8Array>) | undefined;
   /** Stores a layer's sums over all chunks of the lease. */
   keepSums(layer: number, sums: Uint8Array): Promise<void>;

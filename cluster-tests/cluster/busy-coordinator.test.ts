@@ -11,7 +11,7 @@ import { startRun } from '../support/cluster-run.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 
-const scratch = await makeScratch('large-plan');
+const scratch = await makeScratch('busy-coordinator');
 afterAll(async () => {
   await endDaemons();
   await scratch.remove();
