@@ -280,11 +280,9 @@ class Descent {
   void ListNear(I code, int32_t (&near)[kNeighbourBatch][W]) const {
     for (auto& codes : near) code.Store(codes);
     for (int l = 0; l < W; ++l) {
-      const uint32_t point = p_.grid.book->points[near[0][l]];
-      if ((point & ((1u << kBatchCountBits) - 1)) == 0) continue;
-      const uint16_t* const list =
-          p_.grid.book->neighbours + (point >> kBatchCountBits) * kNeighbourBatch;
-      for (uint32_t n = 0; n < kNeighbourBatch; ++n) near[n][l] = list[n];
+      const Neighbours list = p_.grid.book->NeighboursOf(static_cast<uint32_t>(near[0][l]));
+      if (list.count == 0) continue;
+      for (uint32_t n = 0; n < kNeighbourBatch; ++n) near[n][l] = list.codes[n];
     }
   }
 

@@ -10,7 +10,7 @@
 #define QUANTD_QUANTIZE_IQ_CODEBOOK_FIT_H_
 
 #include "quantize/block-lanes.h"
-#include "quantize/iq/codebook-search.h"
+#include "quantize/iq/scale-trials.h"
 #include "simd/lanes.h"
 
 namespace quantd {
@@ -64,14 +64,25 @@ struct Fit {
 [[maybe_unused]] inline void MakeParityEven(Magnitudes& block) {
   alignas(64) float matter[kSuperBlock];
   for (int i = 0; i < kSuperBlock; ++i) matter[i] = block.weights[i] * block.x[i] * block.x[i];
-  for (int group = 0; group < kSuperBlock / 8; ++group) {
-    if (__builtin_popcount(block.signs[group]) % 2 == 0) continue;
-    int least = 0;
+  alignas(64) int32_t places[kSuperBlock / 8];
+  for (int first = 0; first < kSuperBlock / 8; first += kWidth) {
+    const float* groups[kWidth];
+    for (int l = 0; l < kWidth; ++l) groups[l] = matter + 8 * (first + l);
+    Float<kWidth> elements[8];
+    LoadElements(groups, 0, 8, elements);
+    Float<kWidth> least = elements[0];
+    Int<kWidth> place = Int<kWidth>::Set(0);
     for (int i = 1; i < 8; ++i) {
-      if (matter[8 * group + i] < matter[8 * group + least]) least = i;
+      place = Select(elements[i] < least, Int<kWidth>::Set(i), place);
+      least = Min(elements[i], least);
     }
-    block.x[8 * group + least] = -block.x[8 * group + least];
-    block.signs[group] = static_cast<uint8_t>(block.signs[group] ^ 1u << least);
+    place.Store(places + first);
+  }
+  for (int group = 0; group < kSuperBlock / 8; ++group) {
+    const uint32_t odd = static_cast<uint32_t>(__builtin_parity(block.signs[group]));
+    float& x = block.x[8 * group + places[group]];
+    x = FloatOf(BitsOf(x) ^ odd << 31);
+    block.signs[group] = static_cast<uint8_t>(block.signs[group] ^ odd << places[group]);
   }
 }
 
@@ -105,7 +116,7 @@ template <class Type>
 struct Panel {
   static constexpr int W = kWidth;
   static constexpr int kElements = Type::kElements;
-  static constexpr int kPerGroup = Terms<Type::kLevelBits>::kElements;
+  static constexpr int kPerGroup = kGroupElements<Type::kLevelBits>;
   static constexpr int kGroups = kElements / kPerGroup;
   using SuperBlock = Magnitudes;
   using BlockFit = Fit;
@@ -115,9 +126,7 @@ struct Panel {
   Float<W> products[kElements];  // weights * x
   const float* lane_x[W];
   const float* lane_roots[W];
-  Int<W> codes[kGroups];    // The current points.
-  Int<W> on_grid[kGroups];  // 1 where rounding alone led to the point.
-  uint32_t failed;          // Bit i: lane i had a group without a nearest neighbour.
+  uint32_t failed;  // Bit i: lane i had a group without a nearest neighbour.
 
   // first: the number of lane 0's block, counted from the first super-block.
   inline void Load(const Magnitudes* blocks, int first) {
@@ -138,7 +147,7 @@ struct Panel {
 
   QUANTD_LANE Float<W> Largest() const {
     Float<W> most = x[0];
-    for (int i = 1; i < kElements; ++i) most = Select(most > x[i], most, x[i]);
+    for (int i = 1; i < kElements; ++i) most = Max(most, x[i]);
     return most;
   }
 
@@ -154,21 +163,17 @@ struct Panel {
   }
 
   // Codes that the codebook lacks become the nearest of their neighbours, in the lanes named.
-  inline void Snap(const Codebook& book, Float<W> scale, Mask<W> lanes) {
+  inline void Snap(const Codebook& book, Float<W> scale, Mask<W> lanes, Int<W>* codes) {
     alignas(64) float scales[W];
     scale.Store(scales);
     for (int g = 0; g < kGroups; ++g) {
       const Int<W> point = Gather(reinterpret_cast<const int32_t*>(book.points), codes[g]);
-      const Mask<W> lacking = lanes & ~(point == Int<W>::Set(0));
-      on_grid[g] = Select(lacking, Int<W>::Set(0), Int<W>::Set(1));
-      alignas(64) int32_t points[W];
       alignas(64) int32_t found[W];
-      point.Store(points);
       codes[g].Store(found);
-      for (uint32_t bits = LaneBits(lacking); bits != 0; bits &= bits - 1) {
+      for (uint32_t bits = LaneBits(lanes & ~(point == Int<W>::Set(0))); bits; bits &= bits - 1) {
         const int l = __builtin_ctz(bits);
         const uint32_t code = NearestNeighbour(
-            book, static_cast<uint32_t>(points[l]), lane_x[l] + kPerGroup * g,
+            book.NeighboursOf(static_cast<uint32_t>(found[l])), lane_x[l] + kPerGroup * g,
             lane_roots[l] + kPerGroup * g, scales[l], Type::kValues);
         if (code == kNoCode) {
           failed |= 1u << l;
@@ -181,15 +186,14 @@ struct Panel {
   }
 
   // The sums of weight * x * q and weight * q * q, in ascending order.
-  QUANTD_LANE void Sum(Float<W>& xq, Float<W>& qq) const {
+  QUANTD_LANE void Sum(const Int<W>* codes, Float<W>& xq, Float<W>& qq) const {
     xq = Float<W>::Set(0.0f);
     qq = Float<W>::Set(0.0f);
     for (int g = 0; g < kGroups; ++g) {
       Int<W> rest = codes[g];
       for (int i = kPerGroup * g; i < kPerGroup * (g + 1); ++i) {
-        const Int<W> level = rest & Int<W>::Set((1 << Type::kLevelBits) - 1);
+        const Float<W> q = ValueOf(Type::kValues, rest);
         rest = ShiftRight<Type::kLevelBits>(rest);
-        const Float<W> q = ToFloat(level + level + Int<W>::Set(1));
         xq = xq + products[i] * q;
         qq = qq + weights[i] * q * q;
       }
@@ -205,8 +209,7 @@ struct Best {
 
   Float<W> scale;
   Float<W> score;
-  Int<W> codes[kGroups];
-  Int<W> on_grid[kGroups];
+  Int<W> codes[kGroups];  // With kOffGrid.
 };
 
 // Tries scales on either side of the first one and keeps what fits best.
@@ -214,21 +217,18 @@ template <class Type>
 inline void TryScales(const Codebook& book, Panel<Type>& panel, Float<kWidth> span,
                       Mask<kWidth> active, Best<Type>& best) {
   using F = Float<kWidth>;
-  for (int t = -Type::kSteps; t <= Type::kSteps; ++t) {
-    const float numerator = Type::kSpan + static_cast<float>(t) * Type::kStep;
-    const F inverse = F::Set(numerator) / span;
-    for (int g = 0; g < Best<Type>::kGroups; ++g) panel.codes[g] = panel.Round(g, inverse);
-    panel.Snap(book, F::Set(1.0f) / inverse, active);
+  const ScaleTrials<Type, Panel<Type>> trials(book, panel, span, active);
+  Int<kWidth> codes[Best<Type>::kGroups] = {};
+  for (int t = 0; t < trials.kScales; ++t) {
+    trials.Advance(t, codes);
     F xq, qq;
-    panel.Sum(xq, qq);
+    panel.Sum(codes, xq, qq);
     const Mask<kWidth> better =
         active & (qq > F::Set(0.0f)) & (xq * xq > best.score * qq);
-    if (!Any(better)) continue;
     best.scale = Select(better, xq / qq, best.scale);
     best.score = Select(better, best.scale * xq, best.score);
     for (int g = 0; g < Best<Type>::kGroups; ++g) {
-      best.codes[g] = Select(better, panel.codes[g], best.codes[g]);
-      best.on_grid[g] = Select(better, panel.on_grid[g], best.on_grid[g]);
+      best.codes[g] = Select(better, codes[g], best.codes[g]);
     }
   }
 }
@@ -243,25 +243,22 @@ inline void FitAgain(const Codebook& book, Panel<Type>& panel, Mask<kWidth> acti
   const F zero = F::Set(0.0f);
   Mask<kWidth> again = active & (best.scale > zero);
   if constexpr (Type::kAgain != Again::kAll) {
-    Mask<kWidth> any_off = best.on_grid[0] == I::Set(0);
-    for (int g = 1; g < Best<Type>::kGroups; ++g) {
-      any_off = any_off | (best.on_grid[g] == I::Set(0));
-    }
-    again = again & any_off;
+    I all = best.codes[0];
+    for (int g = 1; g < Best<Type>::kGroups; ++g) all = all | best.codes[g];
+    again = again & IsOffGrid(all);
   }
   if (!Any(again)) return;
   const F inverse = F::Set(1.0f) / best.scale;
   for (int g = 0; g < Best<Type>::kGroups; ++g) {
     Mask<kWidth> anew = again;
-    if constexpr (Type::kAgain == Again::kOffGrid) anew = anew & (best.on_grid[g] == I::Set(0));
+    if constexpr (Type::kAgain == Again::kOffGrid) anew = anew & IsOffGrid(best.codes[g]);
     // What stays is a point of the codebook already.
-    panel.codes[g] = Select(anew, panel.Round(g, inverse), best.codes[g]);
+    best.codes[g] = Select(anew, panel.Round(g, inverse), best.codes[g] & I::Set(kOffGrid - 1));
   }
-  panel.Snap(book, best.scale, again);
+  panel.Snap(book, best.scale, again, best.codes);
   F xq, qq;
-  panel.Sum(xq, qq);
+  panel.Sum(best.codes, xq, qq);
   best.scale = Select(again & (qq > zero), xq / qq, best.scale);
-  for (int g = 0; g < Best<Type>::kGroups; ++g) best.codes[g] = panel.codes[g];
 }
 
 template <class Type>
@@ -272,10 +269,8 @@ inline void FitPanel(const Codebook& book, Panel<Type>& panel, Fit* fits) {
   F span;  // What the numerators of the scales are divided by.
   Type::Start(panel, active, best.scale, span);
   best.score = F::Set(0.0f);
-  for (int g = 0; g < Best<Type>::kGroups; ++g) {
-    best.codes[g] = Int<kWidth>::Set(0);
-    best.on_grid[g] = Int<kWidth>::Set(Type::kAgain == Again::kAllIfOff ? 0 : 1);
-  }
+  constexpr int32_t kNoneTaken = Type::kAgain == Again::kAllIfOff ? kOffGrid : 0;
+  for (Int<kWidth>& code : best.codes) code = Int<kWidth>::Set(kNoneTaken);
   if (Any(active)) {
     TryScales(book, panel, span, active, best);
     FitAgain(book, panel, active, best);

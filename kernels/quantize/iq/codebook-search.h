@@ -2,6 +2,7 @@
 // the rounded point.
 //
 //   values, weights, scale, list of neighbours ──▶ NearestNeighbour ──▶ code
+//   the same for a range of scales ──▶ FindContenders ──▶ NearestAtScales ──▶ codes
 //
 // Here the lanes are candidates, not blocks: each candidate's distance is a sum of its own, in
 // ascending order of the elements, and ties go to the first in the list. An element has few levels,
@@ -28,220 +29,221 @@ struct LevelValues {
 };
 
 template <int kLevelBits>
-struct Terms {
-  static constexpr int kElements = kLevelBits == 2 ? 8 : 4;
-  static constexpr int kLevels = 1 << kLevelBits;
-  alignas(64) float term[kElements * kLevels];  // (elements, levels)
-};
+constexpr int kGroupElements = kLevelBits == 2 ? 8 : 4;
 
+// How many candidates are measured at once.
+constexpr int kCandidates = kWidth < 8 ? 1 : kWidth;
+using Distances = Float<kCandidates>;
+using Codes = Int<kCandidates>;
+
+// A table is a vector that repeats one value for each level. A look-up ignores the bits of an index
+// above its level.
 #if defined(__AVX512F__)
 
-QUANTD_LANE __m512 TermsOf(__m512 x, __m512 weight, __m512 scaled) {
-  const __m512 difference = _mm512_sub_ps(scaled, x);
-  return _mm512_mul_ps(_mm512_mul_ps(weight, difference), difference);
+QUANTD_LANE Codes LoadCodes(const uint16_t* from) {
+  return {_mm512_cvtepu16_epi32(_mm256_loadu_si256(reinterpret_cast<const __m256i*>(from)))};
 }
-
-// Table i holds the terms of element i in every 128 bits (four levels) or 256 bits (eight).
-template <int kLevelBits>
-struct TermTables {
-  __m512 table[Terms<kLevelBits>::kElements];
-
-  QUANTD_LANE void Fill(const float* x, const float* weights, float scale,
-                        const LevelValues<kLevelBits>& levels) {
-    if constexpr (kLevelBits == 2) {
-      const __m512 scaled = _mm512_mul_ps(
-          _mm512_set1_ps(scale), _mm512_broadcast_f32x4(_mm_load_ps(levels.value)));
-      const __m512i low = _mm512_set_epi32(3, 3, 3, 3, 2, 2, 2, 2, 1, 1, 1, 1, 0, 0, 0, 0);
-      const __m512i high = _mm512_set_epi32(7, 7, 7, 7, 6, 6, 6, 6, 5, 5, 5, 5, 4, 4, 4, 4);
-      const __m512 xs = _mm512_castps256_ps512(_mm256_loadu_ps(x));
-      const __m512 ws = _mm512_castps256_ps512(_mm256_loadu_ps(weights));
-      Terms<2> terms;
-      _mm512_store_ps(terms.term, TermsOf(_mm512_permutexvar_ps(low, xs),
-                                          _mm512_permutexvar_ps(low, ws), scaled));
-      _mm512_store_ps(terms.term + 16, TermsOf(_mm512_permutexvar_ps(high, xs),
-                                               _mm512_permutexvar_ps(high, ws), scaled));
-      for (int i = 0; i < 8; ++i) {
-        table[i] = _mm512_broadcast_f32x4(_mm_load_ps(terms.term + 4 * i));
-      }
-    } else {
-      const __m512 scaled = _mm512_mul_ps(
-          _mm512_set1_ps(scale), _mm512_broadcast_f32x8(_mm256_load_ps(levels.value)));
-      for (int i = 0; i < 4; ++i) {
-        table[i] = TermsOf(_mm512_set1_ps(x[i]), _mm512_set1_ps(weights[i]), scaled);
-      }
-    }
-  }
-
-  template <int i>
-  QUANTD_LANE __m512 Look(__m512i codes) const {
-    const __m512i levels = i == 0 ? codes : _mm512_srli_epi32(codes, kLevelBits * i);
-    // Neither lookup uses the bits above those of an index in its table.
-    if constexpr (kLevelBits == 2) return _mm512_permutevar_ps(table[i], levels);
-    return _mm512_permutexvar_ps(levels, table[i]);
-  }
-
-  QUANTD_LANE __m512 Distances(__m512i codes) const {
-    __m512 sum = _mm512_add_ps(Look<0>(codes), Look<1>(codes));
-    sum = _mm512_add_ps(sum, Look<2>(codes));
-    sum = _mm512_add_ps(sum, Look<3>(codes));
-    if constexpr (kLevelBits == 2) {
-      sum = _mm512_add_ps(sum, Look<4>(codes));
-      sum = _mm512_add_ps(sum, Look<5>(codes));
-      sum = _mm512_add_ps(sum, Look<6>(codes));
-      sum = _mm512_add_ps(sum, Look<7>(codes));
-    }
-    return sum;
-  }
-};
-
-template <int kLevelBits>
-inline uint32_t NearestNeighbour(const Codebook& book, uint32_t point, const float* x,
-                                 const float* weights, float scale,
-                                 const LevelValues<kLevelBits>& levels) {
-  TermTables<kLevelBits> tables;
-  tables.Fill(x, weights, scale, levels);
-  const uint16_t* list = book.neighbours + (point >> kBatchCountBits) * kNeighbourBatch;
-  const uint32_t batches = point & ((1u << kBatchCountBits) - 1);
-  __m512 least = _mm512_set1_ps(FLT_MAX);
-  __m512i least_batch = _mm512_setzero_si512();
-  for (uint32_t b = 0; b < batches; ++b) {
-    const __m512i codes = _mm512_cvtepu16_epi32(
-        _mm256_loadu_si256(reinterpret_cast<const __m256i*>(list + kNeighbourBatch * b)));
-    const __m512 distances = tables.Distances(codes);
-    const __mmask16 nearer = _mm512_cmp_ps_mask(distances, least, _CMP_LT_OQ);
-    least = _mm512_mask_mov_ps(least, nearer, distances);
-    least_batch = _mm512_mask_mov_epi32(least_batch, nearer, _mm512_set1_epi32(int(b)));
-  }
-  const float minimum = _mm512_reduce_min_ps(least);
-  if (!(minimum < FLT_MAX)) return kNoCode;
-  const __mmask16 equal = _mm512_cmp_ps_mask(least, _mm512_set1_ps(minimum), _CMP_EQ_OQ);
-  if (batches == 1) return list[__builtin_ctz(equal)];
-  // The earliest batch, and in it the earliest lane.
-  const __m512i places = _mm512_add_epi32(
-      _mm512_slli_epi32(least_batch, 4),
-      _mm512_set_epi32(15, 14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1, 0));
-  return list[_mm512_mask_reduce_min_epu32(equal, places)];
+QUANTD_LANE Distances TableOf(const LevelValues<2>& levels) {
+  return {_mm512_broadcast_f32x4(_mm_load_ps(levels.value))};
 }
+QUANTD_LANE Distances TableOf(const LevelValues<3>& levels) {
+  return {_mm512_broadcast_f32x8(_mm256_load_ps(levels.value))};
+}
+template <int kLevelBits>
+QUANTD_LANE Distances LookUp(Distances table, Codes index) {
+  if constexpr (kLevelBits == 2) return {_mm512_permutevar_ps(table.v, index.v)};
+  return {_mm512_permutexvar_ps(index.v, table.v)};
+}
+QUANTD_LANE float LeastOf(Distances all) { return _mm512_reduce_min_ps(all.v); }
 
 #elif defined(__AVX2__)
 
+QUANTD_LANE Codes LoadCodes(const uint16_t* from) {
+  return {_mm256_cvtepu16_epi32(_mm_loadu_si128(reinterpret_cast<const __m128i*>(from)))};
+}
+QUANTD_LANE Distances TableOf(const LevelValues<2>& levels) {
+  return {_mm256_broadcast_ps(reinterpret_cast<const __m128*>(levels.value))};
+}
+QUANTD_LANE Distances TableOf(const LevelValues<3>& levels) {
+  return Distances::Load(levels.value);
+}
 template <int kLevelBits>
-struct TermTables {
-  __m256 table[Terms<kLevelBits>::kElements];
-
-  QUANTD_LANE void Fill(const float* x, const float* weights, float scale,
-                        const LevelValues<kLevelBits>& levels) {
-    __m256 values;
-    if constexpr (kLevelBits == 2) {
-      values = _mm256_broadcast_ps(reinterpret_cast<const __m128*>(levels.value));
-    } else {
-      values = _mm256_load_ps(levels.value);
-    }
-    const __m256 scaled = _mm256_mul_ps(_mm256_set1_ps(scale), values);
-    for (int i = 0; i < Terms<kLevelBits>::kElements; ++i) {
-      const __m256 difference = _mm256_sub_ps(scaled, _mm256_set1_ps(x[i]));
-      table[i] = _mm256_mul_ps(_mm256_mul_ps(_mm256_set1_ps(weights[i]), difference), difference);
-    }
-  }
-
-  template <int i>
-  QUANTD_LANE __m256 Look(__m256i codes) const {
-    const __m256i levels = i == 0 ? codes : _mm256_srli_epi32(codes, kLevelBits * i);
-    // Neither lookup uses the bits above those of an index in its table.
-    if constexpr (kLevelBits == 2) return _mm256_permutevar_ps(table[i], levels);
-    return _mm256_permutevar8x32_ps(table[i], levels);
-  }
-
-  QUANTD_LANE __m256 Distances(__m256i codes) const {
-    __m256 sum = _mm256_add_ps(Look<0>(codes), Look<1>(codes));
-    sum = _mm256_add_ps(sum, Look<2>(codes));
-    sum = _mm256_add_ps(sum, Look<3>(codes));
-    if constexpr (kLevelBits == 2) {
-      sum = _mm256_add_ps(sum, Look<4>(codes));
-      sum = _mm256_add_ps(sum, Look<5>(codes));
-      sum = _mm256_add_ps(sum, Look<6>(codes));
-      sum = _mm256_add_ps(sum, Look<7>(codes));
-    }
-    return sum;
-  }
-};
-
-// The least of eight lanes; none is NaN.
-QUANTD_LANE float LeastOf(__m256 v) {
-  __m128 half = _mm_min_ps(_mm256_castps256_ps128(v), _mm256_extractf128_ps(v, 1));
+QUANTD_LANE Distances LookUp(Distances table, Codes index) {
+  if constexpr (kLevelBits == 2) return {_mm256_permutevar_ps(table.v, index.v)};
+  return {_mm256_permutevar8x32_ps(table.v, index.v)};
+}
+QUANTD_LANE float LeastOf(Distances all) {
+  __m128 half = _mm_min_ps(_mm256_castps256_ps128(all.v), _mm256_extractf128_ps(all.v, 1));
   half = _mm_min_ps(half, _mm_movehl_ps(half, half));
   return _mm_cvtss_f32(_mm_min_ss(half, _mm_movehdup_ps(half)));
 }
 
-QUANTD_LANE uint32_t FirstOf(__m256i places) {
-  __m128i half = _mm_min_epi32(_mm256_castsi256_si128(places), _mm256_extracti128_si256(places, 1));
-  half = _mm_min_epi32(half, _mm_shuffle_epi32(half, 0x4E));
-  half = _mm_min_epi32(half, _mm_shuffle_epi32(half, 0xB1));
-  return static_cast<uint32_t>(_mm_cvtsi128_si32(half));
+#else
+
+QUANTD_LANE Codes LoadCodes(const uint16_t* from) { return {*from}; }
+QUANTD_LANE float LeastOf(Distances all) { return all.v; }
+
+#endif
+
+// What the lowest level of each code stands for in IQ2 and IQ3.
+template <int kLevelBits, int W>
+QUANTD_LANE Float<W> ValueOf([[maybe_unused]] const LevelValues<kLevelBits>& levels, Int<W> codes) {
+#if defined(__AVX2__)
+  return LookUp<kLevelBits>(TableOf(levels), codes);
+#else
+  const Int<W> level = codes & Int<W>::Set((1 << kLevelBits) - 1);
+  return ToFloat(level + level + Int<W>::Set(1));
+#endif
+}
+
+template <int W>
+QUANTD_LANE Float<W> TermOf(Float<W> scaled, float x, float weight) {
+  const Float<W> difference = scaled - Float<W>::Set(x);
+  return Float<W>::Set(weight) * difference * difference;
+}
+
+// The terms of one group at one scale.
+template <int kLevelBits>
+class TermTables {
+ public:
+  QUANTD_LANE TermTables(const float* x, const float* weights, float scale,
+                         const LevelValues<kLevelBits>& levels) {
+    for (int i = 0; i < kElements; ++i) {
+#if defined(__AVX2__)
+      tables_[i] = TermOf(Distances::Set(scale) * TableOf(levels), x[i], weights[i]);
+#else
+      for (int level = 0; level < 1 << kLevelBits; ++level) {
+        tables_[i][level] = TermOf(Distances::Set(scale * levels.value[level]), x[i], weights[i]);
+      }
+#endif
+    }
+  }
+
+  template <int i = kGroupElements<kLevelBits> - 1>
+  QUANTD_LANE Distances Of(Codes codes) const {
+    const Codes level = ShiftRight<kLevelBits * i>(codes);
+#if defined(__AVX2__)
+    const Distances term = LookUp<kLevelBits>(tables_[i], level);
+#else
+    const Distances term = tables_[i][level.v % (1 << kLevelBits)];
+#endif
+    if constexpr (i == 0) {
+      return term;
+    } else {
+      return Of<i - 1>(codes) + term;
+    }
+  }
+
+ private:
+  static constexpr int kElements = kGroupElements<kLevelBits>;
+#if defined(__AVX2__)
+  Distances tables_[kElements];
+#else
+  Distances tables_[kElements][1 << kLevelBits];
+#endif
+};
+
+// 0, 1, 2 and so on.
+template <int W = kCandidates>
+QUANTD_LANE Int<W> FirstPlaces() {
+  alignas(64) static constexpr int32_t kPlaces[] = {0, 1, 2,  3,  4,  5,  6,  7,
+                                                    8, 9, 10, 11, 12, 13, 14, 15};
+  return Int<W>::Load(kPlaces);
 }
 
 template <int kLevelBits>
-inline uint32_t NearestNeighbour(const Codebook& book, uint32_t point, const float* x,
-                                 const float* weights, float scale,
+inline uint32_t NearestNeighbour(Neighbours list, const float* x, const float* weights, float scale,
                                  const LevelValues<kLevelBits>& levels) {
-  TermTables<kLevelBits> tables;
-  tables.Fill(x, weights, scale, levels);
-  const uint16_t* list = book.neighbours + (point >> kBatchCountBits) * kNeighbourBatch;
-  const uint32_t batches = 2 * (point & ((1u << kBatchCountBits) - 1));
-  __m256 least = _mm256_set1_ps(FLT_MAX);
-  __m256i place = _mm256_set_epi32(7, 6, 5, 4, 3, 2, 1, 0);
-  __m256i least_place = place;
-  for (uint32_t b = 0; b < batches; ++b) {
-    const __m256i codes =
-        _mm256_cvtepu16_epi32(_mm_loadu_si128(reinterpret_cast<const __m128i*>(list + 8 * b)));
-    const __m256 distances = tables.Distances(codes);
-    const __m256 nearer = _mm256_cmp_ps(distances, least, _CMP_LT_OQ);
-    least = _mm256_blendv_ps(least, distances, nearer);
-    least_place = _mm256_blendv_epi8(least_place, place, _mm256_castps_si256(nearer));
-    place = _mm256_add_epi32(place, _mm256_set1_epi32(8));
+  const TermTables<kLevelBits> tables(x, weights, scale, levels);
+  const Distances far = Distances::Set(FLT_MAX);
+  Distances least = far;
+  Codes place = FirstPlaces();
+  Codes nearest = place;
+  for (uint32_t n = 0; n < list.count; n += kCandidates) {
+    const Distances distances = tables.Of(LoadCodes(list.codes + n));
+    nearest = Select(distances < least, place, nearest);
+    least = Min(distances, least);
+    place = place + Codes::Set(kCandidates);
   }
   const float minimum = LeastOf(least);
   if (!(minimum < FLT_MAX)) return kNoCode;
-  // Of the lanes with the minimum the one whose candidate comes first.
-  const __m256 others = _mm256_cmp_ps(least, _mm256_set1_ps(minimum), _CMP_NEQ_UQ);
-  const __m256i far = _mm256_srli_epi32(_mm256_castps_si256(others), 1);
-  return list[FirstOf(_mm256_or_si256(least_place, far))];
+  const float first = LeastOf(Select(least == Distances::Set(minimum), ToFloat(nearest), far));
+  return list.codes[static_cast<int>(first)];
 }
 
-#else
-
+// The neighbours that may be the nearest at some scale of a range.
 template <int kLevelBits>
-inline uint32_t NearestNeighbour(const Codebook& book, uint32_t point, const float* x,
-                                 const float* weights, float scale,
-                                 const LevelValues<kLevelBits>& levels) {
-  constexpr int kElements = Terms<kLevelBits>::kElements;
-  constexpr int kLevels = Terms<kLevelBits>::kLevels;
-  Terms<kLevelBits> terms;
-  for (int i = 0; i < kElements; ++i) {
-    for (int level = 0; level < kLevels; ++level) {
-      const float difference = scale * levels.value[level] - x[i];
-      terms.term[kLevels * i + level] = weights[i] * difference * difference;
+struct Contenders {
+  uint64_t places[kMostNeighbours<kLevelBits> / 64];  // Bit n: the nth of the list.
+  uint32_t count;
+  uint16_t favourite;  // The code of one of them.
+};
+
+// The difference of two distances, divided by the square of the scale, is linear in 1 / scale. So a
+// neighbour that is farther than the favourite at both ends of the range is farther in between,
+// provided that `margin` exceeds the rounding errors. If it is not finite, all are contenders.
+template <int kLevelBits>
+QUANTD_LANE void FindContenders(Neighbours list, const float* x, const float* weights, float first,
+                                float last, float margin, const LevelValues<kLevelBits>& levels,
+                                Contenders<kLevelBits>& into) {
+  const TermTables<kLevelBits> at_first(x, weights, first, levels);
+  const TermTables<kLevelBits> at_last(x, weights, last, levels);
+  alignas(64) float ends[2][kMostNeighbours<kLevelBits>];
+  // Any neighbour will do as the favourite, so the low bits of a sum can carry its place.
+  constexpr int32_t kPlaceBits = (1 << kNeighbourCountBits) - 1;
+  Distances least = Distances::Set(0x1p127f);
+  Codes place = FirstPlaces();
+  uint32_t n = 0;
+  do {
+    const Codes codes = LoadCodes(list.codes + n);
+    const Distances a = at_first.Of(codes);
+    const Distances b = at_last.Of(codes);
+    a.Store(ends[0] + n);
+    b.Store(ends[1] + n);
+    least = Min(FromBits((Bits(a + b) & Codes::Set(~kPlaceBits)) | place), least);
+    place = place + Codes::Set(kCandidates);
+  } while ((n += kCandidates) < list.count);
+  const uint32_t best = BitsOf(LeastOf(least)) & kPlaceBits;
+  const Distances limit_a = Distances::Set(ends[0][best]) + Distances::Set(margin);
+  const Distances limit_b = Distances::Set(ends[1][best]) + Distances::Set(margin);
+  into.favourite = list.codes[best];
+  into.count = 0;
+  for (uint32_t start = 0; start < list.count && start < kMostNeighbours<kLevelBits>; start += 64) {
+    const uint32_t size = list.count - start < 64 ? list.count - start : 64;
+    uint64_t farther = 0;
+    for (n = 0; n < size; n += kCandidates) {
+      const Mask<kCandidates> both = (Distances::Load(ends[0] + start + n) > limit_a) &
+                                     (Distances::Load(ends[1] + start + n) > limit_b);
+      farther |= uint64_t{LaneBits(both)} << n;
     }
+    const uint64_t places = ~farther & ~uint64_t{0} >> (64 - size);
+    into.places[start / 64] = places;
+    into.count += static_cast<uint32_t>(__builtin_popcountll(places));
   }
-  const uint16_t* list = book.neighbours + (point >> kBatchCountBits) * kNeighbourBatch;
-  const uint32_t count = kNeighbourBatch * (point & ((1u << kBatchCountBits) - 1));
-  float least = FLT_MAX;
-  uint32_t nearest = kNoCode;
-  for (uint32_t n = 0; n < count; ++n) {
-    const uint32_t code = list[n];
-    float distance = terms.term[code & (kLevels - 1)];
-    for (int i = 1; i < kElements; ++i) {
-      const uint32_t level = (code >> (kLevelBits * i)) & (kLevels - 1);
-      distance += terms.term[kLevels * i + static_cast<int>(level)];
+}
+
+// As NearestNeighbour, with a scale in each lane.
+template <int kLevelBits, int W>
+QUANTD_LANE Int<W> NearestAtScales(Neighbours list, const Contenders<kLevelBits>& contenders,
+                                   const float* x, const float* weights, Float<W> scales,
+                                   const LevelValues<kLevelBits>& levels) {
+  Float<W> least = Float<W>::Set(FLT_MAX);
+  Int<W> nearest = Int<W>::Set(static_cast<int32_t>(kNoCode));
+  for (uint32_t start = 0; start < list.count; start += 64) {
+    for (uint64_t bits = contenders.places[start / 64]; bits != 0; bits &= bits - 1) {
+      const int code = list.codes[start + static_cast<uint32_t>(__builtin_ctzll(bits))];
+      Float<W> distance;
+      for (int i = 0; i < kGroupElements<kLevelBits>; ++i) {
+        const float value = levels.value[(code >> (kLevelBits * i)) & ((1 << kLevelBits) - 1)];
+        const Float<W> term = TermOf(scales * Float<W>::Set(value), x[i], weights[i]);
+        distance = i == 0 ? term : distance + term;
+      }
+      nearest = Select(distance < least, Int<W>::Set(code), nearest);
+      least = Min(distance, least);
     }
-    const bool nearer = distance < least;
-    least = nearer ? distance : least;
-    nearest = nearer ? code : nearest;
   }
   return nearest;
 }
-
-#endif
 
 }  // namespace
 }  // namespace quantd

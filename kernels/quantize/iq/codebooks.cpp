@@ -95,13 +95,14 @@ class CodebookTables {
     uint16_t list[kCount + kNeighbourBatch];
     uint32_t size = 0;
     for (uint32_t shell = 0; shell < kShells; ++shell) size += TakeShell(all, list + size);
+    const size_t start = neighbours_.size() / kNeighbourBatch;
+    points_[code] = static_cast<uint32_t>(start << kNeighbourCountBits | size);
     while (size % kNeighbourBatch != 0) {
       list[size] = list[size - 1];
       ++size;
     }
-    const size_t start = neighbours_.size() / kNeighbourBatch;
+    if (size > kMostNeighbours<kLevelBits>) __builtin_trap();
     neighbours_.insert(neighbours_.end(), list, list + size);
-    points_[code] = static_cast<uint32_t>(start << kBatchCountBits | size / kNeighbourBatch);
   }
 
   // Writes the nearest points to `into`, in the order of the grid, and excludes them from later

@@ -15,14 +15,30 @@ namespace quantd {
 // candidates are measured side by side.
 inline constexpr uint32_t kNeighbourBatch = 16;
 
-// By code: the number of batches in the low 8 bits, above them where the first one is. A point
-// with no batches is in the codebook itself.
-inline constexpr uint32_t kBatchCountBits = 8;
+// The codes of the points near a code, nearest first; none if the codebook has the code itself.
+struct Neighbours {
+  const uint16_t* codes;
+  uint32_t count;
+};
+
+inline constexpr uint32_t kNeighbourCountBits = 9;
+
+// No padded list is longer: the longest has 292 codes of two bits a level, or 38 of three.
+template <int kLevelBits>
+inline constexpr uint32_t kMostNeighbours = kLevelBits == 2 ? 320 : 64;
 
 struct Codebook {
+  // By code: the number of its neighbours in the low bits, and above them their first batch.
   const uint32_t* points;
-  const uint16_t* indices;     // By code: what a block stores of a point of the codebook.
-  const uint16_t* neighbours;  // Codes, nearest first.
+  const uint16_t* indices;  // By code: what a block stores of a point of the codebook.
+  const uint16_t* neighbours;
+
+  // Always inlined, so that no baseline file links to a copy compiled for AVX-512.
+  __attribute__((always_inline)) Neighbours NeighboursOf(uint32_t code) const {
+    const uint32_t point = points[code];
+    return {neighbours + (point >> kNeighbourCountBits) * kNeighbourBatch,
+            point % (1u << kNeighbourCountBits)};
+  }
 };
 
 // Built when first asked for, once for all threads; stays for the life of the process. About a

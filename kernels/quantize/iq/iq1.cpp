@@ -146,10 +146,10 @@ struct SplitPanel {
     for (; lanes != 0; lanes &= lanes - 1) {
       const int l = __builtin_ctz(lanes);
       for (int g = 0; g < kGroups; ++g) {
-        const uint32_t point = book.points[points[g][l]];
-        if (point == 0) continue;
+        const Neighbours near = book.NeighboursOf(static_cast<uint32_t>(points[g][l]));
+        if (near.count == 0) continue;
         const uint32_t code =
-            NearestNeighbour(book, point, lane_x[l] + 8 * g, lane_weights[l] + 8 * g, scales[l],
+            NearestNeighbour(near, lane_x[l] + 8 * g, lane_weights[l] + 8 * g, scales[l],
                              kShifted[sides[g][l] < 0.0f ? 1 : 0]);
         snapped[l] = 1;
         if (code == kNoCode) {
