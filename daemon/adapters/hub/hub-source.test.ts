@@ -157,6 +157,19 @@ describe('a repository without trouble', () => {
     expect(waits).toEqual([]);
   });
 
+  test('reads of different files overlap, and no byte is served twice', async () => {
+    const source = await open();
+    const reached = async (): Promise<void> => await source.read(SMALL, 0, new Uint8Array(8));
+    hub.rule({ at: 'storage', path: BIG, trouble: { kind: 'stall', afterBytes: 8, reached } });
+    await Promise.all([
+      source.read(BIG, 0, new Uint8Array(8)),
+      source.read(BIG, 8, new Uint8Array(8)),
+    ]);
+    await Promise.all([source.read(BIG, MIB, new Uint8Array(8)), fetchAll(source)]);
+    expect([hub.served.get(BIG), hub.served.get(SMALL)]).toEqual([BIG_BYTES, MIB + 1]);
+    expect(waits).toEqual([]);
+  });
+
   test('its digests are those of its bytes', async () => {
     const source = await open();
     for (const file of [BIG, 'config.json'] as const) {

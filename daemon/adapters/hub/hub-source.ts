@@ -14,7 +14,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { HubName } from '../../../proto/hub-name.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import type { RemoteFiles, Source, SourceEntry } from '../../ports/index.ts';
-import { Mutex } from '../../util/mutex.ts';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import {
   isPartOf,
   openSourceDirectory,
@@ -85,8 +85,8 @@ class HubSource implements Source {
   readonly #before: Promise<Source>[] = [];
   #isClosed = false;
   readonly #verified = new Set<HubFile>();
-  /** One download at a time, so that the next one uses its files. */
-  readonly #turns = new Mutex();
+  /** One download at a time, so that the next one uses its files. Reads of different files may overlap. */
+  readonly #turns = new KeyedMutex();
 
   constructor(
     repository: HubRepository,
@@ -104,14 +104,14 @@ class HubSource implements Source {
       commit: repository.commit,
       hubUrl: repository.hubUrl,
       notices: repository.notices,
-      missingBytes: (wanted) => this.#turns.run(() => this.#missingBytes(wanted)),
+      missingBytes: (wanted) => this.#turns.takeAll(() => this.#missingBytes(wanted)),
       fetch: (wanted, onBytes, signal) => {
         const files = wanted.map((name) => this.#file(name));
         return this.#bring(files, { onBytes, signal });
       },
       read: (file, offset, into, signal) => this.#readRange(file, offset, into, signal),
       cachedBytes: async () => (await options.cachedBytes?.()) ?? 0,
-      evict: (files) => this.#turns.run(() => this.#evict(files)),
+      evict: (files) => this.#turns.takeAll(() => this.#evict(files)),
       forget: (isDry) => this.#forget(isDry),
     };
   }
@@ -130,8 +130,13 @@ class HubSource implements Source {
     // Headers are read before there is a plan; the plan's download compares the whole file.
     const isTensorFile = TENSOR_FILE.test(file);
     if (isTensorFile && !(await this.#store.isWhole(entry))) {
-      await this.#turns.run(() => this.#readFragments(entry, offset, into, signal));
-      return;
+      const isRead = await this.#turns.take(file, async () => {
+        // A download may have finished the file meanwhile.
+        if (await this.#store.isWhole(entry)) return false;
+        await this.#readFragments(entry, offset, into, signal);
+        return true;
+      });
+      if (isRead) return;
     }
     if (!isTensorFile && !this.#verified.has(entry)) {
       await this.#bring([entry], { onBytes: () => undefined, signal });
@@ -153,7 +158,7 @@ class HubSource implements Source {
     }
     const first = Math.floor(offset / FRAGMENT_BYTES);
     const last = Math.ceil((offset + into.length) / FRAGMENT_BYTES) - 1;
-    const isKept = await this.#turns.run(async () => {
+    const isKept = await this.#turns.take(file, async () => {
       let isHere = true;
       for (let fragment = first; isHere && fragment <= last; fragment++) {
         isHere = await this.#store.hasFragment(entry, fragment);
@@ -254,7 +259,7 @@ class HubSource implements Source {
 
   /** Downloads the files, and compares them with the repository's digests. */
   async #bring(files: readonly HubFile[], options: FetchOptions): Promise<void> {
-    await this.#turns.run(async () => {
+    await this.#turns.takeAll(async () => {
       const unsure = files.filter((file) => !this.#verified.has(file));
       if (unsure.length === 0) return;
       const replaced: string[] = [];

@@ -144,13 +144,19 @@ function withGeneral(
   return { ...described, general };
 }
 
+// Several stages of a run ask for them, and matching the tensors of a large mixture of experts takes half a second.
+const forwards = new WeakMap<Checkpoint, Forward>();
+const tensorLists = new WeakMap<Checkpoint, readonly ModelTensor[]>();
+
 /**
  * The checkpoint's forward pass, with which an importance matrix is measured.
  *
  * @throws FaultError QD-2301 when no family knows the architecture, else what the family finds
  */
 export function forwardOf(checkpoint: Checkpoint): Forward {
-  return familyOf(checkpoint).forward(checkpoint);
+  const forward = forwards.get(checkpoint) ?? familyOf(checkpoint).forward(checkpoint);
+  forwards.set(checkpoint, forward);
+  return forward;
 }
 
 /**
@@ -159,7 +165,9 @@ export function forwardOf(checkpoint: Checkpoint): Forward {
  * @throws FaultError QD-2301 when no family knows the architecture, else what the family finds
  */
 export function tensorsOf(checkpoint: Checkpoint): readonly ModelTensor[] {
-  return familyOf(checkpoint).tensors(checkpoint);
+  const tensors = tensorLists.get(checkpoint) ?? familyOf(checkpoint).tensors(checkpoint);
+  tensorLists.set(checkpoint, tensors);
+  return tensors;
 }
 
 /** The family of a GGUF's architecture; `facts` decide between several. */

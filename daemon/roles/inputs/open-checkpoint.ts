@@ -160,6 +160,9 @@ const TOKENIZER_CONFIG = 'tokenizer_config.json';
 const PIECE_MODEL = 'tokenizer.model';
 const MERGES = 'merges.txt';
 
+// Each header is a round trip to a hub, and large models have hundreds. A hostile one may take 25 MB.
+const HEADERS_AT_ONCE = 8;
+
 async function readTensors(
   files: TopFiles,
   names: readonly string[],
@@ -169,8 +172,12 @@ async function readTensors(
   readonly notices: readonly string[];
 }> {
   const shards: (readonly (SourceTensor | UnusableTensor)[])[] = [];
-  // One at a time: a hostile header may take 25 MB, and ordinary ones take no time.
-  for (const file of names) shards.push(await files.header(file));
+  for (let at = 0; at < names.length; at += HEADERS_AT_ONCE) {
+    const headers = names.slice(at, at + HEADERS_AT_ONCE).map((file) => files.header(file));
+    // The error is that of the first file, whichever fails soonest.
+    await Promise.allSettled(headers);
+    for (const header of headers) shards.push(await header);
+  }
   const { tensors, unusable, notices } = mergeShards(shards, index);
   const sizes = names.map((file) => ({ file, bytes: files.size(file) }));
   const parts = { files: sizes, tensors, unusable };
