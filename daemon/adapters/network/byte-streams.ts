@@ -55,23 +55,28 @@ export async function* received(stream: Stream, queuedBytesMax: number): AsyncGe
   }
 }
 
-/** Waits until the stream accepts more; throws if it never will. */
-export async function writable(stream: Stream): Promise<void> {
-  while (stream.writableNeedsDrain && stream.writeStatus !== 'closed') {
+const WRITE_EVENTS = ['drain', 'idle', 'close'] as const;
+
+/** Waits for as long as `isBusy`; throws if the stream ends first. */
+async function waitWhile(stream: Stream, isBusy: () => boolean): Promise<void> {
+  while (isBusy() && stream.writeStatus !== 'closed') {
     await new Promise<void>((resolve) => {
       const done = (): void => {
-        stream.removeEventListener('drain', done);
-        stream.removeEventListener('close', done);
+        for (const event of WRITE_EVENTS) stream.removeEventListener(event, done);
         resolve();
       };
-      stream.addEventListener('drain', done);
-      stream.addEventListener('close', done);
+      for (const event of WRITE_EVENTS) stream.addEventListener(event, done);
     });
   }
-  if (stream.status !== 'open') throw new Error(`the stream is ${stream.status}`);
+  // The far end may have read everything and gone before this end notices.
+  const isDone = stream.status === 'reset' && !isBusy();
+  if (stream.status !== 'open' && !isDone) throw new Error(`the stream is ${stream.status}`);
 }
 
-/** Sends all bytes, no faster than the stream accepts them; calls `moved` for every chunk. */
+/**
+ * Sends all bytes, no faster than the stream accepts them; calls `moved` for every chunk. It resolves once the
+ * connection has the last byte, even if other streams keep that connection full.
+ */
 export async function sendAll(
   stream: Stream,
   source: Iterable<Chunk> | AsyncIterable<Chunk>,
@@ -79,16 +84,11 @@ export async function sendAll(
 ): Promise<void> {
   for await (const chunk of source) {
     for (let offset = 0; offset < chunk.byteLength; offset += CHUNK_BYTES_MAX) {
-      await writable(stream);
+      await waitWhile(stream, () => stream.writableNeedsDrain);
       const end = Math.min(offset + CHUNK_BYTES_MAX, chunk.byteLength);
       stream.send(chunk.subarray(offset, end));
       moved();
     }
   }
-  try {
-    await writable(stream);
-  } catch (error) {
-    // The far end may have read everything and gone before this end notices.
-    if (stream.status !== 'reset' || stream.writeBufferLength > 0) throw error;
-  }
+  await waitWhile(stream, () => stream.writeBufferLength > 0);
 }

@@ -85,6 +85,28 @@ test('a deleted output gives its space back, and its folder goes with the last',
   await store.put(RUN, RUN, new Uint8Array(500));
 });
 
+test('a folder opens while its last user is still giving up the lock', async () => {
+  const held = openHeldOutputs(join(directory, 'outputs'), noHasher);
+  let isLocked = false;
+  const open: typeof held.open = async (release) => {
+    if (isLocked) throw new Error('the folder is locked');
+    isLocked = true;
+    const opened = await held.open(release);
+    const close = async (): Promise<void> => {
+      await opened.close();
+      isLocked = false;
+    };
+    return { ...opened, close };
+  };
+  const locking = new ReleaseFolders({ ...held, open }, store);
+  const closing = (await locking.open(RELEASE)).close();
+  const next = await locking.open(RELEASE);
+  await closing;
+  expect(isLocked).toBe(true);
+  await next.close();
+  expect(isLocked).toBe(false);
+});
+
 test('no name leads out of a release', async () => {
   for (const file of ['../x', 'a/b', '.quantd', '..', '']) {
     expect(() => folders.path(RELEASE, file)).toThrow('is no name of an output');

@@ -11,6 +11,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { OutputPlace } from '../../../proto/peer/peer-messages.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import type { HeldOutputs, OfferedDisk, OutputDirectory } from '../../ports/index.ts';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { outputFaults } from '../shared/faults.ts';
 
 interface OpenFolder {
@@ -22,6 +23,8 @@ export class ReleaseFolders {
   readonly #outputs: HeldOutputs;
   readonly #disk: OfferedDisk;
   readonly #open = new Map<string, OpenFolder>();
+  /** A folder cannot be opened until its last user has released the lock, nor while it is being deleted. */
+  readonly #turns = new KeyedMutex();
   /** By release and file: the bytes that each output reserves. */
   #taken: Promise<Map<string, number>> | undefined;
 
@@ -91,13 +94,16 @@ export class ReleaseFolders {
 
   /** The folder of a release, shared by everybody who has it open. */
   async open(release: string): Promise<{ directory: OutputDirectory; close: () => Promise<void> }> {
-    const folder = this.#open.get(release) ?? { directory: this.#outputs.open(release), count: 0 };
+    const folder = this.#open.get(release) ?? {
+      directory: this.#turns.take(release, () => this.#outputs.open(release)),
+      count: 0,
+    };
     folder.count++;
     this.#open.set(release, folder);
     const close = async (): Promise<void> => {
       if (--folder.count > 0) return;
       this.#open.delete(release);
-      await (await folder.directory).close();
+      await this.#turns.take(release, async () => (await folder.directory).close());
     };
     try {
       return { directory: await folder.directory, close };
@@ -123,7 +129,7 @@ export class ReleaseFolders {
 
   /** Deletes a closed output, and frees its space. */
   async remove(release: string, file: string): Promise<void> {
-    await this.#outputs.remove(release, file);
+    await this.#turns.take(release, () => this.#outputs.remove(release, file));
     const taken = await this.#taken;
     const key = `${release}/${file}`;
     this.#disk.reserve(-(taken?.get(key) ?? 0));
