@@ -140,7 +140,7 @@ export function renderInvites(invites: readonly InviteView[], nowMs: number): st
 }
 
 export function renderRevoked({ kind, which, invitesEnded }: Revoked): string[] {
-  const invites = `${invitesEnded} open invites were revoked with it; create new ones with quantd invite`;
+  const invites = `also revoked: ${countedText(invitesEnded, 'open invite')}; create new ones with quantd invite`;
   return [
     `revoked: ${which}`,
     ...(kind === 'member' ? ['the network key has changed for all others'] : []),
