@@ -174,7 +174,7 @@ export class Offloading {
   }
 
   /** Deletes the groups of a measurement whose attestations are withdrawn. @returns whether there were any */
-  async dropSums(id: string, drop: (group: number) => Promise<void>): Promise<boolean> {
+  async dropSums(id: string, drop: (group: number) => Promise<unknown>): Promise<boolean> {
     const withdrawn = this.withdrawn.filter(({ sums }) => sums?.id === id);
     for (const { sums } of withdrawn) if (sums) await drop(sums.group);
     await this.forget(withdrawn);

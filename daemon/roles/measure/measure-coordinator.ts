@@ -86,6 +86,8 @@ export class MeasureCoordinator {
   readonly #groups: number[];
   #finished: Deferred<void> | undefined;
   #isStuck = false;
+  /** Groups whose sums are being deleted, perhaps together with those of others. */
+  #voiding = 0;
   readonly own: OwnStage;
   readonly machines: Machines<StageLease, typeof COUNTS>;
   /** Ends the measurement with a failure. */
@@ -230,7 +232,7 @@ export class MeasureCoordinator {
   }
 
   get #isFinished(): boolean {
-    return this.#measurement.missing === 0 && this.#held?.isEmpty !== false;
+    return this.#measurement.missing === 0 && this.#voiding === 0 && this.#held?.isEmpty !== false;
   }
 
   /** The schedule first learns which sums the machines have kept. */
@@ -441,7 +443,14 @@ export class MeasureCoordinator {
     if (this.leftOut.size >= this.#groups.reduce((sum, size) => sum + size, 0)) {
       throw new FaultError(measureFaults.nothingLeft);
     }
+    this.#voiding++;
     this.#feed({ kind: 'bad-chunks', group, chunks: news.map((chunk) => chunk % GROUP_CHUNKS) });
-    await this.#of.store.drop(group, this.#leases.leftOutOf(group));
+    const dropped = await this.#of.store.drop(group, this.#leases.leftOutOf(group));
+    for (const { layer, groups } of dropped) {
+      for (const other of groups.filter((each) => each !== group))
+        this.#feed({ kind: 'sums-lost', layer, group: other });
+    }
+    this.#voiding--;
+    this.#feed({ kind: 'tick' });
   }
 }

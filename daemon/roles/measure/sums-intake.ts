@@ -91,7 +91,7 @@ export class SumsIntake {
     if (!this.#isWanted(of)) return;
     await store.put(layer, [group], leftOut, bytes);
     // Meanwhile another layer may have found a bad chunk in the group.
-    if (!this.#isWanted(of)) return await store.drop(group, leftOutOf(group) ?? []);
+    if (!this.#isWanted(of)) return void (await store.drop(group, leftOutOf(group) ?? []));
     onStored(of);
     await store.join(layer, isComplete);
   }

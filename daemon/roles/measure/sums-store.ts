@@ -153,14 +153,17 @@ export class SumsStore {
   }
 
   /**
-   * Deletes the sums of a group in every layer, unless they leave out the given chunks already. If an
-   * earlier process has joined them with other groups, those go too.
+   * Deletes the sums of a group in every layer, unless they leave out the given chunks already. If a
+   * worker or an earlier process has joined them with other groups, those go too.
+   * @returns the deleted files
    */
-  drop(group: number, leftOut?: readonly number[]): Promise<void> {
+  drop(group: number, leftOut?: readonly number[]): Promise<readonly Header[]> {
     return this.#turn.run(async () => {
-      for (const stored of this.#stored.filter(({ groups }) => groups.includes(group))) {
-        if (!leftOut || !isSame(leftOutOf(group, stored), leftOut)) await this.#remove(stored);
-      }
+      const dropped = this.#stored
+        .filter(({ groups }) => groups.includes(group))
+        .filter((stored) => !leftOut || !isSame(leftOutOf(group, stored), leftOut));
+      for (const stored of dropped) await this.#remove(stored);
+      return dropped;
     });
   }
 
