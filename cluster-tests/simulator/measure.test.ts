@@ -26,6 +26,8 @@ testSeeds(WHAT, { from: 1, to: 4 }, simulateMeasure, AGAIN);
 testSeeds(WHAT, { from: 5, to: 40, tags: 'long' }, simulateMeasure, AGAIN);
 // A late layer finds a bad chunk after the Gram matrices of earlier ones have been added up and collected.
 testSeeds(WHAT, { from: 1000218, to: 1000218 }, simulateMeasure, AGAIN);
+// The only chunk of the last group turns out bad after a worker has kept its Gram matrices.
+testSeeds(WHAT, { from: 1001928, to: 1001928, tags: 'long' }, simulateMeasure, AGAIN);
 
 // Goal: who stops a long measurement neither waits for the group that is under way nor loses it.
 // Method: two groups, each of 112 s in seven layers; a layer of 16 s ends before the machine stops.

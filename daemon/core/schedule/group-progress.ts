@@ -105,7 +105,8 @@ export class GroupProgress {
 
   /** @returns whether the sums were stored until now */
   lose(layer: number): boolean {
-    if (this.#stored[layer] !== 1) return false;
+    // A group without chunks has no sums, and nothing would run it again.
+    if (this.#stored[layer] !== 1 || this.isEmpty) return false;
     this.#stored[layer] = 0;
     this.#missing++;
     // The lease that has delivered them will not do so again.

@@ -422,6 +422,10 @@ export class MeasureCoordinator {
   #stored({ layer, group, leftOut }: SumsOf): void {
     const excluded = leftOut.map((chunk) => chunk % GROUP_CHUNKS);
     this.#feed({ kind: 'sums-stored', layer, group, excluded });
+    this.#collectIfDone(layer);
+  }
+
+  #collectIfDone(layer: number): void {
     if (!this.#held?.has(layer) || !this.#measurement.isLayerDone(layer)) return;
     this.#busy.add(this.#held.collect(layer).then(() => this.#feed({ kind: 'tick' })));
   }
@@ -450,6 +454,8 @@ export class MeasureCoordinator {
       for (const other of groups.filter((each) => each !== group))
         this.#feed({ kind: 'sums-lost', layer, group: other });
     }
+    // If the group has no chunks left, layers may have been waiting only for it.
+    for (const layer of this.#of.model.layers.keys()) this.#collectIfDone(layer);
     this.#voiding--;
     this.#feed({ kind: 'tick' });
   }
