@@ -1,5 +1,5 @@
 /**
- * Goal: the commands of the manual work as they stand there.
+ * Goal: the commands of the manual succeed.
  * Method: a shell runs those of each page in order, with a tiny model, the files that they name, and a loopback hub.
  *
  * @module-tag long
@@ -51,8 +51,8 @@ async function shell(command: string): Promise<void> {
   });
 }
 
-/** A short calibration, and what the placeholders stand for. */
-function typed(command: string): string {
+/** Fills in the placeholders, and shortens the calibration. */
+function runnable(command: string): string {
   const calibrates = /--(best|refine|size|calibration)\b|_R\b|imatrix SOURCE/.test(command);
   return (command + (calibrates ? ' --chunks 4 --ctx 64' : ''))
     .replace('15GiB', `${statSync(at('files/FILE.gguf')).size}`)
@@ -113,7 +113,7 @@ describe.each(pages)('%s', (page) => {
   test.each(commandsOf(page))('%s', async (command) => {
     if (!/^quantd (publish|verify|reproduce)|--add-rebuilt/.test(command))
       rmSync(at('work/DIR'), { recursive: true, force: true });
-    else if (!existsSync(at('work/DIR'))) await shell(typed('quantd release SOURCE …'));
-    await shell(typed(command));
+    else if (!existsSync(at('work/DIR'))) await shell(runnable('quantd release SOURCE …'));
+    await shell(runnable(command));
   });
 });

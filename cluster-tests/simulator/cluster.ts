@@ -37,6 +37,8 @@ import { Died, type Process, type World } from './world.ts';
 
 // From the end of all trouble to the last sealed output: some time-outs one after the other.
 const RECOVERY_MS_MAX = 15 * 60_000;
+// The same of a matrix that is measured before.
+const MEASURE_MS_MAX = 5 * 60_000;
 // After an error the user runs the command again.
 const AGAIN_MS = 5_000;
 // More of them in a calm world are no bad luck.
@@ -45,7 +47,6 @@ const FAULTS_WHEN_CALM_MAX = 3;
 const AFTERMATH_MS = 4 * 60_000;
 // A run with speeds begins when all its machines are there.
 const CONNECTED_MS = 1000;
-const LATE_SHARE = 0.1;
 const DAMAGED_SALT = 13;
 const COORDINATOR = peerIdOf('coordinator');
 
@@ -139,7 +140,7 @@ export class Cluster {
       this.#world.at(failure.atMs, undefined, 'misfortune', () => this.#befall(failure));
     }
     this.#world.at(calmFromMs, undefined, 'calm', () => this.#calm());
-    const recoveryMs = RECOVERY_MS_MAX + (this.#measuring?.longestMs ?? 0);
+    const recoveryMs = RECOVERY_MS_MAX + (this.#measuring === undefined ? 0 : MEASURE_MS_MAX);
     const inTime = this.#world.at(calmFromMs + recoveryMs, undefined, 'too late', () => {
       throw new Violation(`not done ${recoveryMs} ms after the last trouble`);
     });
@@ -444,9 +445,7 @@ export class Cluster {
     // What a machine takes with it that assembles is made again.
     if (kind === 'troubled' || (kind === 'one death' && outputs !== undefined)) return;
     const repeated = this.#leases.repeatedWithoutNeed();
-    // Machines that measure offer far less than their speed, so the schedule takes a few leases for late.
-    const lateMax = this.#measuring === undefined ? 0 : LATE_SHARE * this.#model.plan.tasks.length;
-    if (repeated.length > lateMax) throw new Violation(`leased again without need: ${repeated}`);
+    if (repeated.length > 0) throw new Violation(`leased again without need: ${repeated}`);
     if (this.#machines.some(({ fragments }) => fragments.refusals > 0)) {
       throw new Violation('a worker was given more source than it has room for');
     }

@@ -37,9 +37,6 @@ import type { World } from './world.ts';
 
 // So long a user waits for other machines.
 const SHARED_MS_MAX = 60_000;
-const MEASURE_MS_MAX = 5 * 60_000;
-// Chunks times layers in all passes of searching.ts.
-const SEARCH_STEPS = 1000;
 const LOOK_MS = 200;
 const MEMORY_BYTES = 1 << 26;
 const SOURCE = 'source/';
@@ -68,12 +65,6 @@ export class Measuring {
     const { hub, calmFromMs } = scenario;
     this.#kept = new KeptMeasurements(hub !== undefined);
     this.#hub = new FakeHub(world, model.files, { flips: hub?.flips ?? 0, calmFromMs });
-  }
-
-  /** The time for all passes; the slowest machine may have every layer of a search. */
-  get longestMs(): number {
-    const { searches, chunkMs, slow } = this.#scenario;
-    return MEASURE_MS_MAX + (searches ? SEARCH_STEPS * chunkMs * (slow?.times ?? 1) : 0);
   }
 
   /** What is to be quantized with the matrix that is expected; without outputs where nothing is. */

@@ -57,7 +57,7 @@ export async function* received(stream: Stream, queuedBytesMax: number): AsyncGe
 
 const WRITE_EVENTS = ['drain', 'idle', 'close'] as const;
 
-/** Waits for as long as `isBusy`; throws if the stream ends first. */
+/** Waits until `isBusy` is false; throws if the stream ends first. */
 async function waitWhile(stream: Stream, isBusy: () => boolean): Promise<void> {
   while (isBusy() && stream.writeStatus !== 'closed') {
     await new Promise<void>((resolve) => {

@@ -86,7 +86,7 @@ export class MeasureCoordinator {
   readonly #groups: number[];
   #finished: Deferred<void> | undefined;
   #isStuck = false;
-  /** Groups whose sums are being deleted, perhaps together with those of others. */
+  /** Deletions in progress; each may reveal that other groups have lost their sums too. */
   #voiding = 0;
   readonly own: OwnStage;
   readonly machines: Machines<StageLease, typeof COUNTS>;
