@@ -37,13 +37,13 @@ import { TaskRunner } from '../../daemon/roles/quantize/task-runner.ts';
 import type { Offer } from '../../daemon/roles/shared/offers.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
 import { Worker, type WorkerParts } from '../../daemon/roles/worker/worker.ts';
-import type { Hello } from '../../proto/peer/peer-messages.ts';
 import type { WorldBuild } from './builds.ts';
 import type { FakeDisk } from './fakes/disk.ts';
 import type { FragmentDisk } from './fakes/fragment-store.ts';
 import { fakeHeldOutputs } from './fakes/held-outputs.ts';
 import { fakeHasher } from './fakes/hub.ts';
 import { fakeKernels, type KernelSpeed } from './fakes/kernels.ts';
+import { type MachineOffer, speedsOf } from './fakes/network.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 import type { Process } from './world.ts';
 
@@ -57,7 +57,7 @@ export interface Life {
   readonly disk: FakeDisk;
   readonly fragments: FragmentDisk;
   readonly speed: KernelSpeed;
-  readonly offer: Pick<Hello, 'threads' | 'ramBytes' | 'diskBytes' | 'bytesPerSecond'>;
+  readonly offer: MachineOffer;
 }
 
 /** What the kernels of a daemon do for its roles. */
@@ -164,9 +164,8 @@ export async function coordinate(
   }
 }
 
-export function offerOf({ threads, ramBytes, bytesPerSecond }: Life['offer']): Offer {
-  const speeds = { bytesPerSecond, multiplicationsPerSecond: bytesPerSecond };
-  return { leasesMax: threads + 1, memoryBytes: ramBytes, ...speeds };
+export function offerOf(offer: MachineOffer): Offer {
+  return { leasesMax: offer.threads + 1, memoryBytes: offer.ramBytes, ...speedsOf(offer) };
 }
 
 /** Of the length of a real one, and as quickly made as a digest. */

@@ -94,7 +94,7 @@ export class SimulatedGuests {
     if (owner === undefined) {
       return {
         speed: { leastMs: 4000, bytesPerMs: 100 },
-        offer: { ...offer, threads: 1, bytesPerSecond: 1000 },
+        offer: { ...offer, threads: 1, bytesPerSecond: 1000, multiplicationsPerSecond: 1000 },
       };
     }
     this.#owners.set(name, owner);

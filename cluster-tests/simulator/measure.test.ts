@@ -12,7 +12,7 @@ import { measuredModel } from '../../daemon/core/models/forward/measured-model.t
 import type { OlderBuild } from './builds.ts';
 import { calmNetwork } from './fakes/network.ts';
 import { CHUNK_TOKENS, worldModel } from './measured-model.ts';
-import type { MeasureScenario } from './scenario.ts';
+import { type MeasureScenario, SEARCH_CHUNKS } from './scenario.ts';
 import { simulateMeasure } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
@@ -28,6 +28,18 @@ testSeeds(WHAT, { from: 5, to: 40, tags: 'long' }, simulateMeasure, AGAIN);
 testSeeds(WHAT, { from: 1000218, to: 1000218 }, simulateMeasure, AGAIN);
 // The only chunk of the last group turns out bad after a worker has kept its Gram matrices.
 testSeeds(WHAT, { from: 1001928, to: 1001928, tags: 'long' }, simulateMeasure, AGAIN);
+
+// Leases are answered late, a far link is slow, and a slow coordinator has to hand its layers to a worker.
+for (const seed of [1000071, 1000112, 1000175])
+  testSeeds(WHAT, { from: seed, to: seed, tags: 'long' }, simulateMeasure, AGAIN);
+
+// Its layers alone take 28 minutes, which is longer than a generated scenario may last.
+test('a slow machine that searches alone runs each chunk through each layer once', async () => {
+  const scenario = { slow: { machine: 0, times: 10 }, calmFromMs: 900_000 };
+  const outcome = await simulateMeasure(1000179, { scenario });
+  expect(outcome.scenario).toMatchObject({ workers: 0, searches: true, chunks: 32 });
+  expect(outcome).toMatchObject({ violation: undefined, passed: (32 + SEARCH_CHUNKS) * LAYERS });
+});
 
 // Goal: who stops a long measurement neither waits for the group that is under way nor loses it.
 // Method: two groups, each of 112 s in seven layers; a layer of 16 s ends before the machine stops.

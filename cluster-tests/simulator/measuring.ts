@@ -5,6 +5,8 @@
  */
 
 import type { MatrixEntry } from '../../daemon/core/importance/importance-matrix.ts';
+import { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
+import { LAYER_SHARE } from '../../daemon/core/schedule/homes.ts';
 import type { GuestPorts } from '../../daemon/roles/guests/offloading.ts';
 import { Homes } from '../../daemon/roles/measure/homes.ts';
 import { measure } from '../../daemon/roles/measure/measure.ts';
@@ -40,6 +42,8 @@ const SHARED_MS_MAX = 60_000;
 const LOOK_MS = 200;
 const MEMORY_BYTES = 1 << 26;
 const SOURCE = 'source/';
+const KERNEL_SPEED = { leastMs: 1, bytesPerMs: 10_000 };
+const NO_HEAD = { perplexity: false, output: false };
 
 export class Measuring {
   readonly #world: World;
@@ -86,13 +90,23 @@ export class Measuring {
       0,
     );
     const isIdle = isCoordinator && !this.#scenario.coordinatorWorks;
+    // A machine's own benchmark is off by up to a fifth.
+    const offered = isIdle ? 0 : this.#world.rng.between(800, 1_200) / 1000;
     const offer = {
       threads: 1,
       ramBytes: MEMORY_BYTES,
       diskBytes: (this.#scenario.refines ? 16 : 4) * sourceBytes,
-      bytesPerSecond: isIdle ? 0 : this.#world.rng.between(800, 1_200),
+      bytesPerSecond: Math.ceil(offered * 1000 * KERNEL_SPEED.bytesPerMs),
+      multiplicationsPerSecond: Math.ceil(offered * this.#matmulSpeed()),
     };
-    return { speed: { leastMs: 1, bytesPerMs: 10_000 }, offer };
+    return { speed: KERNEL_SPEED, offer };
+  }
+
+  /** The multiplications per second at which a chunk passes the average layer in `chunkMs`. */
+  #matmulSpeed(): number {
+    const { layers } = measuredModel(this.#model.forward, CHUNK_TOKENS, NO_HEAD);
+    const perToken = layers.reduce((sum, layer) => sum + layer.multiplications, 0) / layers.length;
+    return (1000 * CHUNK_TOKENS * perToken) / (LAYER_SHARE * this.#scenario.chunkMs);
   }
 
   /** What the machine measures with; the coordinator as well. */
@@ -253,7 +267,7 @@ export class Measuring {
       offer: offerOf(offer),
       network: workers === 0 ? undefined : network,
       ...this.toolsOf(life),
-      multiplicationsPerSecond: async () => offer.bytesPerSecond,
+      multiplicationsPerSecond: async () => offerOf(offer).multiplicationsPerSecond,
       measurements: this.#kept.openFor(process, build),
       finished: { find: async () => undefined, keep: async () => undefined },
       store: fragments.openFor(process),

@@ -108,6 +108,8 @@ const TROUBLE_MS_MAX = 90_000;
 const LAYERS = 7;
 // Of all chunks in one layer, of a machine that is not slow.
 const SLOW_MS_MAX = 6_000;
+/** The chunks that pass each layer in searching.ts: 16 for the source and two probes, 19 for the source and three files. */
+export const SEARCH_CHUNKS = 3 * 16 + 4 * 19;
 
 /** A coordinator that computes, and workers, to which nothing happens. */
 export function calmScenario(workers: number): Scenario {
@@ -167,13 +169,13 @@ export function inventMeasureScenario(rng: Rng): MeasureScenario {
   // Of numbers that are drawn already: what a seed of a measurement alone has found it finds again.
   const quantizes = (chunks + drawn.chunkMs) % 3 === 0;
   const hub = (chunks + 2 * drawn.chunkMs) % 5 < 2 ? hubOf(chunks, scenario) : undefined;
-  const slow = slowOf(drawn);
   const older = olderOf(drawn, { quantizes, hub });
   const far = chunks % 3 === 0 ? farOf(drawn.chunkMs) : undefined;
   const outputs = quantizes ? ([undefined, 'left', 'collected'] as const)[chunks % 3] : undefined;
   const badWrites = chunks % 2 === 0 ? 0.02 : 0;
   const refines = chunks % 2 === 1;
   const searches = drawn.chunkMs % 2 === 0 && hub === undefined && older === undefined;
+  const slow = slowOf({ ...drawn, searches });
   return { ...drawn, refines, searches, quantizes, hub, slow, far, older, outputs, badWrites };
 }
 
@@ -213,8 +215,12 @@ function olderOf(
 function slowOf({
   chunks,
   chunkMs,
-}: Pick<MeasureScenario, 'chunks' | 'chunkMs'>): MeasureScenario['slow'] {
-  if (chunks % 4 !== 0 || chunks * chunkMs > SLOW_MS_MAX) return undefined;
+  workers,
+  searches,
+}: Pick<MeasureScenario, 'chunks' | 'chunkMs' | 'workers' | 'searches'>): MeasureScenario['slow'] {
+  // In a cluster, the scheduler has to relieve the slow machine during the search.
+  const passes = chunks + (searches && workers === 0 ? SEARCH_CHUNKS : 0);
+  if (chunks % 4 !== 0 || passes * chunkMs > SLOW_MS_MAX) return undefined;
   return { machine: chunkMs % 3, times: 10 };
 }
 

@@ -236,12 +236,16 @@ export function peerIdOf(name: string): PeerId {
   return name.padEnd(40, 'x');
 }
 
+export type MachineOffer = Pick<Hello, 'threads' | 'ramBytes' | 'diskBytes' | 'bytesPerSecond'> &
+  Partial<Pick<Hello, 'multiplicationsPerSecond'>>;
+
+/** A machine that names only one speed offers it for layers too. */
+export function speedsOf({ bytesPerSecond, multiplicationsPerSecond }: MachineOffer) {
+  return { bytesPerSecond, multiplicationsPerSecond: multiplicationsPerSecond ?? bytesPerSecond };
+}
+
 /** What a machine says of itself. */
-export function peerOf(
-  peer: PeerId,
-  role: MemberRole,
-  offer: Pick<Hello, 'threads' | 'ramBytes' | 'diskBytes' | 'bytesPerSecond'>,
-): ConnectedPeer {
+export function peerOf(peer: PeerId, role: MemberRole, offer: MachineOffer): ConnectedPeer {
   const version = '0.0.0';
   const contract = 'det-1';
   return {
@@ -250,8 +254,7 @@ export function peerOf(
     ...nearLink,
     hello: {
       ...{ kind: 'hello', version, contract, name: peer, isa: 'scalar', ...offer },
-      // Layers take as long as row groups do.
-      multiplicationsPerSecond: offer.bytesPerSecond,
+      ...speedsOf(offer),
     },
   };
 }
