@@ -86,6 +86,16 @@ export async function findDaemon(directory: string): Promise<Found | undefined> 
   }
 }
 
+/** Waits for a daemon that something else is starting. @returns whether it has answered in time */
+export async function waitForDaemon(directory: string): Promise<boolean> {
+  const endMs = performance.now() + START_MS_MAX;
+  while ((await findDaemon(directory)) === undefined) {
+    if (performance.now() > endMs) return false;
+    await delay(LOOK_MS);
+  }
+  return true;
+}
+
 /** The daemon that the commands of a data directory share. The first command starts it. */
 export async function connect(options: ConnectOptions): Promise<Connection> {
   const directory = dataDirectory(options.data);

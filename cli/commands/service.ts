@@ -7,7 +7,7 @@
 import { existsSync, realpathSync, rmSync } from 'node:fs';
 import type { Command } from 'commander';
 import { FaultError } from '../../proto/fault.ts';
-import { dataDirectory, stopIdleDaemon } from '../client/daemon.ts';
+import { dataDirectory, stopIdleDaemon, waitForDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print } from '../format.ts';
 import { managerOf } from '../service/service-manager.ts';
@@ -38,8 +38,12 @@ export function addServiceCommands(program: Command): void {
           if (!isOurs) rmSync(manager.path, { force: true });
           throw error;
         });
+      // A late daemon is no error: the first start may compile the kernels, and the service manager retries.
+      const isRunning = await waitForDaemon(directory);
+      const state = isRunning ? 'is running' : 'is installed';
       print([
-        `quantd up is running, and will start after each restart: ${manager.path}`,
+        `quantd up ${state}, and will start after each restart: ${manager.path}`,
+        ...(isRunning ? [] : [`it does not answer yet; see why: ${manager.logCommand(directory)}`]),
         ...left,
         'quantd status shows it, quantd invite lets machines in, quantd service remove stops it',
       ]);

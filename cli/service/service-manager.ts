@@ -9,6 +9,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir, userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { shellWord } from '../../proto/encoding/escape.ts';
 import { FaultError } from '../../proto/fault.ts';
 import { commandFaults } from '../faults.ts';
 import { AGENT_LABEL, launchdAgent, STOP_SECONDS, systemdUnit, UNIT_NAME } from './service-unit.ts';
@@ -23,6 +24,8 @@ interface Manager {
   install(argv: readonly string[], directory: string): Promise<string[]>;
   /** Ends the service and removes the file. @throws FaultError `noService` */
   remove(): Promise<void>;
+  /** The command that shows what the service has printed. */
+  logCommand(directory: string): string;
 }
 
 export function managerOf(platform: NodeJS.Platform): Manager {
@@ -35,6 +38,7 @@ function launchd(): Manager {
   const path = join(homedir(), 'Library', 'LaunchAgents', `${AGENT_LABEL}.plist`);
   const domain = `gui/${userInfo().uid}`;
   const agent = `${domain}/${AGENT_LABEL}`;
+  const logOf = (directory: string): string => join(directory, 'service.log');
   /** launchd refuses an agent while it still has one of that name, and it has one until its process ends. */
   const end = async (): Promise<void> => {
     const endMs = performance.now() + (STOP_SECONDS + 10) * 1000;
@@ -46,7 +50,7 @@ function launchd(): Manager {
   return {
     path,
     install: async (argv, directory) => {
-      write(path, launchdAgent(argv, join(directory, 'service.log')));
+      write(path, launchdAgent(argv, logOf(directory)));
       await end();
       run('launchctl', 'bootstrap', domain, path);
       return [];
@@ -55,6 +59,7 @@ function launchd(): Manager {
       await end();
       rmSync(path);
     },
+    logCommand: (directory) => `tail ${shellWord(logOf(directory))}`,
   };
 }
 
@@ -80,6 +85,7 @@ function systemd(): Manager {
       rmSync(path);
       systemctl('daemon-reload');
     },
+    logCommand: () => `journalctl --user -u ${UNIT_NAME}`,
   };
 }
 

@@ -341,9 +341,10 @@ test('a port that is taken is a fault with its address', async () => {
   const [a, b] = await pair();
   const first = await node(a, [a, b]);
   const port = first.addresses()[0]?.split('/')[4];
-  await expect(loopbackNode(b, [a, b], { listen: [`/ip4/127.0.0.1/tcp/${port}`] })).rejects.toThrow(
-    'QD-8120',
-  );
+  const second = loopbackNode(b, [a, b], { listen: [`/ip4/127.0.0.1/tcp/${port}`] });
+  await expect(second).rejects.toThrow('QD-8120');
+  const why = `EADDRINUSE: address already in use 127.0.0.1:${port}`;
+  await expect(second).rejects.toMatchObject({ detail: { why } });
 });
 
 test('an identity that is none is a fault', async () => {

@@ -176,7 +176,8 @@ export async function startLibp2p(libp2p: Libp2p, listen: readonly string[]): Pr
     await libp2p.start();
   } catch (cause) {
     await libp2p.stop();
-    const why = reasonOf(cause);
+    // libp2p wraps the system's reason in a stack trace and advice for programmers.
+    const why = /listen (E[A-Z]+: .*)/.exec(reasonOf(cause))?.[1] ?? reasonOf(cause);
     throw new FaultError(networkFaults.cannotListen, { key: listen.join(' '), why }, { cause });
   }
 }
