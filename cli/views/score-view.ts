@@ -46,7 +46,7 @@ export function renderAdvice(
   const what = types.length > 2 ? `${types.length} of these types` : types.join(' and ');
   return [
     `better   an importance matrix can halve the error of ${what}`,
-    '         (SmolLM2-1.7B in Q4_K_M: KL divergence 0.042 instead of 0.098).',
+    '         (SmolLM2-1.7B in Q3_K_M: KL divergence 0.11 instead of 0.22).',
     `         Add --calibration default${areMade ? ' --overwrite' : ''}: about ${secondsText(seconds)} more here.`,
   ];
 }
