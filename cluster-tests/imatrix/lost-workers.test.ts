@@ -13,7 +13,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { Client } from '../../cli/client/client.ts';
 import { GROUP_CHUNKS } from '../../daemon/core/calibration/chunks.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
-import { type Daemon, endDaemons } from '../support/cluster.ts';
+import { type Daemon, endDaemons, startDaemon } from '../support/cluster.ts';
 import { type RunningCommand, startRun } from '../support/cluster-run.ts';
 import {
   imatrixArgs,
@@ -144,7 +144,11 @@ test('the machine with the source dies, and what is stored is not measured again
 });
 
 test('after a stop, what was measured before does not count for the time that is left', async () => {
-  const machine = await startCoordinator(scratch.path, 1);
+  // With the fastest kernels the run can be over before the stop arrives.
+  const machine = await startDaemon(['up', '--threads', '1'], {
+    data: join(scratch.path, 'data-stopped'),
+    environment: { QUANTD_ISA: SLOW.isa },
+  });
   const first = begin(machine, 'stopped');
   await first.until(measuredPast(0.4));
   await new Client(join(machine.data, 'api.sock')).stop(1);
