@@ -38,12 +38,12 @@ export function addServiceCommands(program: Command): void {
           if (!isOurs) rmSync(manager.path, { force: true });
           throw error;
         });
-      // A late daemon is no error: the first start may compile the kernels, and the service manager retries.
+      // A slow start is not an error: the first start may compile the kernels, and the service manager retries.
       const isRunning = await waitForDaemon(directory);
       const state = isRunning ? 'is running' : 'is installed';
       print([
         `quantd up ${state}, and will start after each restart: ${manager.path}`,
-        ...(isRunning ? [] : [`it does not answer yet; see why: ${manager.logCommand(directory)}`]),
+        ...(isRunning ? [] : [`it is not responding yet; see: ${manager.logCommand(directory)}`]),
         ...left,
         'quantd status shows it, quantd invite lets machines in, quantd service remove stops it',
       ]);
