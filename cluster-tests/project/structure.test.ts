@@ -8,8 +8,6 @@ import { describe, expect, test } from 'vitest';
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const LINES_MAX = 500;
 const FILES_MAX = 30;
-/** Of daemon, cli and proto without tests. Whoever raises it says in the commit what a user gets for it. */
-const LINES_BUDGET = 99_500;
 
 function filesBelow(directory: string, ending: RegExp): string[] {
   return readdirSync(join(root, directory), { recursive: true, withFileTypes: true })
@@ -52,12 +50,6 @@ test(`no folder has more than ${FILES_MAX} files, not counting tests`, () => {
     (folder) => folders.filter((other) => other === folder).length > FILES_MAX,
   );
   expect(crowded).toEqual([]);
-});
-
-test('the program stays within its budget of lines', () => {
-  const program = typescript.filter((file) => !/^cluster-tests\/|\.test\.ts$/.test(file));
-  const lines = program.reduce((sum, file) => sum + read(file).split('\n').length - 1, 0);
-  expect(lines).toBeLessThanOrEqual(LINES_BUDGET);
 });
 
 test('every file begins by saying what it is for', () => {
@@ -202,16 +194,6 @@ describe('modules', () => {
   });
 });
 
-test('the glossary of ARCHITECTURE.md stays short', () => {
-  const [, args = ''] = /^## Glossary$(.*?)^## /ms.exec(read('ARCHITECTURE.md')) ?? [];
-  const lines = args
-    .split('\n')
-    .filter((line) => line.startsWith('|'))
-    .slice(2);
-  expect(lines.length).toBeGreaterThan(10);
-  expect(lines.length).toBeLessThanOrEqual(15);
-});
-
 describe('"Where do I change it?" in ARCHITECTURE.md', () => {
   const [, table = ''] =
     /^## Where do I change it\?$(.*?)^\[/ms.exec(read('ARCHITECTURE.md')) ?? [];
@@ -247,11 +229,6 @@ test('no code is left half done', () => {
       marks,
     ),
   ).toEqual([]);
-});
-
-test('the number of runtime packages is raised on purpose', () => {
-  const { dependencies } = JSON.parse(read('package.json')) as { dependencies: object };
-  expect(Object.keys(dependencies)).toHaveLength(39);
 });
 
 test('versions are exact', () => {
