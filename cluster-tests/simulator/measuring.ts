@@ -13,6 +13,7 @@ import { measure } from '../../daemon/roles/measure/measure.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
 import { assert } from '../../daemon/util/assert.ts';
+import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import type { CalibrationRequest } from '../../proto/requests/requests.ts';
 import { type CoordinatorPorts, type Life, offerOf, type StageTools } from './daemons.ts';
@@ -163,6 +164,7 @@ export class Measuring {
     const wanted = {
       calibration: this.#calibration(),
       purpose: 'simulated',
+      corrections: ALL_CORRECTIONS,
       isNamed: !!own.offloading,
     };
     const allocate = (bytes: number): Uint8Array => {

@@ -61,7 +61,7 @@ export const wishes = quantizeRequest
     assembly: true,
     sizes: true,
     best: true,
-    exactNames: true,
+    compatVersion: true,
   })
   .extend({
     name: text,

@@ -5,6 +5,7 @@
  */
 
 import * as z from 'zod';
+import { COMPAT_VERSIONS } from '../corrections.ts';
 import { mergeRequest, metadataEditRequest, splitRequest } from './gguf-requests.ts';
 import { hubAccess } from './hub-access.ts';
 import { MMPROJ_TYPES } from './mmproj-types.ts';
@@ -65,6 +66,8 @@ const common = {
   /** Values of `general.*` by key; they win over the model card. */
   metadata: z.record(text, flat).optional(),
   overwrite: z.boolean().default(false),
+  /** The earlier version whose results the run keeps (proto/corrections.ts); the daemon sets it. */
+  compatVersion: z.enum(COMPAT_VERSIONS).optional(),
 };
 
 /** A file: its absolute path, and the path as the user typed it. */
@@ -181,8 +184,6 @@ export const quantizeRequest = z.strictObject({
   /** Computes an importance matrix first. Cannot be combined with `imatrix`. */
   calibration: calibrationRequest.optional(),
   shareCalibration,
-  /** Set to rebuild a release from before 0.4.0, where a fused tensor and its parts were unrelated. */
-  exactNames: z.literal(true).optional(),
   /** Uses only the imatrix entries whose names contain one of these, or all others. */
   includeWeights: z.array(text).max(OPTIONS_MAX).default([]),
   excludeWeights: z.array(text).max(OPTIONS_MAX).default([]),
@@ -214,6 +215,8 @@ export const quantizeRequest = z.strictObject({
   partFolders: z.boolean().optional(),
   /** Numbers of the layers to remove, from 0. */
   pruneLayers: z.array(z.number().int().min(0)).max(PRUNED_LAYERS_MAX).default([]),
+  /** Whether to leave out the MTP layers. */
+  noMtp: z.literal(true).optional(),
   /**
    * `pooled`: all machines write outputs, which are collected in the end; `left`: the outputs
    * stay there. Without it this machine writes all of them to `out`.

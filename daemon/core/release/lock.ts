@@ -138,7 +138,7 @@ export function requestedOptionsOf(
     assembly,
     sizes,
     best,
-    exactNames,
+    compatVersion,
     ...wishes
   } = request;
   const isAsTyped = called === undefined || (called.from === 'option' && called.id === name);

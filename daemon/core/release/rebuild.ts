@@ -26,8 +26,9 @@ export interface RebuildPaths {
 export function lockedOptions({
   wishes: options,
   quantd,
-}: PureLock): PureLock['wishes'] & { exactNames?: true } {
-  return /^0\.[123]\./.test(quantd) ? { ...options, exactNames: true } : options;
+}: PureLock): PureLock['wishes'] & Pick<ReleaseRequest, 'compatVersion'> {
+  if (/^0\.[123]\./.test(quantd)) return { ...options, compatVersion: '0.3.0' };
+  return quantd.startsWith('0.4.') ? { ...options, compatVersion: '0.4.0' } : options;
 }
 
 export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseRequest {

@@ -4,6 +4,7 @@
  *   Source + ModelRequest ──▶ describeSource ──▶ DescribedSource  (read next: core/plan/outputs.ts)
  */
 
+import { type Corrections, correctionsOf } from '../../../proto/corrections.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
@@ -61,6 +62,8 @@ export interface DescribedSource {
   readonly card?: unknown;
   /** Every file with tensors. */
   readonly files: readonly SourceFile[];
+  /** All of them, unless the run keeps the results of an earlier version. */
+  readonly corrections: Corrections;
   /** Informational notices for the user. */
   readonly notices: readonly string[];
 }
@@ -76,7 +79,9 @@ export function channelsOf({ measured, whole }: DescribedSource): ChannelGroup[]
   return measured === undefined ? [] : channelGroupsOf(forwardOf(measured()), tensors);
 }
 
-type Found = Omit<DescribedSource, 'whole'> & { readonly stored: readonly StoredTensor[] };
+type Found = Omit<DescribedSource, 'whole' | 'corrections'> & {
+  readonly stored: readonly StoredTensor[];
+};
 
 export interface DescribePorts {
   readonly parseYaml: (text: string) => Promise<unknown>;
@@ -99,8 +104,10 @@ export async function describeSource(
       : await describeFile(source, source.named, request, signal);
   const layers = request.kind === 'quantize' ? request.pruneLayers : [];
   const { model: pruned, perLayerKeys } = pruneLayers(found.model, layers);
-  const isExact = request.kind === 'quantize' && request.exactNames;
-  const model = isExact ? pruned : { ...pruned, tensors: withAliases(pruned.tensors) };
+  const corrections = correctionsOf(request.compatVersion);
+  const model = corrections.has('fused-names')
+    ? { ...pruned, tensors: withAliases(pruned.tensors) }
+    : pruned;
   // Files on a hub are compared with their digests instead.
   const zero = source.remote === undefined ? await checkArrived(source, found.stored, signal) : [];
   const notices = [
@@ -111,7 +118,7 @@ export async function describeSource(
     ...perLayerKeys.map((key) => `${key} still has a value for each layer that was left out`),
   ];
   const { stored, ...described } = found;
-  return { ...described, model, whole: found.model, notices };
+  return { ...described, model, whole: found.model, corrections, notices };
 }
 
 async function describeDirectory(

@@ -6,6 +6,7 @@
  * Conversations are read block by block, and nothing is read past the last chunk that is used.
  */
 
+import type { Corrections } from '../../../proto/corrections.ts';
 import { joinNumbers } from '../../../proto/encoding/bytes.ts';
 import type { CalibrationFile, Report } from '../../../proto/events/events.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
@@ -65,6 +66,12 @@ export interface OpenedCalibration {
   readonly notices: readonly string[];
 }
 
+interface CalibrationOptions {
+  readonly signal?: AbortSignal;
+  /** All of them by default. */
+  readonly corrections?: Corrections;
+}
+
 type CalibratedModel = Pick<Model, 'general' | 'parameters' | 'vocabulary'>;
 
 /**
@@ -74,7 +81,7 @@ export async function openCalibration(
   request: CalibrationRequest,
   model: CalibratedModel,
   ports: CalibrationPorts,
-  signal?: AbortSignal,
+  { signal }: CalibrationOptions = {},
 ): Promise<OpenedCalibration> {
   const vocabulary = vocabularyOf(model);
   const reading = new Reading(request, vocabulary, ports, signal);

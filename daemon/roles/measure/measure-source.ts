@@ -53,12 +53,14 @@ export function measureRequestOf(
     keepSource: undefined,
     keepMoments: undefined,
     shareCalibration: undefined,
+    compatVersion: undefined,
   });
   return {
     calibration: request.calibration,
     source,
     checkpoint: measuredOf(described),
     described: { ...described, model: described.whole },
+    corrections: described.corrections,
     fileDigests,
     purpose,
     keepSource: request.keepSource === true,

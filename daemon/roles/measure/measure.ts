@@ -92,7 +92,11 @@ export async function openMeasurement(
   { report, drain }: Pick<MeasureContext, 'report' | 'drain'>,
 ) {
   const { model } = request.described;
-  const opened = await openCalibration(request.calibration, model, ports, drain);
+  const { corrections } = request;
+  const opened = await openCalibration(request.calibration, model, ports, {
+    signal: drain,
+    corrections,
+  });
   const datasets = datasetsOf(opened.files, request.isNamed || request.calibration.default);
   const calibration = { ...opened.calibration, datasets };
   const events: RunEvent[] = [];

@@ -6,6 +6,7 @@
  * Read next: measure.ts, measure-origin.ts.
  */
 
+import type { Corrections } from '../../../proto/corrections.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
@@ -83,6 +84,7 @@ export interface MeasureRequest {
   readonly source: Source;
   readonly checkpoint: Checkpoint;
   readonly described: Pick<DescribedSource, 'model' | 'encoders' | 'files'>;
+  readonly corrections: Corrections;
   readonly fileDigests: ReadonlyMap<string, string>;
   /** Whether downloaded files stay on this machine. */
   readonly keepSource: boolean;

@@ -62,7 +62,10 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   if (imatrix !== undefined) return await known(run, await given(run, request, imatrix));
   if (calibration === undefined) return await known(run, undefined);
   if (!dryRun) return await measuredFor(run, { ...request, calibration });
-  const opened = await openCalibration(calibration, described.model, ports, drain);
+  const opened = await openCalibration(calibration, described.model, ports, {
+    signal: drain,
+    corrections: described.corrections,
+  });
   const chunks = reportCalibration(opened, report);
   const isNamed = request.shareCalibration === true || calibration.default;
   const named = { ...opened.calibration, datasets: datasetsOf(opened.files, isNamed) };

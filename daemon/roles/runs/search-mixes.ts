@@ -93,7 +93,10 @@ async function openSearch(run: Run, request: QuantizeRequest, mixing: Mixing): P
   const text =
     request.calibration ??
     calibrationRequest.parse({ default: true, mixed: true, chunks: DEFAULT_CHUNKS });
-  const { calibration } = await openCalibration(text, described.model, ports, drain);
+  const { calibration } = await openCalibration(text, described.model, ports, {
+    signal: drain,
+    corrections: described.corrections,
+  });
   const known = await knownOf(described.name, source, described, run);
   return new Search(run, request, mixing, { ...known, name: described.name, source }, calibration);
 }

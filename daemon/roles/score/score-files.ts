@@ -174,7 +174,7 @@ export async function openText(
     mixed: true,
   };
   const request = { ...options, recognize: true, ...(!text.files?.length && own) };
-  return await openCalibration(calibrationRequest.parse(request), model, ports, drain);
+  return await openCalibration(calibrationRequest.parse(request), model, ports, { signal: drain });
 }
 
 /** The parts of one output in a directory, whose digests are known. */

@@ -1,0 +1,83 @@
+/**
+ * The corrections that changed the bytes of a result after a release.
+ *
+ * A run that an earlier version began or finished is repeated without them, so that it gives the same files.
+ * Code that corrects something asks `corrections.has(name)`. If the answer is no and the result would have
+ * differed, it reports `uncorrectedNotice(name)`.
+ */
+
+/** The versions whose results differ from the next one's. 0.3.0 also stands for those before it. */
+export const COMPAT_VERSIONS = ['0.3.0', '0.4.0'] as const;
+export type CompatVersion = (typeof COMPAT_VERSIONS)[number];
+
+interface CorrectionEntry {
+  /** The last version without the correction. */
+  readonly after: CompatVersion;
+  /** Completes "quantd now …". */
+  readonly change: string;
+}
+
+const CORRECTIONS = {
+  'fused-names': {
+    after: '0.3.0',
+    change: 'applies imatrix entries and patterns to fused tensors and their parts',
+  },
+  'context-checkpoints': {
+    after: '0.3.0',
+    change: "counts llama.cpp's context checkpoints for --fits",
+  },
+  'cpu-tensors': {
+    after: '0.4.0',
+    change: 'does not count what llama.cpp keeps on the CPU or reads from disk for --fits',
+  },
+  'f16-overflow': {
+    after: '0.4.0',
+    change: 'keeps a mix from using types that overflow with very large activations',
+  },
+  'phi3-name': {
+    after: '0.4.0',
+    change: 'gives Phi-3 models a name by which llama.cpp recognizes their tokenizer',
+  },
+  'pruned-mtp': {
+    after: '0.4.0',
+    change: 'updates the number of MTP layers when one is pruned',
+  },
+  'vl-reranker': {
+    after: '0.4.0',
+    change: 'converts Qwen3-VL rerankers as rerankers',
+  },
+  'gpt2-pre-tokenizer': {
+    after: '0.4.0',
+    change: "restores the pre-tokenizer that GPT2Tokenizer has replaced with GPT-2's",
+  },
+  'template-date': {
+    after: '0.4.0',
+    change: 'calibrates with chat templates that call strftime_now',
+  },
+  'template-inputs': {
+    after: '0.4.0',
+    change: 'passes tool calls and message parts to chat templates in the form that they need',
+  },
+  'data-set-rows': {
+    after: '0.4.0',
+    change: 'skips the empty and incomplete rows of a data set',
+  },
+} as const satisfies Record<string, CorrectionEntry>;
+
+export type Correction = keyof typeof CORRECTIONS;
+export type Corrections = ReadonlySet<Correction>;
+
+export const ALL_CORRECTIONS: Corrections = new Set(Object.keys(CORRECTIONS) as Correction[]);
+
+/** The corrections that a version has; all of them without a version. */
+export function correctionsOf(version: CompatVersion | undefined): Corrections {
+  if (version === undefined) return ALL_CORRECTIONS;
+  const position = COMPAT_VERSIONS.indexOf(version);
+  const isIncluded = (name: Correction): boolean =>
+    COMPAT_VERSIONS.indexOf(CORRECTIONS[name].after) < position;
+  return new Set([...ALL_CORRECTIONS].filter(isIncluded));
+}
+
+export function uncorrectedNotice(name: Correction): string {
+  return `keeping the result of an earlier version; quantd now ${CORRECTIONS[name].change}. Add --overwrite to make it again`;
+}
