@@ -11,7 +11,6 @@ import './polyfill.ts';
 import { createHash, randomInt } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import type { Server } from 'node:http';
-import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -65,7 +64,7 @@ import { dropAbandoned } from './roles/runs/clean.ts';
 import { benchmarkMultiplying, multipliedWeights } from './roles/shared/benchmark-matmul.ts';
 import { Worker } from './roles/worker/worker.ts';
 import { Service } from './service.ts';
-import { parseSettings, type Settings, socketPath } from './settings.ts';
+import { memoryBytes, parseSettings, type Settings, socketPath } from './settings.ts';
 import { once } from './util/once.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
@@ -296,19 +295,18 @@ function forwardOpener({ addonPath, threads, isa }: Settings): MeasureTools['ope
 
 /** Everything that this machine needs to compute an imatrix, for its own runs and those of others. */
 async function measureTools(
-  { dataDirectory, ramBytes, diskBytes = Number.POSITIVE_INFINITY }: Settings,
+  { dataDirectory, ramBytes, ramBytesMax, diskBytes = Number.POSITIVE_INFINITY }: Settings,
   hello: Hello | undefined,
   forward: Pick<MeasureTools, 'openForward' | 'multiplicationsPerSecond'>,
 ): Promise<Tools> {
   const fragments = join(dataDirectory, 'leaves');
-  // In a container or control group, only its own share of the memory counts.
-  const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || totalmem());
   return {
     ...forward,
     measurements: openDurableFolders(join(dataDirectory, 'measurements')),
     finished: openFinishedFiles(join(dataDirectory, 'matrices')),
     store: await DiskFragmentStore.open(fragments, hello?.diskBytes ?? diskBytes),
-    cacheBytes: Math.max(0, memoryBytes - ramBytes - RESERVED_BYTES),
+    cacheBytes: Math.max(0, memoryBytes() - ramBytes - RESERVED_BYTES),
+    memoryBytesMax: ramBytesMax,
     drawNumber: () => randomInt(2 ** 31),
   };
 }

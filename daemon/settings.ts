@@ -55,6 +55,8 @@ const RAM_OPTION = '--ram (or --max-buffer-size)';
 // Enough for two tasks of every kind of tensor; above a gigabyte one machine gains nothing.
 const RAM_BYTES_MIN = 64 * 1024 * 1024;
 const RAM_BYTES_DEFAULT_MAX = 1024 * 1024 * 1024;
+// The rest is for the daemon itself, the page cache of the weights, and other programs.
+const RAM_SHARE_MAX = 0.75;
 // The limit for the path of a socket on macOS, the shortest of our systems, with its terminating NUL.
 const SOCKET_PATH_BYTES_MAX = 103;
 // They come first in an invite, which has space for eight addresses.
@@ -84,6 +86,10 @@ export function parseSettings(
     name: values.name ?? hostname(),
     nameGiven: values.name,
     ramBytes,
+    ramBytesMax:
+      values.ram === undefined
+        ? Math.max(ramBytes, Math.floor(RAM_SHARE_MAX * memoryBytes()))
+        : undefined,
     diskBytes: values.disk === undefined ? undefined : parseBytes('--disk', values.disk),
     threads: parseThreads(values.threads, values.peering === undefined ? 1 : 0),
     peering: parsePeering(values, environment['QUANTD_DHT']),

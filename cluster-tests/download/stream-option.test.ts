@@ -157,7 +157,7 @@ test('the Gram matrices of a layer may be larger than the offered memory', async
   await quantize('ordinary', repository, options);
   const { data } = await startDaemon(['up', '--ram', '64MiB'], { data: at('small') });
   const args = ['quantize', repository.name, '--hub-url', hub.url, '--out', at('paged'), '--json'];
-  await expect(startRun([...args, ...options], data).done).rejects.toThrow('are offered');
+  await expect(startRun([...args, ...options], data).done).rejects.toThrow('QD-5301');
   await startRun([...args, ...options, '--stream'], data).done;
   expect(digestsOf(at('paged'))).toEqual(digestsOf(at(`${repository.name}/ordinary`)));
 });

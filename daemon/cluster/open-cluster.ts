@@ -43,6 +43,8 @@ export interface MachineSettings extends Build {
   readonly name: string;
   /** Memory for running tasks. */
   readonly ramBytes: number;
+  /** Without `--ram`: the memory that a layer may take if it needs more than `ramBytes`. */
+  readonly ramBytesMax?: number | undefined;
   /** Disk that peers may use here; undefined for no limit but the disk. */
   readonly diskBytes: number | undefined;
   /** With 0 it computes nothing for others, and executes its own runs with one thread. */
@@ -103,6 +105,7 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
     isa: kernels.info.isa,
     threads: settings.threads,
     ramBytes: settings.ramBytes,
+    ramBytesMax: settings.ramBytesMax,
     diskBytes: settings.diskBytes ?? (await halfOfFree(dataDirectory)),
     bytesPerSecond: await offered(() => benchmarkSpeed(kernels, clock, cpuSeconds)),
     multiplicationsPerSecond: await offered(options.multiplicationsPerSecond),

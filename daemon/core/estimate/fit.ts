@@ -85,11 +85,11 @@ function outputsFault(request: EstimateRequest): Found[] {
   const { space } = request;
   if (space === undefined) return [];
   const needed = Math.max(0, outputBytes(request) - space.allocatedBytes);
-  const { otherBytes = 0 } = space;
+  const { otherBytes = 0, hasSource } = space;
   const missing = needed + otherBytes + RESERVE_BYTES - space.freeBytes;
   if (needed === 0 || missing <= 0) return [];
-  const beside =
-    otherBytes === 0 ? '' : ` beside ${sizeText(otherBytes)} of SOURCE and temporary files`;
+  const others = hasSource ? 'downloads and temporary files' : 'temporary files';
+  const beside = otherBytes === 0 ? '' : ` beside ${sizeText(otherBytes)} of ${others}`;
   const why = `${sizeText(needed)} must be written${beside}, ${sizeText(space.freeBytes)} are free`;
   const candidates = (): FitRemedy[][] => [
     [{ kind: 'room', bytes: roundUp(missing) }],
@@ -287,6 +287,6 @@ export const estimateFaults = {
     areas: ['machine', 'cluster'],
     exit: exitCodes.environment,
     what: 'a machine offers less memory than its part of the run needs',
-    hint: 'start its daemon with more memory: quantd join --ram 2GiB',
+    hint: 'use the --ram that the plan names, with this command or with quantd up or join on that machine',
   },
 } as const satisfies Record<string, FaultKind>;

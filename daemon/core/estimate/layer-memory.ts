@@ -37,7 +37,9 @@ const LOGIT_BLOCK = 256;
 // Every buffer starts on a cache line, and kernels write whole lines past the end of their output.
 const ALIGNMENT_BYTES = 65_536;
 
-/** At least the prepared layer's `scratchBytes`, and less than 1.5 times that. */
+export const SCRATCH_EXCESS_MAX = 1.5;
+
+/** At least the prepared layer's `scratchBytes`, and less than SCRATCH_EXCESS_MAX times that. */
 export function scratchBytesMost(layer: Layer, size: UbatchSize): number {
   const { chunks, positions, threads } = size;
   const tokens = chunks * positions;

@@ -98,8 +98,10 @@ export interface EstimateRequest {
     | {
         readonly freeBytes: number;
         readonly allocatedBytes: number;
-        /** Bytes of the source that go to the same disk. */
+        /** Bytes of temporary files and downloads that go to the same disk. */
         readonly otherBytes?: number;
+        /** Whether the source is among them. */
+        readonly hasSource?: boolean;
       }
     | undefined;
 }

@@ -1,6 +1,7 @@
 /** Faults of computing the importance matrix. */
 
-import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { sizeText } from '../../core/estimate/size-text.ts';
 
 export const measureFaults = {
   notEnoughMemory: {
@@ -8,7 +9,7 @@ export const measureFaults = {
     areas: ['machine'],
     exit: exitCodes.environment,
     what: 'not enough memory to run one chunk through a layer',
-    hint: 'offer more memory (--ram 1GiB) or use shorter chunks (--ctx 256)',
+    hint: 'offer more memory with --ram, or use shorter chunks (--ctx 256)',
   },
   weightsMissing: {
     code: 'QD-5302',
@@ -43,3 +44,18 @@ export const measureFaults = {
     hint: 'remove it from the cluster (quantd revoke NAME) and test its memory',
   },
 } as const satisfies Record<string, FaultKind>;
+
+const MIB = 2 ** 20;
+
+/** Its hint names a value of `--ram` that is enough. */
+export function notEnoughMemory(bytes: {
+  readonly positions: number;
+  readonly needed: number;
+  readonly limit: number;
+}): FaultError {
+  const { positions, needed, limit } = bytes;
+  return new FaultError(measureFaults.notEnoughMemory, {
+    why: `a chunk of ${positions} tokens needs ${sizeText(needed)}, but the limit is ${sizeText(limit)}`,
+    hint: `add --ram ${Math.ceil(needed / MIB)}MiB (to quantd up or join, if one is running), or use a machine that has this much memory`,
+  });
+}

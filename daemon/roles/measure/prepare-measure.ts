@@ -64,6 +64,8 @@ export interface MeasureTools {
   readonly store: FragmentStore;
   /** Bytes of weights that fit into memory, beside the memory for tasks. */
   readonly cacheBytes: number;
+  /** The memory limit for a layer that needs more than is offered; undefined if the user has set the limit. */
+  readonly memoryBytesMax?: number | undefined;
   /** Without it the whole matrix is in memory. */
   readonly pageOut?: PageOut | undefined;
   /** Returns a new random number below 2^31. */

@@ -93,6 +93,8 @@ export interface StageRunnerParts {
   readonly model: MeasuredModel;
   /** Memory for micro-batches, scratch and sums. */
   readonly memoryBytes: number;
+  /** The limit for a layer that needs more; undefined if the user has set the limit. */
+  readonly memoryBytesMax?: number | undefined;
   /** Bytes of weights that memory holds besides. */
   readonly cacheBytes: number;
   readonly sourceBytes: (layer: number) => number;
@@ -232,7 +234,7 @@ export class StageRunner {
     prepared: readonly PreparedLayer[],
     registers: readonly ActivationRegister[],
   ): UbatchPlan {
-    const { model, memoryBytes, cacheBytes, sourceBytes } = this.#parts;
+    const { model, memoryBytes, memoryBytesMax, cacheBytes, sourceBytes } = this.#parts;
     const { positions } = model;
     const widths = registers.reduce((sum, { width }) => sum + width, 0);
     const inMemory = io.pagedSums ? [] : [...task.collect];
@@ -248,6 +250,7 @@ export class StageRunner {
       sumsBytesLargest: Math.max(0, ...sums),
       sumsBytes: sums.reduce((sum, bytes) => sum + bytes, 0),
       memoryBytes,
+      memoryBytesMax,
       // Each micro-batch reads the weights that memory does not hold.
       hint: weights > cacheBytes ? undefined : task.ubatchHint,
       ubatchChunksMax: task.waveChunks === 0 ? task.chunks.length : task.waveChunks,

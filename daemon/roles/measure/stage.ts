@@ -48,6 +48,8 @@ export interface StagePorts extends BegunPorts {
   readonly openForward: () => ForwardKernels;
   /** Memory for micro-batches, scratch and sums. */
   readonly memoryBytes: number;
+  /** The limit for a layer that needs more; undefined if the user has set the limit. */
+  readonly memoryBytesMax?: number | undefined;
   /** Bytes of weights that memory holds besides. */
   readonly cacheBytes: number;
 }

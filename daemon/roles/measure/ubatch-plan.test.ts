@@ -68,29 +68,28 @@ test('whole groups are one micro-batch, or the largest that fits', () => {
   expect(planUbatches(sizes)).toMatchObject({ waveChunks: 16 });
 });
 
-test('a machine that offers too little memory is told how much is needed, and that is enough', () => {
-  const sizes = {
-    ...{
-      chunks: 4,
-      positions: 512,
-      stateBytes: 6 * MIB,
-      scratchBytes: (n: number) => n * 90 * MIB,
-    },
-    ...{ sumsBytesLargest: 7 * MIB, sumsBytes: 14 * MIB, ubatchChunksMax: 4 },
-  };
-  const refusal =
-    /^QD-5301 .*: a chunk of 512 tokens needs (\d+) bytes, but only 67108864 are offered$/;
-  const refused = (): unknown => planUbatches({ ...sizes, memoryBytes: 64 * MIB });
-  expect(refused).toThrow(refusal);
-  let output = '';
-  try {
-    refused();
-  } catch (error) {
-    output = error instanceof Error ? error.message : '';
-  }
-  const memoryBytes = Number(refusal.exec(output)?.[1]);
-  expect(() => planUbatches({ ...sizes, memoryBytes })).not.toThrow();
-  expect(() => planUbatches({ ...sizes, memoryBytes: memoryBytes - 1 })).toThrow(
-    refusal.source.slice(1, 8),
+const largeLayer = {
+  chunks: 4,
+  positions: 512,
+  stateBytes: 6 * MIB,
+  scratchBytes: (chunks: number) => chunks * 40 * MIB,
+  sumsBytesLargest: 200 * MIB,
+  sumsBytes: 400 * MIB,
+  ubatchChunksMax: 4,
+};
+
+test('the hint for too little memory names the least --ram that works', () => {
+  const hint = expect.stringContaining('--ram 312MiB');
+  expect(() => planUbatches({ ...largeLayer, memoryBytes: 311 * MIB })).toThrow(
+    expect.objectContaining({ detail: expect.objectContaining({ hint }) }),
   );
+  expect(planUbatches({ ...largeLayer, memoryBytes: 312 * MIB }).sliceChunks).toBe(1);
+});
+
+test('without --ram, a large layer takes what it needs, up to what the machine has', () => {
+  const sliceWith = (memoryBytesMax: number): number =>
+    planUbatches({ ...largeLayer, memoryBytes: 64 * MIB, memoryBytesMax }).sliceChunks;
+  expect(sliceWith(8192 * MIB)).toBe(2);
+  expect(sliceWith(312 * MIB)).toBe(1);
+  expect(() => sliceWith(311 * MIB)).toThrow('QD-5301');
 });

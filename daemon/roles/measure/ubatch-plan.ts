@@ -7,8 +7,7 @@
  * the first layer of the stage to the last. Neither changes the result.
  */
 
-import { FaultError } from '../../../proto/fault.ts';
-import { measureFaults } from './measure-faults.ts';
+import { notEnoughMemory } from './measure-faults.ts';
 
 export interface UbatchSizes {
   /** Chunks of the lease. */
@@ -24,6 +23,8 @@ export interface UbatchSizes {
   readonly sumsBytes: number;
   /** The limit for micro-batches, scratch memory and sums together. */
   readonly memoryBytes: number;
+  /** The limit instead, if a single chunk needs more than `memoryBytes`. */
+  readonly memoryBytesMax?: number | undefined;
   /** The chunks of a micro-batch, if the memory allows; otherwise it has as many as possible. */
   readonly hint?: number | undefined;
   /** The most chunks of a micro-batch. */
@@ -44,7 +45,8 @@ export const LEASES_AT_A_TIME = 2;
 const SLICE_TOKENS = 4096;
 
 /** @throws FaultError notEnoughMemory */
-export function planUbatches(sizes: UbatchSizes): UbatchPlan {
+export function planUbatches(offered: UbatchSizes): UbatchPlan {
+  const sizes = { ...offered, memoryBytes: memoryLimit(offered) };
   const { chunks, positions, hint, ubatchChunksMax, memoryBytes } = sizes;
   const sliceMax = Math.max(
     1,
@@ -61,8 +63,14 @@ export function planUbatches(sizes: UbatchSizes): UbatchPlan {
     const fits = [ubatchMax, slice].some((each) => neededBytes(sizes, each, slice) <= memoryBytes);
     if (fits) return planOf(largestUbatch(sizes, slice, ubatchMax), slice);
   }
-  const why = `a chunk of ${positions} tokens needs ${leastUbatchBytes(sizes)} bytes, but only ${memoryBytes} are offered`;
-  throw new FaultError(measureFaults.notEnoughMemory, { why });
+  throw notEnoughMemory({ positions, needed: leastUbatchBytes(sizes), limit: memoryBytes });
+}
+
+/** A large layer gets the usual amount on top of its minimum, so that slices can have several chunks. */
+function memoryLimit(sizes: UbatchSizes): number {
+  const { memoryBytes, memoryBytesMax = memoryBytes } = sizes;
+  const least = leastUbatchBytes(sizes);
+  return least <= memoryBytes ? memoryBytes : Math.min(memoryBytesMax, least + memoryBytes);
 }
 
 /** The least memory that allows a plan. */

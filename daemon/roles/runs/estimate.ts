@@ -16,7 +16,6 @@ import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import type { WrittenPart } from '../../core/estimate/disk-space.ts';
 import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
-import { scratchBytesMost } from '../../core/estimate/layer-memory.ts';
 import { underLoad } from '../../core/estimate/load.ts';
 import type {
   EstimateOffer,
@@ -26,16 +25,11 @@ import type {
 } from '../../core/estimate/request.ts';
 import { spreadOutputs } from '../../core/estimate/spread-outputs.ts';
 import { GRAM_COPIES, gramBytes } from '../../core/importance/gram.ts';
-import { sumsBytes } from '../../core/importance/statistics.ts';
 import { FINALIST_TOKENS, FINALISTS_MAX, probesOf, searchTokens } from '../../core/mix/probes.ts';
 import { mayBeQuantized } from '../../core/models/categories.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import type { Precision } from '../../core/models/forward/description.ts';
-import {
-  headOptionsOf,
-  type MeasuredModel,
-  measuredModel,
-} from '../../core/models/forward/measured-model.ts';
+import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
 import type { Forward, Weight } from '../../core/models/forward.ts';
 import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
@@ -47,13 +41,11 @@ import { inPrecision } from '../../core/score/passes.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { layerCosts } from '../measure/layer-costs.ts';
-import { stageRegisters } from '../measure/stage-runner.ts';
-import { leastUbatchBytes } from '../measure/ubatch-plan.ts';
 import { benchmarkMatmul } from '../shared/benchmark-matmul.ts';
 import { type BusyClock, benchmarkHashing, benchmarkTypes } from '../shared/benchmark-types.ts';
 import { isWorking, localOffer, offerOf } from '../shared/offers.ts';
-import { pagedSumsBytes } from '../stream/paged-sums.ts';
 import { workParts } from './disk-use.ts';
+import { residentPart, stageMemory } from './memory-use.ts';
 import { filesOf, isLeft, sourceParts } from './preflight.ts';
 import type { LaterOutput, PlannedRun, RunPorts } from './run-ports.ts';
 
@@ -191,6 +183,7 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
     isSpread: isLeft(run),
     space: space && {
       ...space,
+      hasSource: beside.some(({ name, bytes }) => name === 'SOURCE' && bytes > 0),
       otherBytes: beside.reduce((sum, { bytes }) => sum + bytes, run.head?.bytesOn() ?? 0),
     },
   };
@@ -203,12 +196,12 @@ function busyClock({ clock, spentSeconds }: RunPorts, whose: 'kernels' | 'proces
 
 /** The machines that are connected now, this one first. */
 function offersOf(
-  { offer, network, machine }: RunPorts,
+  { offer, memoryBytesMax, network, machine }: RunPorts,
   costs: QuantizeCosts,
   measuring: MeasuringWork | undefined,
 ): EstimateOffer[] {
   const cluster = network();
-  const local = localOffer(offer);
+  const local = { ...localOffer(offer), memoryBytes: memoryBytesMax ?? offer.memoryBytes };
   // The daemon of a single command has not benchmarked itself, since it is never compared with others.
   const isAlone = cluster === undefined && local.speed > 0;
   const speed = isAlone ? costs.speed : local.speed;
@@ -220,6 +213,7 @@ function offersOf(
     { ...local, speed, multiplicationsPerSecond, name: local.peer, called: machine },
     ...others.map((peer) => ({
       ...offerOf(peer),
+      memoryBytes: peer.hello.ramBytesMax ?? peer.hello.ramBytes,
       isFar: peer.isFar,
       multiplicationsPerSecond: peer.hello.multiplicationsPerSecond,
       name: peer.hello.name,
@@ -291,47 +285,23 @@ async function measuringOf(
     };
   };
   const speed = await ports.multiplicationsPerSecond();
-  const isPaged = streaming && pagedSumsBytes(measured, ports.offer.memoryBytes) > 0;
-  const inMemory = isPaged ? { ...measured, statistics: [] } : measured;
+  const inMemory = streaming ? residentPart(measured, ports) : measured;
+  const { chunks } = calibration;
   return {
     layers: layerCosts(
       measured,
       measured.layers.map(({ weights }) => sourceBytesOf(sources(weights))),
     ),
     mayCut: (boundary) => measured.boundaries[boundary] !== undefined,
-    stageRam: (from, to, threads) => stageRam(inMemory, { from, to }, calibration.chunks, threads),
+    stageRam: (from, to, threads) => stageMemory(inMemory, { from, to, chunks, threads }),
     // Where the weights are not here yet, synthetic ones give nearly the same result.
     multiplicationsPerSecond: (await matmulSpeed(forward, place, ports)) ?? LAYER_SHARE * speed,
     speed,
     gramBytes: gramBytes(measured.statistics.flat()),
     replicas,
     positions,
-    chunks: calibration.chunks,
+    chunks,
   };
-}
-
-/** The least memory that can run the layers [from, to): see stage-runner.ts. */
-function stageRam(
-  model: MeasuredModel,
-  { from, to }: { readonly from: number; readonly to: number },
-  chunks: number,
-  threads: number,
-): number {
-  const { positions } = model;
-  const indexes = Array.from({ length: to - from }, (_, at) => from + at);
-  const widths = stageRegisters(model, indexes).reduce((sum, { width }) => sum + width, 0);
-  const sums = indexes.map((index) => sumsBytes(model.statistics[index] ?? []));
-  const layers = model.layers.slice(from, to);
-  return leastUbatchBytes({
-    chunks: Math.min(GROUP_CHUNKS, chunks),
-    stateBytes: positions * widths * Float32Array.BYTES_PER_ELEMENT,
-    scratchBytes: (count) =>
-      Math.max(
-        ...layers.map((layer) => scratchBytesMost(layer, { chunks: count, positions, threads })),
-      ),
-    sumsBytesLargest: Math.max(0, ...sums),
-    sumsBytes: sums.reduce((sum, bytes) => sum + bytes, 0),
-  });
 }
 
 async function matmulSpeed(

@@ -21,6 +21,7 @@ import { type Measured, measure, type Reused } from '../measure/measure.ts';
 import { measureRequestOf } from '../measure/measure-source.ts';
 import type { BeginningMeasurement, MeasureContext } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
+import { requireMemory } from './memory-use.ts';
 import { measuringParts, requireSpace, sourceParts } from './preflight.ts';
 import { keepDefaultText } from './previous-calibration.ts';
 import type { RunPorts } from './run-ports.ts';
@@ -82,6 +83,7 @@ async function measureAlone(
   reportRepository(source, report);
   for (const text of described.notices) report({ type: 'notice', text });
   const { model, files } = described;
+  requireMemory(described, request.calibration, false, ports);
   const digests = await fingerprint(source, model, files, progress, drain);
   const onBegin = async (measurement: BeginningMeasurement): Promise<void> => {
     const { directory, file } = ports.splitPath(request.out);

@@ -29,6 +29,7 @@ import type { Streaming } from '../stream/streaming.ts';
 import { openStreaming } from './disk-use.ts';
 import type { EstimatedRun } from './estimate.ts';
 import { forecast } from './forecast.ts';
+import { requireMemory } from './memory-use.ts';
 import { isSearched, measuringParts, preflight, requireSpace, searchParts } from './preflight.ts';
 import type { Run, RunPorts } from './run-ports.ts';
 import { searchJobs } from './search-mixes.ts';
@@ -103,6 +104,7 @@ async function measuredFor(opened: Run, request: Calibrated): Promise<Weighed> {
   const streaming = await openStreaming(opened, unmeasured);
   const run = { ...opened, streaming };
   const parts = await checkWith(run, unmeasured);
+  requireMemory(described, calibration, streaming !== undefined, ports);
   const onBegin = async (measurement: BeginningMeasurement): Promise<void> => {
     await checkImatrixPlace(into, measurement.calibration, ports);
     requireSpace([...parts, ...(await measuringParts(place, measurement, ports))]);

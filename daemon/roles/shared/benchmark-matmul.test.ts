@@ -4,8 +4,9 @@
  */
 
 import { expect, test } from 'vitest';
+import type { Forward, Weight } from '../../core/models/forward.ts';
 import type { ForwardKernels, LayerJob, PlacedWeight } from '../../ports/index.ts';
-import { benchmarkMultiplying, multipliedWeights } from './benchmark-matmul.ts';
+import { benchmarkMatmul, benchmarkMultiplying, multipliedWeights } from './benchmark-matmul.ts';
 import type { BusyClock } from './benchmark-types.ts';
 
 const MULTIPLICATIONS = 256 * 256 * 1024;
@@ -79,4 +80,20 @@ test('other programs on the machine do not make its benchmark slower', async () 
   const { kernels, clock } = kernelsOf([8, 8, 8, 8, 8, 8, 8], 92);
   const speed = await benchmarkMultiplying('weights', kernels, clock);
   expect(speed).toBeCloseTo((MULTIPLICATIONS * 1000) / 8, 0);
+});
+
+test('times the first rows of a large matrix, not a tiny matrix beside it', async () => {
+  const weights = [48, 17_408].map((rows): Weight => {
+    return { tensor: `rows-${rows}`, type: 'BF16', isKeptF32: false, shape: [5120, rows] };
+  });
+  const operations = weights.map(({ tensor }) => ({ kind: 'product', weight: tensor }));
+  const forward = { layers: [{ weights, operations }] } as unknown as Forward;
+  const place = (weight: Weight): PlacedWeight => {
+    const length = (weight.shape[1] ?? 0) / 16;
+    return { weight, pieces: Array.from({ length }, () => ({ path: 'a', offset: 0, rows: 16 })) };
+  };
+  const { kernels, clock, placed } = kernelsOf([300, 300]);
+  await benchmarkMatmul(forward, place, kernels, clock);
+  expect(placed).toMatchObject([{ weight: { tensor: 'rows-17408', shape: [5120, 3264] } }]);
+  expect(placed[0]?.pieces).toHaveLength(3264 / 16);
 });

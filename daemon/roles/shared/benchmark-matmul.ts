@@ -24,7 +24,7 @@ const ITERATIONS_MS = 400;
 // A disk reads this much almost instantly.
 const WEIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
 
-/** Undefined if every matrix of the model is too large. */
+/** Times the largest matrix of the first layer, or its first rows. Undefined if it is too large and cannot be cut. */
 export async function benchmarkMatmul(
   { layers }: Forward,
   place: (weight: Weight) => PlacedWeight,
@@ -32,9 +32,10 @@ export async function benchmarkMatmul(
   clock: BusyClock,
 ): Promise<number | undefined> {
   const weight = layers.map(largestMatmul).find((found) => found !== undefined);
-  if (weight === undefined) return undefined;
+  const placed = weight && firstRows(place(weight));
+  if (placed === undefined) return undefined;
   const matmul = {
-    placed: place(weight),
+    placed,
     tokens: TOKENS,
     iterations: ITERATIONS,
     iterationsMs: ITERATIONS_MS,
@@ -126,13 +127,29 @@ function largestMatmul({ operations, weights }: Layer): Weight | undefined {
     ),
   );
   return weights
-    .filter((weight) => multiplied.has(weight.tensor) && bytesOf(weight) <= WEIGHT_BYTES_MAX)
+    .filter((weight) => multiplied.has(weight.tensor))
     .reduce<Weight | undefined>((largest, weight) => {
       return largest === undefined || bytesOf(weight) > bytesOf(largest) ? weight : largest;
     }, undefined);
 }
 
+/** Undefined if the weight is too large, and has factors or a second tensor between its rows. */
+function firstRows(placed: PlacedWeight): PlacedWeight | undefined {
+  const { parts, ...weight } = placed.weight;
+  if (bytesOf(weight) <= WEIGHT_BYTES_MAX) return placed;
+  if (weight.scaling || weight.form || weight.joined) return undefined;
+  const [columns = 1] = weight.shape;
+  const pieces = [];
+  let rows = 0;
+  for (const piece of placed.pieces) {
+    if (rows > 0 && bytesOf({ shape: [columns, rows + piece.rows] }) > WEIGHT_BYTES_MAX) break;
+    pieces.push(piece);
+    rows += piece.rows;
+  }
+  return { weight: { ...weight, shape: [columns, rows] }, pieces };
+}
+
 /** An upper limit: no weight has more than four bytes an element. */
-function bytesOf({ shape }: Weight): number {
+function bytesOf({ shape }: Pick<Weight, 'shape'>): number {
   return shape.reduce((product, size) => product * size, 4);
 }

@@ -1,0 +1,87 @@
+/** Computes the memory that calibration needs, and refuses a run if no machine has it. */
+
+import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
+import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
+import { SCRATCH_EXCESS_MAX, scratchBytesMost } from '../../core/estimate/layer-memory.ts';
+import { sumsBytes } from '../../core/importance/statistics.ts';
+import { forwardOf } from '../../core/models/families.ts';
+import {
+  headOptionsOf,
+  type MeasuredModel,
+  measuredModel,
+} from '../../core/models/forward/measured-model.ts';
+import type { DescribedSource } from '../inputs/describe-source.ts';
+import { notEnoughMemory } from '../measure/measure-faults.ts';
+import { measuredOf } from '../measure/measure-source.ts';
+import { stageRegisters } from '../measure/stage-runner.ts';
+import { leastUbatchBytes } from '../measure/ubatch-plan.ts';
+import { isWorking } from '../shared/offers.ts';
+import { pagedSumsBytes } from '../stream/paged-sums.ts';
+import type { RunPorts } from './run-ports.ts';
+
+interface StageSize {
+  /** The layers [from, to). */
+  readonly from: number;
+  readonly to: number;
+  readonly chunks: number;
+  readonly threads: number;
+}
+
+/**
+ * The memory that is enough to run a stage: see stage-runner.ts.
+ * @param scratchShare scales the scratch memory, which is an upper bound until the weights are loaded
+ */
+export function stageMemory(
+  model: MeasuredModel,
+  { from, to, chunks, threads }: StageSize,
+  scratchShare = 1,
+): number {
+  const { positions } = model;
+  const indexes = Array.from({ length: to - from }, (_, at) => from + at);
+  const widths = stageRegisters(model, indexes).reduce((sum, { width }) => sum + width, 0);
+  const sums = indexes.map((index) => sumsBytes(model.statistics[index] ?? []));
+  const layers = model.layers.slice(from, to);
+  const scratchBytes = (count: number): number =>
+    Math.max(
+      ...layers.map((layer) => scratchBytesMost(layer, { chunks: count, positions, threads })),
+    );
+  return leastUbatchBytes({
+    chunks: Math.min(GROUP_CHUNKS, chunks),
+    stateBytes: positions * widths * Float32Array.BYTES_PER_ELEMENT,
+    scratchBytes: (count) => Math.floor(scratchShare * scratchBytes(count)),
+    sumsBytesLargest: Math.max(0, ...sums),
+    sumsBytes: sums.reduce((sum, bytes) => sum + bytes, 0),
+  });
+}
+
+/** The model without the sums that a streamed run pages out. */
+export function residentPart(model: MeasuredModel, { offer }: RunPorts): MeasuredModel {
+  return pagedSumsBytes(model, offer.memoryBytes) > 0 ? { ...model, statistics: [] } : model;
+}
+
+/** @throws FaultError notEnoughMemory if some layer certainly fits on no machine */
+export function requireMemory(
+  described: DescribedSource,
+  calibration: CalibrationRequest,
+  isStreamed: boolean,
+  ports: RunPorts,
+): void {
+  const forward = forwardOf(measuredOf(described));
+  const whole = measuredModel(forward, calibration.ctx, headOptionsOf(calibration, forward));
+  const model = isStreamed ? residentPart(whole, ports) : whole;
+  const workers = isStreamed ? [] : (ports.network()?.peers().filter(isWorking) ?? []);
+  const limit = Math.max(
+    ports.memoryBytesMax ?? ports.offer.memoryBytes,
+    ...workers.map(({ hello }) => hello.ramBytesMax ?? hello.ramBytes),
+  );
+  // A short text may have a single chunk, and a worker a single thread.
+  const fitsNowhere = model.layers.some((_, from) => {
+    const smallest = { from, to: from + 1, chunks: 1, threads: 1 };
+    return stageMemory(model, smallest, 1 / SCRATCH_EXCESS_MAX) > limit;
+  });
+  if (!fitsNowhere) return;
+  const { threads } = ports.kernels.info;
+  const chunks = calibration.chunks ?? GROUP_CHUNKS;
+  const needed = stageMemory(model, { from: 0, to: model.layers.length, chunks, threads });
+  throw notEnoughMemory({ positions: model.positions, needed, limit });
+}
