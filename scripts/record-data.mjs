@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { load } from './load.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const INSIDE = 'QUANTD_RECORDS_IN';
@@ -165,6 +166,23 @@ async function releaseMix() {
   await mustQuantd('studio', ['release', source, ...outputs, ...text]);
 }
 
+/** A release of the best file, by the best method of that version. */
+async function releaseBest() {
+  const outputs = '--name Best --type Q2_K --best --score-chunks 2 --out releases'.split(' ');
+  await mustQuantd('studio', ['release', MIX_SOURCE, ...outputs, '--ctx', '64', '--chunks', '4']);
+}
+
+/** The commands whose results the next version corrects: all finished, and the last also interrupted. */
+async function leaveCorrected() {
+  const { CORRECTED_COMMANDS, writeCorrectedSources } = await load('released/corrected.ts');
+  writeCorrectedSources(join(root, 'fixtures'), '/srv');
+  for (const { args } of CORRECTED_COMMANDS)
+    await mustQuantd('porch', [...args, '--out', 'finished']);
+  process.env.QUANTD_ISA = 'scalar';
+  await killPast('cellar', 'measure', 0, [...CORRECTED_COMMANDS.at(-1).args, '--out', 'begun']);
+  delete process.env.QUANTD_ISA;
+}
+
 /** A measurement, and an output whose measurement is complete, both killed on their way. */
 async function leaveUnfinished() {
   // The slowest kernels, so that there is a middle to be killed in.
@@ -194,13 +212,25 @@ async function record() {
   await startDaemon('nas', UP);
   await leaveReleases();
   await releaseMix();
+  await releaseBest();
+  await leaveCorrected();
   await leaveUnfinished();
 
   const { version } = JSON.parse(readFileSync(resolve(checkout, 'package.json'), 'utf8'));
   const folder = join(root, 'fixtures/released', version);
   mkdirSync(folder, { recursive: true });
   const archive = join(folder, 'data.tar.gz');
-  const folders = ['nas', 'attic', 'desk', 'shelf', 'studio', 'releases', 'unfinished'];
+  const folders = [
+    'nas',
+    'attic',
+    'desk',
+    'shelf',
+    'studio',
+    'cellar',
+    'releases',
+    'finished',
+    'unfinished',
+  ];
   const kept = [...folders, 'token', 'text.txt', ...Object.keys(recipes)];
   // The larger of the outputs would be most of it, and shows nothing that the other does not.
   // The default text comes with every version.
