@@ -10,6 +10,9 @@
 export const COMPAT_VERSIONS = ['0.3.0', '0.4.0'] as const;
 export type CompatVersion = (typeof COMPAT_VERSIONS)[number];
 
+/** The first version with today's results. With the next correction it joins the list above. */
+export const LAST_CORRECTED_VERSION = '0.5.0';
+
 interface CorrectionEntry {
   /** The last version without the correction. */
   readonly after: CompatVersion;
@@ -26,9 +29,10 @@ const CORRECTIONS = {
     after: '0.3.0',
     change: "counts llama.cpp's context checkpoints for --fits",
   },
-  'cpu-tensors': {
+  'unused-memory': {
     after: '0.4.0',
-    change: 'does not count what llama.cpp keeps on the CPU or reads from disk for --fits',
+    change:
+      'counts neither tables that llama.cpp reads from disk nor a V cache of latent attention for --fits',
   },
   'f16-overflow': {
     after: '0.4.0',
@@ -76,6 +80,11 @@ export function correctionsOf(version: CompatVersion | undefined): Corrections {
   const isIncluded = (name: Correction): boolean =>
     COMPAT_VERSIONS.indexOf(CORRECTIONS[name].after) < position;
   return new Set([...ALL_CORRECTIONS].filter(isIncluded));
+}
+
+/** The inverse of `correctionsOf`. */
+export function compatVersionOf(corrections: Corrections): CompatVersion | undefined {
+  return COMPAT_VERSIONS.find((version) => correctionsOf(version).size === corrections.size);
 }
 
 export function uncorrectedNotice(name: Correction): string {

@@ -1,6 +1,6 @@
 /** Which file to use, and how to run it. */
 
-import type { Recommendation } from '../../proto/events/score.ts';
+import type { MemorySplit, Recommendation } from '../../proto/events/score.ts';
 import { bytesText } from '../format.ts';
 import { figureText } from './score-view.ts';
 
@@ -31,11 +31,14 @@ export function renderTwins(files: readonly string[]): string[] {
 }
 
 export function renderGpu({
-  memoryBytes,
-  expertsOnCpu: split,
-}: Pick<Recommendation, 'memoryBytes' | 'expertsOnCpu'>): string[] {
-  const whole = `gpu      add -ngl 999: about ${bytesText(memoryBytes)} of VRAM`;
-  if (split === undefined) return [whole];
-  const memory = `${bytesText(split.gpuBytes)} of VRAM and ${bytesText(split.cpuBytes)} of RAM`;
-  return [whole, `         with --cpu-moe too (experts on the CPU): ${memory}`];
+  onGpu,
+  expertsOnCpu,
+}: Pick<Recommendation, 'onGpu' | 'expertsOnCpu'>): string[] {
+  const whole = `gpu      add -ngl 999: about ${splitText(onGpu)}`;
+  if (expertsOnCpu === undefined) return [whole];
+  return [whole, `         with --cpu-moe too (experts on the CPU): ${splitText(expertsOnCpu)}`];
+}
+
+function splitText({ gpuBytes, cpuBytes }: MemorySplit): string {
+  return `${bytesText(gpuBytes)} of VRAM and ${bytesText(cpuBytes)} of RAM`;
 }

@@ -14,6 +14,7 @@ import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import type { RecipeOutput } from '../../daemon/core/recipe/recipe.ts';
 import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
 import { optionsOf } from '../../daemon/roles/inputs/output-options.ts';
+import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import { quantizeRequest } from '../../proto/requests/requests.ts';
 import { openModel } from '../score/open-model.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
@@ -53,7 +54,7 @@ function mixingOf(parts?: OutputOptions['parts']): Mixing {
   const request = quantizeRequest.parse({ kind: 'quantize', source: 'm', out: '.', dryRun: true });
   const options = { ...optionsOf(request), importance, parts };
   const plan: Mixing['plan'] = (output) => planOutputs(model, 'm', [output], options);
-  return { model, forward: forwardOf(checkpoint), importance, plan };
+  return { model, forward: forwardOf(checkpoint), importance, corrections: ALL_CORRECTIONS, plan };
 }
 
 test.each([

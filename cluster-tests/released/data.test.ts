@@ -19,6 +19,7 @@ import {
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { uncorrectedNotice } from '../../proto/corrections.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import { LOCK_FILE, type LockedOutput, type LockFile } from '../../proto/formats/lockfile.ts';
 import {
@@ -38,6 +39,7 @@ import {
 import { digestsOf } from '../support/cluster-run.ts';
 import { makeNetwork, type TestNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { CORRECTED_COMMANDS, writeCorrectedSources } from './corrected.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const SOURCE = join(root, 'fixtures', 'tiny-gemma4-e');
@@ -90,6 +92,7 @@ describe.each(versions)('data of %s', (version) => {
     scratch = await makeScratch('released');
     const archive = join(root, 'fixtures', 'released', version, 'data.tar.gz');
     execFileSync('tar', ['-xzf', archive, '-C', scratch.path]);
+    writeCorrectedSources(join(root, 'fixtures'), scratch.path);
   });
   afterAll(async () => {
     await endDaemons();
@@ -189,7 +192,7 @@ describe.each(versions)('data of %s', (version) => {
       const text = 'quantd-default-2.jsonl';
       cpSync(join(root, 'daemon', 'texts', text), release('calibration', text));
       const { lock } = lockOf('Mixed-GGUF');
-      expect(lock).toMatchObject({ schema: 2, contracts: { refining: { version: 1 } } });
+      expect(lock).toMatchObject({ contracts: { refining: { version: 1 } } });
       const verified = await run('studio', 'verify', release(), '--source', source);
       expect(verified('finding').map(({ code }) => code)).toEqual([OTHER_VERSION, IS_REFINED]);
       const made = await run('studio', 'reproduce', release(LOCK_FILE), '--source', source);
@@ -209,6 +212,53 @@ describe.each(versions)('data of %s', (version) => {
       expect(await score('new-studio')).toContain('score');
     });
   });
+
+  // `--best` and method 2 came with 0.4.0.
+  describe.skipIf(isBefore030 || version === '0.3.0')(
+    'results of method 2, and corrected ones',
+    () => {
+      const noticesOf = (events: Awaited<ReturnType<typeof run>>): string[] =>
+        events('notice').map(({ text }) => text);
+
+      test('a best release is reproduced', async () => {
+        const text = 'quantd-default-2.jsonl';
+        cpSync(
+          join(root, 'daemon', 'texts', text),
+          at('releases', 'Best-GGUF', 'calibration', text),
+        );
+        const source = join(root, 'fixtures', 'published', 'qwen3');
+        const lock = at('releases', 'Best-GGUF', LOCK_FILE);
+        const made = await run('studio', 'reproduce', lock, '--source', source);
+        expect(made('reproduced')).toMatchObject([{ isSame: true, differences: 0 }]);
+      });
+
+      test.each(CORRECTED_COMMANDS)(
+        'repeating a command keeps its files despite $correction, until --overwrite',
+        async ({ args, correction }) => {
+          const command = [...args, '--out', 'finished'];
+          const before = digestsOf(at('finished'));
+          expect(noticesOf(await run('desk', ...command))).toContain(uncorrectedNotice(correction));
+          expect(digestsOf(at('finished'))).toEqual(before);
+          cpSync(at('finished'), at(correction), { recursive: true });
+          await run('desk', ...args, '--out', correction, '--overwrite');
+          const corrected = digestsOf(at(correction));
+          expect(corrected).not.toEqual(before);
+          const again = await run('desk', ...args, '--out', correction);
+          expect(noticesOf(again)).not.toContain(uncorrectedNotice(correction));
+          expect(digestsOf(at(correction))).toEqual(corrected);
+        },
+      );
+
+      test('a --fits run that was killed while calibrating keeps its size', async () => {
+        const record = at('cellar', 'runs', '1.json');
+        writeFileSync(record, readFileSync(record, 'utf8').replaceAll('/srv', scratch.path));
+        await run('cellar', 'attach', '1');
+        const resumed = [...digestsOf(at('begun'))];
+        expect(resumed.some(([file]) => file.endsWith('_MIX.gguf'))).toBe(true);
+        expect([...digestsOf(at('finished'))]).toEqual(expect.arrayContaining(resumed));
+      });
+    },
+  );
 
   test('a release with all of its files is verified against its source', async () => {
     const [{ file } = { file: '' }] = lockOf('Pruned-GGUF').lock.outputs;

@@ -32,7 +32,7 @@ export type Figure = z.infer<typeof figure>;
 export type Figures = z.infer<typeof figures>;
 export type FileScore = z.infer<typeof fileScore>;
 
-/** The memory of a model whose experts stay on the CPU while the rest runs on a GPU. */
+/** The memory of a model that runs on a GPU: its VRAM, and the RAM for what stays on the CPU. */
 export interface MemorySplit {
   readonly gpuBytes: number;
   readonly cpuBytes: number;
@@ -48,6 +48,8 @@ export interface Recommendation {
   /** What llama.cpp needs with this many tokens of context, in RAM or on a GPU. */
   readonly memoryBytes: number;
   readonly context: number;
+  /** With all layers on the GPU. */
+  readonly onGpu: MemorySplit;
   /** Absent for a model without experts. */
   readonly expertsOnCpu?: MemorySplit;
   /** Absent if it was not scored. */

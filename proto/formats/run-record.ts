@@ -8,6 +8,7 @@
  * The daemon writes them. Commands read them too, so that `quantd runs` needs no daemon.
  */
 
+import type { CompatVersion } from '../corrections.ts';
 import type { StageName } from '../events/events.ts';
 import type { FaultMessage } from '../fault.ts';
 import type { RunRequest } from '../requests/requests.ts';
@@ -16,8 +17,8 @@ import type { RunRequest } from '../requests/requests.ts';
 export const RUNS_FOLDER = 'runs';
 export const LAST_RUN_FILE = 'last';
 
-/** Version 2 added fields to the request. Each is optional, so a record of version 1 reads as it is. */
-export const RECORD_VERSION = 2;
+/** Versions 2 and 3 added optional fields, so an earlier record reads as it is. */
+export const RECORD_VERSION = 3;
 
 /** Checks are numbered apart, so that the user's runs have consecutive numbers. */
 export const CHECKS_FROM = 1_000_000_000;
@@ -29,11 +30,13 @@ export const CHECKS_FROM = 1_000_000_000;
 export type RunState = 'waits' | 'runs' | 'paused' | 'stopped' | 'done' | 'failed';
 
 export interface RunRecord {
-  readonly v: 1 | typeof RECORD_VERSION;
+  readonly v: 1 | 2 | typeof RECORD_VERSION;
   /** Never used again in the same data directory. */
   readonly run: number;
   readonly state: RunState;
   readonly request: RunRequest;
+  /** Set if an earlier version began the run, which then keeps that version's results. */
+  readonly compatVersion?: CompatVersion | undefined;
   /** Whether it runs in parallel with others, without waiting. */
   readonly isBeside: boolean;
   /** The command to call when the run ends. */
@@ -86,7 +89,7 @@ export function parseRecord(text: string): RunRecord | undefined {
   try {
     const record = JSON.parse(text) as Partial<RunRecord> | null;
     const isWhole =
-      (record?.v === 1 || record?.v === RECORD_VERSION) &&
+      (record?.v === 1 || record?.v === 2 || record?.v === RECORD_VERSION) &&
       typeof record.run === 'number' &&
       typeof record.state === 'string' &&
       typeof record.request?.kind === 'string';

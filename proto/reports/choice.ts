@@ -9,6 +9,8 @@ export interface TypeChoice {
   readonly bitsPerWeight: number;
   /** What llama.cpp needs with the report's context. */
   readonly memoryBytes: number;
+  /** With all layers on the GPU. */
+  readonly onGpu: MemorySplit;
   /** Absent for a model without experts. */
   readonly expertsOnCpu?: MemorySplit;
   readonly fits: boolean;

@@ -16,6 +16,7 @@ import {
   MACHINES_GB,
   memoryBytes,
   memoryOptions,
+  onGpu,
   type Sized,
   type TensorTypes,
 } from './memory.ts';
@@ -44,7 +45,7 @@ function candidatesOf<File extends MadeFile>(
   return files.map((file) => ({
     ...file,
     file,
-    memoryBytes: memoryBytes(model, file.bytes, context),
+    memoryBytes: memoryBytes(model, file, context),
     divergence: file.score?.all.kld.value,
   }));
 }
@@ -78,14 +79,15 @@ export function adviceOn(
   const fitting = fits && bestWithin(candidatesOf(files, model, context), fits.fitsBytes);
   const file = fitting?.file ?? recommended(files, model);
   if (file === undefined) return undefined;
-  const { name, path, bytes, types, score } = file;
+  const { name, path, bytes, score } = file;
   return {
     name,
     path,
     bytes,
     context,
-    memoryBytes: memoryBytes(model, bytes, context),
-    expertsOnCpu: expertsOnCpu(model, { bytes, types }, context),
+    memoryBytes: memoryBytes(model, file, context),
+    onGpu: onGpu(model, file, context),
+    expertsOnCpu: expertsOnCpu(model, file, context),
     kld: score?.all.kld,
     verdict: score && verdictOf(score.all.kld.value),
     run: llamaLine(useOf(model), `-m ${shellWord(path)}`, memoryOptions(model, context)),

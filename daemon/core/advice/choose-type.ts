@@ -4,9 +4,11 @@
  *   Model + memory ──▶ chooseType ──▶ ChoiceReport
  */
 
+import type { Corrections } from '../../../proto/corrections.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ChoiceReport, TypeChoice } from '../../../proto/reports/choice.ts';
+import { sizeText } from '../estimate/size-text.ts';
 import type { Importance } from '../importance/importance.ts';
 import { parseCompat } from '../importance/importance-keys.ts';
 import type { Model } from '../models/family.ts';
@@ -18,7 +20,15 @@ import { parseFtype } from '../recipe/ftypes.ts';
 import { requirementsOf } from '../recipe/requirements.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { IQ_OR_K } from './choice.ts';
-import { contextOf, expertsOnCpu, FITS_CONTEXT, memoryBytes, memoryOptions } from './memory.ts';
+import {
+  contextOf,
+  expertsOnCpu,
+  FITS_CONTEXT,
+  memoryBytes,
+  memoryOptions,
+  onGpu,
+  sizedFile,
+} from './memory.ts';
 import { llamaLine, useOf } from './model-use.ts';
 import { typeAdvice } from './type-advice.ts';
 import { typicalScores } from './typical-scores.ts';
@@ -42,21 +52,26 @@ export function chooseType(question: Question): ChoiceReport {
   const { model, name, fitsBytes, importance } = question;
   const context = question.context ?? contextOf(model, FITS_CONTEXT);
   const planned = OFFERED.flatMap((type) => plansOf(type, question));
-  const types = planned.map(({ ftype, file, layout, bitsPerWeight, types: own }): TypeChoice => {
-    const memory = memoryBytes(model, layout.fileBytes, context);
+  const types = planned.map((plan): TypeChoice => {
+    const { ftype, file, layout, bitsPerWeight } = plan;
+    const memory = memoryBytes(model, sizedFile(plan), context);
     return {
       ftype: ftype.name,
       file,
       bytes: layout.fileBytes,
       bitsPerWeight,
       memoryBytes: memory,
-      expertsOnCpu: expertsOnCpu(model, { bytes: layout.fileBytes, types: [...own] }, context),
+      onGpu: onGpu(model, sizedFile(plan), context),
+      expertsOnCpu: expertsOnCpu(model, sizedFile(plan), context),
       fits: memory <= fitsBytes,
       verdict: typeAdvice[ftype.name],
     };
   });
   const best = types.find(({ fits }) => fits);
-  const shorter = types.find(({ bytes }) => memoryBytes(model, bytes, SHORT_CONTEXT) <= fitsBytes);
+  const shorter = planned.find(
+    (plan) => memoryBytes(model, sizedFile(plan), SHORT_CONTEXT) <= fitsBytes,
+  )?.ftype.name;
+  const bestOnGpu = types.find(({ onGpu }) => onGpu.gpuBytes <= fitsBytes);
   const longest = contextOf(model, context);
   const notices = [
     longest < context && `the model was trained for at most ${longest} tokens`,
@@ -66,8 +81,11 @@ export function chooseType(question: Question): ChoiceReport {
       'some rows are not a multiple of 256, so K and IQ types are larger than usual and lose less',
     context > SHORT_CONTEXT &&
       shorter !== undefined &&
-      shorter !== best &&
-      `with --fits-ctx ${SHORT_CONTEXT}, ${shorter.ftype} fits`,
+      shorter !== best?.ftype &&
+      `with --fits-ctx ${SHORT_CONTEXT}, ${shorter} fits`,
+    bestOnGpu !== undefined &&
+      bestOnGpu !== best &&
+      `if this memory is VRAM, ${bestOnGpu.ftype} fits too: llama.cpp keeps ${sizeText(bestOnGpu.onGpu.cpuBytes)} in RAM`,
     best?.ftype.startsWith('IQ') === true && IQ_OR_K,
   ].filter((text) => text !== false);
   return {
@@ -87,12 +105,13 @@ export function chooseType(question: Question): ChoiceReport {
 }
 
 /** From the model's headers alone, without the few keys and types that an imatrix changes. */
-export function modelSizes(model: Model, name: string): ModelSizes {
+export function modelSizes(model: Model, name: string, corrections: Corrections): ModelSizes {
+  const fileOf = (type: string) =>
+    sizedFile(...plansOf(type, { model, name, importance: undefined }));
   return {
-    bytesOf: (type) =>
-      plansOf(type, { model, name, importance: undefined })[0]?.layout.fileBytes ?? 0,
-    memoryOf: (bytes, context) =>
-      memoryBytes(model, bytes, context ?? contextOf(model, FITS_CONTEXT)),
+    bytesOf: (type) => fileOf(type).bytes,
+    memoryOf: (type, context = contextOf(model, FITS_CONTEXT)) =>
+      memoryBytes(model, fileOf(type), context, corrections),
   };
 }
 

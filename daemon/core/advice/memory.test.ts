@@ -1,9 +1,19 @@
 /** The expected figures are those that `llama-fit-params -v` of llama.cpp b9222 prints, in MiB. */
 
 import { expect, test } from 'vitest';
+import { correctionsOf } from '../../../proto/corrections.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import { bools, i32s, u32 } from '../models/key-values.ts';
-import { cacheBytes, checkpointBytes, contextOf, memoryBytes, type Sized } from './memory.ts';
+import {
+  cacheBytes,
+  checkpointBytes,
+  contextOf,
+  expertsOnCpu,
+  memoryBytes,
+  onGpu,
+  type Sized,
+  type SizedFile,
+} from './memory.ts';
 
 const MIB = 1024 ** 2;
 
@@ -70,7 +80,10 @@ test.each([
 ] as const)('%s with %i tokens', (name, context, cache, buffers) => {
   expect(cacheBytes(models[name], context) / MIB).toBeCloseTo(cache, 2);
   const checkpoints = 2 * checkpointBytes(models[name], context);
-  const spare = (memoryBytes(models[name], 0, context) - checkpoints) / MIB - cache - buffers;
+  const spare =
+    (memoryBytes(models[name], { bytes: 0, types: [] }, context) - checkpoints) / MIB -
+    cache -
+    buffers;
   expect(spare).toBeGreaterThan(0);
   expect(spare).toBeLessThan(120);
 });
@@ -100,4 +113,47 @@ test('a checkpoint holds the cache of the sliding layers, or the recurrent state
 test('no context is longer than the model knows, and one without attention has no cache', () => {
   expect(contextOf(models['SmolLM2 1.7B'], 32_768)).toBe(8192);
   expect(cacheBytes(modelOf('mamba', 1, [u32('block_count', 2 ** 31)]), 4096)).toBe(0);
+});
+
+const EMPTY: SizedFile = { bytes: 0, types: [] };
+
+test('latent attention has no V cache', () => {
+  const deepseek = modelOf('deepseek2', 512, [
+    ...sizes(3, 256, 2),
+    u32('attention.head_count_kv', 1),
+    u32('attention.key_length', 272),
+    u32('attention.value_length', 256),
+    u32('attention.key_length_mla', 48),
+  ]);
+  expect(cacheBytes(deepseek, 4096) / MIB).toBeCloseTo(6.38, 1);
+  const before = memoryBytes(deepseek, EMPTY, 4096, correctionsOf('0.4.0'));
+  expect((before - memoryBytes(deepseek, EMPTY, 4096)) / MIB).toBe(6);
+});
+
+/** A file with F16 tensors of these sizes in MiB, and the memory that it needs besides. */
+function fileWith(mebibytes: Record<string, number>) {
+  const base = models['SmolLM2 135M'];
+  const [embedding] = base.tensors;
+  const tensors = Object.entries(mebibytes).flatMap(([name, size]) =>
+    embedding ? [{ ...embedding, name: `${name}.weight`, shape: [MIB / 2, size] }] : [],
+  );
+  const model = { ...base, tensors };
+  const bytes = Object.values(mebibytes).reduce((sum, size) => sum + size * MIB, 0);
+  const file: SizedFile = { bytes, types: tensors.map(({ name }) => [name, 'F16']) };
+  const weightsIn = (memory: number, empty: number): number => (memory - empty) / MIB;
+  const idle = onGpu(model, EMPTY, 4096);
+  const split = expertsOnCpu(model, file, 4096) ?? onGpu(model, file, 4096);
+  return {
+    cpuOnly: weightsIn(memoryBytes(model, file, 4096), memoryBytes(model, EMPTY, 4096)),
+    vram: weightsIn(split.gpuBytes, idle.gpuBytes),
+    ram: weightsIn(split.cpuBytes, idle.cpuBytes),
+  };
+}
+
+test('input tables and offloaded experts take no VRAM, and a lazily read table takes no memory', () => {
+  expect(fileWith({ token_embd: 100, output: 200 })).toEqual({ cpuOnly: 300, vram: 200, ram: 100 });
+  const tied = { token_embd: 100, per_layer_token_embd: 2000 };
+  expect(fileWith(tied)).toEqual({ cpuOnly: 2100, vram: 100, ram: 2100 });
+  const lazy = { token_embd: 100, per_layer_token_embd: 27_000, 'blk.0.ffn_up_exps': 500 };
+  expect(fileWith(lazy)).toEqual({ cpuOnly: 600, vram: 100, ram: 600 });
 });

@@ -1,15 +1,16 @@
 /**
- * Estimates the memory that llama.cpp needs to run a model: in RAM, or about as much on a GPU.
+ * Estimates the memory that llama.cpp needs to run a model: in RAM, or split between a GPU and RAM.
  *
  *   model + bytes of its file + context ──▶ memoryBytes: file + KV cache + checkpoints + buffers + the program
  *
  * docs/internals/estimates.md compares the formula with what llama.cpp reports, and with what it takes.
  */
 
+import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import type { MemorySplit } from '../../../proto/events/score.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import type { MetadataValue } from '../gguf/metadata.ts';
-import { isOfExperts } from '../models/categories.ts';
+import { isOfExperts, outputTensor, tokenEmbedding } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { parseBlockType } from '../recipe/ftypes.ts';
@@ -33,6 +34,10 @@ const PROGRAM_BYTES = 100 * 1024 ** 2;
 // llama.cpp's default is 32. With two it can still go back to before its last answer.
 const CHECKPOINTS = 2;
 
+export const PER_LAYER_TABLE = 'per_layer_token_embd.weight';
+// llama.cpp's `--lazy-mode auto`.
+const LAZY_ABOVE_BYTES = 4 * 1024 ** 3;
+
 export type Sized = Pick<Model, 'general' | 'parameters' | 'tensors'> & {
   readonly shape: Pick<Model['shape'], 'architecture'>;
 };
@@ -40,30 +45,96 @@ export type Sized = Pick<Model, 'general' | 'parameters' | 'tensors'> & {
 /** For llama-cli, for llama-server, and for programs that make no checkpoints. */
 export type MemoryOptions = Readonly<Record<'cli' | 'server' | 'other', string>>;
 
-export function memoryBytes(model: Sized, fileBytes: number, context: number): number {
-  const state = cacheBytes(model, context) + recurrentBytes(model);
-  const checkpoints = CHECKPOINTS * checkpointBytes(model, context);
-  return fileBytes + state + checkpoints + bufferBytes(model, context) + PROGRAM_BYTES;
-}
-
 /** The name and the block type of each tensor of a file. */
 export type TensorTypes = readonly (readonly [name: string, type: string, ...unknown[]])[];
 
-/** With llama.cpp's `--cpu-moe`; undefined for a model without experts. */
+export interface SizedFile {
+  readonly bytes: number;
+  readonly types: TensorTypes;
+}
+
+/** The parts of an output, which are loaded together. */
+export function sizedFile(
+  ...parts: readonly {
+    readonly layout: { readonly fileBytes: number };
+    readonly types: ReadonlyMap<string, string>;
+  }[]
+): SizedFile {
+  return {
+    bytes: parts.reduce((sum, { layout }) => sum + layout.fileBytes, 0),
+    types: parts.flatMap(({ types }) => [...types]),
+  };
+}
+
+/** The memory of a run on the CPU alone. No device needs more, so this is what must fit. */
+export function memoryBytes(
+  model: Sized,
+  file: SizedFile,
+  context: number,
+  corrections = ALL_CORRECTIONS,
+): number {
+  const hasValueCache = !corrections.has('unused-memory') || !isLatent(model);
+  const cache = cacheBytes(model, context, { hasValueCache });
+  const states = recurrentBytes(model) + CHECKPOINTS * checkpointBytes(model, context);
+  return (
+    file.bytes -
+    lazyBytes(model, file.types, corrections) +
+    cache +
+    (corrections.has('context-checkpoints') ? states : 0) +
+    bufferBytes(model, context) +
+    PROGRAM_BYTES
+  );
+}
+
+/** The size of the table that llama.cpp reads from the disk on demand; 0 if it loads all of them. */
+export function lazyBytes(model: Sized, types: TensorTypes, corrections = ALL_CORRECTIONS): number {
+  if (!corrections.has('unused-memory')) return 0;
+  const bytes = tensorBytes(model, types, (name) => name === PER_LAYER_TABLE);
+  return bytes > LAZY_ABOVE_BYTES ? bytes : 0;
+}
+
+/** With all layers on a GPU. Input tables stay on the CPU; a tied one has a copy on the GPU, as the output. */
+export function onGpu(model: Sized, file: SizedFile, context: number): MemorySplit {
+  const sizeOf = (table: string): number =>
+    tensorBytes(model, file.types, (name) => name === table);
+  const tables = sizeOf(tokenEmbedding) + sizeOf(PER_LAYER_TABLE) - lazyBytes(model, file.types);
+  const cpuBytes = tables + CHECKPOINTS * checkpointBytes(model, context) + PROGRAM_BYTES;
+  const isTied = !file.types.some(([name]) => name === outputTensor);
+  const copy = isTied ? sizeOf(tokenEmbedding) : 0;
+  return { gpuBytes: memoryBytes(model, file, context) - cpuBytes + copy, cpuBytes };
+}
+
+/** With llama.cpp's `--cpu-moe` too; undefined for a model without experts. */
 export function expertsOnCpu(
   model: Sized,
-  { bytes, types }: { readonly bytes: number; readonly types: TensorTypes },
+  file: SizedFile,
   context: number,
 ): MemorySplit | undefined {
-  const shapes = new Map(model.tensors.map(({ name, shape }) => [name, shape]));
-  let experts = 0;
-  for (const [name, type] of types.filter(([each]) => isOfExperts(each))) {
-    const { blockBytes, blockElements } = blockTypes[parseBlockType(type)];
-    experts += (elementsOf(shapes.get(name) ?? [0]) * blockBytes) / blockElements;
-  }
+  const experts = tensorBytes(model, file.types, isOfExperts);
   if (experts === 0) return undefined;
-  const cpuBytes = experts + CHECKPOINTS * checkpointBytes(model, context) + PROGRAM_BYTES;
-  return { gpuBytes: memoryBytes(model, bytes, context) - cpuBytes, cpuBytes };
+  const { gpuBytes, cpuBytes } = onGpu(model, file, context);
+  return { gpuBytes: gpuBytes - experts, cpuBytes: cpuBytes + experts };
+}
+
+function tensorBytes(
+  model: Sized,
+  types: TensorTypes,
+  isCounted: (name: string) => boolean,
+): number {
+  const counted = new Map(types.flatMap(([name, type]) => (isCounted(name) ? [[name, type]] : [])));
+  let bytes = 0;
+  for (const { name, shape } of model.tensors) {
+    const type = counted.get(name);
+    if (type === undefined) continue;
+    const { blockBytes, blockElements } = blockTypes[parseBlockType(type)];
+    bytes += (elementsOf(shape) * blockBytes) / blockElements;
+  }
+  return bytes;
+}
+
+/** Latent attention reads its values from the cache of its keys. */
+function isLatent(model: Sized): boolean {
+  return numberAt(model, 'attention.key_length_mla') !== undefined;
 }
 
 /**
@@ -83,7 +154,8 @@ export function memoryOptions(model: Sized, context: number): MemoryOptions {
 
 /** A context checkpoint copies what llama.cpp cannot rewind: the cache of sliding layers and recurrent states. */
 export function checkpointBytes(model: Sized, context: number): number {
-  return cacheBytes(model, context, (layer) => isSliding(model, layer)) + recurrentBytes(model);
+  const isCounted = (layer: number): boolean => isSliding(model, layer);
+  return cacheBytes(model, context, { isCounted }) + recurrentBytes(model);
 }
 
 /** The convolution inputs and states of recurrent layers, in binary32; they do not grow with the context. */
@@ -106,8 +178,8 @@ function hasAttention(model: Sized, layer: number): boolean {
 }
 
 /** The smallest usual memory that runs the file, as the model card counts it. */
-export function fitsGb(model: Sized, fileBytes: number): number | undefined {
-  const bytes = memoryBytes(model, fileBytes, contextOf(model, FITS_CONTEXT));
+export function fitsGb(model: Sized, file: SizedFile): number | undefined {
+  const bytes = memoryBytes(model, file, contextOf(model, FITS_CONTEXT));
   return MACHINES_GB.find((size) => bytes <= size * 1024 ** 3);
 }
 
@@ -123,7 +195,7 @@ const LAYERS_MAX = 4096;
 export function cacheBytes(
   model: Sized,
   context: number,
-  isCounted = (_layer: number): boolean => true,
+  { isCounted = (_layer: number): boolean => true, hasValueCache = !isLatent(model) } = {},
 ): number {
   const at = (name: string, layer?: number) => numberAt(model, `attention.${name}`, layer);
   // Layers that share the keys and values of others come last and hold none.
@@ -137,7 +209,7 @@ export function cacheBytes(
     const widthOf = (name: string): number =>
       (slides ? at(`${name}_swa`) : undefined) ?? at(name) ?? hiddenOf(model) / heads;
     const positions = Math.ceil((slides ? window : context) / CACHE_STEP) * CACHE_STEP;
-    const width = widthOf('key_length') + widthOf('value_length');
+    const width = widthOf('key_length') + (hasValueCache ? widthOf('value_length') : 0);
     bytes += positions * (at('head_count_kv', layer) ?? heads) * width * ELEMENT_BYTES;
   }
   return bytes;

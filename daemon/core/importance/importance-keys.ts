@@ -53,6 +53,17 @@ export function importanceKeys(
   ];
 }
 
+/** What the header of an output says about its imatrix; undefined if it names no text or no chunks. */
+export function imatrixOfOutput(
+  metadata: readonly KeyValue[],
+): { readonly datasets: readonly string[]; readonly chunks: number } | undefined {
+  const [dataset, chunks] = ['dataset', 'chunks_count'].map(
+    (name) => metadata.find(({ key }) => key === `quantize.imatrix.${name}`)?.value.value,
+  );
+  if (typeof dataset !== 'string' || typeof chunks !== 'number') return undefined;
+  return { datasets: [dataset], chunks };
+}
+
 /** The longest prefix of whole characters that fits. */
 function cut(text: string): string {
   let kept = '';

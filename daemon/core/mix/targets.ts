@@ -4,10 +4,22 @@
  *   sizes of the request + model ──▶ targetsOf ──▶ Target of each  (read next: finalists.ts)
  */
 
+import {
+  ALL_CORRECTIONS,
+  type Correction,
+  type Corrections,
+  uncorrectedNotice,
+} from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Method, MixSize } from '../../../proto/requests/requests.ts';
 import { assert } from '../../util/assert.ts';
-import { contextOf, FITS_CONTEXT, memoryBytes } from '../advice/memory.ts';
+import {
+  contextOf,
+  FITS_CONTEXT,
+  lazyBytes,
+  memoryBytes,
+  PER_LAYER_TABLE,
+} from '../advice/memory.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { Importance, TensorImportance } from '../importance/importance.ts';
@@ -27,6 +39,7 @@ export interface Mixing {
   readonly model: Model;
   readonly forward: Forward;
   readonly importance: Importance;
+  readonly corrections: Corrections;
   /** The files of an output, as the run would write them. */
   readonly plan: (output: RecipeOutput) => readonly OutputPlan[];
 }
@@ -106,47 +119,96 @@ export function bytesOf(files: readonly OutputPlan[]): number {
   return files.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
 }
 
-/** The bytes of the file, and the memory that is needed on top of it. */
-function bytesAsked(size: MixSize, mixing: Mixing): { asked: number; beside: number } {
-  if ('type' in size) return { asked: ordinaryOf(size.type, mixing, size.refine).bytes, beside: 0 };
-  if ('bytes' in size) return { asked: size.bytes, beside: 0 };
-  const { model } = mixing;
-  const beside = memoryBytes(model, 0, size.context ?? contextOf(model, FITS_CONTEXT));
-  return { asked: size.fitsBytes - beside, beside };
+type Fits = Extract<MixSize, { fitsBytes: number }>;
+
+/** The size of the file that `--fits` allows, with the tables of the largest ordinary type that fits. */
+function fittingBytes(
+  { fitsBytes, context }: Fits,
+  bySize: readonly Ordinary[],
+  { model, corrections }: Pick<Mixing, 'model' | 'corrections'>,
+): { readonly bytes: number; readonly below: Ordinary | undefined; readonly leastMemory: number } {
+  const tokens = context ?? contextOf(model, FITS_CONTEXT);
+  const memories = bySize.map(({ bytes, types }) =>
+    memoryBytes(model, { bytes, types: [...types] }, tokens, corrections),
+  );
+  const index = memories.findIndex((memory) => memory <= fitsBytes);
+  const below = bySize[index];
+  const bytes = below === undefined ? 0 : below.bytes + fitsBytes - (memories[index] ?? 0);
+  return { bytes, below, leastMemory: memories.at(-1) ?? 0 };
 }
 
-function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing): Target {
-  const { asked, beside } = bytesAsked(size, mixing);
-  const bySize = ordinary.toSorted((a, b) => b.bytes - a.bytes);
+interface Sizing {
+  /** The size of the file. */
+  readonly asked: number;
+  /** The largest ordinary type that fits: with its types the mix fits too. */
+  readonly below: Ordinary;
+  readonly notices: readonly string[];
+}
+
+/** @throws FaultError tooSmall, tooLarge */
+function sizeMix(size: MixSize, bySize: readonly Ordinary[], mixing: Mixing): Sizing {
   const [largest, smallest] = [bySize[0], bySize.at(-1)];
   assert(largest !== undefined && smallest !== undefined, 'there are ordinary types');
+  const isAbove = (bytes: number): boolean => largest.bytes < bytes * (1 - SLACK);
+  if ('fitsBytes' in size) {
+    const { bytes, below, leastMemory } = fittingBytes(size, bySize, mixing);
+    if (below === undefined) {
+      const missing = sizeText(leastMemory - size.fitsBytes);
+      const why = `even ${smallest.ftype.name} (${sizeText(smallest.bytes)}) needs ${missing} more memory than the ${sizeText(size.fitsBytes)} that you gave`;
+      throw new FaultError(mixFaults.tooSmall, { why });
+    }
+    const roomy = isAbove(bytes) ? ['even Q8_0 fits this memory, so the mix has its size'] : [];
+    return { asked: bytes, below, notices: [...roomy, ...keptSizeNotices(size, bySize, mixing)] };
+  }
+  const asked = 'type' in size ? ordinaryOf(size.type, mixing, size.refine).bytes : size.bytes;
   const below = bySize.find(({ bytes }) => bytes <= asked);
   if (below === undefined) {
-    const memory = beside > 0 ? `, and needs ${sizeText(smallest.bytes + beside)} of memory` : '';
-    const least = `${smallest.ftype.name} has ${sizeText(smallest.bytes)}${memory}`;
     const isBare = 'bytes' in size && asked < BARE_NUMBER_MAX;
-    const wanted = isBare ? `${asked} bytes` : sizeText(asked + beside);
+    const wanted = isBare ? `${asked} bytes` : sizeText(asked);
     const hint =
       'give the size with a unit, and a point for decimals: --size 4.5GB (a comma separates sizes)';
     throw new FaultError(mixFaults.tooSmall, {
-      why: `you asked for ${wanted}, but ${least}`,
+      why: `you asked for ${wanted}, but ${smallest.ftype.name} is ${sizeText(smallest.bytes)}`,
       ...(isBare && { hint }),
     });
   }
-  const isAbove = largest.bytes < asked * (1 - SLACK);
-  if (isAbove && beside === 0) {
-    const why = `${largest.ftype.name} has ${sizeText(largest.bytes)}`;
+  if (isAbove(asked)) {
+    const why = `${largest.ftype.name} is ${sizeText(largest.bytes)}`;
     throw new FaultError(mixFaults.tooLarge, { why });
   }
-  const bytes = Math.min(asked, largest.bytes);
+  return { asked, below, notices: [] };
+}
+
+/** For a run that keeps an earlier version's memory estimate, if today's gives another size. */
+function keptSizeNotices(size: Fits, bySize: readonly Ordinary[], mixing: Mixing): string[] {
+  const { model, corrections } = mixing;
+  const bytesWith = (names: Iterable<Correction>): number =>
+    fittingBytes(size, bySize, { model, corrections: new Set(names) }).bytes;
+  const kept = bytesWith(corrections);
+  const missing = [...ALL_CORRECTIONS].filter(
+    (name) => !corrections.has(name) && bytesWith([...corrections, name]) !== kept,
+  );
+  if (missing.length === 0) return [];
+  const today = bytesWith(ALL_CORRECTIONS);
+  const room = today === 0 ? 'no mix' : `a mix of ${sizeText(today)}`;
+  const estimate = `by today's estimate, ${room} fits this memory; this one keeps ${sizeText(kept)}`;
+  return [...missing.map(uncorrectedNotice), estimate];
+}
+
+function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing): Target {
+  const bySize = ordinary.toSorted((a, b) => b.bytes - a.bytes);
+  const { asked, below, notices } = sizeMix(size, bySize, mixing);
+  const bytes = Math.min(asked, bySize[0]?.bytes ?? asked);
   const off = (one: Ordinary): number => Math.abs(one.bytes - bytes);
   const nearest = ordinary.reduce((best, one) => (off(one) < off(best) ? one : best));
   const ftype = 'type' in size ? parseFtype(size.type) : nearest.ftype;
   const isSmall = ordinary.some((one) => one.ftype.name === 'Q3_K_S' && bytes < one.bytes);
-  const notices = isAbove ? ['even Q8_0 fits this memory, so the mix has its size'] : [];
   const refine = size.refine === true;
   const active = activeWeights(mixing.model, mixing.forward);
-  const tensors = tensorsOf(below, isSmall, active, mixing);
+  // A table that is read from the disk keeps its type: bytes that it gave up would take memory elsewhere.
+  const isLazy =
+    'fitsBytes' in size && lazyBytes(mixing.model, [...below.types], mixing.corrections) > 0;
+  const tensors = tensorsOf({ below, isSmall, isLazy }, active, mixing);
   const rival = ordinary.find((one) => one.ftype.name === ftype.name) ?? nearest;
   return {
     name: `${ftype.name}_MIX`,
@@ -174,10 +236,8 @@ function timeLimit(
   }, 0);
 }
 
-/** @param below the largest ordinary type that fits: with its types the mix fits too */
 function tensorsOf(
-  below: Ordinary,
-  isSmall: boolean,
+  { below, isSmall, isLazy }: { below: Ordinary; isSmall: boolean; isLazy: boolean },
   active: ReadonlyMap<string, number>,
   mixing: Mixing,
 ): Pick<Target, 'free' | 'fixed'> {
@@ -195,7 +255,8 @@ function tensorsOf(
     const ordinary = below.types.get(name);
     if (ordinary === undefined || ordinary === sourceType(tensor)) continue;
     if (!mayBeQuantized(name, shape, model.shape.architecture)) continue;
-    if (!passed.has(name) || !blockTypes[ordinary].quantized) {
+    const isKept = isLazy && name === PER_LAYER_TABLE;
+    if (isKept || !passed.has(name) || !blockTypes[ordinary].quantized) {
       fixed.set(name, ordinary);
       continue;
     }

@@ -8,7 +8,8 @@ const requestOf = (fields: object) =>
 const WIDE = { Q8_0: 850, Q6_K: 660, Q5_K_M: 570, Q4_K_M: 490, Q3_K_M: 400, Q2_K: 320 };
 
 function expanded(fields: object, bytes: Record<string, number> = WIDE) {
-  const model = { bytesOf: (type: string) => bytes[type] ?? 0, memoryOf: (of: number) => of + 100 };
+  const bytesOf = (type: string): number => bytes[type] ?? 0;
+  const model = { bytesOf, memoryOf: (type: string) => bytesOf(type) + 100 };
   const { types, sizes } = expandBest(requestOf(fields), model).request;
   return { types, sizes };
 }

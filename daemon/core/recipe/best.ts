@@ -20,8 +20,8 @@ const STEP_MIN = 0.02;
 export interface ModelSizes {
   /** The size of the file of a plain type. */
   readonly bytesOf: (type: string) => number;
-  /** The memory that runs a file of this size. */
-  readonly memoryOf: (bytes: number, context: number | undefined) => number;
+  /** The memory that runs that file. */
+  readonly memoryOf: (type: string, context: number | undefined) => number;
 }
 
 /** What `--best` and the names that end in _MIXR make of a size. */
@@ -36,7 +36,7 @@ export function expandBest(
 ): { readonly request: QuantizeRequest; readonly notices: readonly string[] } {
   const { best, refine, recipe, types, sizes = [] } = request;
   const isRoomy = (size: MixSize): boolean =>
-    'fitsBytes' in size && model.memoryOf(model.bytesOf('Q8_0'), size.context) <= size.fitsBytes;
+    'fitsBytes' in size && model.memoryOf('Q8_0', size.context) <= size.fitsBytes;
   const hasOnlySizes = types.length === 0 && recipe === undefined;
   // A mix as large as Q8_0 would leave `--refine` nothing to do.
   const isBlocked = refine && hasOnlySizes && sizes.length > 0 && sizes.every(isRoomy);

@@ -138,7 +138,6 @@ export function requestedOptionsOf(
     assembly,
     sizes,
     best,
-    compatVersion,
     ...wishes
   } = request;
   const isAsTyped = called === undefined || (called.from === 'option' && called.id === name);

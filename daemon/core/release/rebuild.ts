@@ -23,10 +23,7 @@ export interface RebuildPaths {
 }
 
 /** The options of a release, with those that make this version act as the one that made it. */
-export function lockedOptions({
-  wishes: options,
-  quantd,
-}: PureLock): PureLock['wishes'] & Pick<ReleaseRequest, 'compatVersion'> {
+export function lockedOptions({ wishes: options, quantd }: PureLock): PureLock['wishes'] {
   if (/^0\.[123]\./.test(quantd)) return { ...options, compatVersion: '0.3.0' };
   return quantd.startsWith('0.4.') ? { ...options, compatVersion: '0.4.0' } : options;
 }

@@ -65,7 +65,7 @@ export async function hasOtherTensors(
 }
 
 /** Undefined if the header is incomplete, or not that of a GGUF. */
-async function readHeader(
+export async function readHeader(
   file: OutputFile,
   name: string,
 ): Promise<{ readonly header: Uint8Array; readonly gguf: GgufFile } | undefined> {

@@ -6,6 +6,7 @@
  * Each record is durable before it is reported. Read next: proto/formats/run-record.ts.
  */
 
+import type { CompatVersion } from '../../../proto/corrections.ts';
 import type { EventOf, RunEvent } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../../../proto/fault.ts';
 import {
@@ -342,8 +343,16 @@ function stopping({ progress }: RunRecord): RunProgress {
 }
 
 /** The record of a run that continues, without the fault and the time of its last end. */
+/** The last version of quantd that wrote each earlier format of the record. */
+const WRITERS: ReadonlyMap<number, CompatVersion> = new Map([
+  [1, '0.3.0'],
+  [2, '0.4.0'],
+]);
+
 function continued({ fault, ended, ...record }: RunRecord): RunRecord {
-  return { ...record, state: 'waits' };
+  const earlier = record.began === undefined ? undefined : WRITERS.get(record.v);
+  const { compatVersion = earlier } = record;
+  return { ...record, v: RECORD_VERSION, state: 'waits', ...(compatVersion && { compatVersion }) };
 }
 
 function endedRecord(
@@ -391,8 +400,17 @@ function submitted({ record, isRecorded, history }: Held, since?: string): Submi
 }
 
 /** Once a run has replaced the outputs of others, the files there are its own. */
-function wantedOf({ request, hasReplaced = false }: RunRecord): RunRequest {
-  return hasReplaced && 'overwrite' in request ? { ...request, overwrite: false } : request;
+function wantedOf({ request, compatVersion, hasReplaced = false }: RunRecord): RunRequest {
+  const wanted = hasReplaced && 'overwrite' in request ? { ...request, overwrite: false } : request;
+  switch (wanted.kind) {
+    case 'quantize':
+    case 'release':
+    case 'convert':
+    case 'imatrix':
+      return compatVersion === undefined ? wanted : { ...wanted, compatVersion };
+    default:
+      return wanted;
+  }
 }
 
 /** Token and proxy may differ, since the user may have new ones. The schema sorts all fields. */

@@ -86,7 +86,8 @@ export async function planHead(
     const opened = { request, ports, source, described: head, place, report, progress, drain };
     const unread = { previous: [], digests: async () => new Map(), outputsWith: () => outputs };
     const homes = new Homes({ ...ports, network: undefined }, report);
-    if (!dryRun) await preflight({ ...opened, ...unread, homes, isRelease: false }, outputs);
+    const run: Run = { ...opened, ...unread, homes, isRelease: false, withMixes: () => run };
+    if (!dryRun) await preflight(run, undefined);
     const { file, ftype, layout, bitsPerWeight } = plan;
     const sizes = { bytes: layout.fileBytes, bitsPerWeight, bytesDone: 0, fallbacks: 0 };
     const output = { file, ftype: ftype.name, ...sizes };

@@ -1,11 +1,18 @@
 /** Reads the release that a folder already contains, and adjusts the request to it. */
 
+import type { CompatVersion } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
-import { LOCK_BYTES_MAX, LOCK_FILE, type PureLock } from '../../../proto/formats/lockfile.ts';
+import {
+  LOCK_BYTES_MAX,
+  LOCK_FILE,
+  type LockFile,
+  type PureLock,
+} from '../../../proto/formats/lockfile.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { withKept } from '../../core/release/added-types.ts';
 import { isFlatPart } from '../../core/release/card/card-rows.ts';
 import { readLock } from '../../core/release/read-lock.ts';
+import { lockedOptions } from '../../core/release/rebuild.ts';
 import type { Clock } from '../../ports/index.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
 import { asFinding, readWhole } from './release-documents.ts';
@@ -14,6 +21,21 @@ import { readRemoteOutputs } from './remote-outputs.ts';
 export interface ExistingPorts {
   readonly openRelease: (path: string) => Promise<ReleaseFolder>;
   readonly clock: Clock;
+}
+
+/** The earlier version whose results the release in this folder has, if any. */
+export async function existingCompatVersion(
+  place: string,
+  { openRelease }: ExistingPorts,
+): Promise<CompatVersion | undefined> {
+  const folder = await asFinding([], () => openRelease(place));
+  const found = folder && (await readExistingLock(folder));
+  return found && lockedOptions(found.lock).compatVersion;
+}
+
+async function readExistingLock(folder: ReleaseFolder): Promise<LockFile | undefined> {
+  const bytes = await readWhole(folder, LOCK_FILE, LOCK_BYTES_MAX, []);
+  return bytes && (await asFinding([], () => readLock(bytes)));
 }
 
 /** @throws FaultError otherOptions */
@@ -30,8 +52,7 @@ export async function joinExisting(
   const folder = await asFinding([], () => openRelease(place));
   if (folder === undefined) return { request: withLayout(asked, []) };
   const here = await folder.list();
-  const bytes = await readWhole(folder, LOCK_FILE, LOCK_BYTES_MAX, []);
-  const found = bytes && (await asFinding([], () => readLock(bytes)));
+  const found = await readExistingLock(folder);
   if (found === undefined) return { request: withLayout(asked, here) };
   const unread = { network: undefined, clock };
   const left = await asFinding([], () => readRemoteOutputs(folder, unread, found));

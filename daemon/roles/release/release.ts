@@ -8,6 +8,7 @@
  */
 
 import type { Build } from '../../../proto/build.ts';
+import { compatVersionOf } from '../../../proto/corrections.ts';
 import { base64 } from '../../../proto/encoding/bytes.ts';
 import type { EventOf, Report, RunEvent } from '../../../proto/events/events.ts';
 import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
@@ -47,6 +48,7 @@ import {
   describeRun,
   endRun,
   type FinishedRun,
+  keepEarlierResults,
   makeStage,
   openRun,
   planStages,
@@ -66,7 +68,7 @@ import {
   type PlannedHead,
   planHead,
 } from './draft-head.ts';
-import { type ExistingPorts, joinExisting } from './existing-release.ts';
+import { type ExistingPorts, existingCompatVersion, joinExisting } from './existing-release.ts';
 import { gatherComparisons } from './gather-comparisons.ts';
 import { putOllama } from './put-ollama.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
@@ -189,13 +191,16 @@ class ReleaseProducer {
     const { source, request } = begun;
     const ports = this.#ports;
     await this.#inputs.readFirst(source);
-    const found = await describeRun(begun);
-    const { previousNames } = placesOf(request, found, source, ports);
-    const { place, previous } = releasePlaces(this.#request.out, found.name, previousNames);
+    const latest = await describeRun(begun);
+    const { previousNames } = placesOf(request, latest, source, ports);
+    const { place, previous } = releasePlaces(this.#request.out, latest.name, previousNames);
+    const locked = await existingCompatVersion(place, ports);
+    const places = { place, previous, previousNames };
+    const found = await keepEarlierResults(begun, this.quantize, latest, places, locked);
     const { requested } = await checkRequest(await this.#complete(place, found), ports);
     const { openFolder } = ports;
     const log = new AttestationLog(openFolder(place), this.#making.key, previous.map(openFolder));
-    const destination = { place, previous, previousNames, requested, asked, head: this.#head };
+    const destination = { ...places, requested, asked, head: this.#head };
     const ofRelease = { isRelease: true, onAttested: log.attest.bind(log) };
     const ready = await planStages(await openRun(begun, found, { ...destination, ...ofRelease }));
     if (this.quantize.dryRun) return await endRun(ready, undefined);
@@ -251,8 +256,9 @@ class ReleaseProducer {
     const rebuilt = await this.#gatherClaims(outputs, folder.raw);
     // What the user has asked for, which is absent where an earlier version did not ask.
     const { shareCalibration } = this.#request;
+    const compatVersion = compatVersionOf(described.corrections);
     const options = requestedOptionsOf(
-      { ...request, shareCalibration, mmproj: madeEncoders(made) },
+      { ...request, shareCalibration, compatVersion, mmproj: madeEncoders(made) },
       described,
     );
     if (options.recipe !== undefined)

@@ -21,7 +21,9 @@ import { type Measured, measure, type Reused } from '../measure/measure.ts';
 import { measureRequestOf } from '../measure/measure-source.ts';
 import type { BeginningMeasurement, MeasureContext } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
+import { compatVersionOfFile } from './compat-version.ts';
 import { requireMemory } from './memory-use.ts';
+import { recordOutputs } from './output-records.ts';
 import { measuringParts, requireSpace, sourceParts } from './preflight.ts';
 import { keepDefaultText } from './previous-calibration.ts';
 import type { RunPorts } from './run-ports.ts';
@@ -57,7 +59,7 @@ export async function makeImatrix(
     const matrix = files.length === 0 ? measured?.matrix : mergeMatrices(files, measured?.matrix);
     assert(matrix !== undefined, 'there is a text or a file');
     const { directory, file } = ports.splitPath(out ?? request.inFiles[0]?.path ?? '');
-    const into = { directory, file, format: request.format, overwrite: request.overwrite };
+    const into = { directory, file, format: request.format, onConflict: onConflict(request) };
     const datasets =
       request.shareCalibration === true ? matrix.datasets : hideNames(matrix.datasets);
     const written = { ...(request.isOld ? withoutSigned(matrix) : matrix), datasets };
@@ -72,6 +74,10 @@ export async function makeImatrix(
   report(doneEvent(ports.clock, startMs));
 }
 
+function onConflict({ overwrite }: MakeImatrixRequest): 'replace' | 'refuse' {
+  return overwrite ? 'replace' : 'refuse';
+}
+
 async function measureAlone(
   request: MakeImatrixRequest & { readonly calibration: CalibrationRequest; readonly out: string },
   source: Source,
@@ -79,15 +85,16 @@ async function measureAlone(
   context: MeasureContext,
 ): Promise<Measured | Reused> {
   const { report, progress, drain } = context;
-  const described = await describeSource(source, request, ports, drain);
+  const { directory, file } = ports.splitPath(request.out);
+  const compatVersion = await compatVersionOfFile({ request, outDir: directory, ports }, file);
+  const described = await describeSource(source, { ...request, compatVersion }, ports, drain);
   reportRepository(source, report);
   for (const text of described.notices) report({ type: 'notice', text });
   const { model, files } = described;
   requireMemory(described, request.calibration, false, ports);
   const digests = await fingerprint(source, model, files, progress, drain);
   const onBegin = async (measurement: BeginningMeasurement): Promise<void> => {
-    const { directory, file } = ports.splitPath(request.out);
-    const into = { directory, file, overwrite: request.overwrite };
+    const into = { directory, file, onConflict: onConflict(request) };
     if (request.inFiles.length === 0) {
       await checkImatrixPlace(into, measurement.calibration, ports);
     }
@@ -95,5 +102,10 @@ async function measureAlone(
     requireSpace([...parts, ...(await measuringParts(directory, measurement, ports))]);
   };
   const wanted = { ...measureRequestOf(request, described, digests, source), onBegin };
-  return await measure(wanted, { ...ports, network: ports.network() }, context);
+  const measured = await measure(wanted, { ...ports, network: ports.network() }, context);
+  const outputs = await ports.openOutputs(directory);
+  await recordOutputs(directory, [{ file }], { ...request, compatVersion }, ports).finally(() =>
+    outputs.close(),
+  );
+  return measured;
 }

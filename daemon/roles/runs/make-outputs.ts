@@ -6,7 +6,7 @@
 
 import type { OutputSummary, PeerWork, RunEvent } from '../../../proto/events/events.ts';
 import type { RemoteOutputsRecord } from '../../../proto/formats/remote-outputs-record.ts';
-import { fitsGb } from '../../core/advice/memory.ts';
+import { fitsGb, sizedFile } from '../../core/advice/memory.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { elementsOf } from '../../core/models/metadata/size-label.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
@@ -198,9 +198,7 @@ export function planEvent(
   const { model, name, called } = described;
   const { kernels, offer } = ports;
   const elements = model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0);
-  // The parts of a split output are loaded together.
-  const bytesOf = (type: string): number =>
-    outputs.reduce((sum, one) => sum + (one.name === type ? one.layout.fileBytes : 0), 0);
+  const fileOf = (type: string) => sizedFile(...outputs.filter((one) => one.name === type));
   return {
     type: 'plan',
     model: name,
@@ -215,7 +213,7 @@ export function planEvent(
       ...outputs.map((output, index) => ({
         ...summary(output),
         bytesDone: storedBytes(assemblers[index]),
-        fitsGb: isCompanion(output.file, name) ? undefined : fitsGb(model, bytesOf(output.name)),
+        fitsGb: isCompanion(output.file, name) ? undefined : fitsGb(model, fileOf(output.name)),
         fallbacks: output.fallbacks,
       })),
       ...(head ? [head.output] : []),

@@ -8,6 +8,7 @@
  * importance is known. Read next: run-importance.ts.
  */
 
+import { compatVersionOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import { missingSpace, type WrittenPart } from '../../core/estimate/disk-space.ts';
@@ -27,6 +28,7 @@ import { measuredOf } from '../measure/measure-source.ts';
 import type { BeginningMeasurement } from '../measure/prepare-measure.ts';
 import { hasOtherTensors } from '../outputs/find-previous.ts';
 import { outputFaults } from '../shared/faults.ts';
+import { findExisting, hasOtherSize, recordOutputs, type WantedFile } from './output-records.ts';
 import type { Run, RunPorts } from './run-ports.ts';
 
 /**
@@ -35,9 +37,10 @@ import type { Run, RunPorts } from './run-ports.ts';
  */
 export async function preflight(
   run: Run,
-  outputs: readonly OutputPlan[],
+  importance: Importance | undefined,
 ): Promise<readonly WrittenPart[]> {
   const { request, place, streaming, ports } = run;
+  const outputs = run.outputsWith(importance);
   // A stream checks its own space, if it turns out to have work to do.
   const parts = [
     await outputsPart(run, outputs),
@@ -58,10 +61,46 @@ export async function preflight(
         await there.close();
       }
     }
+    const wanted = wantedOutputs(run, importance);
+    if (!request.overwrite) await checkMixes(run, wanted);
+    const compatVersion = compatVersionOf(run.described.corrections);
+    await recordOutputs(place, wanted, { ...request, compatVersion }, ports);
   } finally {
     await directory.close();
   }
   return parts;
+}
+
+/** The files of a run's outputs and mixes, whose names are known before any search. */
+export function wantedOutputs(run: Run, importance: Importance | undefined): WantedFile[] {
+  const { request } = run;
+  const named = run.outputsWith(importance).map(({ file }) => ({ file }));
+  const sizes = request.kind === 'quantize' ? request.sizes : undefined;
+  if (importance === undefined || sizes === undefined) return named;
+  const { mixing, targets } = mixingOf(run, importance);
+  const mixes = targets.flatMap((target, index) => {
+    // The size of a type follows from the header, which a later run may change.
+    const mixBytes = 'type' in (sizes[index] ?? {}) ? undefined : target.bytes;
+    // Each mix and its refined twin is an output of its own.
+    const files = run.withMixes([unmeasuredMix(target, mixing)]).outputsWith(importance);
+    const own = files.filter(({ file }) => !named.some((other) => other.file === file));
+    return own.flatMap(({ name, file }) => {
+      const parts = own.filter((other) => other.name === name);
+      return parts[0]?.file === file ? [{ file, mixBytes, parts: parts.length }] : [];
+    });
+  });
+  return [...named, ...mixes];
+}
+
+/** Mixes of nearly the same size have the same name. @throws FaultError otherPlan */
+async function checkMixes({ place, ports }: Run, wanted: readonly WantedFile[]): Promise<void> {
+  const existing = await findExisting(place, wanted, ports);
+  for (const { file, mixBytes } of wanted) {
+    const record = existing.get(file)?.record;
+    if (record === undefined || !hasOtherSize(record, { mixBytes })) continue;
+    const why = `it is a mix of ${record.mixBytes} bytes, but this run asks for ${mixBytes}`;
+    throw new FaultError(outputFaults.otherPlan, { file, why });
+  }
 }
 
 export function isSearched(request: ModelRequest): boolean {
@@ -91,7 +130,13 @@ export function mixingOf(run: Run, importance: Importance): { mixing: Mixing; ta
   if (why !== undefined) throw new FaultError(mixFaults.unmixable, { why });
   const forward = forwardOf(measuredOf(described));
   const plan: Mixing['plan'] = (output) => outputsWith(importance, output);
-  const mixing = { model: described.model, forward, importance, plan };
+  const mixing = {
+    model: described.model,
+    forward,
+    importance,
+    corrections: described.corrections,
+    plan,
+  };
   const sizes = request.sizes?.map((size) => ({ method: request.method, ...size }));
   const targets = targetsOf(sizes ?? [], mixing);
   if (request.refine && !outputsWith(importance).some(({ isRefined }) => isRefined))

@@ -4,6 +4,7 @@
  *   QuantizeRequest ──▶ openImatrix, or measure + writeImatrix ──▶ Weighed  (read next: run.ts)
  */
 
+import { compatVersionOf } from '../../../proto/corrections.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { CalibrationRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
@@ -30,11 +31,18 @@ import { openStreaming } from './disk-use.ts';
 import type { EstimatedRun } from './estimate.ts';
 import { forecast } from './forecast.ts';
 import { requireMemory } from './memory-use.ts';
-import { isSearched, measuringParts, preflight, requireSpace, searchParts } from './preflight.ts';
+import {
+  isSearched,
+  measuringParts,
+  preflight,
+  requireSpace,
+  searchParts,
+  wantedOutputs,
+} from './preflight.ts';
 import type { Run, RunPorts } from './run-ports.ts';
 import { searchJobs } from './search-mixes.ts';
 import { leavingOut, measureAndDraft } from './stream-outputs.ts';
-import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
+import { checkCalibratedOutputs, checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 
 /** The importance for the outputs, and what is left of a measurement. */
 export interface Weighed {
@@ -78,6 +86,16 @@ export async function importanceOf(run: Run): Promise<Weighed> {
   return { importance, unmeasured, streaming, calibration: { request: calibration, chunks } };
 }
 
+/** An imatrix that gives the outputs their names and sizes; it has no measured values yet. */
+export async function blankImportance(run: Run): Promise<Importance | undefined> {
+  const { request, described, ports } = run;
+  if (request.kind !== 'quantize') return undefined;
+  const { imatrix, calibration } = request;
+  if (imatrix !== undefined) return await given(run, request, imatrix);
+  if (calibration === undefined) return undefined;
+  return await use(unmeasuredMatrix(described, calibration, NO_TEXT), request, described, ports);
+}
+
 async function known(run: Run, importance: Importance | undefined): Promise<Weighed> {
   const { request } = run;
   const streaming = await openStreaming(run, importance);
@@ -97,7 +115,8 @@ async function measuredFor(opened: Run, request: Calibrated): Promise<Weighed> {
   // A run that starts again finds its own file, which may have withdrawn sums.
   const overwrite = request.overwrite || (matrices?.size ?? 0) > 0;
   const file = matrixName(described.name);
-  const into = { directory: place, file, format: 'gguf', overwrite } as const;
+  const onConflict = overwrite ? 'replace' : conflictRule(opened);
+  const into = { directory: place, file, format: 'gguf', onConflict } as const;
   // The outputs as they will be; only the values of their imatrix are still unknown.
   const blank = unmeasuredMatrix(described, calibration, NO_TEXT);
   const unmeasured = await use(blank, request, described, ports);
@@ -107,6 +126,10 @@ async function measuredFor(opened: Run, request: Calibrated): Promise<Weighed> {
   requireMemory(described, calibration, streaming !== undefined, ports);
   const onBegin = async (measurement: BeginningMeasurement): Promise<void> => {
     await checkImatrixPlace(into, measurement.calibration, ports);
+    if (onConflict === 'keep-both') {
+      const files = wantedOutputs(run, unmeasured).map((output) => output.file);
+      await checkCalibratedOutputs(place, files, measurement.calibration, ports);
+    }
     requireSpace([...parts, ...(await measuringParts(place, measurement, ports))]);
     const chunks = measurement.calibration.chunks.length;
     await forecast(run, unmeasured, { request: calibration, chunks });
@@ -140,6 +163,11 @@ async function measuredFor(opened: Run, request: Calibrated): Promise<Weighed> {
     if (measured.measuredAt === undefined) await measured.chains?.end(false);
     throw error;
   }
+}
+
+/** A release has a single matrix, and so had the folders of earlier versions. */
+function conflictRule({ isRelease, described }: Run): 'refuse' | 'keep-both' {
+  return isRelease || compatVersionOf(described.corrections) !== undefined ? 'refuse' : 'keep-both';
 }
 
 /** One download measures, and does all else that is possible before the importance is complete. */
@@ -188,7 +216,7 @@ async function given(
 
 async function checkWith(run: Run, importance: Importance): Promise<readonly WrittenPart[]> {
   const searching = await searchParts(run, importance);
-  const parts = [...(await preflight(run, run.outputsWith(importance))), ...searching];
+  const parts = [...(await preflight(run, importance)), ...searching];
   requireSpace(parts);
   return parts;
 }

@@ -135,6 +135,8 @@ export interface Run extends RunContext {
     importance: Importance | undefined,
     trial?: RecipeOutput,
   ) => readonly OutputPlan[];
+  /** The run once its search has found these outputs. */
+  readonly withMixes: (mixes: readonly RecipeOutput[]) => Run;
 }
 
 export interface PlannedRun extends Run {

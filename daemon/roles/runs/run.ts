@@ -5,6 +5,7 @@
  *                                                               (measure, search, plan)
  */
 
+import type { CompatVersion } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import type { ModelRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { modelSizes } from '../../core/advice/choose-type.ts';
@@ -44,6 +45,7 @@ import { Homes } from '../measure/homes.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { isLeftAlone } from '../shared/offers.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
+import { findCompatVersion } from './compat-version.ts';
 import { estimate } from './estimate.ts';
 import { forecast } from './forecast.ts';
 import { adviseGrid } from './grid-advice.ts';
@@ -64,8 +66,7 @@ export interface BegunRun
   readonly startMs: number;
 }
 
-export type OpenedRun = Run &
-  BegunRun & { readonly withMixes: (mixes: readonly RecipeOutput[]) => Run };
+export type OpenedRun = Run & BegunRun;
 export type ReadyRun = PlannedRun & BegunRun & Weighed & Pick<Making, 'runner'>;
 export type FinishedRun = ReadyRun & Made;
 
@@ -85,28 +86,59 @@ export async function run(
   const { request } = await checkRequest(asked, ports);
   if (request.kind === 'imatrix') return await makeImatrix(request, ports, report, drain);
   await withSource({ request, ports, report, drain }, async (begun) => {
-    const found = await describeRun(begun);
-    const wanted = asked.kind === 'quantize' ? withBest(asked, found, report) : asked;
-    const { requested } = await checkRequest(wanted, ports);
-    const places = placesOf(request, found, begun.source, ports);
-    const ready = await planStages(
-      await openRun(begun, found, { ...places, requested, asked: requested?.recipe }),
-    );
+    const latest = await describeRun(begun);
+    const places = placesOf(request, latest, begun.source, ports);
+    const described = await keepEarlierResults(begun, asked, latest, places);
+    const ready = await planStages(await openCommand(begun, asked, described, places));
     const made = isDryRun(request) ? undefined : await makeStage(ready);
     if (made !== undefined && asked.kind === 'quantize') await recommend(made, asked.sizes);
     await endRun(ready, made);
   });
 }
 
+type Places = ReturnType<typeof placesOf>;
+
+async function openCommand(
+  begun: BegunRun,
+  asked: ModelRequest,
+  described: DescribedSource,
+  places: Places,
+): Promise<OpenedRun> {
+  const wanted = asked.kind === 'quantize' ? withBest(asked, described, begun.report) : asked;
+  const { requested } = await checkRequest(wanted, begun.ports);
+  return await openRun(begun, described, { ...places, requested, asked: requested?.recipe });
+}
+
+/**
+ * The source as the version that began the command's outputs read it.
+ * @param locked that version, if a lockfile names it
+ */
+export async function keepEarlierResults(
+  begun: BegunRun,
+  asked: ModelRequest,
+  latest: DescribedSource,
+  places: Places,
+  locked?: CompatVersion,
+): Promise<DescribedSource> {
+  const { request, source, ports, drain } = begun;
+  const silent = { ...begun, report: () => undefined };
+  const command = { request, outDir: places.place, ports, locked };
+  const compatVersion = await findCompatVersion(command, latest, (described) =>
+    openCommand(silent, asked, described, places),
+  );
+  if (compatVersion === request.compatVersion) return latest;
+  return await describeSource(source, { ...request, compatVersion }, ports, drain);
+}
+
 /** The request with the types and sizes that `--best` stands for with this model. */
 export function withBest(
   asked: QuantizeRequest,
-  { model, name, measured }: DescribedSource,
+  { model, name, measured, corrections }: DescribedSource,
   report: Report,
 ): QuantizeRequest {
   // `--refine` has its own error for such a source.
   if (measured === undefined && !asked.best) return asked;
-  const { request, notices } = expandBest(asked, modelSizes(model, name));
+  const { request, notices } = expandBest(asked, modelSizes(model, name, corrections));
   for (const text of notices) report({ type: 'notice', text });
   return request;
 }
@@ -251,13 +283,21 @@ export async function openRun(
   const digests = once(() => fingerprint(source, read, files, progress, drain));
   const runOf = (wanted: ReleaseOptions | undefined): Run => {
     const own = { request: wanted?.request ?? request, outputsWith: outputsOf(wanted) };
-    return { ...begun, ...destination, ...own, isRelease, described, digests };
+    return {
+      ...begun,
+      ...destination,
+      ...own,
+      isRelease,
+      described,
+      digests,
+      withMixes: withFound,
+    };
   };
   const withFound = (mixes: readonly RecipeOutput[]): Run =>
     runOf(
       requested && mixes.length > 0 ? { ...requested, ...withMixes(requested, mixes) } : requested,
     );
-  return { ...begun, ...runOf(requested), withMixes: withFound };
+  return { ...begun, ...runOf(requested) };
 }
 
 /** Chooses the types, checks that the outputs can be written, and hashes the source for the ids. */
@@ -297,7 +337,7 @@ async function plan(
     };
   // A run that measures was checked and hashed before its measurement.
   if (!isCalibrated(request)) {
-    await preflight(opened, outputs);
+    await preflight(opened, importance);
     await whileHashing(opened, outputs, async (stop) => {
       const unhashed = planning({ ...wanted, fileDigests, order: 'source' });
       const ahead = await inTurns(unhashed, ports.clock);

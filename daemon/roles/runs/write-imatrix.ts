@@ -10,6 +10,7 @@ import type { Calibration } from '../../core/calibration/chunks.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { imatrixPieces } from '../../core/importance/encode-imatrix.ts';
 import type { ImportanceIndex } from '../../core/importance/entries.ts';
+import { imatrixOfOutput } from '../../core/importance/importance-keys.ts';
 import {
   hasSigned,
   type ImportanceMatrix,
@@ -22,14 +23,19 @@ import { outputTensor } from '../../core/models/categories.ts';
 import type { OutputDirectory, RunningDigest } from '../../ports/index.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import { readMatrix, withMatrix } from '../inputs/read-imatrix.ts';
+import { readHeader } from '../outputs/find-previous.ts';
 import { outputFaults } from '../shared/faults.ts';
 
 interface ImatrixPlace {
   readonly directory: string;
   readonly file: string;
   readonly format: 'gguf' | 'dat';
-  readonly overwrite: boolean;
+  /** What happens if another matrix has this name. To keep both, the new one gets its digest as a suffix. */
+  readonly onConflict: 'refuse' | 'replace' | 'keep-both';
 }
+
+// Enough to tell the matrices of one folder apart.
+const SUFFIX_DIGITS = 8;
 
 interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
   readonly openOutputs: (directory: string) => Promise<OutputDirectory>;
@@ -40,30 +46,31 @@ interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
  * Leaves the file unchanged if it already has the same matrix. Replaces one that differs only in the names of
  * the texts, in having an entry for the output matrix, or in format.
  * @param measuredAt when an earlier run has measured it
- * @throws FaultError if another file has this name
+ * @throws FaultError if another file has this name and conflicts are refused
  */
 export async function writeImatrix(
   matrix: ImportanceMatrix,
-  { directory: place, file: name, format, overwrite }: ImatrixPlace,
+  { directory: place, file: wanted, format, onConflict }: ImatrixPlace,
   { openOutputs, openFile, startDigest }: WritePorts,
   measuredAt?: Date,
 ): Promise<EventOf<'imatrix'>> {
   const { bytes, sha256 } = digestOf(imatrixPieces(matrix, format), startDigest());
   const directory = await openOutputs(place);
+  let name = wanted;
   try {
-    let file = await directory.open(name, bytes, { overwrite: false });
-    const isThere = file.state === 'sealed' || file.state === 'foreign';
-    const found = isThere ? await file.digest() : undefined;
-    await file.close();
-    if (found !== sha256) {
-      if (isThere && !overwrite) {
-        const at = { path: `${place}/${name}`, file: name };
-        const there = await asThere(matrix, at, openFile);
-        const isSame =
-          there && digestOf(imatrixPieces(there, format), startDigest()).sha256 === found;
-        if (isSame !== true) throw new FaultError(outputFaults.otherPlan, { file: name });
+    let found = await existingDigest(directory, name, bytes);
+    if (found !== undefined && found !== sha256 && onConflict !== 'replace') {
+      const there = await asThere(matrix, { path: `${place}/${name}`, file: name }, openFile);
+      const isSame =
+        there && digestOf(imatrixPieces(there, format), startDigest()).sha256 === found;
+      if (!isSame) {
+        if (onConflict === 'refuse') throw new FaultError(outputFaults.otherPlan, { file: name });
+        name = wanted.replace(/\.gguf$/, `-${sha256.slice(0, SUFFIX_DIGITS)}.gguf`);
+        found = await existingDigest(directory, name, bytes);
       }
-      file = await directory.open(name, bytes, { overwrite: true });
+    }
+    if (found !== sha256) {
+      const file = await directory.open(name, bytes, { overwrite: true });
       await file.restart(new TextEncoder().encode(sha256), new Uint8Array(0));
       let offset = 0;
       for (const piece of imatrixPieces(matrix, format)) {
@@ -89,6 +96,20 @@ export async function writeImatrix(
     form: format === 'gguf' && hasSigned(matrix) ? 2 : undefined,
     measuredAt: measuredAt?.toISOString(),
   };
+}
+
+/** Undefined if no finished file has this name. */
+async function existingDigest(
+  directory: OutputDirectory,
+  name: string,
+  bytes: number,
+): Promise<string | undefined> {
+  const file = await directory.open(name, bytes, { overwrite: false });
+  try {
+    return file.state === 'sealed' || file.state === 'foreign' ? await file.digest() : undefined;
+  } finally {
+    await file.close();
+  }
 }
 
 function digestOf(pieces: Iterable<Uint8Array>, digest: RunningDigest) {
@@ -128,7 +149,7 @@ async function asThere(
  * @throws FaultError if the existing file certainly differs, or a fault of the disk
  */
 export async function checkImatrixPlace(
-  { directory: place, file, overwrite }: Omit<ImatrixPlace, 'format'>,
+  { directory: place, file, onConflict }: Omit<ImatrixPlace, 'format'>,
   calibration: Calibration,
   { openOutputs, openFile }: Pick<WritePorts, 'openOutputs'> & Pick<ImportancePorts, 'openFile'>,
 ): Promise<void> {
@@ -136,25 +157,52 @@ export async function checkImatrixPlace(
   try {
     const there = await directory.open(file, 0, { overwrite: false });
     await there.close();
-    if (overwrite || there.state === 'new' || there.state === 'partial') return;
+    if (onConflict !== 'refuse' || there.state === 'new' || there.state === 'partial') return;
     const at = { path: `${place}/${file}`, file };
     const index = await withMatrix(openFile, at, async (matrix) => matrix.index);
-    if (mayBeOf(calibration, index)) return;
-    const { chunks, datasets } = calibration;
-    // The log keeps this, and the file may name a private text.
-    const [found] = hideNames(index.datasets);
-    const why = `it covers ${index.chunks} chunks of ${found}, but this run uses ${chunks.length} of ${datasets[0]}`;
-    throw new FaultError(outputFaults.otherPlan, { file, why });
+    requireCalibration(file, index, calibration);
   } finally {
     await directory.close();
   }
 }
 
+/**
+ * Refuses before the measurement if one of these files was made with another calibration.
+ * @throws FaultError otherPlan
+ */
+export async function checkCalibratedOutputs(
+  place: string,
+  files: readonly string[],
+  calibration: Calibration,
+  { openOutputs }: Pick<WritePorts, 'openOutputs'>,
+): Promise<void> {
+  const directory = await openOutputs(place);
+  try {
+    for (const file of files) {
+      const there = await directory.open(file, 0, { overwrite: false });
+      const header = await readHeader(there, file).finally(() => there.close());
+      const index = header && imatrixOfOutput(header.gguf.metadata);
+      if (index !== undefined) requireCalibration(file, index, calibration);
+    }
+  } finally {
+    await directory.close();
+  }
+}
+
+type Covered = Pick<ImportanceIndex, 'datasets' | 'chunks'>;
+
+/** @throws FaultError otherPlan */
+function requireCalibration(file: string, found: Covered, calibration: Calibration): void {
+  if (mayBeOf(calibration, found)) return;
+  const { chunks, datasets } = calibration;
+  // The log keeps this, and the file may name a private text.
+  const [text] = hideNames(found.datasets);
+  const why = `it covers ${found.chunks} chunks of ${text}, but this run uses ${chunks.length} of ${datasets[0]}`;
+  throw new FaultError(outputFaults.otherPlan, { file, why });
+}
+
 /** Judged by the texts that the file names; whether it names them does not count. */
-function mayBeOf(
-  { chunks, reserve, datasets }: Calibration,
-  found: Pick<ImportanceIndex, 'datasets' | 'chunks'>,
-): boolean {
+function mayBeOf({ chunks, reserve, datasets }: Calibration, found: Covered): boolean {
   // Chunks of the reserve may have been added.
   const isMore = reserve.length > 0 && found.chunks > chunks.length;
   const [there = '', wanted = ''] = [found.datasets[0], datasets[0]];

@@ -97,7 +97,7 @@ function fileTable(rows: readonly CardRow[], model: Sized): string {
       `[${markdownText(name)}](${files[0]})${files.length === 1 ? '' : `, ${files.length} parts`}`,
       sizeText(bytes),
       bitsPerWeight.toFixed(2),
-      ...contexts.map((context) => sizeText(memoryBytes(model, bytes, context))),
+      ...contexts.map((context) => sizeText(memoryBytes(model, row, context))),
       ...gpu.map(() =>
         sizeText(expertsOnCpu(model, row, contextOf(model, FITS_CONTEXT))?.gpuBytes ?? 0),
       ),

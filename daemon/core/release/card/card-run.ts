@@ -16,8 +16,8 @@ import {
   expertsOnCpu,
   FITS_CONTEXT,
   MACHINES_GB,
-  memoryBytes,
   memoryOptions,
+  onGpu,
   type Sized,
 } from '../../advice/memory.ts';
 import { llamaLine, type ModelUse } from '../../advice/model-use.ts';
@@ -64,7 +64,7 @@ export function remoteArgs(row: CardRow, rows: readonly CardRow[]): string {
 
 function gpuText(row: CardRow, model: Sized): string {
   const context = contextOf(model, FITS_CONTEXT);
-  const memory = sizeText(memoryBytes(model, row.bytes, context));
+  const memory = sizeText(onGpu(model, row, context).gpuBytes);
   const whole = `To run it on a GPU, add \`-ngl 999\`: that takes about ${memory} of VRAM.`;
   const split = expertsOnCpu(model, row, context);
   if (split === undefined)

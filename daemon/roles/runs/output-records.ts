@@ -1,0 +1,108 @@
+/**
+ * Records what each file of an output directory was begun with, so that a later run can repeat it.
+ *
+ *   DIR/.quantd/outputs.json      by file: the version whose results it has, and the size that a mix aims at
+ *
+ * Versions before 0.5.0 wrote no such record.
+ */
+
+import {
+  COMPAT_VERSIONS,
+  type CompatVersion,
+  LAST_CORRECTED_VERSION,
+} from '../../../proto/corrections.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import {
+  OUTPUT_RECORDS_FILE,
+  type OutputRecord,
+  outputRecords,
+} from '../../../proto/formats/output-records.ts';
+import type { RunPorts } from './run-ports.ts';
+
+type RecordPorts = Pick<RunPorts, 'openFolder' | 'openFile'>;
+
+/** A file that a run will write. */
+export interface WantedFile {
+  readonly file: string;
+  /** Set for the first file of a mix: the size that it aims at, and its number of files. */
+  readonly mixBytes?: number | undefined;
+  readonly parts?: number;
+}
+
+/** A file that some run has begun or finished. */
+export interface ExistingFile {
+  readonly bytes: number;
+  readonly record: OutputRecord | undefined;
+}
+
+async function readRecords(
+  outDir: string,
+  { openFolder }: RecordPorts,
+): Promise<Map<string, OutputRecord>> {
+  try {
+    const bytes = await openFolder(outDir).read(OUTPUT_RECORDS_FILE);
+    if (bytes === undefined) return new Map();
+    const { files } = outputRecords.parse(JSON.parse(new TextDecoder().decode(bytes)));
+    return new Map(files.map((record) => [record.file, record]));
+  } catch {
+    // The journals still decide whether a file is this run's, and opening them reports a faulty disk.
+    return new Map();
+  }
+}
+
+/** Those of the files that exist, finished or not. */
+export async function findExisting(
+  outDir: string,
+  files: readonly WantedFile[],
+  ports: RecordPorts,
+): Promise<Map<string, ExistingFile>> {
+  const records = await readRecords(outDir, ports);
+  const existing = new Map<string, ExistingFile>();
+  for (const { file } of files) {
+    const path = `${outDir}/${file}`;
+    const bytes = (await fileSize(path, ports)) ?? (await fileSize(`${path}.part`, ports));
+    if (bytes !== undefined) existing.set(file, { bytes, record: records.get(file) });
+  }
+  return existing;
+}
+
+async function fileSize(path: string, { openFile }: RecordPorts): Promise<number | undefined> {
+  try {
+    const reader = await openFile(path);
+    await reader.close();
+    return reader.bytes;
+  } catch (error) {
+    if (error instanceof FaultError) return undefined;
+    throw error;
+  }
+}
+
+/** Records the files that the run will begin or replace. The caller holds the directory's lock. */
+export async function recordOutputs(
+  outDir: string,
+  files: readonly WantedFile[],
+  request: { readonly overwrite: boolean; readonly compatVersion?: CompatVersion | undefined },
+  ports: RecordPorts,
+): Promise<void> {
+  const kept = request.overwrite ? new Map() : await findExisting(outDir, files, ports);
+  const begun = files.filter(({ file }) => !kept.has(file));
+  if (begun.length === 0) return;
+  const records = await readRecords(outDir, ports);
+  const version = request.compatVersion ?? LAST_CORRECTED_VERSION;
+  for (const { file, mixBytes } of begun) records.set(file, { file, version, mixBytes });
+  const text = JSON.stringify({ v: 1, files: [...records.values()] });
+  await ports.openFolder(outDir).write(OUTPUT_RECORDS_FILE, new TextEncoder().encode(text));
+}
+
+/** Whether a recorded mix was searched for at another size than the wanted one. */
+export function hasOtherSize(
+  record: OutputRecord,
+  { mixBytes }: Pick<WantedFile, 'mixBytes'>,
+): boolean {
+  return record.mixBytes !== undefined && mixBytes !== undefined && record.mixBytes !== mixBytes;
+}
+
+/** Undefined if the file has today's results. */
+export function recordedVersion({ version }: OutputRecord): CompatVersion | undefined {
+  return COMPAT_VERSIONS.find((each) => each === version);
+}
