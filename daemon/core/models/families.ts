@@ -190,6 +190,12 @@ export function findFamily({
   return families.find(({ classes }) => classes.includes(name));
 }
 
+/** Models whose names suggest a supported family, by the stem of their class. */
+const LOOKALIKES: ReadonlyMap<string, string> = new Map([
+  ['Glm5Next', 'GLM-5.3-Flash, which differs from the other GLMs'],
+  ['DeepseekV32', 'DeepSeek V3.2, which differs from V3 and V4'],
+]);
+
 /** @throws FaultError QD-2301 */
 export function familyOf({ config }: Pick<Checkpoint, 'config'>): ModelFamily {
   const { architectures } = config;
@@ -198,12 +204,13 @@ export function familyOf({ config }: Pick<Checkpoint, 'config'>): ModelFamily {
   if (family !== undefined) return family;
 
   const known = [...new Set(knownClasses.map(classStem))].sort().join(', ');
+  const lookalike = LOOKALIKES.get(classStem(String(architecture)));
   throw new FaultError(modelFaults.unknownArchitecture, {
     file: 'config.json',
     key: 'architectures',
     why:
       typeof architecture === 'string'
-        ? `${quoted(architecture)}; supported: ${known}`
+        ? `${quoted(architecture)}${lookalike ? ` is ${lookalike}` : ''}; supported: ${known}`
         : `it names none; supported: ${known}`,
   });
 }

@@ -62,6 +62,12 @@ import { correctConfig, type Ends, endsOf, saysTied } from '../../core/models/in
 import { type OlderFiles, olderTokenizer } from '../../core/models/vocabulary/legacy-tokenizer.ts';
 import { restoreTokenizer } from '../../core/models/vocabulary/restore-tokenizer.ts';
 import { withSpecialMap } from '../../core/models/vocabulary/special-tokens.ts';
+import {
+  ofTekken,
+  TEKKEN,
+  TEMPLATE_NOTICE,
+  usesTekken,
+} from '../../core/models/vocabulary/tekken.ts';
 import { TIKTOKEN, TIKTOKEN_BYTES_MAX } from '../../core/models/vocabulary/tiktoken.ts';
 import type { Source } from '../../ports/index.ts';
 import { type FileReader, fileIn, readBytes } from './read-file.ts';
@@ -130,6 +136,7 @@ export async function openCheckpoint(
     ...chosen.notices,
     ...ofClass,
     ...chats.notices,
+    ...(usesTekken(files.names) && chats.templates.length === 0 ? [TEMPLATE_NOTICE] : []),
     ...codeNotices(files.names, small),
     ...large.notices,
     ...refuseQuantized(config, essential),
@@ -229,6 +236,10 @@ async function readVocabulary(
   const own = await files.json(TOKENIZER_CONFIG, CONFIG_BYTES_MAX);
   const specialMap = await files.json('special_tokens_map.json', CONFIG_BYTES_MAX);
   const tokenizerConfig = withSpecialMap(own ?? {}, specialMap);
+  if (usesTekken(files.names)) {
+    const tekken = parseJsonFile(TEKKEN, await files.bytes(TEKKEN, TOKENIZER_BYTES_MAX));
+    return { ...ofTekken(tekken, tokenizerConfig), notices: [] };
+  }
   const pieceModel = files.names.includes(PIECE_MODEL)
     ? await files.bytes(PIECE_MODEL, PIECE_MODEL_BYTES_MAX)
     : undefined;

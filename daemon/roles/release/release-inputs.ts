@@ -11,6 +11,7 @@ import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { CONTRACT, hex } from '../../core/ids/unit-id.ts';
 import { withoutNames } from '../../core/importance/hide-names.ts';
 import { datasetsOf, defaultDataset, matrixName } from '../../core/importance/text-names.ts';
+import { TEKKEN, usesTekken } from '../../core/models/vocabulary/tekken.ts';
 import { calibrationOptions } from '../../core/release/lock.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import { PLAIN_NAME } from '../../core/release/rebuild.ts';
@@ -37,6 +38,15 @@ const MANIFEST_FILE = 'calibration/MANIFEST.json';
 // Files that determine bytes of an output, or appear in the card.
 const SMALL_FILES =
   /^((config|generation_config|(pre)?processor_config|special_tokens_map|added_tokens|vocab|modules|tokenizer.*|.*\.index)\.json|\d+_\w+\/config\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|(tokenizer|tiktoken)\.model|README\.md)$/;
+
+/** tekken.json counts only where it is read, so that releases of checkpoints that also have tokenizer.json reproduce. */
+function smallFilesOf(entries: readonly { readonly file: string }[]): string[] {
+  const files = entries.map(({ file }) => file);
+  return [
+    ...files.filter((file) => SMALL_FILES.test(file)),
+    ...(usesTekken(files) ? [TEKKEN] : []),
+  ];
+}
 
 /**
  * Called before the measurement if each text is in the release under its own name.
@@ -84,9 +94,10 @@ export class ReleaseInputs {
   /** Reads what the end of the run needs of a source, which may be out of reach by then. */
   async readFirst(source: Source): Promise<void> {
     if (source.named !== undefined) return;
-    for (const { file } of await source.list()) {
-      const isLicense = LICENSE_FILES.includes(file);
-      if (!isLicense && !SMALL_FILES.test(file)) continue;
+    const entries = await source.list();
+    const small = smallFilesOf(entries);
+    for (const { file } of entries) {
+      if (!LICENSE_FILES.includes(file) && !small.includes(file)) continue;
       this.#digests.set(file, await source.digest(file, this.#signal));
     }
     for (const file of LICENSE_FILES) {
@@ -208,11 +219,13 @@ export class ReleaseInputs {
     { source, plan }: FinishedRun,
     licenseFile: string | undefined,
   ): Promise<PureLock['source']['files']> {
+    const entries = await source.list();
+    const small = smallFilesOf(entries);
     const isWanted = (file: string): boolean =>
       plan.fileDigests.has(file) ||
       (source.named === undefined &&
-        (SMALL_FILES.test(file) || (licenseFile !== undefined && LICENSE_FILES.includes(file))));
-    const wanted = (await source.list()).filter(({ file }) => isWanted(file));
+        (small.includes(file) || (licenseFile !== undefined && LICENSE_FILES.includes(file))));
+    const wanted = entries.filter(({ file }) => isWanted(file));
     const files: PureLock['source']['files'] = [];
     for (const { file, bytes } of wanted) {
       const known = plan.fileDigests.get(file) ?? this.#digests.get(file);

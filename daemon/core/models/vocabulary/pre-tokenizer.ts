@@ -153,6 +153,10 @@ export function ruleInFile(tokenizer: ConfigReader): string | undefined {
   return written === MISTRAL ? (own ?? written) : written;
 }
 
+export function expressionOfRule(wanted: string): string | undefined {
+  return rules.find(({ type }) => type === wanted)?.expression;
+}
+
 /** What tokenizer.json says of a rule; `wholeWords` is its `model.ignore_merges`. */
 export function stepsOfRule(
   wanted: string,
@@ -196,7 +200,7 @@ function typesOf(tokenizer: ConfigReader): Types {
   // The first tokens of its vocabularies are always the same.
   const isMistral = added.some(({ content, id }) => content === '[INST]' && id === 3);
   if (isMistral) return { written, own: written && MISTRAL };
-  const { expression } = rules.find(({ type }) => type === MISTRAL) ?? {};
+  const expression = expressionOfRule(MISTRAL);
   const own = rules.find(
     ({ mark, ...rule }) =>
       found.expression === expression &&

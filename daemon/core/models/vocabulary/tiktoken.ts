@@ -16,8 +16,10 @@ import { printableByte } from './token-table.ts';
 export const TIKTOKEN = 'tiktoken.model';
 // Kimi's has 2.8 MB.
 export const TIKTOKEN_BYTES_MAX: number = 2 ** 23;
-// Up to 510 bytes of a token: finding its merge takes quadratic time.
-const LINE = /^([A-Za-z0-9+/=]{4,680}) (\d{1,7})$/;
+// In base64, for 510 bytes: finding the merge of a token takes quadratic time.
+const TOKEN_LENGTH_MAX = 680;
+const BASE64 = /^[A-Za-z0-9+/]+={0,2}$/;
+const LINE = /^(\S+) (\d{1,7})$/;
 /** They follow the ranks. */
 const SPECIAL_TOKENS = 256;
 
@@ -42,13 +44,17 @@ export function ofTiktoken(text: string, tokenizerConfig: JsonObject): JsonObjec
   };
 }
 
+/** A token as a byte-level vocabulary spells it; undefined if it is not base64, or too long. */
+export function decodeToken(encoded: string): string | undefined {
+  const { length } = encoded;
+  if (length > TOKEN_LENGTH_MAX || length % 4 !== 0 || !BASE64.test(encoded)) return undefined;
+  return Array.from(atob(encoded), (byte) => printableByte(byte.charCodeAt(0))).join('');
+}
+
 function readToken(line: string, index: number): string {
   const [, encoded = '', rank] = LINE.exec(line) ?? [];
-  const isBase64 = encoded.length % 4 === 0 && /^[^=]+={0,2}$/.test(encoded);
-  if (!isBase64 || Number(rank) !== index) {
-    refuse(`line ${index + 1} is not a token in base64 with the rank ${index}`);
-  }
-  return Array.from(atob(encoded), (byte) => printableByte(byte.charCodeAt(0))).join('');
+  const token = Number(rank) === index ? decodeToken(encoded) : undefined;
+  return token ?? refuse(`line ${index + 1} is not a token in base64 with the rank ${index}`);
 }
 
 function mergeOf(token: string, own: number, ranks: ReadonlyMap<string, number>) {

@@ -1,0 +1,77 @@
+/**
+ * Goal: a checkpoint with only Mistral's tekken.json gets the vocabulary that its tokenizer.json would give.
+ * Method: the fixture's tokenizer.json is rewritten in Mistral's format.
+ */
+
+import { expect, test } from 'vitest';
+import { usesTekken } from '../../daemon/core/models/vocabulary/tekken.ts';
+import { printableByte } from '../../daemon/core/models/vocabulary/token-table.ts';
+import { type Edited, openPublished, type Values } from './edited.ts';
+
+const bytes = new Map(Array.from({ length: 256 }, (_, byte) => [printableByte(byte), byte]));
+const base64 = (token: string): string =>
+  Buffer.from([...token].map((character) => bytes.get(character) ?? 0)).toString('base64');
+
+async function withTekken(change: (tekken: Values) => void = () => {}): Promise<Edited> {
+  const checkpoint = await openPublished('ministral3');
+  const { model, added_tokens: added, pre_tokenizer: steps } = checkpoint.json('tokenizer.json');
+  const tokens = Object.keys(model.vocab).sort((a, b) => model.vocab[a] - model.vocab[b]);
+  const tekken = {
+    config: {
+      pattern: steps.pretokenizers[0].pattern.Regex,
+      default_vocab_size: tokens.length,
+      default_num_special_tokens: added.length,
+    },
+    vocab: [...tokens.slice(added.length), 'unused'].map((token, rank) => {
+      return { rank, token_bytes: base64(token) };
+    }),
+    special_tokens: added.map(({ id, content }: Values) => ({ rank: id, token_str: content })),
+  };
+  change(tekken);
+  checkpoint.text('tekken.json', JSON.stringify(tekken));
+  checkpoint.files.delete('tokenizer.json');
+  checkpoint.files.delete('tokenizer_config.json');
+  return checkpoint;
+}
+
+test('tekken.json gives the same vocabulary as tokenizer.json', async () => {
+  const expected = await (await openPublished('ministral3')).describe();
+  const { keys, notices } = await (await withTekken()).describe();
+  const ids = ['bos', 'eos', 'unknown', 'padding'].map((name) => `${name}_token_id`);
+  for (const key of ['pre', 'tokens', 'token_type', 'merges', 'add_bos_token', ...ids]) {
+    const name = `tokenizer.ggml.${key}`;
+    expect(keys.get(name), name).toEqual(expected.keys.get(name) ?? 'a value');
+  }
+  expect(notices).toEqual(expected.notices);
+});
+
+test('an older tekken.json gets the special tokens that mistral-common gives it', async () => {
+  const checkpoint = await withTekken((tekken) => {
+    tekken['special_tokens'] = undefined;
+  });
+  const tokens = (await checkpoint.describe()).keys.get('tokenizer.ggml.tokens') as string[];
+  expect([1, 3, 9, 11, 17, 20].map((id) => tokens[id]).join(' ')).toBe(
+    '<s> [INST] [TOOL_CALLS] <pad> [SYSTEM_PROMPT] <SPECIAL_20>',
+  );
+});
+
+test('a note asks for a chat template', async () => {
+  const checkpoint = await withTekken();
+  checkpoint.files.delete('chat_template.jinja');
+  expect((await checkpoint.describe()).notices.join()).toContain('has no chat template');
+});
+
+test('tekken.json is ignored beside another tokenizer', () => {
+  expect(usesTekken(['tekken.json', 'tokenizer.json'])).toBe(false);
+});
+
+test.each<[string, (tekken: Values) => void, string]>([
+  ['another pattern', ({ config }) => Object.assign(config, { pattern: '\\w+' }), 'QD-2408'],
+  ['a gap in its ranks', ({ vocab }) => vocab.splice(5, 1), 'QD-2206'],
+  ['too few tokens', ({ vocab }) => vocab.splice(300), 'QD-2206'],
+  ['invalid base64', ({ vocab }) => Object.assign(vocab[5], { token_bytes: '=' }), 'QD-2206'],
+  ['a repeated token', ({ vocab }) => Object.assign(vocab[5], vocab[4], { rank: 5 }), 'QD-2206'],
+])('tekken.json with %s is refused', async (_, change, code) => {
+  const refusal = new RegExp(`${code}.*tekken\\.json`);
+  await expect((await withTekken(change)).describe()).rejects.toThrow(refusal);
+});
