@@ -120,14 +120,14 @@ export class Service implements LocalService {
       guestAccess: options.guestAccess,
       openSource: (
         source: string,
-        { hub: access = {}, keepSource: keep = false, signal, dryRun }: SourceOptions = {},
+        { hub: access = {}, keepSource: keep = false, signal, dryRun, notify }: SourceOptions = {},
       ) => {
         const { dataDirectory } = settings;
         const hashing = { hashFile, digestCache: join(dataDirectory, 'source-digests.json') };
         if (!isHubSource(source)) return openSource(source, hashing);
         log.hide(access.token);
         const directory = join(dataDirectory, 'hub');
-        return openHub(source, { ...hashing, directory, access, keep, signal, dryRun });
+        return openHub(source, { ...hashing, directory, access, keep, signal, dryRun, notify });
       },
       openFile: openSourceFile,
       openPublishTarget,

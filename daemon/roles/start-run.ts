@@ -36,7 +36,9 @@ export async function startRun(
   try {
     const progress = new Progress(own.clock, report);
     const { request, openFile } = await fetchMatrices(asked, own, progress, drain);
-    const ports = { ...own, openFile };
+    const openSource: StartPorts['openSource'] = (source, options) =>
+      own.openSource(source, { signal: drain, ...options, notify: onNotice });
+    const ports = { ...own, openFile, openSource };
     const start = (used: StartPorts): Promise<void> =>
       keepPlainText(request, report, (tried, tell) => carryOut(tried, used, tell, drain));
     if (guestAccess !== undefined && WITH_GUESTS.includes(request.kind)) {

@@ -12,6 +12,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { letGo, orAborted, partsOf } from './hub-body.ts';
 import { hubFaults } from './hub-faults.ts';
 import { bareEtag, firstHeader, type HubFile } from './hub-file.ts';
+import type { Outage } from './hub-outage.ts';
 import { isPassing, Passing } from './hub-replies.ts';
 import { type HubReply, type HubTransport, Silence } from './hub-transport.ts';
 
@@ -58,6 +59,11 @@ export class HubRepository {
 
   get hubUrl(): string {
     return this.#transport.hubUrl;
+  }
+
+  /** From now on, reads wait for a hub that is down instead of failing. */
+  waitOut(outage: Outage): void {
+    this.#transport.waitOut(outage);
   }
 
   /** @throws FaultError QD-2515 */

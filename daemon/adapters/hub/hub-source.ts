@@ -24,6 +24,7 @@ import type { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
 import { type FetchOptions, fetchFiles, fetchRange } from './hub-fetch.ts';
 import type { HubFile } from './hub-file.ts';
+import { Outage } from './hub-outage.ts';
 import { type HubRepository, readInto } from './hub-repository.ts';
 import type { HubStore } from './hub-store.ts';
 
@@ -44,6 +45,9 @@ interface HubSourceOptions extends SourceDirectoryOptions {
   readonly trimCache?: () => Promise<unknown>;
   readonly cachedBytes?: () => Promise<number>;
   readonly dryRun?: boolean;
+  /** Tells the user of a run that it is waiting for the hub. Without it, an outage ends the download. */
+  readonly notify?: (text: string) => void;
+  readonly signal?: AbortSignal;
   readonly onClosed?: () => void;
 }
 
@@ -99,6 +103,10 @@ class HubSource implements Source {
     this.#store = store;
     this.#files = files;
     this.#options = options;
+    const { notify, dryRun, signal } = options;
+    const outage = notify && !dryRun ? new Outage(notify, signal) : undefined;
+    // Not while headers are read: a storage that a firewall blocks is reported at once.
+    const beginDownload = (): void => outage && repository.waitOut(outage);
     this.remote = {
       repository: repository.repository,
       commit: repository.commit,
@@ -107,9 +115,13 @@ class HubSource implements Source {
       missingBytes: (wanted) => this.#turns.takeAll(() => this.#missingBytes(wanted)),
       fetch: (wanted, onBytes, signal) => {
         const files = wanted.map((name) => this.#file(name));
+        beginDownload();
         return this.#bring(files, { onBytes, signal });
       },
-      read: (file, offset, into, signal) => this.#readRange(file, offset, into, signal),
+      read: (file, offset, into, signal) => {
+        beginDownload();
+        return this.#readRange(file, offset, into, signal);
+      },
       cachedBytes: async () => (await options.cachedBytes?.()) ?? 0,
       evict: (files) => this.#turns.takeAll(() => this.#evict(files)),
       forget: (isDry) => this.#forget(isDry),

@@ -13,6 +13,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { DiskBlob } from './disk-blob.ts';
 import { letGo, orAborted, partsOf, sentenceIn } from './hub-body.ts';
 import { hubFaults } from './hub-faults.ts';
+import type { Outage } from './hub-outage.ts';
 import { faultOfReply, isPassing, Passing, passingOf } from './hub-replies.ts';
 
 interface HubTransportOptions {
@@ -54,7 +55,7 @@ export interface HubReply {
 
 // The hub redirects once for a file, twice in a renamed repository.
 const REDIRECTS_MAX = 5;
-// About two minutes with the backoff: longer than the restart of a router.
+// The waits between them add up to 32 to 62 s. A run that is downloading goes on for longer (hub-outage.ts).
 const ATTEMPTS_MAX = 8;
 // If a hub has never answered, its address is wrong or there is no network, and the user wants to know.
 const FIRST_ATTEMPTS_MAX = 3;
@@ -102,6 +103,7 @@ export class HubTransport {
   readonly #repository: string;
   readonly #send: typeof fetch;
   #hasAnswered = false;
+  #outage: Outage | undefined;
   readonly #wait: NonNullable<HubTransportOptions['wait']>;
 
   constructor({ url, token, login, repository, send = fetch, wait = pause }: HubTransportOptions) {
@@ -120,6 +122,11 @@ export class HubTransport {
 
   get repository(): string {
     return this.#repository;
+  }
+
+  /** From now on, requests wait for a hub that is down instead of failing. */
+  waitOut(outage: Outage): void {
+    this.#outage = outage;
   }
 
   /**
@@ -247,20 +254,49 @@ export class HubTransport {
     signal: AbortSignal | undefined,
   ): Promise<Result> {
     let failures = 0;
-    for (;;) {
-      try {
-        return await work(() => {
-          failures = 0;
-        });
-      } catch (error) {
-        signal?.throwIfAborted();
-        if (!isPassing(error)) throw error;
-        const passing = passingOf(error);
-        const most = this.#hasAnswered ? ATTEMPTS_MAX : FIRST_ATTEMPTS_MAX;
-        if (++failures >= most) throw passing.fault;
-        await this.#wait(waitBefore(failures, passing), signal);
+    let waitedMs = 0;
+    const request = Symbol();
+    const onProgress = (): void => {
+      [failures, waitedMs] = [0, 0];
+      this.#outage?.recover(request);
+    };
+    try {
+      for (;;) {
+        try {
+          const result = await work(onProgress);
+          onProgress();
+          return result;
+        } catch (error) {
+          signal?.throwIfAborted();
+          if (!isPassing(error)) throw error;
+          waitedMs += await this.#backOff(request, passingOf(error), ++failures, waitedMs, signal);
+        }
       }
+    } finally {
+      this.#outage?.leave(request);
     }
+  }
+
+  /** Waits before the next attempt and returns for how long, or throws the fault if there is to be none. */
+  async #backOff(
+    request: symbol,
+    passing: Passing,
+    failures: number,
+    waitedMs: number,
+    signal: AbortSignal | undefined,
+  ): Promise<number> {
+    const outage = this.#outage;
+    if (outage?.covers(passing)) {
+      // A hub that keeps asking for no wait at all must not be flooded for hours.
+      const waitMs = Math.max(passing.waitMs ?? 0, backoffMs(failures));
+      outage.beforeWait(request, passing.fault, waitedMs, waitMs);
+      await this.#wait(waitMs, signal ? AbortSignal.any([signal, outage.signal]) : outage.signal);
+      return waitMs;
+    }
+    if (failures >= (this.#hasAnswered ? ATTEMPTS_MAX : FIRST_ATTEMPTS_MAX)) throw passing.fault;
+    const waitMs = waitBefore(failures, passing);
+    await this.#wait(waitMs, signal);
+    return waitMs;
   }
 
   async #once(
@@ -409,6 +445,10 @@ function waitBefore(failures: number, { fault, waitMs }: Passing): number {
     const why = `it asks to wait for ${Math.round(waitMs / 1000)} s`;
     throw new FaultError(fault.kind, { ...fault.detail, why });
   }
+  return backoffMs(failures);
+}
+
+function backoffMs(failures: number): number {
   const longest = Math.min(WAIT_MS_MAX, WAIT_MS_FIRST * 2 ** (failures - 1));
   // Jitter, so that clients which were refused together do not come back together.
   return longest * (0.5 + Math.random() / 2);

@@ -39,6 +39,8 @@ interface OpenHubOptions extends SourceDirectoryOptions {
   readonly keep: boolean;
   /** Whether only headers and small files will be read. */
   readonly dryRun?: boolean;
+  /** Tells the user of a run that it is waiting for the hub. */
+  readonly notify?: (text: string) => void;
   /** Aborts the requests. */
   readonly signal?: AbortSignal;
 }

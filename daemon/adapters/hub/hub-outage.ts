@@ -1,0 +1,57 @@
+/** Decides how long a run waits for a hub that is down, and tells the user once for all its requests. */
+
+import { FaultError } from '../../../proto/fault.ts';
+import { hubFaults } from './hub-faults.ts';
+import type { Passing } from './hub-replies.ts';
+
+const OUTAGE_HOURS_MAX = 2;
+const OUTAGE_MS_MAX = OUTAGE_HOURS_MAX * 3_600_000;
+// A shorter interruption is not worth a notice.
+const QUIET_MS_MAX = 10_000;
+
+export class Outage {
+  /** Aborts when the run is interrupted. */
+  readonly signal: AbortSignal;
+  readonly #notify: (text: string) => void;
+  /** The requests that have been failing for a while. */
+  readonly #waiting = new Set<symbol>();
+
+  constructor(notify: (text: string) => void, signal = new AbortController().signal) {
+    this.#notify = notify;
+    this.signal = signal;
+  }
+
+  /** Whether waiting can help. It cannot if the hub answers, but wrongly or with a refusal. */
+  covers({ fault, waitMs = 0 }: Passing): boolean {
+    const isDown = fault.kind === hubFaults.unreachable || fault.kind === hubFaults.busy;
+    return isDown && waitMs <= OUTAGE_MS_MAX;
+  }
+
+  /** @throws FaultError of the same kind as `fault` if the request has waited long enough */
+  beforeWait(request: symbol, fault: FaultError, waitedMs: number, waitMs: number): void {
+    const { kind, detail } = fault;
+    if (waitedMs >= OUTAGE_MS_MAX) {
+      const why = `${detail.why}; gave up after ${OUTAGE_HOURS_MAX} hours`;
+      throw new FaultError(kind, { ...detail, why }, { cause: fault });
+    }
+    if (waitedMs + waitMs <= QUIET_MS_MAX) return;
+    if (this.#waiting.size === 0) {
+      this.#notify(
+        `waiting for the hub (${detail.why}); retrying for up to ${OUTAGE_HOURS_MAX} hours`,
+      );
+    }
+    this.#waiting.add(request);
+  }
+
+  /** The request has received data. */
+  recover(request: symbol): void {
+    if (this.#waiting.delete(request) && this.#waiting.size === 0) {
+      this.#notify('the hub is back; the download continues');
+    }
+  }
+
+  /** The request has ended, with or without success. */
+  leave(request: symbol): void {
+    this.#waiting.delete(request);
+  }
+}
