@@ -32,7 +32,7 @@ export const handledFaults = {
     code: 'QD-8433',
     exit: exitCodes.input,
     what: 'the chat template of SOURCE rejects a conversation',
-    hint: 'use the roles, and their order, that the model was trained on',
+    hint: 'write conversations as the model card shows them, or give plain text samples: {"text":"..."}',
   },
   locked: {
     code: 'QD-6103',

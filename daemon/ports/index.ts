@@ -28,6 +28,7 @@ export type { RegisterPlan } from '../core/models/forward/registers.ts';
 export type { Layer, Operation, Register, TensorName, Weight } from '../core/models/forward.ts';
 export type { LinkSpeed } from '../core/schedule/transfer-time.ts';
 export type { Calling, CallOptions, Method, Methods, Work } from './calls.ts';
+export type { ChatTemplate } from './chat-template.ts';
 export type { OpenOptions, OutputDirectory, OutputFile, PieceDigests } from './outputs.ts';
 export type { PublishedFile, PublishedState, PublishTarget, SentFile } from './publish.ts';
 export type { RemoteFiles, Source, SourceEntry } from './source.ts';
@@ -253,15 +254,6 @@ export interface TextTokenizer {
    * @throws FaultError if a run of characters is too long
    */
   encode(text: string, signal?: AbortSignal, idsMax?: number): Promise<Int32Array>;
-}
-
-/** Formats conversations as the model was trained on them. */
-export interface ChatTemplate {
-  /** @throws FaultError if the template refuses the messages, or takes too much time or memory */
-  render(
-    messages: readonly { readonly role: string; readonly content: string }[],
-    tools?: unknown,
-  ): string;
 }
 
 /** The daemon's log. Writing to it neither throws nor waits. */

@@ -25,7 +25,7 @@ test('blocks take the white space around them away, as templates are written for
   ).toBe('user;\nmodel;\n');
 });
 
-test('there is no clock', () => {
+test('a template that tests for strftime_now keeps its own date', () => {
   expect(render("{{ strftime_now('%d') if strftime_now is defined else 'none' }}")).toBe('none');
 });
 

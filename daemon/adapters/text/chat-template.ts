@@ -4,13 +4,15 @@
  *   Jinja text + names of special tokens ──▶ openChatTemplate ──▶ render(messages) ──▶ text
  *
  * The template is untrusted code. @huggingface/jinja runs it without access to this process. Its time, its
- * ranges and its result have limits, and it has no clock, so that the same messages always give the same text.
+ * ranges and its result have limits, and its date is fixed, so that the same messages always give the same text.
  */
 
 import { createContext, Script } from 'node:vm';
 import { Environment, Interpreter, parse, tokenize } from '@huggingface/jinja';
+import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ChatTemplate } from '../../ports/index.ts';
+import { strftimeNow } from './strftime.ts';
 import { textFaults } from './text-faults.ts';
 
 // Published templates take a few milliseconds; the rest is for busy machines.
@@ -34,11 +36,21 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
     textFaults.badTemplate,
   );
   return {
-    render(messages, tools) {
-      const { value }: { readonly value: unknown } = bounded(
-        () => new Interpreter(environment(messages, tools, options)).run(program),
-        textFaults.refusedMessages,
-      );
+    render(messages, tools, corrections = ALL_CORRECTIONS) {
+      const Evaluator = corrections.has('template-inputs') ? PythonInterpreter : Interpreter;
+      const run = (functions: object): { readonly value: unknown } => {
+        const variables = { ...options.namedTexts, ...functions, messages };
+        return new Evaluator(environment(variables, tools)).run(program);
+      };
+      const { value } = bounded(() => {
+        try {
+          // A template that tests for strftime_now has a date of its own, and keeps it.
+          return run({});
+        } catch (error) {
+          if (!corrections.has('template-date') || !template.includes('strftime_now')) throw error;
+          return run({ strftime_now: strftimeNow });
+        }
+      }, textFaults.refusedMessages);
       if (typeof value !== 'string') throw new FaultError(textFaults.badTemplate);
       if (value.length > RENDERED_CHARACTERS_MAX) {
         const why = `${value.length} characters, but the limit is ${RENDERED_CHARACTERS_MAX}`;
@@ -50,12 +62,47 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
   };
 }
 
-/** The functions that a template may use. Without `strftime_now`, templates use a fixed date. */
-function environment(
-  messages: readonly object[],
-  tools: unknown,
-  { namedTexts }: ChatTemplateOptions,
-): InstanceType<typeof Environment> {
+interface JinjaValue {
+  readonly type: string;
+  readonly value: unknown;
+}
+
+interface JinjaNode {
+  readonly type: string;
+  readonly value?: unknown;
+  readonly operator?: { readonly value: string };
+}
+
+const pythonNames = new Map<unknown, string>([
+  [true, 'True'],
+  [false, 'False'],
+]);
+
+/** Follows Python's Jinja where the library would print the arguments of a tool call differently. */
+class PythonInterpreter extends Interpreter {
+  evaluate(node: JinjaNode | undefined, scope: unknown): JinjaValue {
+    const result: JinjaValue = super.evaluate(node, scope);
+    const name = pythonNames.get(result.value);
+    if (name !== undefined) result.toString = () => name;
+    // Where Python refuses to add a mapping to a string, the library appends this.
+    if (node?.operator?.value === '+' && typeof result.value === 'string') {
+      if (result.value.endsWith('[object Map]'))
+        throw new Error('cannot add a mapping to a string');
+    }
+    return result;
+  }
+
+  applyFilter(operand: JinjaValue, filter: JinjaNode, scope: unknown): JinjaValue {
+    const name = operand.type === 'NullValue' ? 'None' : pythonNames.get(operand.value);
+    if (filter.value !== 'string' || name === undefined) {
+      return super.applyFilter(operand, filter, scope);
+    }
+    return super.evaluate({ type: 'StringLiteral', value: name }, scope);
+  }
+}
+
+/** The variables and functions that a template may use. */
+function environment(variables: object, tools: unknown): InstanceType<typeof Environment> {
   const values = {
     true: true,
     True: true,
@@ -67,8 +114,7 @@ function environment(
     raise_exception: (why: unknown) => {
       throw new Error(String(why));
     },
-    ...namedTexts,
-    messages,
+    ...variables,
     ...(tools !== undefined && { tools }),
     add_generation_prompt: false,
   };

@@ -20,11 +20,31 @@ import { encodingHint } from '../../../proto/encoding/decode-text.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { Table, TableRow } from '../../ports/index.ts';
 
+type Json = TableRow[string];
+
 const BLOCK_BYTES = 1024 * 1024;
 const CSV_ROW_BYTES_MAX = 64 * 1024 * 1024;
+// Excel has 16,384.
+const CSV_COLUMNS_MAX = 65_536;
 // A row group is decoded whole. Those on the Hugging Face Hub have about 100 MB.
 const ROW_GROUP_BYTES_MAX = 1024 * 1024 * 1024;
 const ROW_GROUP_VALUES_MAX = 2 ** 24;
+// Each row becomes an object of about 100 bytes, however well it was compressed.
+const BATCH_ROWS = 2 ** 18;
+
+const EXPORT_HINT = 'export its text as JSON lines: {"text":"..."}';
+const QUOTE_HINT =
+  'put double quotes around each field that contains a delimiter or a line break, and double the quotes inside it';
+
+/** A table that downloading again would not help. */
+class UnusableTable extends Error {
+  readonly hint: string;
+
+  constructor(message: string, hint = EXPORT_HINT) {
+    super(message);
+    this.hint = hint;
+  }
+}
 
 /** @throws FaultError QD-8404 if CSV is not UTF-8, QD-8416 if the table is malformed */
 export async function* readTable(table: Table): AsyncGenerator<TableRow> {
@@ -33,9 +53,10 @@ export async function* readTable(table: Table): AsyncGenerator<TableRow> {
     yield* format.name === 'CSV' ? csvRows(table, format.delimiter) : parquetRows(table);
   } catch (cause) {
     if (cause instanceof FaultError) throw cause;
+    const hint = cause instanceof UnusableTable ? cause.hint : undefined;
     throw new FaultError(
       faults.badTable,
-      { file, why: `${format.name}: ${describe(cause)}` },
+      { file, why: `${format.name}: ${describe(cause)}`, hint },
       { cause },
     );
   }
@@ -51,10 +72,36 @@ function describe(error: unknown): string {
   return reasonOf(error);
 }
 
-function csvRows(table: Table, delimiter: string): AsyncIterable<TableRow> {
+async function* csvRows(table: Table, delimiter: string): AsyncGenerator<TableRow> {
+  let header: string[] | undefined;
+  let wanted: (readonly [name: string, index: number])[] = [];
+  let row = 0;
+  for await (const fields of csvRecords(table, delimiter)) {
+    if (fields.length > CSV_COLUMNS_MAX) {
+      throw new UnusableTable(`it has more columns than the limit of ${CSV_COLUMNS_MAX}`);
+    }
+    if (header === undefined) {
+      header = fields.map((name) => name.trim().toLowerCase());
+      wanted = header.flatMap((name, index) => (table.isWanted(name) ? [[name, index]] : []));
+      continue;
+    }
+    row++;
+    // A blank line and trailing delimiters lose no text; any other mismatch may be a split field.
+    const unmatched = fields.length < header.length ? fields : fields.slice(header.length);
+    if (unmatched.some((field) => field.trim() !== '')) {
+      const why = `row ${row} has ${fields.length} fields, but the header has ${header.length}`;
+      throw new UnusableTable(why, QUOTE_HINT);
+    }
+    yield Object.fromEntries(wanted.map(([name, index]) => [name, fields[index] ?? '']));
+  }
+}
+
+function csvRecords(table: Table, delimiter: string): AsyncIterable<string[]> {
   const parser = parse({
     delimiter,
-    columns: (header: string[]) => header.map((name) => name.trim().toLowerCase()),
+    // Whatever follows this many fields stays in one piece.
+    ignore_last_delimiters: CSV_COLUMNS_MAX + 1,
+    relax_column_count: true,
     record_delimiter: ['\r\n', '\n', '\r'],
     relax_quotes: true,
     skip_empty_lines: true,
@@ -86,17 +133,31 @@ async function* parquetRows({ bytes, read, isWanted }: Table): AsyncGenerator<Ta
   const metadata = await parquetMetadataAsync(file);
   const names = parquetSchema(metadata).children.map(({ element }) => element.name);
   const columns = names.filter((name) => isWanted(name.toLowerCase()));
-  if (columns.length === 0) throw new Error(`it has no text column, only ${names.join(', ')}`);
+  if (columns.length === 0)
+    throw new UnusableTable(`it has no text column, only ${names.join(', ')}`);
   let rowStart = 0;
   for (const group of metadata.row_groups) {
     checkSize(group, columns);
-    const rowEnd = rowStart + Number(group.num_rows);
-    const range = { file, metadata, columns, rowStart, rowEnd };
-    for (const row of await parquetReadObjects({ ...range, compressors })) {
-      yield Object.fromEntries(columns.map((name) => [name.toLowerCase(), row[name] ?? null]));
+    const groupEnd = rowStart + Number(group.num_rows);
+    while (rowStart < groupEnd) {
+      const rowEnd = Math.min(groupEnd, rowStart + BATCH_ROWS);
+      const range = { file, metadata, columns, rowStart, rowEnd };
+      for (const row of await parquetReadObjects({ ...range, compressors })) {
+        yield Object.fromEntries(
+          columns.map((name) => [name.toLowerCase(), toJson(row[name] ?? null)]),
+        );
+      }
+      rowStart = rowEnd;
     }
-    rowStart = rowEnd;
   }
+}
+
+/** INT64 arrives as BigInt, which JSON and templates do not have. */
+function toJson(value: unknown): Json {
+  if (typeof value === 'bigint') return Number(value);
+  if (Array.isArray(value)) return value.map(toJson);
+  if (value?.constructor !== Object) return value as Json;
+  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, toJson(each)]));
 }
 
 function checkSize(group: RowGroup, columns: readonly string[]): void {
@@ -107,13 +168,15 @@ function checkSize(group: RowGroup, columns: readonly string[]): void {
     values = Math.max(values, Number(chunk.num_values));
   }
   if (bytes > ROW_GROUP_BYTES_MAX || values > ROW_GROUP_VALUES_MAX) {
-    throw new Error(`a row group has more than 1 GiB of text or ${ROW_GROUP_VALUES_MAX} values`);
+    throw new UnusableTable(
+      `a row group has more than 1 GiB of text or ${ROW_GROUP_VALUES_MAX} values`,
+    );
   }
 }
 
 /** A page states its own size, which need not agree with its row group's. */
 function pageBytes(bytes: number): number {
-  if (bytes > ROW_GROUP_BYTES_MAX) throw new Error('a page has more than 1 GiB');
+  if (bytes > ROW_GROUP_BYTES_MAX) throw new UnusableTable('a page has more than 1 GiB');
   return bytes;
 }
 

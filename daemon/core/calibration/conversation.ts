@@ -15,10 +15,14 @@ import type { Fail } from './json-parts.ts';
 export interface ChatMessage {
   readonly role: string;
   readonly content: string;
-  /** An assistant's tool calls, in the form that templates expect. */
+  /** The content as the file has it, if that is a list of parts. */
+  readonly parts?: Json;
+  /** An assistant's tool calls. */
   readonly tool_calls?: Json;
   /** The name of the tool that answers. */
   readonly name?: string;
+  /** The call that it answers. */
+  readonly tool_call_id?: string;
 }
 
 /** What a template formats, or a text that is used verbatim. */
@@ -86,6 +90,24 @@ export function conversationsOf(value: Json, fail: Fail): Content[] {
   return isMissing ? [] : fail('there is no list of messages and no text');
 }
 
+/** Whether a row has a known format, but lacks a value that the format needs. */
+export function isIncomplete(row: Json): boolean {
+  if (Array.isArray(row)) return row.length === 0 || row.some(lacksContent);
+  if (!isJsonObject(row) || exportedChat(row) !== undefined) return false;
+  const list = firstOf(row, lists);
+  if (list !== undefined) return list === '' || (Array.isArray(list) && isIncomplete(list));
+  const has = (keys: readonly string[]): boolean => firstOf(row, keys) !== undefined;
+  if (has(texts) || (has(questions) && has(answers))) return false;
+  return Object.keys(row).some(isSampleColumn);
+}
+
+function lacksContent(message: Json): boolean {
+  if (!isJsonObject(message) || !isMessage(message)) return false;
+  const { content, value, tool_calls: calls } = message;
+  const isNull = (content === null || value === null) && (content ?? value ?? null) === null;
+  return isNull && !(Array.isArray(calls) && calls.length > 0);
+}
+
 function answered(
   { system, input }: JsonObject,
   [question, answer]: readonly [Json, Json],
@@ -95,7 +117,9 @@ function answered(
   return [
     ...(typeof system === 'string' && system !== '' ? [{ role: 'system', content: system }] : []),
     ...turnOf('user', question, fail).map((message) => {
-      return given === '' ? message : { ...message, content: `${message.content}${given}` };
+      return given === ''
+        ? message
+        : { ...message, content: `${message.content}${given}`, parts: undefined };
     }),
     ...turnOf('assistant', answer, fail),
   ];
@@ -129,7 +153,7 @@ export function messagesOf(list: Json, fail: Fail): ChatMessage[] {
 }
 
 function messageOf(message: JsonObject, fail: Fail): ChatMessage {
-  const { from, tool_calls: calls, name } = message;
+  const { from, tool_calls: calls } = message;
   const role = message['role'] ?? (typeof from === 'string' ? (speakers[from] ?? from) : undefined);
   if (typeof role !== 'string' || role === '' || role.length > ROLE_LENGTH_MAX) {
     return fail('has no role');
@@ -143,7 +167,15 @@ function messageOf(message: JsonObject, fail: Fail): ChatMessage {
     role,
     content,
     ...(hasCalls ? { tool_calls: calls } : {}),
-    ...(typeof name === 'string' ? { name } : {}),
+    ...toolNames(message),
+    ...(Array.isArray(raw) ? { parts: raw } : {}),
+  };
+}
+
+function toolNames({ name, tool_call_id }: JsonObject): Pick<ChatMessage, 'name' | 'tool_call_id'> {
+  return {
+    ...(typeof name === 'string' && { name }),
+    ...(typeof tool_call_id === 'string' && { tool_call_id }),
   };
 }
 

@@ -2,13 +2,15 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { correctionsOf } from '../../../proto/corrections.ts';
+import { RowFilter } from './row-filter.ts';
 import { paragraphsOf, type Sample, SampleReader, sampleFormatOf } from './samples.ts';
 
-/** Reads a file in blocks of so many bytes. */
+/** Reads a file in blocks of so many bytes, and keeps its empty rows. */
 function readSamples(file: string, text: string, blockBytes = 7): Sample[] {
   const bytes = new TextEncoder().encode(text);
   if (sampleFormatOf(bytes)?.name !== 'JSON') return [...paragraphsOf(file, text)];
-  const reader = new SampleReader(file);
+  const reader = new SampleReader(file, new RowFilter(file, correctionsOf('0.4.0')));
   const samples: Sample[] = [];
   for (let at = 0; at < bytes.length; at += blockBytes) {
     samples.push(...reader.push(bytes.subarray(at, at + blockBytes)));
@@ -105,12 +107,12 @@ test.each<[string, unknown]>([
   ],
 ])('%s is a conversation, on lines and in a list over many', (_form, sample) => {
   const lines = `${JSON.stringify(sample)}\n\n${JSON.stringify(sample)}\n`;
-  expect(readSamples('f', lines).map(({ content }) => content)).toEqual([asked, asked]);
+  expect(readSamples('f', lines).map(({ content }) => content)).toMatchObject([asked, asked]);
   for (const list of [
     JSON.stringify([sample, sample]),
     JSON.stringify([sample, sample], null, 2),
   ]) {
-    expect(readSamples('f', list).map(({ content }) => content)).toEqual([asked, asked]);
+    expect(readSamples('f', list).map(({ content }) => content)).toMatchObject([asked, asked]);
   }
 });
 

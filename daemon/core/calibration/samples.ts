@@ -9,9 +9,10 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { type Json, type JsonObject, parseJson } from '../checkpoint/json.ts';
-import { type Content, conversationsOf, isMessage, isSampleColumn } from './conversation.ts';
+import { type Content, isMessage, isSampleColumn } from './conversation.ts';
 import { calibrationFaults as faults } from './faults.ts';
 import { type Fail, JsonParts } from './json-parts.ts';
+import type { RowFilter } from './row-filter.ts';
 import { type Label, labelOf } from './text-blend.ts';
 
 export interface Sample {
@@ -43,22 +44,29 @@ export function sampleFormatOf(head: Uint8Array): SampleFormat | undefined {
 }
 
 /** The samples in a row of a table. @throws FaultError QD-8409 */
-export function samplesOfRow(file: string, row: JsonObject, number: number): Sample[] {
+export function samplesOfRow(
+  file: string,
+  row: JsonObject,
+  number: number,
+  filter: RowFilter,
+): Sample[] {
   const place = `row ${number}`;
   const fail: Fail = (why) => {
     throw new FaultError(faults.badMessages, { file, why: `${place}: ${why}` });
   };
-  return conversationsOf(row, fail).map((content) => ({ place, content }));
+  return filter.read(row, place, fail).map((content) => ({ place, content }));
 }
 
 /** A streaming reader of JSON samples that retains nothing it has read. */
 export class SampleReader {
   readonly #file: string;
   readonly #parts: JsonParts;
+  readonly #filter: RowFilter;
   #count = 0;
 
   /** @param file as the user wrote it */
-  constructor(file: string) {
+  constructor(file: string, filter: RowFilter) {
+    this.#filter = filter;
     this.#file = file;
     this.#parts = new JsonParts(
       (first) => first.trim() === '' || isMessage(parse(first, () => ({}))),
@@ -71,7 +79,7 @@ export class SampleReader {
     for (const { text, place } of this.#parts.push(block)) {
       const fail: Fail = (why) => this.#refuse(`${place}: ${why}`);
       const value = parse(text, fail);
-      for (const content of conversationsOf(value, fail)) {
+      for (const content of this.#filter.read(value, place, fail)) {
         this.#count++;
         yield { place, content, label: labelOf(value) };
       }
@@ -81,6 +89,7 @@ export class SampleReader {
   /** @throws FaultError QD-8409 if the file ends inside a value, QD-8410 if it had no samples */
   end(): void {
     this.#parts.end();
+    this.#filter.end();
     if (this.#count === 0) throw new FaultError(faults.noSamples, { file: this.#file });
   }
 

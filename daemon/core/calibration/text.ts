@@ -72,9 +72,11 @@ const UNUSED_IN_1252: readonly number[] = [0x81, 0x8d, 0x8f, 0x90, 0x9d];
 
 function asEncoding(encoding: string, file: string): { why: string; hint: string } {
   const name = encoding === 'CP1252' ? 'Windows-1252' : encoding;
+  // The extension tells a table from plain text.
+  const converted = file.replace(/(\.\w+)?$/, '-utf8$1');
   return {
     why: `it looks like ${name}`,
-    hint: `convert it: iconv -f ${encoding} -t UTF-8 ${shellWord(file)} > text.txt`,
+    hint: `convert it: iconv -f ${encoding} -t UTF-8 ${shellWord(file)} > ${shellWord(converted)}`,
   };
 }
 

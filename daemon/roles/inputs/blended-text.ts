@@ -6,13 +6,9 @@
 
 import { joinNumbers } from '../../../proto/encoding/bytes.ts';
 import type { TextKind } from '../../../proto/events/score.ts';
-import { FaultError } from '../../../proto/fault.ts';
-import { handledFaults } from '../../../proto/handled-faults.ts';
 import { CHUNKS_MIN } from '../../core/calibration/chunks.ts';
-import type { ChatMessage } from '../../core/calibration/conversation.ts';
 import type { Sample } from '../../core/calibration/samples.ts';
-import { type Label, MIX, plainTurns } from '../../core/calibration/text-blend.ts';
-import type { ChatTemplate } from '../../ports/index.ts';
+import { MIX } from '../../core/calibration/text-blend.ts';
 
 interface Mixing {
   readonly encode: (sample: Sample) => Promise<Int32Array>;
@@ -66,29 +62,4 @@ async function* chunksOf(
       yield ids.subarray(0, chunkTokens);
     }
   }
-}
-
-/**
- * The conversation rendered with the model's template. Falls back to plain turns if the template rejects it or
- * omits tool calls; undefined if it rejects those too.
- */
-export function framed(
-  template: ChatTemplate,
-  messages: readonly ChatMessage[],
-  { tools }: Label,
-): string | undefined {
-  const render = (...given: Parameters<ChatTemplate['render']>): string | undefined => {
-    try {
-      return template.render(...given);
-    } catch (error) {
-      // A template that is too slow is still an error: the chunks must not depend on the machine.
-      if (error instanceof FaultError && error.kind === handledFaults.refusedMessages)
-        return undefined;
-      throw error;
-    }
-  };
-  const text = render(messages, tools);
-  const withoutCalls = messages.map(({ tool_calls, ...message }) => message);
-  const isWhole = text !== undefined && (tools === undefined || text !== render(withoutCalls));
-  return isWhole ? text : render(plainTurns(messages, tools));
 }

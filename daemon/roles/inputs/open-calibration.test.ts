@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { correctionsOf, uncorrectedNotice } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
 import { openSource, openSourceFile } from '../../adapters/disk/source-directory.ts';
@@ -21,7 +22,6 @@ import { vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { isUsersText } from '../../core/importance/text-names.ts';
 import { describeModel } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
-import { framed } from './blended-text.ts';
 import { type OpenedCalibration, openCalibration } from './open-calibration.ts';
 import { openCheckpoint } from './open-checkpoint.ts';
 
@@ -286,24 +286,6 @@ test('any beginning of the default text has each kind in its share', async () =>
   expect(more.notices.join()).toContain(`the first ${kinds.length} chunks`);
 });
 
-test.each([
-  ['knows tools', '{{ tools[0] if tools }}: {{ messages[1].tool_calls[0] }}', 'add: call'],
-  [
-    'prints no tools',
-    '{% for m in messages %}{{ m.role }}: {{ m.content }};{% endfor %}',
-    'user: ["add"]\n\nsum?;assistant: ["call"];user: 3;',
-  ],
-  ['refuses all', '{{ raise_exception("no") }}', undefined],
-])('calls of tools in a template that %s', (_, template, text) => {
-  const messages = [
-    { role: 'user', content: 'sum?' },
-    { role: 'assistant', content: '', tool_calls: ['call'] },
-    { role: 'tool', content: '3' },
-  ];
-  const opened = openChatTemplate(template, { namedTexts: {} });
-  expect(framed(opened, messages, { kind: 'tools', tools: ['add'] })).toBe(text);
-});
-
 test('default-1 has chunks enough, and a name that says where it is from', async () => {
   const { calibration, files } = await openCalibration(
     calibrationRequest.parse({ default: true }),
@@ -405,6 +387,47 @@ describe('data sets', () => {
     expect((await recognized('renamed.txt')).files).toMatchObject([{ chat: false }]);
   });
 
+  const [full, half] = [
+    { prompt: 'Why?', response: whale },
+    { prompt: 'How?', response: null },
+  ];
+  const jsonl = (...rows: object[]): string => rows.map((row) => JSON.stringify(row)).join('\n');
+  const table = `prompt,response\nWhy?,"${whale}"\n`;
+
+  test.each([
+    ['null-first.jsonl', jsonl(half, full), 'line 1'],
+    ['null-later.jsonl', jsonl(full, half), 'line 2'],
+    ['empty-row.csv', `${table},\n`, 'row 2'],
+    ['spaces.csv', `${table}   \n`, 'row 2'],
+  ])('skips and counts the incomplete row of %s', async (name, content, place) => {
+    const wanted = await recognized(write('full.jsonl', jsonl(full)));
+    const { files, notices } = await recognized(write(name, content));
+    expect(files[0]?.tokens).toBe(wanted.files[0]?.tokens);
+    expect(notices).toContain(`skipped 1 empty or incomplete row of given/${name} (${place})`);
+  });
+
+  test.each([
+    ['old.jsonl', jsonl(half, full)],
+    ['old.csv', `${table},\n`],
+  ])('0.4.0 keeps the incomplete row of %s, with a notice', async (name, content) => {
+    const corrected = await recognized(write(name, content));
+    const files = [{ path: at(name), given: name }];
+    const request = calibrationRequest.parse({ files, ctx: 16, recognize: true });
+    const old = await openCalibration(request, model, ports, {
+      corrections: correctionsOf('0.4.0'),
+    });
+    expect(old.files[0]?.tokens).toBeGreaterThan(corrected.files[0]?.tokens ?? Number.NaN);
+    expect(old.notices).toContain(uncorrectedNotice('data-set-rows'));
+  });
+
+  test.each([
+    ['comment.jsonl', `// exported\n${jsonl(full)}`],
+    ['fence.md', `\`\`\`json\n${jsonl(full)}\n\`\`\``],
+  ])('says that %s is read as plain text', async (name, content) => {
+    const { notices } = await recognized(write(name, content));
+    expect(notices).toEqual([expect.stringContaining('is read as plain text')]);
+  });
+
   test('conversations in Parquet are those of JSON lines', async () => {
     const wanted = await recognized(fixture('chats.jsonl'));
     const { calibration } = await recognized(fixture('chats.parquet'));
@@ -419,6 +442,7 @@ describe('data sets', () => {
   test.each([
     ['QD-8416', /only id, label/, () => fixture('no-text.parquet')],
     ['QD-8416', /damaged$/, () => write('bad.parquet', `PAR1\x15\x04${'\0'.repeat(64)}PAR1`)],
+    ['QD-8416', /limit of 65536/, () => write('wide.csv', `text${','.repeat(70_000)}\n`)],
     ['QD-8416', /codec: LZ4/, () => fixture('texts-lz4.parquet')],
     [
       'QD-8416',

@@ -6,7 +6,11 @@
  * Conversations are read block by block, and nothing is read past the last chunk that is used.
  */
 
-import type { Corrections } from '../../../proto/corrections.ts';
+import {
+  ALL_CORRECTIONS,
+  type Corrections,
+  uncorrectedNotice,
+} from '../../../proto/corrections.ts';
 import { joinNumbers } from '../../../proto/encoding/bytes.ts';
 import type { CalibrationFile, Report } from '../../../proto/events/events.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
@@ -17,20 +21,21 @@ import {
   cutCalibration,
   type FileTokens,
 } from '../../core/calibration/chunks.ts';
-import { type Content, plainText } from '../../core/calibration/conversation.ts';
 import { calibrationFaults as faults } from '../../core/calibration/faults.ts';
+import { RowFilter } from '../../core/calibration/row-filter.ts';
 import { paragraphsOf, type Sample, sampleFormatOf } from '../../core/calibration/samples.ts';
 import { CALIBRATION_BYTES_MAX, calibrationText, checkHead } from '../../core/calibration/text.ts';
-import { type Label, plainTurns } from '../../core/calibration/text-blend.ts';
 import { type Vocabulary, vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { defaultDataset } from '../../core/importance/text-names.ts';
 import type { Model } from '../../core/models/family.ts';
 import type { ChatTemplate, Kernels, TextTokenizer, TextVocabulary } from '../../ports/index.ts';
-import { framed, mixChunks } from './blended-text.ts';
+import { mixChunks } from './blended-text.ts';
+import { ChatFormatter } from './chat-formatter.ts';
 import { readBytes } from './read-file.ts';
 import { type OpenFile, openGiven, readGivenFile } from './read-given-file.ts';
 import {
+  explainPlainText,
   type FirstSample,
   firstSample,
   jsonSamples,
@@ -81,10 +86,10 @@ export async function openCalibration(
   request: CalibrationRequest,
   model: CalibratedModel,
   ports: CalibrationPorts,
-  { signal }: CalibrationOptions = {},
+  options: CalibrationOptions = {},
 ): Promise<OpenedCalibration> {
   const vocabulary = vocabularyOf(model);
-  const reading = new Reading(request, vocabulary, ports, signal);
+  const reading = new Reading(request, vocabulary, ports, options);
   const read: ReadFile[] = [];
   const { ctx, minExpertTokens, chunks = Number.POSITIVE_INFINITY } = request;
   // A reserve holds all remaining chunks.
@@ -96,7 +101,7 @@ export async function openCalibration(
     read.push(found);
     if (chunksLeft !== undefined) chunksLeft -= Math.floor(found.ids.length / ctx);
   }
-  const options = {
+  const cutting = {
     chunkTokens: ctx,
     fromChunk: request.fromChunk,
     keepReserve: minExpertTokens !== undefined,
@@ -105,7 +110,7 @@ export async function openCalibration(
   const { calibration, chunksOfFiles } = cutCalibration(
     read,
     vocabulary.bos,
-    options,
+    cutting,
     ports.sha256,
   );
   const files = read.map(({ name, sha256, bytes, chat, ids }, index) => ({
@@ -116,7 +121,10 @@ export async function openCalibration(
     tokens: ids.length,
     chunks: chunksOfFiles[index] ?? 0,
   }));
-  const notices = [...read.flatMap((file) => file.notices), ...manyNotices(request, calibration)];
+  const notices = [
+    ...new Set(read.flatMap((file) => file.notices)),
+    ...manyNotices(request, calibration),
+  ];
   const kinds = read
     .flatMap((file) => file.kinds ?? Array.from({ length: file.ids.length / ctx }, () => file.name))
     .slice(request.fromChunk);
@@ -181,6 +189,7 @@ class Reading {
   readonly #vocabulary: Vocabulary;
   readonly #ports: CalibrationPorts;
   readonly #signal: AbortSignal | undefined;
+  readonly #corrections: Corrections;
   readonly #tokenizers = new Map<boolean, TextTokenizer>();
   #openedTemplate: ChatTemplate | undefined;
 
@@ -188,12 +197,13 @@ class Reading {
     request: CalibrationRequest,
     vocabulary: Vocabulary,
     ports: CalibrationPorts,
-    signal: AbortSignal | undefined,
+    { signal, corrections = ALL_CORRECTIONS }: CalibrationOptions,
   ) {
     this.#request = request;
     this.#vocabulary = vocabulary;
     this.#ports = ports;
     this.#signal = signal;
+    this.#corrections = corrections;
   }
 
   /** @param idsMax the ids that count: what follows them is not read */
@@ -209,12 +219,18 @@ class Reading {
       // Parquet cannot be read as plain text.
       const isAsked = format?.name === 'Parquet' || (file.chat ?? this.#request.chat);
       const isSought = this.#request.recognize === true && !isAsked;
-      const found = isSought ? await firstSample(given, dataSet) : {};
+      const found = isSought && dataSet ? await firstSample(dataSet, this.#corrections) : {};
+      const whyNot =
+        (isSought || isAsked) && !dataSet ? explainPlainText(given, head) : found.whyNot;
       const chat = isAsked || found.sample !== undefined;
-      const samples = chat && dataSet ? samplesIn(dataSet) : await this.#textOf(file, chat);
+      // An incomplete first row used to turn a data set into plain text.
+      const isMisread =
+        isSought && dataSet && !chat && (await firstSample(dataSet, ALL_CORRECTIONS)).sample;
+      const filter = new RowFilter(given, this.#corrections);
+      const formatter = new ChatFormatter(() => this.#template, this.#corrections);
+      const samples = chat && dataSet ? samplesIn(dataSet, filter) : await this.#textOf(file, chat);
       const most = { ids: idsMax, characters: this.#charactersMax(reader.bytes, file) };
-      const { ids, isCut, hasTurns } = await this.#idsOf(samples, given, most);
-      const isBare = hasTurns && this.#template === undefined;
+      const { ids, isCut } = await this.#idsOf(samples, formatter, given, most);
       return {
         name,
         given,
@@ -222,7 +238,11 @@ class Reading {
         chat,
         bytes: reader.bytes,
         sha256: hex(await this.#ports.kernels.sha256File(path, this.#signal)),
-        notices: noticesOf(given, { ...found, format: format?.name, isCut, isBare }),
+        notices: [
+          ...noticesOf(given, { ...found, whyNot, format: format?.name, isCut }),
+          ...(isMisread ? [uncorrectedNotice('data-set-rows')] : filter.notices),
+          ...formatter.notices(given),
+        ],
       };
     } finally {
       await reader.close();
@@ -236,10 +256,11 @@ class Reading {
     try {
       const { bytes } = reader;
       if (bytes > CALIBRATION_BYTES_MAX) throw new FaultError(faults.fileTooLarge, { file: given });
+      const formatter = new ChatFormatter(() => this.#template, this.#corrections);
       const { ids, kinds, inProportion } = await mixChunks(
-        jsonSamples(given, reader, this.#signal),
+        jsonSamples(given, reader, new RowFilter(given, this.#corrections), this.#signal),
         {
-          encode: async ({ content, label }) => (await this.#encode(content, idsMax, label)).ids,
+          encode: async (sample) => (await this.#encode(sample, formatter, idsMax)).ids,
           chunkTokens: ctx,
           chunksMax: idsMax / ctx,
           continues: chunks !== undefined,
@@ -256,7 +277,7 @@ class Reading {
         chat: true,
         bytes,
         sha256,
-        notices: isUneven ? [uneven] : [],
+        notices: [...(isUneven ? [uneven] : []), ...formatter.notices(name)],
       };
     } finally {
       await reader.close();
@@ -280,51 +301,45 @@ class Reading {
 
   async #idsOf(
     samples: Iterable<Sample> | AsyncIterable<Sample>,
+    formatter: ChatFormatter,
     file: string,
     most: { readonly ids: number; readonly characters: number },
-  ): Promise<{ readonly ids: Int32Array; readonly isCut: boolean; readonly hasTurns: boolean }> {
+  ): Promise<{ readonly ids: Int32Array; readonly isCut: boolean }> {
     const joined: Int32Array[] = [];
     let recent: Int32Array[] = [];
-    let [count, characters, hasTurns] = [0, 0, false];
+    let [count, characters] = [0, 0];
     for await (const { place, content } of samples) {
       const { text, ids } = await inFile(file, place, () =>
-        this.#encode(content, most.ids - count),
+        this.#encode({ content }, formatter, most.ids - count),
       );
       recent.push(ids);
       count += ids.length;
       characters += text.length;
-      hasTurns ||= typeof content !== 'string';
       if (count >= most.ids || characters >= most.characters) break;
       if (recent.length < SAMPLES_JOINED) continue;
       joined.push(joinNumbers(recent));
       recent = [];
     }
     const ids = joinNumbers([...joined, ...recent]).subarray(0, most.ids);
-    return { ids, isCut: characters >= most.characters, hasTurns };
+    return { ids, isCut: characters >= most.characters };
   }
 
   /** The ids with one BOS in front, if the vocabulary adds it and a template has not. */
   async #encode(
-    content: Content,
+    { content, label }: Sample,
+    formatter: ChatFormatter,
     idsMax: number,
-    label?: Label,
   ): Promise<{ text: string; ids: Int32Array }> {
     const { bos } = this.#vocabulary;
-    const { text, isFramed } = this.#format(content, label);
+    const { text, isFramed } =
+      typeof content === 'string'
+        ? { text: content, isFramed: false }
+        : formatter.format(content, label);
     // Names of special tokens that a template prints stand for those tokens.
     const tokenizer = this.#tokenizer(this.#request.parseSpecial || isFramed);
     const ids = await tokenizer.encode(text, this.#signal, idsMax);
     const isThere = bos === undefined || (isFramed && ids[0] === bos);
     return { text, ids: isThere ? ids : joinNumbers([Int32Array.of(bos), ids]) };
-  }
-
-  /** @param label of a sample of a mixed text, which has to suit every model */
-  #format(content: Content, label?: Label): { text: string; isFramed: boolean } {
-    if (typeof content === 'string') return { text: content, isFramed: false };
-    const template = this.#template;
-    const text = template && (label ? framed(template, content, label) : template.render(content));
-    if (text !== undefined) return { text, isFramed: true };
-    return { text: plainText(label ? plainTurns(content, label.tools) : content), isFramed: false };
   }
 
   #tokenizer(parseSpecial: boolean): TextTokenizer {
@@ -346,18 +361,15 @@ interface Done extends FirstSample {
   readonly format: string | undefined;
   /** Whether it has more text than is measured of any file. */
   readonly isCut: boolean;
-  /** Whether its conversations are used without a chat template. */
-  readonly isBare: boolean;
 }
 
 /** The notices for a file; none if it was read as requested. */
-function noticesOf(file: string, { sample, whyNot, format, isCut, isBare }: Done): string[] {
+function noticesOf(file: string, { sample, whyNot, format, isCut }: Done): string[] {
   const what = typeof sample?.content === 'string' ? `texts in ${format}` : 'conversations';
   return [
     sample &&
       `${file} contains ${what} and is read as such; use --no-chat to read it as plain text`,
     whyNot && `${file} is read as plain text: it has no conversations (${whyNot})`,
-    isBare && `the model has no chat template: only the message texts of ${file} are used`,
     isCut && `${file} is long, so only its beginning is used`,
   ].filter((text) => typeof text === 'string');
 }

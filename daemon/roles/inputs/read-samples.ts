@@ -1,8 +1,10 @@
 /** Reads the samples of a data set in JSON, CSV or Parquet without holding the whole file in memory. */
 
+import type { Corrections } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { isSampleColumn } from '../../core/calibration/conversation.ts';
 import { calibrationFaults as faults } from '../../core/calibration/faults.ts';
+import { RowFilter } from '../../core/calibration/row-filter.ts';
 import {
   type Sample,
   type SampleFormat,
@@ -31,9 +33,10 @@ const BLOCK_BYTES = 1024 * 1024;
 export async function* jsonSamples(
   file: string,
   reader: FileReader,
+  filter: RowFilter,
   signal?: AbortSignal,
 ): AsyncGenerator<Sample> {
-  const samples = new SampleReader(file);
+  const samples = new SampleReader(file, filter);
   for (let at = 0; at < reader.bytes; at += BLOCK_BYTES) {
     signal?.throwIfAborted();
     yield* samples.push(await readBytes(reader, at, BLOCK_BYTES));
@@ -42,16 +45,17 @@ export async function* jsonSamples(
 }
 
 /** @throws FaultError QD-8404, QD-8409, QD-8410, QD-8416 */
-export async function* samplesIn(dataSet: DataSet): AsyncGenerator<Sample> {
+export async function* samplesIn(dataSet: DataSet, filter: RowFilter): AsyncGenerator<Sample> {
   const { file, format, reader, readTable, signal } = dataSet;
-  if (format.name === 'JSON') return yield* jsonSamples(file, reader, signal);
+  if (format.name === 'JSON') return yield* jsonSamples(file, reader, filter, signal);
   const read = (offset: number, bytes: number) => readBytes(reader, offset, bytes);
   const table = { format, file, faults, bytes: reader.bytes, read, isWanted: isSampleColumn };
   let rows = 0;
   for await (const row of readTable(table)) {
     signal?.throwIfAborted();
-    yield* samplesOfRow(file, row, ++rows);
+    yield* samplesOfRow(file, row, ++rows, filter);
   }
+  filter.end();
   if (rows === 0) throw new FaultError(faults.noSamples, { file });
 }
 
@@ -61,20 +65,34 @@ export interface FirstSample {
   readonly whyNot?: string;
 }
 
-/** Finds out whether a file is a data set, if the user has not said. */
-export async function firstSample(file: string, dataSet?: DataSet): Promise<FirstSample> {
-  // Prose can begin like a CSV header, so here the name must agree.
-  const isNamedCsv = /\.(csv|tsv)$/i.test(file);
-  if (dataSet === undefined) {
-    return isNamedCsv ? { whyNot: 'its header has no column such as text or content' } : {};
+const CSV_NAME = /\.(csv|tsv)$/i;
+const JSON_NAME = /\.(json|jsonl|ndjson)$/i;
+
+/** Why a file in none of the formats is not the data set that it appears to be. */
+export function explainPlainText(file: string, head: Uint8Array): string | undefined {
+  if (/^\s*```\w*\s*[{[]/.test(new TextDecoder().decode(head))) {
+    return 'its JSON is inside a Markdown code fence; remove the lines with ```';
   }
+  if (JSON_NAME.test(file)) return 'it does not start with { or [; remove what precedes the JSON';
+  return CSV_NAME.test(file) ? 'its first line has no column such as text or content' : undefined;
+}
+
+/** Finds out whether a file is a data set, if the user has not said. */
+export async function firstSample(
+  dataSet: DataSet,
+  corrections: Corrections,
+): Promise<FirstSample> {
+  const { file } = dataSet;
+  // Prose can begin like a CSV header, so here the name must agree.
+  const isNamedCsv = CSV_NAME.test(file);
   if (dataSet.format.name === 'CSV' && !isNamedCsv) return {};
   try {
-    for await (const sample of samplesIn(dataSet)) return { sample };
+    for await (const sample of samplesIn(dataSet, new RowFilter(file, corrections)))
+      return { sample };
   } catch (error) {
     const isText = error instanceof FaultError && error.kind === faults.badMessages;
     if (!isText || dataSet.reader.bytes > CALIBRATION_BYTES_MAX) throw error;
-    if (isNamedCsv || /\.(json|jsonl|ndjson)$/i.test(file)) return { whyNot: error.detail.why };
+    if (isNamedCsv || JSON_NAME.test(file)) return { whyNot: error.detail.why };
   }
   return {};
 }
