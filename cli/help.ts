@@ -19,7 +19,7 @@ const optionGroups: Groups = {
     no-ppl old-imatrix share-calibration include-weights exclude-weights tied-output
     min-expert-tokens replicas wave`,
   'Tensor options:': `recipe tensor-type tensor-type-file output-tensor-type token-embedding-type
-    leave-output-tensor pure allow-requantize prune-layers`,
+    leave-output-tensor pure allow-requantize prune-layers no-mtp`,
   'Output options:': `overwrite name metadata override-kv card replace-types add-rebuilt mmproj mtp
     split-max-size split-max-tensors keep-split flat-parts compat pool-outputs leave`,
   'Hub options:': 'hub-url hub-token-file keep-source stream',

@@ -10,6 +10,7 @@ import { type Command, Option } from 'commander';
 import { MMPROJ_TYPES } from '../../proto/requests/mmproj-types.ts';
 import type { QuantizeRequest } from '../../proto/requests/requests.ts';
 import { calibrationOf, withCalibrationOptions } from '../options/calibration-options.ts';
+import { noMtpOption } from '../options/mtp-option.ts';
 import {
   collect,
   givenFile,
@@ -204,6 +205,7 @@ function withOutputOptions(command: Command) {
         .conflicts('keepSplit'),
     )
     .option('--prune-layers <numbers>', 'remove these layers, counted from 0: 20,21', layers, [])
+    .addOption(noMtpOption())
     .addOption(
       new Option(
         '--imatrix <file>',
@@ -305,6 +307,7 @@ export function quantizeRequest(
     splitMaxTensors: options.splitMaxTensors,
     splitMaxBytes: options.splitMaxSize,
     pruneLayers: options.pruneLayers,
+    noMtp: options.noMtp,
     imatrix,
     calibration: calibrationOf(options, needsText, command),
     shareCalibration: options.shareCalibration,

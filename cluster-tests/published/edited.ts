@@ -98,8 +98,8 @@ export class Edited {
     return memory(this.#name, this.#whole());
   }
 
-  /** What quantd makes of it, and what it says about it. */
-  async describe(): Promise<Described> {
+  /** What quantd makes of it, and what it says about it. `options` are fields of the request. */
+  async describe(options: object = {}): Promise<Described> {
     const source = this.source();
     const request = {
       kind: 'convert',
@@ -107,6 +107,7 @@ export class Edited {
       out: '',
       type: 'F16',
       overwrite: false,
+      ...options,
     } as const;
     const ports = { parseYaml: async (text: string) => JSON.parse(text) as unknown };
     const { signal } = new AbortController();

@@ -102,6 +102,7 @@ const sameOptions = [
   ['includeWeights', '--include-weights'],
   ['excludeWeights', '--exclude-weights'],
   ['pruneLayers', '--prune-layers'],
+  ['noMtp', '--no-mtp'],
   ['keepSplit', '--keep-split'],
   ['splitMaxTensors', '--split-max-tensors'],
   ['splitMaxBytes', '--split-max-size'],

@@ -65,6 +65,7 @@ function optionArgs(lock: PureLock, { at, title }: Places): string[] {
     ...one('--split-max-size', splitSize(requested)),
     ...flag('--flat-parts', outputs.some(isFlatPart)),
     ...one('--prune-layers', requested.pruneLayers.join(',') || undefined),
+    ...flag('--no-mtp', requested.noMtp),
     ...each('--include-weights', requested.includeWeights),
     ...each('--exclude-weights', requested.excludeWeights),
     ...each('--override-kv', requested.overrideKv),

@@ -4,7 +4,7 @@
  *   Source + ModelRequest ──▶ describeSource ──▶ DescribedSource  (read next: core/plan/outputs.ts)
  */
 
-import { type Corrections, correctionsOf } from '../../../proto/corrections.ts';
+import { type Corrections, correctionsOf, uncorrectedNotice } from '../../../proto/corrections.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
@@ -18,6 +18,7 @@ import { describeModel, forwardOf } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { modelFaults } from '../../core/models/faults.ts';
 import { type ChannelGroup, channelGroupsOf } from '../../core/models/forward/channel-groups.ts';
+import { dropMtp, mtpLayerNumbers } from '../../core/models/from-gguf/drop-mtp.ts';
 import {
   ggufCheckpoint,
   ropeTensorsOf,
@@ -43,7 +44,7 @@ import { readSmall } from './read-file.ts';
 export interface DescribedSource {
   /** The model that the outputs contain. */
   readonly model: Model;
-  /** The same, including the layers that the outputs leave out: calibration needs them. */
+  /** The same, including pruned layers: calibration needs them. It never runs a dropped MTP layer. */
   readonly whole: Model;
   /** Set if mmproj files of these types are made beside the outputs. */
   readonly encoders?: { readonly model: Model; readonly types: readonly MmprojType[] };
@@ -102,9 +103,9 @@ export async function describeSource(
           throw withConversionHint(error, source, request);
         })
       : await describeFile(source, source.named, request, signal);
-  const layers = request.kind === 'quantize' ? request.pruneLayers : [];
-  const { model: pruned, perLayerKeys } = pruneLayers(found.model, layers);
   const corrections = correctionsOf(request.compatVersion);
+  const { whole, layers, notices: ofMtp } = selectLayers(found.model, request, corrections);
+  const { model: pruned, perLayerKeys } = pruneLayers(whole, layers);
   const model = corrections.has('fused-names')
     ? { ...pruned, tensors: withAliases(pruned.tensors) }
     : pruned;
@@ -113,12 +114,38 @@ export async function describeSource(
   const notices = [
     ...(source.notices ?? []),
     ...found.notices,
+    ...ofMtp,
     ...checkVocabulary(model, found.checkpoint === undefined ? 'gguf' : 'checkpoint'),
     ...(zero.length === 0 ? [] : [zerosNotice(zero)]),
     ...perLayerKeys.map((key) => `${key} still has a value for each layer that was left out`),
   ];
   const { stored, ...described } = found;
-  return { ...described, model, whole: found.model, corrections, notices };
+  return { ...described, model, whole, corrections, notices };
+}
+
+/** Drops the MTP layers if the request asks for that in either way, and returns the layers still to be pruned. */
+function selectLayers(
+  model: Model,
+  request: ModelRequest,
+  corrections: Corrections,
+): { whole: Model; layers: readonly number[]; notices: readonly string[] } {
+  if (request.kind !== 'quantize') return { whole: model, layers: [], notices: [] };
+  const { pruneLayers: layers, noMtp } = request;
+  const unchanged = { whole: model, layers, notices: [] };
+  const mtp = mtpLayerNumbers(model);
+  const isPruned = mtp.length > 0 && mtp.every((layer) => layers.includes(layer));
+  if (!noMtp && !isPruned) return unchanged;
+  const whole = dropMtp(model);
+  if (whole === undefined) {
+    return {
+      ...unchanged,
+      notices: noMtp ? ['--no-mtp has no effect: there is no MTP layer to leave out'] : [],
+    };
+  }
+  if (!noMtp && !corrections.has('pruned-mtp')) {
+    return { ...unchanged, notices: [uncorrectedNotice('pruned-mtp')] };
+  }
+  return { whole, layers: layers.filter((layer) => !mtp.includes(layer)), notices: [] };
 }
 
 async function describeDirectory(

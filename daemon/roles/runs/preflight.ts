@@ -123,7 +123,7 @@ export function mixesOf(run: Run, importance: Importance | undefined): OutputPla
 export function mixingOf(run: Run, importance: Importance): { mixing: Mixing; targets: Target[] } {
   const { request, described, outputsWith } = run;
   assert(request.kind === 'quantize', 'only a quantization has sizes');
-  const isPruned = request.pruneLayers.length > 0;
+  const isPruned = described.model.tensors.length < described.whole.tensors.length;
   const why = isPruned
     ? 'with --prune-layers it is a different model'
     : whyNotScored(described.whole);
