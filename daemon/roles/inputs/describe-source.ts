@@ -29,7 +29,8 @@ import { pruneLayers } from '../../core/models/from-gguf/prune.ts';
 import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { fileStemOf, findName, type ModelName } from '../../core/models/metadata/model-name.ts';
-import { purposeNotices } from '../../core/models/metadata/model-task.ts';
+import { isVlReranker, purposeNotices } from '../../core/models/metadata/model-task.ts';
+import { withPhi3Name } from '../../core/models/metadata/phi3-name.ts';
 import { checkVocabulary } from '../../core/models/vocabulary/check-vocabulary.ts';
 import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
 import { cardHead, isPublic, withoutPlaces } from '../../core/release/card/source-card.ts';
@@ -155,7 +156,9 @@ async function describeDirectory(
   signal: AbortSignal,
 ): Promise<Found> {
   const progress = source.remote === undefined ? undefined : ports.progress;
+  const corrections = correctionsOf(request.compatVersion);
   const { checkpoint, stored, notices } = await openCheckpoint(source, signal, {
+    corrections,
     isSampled: request.kind === 'quantize' && request.dryRun,
     onBegin: (bytes) => progress?.begin('fetch', bytes),
     onBytes: (bytes) => progress?.add(bytes),
@@ -163,19 +166,25 @@ async function describeDirectory(
   const card = await readCard(source, ports, signal);
   const { id, from, stem, isGuess } = nameOf(source, request, checkpoint, card.head);
   const called = { id, from };
-  const model = describeModel(checkpoint, id, {
+  const isKeptAsChat =
+    !corrections.has('vl-reranker') && isVlReranker(checkpoint, { name: id, card: card.head });
+  const described = describeModel(checkpoint, id, {
+    isKeptAsChat,
     from,
     card: card.head,
     metadata: request.metadata,
     preTokenizer: statedPreTokenizer(request),
   });
+  const isTyped = from === 'option' || request.metadata?.['general.name'] !== undefined;
+  const { model, notices: ofName } = withPhi3Name(described, checkpoint, { isTyped, corrections });
   const leftOut = model.leftOut.map(leftOutNotice);
   const { files } = checkpoint;
   const found = source.remote?.notices ?? [];
   const guess = `the model has no name of its own: using ${id} (set one with --name)`;
   const unnamed = isGuess === true && request.kind !== 'imatrix' ? [guess] : [];
   const allNotices = [
-    ...[...found, ...notices, ...card.notices, ...unnamed],
+    ...[...found, ...notices, ...card.notices, ...unnamed, ...ofName],
+    ...(isKeptAsChat ? [uncorrectedNotice('vl-reranker')] : []),
     ...[...purposeNotices(model, checkpoint), ...leftOut],
   ];
   return {
@@ -191,10 +200,12 @@ async function describeDirectory(
   };
 }
 
-/** Gives the fault of an unknown family the command that converts this source. */
+/** Gives the fault of an unsupported model the command that converts this source. */
 function withConversionHint(error: unknown, { remote }: Source, { source }: ModelRequest): unknown {
-  if (!(error instanceof FaultError) || error.kind !== modelFaults.unknownArchitecture)
-    return error;
+  if (!(error instanceof FaultError)) return error;
+  const hasOneQueryMatrix =
+    error.kind === modelFaults.unsupportedConfig && error.detail.key === 'q_lora_rank';
+  if (error.kind !== modelFaults.unknownArchitecture && !hasOneQueryMatrix) return error;
   const model = remote?.repository ?? source.replace(/\/[^/]+\.(?:safetensors|bin)$/, '');
   const gguf = shellWord(`${fileStemOf(model.replace(/^.*\//, '')) ?? 'model'}-BF16.gguf`);
   const command = `python convert_hf_to_gguf.py ${remote ? '--remote ' : ''}${shellWord(model)} --outtype bf16 --outfile ${gguf}`;

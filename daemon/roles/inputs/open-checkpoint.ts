@@ -5,6 +5,7 @@
  *   Source ──▶ openCheckpoint ──▶ Checkpoint + notices  (read next: core/models/family.ts)
  */
 
+import type { Corrections } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { chooseTemplates, isTemplateFile } from '../../core/checkpoint/chat-templates.ts';
 import type {
@@ -73,6 +74,11 @@ import type { Source } from '../../ports/index.ts';
 import { type FileReader, fileIn, readBytes } from './read-file.ts';
 import { readTensorHeader } from './read-pytorch.ts';
 
+interface OpenOptions extends Pick<Comparison, 'isSampled' | 'onBegin' | 'onBytes'> {
+  /** All by default. */
+  readonly corrections?: Corrections;
+}
+
 interface OpenedCheckpoint {
   readonly checkpoint: Checkpoint;
   /** The tensors as the files have them. */
@@ -88,7 +94,7 @@ interface OpenedCheckpoint {
 export async function openCheckpoint(
   source: Source,
   signal?: AbortSignal,
-  comparing: Pick<Comparison, 'isSampled' | 'onBegin' | 'onBytes'> = { isSampled: false },
+  { corrections, ...comparing }: OpenOptions = { isSampled: false },
 ): Promise<OpenedCheckpoint> {
   const files = new TopFiles(source, await source.list(), signal);
   const stated = await files.json('config.json', CONFIG_BYTES_MAX);
@@ -101,7 +107,7 @@ export async function openCheckpoint(
   const chosen = chooseTensorFiles(files.names, index);
   if (stated === undefined) throw new FaultError(faults.configMissing);
   const { config, notices: ofClass } = correctClass(stated, knownClasses);
-  const { notices: restored, ...vocabulary } = await readVocabulary(files, config);
+  const { notices: restored, ...vocabulary } = await readVocabulary(files, config, corrections);
   const chats = chooseTemplates({
     files: await readTemplates(files),
     json: await files.json('chat_template.json', CHAT_TEMPLATE_BYTES_MAX),
@@ -229,6 +235,7 @@ async function readIndex(files: TopFiles): Promise<{ index?: ShardIndex; notices
 async function readVocabulary(
   files: TopFiles,
   config: JsonObject,
+  corrections: Corrections | undefined,
 ): Promise<
   Pick<Checkpoint, 'tokenizer' | 'tokenizerConfig' | 'pieceModel'> &
     Pick<OpenedCheckpoint, 'notices'>
@@ -252,7 +259,7 @@ async function readVocabulary(
   if (own === undefined && whole !== undefined) {
     throw new FaultError(faults.tokenizerMissing, { file: TOKENIZER_CONFIG });
   }
-  return { ...restoreTokenizer({ tokenizer, tokenizerConfig }, config), pieceModel };
+  return { ...restoreTokenizer({ tokenizer, tokenizerConfig }, config, corrections), pieceModel };
 }
 
 async function readOlder(

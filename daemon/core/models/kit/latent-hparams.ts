@@ -19,6 +19,15 @@ export const ropeDim: Hparam<number> = {
   read: (config) => readHeadDim(config, 'qk_rope_head_dim', 64),
 };
 
+const statedRank = integer('q_lora_rank', 'attention.q_lora_rank');
+const queryRank: Hparam<number> = {
+  ...statedRank,
+  read: (config, h, checkpoint) =>
+    config.values['q_lora_rank'] === null
+      ? refuse(config, 'q_lora_rank', 'quantd does not support the form with a single query matrix')
+      : statedRank.read(config, h, checkpoint),
+};
+
 const nopeDim: Hparam<number, Widths> = {
   read: (config) => config.integer('qk_nope_head_dim', { min: 1, max: HEAD_DIM_MAX }),
   write: (size, h) => [u32('attention.key_length_mla', size + h.ropeDim)],
@@ -82,7 +91,7 @@ export const latentHparams = {
   kvHeads: derived('attention.head_count_kv', () => 1),
   keyLength: derived('attention.key_length', (h: Widths) => h.kvRank + h.ropeDim),
   valueLength: derived('attention.value_length', (h: Widths) => h.kvRank),
-  queryRank: integer('q_lora_rank', 'attention.q_lora_rank'),
+  queryRank,
   kvRank: integer('kv_lora_rank', 'attention.kv_lora_rank', { max: HEAD_DIM_MAX / 2 }),
   valueDim: integer('v_head_dim', 'attention.value_length_mla', { max: HEAD_DIM_MAX }),
   nopeDim,

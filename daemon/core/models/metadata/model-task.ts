@@ -11,6 +11,7 @@ import { FaultError } from '../../../../proto/fault.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Checkpoint, SentenceModule } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../../checkpoint/config.ts';
+import { classOf } from '../../checkpoint/normalize/rewrite.ts';
 import type { Described, ModelTensor } from '../family.ts';
 import { modelFaults } from '../faults.ts';
 import { strings, u32 } from '../key-values.ts';
@@ -49,6 +50,7 @@ const olderPoolings: Readonly<Record<string, string>> = {
   pooling_mode_lasttoken: 'lasttoken',
 };
 const RANK = 4;
+const QWEN3_VL = 'Qwen3VLForConditionalGeneration';
 
 /**
  * Undefined for a model that generates text.
@@ -65,10 +67,15 @@ export function purposeOf(checkpoint: Checkpoint, known: Known): Purpose | undef
     return { kind: 'embedding', pooling: poolingOf(pooling) };
   }
   const score = modules.find(({ type }) => type === 'LogitScore');
-  const { architectures } = config;
-  const isQwen = Array.isArray(architectures) && architectures[0] === 'Qwen3ForCausalLM';
+  const isQwen = ['Qwen3ForCausalLM', QWEN3_VL].includes(classOf(config));
   if (!isQwen || (score === undefined && !isCalledReranker(known))) return undefined;
   return { kind: 'reranker', answers: answersOf(checkpoint, score) };
+}
+
+export function isVlReranker(checkpoint: Checkpoint, known: Known): boolean {
+  return (
+    classOf(checkpoint.config) === QWEN3_VL && purposeOf(checkpoint, known)?.kind === 'reranker'
+  );
 }
 
 function refuse(why: string): never {

@@ -7,6 +7,11 @@
  * over those of the file. Tokens and merges survive, so they and the model's family decide.
  */
 
+import {
+  ALL_CORRECTIONS,
+  type Corrections,
+  uncorrectedNotice,
+} from '../../../../proto/corrections.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader, isJsonObject, isList } from '../../checkpoint/config.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
@@ -24,7 +29,11 @@ const CLASS_RULES: readonly string[] = [METASPACE, 'gpt-2', 'qwen2'];
 /** A semicolon and a line break. GPT-2's rule splits between them, so it never produces this token. */
 const LINE_END = ';Ċ';
 
-export function restoreTokenizer(files: Files, config: JsonObject): Restored {
+export function restoreTokenizer(
+  files: Files,
+  config: JsonObject,
+  corrections: Corrections = ALL_CORRECTIONS,
+): Restored {
   const { tokenizer } = files;
   const unchanged = { ...files, notices: [] };
   const model = objectOf(tokenizer['model']);
@@ -40,7 +49,7 @@ export function restoreTokenizer(files: Files, config: JsonObject): Restored {
   const vocab = objectOf(model['vocab']);
   const found = { ...files, model, vocab, written, architecture };
   if ('<0x0A>' in vocab) return '▁' in vocab ? (restorePieces(found) ?? unchanged) : unchanged;
-  return 'Ġ' in vocab ? (restoreByteLevel(found) ?? unchanged) : unchanged;
+  return 'Ġ' in vocab ? (restoreByteLevel(found, corrections) ?? unchanged) : unchanged;
 }
 
 interface Found extends Files {
@@ -60,14 +69,17 @@ function restorePieces(found: Found): Restored | undefined {
   return restored(found, METASPACE, { ...METASPACE_STEPS, model }, { add_prefix_space: null });
 }
 
-function restoreByteLevel(found: Found): Restored | undefined {
+function restoreByteLevel(found: Found, corrections: Corrections): Restored | undefined {
   const { tokenizer, tokenizerConfig, vocab, written } = found;
-  const own = ruleOfVocabulary(found);
+  const replaced = ruleBeforeGpt2(found);
+  const own =
+    ruleOfVocabulary(found) ?? (corrections.has('gpt2-pre-tokenizer') ? replaced : undefined);
   if (own === written) return undefined;
   const model = { ...found.model, byte_fallback: false };
   if (own === undefined) {
     // Metaspace is rejected later as an unknown rule, unless the user names the right one.
-    const notices = written === 'gpt-2' && LINE_END in vocab ? [SUSPECT] : [];
+    const notice = replaced === undefined ? SUSPECT : uncorrectedNotice('gpt2-pre-tokenizer');
+    const notices = written === 'gpt-2' && LINE_END in vocab ? [notice] : [];
     return { tokenizer: { ...tokenizer, model }, tokenizerConfig, notices };
   }
   const { wholeWords, ...rule } = stepsOfRule(own);
@@ -142,6 +154,22 @@ function ruleOfVocabulary({ tokenizer, vocab, architecture, written }: Found): s
   // Qwen has no token of several digits.
   const isQwen = !('00' in vocab) && (ids.has('<|im_start|>') || ids.has('<|vision_start|>'));
   return isQwen ? qwenRule() : undefined;
+}
+
+/** By family and a chat token: Phi-4, Phi-4-mini, Granite 4. */
+const GPT2_CLASS_MARKS = [
+  ['Phi3', '<|im_sep|>', 'dbrx'],
+  ['Phi3', '<|end|>', 'gpt-4o'],
+  ['Granite', '<|start_of_role|>', 'dbrx'],
+] as const;
+
+/** The rule of the models for which early versions of transformers 5 chose GPT2Tokenizer. */
+function ruleBeforeGpt2({ tokenizer, vocab, architecture, written }: Found): string | undefined {
+  if (written !== 'gpt-2' || vocab['!'] !== 0 || !(LINE_END in vocab)) return undefined;
+  const added = new Set(addedTokens(tokenizer).map(({ content }) => content));
+  return GPT2_CLASS_MARKS.find(
+    ([family, token]) => architecture.startsWith(family) && added.has(token),
+  )?.[2];
 }
 
 function addedTokens({ added_tokens: list = [] }: JsonObject): readonly JsonObject[] {
