@@ -186,7 +186,12 @@ const compressors: Compressors = {
     snappyUncompress(input, page);
     return page;
   },
-  ZSTD: (input, bytes) => unzstd(input, new Uint8Array(pageBytes(bytes))),
+  ZSTD: (input, bytes) => {
+    const page = new Uint8Array(pageBytes(bytes));
+    // fzstd compares its buffer with a number, which would first turn every byte into text.
+    unzstd(input, Object.assign(page.subarray(), { valueOf: () => 0 }));
+    return page;
+  },
   GZIP: (input, bytes) => gunzipSync(input, { maxOutputLength: pageBytes(bytes) || 1 }),
   BROTLI: (input, bytes) => brotliDecompressSync(input, { maxOutputLength: pageBytes(bytes) || 1 }),
 };
