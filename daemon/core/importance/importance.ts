@@ -24,6 +24,8 @@ export interface TensorImportance {
   readonly digests: readonly Uint8Array[];
   /** The lowest token count of any slice, if the imatrix records it. */
   readonly tokensMin?: number;
+  /** The estimated size of its largest activations (overflow.ts). */
+  readonly peak?: number;
 }
 
 export interface Importance {

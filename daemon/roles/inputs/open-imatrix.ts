@@ -26,6 +26,7 @@ import {
   type ImportanceMatrix,
   type MatrixEntry,
 } from '../../core/importance/importance-matrix.ts';
+import { estimatePeak } from '../../core/importance/overflow.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
 import type { Kernels, PageOut } from '../../ports/index.ts';
 import type { OpenFile } from './read-given-file.ts';
@@ -124,7 +125,8 @@ async function importanceFrom<E extends { readonly name: string }>(
     const weighted = fit.fit(name, sums, divisor);
     if (weighted === undefined) continue;
     const { tensor, weights, slices } = weighted;
-    const tokensMin = typeof divisor === 'number' ? undefined : divisor.toSorted()[0];
+    const counts = typeof divisor === 'number' ? undefined : divisor;
+    const tokensMin = counts?.toSorted()[0];
     const known = digested.get(weights);
     const kept =
       known?.digests.length === slices
@@ -132,6 +134,7 @@ async function importanceFrom<E extends { readonly name: string }>(
         : {
             weights: (await pageOut?.(weights)) ?? weights,
             digests: await digestsOf(weights, slices, kernels),
+            peak: estimatePeak(weights, slices, counts, source.chunks),
           };
     digested.set(weights, kept);
     fitted.set(tensor, { ...kept, tokensMin });

@@ -4,14 +4,16 @@ import type { FileScore } from '../../../proto/events/score.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { MixSize } from '../../../proto/requests/requests.ts';
 import { adviceOn } from '../../core/advice/best-file.ts';
+import { findOverflows } from '../../core/importance/overflow.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
 import { knownOf, type Scored, scoreFiles, sealedSource } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
 import type { Made } from './make-outputs.ts';
+import type { Weighed } from './run-importance.ts';
 import type { PlannedRun } from './run-ports.ts';
 
-type FinishedRun = PlannedRun & Made;
+type FinishedRun = PlannedRun & Made & Weighed;
 
 type Scores = ReadonlyMap<string, FileScore | undefined>;
 
@@ -36,8 +38,11 @@ export async function recommend(
     types: parts.flatMap(({ types }) => [...types]),
     score: scores.get(file),
   }));
+  const working = files.filter(({ types }) =>
+    findOverflows(types, made.importance).every(({ device }) => device !== 'cpu'),
+  );
   const advice = adviceOn(
-    files,
+    working,
     described.model,
     asked.find((size) => 'fitsBytes' in size),
   );

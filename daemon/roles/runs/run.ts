@@ -12,6 +12,7 @@ import { modelSizes } from '../../core/advice/choose-type.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { gramOf } from '../../core/importance/gram.ts';
 import { coverageNotices } from '../../core/importance/importance.ts';
+import { findOverflows, overflowWarnings } from '../../core/importance/overflow.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
 import { planMmproj } from '../../core/plan/mmproj.ts';
 import {
@@ -314,6 +315,9 @@ async function plan(
     ...(importance?.notices ?? []),
     ...(importance === undefined ? [] : coverageNotices(importance, tensors, outputs)),
     ...outputs.flatMap((output) => output.notices),
+    ...outputs.flatMap(({ file, types }) =>
+      overflowWarnings(file, findOverflows(types, importance)),
+    ),
   ]);
   for (const text of notices) report({ type: 'notice', text });
   // Files on a hub are hashed while they arrive, from their beginning.

@@ -6,6 +6,7 @@
  * What is measured is stored, so the same command resumes. Read next: core/mix/README.md.
  */
 
+import { uncorrectedNotice } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import type { Figure, FileScore } from '../../../proto/events/score.ts';
 import { FaultError } from '../../../proto/fault.ts';
@@ -14,6 +15,8 @@ import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts
 import { digestFields, hex, runId } from '../../core/ids/unit-id.ts';
 import { ChannelScales } from '../../core/importance/channel-scales.ts';
 import type { Importance } from '../../core/importance/importance.ts';
+import { findOverflows } from '../../core/importance/overflow.ts';
+import { avoidOverflow } from '../../core/mix/avoid-overflow.ts';
 import { sampleOf } from '../../core/mix/errors.ts';
 import {
   type Finalist,
@@ -71,13 +74,19 @@ export async function searchMixes(
   const { request, source, described, streaming, report, progress, drain } = run;
   if (request.kind !== 'quantize' || request.sizes === undefined) return [];
   assert(importance !== undefined, 'a request with sizes has a matrix');
-  const { mixing, targets } = mixingOf(run, importance);
+  const { mixing, targets: asked } = mixingOf(run, importance);
+  const isCorrected = described.corrections.has('f16-overflow');
+  const targets = isCorrected ? asked.map((target) => avoidOverflow(target, importance)) : asked;
   for (const text of targets.flatMap(({ notices }) => notices)) report({ type: 'notice', text });
   if (request.dryRun) return targets.map((target) => unmeasuredMix(target, mixing));
   if (streaming === undefined) await fetchSource(source, described, progress, drain);
   const search = await openSearch(run, request, mixing);
   await streaming?.stream.run(await search.jobs(targets, streaming));
-  return await search.find(targets);
+  const mixes = await search.find(targets);
+  const types = isCorrected ? [] : mixes.flatMap(mixing.plan).flatMap((file) => [...file.types]);
+  if (findOverflows(types, importance).length > 0)
+    report({ type: 'notice', text: uncorrectedNotice('f16-overflow') });
+  return mixes;
 }
 
 /** What a search needs of a streamed source before it has finalists; the values of the importance do not matter. */

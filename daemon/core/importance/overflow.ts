@@ -1,0 +1,95 @@
+/**
+ * Finds the tensors whose activations are too large for their type: llama.cpp then computes NaN.
+ *
+ *   sums of squares ──▶ estimatePeak ──▶ findOverflows ──▶ overflowWarnings
+ *
+ * docs/quality.md has the limits, which were found by running llama.cpp.
+ */
+
+import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
+import { type Importance, sentence } from './importance.ts';
+
+const F16_MAX = 65504;
+/** Above this, the F16 scale of a block of 8-bit activations overflows. */
+const Q8_0_MAX = 127 * F16_MAX;
+/** llama.cpp keeps the sum of this many activations in F16 for some types. */
+const BLOCK_COLUMNS = 32;
+// Massive activations recur in every chunk, so their sum over a long text says nothing about their size.
+const WINDOW_CHUNKS = 8;
+const WINDOW_TOKENS = 4096;
+/** How many standard deviations the largest sum of a block is expected to reach. */
+const DEVIATIONS = 6;
+
+/**
+ * Estimates the largest activation, or sum of a block of activations, with a safety margin.
+ * @param meanSquares (slices, columns)
+ * @param counts the tokens of each slice, if the imatrix records them
+ * @param chunks 0 if unknown
+ */
+export function estimatePeak(
+  meanSquares: Float32Array,
+  slices: number,
+  counts: Float32Array | undefined,
+  chunks: number,
+): number {
+  const columns = meanSquares.length / slices;
+  const tokens = counts?.reduce((sum, count) => sum + count, 0) ?? WINDOW_TOKENS;
+  const share = Math.min(1, WINDOW_TOKENS / tokens, counts ? WINDOW_CHUNKS / chunks : 1);
+  let square = 0;
+  for (let slice = 0; slice < slices; slice++) {
+    const seen = share * (counts?.length === slices ? (counts[slice] ?? 0) : tokens / slices);
+    const row = meanSquares.subarray(slice * columns, (slice + 1) * columns);
+    for (let first = 0; first < columns; first += BLOCK_COLUMNS) {
+      let variance = 0;
+      for (const meanSquare of row.subarray(first, first + BLOCK_COLUMNS)) {
+        // As if one token had caused the column's whole sum.
+        square = Math.max(square, seen * meanSquare);
+        variance += meanSquare;
+      }
+      square = Math.max(square, DEVIATIONS * DEVIATIONS * variance);
+    }
+  }
+  return Math.sqrt(square);
+}
+
+/** Where a matrix of this type overflows with activations of this size: on CPUs already, or only on GPUs. */
+export function overflowDevice(type: BlockTypeName, peak = 0): 'cpu' | 'gpu' | undefined {
+  if (peak <= F16_MAX) return undefined;
+  if (type === 'F16' || type === 'Q4_1' || type === 'Q5_1') return 'cpu';
+  if (type === 'Q4_K' || type === 'Q5_K') return 'gpu';
+  const { quantized, blockElements } = blockTypes[type];
+  // Blocks of 256 are multiplied by Q8_K, whose scale is F32.
+  return peak > Q8_0_MAX && quantized && blockElements < 256 ? 'cpu' : undefined;
+}
+
+export interface Overflow {
+  readonly tensor: string;
+  readonly device: 'cpu' | 'gpu';
+  readonly peak: number;
+}
+
+export function findOverflows(
+  types: Iterable<readonly [string, BlockTypeName]>,
+  importance: Pick<Importance, 'tensors'> | undefined,
+): Overflow[] {
+  return [...types].flatMap(([tensor, type]) => {
+    const peak = importance?.tensors.get(tensor)?.peak ?? 0;
+    const device = overflowDevice(type, peak);
+    return device === undefined ? [] : [{ tensor, device, peak }];
+  });
+}
+
+export function overflowWarnings(file: string, overflows: readonly Overflow[]): string[] {
+  const risks = { cpu: 'in llama.cpp', gpu: 'in llama.cpp on a GPU' };
+  return Object.entries(risks).flatMap(([device, where]) => {
+    const found = overflows.filter((overflow) => overflow.device === device);
+    const names = found.map(({ tensor }) => tensor);
+    const type = found.some(({ peak }) => peak > Q8_0_MAX) ? 'bf16' : 'q8_0';
+    const pattern = names.join('|').replaceAll('.', '\\.');
+    return sentence(
+      `${file} may compute NaN ${where}: the activations are too large for the type of`,
+      names,
+      `quantize a plain type with --tensor-type '^(${pattern})$=${type}' --overwrite, or use --best`,
+    );
+  });
+}
