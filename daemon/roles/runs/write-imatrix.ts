@@ -180,7 +180,8 @@ export async function checkCalibratedOutputs(
   try {
     for (const file of files) {
       const there = await directory.open(file, 0, { overwrite: false });
-      const header = await readHeader(there, file).finally(() => there.close());
+      const reading = there.state === 'new' ? Promise.resolve(undefined) : readHeader(there, file);
+      const header = await reading.finally(() => there.close());
       const index = header && imatrixOfOutput(header.gguf.metadata);
       if (index !== undefined) requireCalibration(file, index, calibration);
     }
