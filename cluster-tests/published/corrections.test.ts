@@ -4,6 +4,7 @@
  */
 
 import { expect, test } from 'vitest';
+import { chooseTensorFiles } from '../../daemon/core/checkpoint/shard-index.ts';
 import { type Edited, openPublished } from './edited.ts';
 
 async function expectCorrected(model: Edited, key: string, before: unknown, after: unknown) {
@@ -51,4 +52,52 @@ test('DeepSeek V3 with a single query matrix is referred to the converter', asyn
     kind: { code: 'QD-2307' },
     detail: { hint: expect.stringContaining('python convert_hf_to_gguf.py') },
   });
+});
+
+test.each(['mixtral', 'minimax-m2'])(
+  '%s is read with the names of transformers 5',
+  async (name) => {
+    const model = await openPublished(name);
+    const listing = async () =>
+      (await model.describe()).model.tensors.map((each) => `${each.name} ${each.shape}`).sort();
+    const expected = await listing();
+    const {
+      num_local_experts: experts,
+      intermediate_size: width,
+      hidden_size: hidden,
+    } = model.json('config.json');
+    const stacked = (rows: number, columns: number) => {
+      const bytes = new Uint8Array(2 * experts * rows * columns).fill(1);
+      return { dtype: 'BF16', shape: [experts, rows, columns], bytes };
+    };
+    for (const [old, tensor] of [...model.tensors]) {
+      const [layer, rest] = old.split('.block_sparse_moe.');
+      if (rest === undefined) continue;
+      model.tensors.delete(old);
+      if (!rest.startsWith('experts.')) model.tensors.set(`${layer}.mlp.${rest}`, tensor);
+      model.tensors.set(`${layer}.mlp.experts.gate_up_proj`, stacked(2 * width, hidden));
+      model.tensors.set(`${layer}.mlp.experts.down_proj`, stacked(hidden, width));
+    }
+    expect(await listing()).toEqual(expected);
+  },
+);
+
+test('an adapter beside pytorch_model.bin gets a note', () => {
+  const { notices } = chooseTensorFiles(['adapter_model.safetensors', 'pytorch_model.bin']);
+  expect(notices.join()).toContain('not read: adapter_model.safetensors');
+});
+
+test('a stray safetensors file beside pytorch_model.bin is named', async () => {
+  const model = await openPublished('phi3');
+  for (const name of [...model.tensors.keys()])
+    if (name !== 'lm_head.weight') model.tensors.delete(name);
+  model.spread(() => 'value_head.safetensors');
+  model.text('pytorch_model.bin', 'not read');
+  await expect(model.describe()).rejects.toThrow(/QD-2223.*value_head/);
+});
+
+test('a folder called pytorch_model.bin is recognized', async () => {
+  const model = await openPublished('phi3');
+  model.spread(() => 'pytorch_model.bin/pytorch_model.bin');
+  await expect(model.describe()).rejects.toThrow(/QD-2221.*is a folder/);
 });

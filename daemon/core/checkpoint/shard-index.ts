@@ -99,7 +99,35 @@ export function chooseTensorFiles(names: readonly string[], listed?: ShardIndex)
   }
   const isStale = listed !== undefined && index === undefined;
   const stale = `${indexFile} belongs to an earlier save: ${shown(first)} is used`;
-  return { files, index, notices: [...(isStale ? [stale] : []), ...notRead(present, files)] };
+  const candidates = names
+    .filter((name) => there.has(name) || name.endsWith('.safetensors'))
+    .sort();
+  return { files, index, notices: [...(isStale ? [stale] : []), ...notRead(candidates, files)] };
+}
+
+/** @throws FaultError QD-2221 if zero_to_fp32.py has made a folder where the file should be */
+export function refusePytorchFolder(paths: readonly string[]): void {
+  const isFolder = paths.some((path) => path.startsWith(`${PYTORCH_SINGLE}/`));
+  if (!isFolder || paths.some((path) => !path.includes('/') && isModelFile(path))) return;
+  throw new FaultError(faults.noTensorFiles, {
+    why: `${PYTORCH_SINGLE} is a folder`,
+    hint: 'rename that folder, and move its files up beside config.json',
+  });
+}
+
+/** @throws FaultError QD-2223 if an unrelated safetensors file was read in place of the PyTorch files */
+export function refuseStrayFile(
+  names: readonly string[],
+  tensors: readonly UnusableTensor[],
+): void {
+  const pytorch = names.find((name) => pytorchName.test(name));
+  const [first] = tensors;
+  if (pytorch === undefined || first === undefined || isPytorchFile(first.file)) return;
+  if (tensors.some(({ name }) => name.includes('layers.'))) return;
+  throw new FaultError(faults.severalWithoutIndex, {
+    why: `${shown(first.file)} was read, but has no layers`,
+    hint: `move it out of the folder, so that ${pytorch} is read`,
+  });
 }
 
 /** The whole file, the complete set of numbered ones, or the only file. */

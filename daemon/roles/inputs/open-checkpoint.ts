@@ -47,6 +47,8 @@ import {
   mergeShards,
   mtpFiles,
   parseShardIndex,
+  refusePytorchFolder,
+  refuseStrayFile,
   type ShardIndex,
   withoutFiles,
 } from '../../core/checkpoint/shard-index.ts';
@@ -96,7 +98,9 @@ export async function openCheckpoint(
   signal?: AbortSignal,
   { corrections, ...comparing }: OpenOptions = { isSampled: false },
 ): Promise<OpenedCheckpoint> {
-  const files = new TopFiles(source, await source.list(), signal);
+  const entries = await source.list();
+  refusePytorchFolder(entries.map(({ file }) => file));
+  const files = new TopFiles(source, entries, signal);
   const stated = await files.json('config.json', CONFIG_BYTES_MAX);
   const adapter = await files.json(ADAPTER_FILE, CONFIG_BYTES_MAX);
   // A merged model may still have the adapter's config beside it.
@@ -122,6 +126,7 @@ export async function openCheckpoint(
   };
 
   const large = await readTensors(files, chosen.files, chosen.index);
+  refuseStrayFile(files.names, [...large.parts.tensors.values()]);
   const parts = { ...large.parts, ...normalize(large.parts, config) };
   // The family decides whether it can use the MTP layer.
   const essential = withoutMtp(parts);

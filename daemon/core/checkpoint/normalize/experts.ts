@@ -30,6 +30,18 @@ export const mixtralExperts: Normalizer = (tensors, config) => {
   });
 };
 
+const MLP = /\.mlp\.(?=gate\.weight$|experts\.|e_score_correction_bias$)/;
+
+/** transformers 5 calls the expert block of Mixtral and MiniMax `mlp`, and mergekit saves it under that name. */
+export const sparseMoeBlock: Normalizer = (tensors, config) => {
+  if (!/^(?:Mixtral|MiniMaxM2)/.test(classOf(config))) return tensors;
+  return tensors.map((tensor) =>
+    MLP.test(tensor.name)
+      ? renamed(tensor, tensor.name.replace(MLP, '.block_sparse_moe.'))
+      : tensor,
+  );
+};
+
 // The bias of each expert is a piece of one task, and a lease names at most this many (peer.proto).
 const LINEARS_MAX = 256;
 const FIRST_LINEAR = /^(.*\.experts\.(?:gate_up|down)_proj)s\.0\.(weight|bias)$/;

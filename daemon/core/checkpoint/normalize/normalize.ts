@@ -13,7 +13,7 @@ import { checkpointFaults as faults } from '../faults.ts';
 import type { JsonObject } from '../json.ts';
 import { isUsable } from '../safetensors.ts';
 import { compressedTensors } from './compressed-tensors.ts';
-import { gptOssExperts, mixtralExperts, weightSuffix } from './experts.ts';
+import { gptOssExperts, mixtralExperts, sparseMoeBlock, weightSuffix } from './experts.ts';
 import { deepseek4, kimiExperts, lastLayerAsMtp, withoutHashes } from './large-mixtures.ts';
 import { mlxExperts, mlxLinearAttention } from './mlx.ts';
 import type { Normalizer, Tensor } from './rewrite.ts';
@@ -22,6 +22,7 @@ const normalizers: readonly Normalizer[] = [
   compressedTensors,
   mlxExperts,
   mlxLinearAttention,
+  sparseMoeBlock,
   mixtralExperts,
   gptOssExperts,
   weightSuffix,

@@ -15,9 +15,13 @@ import { llamaVocabulary } from './llama.ts';
 
 export const mixtralNames: ExpertNames = {
   router: 'block_sparse_moe.gate',
+  gateUp: 'block_sparse_moe.experts.gate_up_proj',
   gate: { each: 'block_sparse_moe.experts.{E}.w1.weight' },
   up: { each: 'block_sparse_moe.experts.{E}.w3.weight' },
-  down: { each: 'block_sparse_moe.experts.{E}.w2.weight' },
+  down: {
+    all: 'block_sparse_moe.experts.down_proj',
+    each: 'block_sparse_moe.experts.{E}.w2.weight',
+  },
 };
 
 export const mixtral = defineFamily({
