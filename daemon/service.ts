@@ -51,15 +51,10 @@ import type { GuestAccess } from './roles/guests/guest-network.ts';
 import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { RunQueue } from './roles/queue/run-queue.ts';
+import { choose } from './roles/runs/choose.ts';
 import { clean } from './roles/runs/clean.ts';
 import { Costs } from './roles/runs/costs.ts';
-import {
-  checkRecipe,
-  choose,
-  listRecipes,
-  recipeOfFile,
-  showRecipe,
-} from './roles/runs/recipes.ts';
+import { checkRecipe, listRecipes, recipeOfFile, showRecipe } from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
 import { outputFaults } from './roles/shared/faults.ts';
 import { type StartPorts, startRun } from './roles/start-run.ts';

@@ -9,14 +9,12 @@ import { Command } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes } from '../../proto/fault.ts';
 import type { ChoiceReport } from '../../proto/reports/choice.ts';
-import type { Client } from '../client/client.ts';
 import { connect } from '../client/daemon.ts';
 import { bytesText, countText, print, printJson, secondsText, tableText } from '../format.ts';
 import { withShared } from '../options/shared-options.ts';
 import { contextTokens, memorySize } from '../options/size-options.ts';
 import { sourceFields, withHubOptions } from '../options/source-options.ts';
 import { renderGpu } from '../views/choice-view.ts';
-import { quantizeRequest, withRecipeOptions } from './quantize.ts';
 import { scoreChunksOf, withScoringOptions } from './score.ts';
 
 // The rest is for the system and other programs.
@@ -40,19 +38,28 @@ export function addChooseCommand(program: Command): void {
     .addHelpText('after', '\nIt downloads only headers, and exits with 3 if no type fits.');
   withShared(withHubOptions(command)).action(async (source, options) => {
     const fitsBytes = options.fits ?? Math.floor(totalmem() * FREE_SHARE);
-    const fields = sourceFields(source, options);
-    const request = { ...fields, fitsBytes, context: options.fitsCtx };
+    const request = {
+      ...sourceFields(source, options),
+      fitsBytes,
+      context: options.fitsCtx,
+      out: process.cwd(),
+      scoreChunks: scoreChunksOf(
+        withScoringOptions(new Command()).parse([], { from: 'user' }).opts(),
+      ),
+    };
     const { client } = await connect(options);
     const report = (await client.ask('POST', '/v1/recipes/choose', request)) as ChoiceReport;
-    const isJson = options.json === true;
-    // The estimates take some seconds.
-    if (!isJson) print(tableLines(report, options.fits));
-    const args = report.best && commandsOf(report, options.fitsCtx !== undefined);
-    const quick = args && (await makingOf(client, source, args.quick, fields));
-    const mix = args?.best && (await makingOf(client, source, args.best, fields));
-    const best = report.best && quick && { ...report.best, ...quick };
-    if (isJson) printJson({ type: 'choice', ...report, best, mix });
-    else if (best !== undefined) print(['', ...adviceLines(best, mix)]);
+    const args = commandsOf(report, options.fitsCtx !== undefined);
+    const make = (words: readonly string[]): string =>
+      `quantd quantize ${shellWord(source)} ${words.join(' ')} --out .`;
+    const best = report.best && { ...report.best, make: make(args.quick) };
+    const mix = report.mix && args.best && { ...report.mix, make: make(args.best) };
+    if (options.json) printJson({ type: 'choice', ...report, best, mix });
+    else
+      print([
+        ...tableLines(report, options.fits),
+        ...(best ? ['', ...adviceLines(best, mix)] : []),
+      ]);
     if (best === undefined) process.exitCode = exitCodes.environment;
   });
 }
@@ -65,6 +72,7 @@ function tableLines(report: ChoiceReport, fits: number | undefined): string[] {
     `${type.ftype === best?.ftype ? '>' : ' '} ${type.ftype}`,
     bytesText(type.bytes),
     bytesText(type.memoryBytes),
+    bytesText(type.onGpu.gpuBytes),
     ...typical.map(({ divergences }) => divergences[type.ftype]?.toPrecision(2) ?? '–'),
     type.fits ? type.verdict : 'does not fit',
   ]);
@@ -73,7 +81,7 @@ function tableLines(report: ChoiceReport, fits: number | undefined): string[] {
     `model    ${model} · ${countText(elements)} weights`,
     `memory   ${bytesText(fitsBytes)} of VRAM or RAM${whose} · context of ${context} tokens`,
     '',
-    ...tableText([['  type', 'size', 'memory', ...scores, ''], ...rows], [1, 2]),
+    ...tableText([['  type', 'size', 'memory', 'VRAM', ...scores, ''], ...rows], [1, 2, 3]),
     '',
     'KLD is the typical KL divergence from the original, with an imatrix; lower is better, – is unknown',
     ...typical.map(({ model, how }, index) => `  [${index + 1}] ${model}, ${how}`),
@@ -104,33 +112,7 @@ function commandsOf(
 
 interface Making {
   readonly make: string;
-  /** As `quantd plan` estimates it; undefined if it cannot. */
-  readonly seconds: number | undefined;
-}
-
-/** Undefined if the search would refuse this model. */
-async function makingOf(
-  client: Client,
-  source: string,
-  args: string[],
-  fields: ReturnType<typeof sourceFields>,
-): Promise<Making | undefined> {
-  const command = withScoringOptions(withRecipeOptions(new Command()));
-  const options = { ...command.parse([...args, '--', source], { from: 'user' }).opts(), out: '.' };
-  const scoreChunks = options.best && scoreChunksOf(options);
-  const request = {
-    ...quantizeRequest(source, options, command),
-    ...fields,
-    scoreChunks,
-    dryRun: true,
-    isStrict: true as const,
-  };
-  let seconds: number | undefined;
-  for await (const event of client.run(request)) {
-    if (event.type === 'estimate') seconds = event.seconds ?? undefined;
-    if (event.type === 'fault' && event.exit === exitCodes.input && options.best) return undefined;
-  }
-  return { make: `quantd quantize ${shellWord(source)} ${args.join(' ')} --out .`, seconds };
+  readonly seconds?: number | undefined;
 }
 
 function adviceLines(

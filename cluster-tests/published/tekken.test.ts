@@ -5,28 +5,12 @@
 
 import { expect, test } from 'vitest';
 import { usesTekken } from '../../daemon/core/models/vocabulary/tekken.ts';
-import { printableByte } from '../../daemon/core/models/vocabulary/token-table.ts';
 import { type Edited, openPublished, type Values } from './edited.ts';
-
-const bytes = new Map(Array.from({ length: 256 }, (_, byte) => [printableByte(byte), byte]));
-const base64 = (token: string): string =>
-  Buffer.from([...token].map((character) => bytes.get(character) ?? 0)).toString('base64');
+import { tekkenOf } from './tekken.ts';
 
 async function withTekken(change: (tekken: Values) => void = () => {}): Promise<Edited> {
   const checkpoint = await openPublished('ministral3');
-  const { model, added_tokens: added, pre_tokenizer: steps } = checkpoint.json('tokenizer.json');
-  const tokens = Object.keys(model.vocab).sort((a, b) => model.vocab[a] - model.vocab[b]);
-  const tekken = {
-    config: {
-      pattern: steps.pretokenizers[0].pattern.Regex,
-      default_vocab_size: tokens.length,
-      default_num_special_tokens: added.length,
-    },
-    vocab: [...tokens.slice(added.length), 'unused'].map((token, rank) => {
-      return { rank, token_bytes: base64(token) };
-    }),
-    special_tokens: added.map(({ id, content }: Values) => ({ rank: id, token_str: content })),
-  };
+  const tekken = tekkenOf(checkpoint.json('tokenizer.json'));
   change(tekken);
   checkpoint.text('tekken.json', JSON.stringify(tekken));
   checkpoint.files.delete('tokenizer.json');

@@ -25,6 +25,11 @@ export interface TypicalScores {
   readonly divergences: Readonly<Record<string, number>>;
 }
 
+interface Timed {
+  /** The time to make it; absent if that cannot be estimated. */
+  readonly seconds?: number | undefined;
+}
+
 export interface ChoiceReport {
   readonly model: string;
   readonly elements: number;
@@ -36,6 +41,8 @@ export interface ChoiceReport {
   readonly types: readonly TypeChoice[];
   readonly typical: readonly TypicalScores[];
   /** With the line that runs its file; absent if no type fits. */
-  readonly best?: TypeChoice & { readonly run: string };
+  readonly best?: TypeChoice & Timed & { readonly run: string };
+  /** The best mix for this memory; absent if the model allows none, or none would be better. */
+  readonly mix?: Timed | undefined;
   readonly notices: readonly string[];
 }

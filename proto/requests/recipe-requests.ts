@@ -33,6 +33,9 @@ export const chooseRequest = z.strictObject({
   /** Free memory of the machine that will run the model, and the tokens of context that must fit too. */
   fitsBytes: z.number().int().min(1),
   context: z.number().int().min(1).optional(),
+  /** For the times of the commands: their output directory, and the chunks that `--best` scores. */
+  out: text,
+  scoreChunks: z.number().int().min(1).optional(),
 });
 
 export type ChooseRequest = z.infer<typeof chooseRequest>;

@@ -124,6 +124,12 @@ export function cutRowGroups(tensor: ModelTensor): RowGroup[] {
   return groups;
 }
 
+/** All rows as one group: too large for a task, but enough to estimate its time. */
+export function uncut(tensor: ModelTensor): RowGroup[] {
+  const { rowsPerSlice, slices } = tensorRows(tensor.shape, tensor.headRows);
+  return [rowGroupAt(tensor, 0, rowsPerSlice * slices)];
+}
+
 /** A part of a tensor, and its first byte in the tensor. It only moves on: a stack of experts has hundreds of parts. */
 interface Cursor {
   part: number;

@@ -90,11 +90,30 @@ export function fragmentsOf({ bytes }: Pick<LayerPiece, 'bytes'>): number {
   return Math.ceil(bytes / FRAGMENT_BYTES);
 }
 
+/** As `sourceBytesOf`, without cutting the weights into pieces, which takes seconds for the largest models. */
+export function weightBytes(
+  weights: readonly Weight[],
+  tensors: ReadonlyMap<string, ModelTensor>,
+): number {
+  const ranges = weights
+    .flatMap(({ tensor, joined }) => (joined === undefined ? [tensor] : [tensor, joined]))
+    .flatMap((name) => tensors.get(name) ?? [])
+    .flatMap(({ source }) => {
+      if (source.kind !== 'checkpoint') return source.kind === 'gguf' ? source.parts : [];
+      return source.parts.concat(source.scales ?? [], source.scaling?.factors ?? []);
+    });
+  return distinctBytes(ranges);
+}
+
 /** Source bytes of some weights; a piece that two tensors share counts once. */
 export function sourceBytesOf(sources: readonly WeightSource[]): number {
+  return distinctBytes(sources.flatMap(({ pieces }) => pieces));
+}
+
+function distinctBytes(ranges: readonly Pick<FilePiece, 'file' | 'offset' | 'bytes'>[]): number {
   const offsets = new Map<string, Set<number>>();
   let sum = 0;
-  for (const { file, offset, bytes } of sources.flatMap(({ pieces }) => pieces)) {
+  for (const { file, offset, bytes } of ranges) {
     const counted = offsets.get(file) ?? new Set();
     if (!counted.has(offset)) sum += bytes;
     offsets.set(file, counted.add(offset));

@@ -154,6 +154,8 @@ export interface PlanRequest {
    * read is already in memory or downloaded.
    */
   readonly order?: TaskOrder;
+  /** Cuts a tensor into the rows of its tasks. Only a plan with the default can be run. */
+  readonly cut?: (tensor: ModelTensor) => RowGroup[];
 }
 
 /** Blocks for seconds with a large model; the daemon runs `planning` in turns instead. */
@@ -234,7 +236,8 @@ interface DraftTask extends Task {
 function draftTasks(tensor: ModelTensor, request: ScaledRequest): DraftTask[] {
   const { rowsPerSlice } = tensorRows(tensor.shape, tensor.headRows);
   const drafts: ((group: RowGroup) => DraftTask)[] = [];
-  return cutRowGroups(tensor).map((group) => {
+  const { cut = cutRowGroups } = request;
+  return cut(tensor).map((group) => {
     // A row group is in one slice, so it has one weight for each column.
     const matrix = Math.floor(group.rowStart / rowsPerSlice);
     drafts[matrix] ??= drafting(tensor, matrix, request);

@@ -87,6 +87,8 @@ type Found = Omit<DescribedSource, 'whole' | 'corrections'> & {
 
 export interface DescribePorts {
   readonly parseYaml: (text: string) => Promise<unknown>;
+  /** Whether to skip the search for parts of the weights that were never downloaded. */
+  readonly skipsWeights?: boolean;
   /** Reports progress when a hub must send some weights for the description. */
   readonly progress?: Pick<Progress, 'begin' | 'add'>;
 }
@@ -111,7 +113,8 @@ export async function describeSource(
     ? { ...pruned, tensors: withAliases(pruned.tensors) }
     : pruned;
   // Files on a hub are compared with their digests instead.
-  const zero = source.remote === undefined ? await checkArrived(source, found.stored, signal) : [];
+  const isChecked = source.remote === undefined && !ports.skipsWeights;
+  const zero = isChecked ? await checkArrived(source, found.stored, signal) : [];
   const notices = [
     ...(source.notices ?? []),
     ...found.notices,

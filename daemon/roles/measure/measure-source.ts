@@ -101,8 +101,13 @@ export function unmeasuredMatrix(
   const forward = forwardOf(measuredOf(described));
   const head = headOptionsOf({ ...request, ppl: false }, forward);
   const model = measuredModel(forward, request.ctx, head);
+  const statistics = model.statistics.flat();
+  // All entries share their zeros, which would take gigabytes for the largest models.
+  const zeros = new Float32Array(
+    Math.max(0, ...statistics.map((each) => each.columns * each.matrices)),
+  );
   return {
-    entries: sortedByName(model.statistics.flat().flatMap(emptyEntries)),
+    entries: sortedByName(statistics.flatMap((each) => emptyEntries(each, zeros))),
     datasets: calibration.datasets,
     chunkCount: calibration.chunks.length,
     chunkSize: calibration.chunkTokens,
@@ -116,8 +121,8 @@ export function plannedGram(described: DescribedSource, request: CalibrationRequ
   return unmeasuredGram(statistics.flat());
 }
 
-function emptyEntries({ names, columns, matrices }: Statistic): MatrixEntry[] {
-  const sums = new Float32Array(columns * matrices);
+function emptyEntries({ names, columns, matrices }: Statistic, zeros: Float32Array): MatrixEntry[] {
+  const sums = zeros.subarray(0, columns * matrices);
   const counts = Array.from({ length: matrices }, () => 0);
   return names.map((name) => ({ name, columns, matrices, sums, counts }));
 }

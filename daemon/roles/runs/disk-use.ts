@@ -14,7 +14,7 @@ import { gramOffset } from '../../core/importance/statistics.ts';
 import { FINALISTS_MAX, searchTokens } from '../../core/mix/probes.ts';
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
 import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
-import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
+import { weightBytes } from '../../core/plan/layer-source.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import {
   peakBytes,
@@ -86,8 +86,7 @@ function passBytes(run: Run, chunks?: number) {
     2 * Math.max(...forward.boundaries.map((cut) => stateBytes(cut ?? [], tokens)));
   if (scored > 0 || mixes.length > 0) {
     const tensors = new Map(model.tensors.map((tensor) => [tensor.name, tensor]));
-    const digests = new Map(described.files.map(({ file }) => [file, '']));
-    const head = sourceBytesOf(weightSources(forward.head.weights, tensors, digests));
+    const head = weightBytes(forward.head.weights, tensors);
     sizes.reference = head + stateBytes(forward.head.reads, scored / 2);
   }
   return sizes;

@@ -8,7 +8,6 @@
  */
 
 import type { EstimatedPeer, RunEstimate } from '../../../proto/events/estimate.ts';
-import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
@@ -31,7 +30,7 @@ import { forwardOf } from '../../core/models/families.ts';
 import type { Precision } from '../../core/models/forward/description.ts';
 import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
 import type { Forward, Weight } from '../../core/models/forward.ts';
-import { sourceBytesOf, weightSources } from '../../core/plan/layer-source.ts';
+import { weightBytes, weightSources } from '../../core/plan/layer-source.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { Plan } from '../../core/plan/plan.ts';
@@ -57,7 +56,7 @@ export interface EstimatedRun extends PlannedRun {
 }
 
 /** @param begunMs when the dry run began */
-export async function estimate(run: EstimatedRun, begunMs: number): Promise<RunEvent> {
+export async function estimate(run: EstimatedRun, begunMs: number): Promise<RunEstimate> {
   const { clock, spentSeconds } = run.ports;
   const [startMs, spent] = [clock.now(), spentSeconds().process];
   const request = await estimateRequest(run);
@@ -67,7 +66,7 @@ export async function estimate(run: EstimatedRun, begunMs: number): Promise<RunE
   const quota = Math.min(1, offered / request.costs.speed);
   const loaded = underLoad(await inTurns(estimating(request), clock), crowding * quota);
   const found = await withDisks(withPlanning(loaded, (clock.now() - begunMs) / 1000), request, run);
-  return { type: 'estimate', ...(run.head ? withHead(found, run.head) : found) };
+  return run.head ? withHead(found, run.head) : found;
 }
 
 // Each of these describes the model, reads a text and plans, as the dry run has done.
@@ -273,10 +272,10 @@ async function measuringOf(
   const forward = precision === undefined ? plain : inPrecision(precision, plain);
   const measured = measuredModel(forward, positions, headOptionsOf(calibration.request, forward));
   const tensors = new Map(whole.tensors.map((tensor) => [tensor.name, tensor]));
-  const sources = (weights: readonly Weight[]): ReturnType<typeof weightSources> =>
-    weightSources(weights, tensors, plan.fileDigests);
   const place = (weight: Weight): PlacedWeight => {
-    const pieces = sources([weight]).flatMap((found) => found.pieces);
+    const pieces = weightSources([weight], tensors, plan.fileDigests).flatMap(
+      (found) => found.pieces,
+    );
     return {
       weight,
       pieces: pieces.map(({ file, offset, rows }) => {
@@ -290,7 +289,7 @@ async function measuringOf(
   return {
     layers: layerCosts(
       measured,
-      measured.layers.map(({ weights }) => sourceBytesOf(sources(weights))),
+      measured.layers.map(({ weights }) => weightBytes(weights, tensors)),
     ),
     mayCut: (boundary) => measured.boundaries[boundary] !== undefined,
     stageRam: (from, to, threads) => stageMemory(inMemory, { from, to, chunks, threads }),

@@ -6,7 +6,6 @@
  */
 
 import { FaultError, type FaultMessage } from '../../../proto/fault.ts';
-import type { ChoiceReport } from '../../../proto/reports/choice.ts';
 import type {
   PlannedOutput,
   RecipeListing,
@@ -15,7 +14,6 @@ import type {
   ShippedRecipe,
 } from '../../../proto/reports/recipe-report.ts';
 import type {
-  ChooseRequest,
   RecipeCheckRequest,
   RecipeFromRequest,
 } from '../../../proto/requests/recipe-requests.ts';
@@ -24,7 +22,6 @@ import {
   type HubAccess,
   quantizeRequest,
 } from '../../../proto/requests/requests.ts';
-import { chooseType } from '../../core/advice/choose-type.ts';
 import { typeAdvice, typicalBits } from '../../core/advice/type-advice.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { parseCompat } from '../../core/importance/importance-keys.ts';
@@ -33,7 +30,7 @@ import { plainRecipe, recipeDigest } from '../../core/recipe/canonical.ts';
 import { recipeFaults } from '../../core/recipe/faults.ts';
 import { expertMixes, ftypes, parseFtype } from '../../core/recipe/ftypes.ts';
 import { idlePatterns } from '../../core/recipe/pattern-uses.ts';
-import { defaultCalibration, type Recipe, type RecipeOutput } from '../../core/recipe/recipe.ts';
+import type { Recipe, RecipeOutput } from '../../core/recipe/recipe.ts';
 import { recipeFrom } from '../../core/recipe/recipe-from.ts';
 import { requirementsOf } from '../../core/recipe/requirements.ts';
 import { typeGroups } from '../../core/recipe/type-groups.ts';
@@ -142,18 +139,6 @@ async function planAll(
     reports.push(outputReport(output, planned));
   }
   return reports;
-}
-
-/** @throws FaultError if the source cannot be read or quantized */
-export async function choose(
-  request: ChooseRequest,
-  ports: RecipesPorts,
-  signal: AbortSignal,
-): Promise<ChoiceReport> {
-  const described = await describe(request, ports, signal);
-  const recipe = { outputs: [], calibration: defaultCalibration };
-  const importance = await attempt([], () => importanceOf(recipe, described, ports));
-  return chooseType({ ...request, model: described.model, name: described.name, importance });
 }
 
 /** Reads only headers and small files. */

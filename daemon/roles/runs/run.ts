@@ -7,11 +7,12 @@
 
 import type { CompatVersion } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
+import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { ModelRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { modelSizes } from '../../core/advice/choose-type.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { gramOf } from '../../core/importance/gram.ts';
-import { coverageNotices } from '../../core/importance/importance.ts';
+import { coverageNotices, type Importance } from '../../core/importance/importance.ts';
 import { findOverflows, overflowWarnings } from '../../core/importance/overflow.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
 import { planMmproj } from '../../core/plan/mmproj.ts';
@@ -21,7 +22,7 @@ import {
   planConversion,
   planOutputs,
 } from '../../core/plan/outputs.ts';
-import { planning, type TaskOrder } from '../../core/plan/plan.ts';
+import { type PlanRequest, planning } from '../../core/plan/plan.ts';
 import { idleOptions } from '../../core/plan/unused-options.ts';
 import { expandBest } from '../../core/recipe/best.ts';
 import { type CompleteRequest, withMixes } from '../../core/recipe/complete-request.ts';
@@ -99,7 +100,7 @@ export async function run(
 
 type Places = ReturnType<typeof placesOf>;
 
-async function openCommand(
+export async function openCommand(
   begun: BegunRun,
   asked: ModelRequest,
   described: DescribedSource,
@@ -183,7 +184,11 @@ export async function planStages(opened: OpenedRun): Promise<ReadyRun> {
     opened.report(planEvent(planned, []));
     const { calibration } = weighed;
     const searched = mixesOf(opened, importance);
-    opened.report(await estimate({ ...planned, request, calibration, mixes: searched }, startMs));
+    const estimated = await estimate(
+      { ...planned, request, calibration, mixes: searched },
+      startMs,
+    );
+    opened.report({ type: 'estimate', ...estimated });
   }
   return { ...opened, ...weighed, ...planned, runner };
 }
@@ -308,7 +313,6 @@ async function plan(
   runner: TaskRunner,
 ): Promise<PlannedRun> {
   const { request, source, described, ports, report } = opened;
-  const { sha256, selfTests } = ports;
   const { tensors } = modelRead(described);
   const outputs = opened.outputsWith(importance);
   const notices = new Set([
@@ -320,30 +324,14 @@ async function plan(
     ),
   ]);
   for (const text of notices) report({ type: 'notice', text });
-  // Files on a hub are hashed while they arrive, from their beginning.
-  const order: TaskOrder = source.remote === undefined ? 'outputs' : 'source';
-  const fileDigests = new Map(described.files.map(({ file }) => [file, 'not read']));
-  const wanted = {
-    tensors,
-    outputs,
-    importance: importance?.tensors,
-    sha256,
-    selfTests,
-    order,
-    gramOf: gramOf(opened.moments?.entries ?? unmeasured),
-    channels: () => channelsOf(described),
-  };
+  const wanted = planRequest(opened, outputs, importance, opened.moments?.entries ?? unmeasured);
   if (isDryRun(request))
-    return {
-      ...opened,
-      outputs,
-      plan: await inTurns(planning({ ...wanted, fileDigests }), ports.clock),
-    };
+    return { ...opened, outputs, plan: await inTurns(planning(wanted), ports.clock) };
   // A run that measures was checked and hashed before its measurement.
   if (!isCalibrated(request)) {
     await preflight(opened, importance);
     await whileHashing(opened, outputs, async (stop) => {
-      const unhashed = planning({ ...wanted, fileDigests, order: 'source' });
+      const unhashed = planning({ ...wanted, order: 'source' });
       const ahead = await inTurns(unhashed, ports.clock);
       if (!isLeftAlone(ahead, ports.offer, ports.network()?.peers() ?? [])) return;
       await runner.runAhead(ahead.tasks, source, ports.offer, stop);
@@ -353,6 +341,27 @@ async function plan(
     ...opened,
     outputs,
     plan: await inTurns(planning({ ...wanted, fileDigests: await opened.digests() }), ports.clock),
+  };
+}
+
+/** The source is not hashed yet, so the ids of this request's plan are not those of the outputs. */
+export function planRequest(
+  { source, described, ports }: Run,
+  outputs: readonly OutputPlan[],
+  importance: Importance | undefined,
+  grams: readonly LockedGram[],
+): PlanRequest {
+  return {
+    tensors: modelRead(described).tensors,
+    outputs,
+    fileDigests: new Map(described.files.map(({ file }) => [file, 'not read'])),
+    importance: importance?.tensors,
+    sha256: ports.sha256,
+    selfTests: ports.selfTests,
+    // Files on a hub are hashed while they arrive, from their beginning.
+    order: source.remote === undefined ? 'outputs' : 'source',
+    gramOf: gramOf(grams),
+    channels: () => channelsOf(described),
   };
 }
 

@@ -94,6 +94,6 @@ test('times the first rows of a large matrix, not a tiny matrix beside it', asyn
   };
   const { kernels, clock, placed } = kernelsOf([300, 300]);
   await benchmarkMatmul(forward, place, kernels, clock);
-  expect(placed).toMatchObject([{ weight: { tensor: 'rows-17408', shape: [5120, 3264] } }]);
-  expect(placed[0]?.pieces).toHaveLength(3264 / 16);
+  expect(placed).toMatchObject([{ weight: { tensor: 'rows-17408', shape: [5120, 816] } }]);
+  expect(placed[0]?.pieces).toHaveLength(816 / 16);
 });

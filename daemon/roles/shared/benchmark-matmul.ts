@@ -20,9 +20,9 @@ import { type BusyClock, timed } from './benchmark-types.ts';
 const TOKENS = 512;
 // A small matrix takes less than a millisecond, so it needs many tries to run undisturbed once.
 const ITERATIONS = 24;
-const ITERATIONS_MS = 400;
+const ITERATIONS_MS = 150;
 // A disk reads this much almost instantly.
-const WEIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
+const WEIGHT_BYTES_MAX: number = 16 * 1024 * 1024;
 
 /** Times the largest matrix of the first layer, or its first rows. Undefined if it is too large and cannot be cut. */
 export async function benchmarkMatmul(

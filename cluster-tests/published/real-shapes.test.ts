@@ -1,0 +1,110 @@
+/**
+ * Goal: every family is accepted and planned at the shapes of its published models, with default options.
+ * Method: their configs and tensor listings (fixtures/real-shapes), with holes for weights. A full plan of the
+ * largest takes a minute, so outside the soak only those whose layers need more than 1 GiB get one.
+ *
+ * @module-tag long
+ */
+
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import type { RunEstimate } from '../../proto/events/estimate.ts';
+import type { ChoiceReport } from '../../proto/reports/choice.ts';
+import { writeSparseModel } from '../support/checkpoints/real-shapes.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { openPublished } from './edited.ts';
+import { tekkenOf } from './tekken.ts';
+
+/** In GB. Those with a comment are also the sizes of published files, which have the real vocabulary. */
+const Q4_K_M_SIZES: Readonly<Record<string, number>> = {
+  'DeepSeek-R1': 404,
+  'DeepSeek-V4-Flash': 152,
+  'Devstral-Small-2-24B': 14.33,
+  'Devstral-Small-2507': 14.33,
+  'gemma-3-1b-it': 0.8,
+  'gemma-3-27b-it': 16.55,
+  'gemma-4-26B-A4B-it': 16.8, // ggml-org
+  'gemma-4-E4B-it': 5.33,
+  'GLM-4.5-Air': 72.9,
+  'GLM-4.7-Flash': 18.9,
+  'GLM-5.1': 455,
+  'GLM-5.2-FP8': 455,
+  'gpt-oss-20b': 11.6,
+  'Kimi-K2-Instruct': 621,
+  'Kimi-K2.5': 621,
+  'Llama-3.1-70B': 42.5,
+  'Llama-3.1-8B': 4.92, // bartowski
+  'Llama-3.2-3B': 2.01,
+  'MiniMax-M2.7': 138,
+  'phi-4': 9.06,
+  'Phi-4-mini-reasoning': 2.49,
+  'Qwen2.5-7B-Instruct': 4.68, // Qwen
+  'Qwen3-32B': 19.76, // Qwen
+  'Qwen3-8B': 5.03, // Qwen
+  'Qwen3-Coder-480B-A35B-Instruct': 290,
+  'Qwen3-VL-8B-Instruct': 5.03,
+  'Qwen3.5-35B-A3B': 21.7,
+  'Qwen3.6-27B': 16.82,
+  'Qwen3.8-Flash-Next': 121,
+};
+const WIDE_MODELS = ['Qwen3-32B', 'Devstral-Small-2-24B', 'Llama-3.1-70B'];
+const NOT_ENOUGH_DISK = 'QD-6401';
+const BEST = ['--type', 'Q4_K_M', '--best', '--json'];
+
+async function sparseModel(model: string): Promise<string> {
+  const scratch = await makeScratch('shapes');
+  onTestFinished(scratch.remove);
+  const directory = join(scratch.path, model);
+  await writeSparseModel(model, directory);
+  if (model === 'Devstral-Small-2507') {
+    const tekken = tekkenOf((await openPublished('ministral3')).json('tokenizer.json'));
+    await writeFile(join(directory, 'tekken.json'), JSON.stringify(tekken));
+  }
+  return directory;
+}
+
+test.each(Object.entries(Q4_K_M_SIZES))('%s has a best file', async (model, gigabytes) => {
+  const source = await sparseModel(model);
+  // Enough for Q4_K_M and a short context, but not for Q8_0.
+  const fits = ['--fits', `${Math.round(1000 * gigabytes) + 1100}MB`, '--fits-ctx', '512'];
+  const [answer] = parseEvents(await mustRunQuantd(['choose', source, ...fits, '--json']));
+  const { types, best, mix } = answer as unknown as ChoiceReport;
+  const usual = types.find(({ ftype }) => ftype === 'Q4_K_M');
+  expect((usual?.bytes ?? 0) / 1e9 / gigabytes).toBeCloseTo(1, 2);
+  expect(best?.seconds).toBeGreaterThan(0);
+  if (best?.ftype !== 'Q8_0') expect(mix?.seconds).toBeGreaterThan(0);
+
+  const isPlanned = process.env['QUANTD_SOAK'] !== undefined || WIDE_MODELS.includes(model);
+  if (mix !== undefined && !isPlanned) return;
+  const plan = await runQuantd(['plan', source, ...BEST], { timeoutMs: 600_000 });
+  const estimate = parseEvents(plan).find(({ type }) => type === 'estimate');
+  expect(estimate, plan.stdout).toBeDefined();
+  const { faults } = estimate as unknown as RunEstimate;
+  expect(faults.filter(({ code }) => code !== NOT_ENOUGH_DISK)).toEqual([]);
+});
+
+test('DeepSeek V3.2 is named as unsupported', async () => {
+  const { code, stderr } = await runQuantd([
+    'plan',
+    await sparseModel('DeepSeek-V3.2'),
+    '--type',
+    'Q8_0',
+  ]);
+  expect(code).toBe(2);
+  expect(stderr).toMatch(/QD-2301.*V3\.2/s);
+});
+
+test('with too little --ram, a run stops before hashing and names a value that is enough', async () => {
+  const source = await sparseModel('Qwen3-32B');
+  const options = ['--calibration', 'default', '--ctx', '4096', '--ram', '256MiB', '--json'];
+  const run = await runQuantd(['imatrix', source, ...options, '--out', join(source, '../m.gguf')]);
+  const events = parseEvents(run);
+  expect(events.filter(({ type }) => type === 'progress')).toEqual([]);
+  expect(events.at(-1)).toMatchObject({ code: 'QD-5301' });
+  const [, enough = ''] = /--ram (\d+MiB)/.exec(run.stdout) ?? [];
+  const planned = ['--type', 'Q4_K_M', ...options.with(5, enough)];
+  expect((await runQuantd(['plan', source, ...planned])).stdout).toMatch(
+    /"faults":\[(\]|\{"code":"QD-6401")/,
+  );
+});
