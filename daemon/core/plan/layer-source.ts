@@ -9,6 +9,7 @@
 
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { assert } from '../../util/assert.ts';
+import type { SourceRange } from '../checkpoint/checkpoint.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { TensorName, Weight } from '../models/forward.ts';
 import { cutRowGroups, scalingOf, sourceRowBytes, tensorRows } from '../models/row-groups.ts';
@@ -98,9 +99,9 @@ export function weightBytes(
   const ranges = weights
     .flatMap(({ tensor, joined }) => (joined === undefined ? [tensor] : [tensor, joined]))
     .flatMap((name) => tensors.get(name) ?? [])
-    .flatMap(({ source }) => {
+    .flatMap(({ source }): readonly SourceRange[] => {
       if (source.kind !== 'checkpoint') return source.kind === 'gguf' ? source.parts : [];
-      return source.parts.concat(source.scales ?? [], source.scaling?.factors ?? []);
+      return [...source.parts, ...(source.scales ?? []), ...(source.scaling?.factors ?? [])];
     });
   return distinctBytes(ranges);
 }
@@ -110,7 +111,7 @@ export function sourceBytesOf(sources: readonly WeightSource[]): number {
   return distinctBytes(sources.flatMap(({ pieces }) => pieces));
 }
 
-function distinctBytes(ranges: readonly Pick<FilePiece, 'file' | 'offset' | 'bytes'>[]): number {
+function distinctBytes(ranges: readonly SourceRange[]): number {
   const offsets = new Map<string, Set<number>>();
   let sum = 0;
   for (const { file, offset, bytes } of ranges) {

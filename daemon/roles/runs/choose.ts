@@ -48,10 +48,14 @@ export async function choose(
         const importance = await unlessRefused(open(calibrated).then(blankImportance));
         const report = chooseType({ ...memory, ...described, importance });
         if (report.best === undefined) return report;
-        const secondsOf = async (request: QuantizeRequest) => {
-          const { seconds } = await estimateRoughly(await open(request));
-          return { seconds: seconds ?? undefined };
-        };
+        const countChunks = once(async () => {
+          const text = calibrationRequest.parse(DEFAULT_TEXT);
+          const opened = await openCalibration(text, described.model, ports, { signal: drain });
+          return opened.calibration.chunks.length;
+        });
+        const secondsOf = async (request: QuantizeRequest) => ({
+          seconds: await estimateSeconds(await open(request), countChunks),
+        });
         // Q8_0 does not use an imatrix, and no mix would be better.
         const isImproved = report.isCalibrated && report.best.ftype !== 'Q8_0';
         const calibration = isImproved ? DEFAULT_TEXT : undefined;

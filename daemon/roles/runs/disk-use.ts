@@ -59,7 +59,7 @@ const total = (parts: readonly { readonly bytes: number }[]): number =>
 
 /** The sizes of what the passes of a run store; all are 0 if it has none. */
 function passBytes(run: Run, chunks?: number) {
-  const { request, described, ports } = run;
+  const { request, ports } = run;
   const model = modelOf(run);
   const sizes = { sums: 0, streamedSums: 0, matrix: 0, reference: 0, activations: 0 };
   if (model === undefined || request.kind !== 'quantize') return sizes;
