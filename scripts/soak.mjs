@@ -87,6 +87,13 @@ const parts = [
     'run',
     'cluster-tests/cluster/random-kills.test.ts',
   ],
+  [
+    'plans of 29 published models, and the best file of two layers of real width',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/published/real-shapes.test.ts',
+    'cluster-tests/published/real-widths.test.ts',
+  ],
 ];
 
 const page = `${root}/docs/internals/soak.md`;

@@ -11,7 +11,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { RunEvent } from '../../proto/events/events.ts';
 import type { ChoiceReport } from '../../proto/reports/choice.ts';
 import { endDaemons } from '../support/cluster.ts';
-import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 
 const MODEL = 'fixtures/published/qwen3-moe';
 const TEXT = ['--chunks', '2', '--ctx', '64'];
@@ -54,6 +54,29 @@ test('one scored file, which its name makes again in a release that is reproduce
 test.each(['--best', '--refine'])('%s makes Q8_0 where it fits, without measuring', async (way) => {
   await run('quantize', way, '--fits', '8GB', way, '--no-score');
   expect(readdirSync(at(way)).filter((file) => file.endsWith('.gguf'))).toEqual(['m-Q8_0.gguf']);
+});
+
+test('a mix whose name is taken by one of another size is refused before calibration', async () => {
+  const [plan] = (
+    await run('plan', 'taken', '--type', 'Q4_K_M', '--calibration', 'default')
+  ).filter((event) => event.type === 'plan');
+  const bytes = plan?.outputs[0]?.bytes ?? 0;
+  await run('quantize', 'taken', '--size', String(bytes + 2000));
+  const options = [
+    '--name',
+    'm',
+    ...TEXT,
+    '--size',
+    String(bytes + 3000),
+    '--out',
+    at('taken'),
+    '--json',
+  ];
+  const events = parseEvents(
+    await runQuantd(['quantize', MODEL, ...options], { data: at('data') }),
+  );
+  expect(events.at(-1)).toMatchObject({ code: 'QD-6001', file: 'm-Q4_K_M_MIX.gguf' });
+  expect(events.filter(({ type }) => type === 'progress')).toEqual([]);
 });
 
 test('choose times a quick command and the best one', async () => {

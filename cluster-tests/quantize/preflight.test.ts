@@ -5,7 +5,7 @@
  * @module-tag long
  */
 
-import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { Connection } from '../../cli/client/daemon.ts';
@@ -71,12 +71,29 @@ test('an importance matrix of another measurement', async () => {
   const matrix = at('measured/tiny-gemma4-imatrix.gguf');
   await mustRunQuantd(['imatrix', SOURCE, ...fewer, '--out', matrix], { data });
   const fault = { code: 'QD-6001', file: 'tiny-gemma4-imatrix.gguf' };
-  expect(await refusal('quantize', ...quantized('measured'))).toMatchObject(fault);
   expect(await refusal('imatrix', '--out', matrix)).toMatchObject(fault);
   // One that was copied there, of which no journal tells.
-  mkdirSync(at('copied'));
-  cpSync(matrix, at('copied/tiny-gemma4-imatrix.gguf'));
-  expect(await refusal('quantize', ...quantized('copied'))).toMatchObject(fault);
+  mkdirSync(at('copied/tiny-gemma4-GGUF'), { recursive: true });
+  cpSync(matrix, at('copied/tiny-gemma4-GGUF/tiny-gemma4-imatrix.gguf'));
+  expect(await refusal('release', ...quantized('copied'))).toMatchObject(fault);
+});
+
+test('an output of another calibration; a new output gets a second matrix', async () => {
+  const make = (type: string, chunks: string) => {
+    const options = ['--type', type, ...calibration.with(-1, chunks), '--out', at('twice')];
+    return mustRunQuantd(['quantize', SOURCE, ...options], { data });
+  };
+  await make('Q4_K_M', '2');
+  const fault = { code: 'QD-6001', file: 'tiny-gemma4-Q4_K_M.gguf' };
+  expect(await refusal('quantize', ...quantized('twice'))).toMatchObject(fault);
+  const first = readFileSync(at('twice/tiny-gemma4-imatrix.gguf'));
+  await make('Q4_0', '3');
+  await make('Q4_0', '3');
+  expect(readdirSync(at('twice')).filter((file) => file.includes('imatrix'))).toEqual([
+    expect.stringMatching(/^tiny-gemma4-imatrix-[0-9a-f]{8}\.gguf$/),
+    'tiny-gemma4-imatrix.gguf',
+  ]);
+  expect(readFileSync(at('twice/tiny-gemma4-imatrix.gguf')).equals(first)).toBe(true);
 });
 
 test('what others have signed cannot be read, or not be checked', async () => {
