@@ -22,7 +22,7 @@ const Q4_K_M_SIZES: Readonly<Record<string, number>> = {
   'DeepSeek-V4-Flash': 152,
   'Devstral-Small-2-24B': 14.33,
   'Devstral-Small-2507': 14.33,
-  'gemma-3-1b-it': 0.8,
+  'gemma-3-1b-it': 0.81,
   'gemma-3-27b-it': 16.55,
   'gemma-4-26B-A4B-it': 16.8, // ggml-org
   'gemma-4-E4B-it': 5.33,
