@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import type { RunEstimate } from '../../proto/events/estimate.ts';
 import type { ChoiceReport } from '../../proto/reports/choice.ts';
-import { writeSparseModel } from '../support/checkpoints/real-shapes.ts';
+import { type Content, writeSparseModel } from '../support/checkpoints/real-shapes.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 import { openPublished } from './edited.ts';
 import { tekkenOf } from './tekken.ts';
@@ -52,11 +52,11 @@ const WIDE_MODELS = ['Qwen3-32B', 'Devstral-Small-2-24B', 'Llama-3.1-70B'];
 const NOT_ENOUGH_DISK = 'QD-6401';
 const BEST = ['--type', 'Q4_K_M', '--best', '--json'];
 
-async function sparseModel(model: string): Promise<string> {
+async function sparseModel(model: string, content: Content): Promise<string> {
   const scratch = await makeScratch('shapes');
   onTestFinished(scratch.remove);
   const directory = join(scratch.path, model);
-  await writeSparseModel(model, directory);
+  await writeSparseModel(model, directory, content);
   if (model === 'Devstral-Small-2507') {
     const tekken = tekkenOf((await openPublished('ministral3')).json('tokenizer.json'));
     await writeFile(join(directory, 'tekken.json'), JSON.stringify(tekken));
@@ -65,7 +65,7 @@ async function sparseModel(model: string): Promise<string> {
 }
 
 test.each(Object.entries(Q4_K_M_SIZES))('%s has a best file', async (model, gigabytes) => {
-  const source = await sparseModel(model);
+  const source = await sparseModel(model, 'headers');
   // Enough for Q4_K_M and a short context, but not for Q8_0.
   const fits = ['--fits', `${Math.round(1000 * gigabytes) + 1100}MB`, '--fits-ctx', '512'];
   const [answer] = parseEvents(await mustRunQuantd(['choose', source, ...fits, '--json']));
@@ -77,7 +77,8 @@ test.each(Object.entries(Q4_K_M_SIZES))('%s has a best file', async (model, giga
 
   const isPlanned = process.env['QUANTD_SOAK'] !== undefined || WIDE_MODELS.includes(model);
   if (mix !== undefined && !isPlanned) return;
-  const plan = await runQuantd(['plan', source, ...BEST], { timeoutMs: 600_000 });
+  const marked = await sparseModel(model, 'marked weights');
+  const plan = await runQuantd(['plan', marked, ...BEST], { timeoutMs: 600_000 });
   const estimate = parseEvents(plan).find(({ type }) => type === 'estimate');
   expect(estimate, plan.stdout).toBeDefined();
   const { faults } = estimate as unknown as RunEstimate;
@@ -87,7 +88,7 @@ test.each(Object.entries(Q4_K_M_SIZES))('%s has a best file', async (model, giga
 test('DeepSeek V3.2 is named as unsupported', async () => {
   const { code, stderr } = await runQuantd([
     'plan',
-    await sparseModel('DeepSeek-V3.2'),
+    await sparseModel('DeepSeek-V3.2', 'headers'),
     '--type',
     'Q8_0',
   ]);
@@ -96,7 +97,7 @@ test('DeepSeek V3.2 is named as unsupported', async () => {
 });
 
 test('with too little --ram, a run stops before hashing and names a value that is enough', async () => {
-  const source = await sparseModel('Qwen3-32B');
+  const source = await sparseModel('Qwen3-32B', 'marked weights');
   const options = ['--calibration', 'default', '--ctx', '4096', '--ram', '256MiB', '--json'];
   const run = await runQuantd(['imatrix', source, ...options, '--out', join(source, '../m.gguf')]);
   const events = parseEvents(run);

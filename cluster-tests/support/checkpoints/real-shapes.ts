@@ -79,12 +79,19 @@ async function copyTokenizer({ settings }: Listing, directory: string): Promise<
   }
 }
 
-export async function writeSparseModel(model: string, directory: string): Promise<void> {
+/** `headers` is enough for `choose`. A plan also probes the weights, and marking them takes a write for each tensor. */
+export type Content = 'headers' | 'marked weights';
+
+export async function writeSparseModel(
+  model: string,
+  directory: string,
+  content: Content,
+): Promise<void> {
   const listing = await readListing(model);
   await mkdir(directory, { recursive: true });
   const weightMap: Record<string, string> = {};
   for (const [file, tensors] of shardsOf(listing)) {
-    writeHoles(join(directory, file), tensors);
+    writeHoles(join(directory, file), tensors, content);
     for (const { name } of tensors) weightMap[name] = file;
   }
   const index = JSON.stringify({ weight_map: weightMap });
@@ -113,7 +120,7 @@ function shardsOf({ tensors, settings }: Listing): Map<string, ListedTensor[]> {
   return shards;
 }
 
-function writeHoles(path: string, tensors: readonly ListedTensor[]): void {
+function writeHoles(path: string, tensors: readonly ListedTensor[], content: Content): void {
   // The widest types come first, so that every tensor is aligned.
   const sorted = tensors.toSorted((a, b) => (WIDTHS[b.dtype] ?? 1) - (WIDTHS[a.dtype] ?? 1));
   let end = 0;
@@ -136,7 +143,8 @@ function writeHoles(path: string, tensors: readonly ListedTensor[]): void {
   const nonzero = Uint8Array.of(1, 0);
   put(nonzero, end - nonzero.length);
   for (const { shape, offset, bytes, values } of placed) {
-    for (let at = 0; shape.length > 1 && at < bytes; at += PROBE_BYTES) put(nonzero, offset + at);
+    const isMarked = content === 'marked weights' && shape.length > 1;
+    for (let at = 0; isMarked && at < bytes; at += PROBE_BYTES) put(nonzero, offset + at);
     if (values.length > 0) put(BigInt64Array.from(values), offset);
   }
   closeSync(file);
