@@ -1,0 +1,47 @@
+/**
+ * Goal: llama.cpp runs the `--best` file of every family, and agrees with its score.
+ * Method: the logits of libllama, for the file as it is and widened to F32.
+ *
+ * @module-tag long
+ */
+
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { openOracle, whyNoOracle } from '../oracle/llama.ts';
+import { models, published } from '../published/families.ts';
+import { besideLlama, isFar, scoresOf } from '../score/llama-score.ts';
+import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+
+const TEXT = { chunks: 2, ctx: 32 };
+const SHORT = [`--chunks=${TEXT.chunks}`, `--ctx=${TEXT.ctx}`];
+const sources = [...models.map(({ name }) => join(published, name)), 'fixtures/tiny-gemma4-e'];
+
+describe.skipIf(whyNoOracle() !== undefined)('the best file in llama.cpp', () => {
+  const oracle = openOracle({ threads: 1 });
+  let scratch: Awaited<ReturnType<typeof makeScratch>>;
+  beforeAll(async () => {
+    scratch = await makeScratch('best-families');
+  });
+  afterAll(async () => {
+    await oracle.close();
+    await scratch.remove();
+  });
+
+  test.each(sources.map((source) => [source.replace(/.*\//, ''), source]))(
+    '%s',
+    async (name, source) => {
+      const file = (type: string): string => join(scratch.path, `${name}-${type}.gguf`);
+      const quantize = ['quantize', source, '--name', name, '--out', scratch.path];
+      await mustRunQuantd([...quantize, '--type=BF16']);
+      await mustRunQuantd([...quantize, '--type=Q4_K_M', '--best', '--no-score', ...SHORT]);
+      const best = file('Q4_K_M_MIXR');
+      const [logits = []] = await oracle.allLogits(best, [[5, 6, 7, 8, 9, 10, 11, 12]]);
+      expect(logits.map((row) => row.every(Number.isFinite))).toEqual(Array(8).fill(true));
+      const scored = await mustRunQuantd(['score', source, best, ...SHORT, '--json']);
+      const figures = await besideLlama(file('BF16'), scoresOf(parseEvents(scored)), TEXT);
+      const divergences = figures.filter(({ what }) => what.endsWith('all kld'));
+      expect(divergences).toHaveLength(1);
+      expect(divergences.filter(isFar)).toEqual([]);
+    },
+  );
+});
