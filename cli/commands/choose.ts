@@ -112,7 +112,7 @@ function commandsOf(
 
 interface Making {
   readonly make: string;
-  readonly seconds?: number | undefined;
+  readonly seconds: number | undefined;
 }
 
 function adviceLines(

@@ -92,7 +92,7 @@ test('DeepSeek V3.2 is named as unsupported', async () => {
     '--type',
     'Q8_0',
   ]);
-  expect(code).toBe(2);
+  expect(code).toBe(4);
   expect(stderr).toMatch(/QD-2301.*V3\.2/s);
 });
 

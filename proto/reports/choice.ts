@@ -26,8 +26,8 @@ export interface TypicalScores {
 }
 
 interface Timed {
-  /** The time to make it; absent if that cannot be estimated. */
-  readonly seconds?: number | undefined;
+  /** The time to make it; undefined if that cannot be estimated. */
+  readonly seconds: number | undefined;
 }
 
 export interface ChoiceReport {

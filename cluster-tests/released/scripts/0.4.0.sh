@@ -22,7 +22,7 @@ quantd quantize "$MODEL" --name M --recipe a/M-Q4_K_M_MIXR.toml --out b
 cmp first.gguf a/M-Q4_K_M_MIXR.gguf
 cmp first.gguf b/M-Q4_K_M_MIXR.gguf
 
-quantd score "$MODEL" first.gguf --human-text --round-activations --chunks 1 --ctx 64 --json | grep -q '"type":"score"'
+quantd score "$MODEL" first.gguf --human-text --round-activations --chunks 2 --ctx 64 --json | grep -q '"type":"score"'
 
 # --replace-types drops the earlier types from a release.
 quantd release "$MODEL" --name M --type Q4_0 --out c

@@ -98,6 +98,7 @@ export function chooseType(question: Question): ChoiceReport {
     typical: typicalScores,
     best: best && {
       ...best,
+      seconds: undefined,
       run: llamaLine(useOf(model), `-m ${shellWord(best.file)}`, memoryOptions(model, context)),
     },
     notices,

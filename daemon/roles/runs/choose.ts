@@ -64,7 +64,7 @@ export async function choose(
         );
         const best = requestWith({ sizes: [memory], best: true, calibration, scoreChunks });
         const mix = isImproved ? await unlessRefused(secondsOf(best)) : undefined;
-        return { ...report, best: { ...report.best, ...quick }, mix };
+        return { ...report, best: { ...report.best, seconds: quick?.seconds }, mix };
       } finally {
         // Deletes what was downloaded.
         await begun.source.remote?.forget(true);
