@@ -11,6 +11,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { RunEvent, Status } from '../../proto/events/events.ts';
 import { exitCodes, FaultError, type FaultMessage } from '../../proto/fault.ts';
+import { isTrial } from '../../proto/formats/run-record.ts';
 import type { CleanReport, CleanRequest } from '../../proto/reports/held-data.ts';
 import type { InspectReport } from '../../proto/reports/inspect.ts';
 import type { HubAccess, RunRequest, RunSubmission } from '../../proto/requests/requests.ts';
@@ -19,6 +20,15 @@ import { commandFaults } from '../faults.ts';
 const LOOK_MS = 100;
 // The old daemon finishes its tasks before the next one starts.
 const TAKING_OVER_MS_MAX = 60_000;
+// A request that loses more daemons than this is probably what kills them.
+const RECONNECTS_MAX = 2;
+/** The socket errors of a daemon that has exited, or is exiting. */
+const DISCONNECTED: ReadonlySet<unknown> = new Set([
+  'ENOENT',
+  'ECONNREFUSED',
+  'ECONNRESET',
+  'EPIPE',
+]);
 
 /** A fault that the daemon reported. */
 export class ReportedFault extends Error {
@@ -30,8 +40,11 @@ export class ReportedFault extends Error {
   }
 }
 
-/** The daemon exited unexpectedly during a run. */
+/** The daemon exited unexpectedly. */
 class LostDaemon extends ReportedFault {
+  /** The run that can be resumed; undefined if there is none. */
+  readonly run: number | undefined;
+
   constructor(run?: number) {
     super({
       code: 'QD-7105',
@@ -39,7 +52,7 @@ class LostDaemon extends ReportedFault {
       exit: exitCodes.environment,
       what:
         run === undefined
-          ? 'the daemon was killed before it answered'
+          ? 'the daemon exited before it answered'
           : `the daemon was killed during run ${run}; finished work is kept`,
       why: 'it received a signal or ran out of memory; see quantd logs',
       hint:
@@ -47,14 +60,18 @@ class LostDaemon extends ReportedFault {
           ? 'run the same command to restart it'
           : `to resume, run the same command again, or quantd attach ${run}`,
     });
+    this.run = run;
   }
 }
 
 export class Client {
   readonly #socketPath: string;
+  readonly #reconnect: (() => Promise<void>) | undefined;
 
-  constructor(socketPath: string) {
+  /** @param reconnect resolves when another daemon answers at the socket, after one has exited */
+  constructor(socketPath: string, reconnect?: () => Promise<void>) {
     this.#socketPath = socketPath;
+    this.#reconnect = reconnect;
   }
 
   async status(): Promise<Status> {
@@ -85,9 +102,23 @@ export class Client {
     await this.ask('POST', '/v1/end');
   }
 
-  /** The run's events, until it is done or a fault ended it. */
-  run(request: RunRequest, options: Omit<RunSubmission, 'request'> = {}): AsyncGenerator<RunEvent> {
-    return this.#events('POST', '/v1/runs', { request, ...options });
+  /**
+   * The run's events, until it is done or a fault ended it. If the daemon exits without a record of the run,
+   * because it is a dry run or was not accepted yet, the request is sent again to the next daemon.
+   */
+  async *run(
+    request: RunRequest,
+    options: Omit<RunSubmission, 'request'> = {},
+  ): AsyncGenerator<RunEvent> {
+    for (let reconnects = 0; ; reconnects++) {
+      try {
+        return yield* this.#events('POST', '/v1/runs', { request, ...options });
+      } catch (error) {
+        const isUnrecorded = error instanceof LostDaemon && error.run === undefined;
+        if (!isUnrecorded || !this.#reconnect || reconnects === RECONNECTS_MAX) throw error;
+        await this.#reconnect();
+      }
+    }
   }
 
   /** The events of a run that has started already. */
@@ -95,25 +126,30 @@ export class Client {
     return this.#events('GET', `/v1/runs/${run}`);
   }
 
-  async *#events(method: string, path: string, body?: object): AsyncGenerator<RunEvent> {
+  async *#events(method: string, path: string, body?: RunSubmission): AsyncGenerator<RunEvent> {
     const answer = await this.#send(method, path, body);
     if (answer.statusCode !== 200) throw await faultOf(answer);
-    let run = 0;
+    const isRecorded = body === undefined || !isTrial(body.request);
+    let run: number | undefined;
     try {
       for await (const line of linesOf(answer)) {
         const event = JSON.parse(line) as RunEvent;
-        if (event.type === 'accepted') run = event.run;
+        if (event.type === 'accepted' && isRecorded) run = event.run;
         yield event;
         if (event.type === 'done' || event.type === 'fault') return;
-        if (event.type === 'moves') return yield* this.#followOn(run);
+        if (event.type === 'moves' && run !== undefined) return yield* this.#followOn(run);
       }
     } finally {
       // An open response for a run that continues would keep the process alive.
       answer.destroy();
     }
+    throw this.#lostError(run);
+  }
+
+  #lostError(run?: number): Error {
     const directory = dirname(this.#socketPath);
-    if (existsSync(directory)) throw new LostDaemon(run);
-    throw new FaultError(commandFaults.dataGone, { file: directory });
+    if (existsSync(directory)) return new LostDaemon(run);
+    return new FaultError(commandFaults.dataGone, { file: directory });
   }
 
   /** The events of the same run in the daemon that takes over. */
@@ -154,9 +190,8 @@ export class Client {
         },
         resolve,
       );
-      // Without a daemon the socket reports an error; a daemon that breaks off its answer was killed.
-      sent.once('error', (error: NodeJS.ErrnoException) => {
-        reject(error.code === 'ECONNRESET' ? new LostDaemon() : error);
+      sent.on('error', (error: NodeJS.ErrnoException) => {
+        reject(DISCONNECTED.has(error.code) ? this.#lostError() : error);
       });
       sent.end(text);
     });
@@ -183,6 +218,10 @@ async function faultOf(answer: IncomingMessage): Promise<Error> {
 
 async function textOf(answer: IncomingMessage): Promise<string> {
   const parts: Buffer[] = [];
-  for await (const part of answer) parts.push(part as Buffer);
+  try {
+    for await (const part of answer) parts.push(part as Buffer);
+  } catch (error) {
+    throw answer.complete ? error : new LostDaemon();
+  }
   return Buffer.concat(parts).toString('utf8');
 }

@@ -49,6 +49,8 @@ interface OwnOptions extends ConnectOptions {
 const IDLE_SECONDS = 60;
 // A daemon that is stopping may still be writing.
 const START_MS_MAX = 30_000;
+// Time for `quantd up` to start its daemon, after it has ended the shared one.
+const SUCCESSOR_MS_MAX = 5000;
 const LOOK_MS = 50;
 const ERRORS_BYTES_MAX = 64 * 1024;
 
@@ -99,20 +101,45 @@ export async function waitForDaemon(directory: string): Promise<boolean> {
 /** The daemon that the commands of a data directory share. The first command starts it. */
 export async function connect(options: ConnectOptions): Promise<Connection> {
   const directory = dataDirectory(options.data);
+  let found = await findOrStart(directory, options);
+  const reconnect = async (): Promise<void> => {
+    const successor = await waitForSuccessor(directory, found.status.pid);
+    found = successor ? { status: successor, isNew: false } : await findOrStart(directory, options);
+  };
+  const client = new Client(join(directory, 'api.sock'), reconnect);
+  return { ...found, client, close: async () => undefined };
+}
+
+/** The status of the daemon that replaces process `pid`; undefined if none starts soon after it has exited. */
+async function waitForSuccessor(directory: string, pid: number): Promise<Status | undefined> {
+  const startMs = performance.now();
+  for (let seenMs = startMs; ; await delay(LOOK_MS)) {
+    const status = (await findDaemon(directory))?.status;
+    if (status !== undefined && status.pid !== pid) return status;
+    const nowMs = performance.now();
+    if (status !== undefined) seenMs = nowMs;
+    if (nowMs - seenMs > SUCCESSOR_MS_MAX || nowMs - startMs > START_MS_MAX) return undefined;
+  }
+}
+
+async function findOrStart(
+  directory: string,
+  options: ConnectOptions,
+): Promise<Pick<Connection, 'status' | 'isNew'>> {
   const argv = wordsOf(options);
   const manner = launchDigestOf(argv);
-  const close = async (): Promise<void> => undefined;
   const shared = ['--resume', '--idle', String(IDLE_SECONDS), '--manner', manner];
   for (const endMs = performance.now() + START_MS_MAX; ; await delay(LOOK_MS)) {
     const found = await findDaemon(directory);
     const isFit = found?.status.manner === undefined || found.status.manner === manner;
     if (found !== undefined && (isFit || isBusy(found))) {
-      return { ...found, isNew: false, close };
+      return { status: found.status, isNew: false };
     }
-    await found?.client.end();
+    // It may be exiting already.
+    await found?.client.end().catch(() => undefined);
     try {
       const status = await startShared(directory, ['--data', directory, ...argv, ...shared]);
-      return { client: new Client(join(directory, 'api.sock')), status, isNew: true, close };
+      return { status, isNew: true };
     } catch (error) {
       // If several commands start one at once, one daemon gets the directory and soon answers the others.
       const isTaken =
@@ -152,7 +179,8 @@ export async function stopIdleDaemon(
 ): Promise<Found | undefined> {
   const found = await findDaemon(directory);
   if (found?.status.manner === undefined || stays(found)) return found;
-  await found.client.end();
+  // It may be exiting already.
+  await found.client.end().catch(() => undefined);
   const endMs = performance.now() + START_MS_MAX;
   // The daemon removes its lock last.
   while (existsSync(join(directory, 'lock')) && performance.now() < endMs) await delay(LOOK_MS);

@@ -90,6 +90,14 @@ test('a short run begins without a word, and so does one that is refused', async
   }
 });
 
+test('an error while planning starts on a cleared line', async () => {
+  const err = Object.assign(new PassThrough(), { isTTY: true });
+  const client = { run: () => expect.fail('the daemon is gone') };
+  const terminal = { in: { isTTY: true }, err, json: false } as never;
+  await expect(confirmRun(client, quantize, terminal)).rejects.toThrow('the daemon is gone');
+  expect(String(err.read())).toBe('planning\r\u001b[2K');
+});
+
 test('nobody is asked where there is nobody, or nothing to be made', async () => {
   const events = [estimateOf(1e6)];
   const dry = { ...(quantize as object), dryRun: true } as never;

@@ -74,8 +74,15 @@ export async function confirmRun(
   if (trial === undefined || terminal.json || !isTerminal) return true;
   const events: RunEvent[] = [];
   terminal.err.write('planning');
-  for await (const event of client.run(trial)) events.push(event);
-  terminal.err.write(CLEAR_LINE);
+  try {
+    for await (const event of client.run(trial)) {
+      // Another daemon plans from the start.
+      if (event.type === 'accepted') events.length = 0;
+      events.push(event);
+    }
+  } finally {
+    terminal.err.write(CLEAR_LINE);
+  }
   const estimate = events.find((event) => event.type === 'estimate');
   // The run itself reports what is wrong with the request.
   const why = estimate && whyAsked(estimate);

@@ -277,6 +277,11 @@ class TextView implements View {
         this.#hasVerdict = true;
         this.#lines(renderPublish(event));
         break;
+      case 'moves':
+        // The next daemon reports them again.
+        for (const list of [this.#outputs, this.#copied, this.#scores]) list.length = 0;
+        this.#lines(['another daemon is taking over the run']);
+        break;
       case 'output':
         this.#outputs.push(event);
         break;
@@ -349,8 +354,6 @@ function statelessLines(event: RunEvent, columns: number | undefined): readonly 
       return event.since === undefined ? [] : [`run      resuming run ${event.run}`];
     case 'waits':
       return [`waits    behind run ${event.behind.join(', ')} (quantd runs)`];
-    case 'moves':
-      return ['another daemon is taking over the run'];
     case 'repository':
       return [renderRepository(event)];
     case 'mix':

@@ -2,7 +2,7 @@
 
 import { buildText } from '../../proto/build.ts';
 import type { HelpView, Status } from '../../proto/events/events.ts';
-import { CHECKS_FROM } from '../../proto/formats/run-record.ts';
+import { DRY_RUNS_FROM } from '../../proto/formats/run-record.ts';
 import type { CleanReport } from '../../proto/reports/held-data.ts';
 import { bytesText, countedText, secondsText } from '../format.ts';
 import { renderDisk } from './disk-usage-view.ts';
@@ -28,7 +28,7 @@ export function renderStatus(
   }
   const runs = status.runs.map((run) => {
     const share = run.bytesTotal > 0 ? (100 * run.bytesDone) / run.bytesTotal : 0;
-    const name = run.run > CHECKS_FROM ? 'dry run' : `run ${run.run}`;
+    const name = run.run > DRY_RUNS_FROM ? 'dry run' : `run ${run.run}`;
     return `  ${name}  ${run.kind} ${run.source}  ${run.stage} ${share.toFixed(0)} %`;
   });
   return [

@@ -20,8 +20,8 @@ export const LAST_RUN_FILE = 'last';
 /** Versions 2 and 3 added optional fields, so an earlier record reads as it is. */
 export const RECORD_VERSION = 3;
 
-/** Checks are numbered apart, so that the user's runs have consecutive numbers. */
-export const CHECKS_FROM = 1_000_000_000;
+/** Dry runs are numbered apart, so that the user's runs have consecutive numbers. */
+export const DRY_RUNS_FROM = 1_000_000_000;
 
 /**
  * The next daemon continues a run that waits, runs or is paused. A run that its user has stopped continues

@@ -89,12 +89,20 @@ test('long runs take turns; others, and what is to run beside, begin at once', a
   expect(life.running.has('/b')).toBe(true);
 });
 
-test('a dry run takes the next number; the check before a run does not', async () => {
+test('dry runs do not use up run numbers', async () => {
   const { queue } = new Life(new Map());
-  const dryRun = await queue.submit(request('/a', { dryRun: true }), {});
+  await queue.submit(request('/a', { dryRun: true }), {});
   await queue.submit(request('/b', { dryRun: true, isStrict: true }), {});
   const real = await queue.submit(request('/b'), {});
-  expect([dryRun.run, real.run]).toEqual([1, 2]);
+  expect(real.run).toBe(1);
+});
+
+test('a daemon that is being replaced hands over late requests, and resumes nothing', async () => {
+  const life = new Life(new Map());
+  await life.queue.close(true);
+  const late = await life.queue.submit(request('/a'), {});
+  expect(await life.follow(late)).toEqual([['moves', 'paused']]);
+  expect(() => life.queue.find(late.run)).toThrow(/QD-7101/);
 });
 
 test('the same request finds its run, and continues it where it was stopped', async () => {

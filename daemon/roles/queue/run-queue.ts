@@ -10,10 +10,9 @@ import type { CompatVersion } from '../../../proto/corrections.ts';
 import type { EventOf, RunEvent } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../../../proto/fault.ts';
 import {
-  CHECKS_FROM,
+  DRY_RUNS_FROM,
   hasEnded,
   isAhead,
-  isCheck,
   isTrial,
   placeOf,
   RECORD_VERSION,
@@ -63,7 +62,7 @@ export class RunQueue implements LocalRuns {
   readonly #resting = new Map<number, RunRecord>();
   readonly #ends = new Set<Promise<void>>();
   #last: number;
-  #lastCheck = CHECKS_FROM;
+  #lastDryRun = DRY_RUNS_FROM;
   #isClosed = false;
   #isReplaced = false;
 
@@ -111,7 +110,9 @@ export class RunQueue implements LocalRuns {
     const { run } = held.record;
     this.#held.set(run, held);
     if (isRecorded) await this.#write(held);
-    else if (!isCheck(request)) await this.#ports.records.spend(run).catch(() => undefined);
+    else if (!isTrial(request)) await this.#ports.records.spend(run).catch(() => undefined);
+    // Too late for this daemon: the run is handed over like the others.
+    if (this.#isClosed && held.ending === undefined) await this.#drain(held, 'paused');
     this.#beginNext();
     return submitted(held, earlier?.asked);
   }
@@ -148,7 +149,7 @@ export class RunQueue implements LocalRuns {
     const begun = earlier && continued(earlier);
     return {
       v: RECORD_VERSION,
-      run: begun?.run ?? (isCheck(request) ? ++this.#lastCheck : ++this.#last),
+      run: begun?.run ?? (isTrial(request) ? ++this.#lastDryRun : ++this.#last),
       secondsBefore: 0,
       asked: this.#ports.date().toISOString(),
       ...begun,
@@ -162,7 +163,7 @@ export class RunQueue implements LocalRuns {
 
   find(run: number): Submitted {
     const paused = this.#resting.get(run);
-    if (paused?.state !== 'paused') return submitted(this.#heldOf(run));
+    if (paused?.state !== 'paused' || this.#isClosed) return submitted(this.#heldOf(run));
     this.#resting.delete(run);
     const held = hold(continued(paused), true);
     this.#held.set(run, held);
@@ -342,13 +343,13 @@ function stopping({ progress }: RunRecord): RunProgress {
   return { stage: 'stopping', bytesDone, bytesTotal };
 }
 
-/** The record of a run that continues, without the fault and the time of its last end. */
 /** The last version of quantd that wrote each earlier format of the record. */
 const WRITERS: ReadonlyMap<number, CompatVersion> = new Map([
   [1, '0.3.0'],
   [2, '0.4.0'],
 ]);
 
+/** The record of a run that continues, without the fault and the time of its last end. */
 function continued({ fault, ended, ...record }: RunRecord): RunRecord {
   const earlier = record.began === undefined ? undefined : WRITERS.get(record.v);
   const { compatVersion = earlier } = record;
