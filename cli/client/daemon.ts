@@ -142,9 +142,7 @@ async function findOrStart(
       return { status, isNew: true };
     } catch (error) {
       // If several commands start one at once, one daemon gets the directory and soon answers the others.
-      const isTaken =
-        error instanceof ReportedFault && isOneOf(error.fault, [handledFaults.locked]);
-      if (!isTaken || performance.now() > endMs) throw error;
+      if (!isLocked(error) || performance.now() > endMs) throw error;
     }
   }
 }
@@ -186,6 +184,10 @@ export async function stopIdleDaemon(
   while (existsSync(join(directory, 'lock')) && performance.now() < endMs) await delay(LOOK_MS);
   return undefined;
 }
+
+/** Whether a daemon could not start because another has the data directory. */
+export const isLocked = (error: unknown): boolean =>
+  error instanceof ReportedFault && isOneOf(error.fault, [handledFaults.locked]);
 
 export const isBusy = ({ status }: Found): boolean => status.runs.length > 0;
 

@@ -13,7 +13,15 @@ import type { ClusterView } from '../../proto/reports/cluster.ts';
 import { GUEST_OPTIONS, type GuestOptions } from '../../proto/requests/guest-options.ts';
 import { Client } from '../client/client.ts';
 import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
-import { bundledDaemon, dataDirectory, readiness, startDaemon } from '../client/daemon.ts';
+import {
+  bundledDaemon,
+  dataDirectory,
+  isLocked,
+  readiness,
+  startDaemon,
+  stopIdleDaemon,
+  waitForDaemon,
+} from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print, printJson } from '../format.ts';
 import { collect } from '../options/option-values.ts';
@@ -117,8 +125,10 @@ export async function startForeground(
   const status = await readiness(child).catch(async (error: unknown) => {
     // The user stopped it before it had started.
     if (isEnding) process.exit(await ended);
+    if (isLocked(error) && (await stopNewDaemon(directory))) return undefined;
     throw error;
   });
+  if (status === undefined) return await startForeground(options, begins);
   const client = new Client(join(directory, 'api.sock'));
   const isWorker = begins === 'join';
   return {
@@ -131,6 +141,11 @@ export async function startForeground(
     isEnding: () => isEnding,
     stop: () => child.kill('SIGTERM'),
   };
+}
+
+/** Ends the shared daemon that another command has started at the same moment. @returns whether there was one */
+async function stopNewDaemon(directory: string): Promise<boolean> {
+  return (await waitForDaemon(directory)) && (await stopIdleDaemon(directory)) === undefined;
 }
 
 /** Arguments for a daemon or `quantd up`: what this machine offers, and how others reach it. */
