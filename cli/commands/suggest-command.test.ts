@@ -34,6 +34,8 @@ test.each([
   ['quantize m --outtype q8_0 --outfile x.gguf', 'quantize m --type q8_0 --out x.gguf'],
   ['quantize m --tipe Q8_0 -o d', 'quantize m --type Q8_0 --out d'],
   ['quantize m Q8_0', 'quantize m --type Q8_0 --out DIR'],
+  ['quantize m --fits 8GB --best', 'quantize m --fits 8GB --best --out DIR'],
+  ['quantize m --size 4GB', 'quantize m --size 4GB --out DIR'],
   ['quantize', 'quantize SOURCE --type Q4_K_M --out DIR'],
   ['org/name Q8_0', 'quantize org/name --type Q8_0 --out DIR'],
   ['quantise m --type Q8_0 --out d', 'quantize m --type Q8_0 --out d'],

@@ -46,6 +46,8 @@ export function suggestSynonym(args: readonly string[]): string | undefined {
 
 /** Options that take comma-separated values. */
 const lists: readonly string[] = ['--type', '--calibration'];
+/** Options that say what to make, in place of --type. */
+const typeSources: readonly string[] = ['--recipe', '--fits', '--size'];
 const TYPE = /^(I?Q\d|TQ\d|BF16$|F16$|F32$|FP16$|MXFP4|NVFP4|COPY$)[A-Z0-9_,]*$/i;
 
 class Words {
@@ -128,7 +130,12 @@ class Words {
       const isNeeded = argument.required || errorText.includes(`argument '${argument.name()}'`);
       return isNeeded ? [argument.name().toUpperCase()] : [];
     });
-    const needsType = this.#optionOf('--type') !== undefined && !this.#options.has('--recipe');
+    // `release --best` chooses its own types.
+    const choosesTypes = this.#command.name() === 'release' && this.#options.has('--best');
+    const needsType =
+      this.#optionOf('--type') !== undefined &&
+      !choosesTypes &&
+      !typeSources.some((name) => this.#options.has(name));
     const needed = options.filter(({ mandatory, long, flags }) => {
       const isNeeded = mandatory || errorText.includes(`'${flags}' not`);
       return (isNeeded || (long === '--type' && needsType)) && !this.#options.has(long ?? '');
