@@ -7,6 +7,9 @@ import type { RunView } from '../../proto/reports/overview.ts';
 import { bytesText, secondsText } from '../format.ts';
 
 const HEIGHT = 132;
+// Pixels, for the font of the axes.
+const CHARACTER_WIDTH = 8;
+const LABEL_GAP = 8;
 
 export function Speed({ speeds, stage }: { speeds: RunView['speeds']; stage: string }) {
   const place = useRef<HTMLDivElement>(null);
@@ -45,6 +48,11 @@ function speedText(speed: number, isSteps: boolean): string {
   return isSteps ? `${speed} steps/s` : `${bytesText(speed)}/s`;
 }
 
+/** Room for the longest label of an axis. uPlot asks once before it has any. */
+function labelWidth(_: uPlot, labels: readonly string[] | null): number {
+  return LABEL_GAP + CHARACTER_WIDTH * Math.max(0, ...(labels ?? []).map(({ length }) => length));
+}
+
 function optionsOf(element: HTMLElement, isSteps: boolean): uPlot.Options {
   // Read at every redraw, since the theme may change.
   const colour = (name: string) => () => getComputedStyle(element).getPropertyValue(name);
@@ -65,7 +73,7 @@ function optionsOf(element: HTMLElement, isSteps: boolean): uPlot.Options {
         values: (_, all) => all.map((at) => secondsText(at).replace(/\.0| 00 [sm]$/, '')),
       },
       {
-        ...{ ...axis, grid: { stroke: colour('--line'), width: 1 }, size: 76, space: 28 },
+        ...{ ...axis, grid: { stroke: colour('--line'), width: 1 }, size: labelWidth, space: 28 },
         ...(isSteps ? {} : { incrs: binary }),
         values: (_, all) => all.map((speed) => speedText(speed, isSteps)),
       },

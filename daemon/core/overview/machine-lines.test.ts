@@ -24,6 +24,19 @@ test('a machine that has work and computes nothing waits, with the reason', () =
   expect(lines({ members: [member('pi')] }, run, 0)).toEqual(['pi waits: needs its weights']);
 });
 
+test('the machines never all wait for one another', () => {
+  const activities = new Map([
+    ['local', { waitsFor: 'has run its layers' }],
+    ['pi', { work: 'running layer 3', waitsFor: 'needs its weights' }],
+  ]);
+  const [members, run] = [[nas, member('pi')], { stage: 'measure', activities, needs: [] }];
+  expect(lines({ members }, run, 0)).toEqual([
+    'nas works: coordinating the run',
+    'pi waits: needs its weights',
+  ]);
+  expect(lines({ members }, run, 0.9)[0]).toBe('nas waits: has run its layers');
+});
+
 test('in a stage of one machine the others say which', () => {
   const members = [nas, member('pi'), member('box', { threads: 0 })];
   expect(lines({ members }, { stage: 'fingerprint', activities: undefined, needs: [] })).toEqual([

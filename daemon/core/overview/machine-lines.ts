@@ -105,11 +105,10 @@ function absenceOf({ why, lastSeen }: MemberView): Standing {
 function standingOf(
   member: MemberView,
   computing: number | undefined,
-  { run, cluster }: MachineFacts,
+  { run, cluster, usageOf }: MachineFacts,
 ): Standing {
   const waits = (why: string): Standing => ({ state: 'waits', why });
   const { isSelf, threads } = member;
-  const isComputing = (computing ?? 1) >= WORKING_SHARE;
   if (run === undefined) return idleStanding(member, computing, cluster);
   const stage = stageLabels(run.stage);
   if (isSelf && (run.activities === undefined || threads === 0)) {
@@ -120,8 +119,15 @@ function standingOf(
     return waits('has no part in this run');
   if (threads === 0) return waits('offers no threads (--threads 0)');
   if (run.activities === undefined) return waits(`${cluster.name} is ${stage}`);
-  const activity = run.activities.get(isSelf ? 'local' : member.peer);
-  if (activity?.work !== undefined && isComputing) return { state: 'works', why: activity.work };
+  const activityOf = (one: MemberView) => run.activities?.get(one.isSelf ? 'local' : one.peer);
+  const computes = (one: MemberView): boolean =>
+    activityOf(one)?.work !== undefined && (usageOf(one)?.computing ?? 1) >= WORKING_SHARE;
+  const activity = activityOf(member);
+  if (activity?.work !== undefined && computes(member))
+    return { state: 'works', why: activity.work };
+  // The machines cannot all be waiting for one another: if none computes, this one prepares or sends their work.
+  if (isSelf && !cluster.members.some((other) => other.isConnected && computes(other)))
+    return { state: 'works', why: 'coordinating the run' };
   return waits(activity?.waitsFor ?? 'has no part in this run');
 }
 

@@ -15,6 +15,8 @@ import type { Run } from './run-ports.ts';
 
 // Benchmarking the machine takes longer than quantizing a smaller source.
 const SOURCE_BYTES_MIN = 32 * 1024 * 1024;
+// With this much calibration text, a small source takes long too.
+const TOKENS_MIN = 8192;
 
 /** Only the first call of a run counts. */
 export async function forecast(
@@ -27,7 +29,9 @@ export async function forecast(
   const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
   // A stream is one stage, which has its own time remaining.
   if (run.streaming !== undefined) return;
-  if (watch === undefined || watch.forecast !== undefined || sourceBytes < SOURCE_BYTES_MIN) return;
+  if (watch === undefined || watch.forecast !== undefined) return;
+  const tokens = calibration === undefined ? 0 : calibration.chunks * calibration.request.ctx;
+  if (sourceBytes < SOURCE_BYTES_MIN && tokens < TOKENS_MIN) return;
   const outputs = [...run.outputsWith(importance), ...mixesOf(run, importance)];
   const fileDigests = new Map(described.files.map(({ file }) => [file, 'not read']));
   const measuring = run.request.kind === 'quantize' ? run.request.calibration : undefined;
