@@ -1,8 +1,9 @@
 /** Strangers' text on a terminal. */
 
+import { execSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 import { HOSTILE } from '../cluster-tests/support/hostile-text.ts';
-import { tableText, wrapped, writeLines } from './format.ts';
+import { tableText, wrapped, wrappedCommand, writeLines } from './format.ts';
 import { renderFault } from './views/fault-view.ts';
 import { renderCopy } from './views/run-view.ts';
 
@@ -54,4 +55,11 @@ test('a long line breaks between words, and its command stays whole', () => {
   expect(wrapped('try: quantd quantize model --type Q4_K_M --out folder', 40, '  ')).toHaveLength(
     1,
   );
+});
+
+test('a wrapped command fits the terminal, and the shell reads the same arguments', () => {
+  const command = `printf '[%s]' -m '/a -b/it'\\''s.gguf' -c 2048 -p "Why - is the sky blue?"`;
+  const lines = wrappedCommand('  ', command, 36);
+  expect(lines.filter(({ length }) => length > 36)).toEqual([]);
+  expect(execSync(lines.join('\n'))).toEqual(execSync(command));
 });

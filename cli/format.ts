@@ -92,6 +92,27 @@ export function wrapped(text: string, columns: number | undefined, indent: strin
   return lines;
 }
 
+/** Breaks a shell command before its options, with backslashes, so that it can still be pasted. */
+export function wrappedCommand(label: string, command: string, columns?: number): string[] {
+  if (!columns || label.length + command.length <= columns) return [label + command];
+  const words = command.match(/(?:'[^']*'|"[^"]*"|\\.|\S)+/g) ?? [];
+  const options: string[] = [];
+  for (const word of words) {
+    options.push(word.startsWith('-') || options.length === 0 ? word : `${options.pop()} ${word}`);
+  }
+  const [program = '', ...rest] = options;
+  const lines: string[] = [];
+  let line = label + program;
+  for (const option of rest) {
+    if (`${line} ${option} \\`.length <= columns) line += ` ${option}`;
+    else {
+      lines.push(`${line} \\`);
+      line = ' '.repeat(label.length + 2) + option;
+    }
+  }
+  return [...lines, line];
+}
+
 export function print(lines: readonly string[]): void {
   writeLines(process.stdout, lines);
 }

@@ -42,7 +42,9 @@ import { renderStatus } from './views/status-view.ts';
 declare const QUANTD_BUILD: Build;
 
 const program = new Command('quantd')
-  .description('Turns Hugging Face checkpoints into GGUF files, byte for byte as llama.cpp does.')
+  .description(
+    "Turns Hugging Face checkpoints into GGUF files: with less error than llama.cpp's at the same size, or with its exact bytes.",
+  )
   .version(buildText(QUANTD_BUILD), '-v, --version')
   // The option had this name in 0.1.0.
   .option('-V', 'same as --version')

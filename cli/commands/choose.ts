@@ -10,7 +10,15 @@ import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes } from '../../proto/fault.ts';
 import type { ChoiceReport } from '../../proto/reports/choice.ts';
 import { connect } from '../client/daemon.ts';
-import { bytesText, countText, print, printJson, secondsText, tableText } from '../format.ts';
+import {
+  bytesText,
+  countText,
+  print,
+  printJson,
+  secondsText,
+  tableText,
+  wrappedCommand,
+} from '../format.ts';
 import { withShared } from '../options/shared-options.ts';
 import { contextTokens, memorySize } from '../options/size-options.ts';
 import { sourceFields, withHubOptions } from '../options/source-options.ts';
@@ -124,7 +132,7 @@ function adviceLines(
   const lines = [
     `${best ? 'quick' : 'take '}    ${type.ftype} · ${bytesText(type.bytes)} · ${type.verdict}${time(type)}`,
     `make     ${type.make}`,
-    `run      ${type.run}`,
+    ...wrappedCommand('run      ', type.run, process.stdout.columns),
     ...renderGpu(type),
   ];
   if (best === undefined) return lines;

@@ -127,7 +127,7 @@ function addMemberCommands(program: Command): void {
       await withRunning(options, async (cluster) => {
         const view = await cluster.view();
         if (options.json === true) printJson({ type: 'peers', ...view });
-        else print(renderPeers(view));
+        else print(renderPeers(view, process.stdout.columns));
       });
     },
   );

@@ -7,15 +7,17 @@
 import { hostname } from 'node:os';
 import { isAbsolute, relative } from 'node:path';
 import { type Command, InvalidArgumentError } from 'commander';
+import { stageLabels } from '../../proto/events/stage-labels.ts';
 import { hasEnded, type RunRecord } from '../../proto/formats/run-record.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
 import { linesOf, type RunLine } from '../../proto/reports/run-lines.ts';
 import { ReportedFault } from '../client/client.ts';
 import { connect, dataDirectory, findDaemon } from '../client/daemon.ts';
 import { eventsOfRun, isOpen, readHistory, readRuns } from '../client/run-files.ts';
-import { print, printJson, secondsText, tableText } from '../format.ts';
+import { print, printJson, secondsText, tableText, wrapped } from '../format.ts';
 import { type Shared, withShared } from '../options/shared-options.ts';
 import { followRun, showEvents } from '../run/show-run.ts';
+import { stateLabel } from '../views/overview-view.ts';
 
 // This many finished runs fit on a screen.
 const ENDED_SHOWN = 10;
@@ -38,7 +40,7 @@ export function addRunsCommands(program: Command): void {
       new Date(),
     );
     if (json === true) for (const line of lines) printJson({ type: 'run', ...line });
-    else if (lines.length > 0) print(renderRuns(lines));
+    else if (lines.length > 0) print(renderRuns(lines, process.stdout.columns));
     else if (status?.runs.length)
       print(['only --solo runs or plans are active: see quantd status']);
     else print([`no run has been started in ${directory}`]);
@@ -110,13 +112,14 @@ function presentOf(records: readonly RunRecord[]): RunRecord | undefined {
 // If there are more, only their number is shown: the files' names have the types.
 const TYPES_SHOWN = 3;
 const HEAD = ['run', 'state', 'since', 'took', 'done', 'what'];
+const INDENT = ' '.repeat(5);
 const RIGHT = [0, 3, 4];
 
-function renderRuns(lines: readonly RunLine[]): string[] {
+function renderRuns(lines: readonly RunLine[], columns: number | undefined): string[] {
   const rows = lines.map(({ run, state, since, seconds, share, ...line }) => [
     ...[
       String(run),
-      line.stage === 'stopping' ? 'stopping' : state,
+      line.stage === 'stopping' ? 'stopping' : stateLabel(state),
       timeText(since),
       seconds > 0 ? secondsText(seconds) : '',
     ],
@@ -124,13 +127,14 @@ function renderRuns(lines: readonly RunLine[]): string[] {
     whatText(line),
   ]);
   const [head = '', ...table] = tableText([HEAD, ...rows], RIGHT);
-  return [head, ...lines.flatMap((line, index) => [table[index] ?? '', ...whyText(line)])];
+  const body = lines.flatMap((line, index) => [table[index] ?? '', ...whyText(line)]);
+  return [head, ...body.flatMap((text) => wrapped(text, columns, INDENT))];
 }
 
 function whyText({ why, state, fault }: RunLine): string[] {
   const hint = state === 'failed' && fault?.hint ? [fault.hint] : [];
   return [...(why === null ? [] : [why]), ...hint.map((text) => `hint: ${text}`)].map(
-    (text) => `     ${text}`,
+    (text) => INDENT + text,
   );
 }
 
@@ -141,7 +145,7 @@ function whatText({ kind, source, types, out, stage, secondsLeft }: What): strin
   const made = named === '' ? '' : ` as ${named}`;
   const place = out === null ? '' : ` in ${pathText(out)}`;
   const left = secondsLeft === null ? '' : `, ${secondsText(secondsLeft)} left`;
-  const part = stage === null || stage === 'stopping' ? '' : ` (${stage}${left})`;
+  const part = stage === null || stage === 'stopping' ? '' : ` (${stageLabels(stage)}${left})`;
   return `${kind} ${pathText(source)}${made}${place}${part}`;
 }
 

@@ -77,7 +77,7 @@ function renderUp(
 ): string[] {
   const data = isFound(directory) ? '' : ` --data ${shellWord(directory)}`;
   const where = view.listens.map((address) => `listens  ${addressText(address)}`);
-  const others = view.members.length > 1 ? ['', ...renderPeers(view)] : [];
+  const others = view.members.length > 1 ? ['', ...renderPeers(view, process.stdout.columns)] : [];
   return [
     ...renderStatus(status, directory),
     `machine  ${view.name} (${view.fingerprint}) · ${placeText(view)}`,

@@ -4,7 +4,7 @@ import { useRef, useState } from 'preact/hooks';
 import type { InviteMade } from '../../proto/reports/cluster.ts';
 import type { MachineLine, Overview } from '../../proto/reports/overview.ts';
 import { installLine } from '../views/cluster-view.ts';
-import { sinceText, spaceText, whyText } from '../views/overview-view.ts';
+import { sinceText, spaceText, stateLabel, whyText } from '../views/overview-view.ts';
 import { Action } from './action.tsx';
 
 const LEAVING =
@@ -41,7 +41,7 @@ function Machine({ machine, isSelf, role }: MachineProps) {
           {name} <span>{isSelf ? 'this machine' : fingerprint}</span>
         </h3>
         <p class="quiet">
-          <span class={`state ${state}`}>{state}</span> since {sinceText(since)}
+          <span class={`state ${state}`}>{stateLabel(state)}</span> since {sinceText(since)}
         </p>
       </div>
       <p class="why">{whyText(machine)}</p>

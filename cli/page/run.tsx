@@ -2,7 +2,7 @@
 
 import type { Overview, RunView } from '../../proto/reports/overview.ts';
 import { secondsText } from '../format.ts';
-import { headline, leftText, limitText, sinceText } from '../views/overview-view.ts';
+import { headline, leftText, limitText, sinceText, stateLabel } from '../views/overview-view.ts';
 import { Action, Fault } from './action.tsx';
 import { Speed } from './speed.tsx';
 
@@ -114,7 +114,7 @@ function PastRun({ line }: { line: Line }) {
         <RunAction line={line} />
       </div>
       <p class="quiet">
-        <span class={`state ${state === 'cut off' ? 'failed' : state}`}>{state}</span>
+        <span class={`state ${state === 'cut off' ? 'failed' : state}`}>{stateLabel(state)}</span>
         {` run ${run}, ${sinceText(since)}${seconds > 0 ? `, took ${secondsText(seconds)}` : ''}`}
       </p>
       {why !== null && <p>{why}</p>}

@@ -213,6 +213,7 @@ class TextView implements View {
   #plainMs = Date.now();
   #stage: string | undefined;
   #hasMatrix = false;
+  #hasTakenOver = false;
   #hasVerdict = false;
   /** Hints that were printed already: a hundred damaged tensors need the same one. */
   readonly #hints = new Set<string>();
@@ -227,6 +228,7 @@ class TextView implements View {
   show(told: RunEvent): void {
     if (this.#screen.hidden?.includes(told.type)) return;
     const event = withOwnName(told, this.#screen.machine);
+    this.#hasTakenOver ||= event.type === 'taken-over';
     switch (event.type) {
       case 'plan':
         this.#files = event.outputs.map(({ file }) => file);
@@ -256,7 +258,7 @@ class TextView implements View {
         this.#advice = ['', ...renderAdvice(event, this.#outputs.length > 0)];
         break;
       case 'recommendation':
-        this.#advice = renderRecommendation(event);
+        this.#advice = renderRecommendation(event, this.#screen.out.columns);
         break;
       case 'finding':
         this.#lines(renderFinding(event, this.#hints));
@@ -311,7 +313,7 @@ class TextView implements View {
     if (event.outputs === 0 && !this.#hasMatrix)
       return [...this.#advice.slice(1), 'dry run: nothing was written'];
     if (event.outputs === 0) return ['', renderSeconds(event)];
-    const ending = [...renderWork(event), renderDone(event)];
+    const ending = [...renderWork(event), renderDone(event, this.#hasTakenOver)];
     const release = this.#release === undefined ? [] : renderRelease(this.#release);
     return [
       '',
@@ -353,7 +355,7 @@ function statelessLines(event: RunEvent, columns: number | undefined): readonly 
     case 'accepted':
       return event.since === undefined ? [] : [`run      resuming run ${event.run}`];
     case 'waits':
-      return [`waits    behind run ${event.behind.join(', ')} (quantd runs)`];
+      return [`waiting  behind run ${event.behind.join(', ')} (quantd runs)`];
     case 'repository':
       return [renderRepository(event)];
     case 'mix':

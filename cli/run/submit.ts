@@ -1,6 +1,6 @@
 /** Hands a request to a daemon, and shows its run. */
 
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes, type FaultMessage } from '../../proto/fault.ts';
 import { isTrial } from '../../proto/formats/run-record.ts';
@@ -9,7 +9,7 @@ import { type Client, ReportedFault } from '../client/client.ts';
 import { clusterClient } from '../client/cluster-client.ts';
 import { type Connection, connect, connectOwn } from '../client/daemon.ts';
 import { eventsOfRun, readRuns } from '../client/run-files.ts';
-import { writeLines } from '../format.ts';
+import { wrapped, writeLines } from '../format.ts';
 import type { OptionsOf, withQueueOptions } from '../options/shared-options.ts';
 import { checkRun } from './check-run.ts';
 import { confirmRun, type Terminal } from './confirm-run.ts';
@@ -35,6 +35,7 @@ export async function submit(
     const lines = await whichDaemon(connection, options.data !== undefined);
     if (lines.length > 0) writeLines(process.stderr, lines);
   }
+  if (!json) noteFolder(requests);
   const terminalOf = (request: RunRequest): Terminal => ({
     in: process.stdin,
     out: process.stdout,
@@ -55,6 +56,14 @@ export async function submit(
   } finally {
     await connection.close();
   }
+}
+
+/** `--out x.gguf` looks like a file, but is a folder if the run may have several outputs. */
+function noteFolder([request]: readonly RunRequest[]): void {
+  if (request?.kind !== 'quantize' || request.file !== undefined) return;
+  if (!request.out.endsWith('.gguf') || existsSync(request.out)) return;
+  const note = `note     ${request.out} will be a folder: --out names a file only for a single type or size, without --recipe`;
+  writeLines(process.stdout, wrapped(note, process.stdout.columns, ' '.repeat(9)));
 }
 
 /** @returns the exit code of the first run that fails */

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest';
 import type { HelpView } from '../../proto/events/events.ts';
 import type { Client } from '../client/client.ts';
 import { printJson } from '../format.ts';
-import { helpText } from '../views/status-view.ts';
+import { finishedText, workingText } from '../views/status-view.ts';
 import { HelpLines } from './worker-progress.ts';
 
 const nas: HelpView = { machine: 'nas', steps: 0, sourceBytes: 0, outputs: 0 };
@@ -23,8 +23,9 @@ test('a daemon says when it begins to work for a machine, and when that is over'
 });
 
 test('what a machine has done for another is one line', () => {
-  expect(helpText(nas)).toBe('nas: preparing');
-  expect(helpText({ ...nas, steps: 480, sourceBytes: 2 ** 30, outputs: 1 })).toBe(
-    'nas: 480 steps measured, 1.00 GiB quantized, 1 output on this disk',
+  expect(workingText(nas)).toBe('working for nas: preparing');
+  expect(finishedText({ ...nas, steps: 112 })).toBe('finished 112 calibration steps for nas');
+  expect(workingText({ ...nas, steps: 480, sourceBytes: 2 ** 30, outputs: 1 })).toBe(
+    'working for nas: 480 calibration steps, 1.00 GiB of quantization, 1 output on this disk',
   );
 });

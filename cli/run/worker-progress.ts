@@ -8,7 +8,7 @@ import { printable } from '../../proto/encoding/escape.ts';
 import type { HelpView } from '../../proto/events/events.ts';
 import type { Client } from '../client/client.ts';
 import { print, printJson } from '../format.ts';
-import { helpText } from '../views/status-view.ts';
+import { finishedText, workingText } from '../views/status-view.ts';
 import { makeBar } from './show-run.ts';
 
 export class HelpLines {
@@ -40,17 +40,17 @@ export class HelpLines {
     if (over.length + begun.length === 0) return;
     if (this.#json) printJson({ type: 'helps', helps: this.#helps });
     else {
-      const ends = over.map((help) => `has worked for ${helpText(help)}`);
+      const ends = over.map(finishedText);
       // At a terminal `draw` says for whom it works.
       const begins =
-        this.#bar === undefined ? begun.map(({ machine }) => `works for ${machine}`) : [];
+        this.#bar === undefined ? begun.map(({ machine }) => `working for ${machine}`) : [];
       if (ends.length + begins.length > 0) print([...ends, ...begins]);
     }
   }
 
   draw(): void {
     if (this.#helps.length === 0) return;
-    this.#bar?.(this.#helps.map((help) => printable(`works for ${helpText(help)}`)).join('\n'));
+    this.#bar?.(this.#helps.map((help) => printable(workingText(help))).join('\n'));
   }
 
   end(): void {

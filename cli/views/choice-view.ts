@@ -1,17 +1,20 @@
 /** Which file to use, and how to run it. */
 
 import type { MemorySplit, Recommendation } from '../../proto/events/score.ts';
-import { bytesText } from '../format.ts';
+import { bytesText, wrappedCommand } from '../format.ts';
 import { figureText } from './score-view.ts';
 
-export function renderRecommendation(file: Recommendation): string[] {
-  const { name, bytes, memoryBytes, context, kld, verdict, run } = file;
+export function renderRecommendation(file: Recommendation, columns?: number): string[] {
+  const { name, bytes, memoryBytes, context, kld, verdict, mmproj, run } = file;
   const memory = `${bytesText(memoryBytes)} of memory with a context of ${context} tokens`;
   return [
     '',
     `use      ${name} · ${bytesText(bytes)} · ${memory}`,
     ...(kld ? [`score    KL divergence ${figureText(kld)} · ${verdict}`] : []),
-    `run      ${run}`,
+    ...wrappedCommand('run      ', run, columns),
+    ...(mmproj
+      ? [`         --mmproj needs ${bytesText(mmproj.bytes)} more memory; omit it for text only`]
+      : []),
     ...renderGpu(file),
   ];
 }

@@ -45,6 +45,12 @@ test('peers are a table, with what waits for the owner below it', () => {
   expect(lines[5]).toBe('laptop (yyyy-1111) is waiting to join: quantd approve laptop');
 });
 
+test('in a narrow terminal the peers get two tables that fit', () => {
+  const lines = renderPeers(view(member('tower')), 70);
+  expect(Math.max(...lines.map(({ length }) => length))).toBeLessThanOrEqual(70);
+  expect(lines.at(-1)).toMatch(/^tower +avx2 +8 +8\.00 GiB +512 MiB\/s +10\.0\.0\.2:7421$/);
+});
+
 test('a firewall is opened by one line, where others can come at all', () => {
   const listens = ['/ip4/127.0.0.1/tcp/9/p2p/a', '/ip4/192.168.1.10/tcp/7421/p2p/a'];
   expect(firewallLines(listens).join()).toContain('ufw allow 7421/tcp');

@@ -26,29 +26,31 @@ const states = {
   revoked: 'removed from its cluster',
 } as const satisfies Record<ClusterView['state'], string>;
 
-export function renderPeers(view: ClusterView): string[] {
+/** @param columns of the terminal; none for a file or a pipe */
+export function renderPeers(view: ClusterView, columns?: number): string[] {
   const cluster = view.cluster === undefined ? '' : ` · cluster ${view.cluster}`;
-  const rows = view.members.map(memberRow);
-  const header = [
-    'name',
-    'fingerprint',
-    'role',
-    'state',
-    'ISA',
-    'threads',
-    'RAM',
-    'speed',
-    'address',
-  ];
   return [
     `${view.name} (${view.fingerprint}) · ${states[view.state]}${cluster}`,
-    ...(rows.length > 0 ? tableText([header, ...rows], [5, 6, 7]) : []),
+    ...(view.members.length > 0 ? memberTable(view.members, columns) : []),
     ...view.members.filter(({ why }) => why !== undefined).map(absenceLine),
     ...upgradeLines(view),
     ...guestLines(view.guests),
     ...visitLines(view),
     ...renderNearby(view),
   ];
+}
+
+const MEMBER_HEAD = 'name fingerprint role state ISA threads RAM speed address'.split(' ');
+// In a narrow terminal the columns from this one on get a table of their own.
+const DETAILS_FROM = 4;
+
+function memberTable(members: readonly MemberView[], columns: number | undefined): string[] {
+  const rows = [MEMBER_HEAD, ...members.map(memberRow)];
+  const whole = tableText(rows, [5, 6, 7]);
+  if (!columns || whole.every((line) => line.length <= columns)) return whole;
+  const identities = rows.map((row) => row.slice(0, DETAILS_FROM));
+  const details = rows.map((row) => row.toSpliced(1, DETAILS_FROM - 1));
+  return [...tableText(identities, []), '', ...tableText(details, [2, 3, 4])];
 }
 
 function memberRow(member: MemberView): string[] {

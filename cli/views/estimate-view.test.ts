@@ -60,7 +60,7 @@ test('machines, times and what does not fit, within 80 columns', () => {
     'time     about 2 h 07 m',
     '  planning, hashing    1 m 02 s',
     '  sending the weights  4 m 52 s',
-    '  measuring            1 h 56 m',
+    '  calibrating          1 h 56 m',
     '  quantizing           3 m 20 s',
     '  reading back         1 m 31 s',
     '  estimated at the speeds that the machines measured when they started; over a',
@@ -92,7 +92,7 @@ test('the estimate says which figures are unknown', () => {
     'needs    47.0 GiB to read, 40.0 GiB to download, 30.0 GiB forwarded · 93.4 GiB to write',
   );
   expect(lines).toContain('time     not known');
-  expect(lines).toContain('  measuring            not known');
+  expect(lines).toContain('  calibrating          not known');
 });
 
 test('each remedy is a thing that a person can do', () => {

@@ -68,7 +68,7 @@ const stageNames = {
   download: 'downloading',
   fingerprint: 'planning, hashing',
   fetch: 'sending the weights',
-  measure: 'measuring',
+  measure: 'calibrating',
   quantize: 'quantizing',
   verify: 'reading back',
   search: 'searching',

@@ -32,7 +32,7 @@ test('each text with its share of the chunks', () => {
     chunkTokens: 512,
   });
   expect(lines).toEqual([
-    'measure  138 chunks of 512 tokens · 70.7 k tokens',
+    'text     138 chunks of 512 tokens · 70.7 k tokens',
     '  a.txt       262 KiB  70000 tokens  136 chunks',
     '  longer.txt    999 B   1025 tokens    2 chunks',
   ]);
@@ -85,9 +85,9 @@ test('the matrix has its place, size and digest', () => {
   ]);
 });
 
-test('measuring counts steps, not bytes', () => {
+test('calibration counts steps, not bytes', () => {
   const counts = { bytesDone: 120, bytesTotal: 480, bytesPerSecond: 12, secondsLeft: 30 };
   const line = renderProgress({ type: 'progress', stage: 'measure', ...counts }, 200);
-  expect(line).toContain('measuring');
+  expect(line).toContain('calibrating');
   expect(line).toContain('25 %  120 of 480 steps  12/s  30 s left');
 });

@@ -21,7 +21,7 @@ export function renderCalibration(event: EventOf<'calibration'>): string[] {
     `${file.chunks} chunks`,
   ]);
   return [
-    `measure  ${chunks} chunks of ${chunkTokens} tokens · ${countText(tokens)} tokens`,
+    `text     ${chunks} chunks of ${chunkTokens} tokens · ${countText(tokens)} tokens`,
     ...tableText(rows, [1, 2, 3]),
   ];
 }
@@ -35,7 +35,7 @@ export function renderMeasured({ peers, stateBytes, sumsBytes }: EventOf<'measur
     bytesText(sourceBytes),
   ]);
   return [
-    ...tableText([['machine', 'steps measured', 'weights received'], ...rows], [1, 2]),
+    ...tableText([['machine', 'calibration steps', 'weights received'], ...rows], [1, 2]),
     `sent between machines meanwhile: ${bytesText(stateBytes + sumsBytes)}`,
   ];
 }

@@ -16,6 +16,18 @@ const standings = {
   'cut off': 'cut off',
 } as const;
 
+const stateLabels: ReadonlyMap<string, string> = new Map([
+  ['runs', 'running'],
+  ['waits', 'waiting'],
+  ['works', 'working'],
+  ['asks', 'asking'],
+]);
+
+/** The state of a run or a machine as text; JSON has the state itself. */
+export function stateLabel(state: string): string {
+  return stateLabels.get(state) ?? state;
+}
+
 /** A short summary of a run's state. */
 export function headline({ state, stage, seconds, secondsLeft, limit }: RunView): string {
   if (state === 'done') return `done in ${secondsText(seconds)}`;
@@ -93,7 +105,11 @@ export function faultText({ code, what, why }: NonNullable<RunView['fault']>): s
 }
 
 export function renderOverview({ machines, run, from }: Overview): string[] {
-  const rows = machines.map((one) => [`  ${one.name}`, one.state, `since ${sinceText(one.since)}`]);
+  const rows = machines.map((one) => [
+    `  ${one.name}`,
+    stateLabel(one.state),
+    `since ${sinceText(one.since)}`,
+  ]);
   const lines = tableText(rows, []).flatMap((line, at) => machineLines(line, machines[at]));
   return [
     ...(run === undefined ? [] : ['', ...runLines(run, from)]),

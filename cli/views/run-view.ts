@@ -68,7 +68,7 @@ export function renderPlacement({ peers }: EventOf<'placement'>): string[] {
 /** The layers of each machine; machines with the same layers share a line. */
 export function renderLayers({ stages }: EventOf<'layers'>): string[] {
   const rows = stages.map((stage) => [`  ${layersText(stage)}`, stage.names.join(', ')]);
-  return ['layers that each machine measures', ...tableText(rows, [])];
+  return ['layers that each machine runs', ...tableText(rows, [])];
 }
 
 /** A machine that has computed wrong blocks; the JSON of the run has the evidence. */
@@ -180,8 +180,15 @@ export function renderSeconds({ seconds }: EventOf<'done'>): string {
   return `done in ${secondsText(seconds)}`;
 }
 
-/** One line: how long the run took, and how much of the source it read. */
-export function renderDone(done: EventOf<'done'>): string {
+/**
+ * One line: how long the run took, and how much of the source it read.
+ * @param hasTakenOver whether it has rewritten a file from the blocks of an earlier one
+ */
+export function renderDone(done: EventOf<'done'>, hasTakenOver: boolean): string {
+  if (done.sourceBytesRead === 0) {
+    const isUnchanged = done.unitsMade === 0 && !hasTakenOver;
+    return `${renderSeconds(done)}${isUnchanged ? ' · already up to date' : ''}`;
+  }
   const rate = done.seconds > 0 ? done.sourceBytesRead / done.seconds : 0;
   return [
     `done in ${secondsText(done.seconds)}`,

@@ -2,19 +2,29 @@
 
 import { buildText } from '../../proto/build.ts';
 import type { HelpView, Status } from '../../proto/events/events.ts';
+import { stageLabels } from '../../proto/events/stage-labels.ts';
 import { DRY_RUNS_FROM } from '../../proto/formats/run-record.ts';
 import type { CleanReport } from '../../proto/reports/held-data.ts';
 import { bytesText, countedText, secondsText } from '../format.ts';
 import { renderDisk } from './disk-usage-view.ts';
+import { stateLabel } from './overview-view.ts';
 
-/** `nas: 480 steps measured, 1.20 GiB quantized` */
-export function helpText({ machine, steps, sourceBytes, outputs }: HelpView): string {
-  const done = [
-    ...(steps > 0 ? [`${countedText(steps, 'step')} measured`] : []),
-    ...(sourceBytes > 0 ? [`${bytesText(sourceBytes)} quantized`] : []),
+/** `working for nas: 480 calibration steps, 1.20 GiB of quantization` */
+export function workingText(help: HelpView): string {
+  return `working for ${help.machine}: ${workText(help) || 'preparing'}`;
+}
+
+/** `finished 480 calibration steps for nas` */
+export function finishedText(help: HelpView): string {
+  return `finished ${workText(help) || 'working'} for ${help.machine}`;
+}
+
+function workText({ steps, sourceBytes, outputs }: HelpView): string {
+  return [
+    ...(steps > 0 ? [countedText(steps, 'calibration step')] : []),
+    ...(sourceBytes > 0 ? [`${bytesText(sourceBytes)} of quantization`] : []),
     ...(outputs > 0 ? [`${countedText(outputs, 'output')} on this disk`] : []),
-  ];
-  return `${machine}: ${done.length > 0 ? done.join(', ') : 'preparing'}`;
+  ].join(', ');
 }
 
 /** @param held the content of its data directory, if the daemon reports it */
@@ -28,8 +38,9 @@ export function renderStatus(
   }
   const runs = status.runs.map((run) => {
     const share = run.bytesTotal > 0 ? (100 * run.bytesDone) / run.bytesTotal : 0;
+    const stage = run.stage === 'plan' ? 'planning' : stateLabel(stageLabels(run.stage));
     const name = run.run > DRY_RUNS_FROM ? 'dry run' : `run ${run.run}`;
-    return `  ${name}  ${run.kind} ${run.source}  ${run.stage} ${share.toFixed(0)} %`;
+    return `  ${name}  ${run.kind} ${run.source}  ${stage} ${share.toFixed(0)} %`;
   });
   return [
     `quantd ${buildText(status)} · ${status.name} · pid ${status.pid} · up ${secondsText(status.uptimeSeconds)}`,
@@ -38,7 +49,7 @@ export function renderStatus(
     `memory   ${bytesText(status.residentBytes)} in use · up to ${bytesText(status.ramBytes)} for runs`,
     ...(held === undefined ? [] : renderDisk(held)),
     // A daemon that was started before an upgrade does not report it.
-    ...(status.helps ?? []).map((help) => `works for ${helpText(help)}`),
+    ...(status.helps ?? []).map(workingText),
     ...(runs.length > 0 ? ['runs', ...runs] : ['runs     none']),
   ];
 }

@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest';
 import { bytesText } from '../../cli/format.ts';
+import { stateLabel } from '../../cli/views/overview-view.ts';
 import type { Overview } from '../../proto/reports/overview.ts';
 import { type Daemon, endDaemons, startDaemon } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
@@ -85,8 +86,8 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
       [far.page, encoder],
     ] as const;
 
-    const giving = 'nas works coordinating the run';
-    const full = 'waits its offered disk has no space for the next task (--disk)';
+    const giving = 'nas working coordinating the run';
+    const full = 'waiting its offered disk has no space for the next task (--disk)';
     const half = await expectAll(both, { machines: [`<i>pi ${full}`, giving, `tower ${full}`] });
     expect(half.run).toMatchObject({ secondsLeft: null, limit: { kind: 'stuck' } });
     const { left = 0, total = 0, tensors = [] } = half.run ?? {};
@@ -208,7 +209,7 @@ async function inTerminal({ data }: Daemon): Promise<Seen> {
 
 function inJson({ machines, run }: Overview): Seen {
   return {
-    machines: machines.map(({ name, state, why }) => `${name} ${state} ${why}`).sort(),
+    machines: machines.map(({ name, state, why }) => `${name} ${stateLabel(state)} ${why}`).sort(),
     left: run?.total ? bytesText(run.left) : undefined,
   };
 }

@@ -107,10 +107,10 @@ test('a machine says for whom it works, and stops with the run', async () => {
   ];
   await mustRunQuantd([...args, '--detach'], { data: coordinator.data });
   const output = async (): Promise<string> => (await mustRunQuantd(['status'], { data })).stdout;
-  const isMeasuring = expect.stringMatching(/works for \S+: \d+ steps measured/);
+  const isMeasuring = expect.stringMatching(/working for \S+: \d+ calibration step/);
   await expect.poll(output, { timeout: 60_000, interval: 500 }).toEqual(isMeasuring);
   await mustRunQuantd(['cancel', '1'], { data: coordinator.data });
-  await expect.poll(output, { timeout: 60_000, interval: 500 }).not.toContain('works for');
+  await expect.poll(output, { timeout: 60_000, interval: 500 }).not.toContain('working for');
 });
 
 test('three machines of three kinds, and the one with the source, make the same matrix', async () => {

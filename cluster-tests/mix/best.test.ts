@@ -43,6 +43,7 @@ test('one scored file, which its name makes again in a release that is reproduce
     run: expect.stringContaining(`-m ${at(`best/${file}`)} `),
     expertsOnCpu: { gpuBytes: expect.any(Number) },
   });
+  expect(JSON.stringify(events)).toContain('LoRA adapters of the original model do not fit');
   await run('release', 'named', '--type', 'q5_k_m_mixr,Q4_0_R', '--no-score');
   expect(filesIn('named/m-GGUF').sort()).toEqual(['m-Q4_0_R.gguf', file]);
   const bytes = readFileSync(at(`named/m-GGUF/${file}`));

@@ -55,6 +55,8 @@ export interface Recommendation {
   /** Absent if it was not scored. */
   readonly kld?: Figure;
   readonly verdict?: string;
+  /** The encoders that `run` loads too; the memory above does not include them. */
+  readonly mmproj?: { readonly path: string; readonly bytes: number };
   /** The llama.cpp command. */
   readonly run: string;
 }

@@ -5,7 +5,7 @@ import type { StageName } from './events.ts';
 const words: Readonly<Record<StageName, string>> = {
   fetch: 'fetching the source',
   fingerprint: 'hashing the source',
-  measure: 'measuring',
+  measure: 'calibrating',
   search: 'searching for a mix',
   quantize: 'quantizing',
   stream: 'streaming the source',

@@ -74,12 +74,17 @@ export function adviceOn(
   files: readonly (MadeFile & { readonly path: string })[],
   model: Model,
   fits: Fits | undefined,
+  encoders?: Recommendation['mmproj'],
 ): Recommendation | undefined {
   const context = fits?.context ?? contextOf(model, FITS_CONTEXT);
   const fitting = fits && bestWithin(candidatesOf(files, model, context), fits.fitsBytes);
   const file = fitting?.file ?? recommended(files, model);
   if (file === undefined) return undefined;
   const { name, path, bytes, score } = file;
+  const use = useOf(model);
+  // llama-completion has no --mmproj.
+  const mmproj = use === 'completion' ? undefined : encoders;
+  const args = `-m ${shellWord(path)}${mmproj ? ` --mmproj ${shellWord(mmproj.path)}` : ''}`;
   return {
     name,
     path,
@@ -90,6 +95,7 @@ export function adviceOn(
     expertsOnCpu: expertsOnCpu(model, file, context),
     kld: score?.all.kld,
     verdict: score && verdictOf(score.all.kld.value),
-    run: llamaLine(useOf(model), `-m ${shellWord(path)}`, memoryOptions(model, context)),
+    mmproj,
+    run: llamaLine(use, args, memoryOptions(model, context)),
   };
 }

@@ -6,7 +6,7 @@ export const recipeFaults = {
   unknownFtype: {
     code: 'QD-4101',
     exit: exitCodes.usage,
-    what: 'no ftype has this name or number',
+    what: 'unknown type',
     hint: 'use one of the names listed above, or its number',
   },
   unknownBlockType: {

@@ -43,7 +43,7 @@ function commandSection(
   return [
     '## Commands',
     '',
-    `With quantd ${buildText(producer)}, in this folder. The first one compares by itself; the others are its single steps.`,
+    `With quantd ${buildText(producer)}, in this folder. The first command does everything; the others are the individual steps.`,
     '',
     codeBlock('sh', [
       `# That quantd: ${howToGet(producer)}`,

@@ -27,8 +27,10 @@ export function variablesOf({ source, mtp, calibration }: Inputs): string[] {
   const texts =
     hidden === 1 ? 'the private text' : `the ${hidden} private texts, with commas between them`;
   return [
-    ...(source.repository === undefined ? ['SOURCE is where the checkpoint lies'] : []),
-    ...(mtp && mtp.repository === undefined ? ['HEAD is where that of the MTP head lies'] : []),
+    ...(source.repository === undefined ? ['SOURCE is the path to the checkpoint'] : []),
+    ...(mtp && mtp.repository === undefined
+      ? ['HEAD is the path to the checkpoint of the MTP head']
+      : []),
     ...(hidden === 0 ? [] : [`TEXT is the file of ${texts}`]),
   ];
 }

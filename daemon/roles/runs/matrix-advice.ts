@@ -1,17 +1,34 @@
-/** Tells a user who quantizes to few bits without an importance matrix how long computing one would take. */
+/** Advice about a run's importance matrix: how long a missing one would take, and the effects of scaling by it. */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { adapterNotices, givenMatrixNotices } from '../../core/advice/scaling-notices.ts';
 import { blockTypes } from '../../core/gguf/block-types.ts';
 import { forwardOf } from '../../core/models/families.ts';
+import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
+import { channelsOf } from '../inputs/describe-source.ts';
 import { isWorking } from '../shared/offers.ts';
-import type { PlannedRun } from './run-ports.ts';
+import type { PlannedRun, Run } from './run-ports.ts';
 
 // From this bit width up, there is little error left to remove.
 const BITS_ENOUGH = 6;
 // Of the default text, with usual vocabularies.
 const TOKENS = 70 * 512;
 
+export function scalingNotices(
+  { request, described }: Run,
+  outputs: readonly OutputPlan[],
+): string[] {
+  const names = outputs.filter(({ method }) => method === 2).map(({ name }) => name);
+  const isScaled = names.length > 0 && channelsOf(described).length > 0;
+  const hasGivenMatrix = request.kind === 'quantize' && request.imatrix !== undefined;
+  return [
+    ...adapterNotices(isScaled ? names : []),
+    ...(hasGivenMatrix ? givenMatrixNotices(described.model) : []),
+  ];
+}
+
+/** Tells a user who quantizes to few bits without a matrix how long computing one would take. */
 export async function adviseMatrix(run: PlannedRun): Promise<void> {
   const { request, outputs, ports, report } = run;
   const { measured } = run.described;

@@ -1,12 +1,12 @@
 /** Ends a run of `--best` with the file to use, its score, and the command that runs it. */
 
-import type { FileScore } from '../../../proto/events/score.ts';
+import type { FileScore, Recommendation } from '../../../proto/events/score.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { MixSize } from '../../../proto/requests/requests.ts';
 import { adviceOn } from '../../core/advice/best-file.ts';
 import { findOverflows } from '../../core/importance/overflow.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
-import { isCompanion } from '../../core/plan/mmproj.ts';
+import { isCompanion, mmprojFile } from '../../core/plan/mmproj.ts';
 import { knownOf, type Scored, scoreFiles, sealedSource } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
 import type { Made } from './make-outputs.ts';
@@ -26,13 +26,13 @@ export async function recommend(
   asked: readonly MixSize[] = [],
   known?: Scores,
 ): Promise<void> {
-  const { request, described, place, report } = made;
+  const { request, described, report } = made;
   if (request.kind !== 'quantize' || !request.best) return;
   const scores = known ?? (await scoresOf(made, request.scoreChunks));
   const files = outputsOf(made).map(({ name, ftype, bitsPerWeight, parts, file }) => ({
     name,
     ftype: ftype.name,
-    path: made.left.outputs.find((left) => left.file === file)?.path ?? `${place}/${file}`,
+    path: outputPath(made, file),
     bytes: parts.reduce((sum, { layout }) => sum + layout.fileBytes, 0),
     bitsPerWeight,
     types: parts.flatMap(({ types }) => [...types]),
@@ -45,8 +45,20 @@ export async function recommend(
     working,
     described.model,
     asked.find((size) => 'fitsBytes' in size),
+    firstMmproj(made),
   );
   if (advice !== undefined) report({ type: 'recommendation', ...advice });
+}
+
+function outputPath({ left, place }: FinishedRun, file: string): string {
+  return left.outputs.find((output) => output.file === file)?.path ?? `${place}/${file}`;
+}
+
+function firstMmproj(made: FinishedRun): Recommendation['mmproj'] {
+  const { encoders, name } = made.described;
+  const [type] = encoders?.types ?? [];
+  const output = type && made.outputs.find(({ file }) => file === mmprojFile(name, type));
+  return output && { path: outputPath(made, output.file), bytes: output.layout.fileBytes };
 }
 
 /** The first file of each output, with all its parts. */

@@ -53,7 +53,7 @@ import { forecast } from './forecast.ts';
 import { adviseGrid } from './grid-advice.ts';
 import { makeImatrix } from './make-imatrix.ts';
 import { type Made, type Making, makeOutputs, planEvent } from './make-outputs.ts';
-import { adviseMatrix } from './matrix-advice.ts';
+import { adviseMatrix, scalingNotices } from './matrix-advice.ts';
 import { type OutputPlaces, placesOf } from './output-paths.ts';
 import { filesOf, mixesOf, preflight } from './preflight.ts';
 import { keepDefaultText } from './previous-calibration.ts';
@@ -319,6 +319,7 @@ async function plan(
     ...(importance?.notices ?? []),
     ...(importance === undefined ? [] : coverageNotices(importance, tensors, outputs)),
     ...outputs.flatMap((output) => output.notices),
+    ...scalingNotices(opened, outputs),
     ...outputs.flatMap(({ file, types }) =>
       overflowWarnings(file, findOverflows(types, importance)),
     ),

@@ -142,7 +142,7 @@ function coverageSection({ coverage }: CardFacts): string {
   return [
     '## Coverage of the experts',
     '',
-    'Tokens of the calibration that reached each expert. What few tokens reach is quantized with little knowledge.',
+    'Calibration tokens that reached each expert. Rarely used experts are calibrated less accurately.',
     '',
     `| layer | experts | least | median | below ${floor} |`,
     '|---|---|---|---|---|',

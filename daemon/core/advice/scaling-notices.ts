@@ -1,0 +1,21 @@
+/** Notices about what no longer fits a model after method 2 has scaled its channels. */
+
+import type { Model } from '../models/family.ts';
+
+/** @param scaled the names of the outputs whose channels are scaled */
+export function adapterNotices(scaled: readonly string[]): string[] {
+  if (scaled.length === 0) return [];
+  const names = [...new Set(scaled)].join(', ');
+  return [
+    `LoRA adapters of the original model do not fit ${names}, whose channels are scaled: merge the adapter first, or use --refine without --best and --method 2`,
+  ];
+}
+
+/** For a run with `--imatrix`. A matrix does not record which file it was computed from. */
+export function givenMatrixNotices({ general }: Pick<Model, 'general'>): string[] {
+  const isScaled = general.some(({ key, value }) => key === 'quantd.method' && value.value === 2);
+  if (!isScaled) return [];
+  return [
+    "SOURCE has scaled channels (method 2), so the original model's imatrix does not fit it: unless --imatrix was computed from this file, use --calibration default, or quantize the original",
+  ];
+}
