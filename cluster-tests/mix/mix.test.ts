@@ -148,7 +148,7 @@ test.each([
   [['--size', '4,5GB'], /QD-5601.*asked for 4 bytes.*with a unit/s],
   [['--size', 'Q4_K_M', '--pure'], /QD-5411.*a mix ignores --pure/s],
   [['--fits', '64MB'], /QD-5601.*of memory/s],
-  [['--size', '15GiB'], /QD-5602.*Q8_0 has/s],
+  [['--size', '15GiB'], /QD-5602.*Q8_0 is/s],
   [['--size', 'Q4_K_M,q4_k'], /QD-5604/],
   [['--size', 'Q4_K_M', '--prune-layers', '1'], /QD-5603/],
   [['--size', '3 apples'], /15GiB/],
