@@ -144,10 +144,10 @@ test('the same command measures nothing again, and leaves an edited recipe alone
 });
 
 test.each([
-  [['--size', '1kB'], /QD-5601.*IQ2_XXS has/s],
+  [['--size', '1kB'], /QD-5601.*IQ2_XXS is/s],
   [['--size', '4,5GB'], /QD-5601.*asked for 4 bytes.*with a unit/s],
   [['--size', 'Q4_K_M', '--pure'], /QD-5411.*a mix ignores --pure/s],
-  [['--fits', '64MB'], /QD-5601.*of memory/s],
+  [['--fits', '64MB'], /QD-5601.*more memory than the 64/s],
   [['--size', '15GiB'], /QD-5602.*Q8_0 is/s],
   [['--size', 'Q4_K_M,q4_k'], /QD-5604/],
   [['--size', 'Q4_K_M', '--prune-layers', '1'], /QD-5603/],
