@@ -73,6 +73,7 @@ export async function scoreOutputs(
       files,
       text: { chunks, isHuman: hasMethod2(lock.wishes) },
       stage: 'score',
+      corrections: made.described.corrections,
     } as const;
     const scores = await scoreFiles(options, { ...ports, network: ports.network() }, context);
     for (const [at, { name }] of files.entries()) byFile.set(name, scores[at]);

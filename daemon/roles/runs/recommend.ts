@@ -91,7 +91,8 @@ async function scoresOf(made: FinishedRun, chunks: number | undefined): Promise<
     const known = await knownOf(model.name, source, described, context);
     const original = { ...model, ...known, keepSource: made.request.keepSource === true };
     const text = { chunks, isHuman: made.outputs.some(({ method }) => method === 2) };
-    const options = { source: original, files, text, stage: 'score' } as const;
+    const { corrections } = described;
+    const options = { source: original, files, text, stage: 'score', corrections } as const;
     const scores = await scoreFiles(options, { ...ports, network: ports.network() }, context);
     return new Map(files.map(({ name }, at) => [name, scores[at]]));
   } catch (error) {

@@ -393,8 +393,13 @@ class Search {
     const use: Scored['use'] = (work) => work(this.#run.source);
     const source = { ...this.#source, use, keepSource: true };
     const text = this.#finalistText;
+    const { corrections } = this.#run.described;
     return await this.#part(tokens.finalists, (context) =>
-      scoreFiles({ source, files, text, stage: 'search' }, { ...ports, network }, context),
+      scoreFiles(
+        { source, files, text, stage: 'search', corrections },
+        { ...ports, network },
+        context,
+      ),
     );
   }
 

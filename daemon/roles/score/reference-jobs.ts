@@ -21,7 +21,8 @@ export async function referenceJobs(
   const context = { ...of, progress: steps };
   try {
     const known = { ...(await knownOf(described.name, source, described, context)), source };
-    const { calibration } = await openText(text, described.whole, ports, context.drain);
+    const { whole, corrections } = described;
+    const { calibration } = await openText({ text, corrections }, whole, ports, context.drain);
     const scoring = { stage, calibration, ports, steps, context };
     const pass = { kind: 'reference', precision: precisionOf(scoring) } as const;
     const prepared = await prepareScored(known, scoring, pass);

@@ -4,6 +4,7 @@
  *   texts ──▶ chunks;  headers of all files, checked ──▶ reference.ts ──▶ compare.ts ──▶ FileScore of each
  */
 
+import type { Corrections } from '../../../proto/corrections.ts';
 import { type FileScore, fileScore } from '../../../proto/events/score.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
@@ -38,6 +39,8 @@ export interface ScoreOptions {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
   readonly stage: Scoring['stage'];
+  /** Those of the run, so that an earlier version's release is scored on the same tokens. */
+  readonly corrections: Corrections;
   readonly roundsActivations?: true | undefined;
   /** Without files, a text that comes with quantd: model-written or human-written. */
   readonly text:
@@ -61,13 +64,13 @@ const FORMAT = 1;
  * @throws FaultError if a file cannot be scored, or the run cannot finish; the same options resume it
  */
 export async function scoreFiles(
-  { source, files, text, stage, roundsActivations }: ScoreOptions,
+  { source, files, text, stage, corrections, roundsActivations }: ScoreOptions,
   ports: MeasurePorts,
   context: Context,
 ): Promise<FileScore[]> {
   const { report, drain } = context;
   const { calibration, kinds, notices } = await openText(
-    text,
+    { text, corrections },
     source.described.model,
     ports,
     drain,
@@ -157,7 +160,7 @@ class Scores {
 }
 
 export async function openText(
-  text: ScoreOptions['text'],
+  { text, corrections }: Pick<ScoreOptions, 'text' | 'corrections'>,
   model: Model,
   ports: MeasurePorts,
   drain: AbortSignal,
@@ -174,7 +177,10 @@ export async function openText(
     mixed: true,
   };
   const request = { ...options, recognize: true, ...(!text.files?.length && own) };
-  return await openCalibration(calibrationRequest.parse(request), model, ports, { signal: drain });
+  return await openCalibration(calibrationRequest.parse(request), model, ports, {
+    signal: drain,
+    corrections,
+  });
 }
 
 /** The parts of one output in a directory, whose digests are known. */

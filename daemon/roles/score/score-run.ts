@@ -1,5 +1,6 @@
 /** Opens the source and the files of a ScoreRequest, on disks or hubs, for score-files.ts. */
 
+import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import { quantizeRequest, type ScoreRequest } from '../../../proto/requests/requests.ts';
@@ -38,12 +39,13 @@ export async function scoreRun(
   );
   try {
     const known = await model.use(async (source) => {
-      // Nothing is written, so any name will do.
+      // Nothing is written, so any name will do. As a typed one it would change how Phi-3 is tokenized.
       const plain = quantizeRequest.parse({
         kind: 'quantize',
         source: request.source,
         out: '-',
         name: 'model',
+        called: { id: 'model', from: 'folder' },
       });
       const described = await describeSource(source, plain, ports, drain);
       reportRepository(source, report);
@@ -60,7 +62,14 @@ export async function scoreRun(
     const each = texts.map((file) => ({ ...file, tokens: chunks * ctx }));
     const text = texts.length === 0 ? { chunks, ctx, isHuman } : { files: each, ctx };
     await scoreFiles(
-      { source, files: named, text, stage: 'score', roundsActivations },
+      {
+        source,
+        files: named,
+        text,
+        stage: 'score',
+        corrections: ALL_CORRECTIONS,
+        roundsActivations,
+      },
       ports,
       context,
     );
