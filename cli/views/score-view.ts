@@ -26,8 +26,8 @@ export function renderScores(scores: readonly EventOf<'score'>[]): string[] {
   if (scores.length === 0) return [];
   const rows = scores
     .toSorted((a, b) => b.bytes - a.bytes)
-    .map(({ file, bytes, all }) => [
-      file,
+    .map(({ file, bytes, all, overflows = [] }) => [
+      overflows.some(({ device }) => device === 'cpu') ? `${file} (may compute NaN)` : file,
       bytesText(bytes),
       figureText(all.kld),
       percentText(all.sameTop),

@@ -14,7 +14,14 @@ import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 
 const TEXT = { chunks: 2, ctx: 32 };
 const SHORT = [`--chunks=${TEXT.chunks}`, `--ctx=${TEXT.ctx}`];
-const sources = [...models.map(({ name }) => join(published, name)), 'fixtures/tiny-gemma4-e'];
+// Another fixture has the same layers.
+const REPEATED = ['smollm', 'mistral', 'phi4', 'deepseek3-fp8', 'glm4-moe-lite', 'kimi-k2'];
+const sources = models
+  .filter(({ name }) => !REPEATED.includes(name))
+  .map(({ name }) => join(published, name))
+  .concat('fixtures/tiny-gemma4-e');
+// Below this, the rounding of logits in binary32 is all that differs.
+const NOISE = 1e-6;
 
 describe.skipIf(whyNoOracle() !== undefined)('the best file in llama.cpp', () => {
   const oracle = openOracle({ threads: 1 });
@@ -41,7 +48,8 @@ describe.skipIf(whyNoOracle() !== undefined)('the best file in llama.cpp', () =>
       const figures = await besideLlama(file('BF16'), scoresOf(parseEvents(scored)), TEXT);
       const divergences = figures.filter(({ what }) => what.endsWith('all kld'));
       expect(divergences).toHaveLength(1);
-      expect(divergences.filter(isFar)).toEqual([]);
+      const far = divergences.filter(isFar);
+      expect(far.filter(({ ours, theirs }) => !(Math.abs(ours - theirs) < NOISE))).toEqual([]);
     },
   );
 });

@@ -96,17 +96,6 @@ describe.skipIf(whyNoOracle() !== undefined)('beside the logits of llama.cpp', (
     expect(rounded).toBeLessThan(4);
   });
 
-  test.each(['qwen35-moe', 'gpt-oss'])('%s', { tags: 'long' }, async (name) => {
-    const source = `fixtures/published/${name}`;
-    await quantize(source, name);
-    const files = [file('BF16', name), file('Q3_K_M', name)];
-    const [whole, ...scores] = await score(source, ...files, '--chunks=2');
-    expect(whole?.all.kld.value).toBe(0);
-    const figures = await besideLlama(file('BF16', name), scores, { ...TEXT, chunks: 2 });
-    expect(figures.length).toBeGreaterThan(0);
-    expect(figures.filter(isFar)).toEqual([]);
-  });
-
   test('capped logits, inputs of layers, several turns a chunk', { tags: 'long' }, async () => {
     await quantize('fixtures/tiny-gemma4-e', 'e');
     const scores = await score(

@@ -17,6 +17,7 @@ import type { Scored, Scoring } from '../../daemon/roles/score/pass.ts';
 import { probeSource } from '../../daemon/roles/score/probe.ts';
 import { scoreFiles } from '../../daemon/roles/score/score-files.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
+import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import { CHUNK_TOKENS, calibrationIds, type WorldModel } from './measured-model.ts';
 import { sha256 } from './sha256.ts';
 
@@ -87,6 +88,7 @@ export async function search({
     files,
     text,
     stage: 'search',
+    corrections: ALL_CORRECTIONS,
   } as const;
   return JSON.stringify([divergences, await scoreFiles(options, ports, context)]);
 }

@@ -19,7 +19,7 @@ import type { CalledModel } from '../requests/requests.ts';
 import type { RunEstimate } from './estimate.ts';
 import type { ImportanceStatistics } from './importance-statistics.ts';
 import type { PublishPlan } from './publish-plan.ts';
-import type { Figure, FileScore, Recommendation } from './score.ts';
+import type { CheckedScore, Figure, Recommendation } from './score.ts';
 import type { ReproduceReport, VerifyReport } from './verify.ts';
 
 /** Version of every line that `--json` prints. */
@@ -299,7 +299,7 @@ export type RunEvent =
       readonly tokens: number;
     }
   /** How far a file is from its source; `bytes` counts all its parts. */
-  | ({ readonly type: 'score'; readonly file: string; readonly bytes: number } & FileScore)
+  | ({ readonly type: 'score'; readonly file: string; readonly bytes: number } & CheckedScore)
   /** Only with `--best`. */
   | ({ readonly type: 'recommendation' } & Recommendation)
   /** The search for a mix has ended. */

@@ -27,6 +27,20 @@ export const fileScore = z.strictObject({
   kinds: z.array(figures.extend({ kind: z.string().min(1).max(255) })).max(256),
 });
 
+/** A tensor whose activations are too large for its type. */
+export const overflow = z.strictObject({
+  tensor: z.string().min(1),
+  /** `cpu`: llama.cpp computes NaN even there. `gpu`: only on a GPU. */
+  device: z.enum(['cpu', 'gpu']),
+  /** An estimate of the largest activation, or sum of a block of activations. */
+  peak: z.number(),
+});
+
+/** A score with what its figures cannot show, since they are computed in binary32. */
+export const checkedScore = fileScore.extend({ overflows: z.array(overflow).optional() });
+
+export type Overflow = z.infer<typeof overflow>;
+export type CheckedScore = z.infer<typeof checkedScore>;
 export type TextKind = (typeof textKinds)[number];
 export type Figure = z.infer<typeof figure>;
 export type Figures = z.infer<typeof figures>;

@@ -8,7 +8,7 @@
 
 import * as z from 'zod';
 import { COMMIT } from '../build.ts';
-import { fileScore } from '../events/score.ts';
+import { fileScore, overflow } from '../events/score.ts';
 import { calibrationRequest, mmprojTypes, quantizeRequest } from '../requests/requests.ts';
 import { recipeFile } from './recipe-file.ts';
 
@@ -114,6 +114,8 @@ const lockedOutput = digestedFile.extend({
   bitsPerWeight: z.number(),
   /** Absent if the release was not scored; of a split output the first part has it. */
   score: fileScore.optional(),
+  /** Found by the imatrix or the score; absent without any. Of a split output the first part has them. */
+  overflows: z.array(overflow).optional(),
   /** SHA-256 of everything in front of the tensor data, padding included. */
   header: sha256,
   /** In the order of the file: name, type and SHA-256 of each tensor. */

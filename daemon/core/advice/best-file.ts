@@ -5,8 +5,9 @@
  */
 
 import { shellWord } from '../../../proto/encoding/escape.ts';
-import type { FileScore, Recommendation } from '../../../proto/events/score.ts';
+import type { FileScore, Overflow, Recommendation } from '../../../proto/events/score.ts';
 import type { MixSize } from '../../../proto/requests/requests.ts';
+import { overflowsOnCpu } from '../importance/overflow.ts';
 import type { Model } from '../models/family.ts';
 import { bestWithin, verdictOf } from './choice.ts';
 import {
@@ -30,6 +31,7 @@ export interface MadeFile {
   readonly bitsPerWeight: number;
   readonly types: TensorTypes;
   readonly score: FileScore | undefined;
+  readonly overflows?: readonly Overflow[] | undefined;
 }
 
 type Fits = Extract<MixSize, { fitsBytes: number }>;
@@ -37,12 +39,17 @@ type Fits = Extract<MixSize, { fitsBytes: number }>;
 // The size of Q4_K_M, which most people run.
 const USUAL_BITS = 4.85;
 
+/** The files without those that may compute NaN on every machine. */
+export function usable<File extends MadeFile>(files: readonly File[]): File[] {
+  return files.filter(({ overflows }) => !overflowsOnCpu(overflows));
+}
+
 function candidatesOf<File extends MadeFile>(
   files: readonly File[],
   model: Sized,
   context: number,
 ) {
-  return files.map((file) => ({
+  return usable(files).map((file) => ({
     ...file,
     file,
     memoryBytes: memoryBytes(model, file, context),
@@ -66,7 +73,7 @@ export function recommended<File extends MadeFile>(
 ): File | undefined {
   const best = byMemory(files, model).filter((file) => file !== undefined);
   const distance = ({ bitsPerWeight }: File): number => Math.abs(bitsPerWeight - USUAL_BITS);
-  return (best.length > 0 ? best : files).toSorted((a, b) => distance(a) - distance(b))[0];
+  return (best.length > 0 ? best : usable(files)).toSorted((a, b) => distance(a) - distance(b))[0];
 }
 
 /** @param fits the memory that the user has named */

@@ -6,8 +6,9 @@
  * docs/quality.md has the limits, which were found by running llama.cpp.
  */
 
+import type { Overflow } from '../../../proto/events/score.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
-import { type Importance, sentence } from './importance.ts';
+import { sentence } from './importance.ts';
 
 const F16_MAX = 65504;
 /** Above this, the F16 scale of a block of 8-bit activations overflows. */
@@ -62,21 +63,36 @@ export function overflowDevice(type: BlockTypeName, peak = 0): 'cpu' | 'gpu' | u
   return peak > Q8_0_MAX && quantized && blockElements < 256 ? 'cpu' : undefined;
 }
 
-export interface Overflow {
-  readonly tensor: string;
-  readonly device: 'cpu' | 'gpu';
-  readonly peak: number;
+/** The peak of each tensor's input, from an imatrix or from a score. */
+export interface Peaks {
+  readonly tensors: ReadonlyMap<string, { readonly peak?: number | undefined }>;
 }
 
 export function findOverflows(
   types: Iterable<readonly [string, BlockTypeName]>,
-  importance: Pick<Importance, 'tensors'> | undefined,
+  peaks: Peaks | undefined,
 ): Overflow[] {
   return [...types].flatMap(([tensor, type]) => {
-    const peak = importance?.tensors.get(tensor)?.peak ?? 0;
+    const peak = peaks?.tensors.get(tensor)?.peak ?? 0;
     const device = overflowDevice(type, peak);
     return device === undefined ? [] : [{ tensor, device, peak }];
   });
+}
+
+/** Whether a file cannot be trusted on any machine, and so is never recommended. */
+export function overflowsOnCpu(overflows: readonly Overflow[] = []): boolean {
+  return overflows.some(({ device }) => device === 'cpu');
+}
+
+/** Each tensor once, with its larger peak; undefined if there is none. */
+export function mergeOverflows(
+  one: readonly Overflow[],
+  other: readonly Overflow[] = [],
+): Overflow[] | undefined {
+  const byPeak = [...one, ...other].sort((a, b) => a.peak - b.peak);
+  const byTensor = new Map(byPeak.map((overflow) => [overflow.tensor, overflow]));
+  if (byTensor.size === 0) return undefined;
+  return [...byTensor.values()].sort((a, b) => (a.tensor < b.tensor ? -1 : 1));
 }
 
 export function overflowWarnings(file: string, overflows: readonly Overflow[]): string[] {

@@ -1,5 +1,6 @@
 /** Keeps a mix from choosing types that the activations of a tensor overflow. */
 
+import { GRID_TYPE } from '../importance/channel-scales.ts';
 import type { Importance } from '../importance/importance.ts';
 import { overflowDevice } from '../importance/overflow.ts';
 import type { Target } from './targets.ts';
@@ -15,7 +16,8 @@ export function avoidOverflow<Mix extends Pick<Target, 'free' | 'fixed'>>(
   }
   const free = target.free.flatMap((each) => {
     const types = each.types.filter((type) => !overflowDevice(type, each.importance?.peak));
-    if (types.length > 0) return [{ ...each, types }];
+    const overflowsGrid = overflowDevice(GRID_TYPE, each.importance?.peak) !== undefined;
+    if (types.length > 0) return [{ ...each, types, overflowsGrid }];
     fixed.set(each.tensor.name, 'BF16');
     return [];
   });

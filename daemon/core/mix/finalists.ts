@@ -122,10 +122,10 @@ function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Wa
       return probe.tensors.map((name) => [name, { slope, label: probe.label }] as const);
     }),
   );
-  return free.map(({ tensor, types: allowed, active }) => {
+  return free.map(({ tensor, types: allowed, active, overflowsGrid }) => {
     const { slope = 0, label = '' } = known.get(tensor.name) ?? {};
     const own = errors.get(tensor.name);
-    const hasGrid = own !== undefined && isOnGrid(own);
+    const hasGrid = own !== undefined && isOnGrid(own) && !overflowsGrid;
     // No larger type holds such weights better.
     const types: readonly BlockTypeName[] = hasGrid
       ? [...allowed.filter((type) => bitsOf(type) < bitsOf(GRID_TYPE)), GRID_TYPE]

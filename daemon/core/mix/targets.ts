@@ -52,6 +52,8 @@ export interface FreeTensor {
   readonly types: readonly BlockTypeName[];
   /** Whether smaller types are left out, since some of its experts have hardly seen a token. */
   readonly isGuarded: boolean;
+  /** Whether its activations overflow the type that keeps a 4-bit grid. */
+  readonly overflowsGrid?: boolean;
   /** The weights that one token is multiplied by. */
   readonly active: number;
 }

@@ -17,6 +17,7 @@ import { decodeDescription, type Precision } from '../models/forward/description
 import { countedOf, type MeasuredModel, measuredModel } from '../models/forward/measured-model.ts';
 import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
 import { COMPARE_NUMBERS } from './figures.ts';
+import { peakList } from './peaks.ts';
 
 /**
  * In a file's pass, the prefix of the names of the source's tensor and files. No path inside a source starts
@@ -64,7 +65,15 @@ export function passOf(description: Uint8Array, referenceOf = sourcePassOf): Pas
   if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, ofSource(matrix));
   const digests = new Map(fileDigests);
   for (const [file, digest] of source.fileDigests) digests.set(`${OF_SOURCE}${file}`, digest);
-  return { forward, model: scoredModel(forward, positions, other), tensors, fileDigests: digests };
+  const scored = scoredModel(forward, positions, other);
+  // A search compares in BF16, and its finalists avoid overflow already.
+  const model = pass.precision === 'F32' ? withPeaks(scored) : scored;
+  return { forward, model, tensors, fileDigests: digests };
+}
+
+function withPeaks(model: MeasuredModel): MeasuredModel {
+  const peaks = model.layers.slice(0, -1).map(({ statistics }) => peakList(statistics));
+  return { ...model, statistics: [...peaks, ...model.statistics.slice(-1)], listsPeaks: true };
 }
 
 export function sourcePassOf(description: Uint8Array): Pass {
@@ -147,9 +156,14 @@ export function inPrecision(precision: Precision, forward: Forward): Forward {
   );
 }
 
+/** Whether every layer returns something, not only the head. */
+export function hasLayerResults({ listed, listsPeaks }: MeasuredModel): boolean {
+  return listed === undefined || listsPeaks === true;
+}
+
 /** The layers of a pass that return something; the others only pass their activations on. */
-export function resultLayers({ layers, listed }: MeasuredModel): number[] {
-  return listed === undefined ? [...layers.keys()] : [layers.length - 1];
+export function resultLayers(model: MeasuredModel): number[] {
+  return hasLayerResults(model) ? [...model.layers.keys()] : [model.layers.length - 1];
 }
 
 /** llama.cpp multiplies blocks of 256 weights by Q8_K, and other blocks by Q8_0 or Q8_1. */

@@ -6,6 +6,7 @@
  * core/schedule/measurement.ts decides which machine runs what.
  */
 
+import { hasLayerResults } from '../../core/score/passes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type {
@@ -168,7 +169,7 @@ export class MeasureCoordinator {
     for (const { group, leftOut } of store.list()) await this.#void(group, leftOut);
     for (const sums of store.list()) {
       this.#stored(sums);
-      const layers = model.listed ? model.layers.length : 1;
+      const layers = hasLayerResults(model) ? 1 : model.layers.length;
       this.#context.progress.addEarlier(layers * (this.#groups[sums.group] ?? 0));
     }
     this.machines.start();

@@ -11,7 +11,8 @@
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { countedOf, type MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { ActivationRegister, Layer, Register, Statistic } from '../../core/models/forward.ts';
-import { listOf, roundedOf } from '../../core/score/passes.ts';
+import { hasLayerResults, listOf, roundedOf } from '../../core/score/passes.ts';
+import { encodePeaks } from '../../core/score/peaks.ts';
 import type { Clock, LayerJob, PreparedLayer } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
@@ -120,6 +121,8 @@ interface LayerAccount {
   readonly own: Uint8Array;
   readonly statistics: readonly Statistic[];
   readonly losses: LossSums | undefined;
+  /** Whether only the peaks are kept. */
+  readonly isReduced: boolean;
 }
 
 interface Ubatch {
@@ -238,7 +241,7 @@ export class StageRunner {
     const { positions } = model;
     const widths = registers.reduce((sum, { width }) => sum + width, 0);
     const inMemory = io.pagedSums ? [] : [...task.collect];
-    const sums = inMemory.map((index) => sumsBytes(model.statistics[index] ?? []));
+    const sums = inMemory.map((index) => sumsBytes(accumulatedIn(model, index)));
     let weights = 0;
     for (let index = task.from; index < task.to; index++) weights += sourceBytes(index);
     return planUbatches({
@@ -360,8 +363,8 @@ export class StageRunner {
     assert(layer !== undefined && prepared !== undefined, `layer ${index} is prepared`);
     const account = stage.collect.has(index) ? await this.#account(stage, layer, index) : undefined;
     const { sliceChunks } = stage.plan;
-    const isCounted = account !== undefined || model.listed !== undefined;
-    const sums = account === undefined || model.listed ? {} : { sums: account.own };
+    const isCounted = account !== undefined || !hasLayerResults(model);
+    const sums = account === undefined || isListing(model, index) ? {} : { sums: account.own };
     for (let at = 0; at < ubatch.chunks.length; at += sliceChunks) {
       const chunks = Math.min(sliceChunks, ubatch.chunks.length - at);
       const job = this.#job(layer, index, ubatch, at, chunks);
@@ -373,12 +376,12 @@ export class StageRunner {
       account?.losses?.add(job.state.get(model.loss?.register ?? ''));
       if (isCounted) stage.io.passed(chunks);
     }
-    if (account) this.#list(ubatch, account.own);
+    if (account) this.#list(ubatch, index, account.own);
   }
 
-  #list(ubatch: Ubatch, sums: Uint8Array): void {
+  #list(ubatch: Ubatch, index: number, sums: Uint8Array): void {
     const { model } = this.#parts;
-    if (model.listed === undefined) return;
+    if (model.listed === undefined || !isListing(model, index)) return;
     const first = countedOf(model.positions).first * model.listed.width;
     for (const [at, chunk] of ubatch.chunks.entries()) {
       const list = listOf(model, sums, chunk);
@@ -391,10 +394,15 @@ export class StageRunner {
     const known = stage.sums.get(index);
     if (known !== undefined) return known;
     const { model } = this.#parts;
-    const bytes = sumsBytes((model.listed && model.statistics[index]) ?? layer.statistics);
+    const bytes = sumsBytes(model.listed ? accumulatedIn(model, index) : layer.statistics);
     const own = (await stage.io.pagedSums?.(index, bytes)) ?? new Uint8Array(bytes);
     const losses = model.loss?.layer === index ? new LossSums(model.positions) : undefined;
-    const account = { own, statistics: layer.statistics, losses };
+    const account = {
+      own,
+      statistics: layer.statistics,
+      losses,
+      isReduced: isReduced(model, index),
+    };
     stage.sums.set(index, account);
     return account;
   }
@@ -416,12 +424,27 @@ export class StageRunner {
   }
 }
 
+function isListing({ listed, layers }: MeasuredModel, index: number): boolean {
+  return listed !== undefined && index === layers.length - 1;
+}
+
+function isReduced({ listsPeaks, layers }: MeasuredModel, index: number): boolean {
+  return listsPeaks === true && index < layers.length - 1;
+}
+
+/** What a layer has in memory while chunks pass it. */
+function accumulatedIn(model: MeasuredModel, index: number): readonly Statistic[] {
+  const reduced = isReduced(model, index) ? model.layers[index]?.statistics : undefined;
+  return reduced ?? model.statistics[index] ?? [];
+}
+
 async function keepLayer(stage: Stage, index: number): Promise<void> {
   const account = stage.sums.get(index);
   if (account === undefined) return;
   stage.sums.delete(index);
   const { own, statistics, losses } = account;
-  await stage.io.keepSums(index, losses === undefined ? own : losses.join(statistics, own));
+  const sums = account.isReduced ? encodePeaks(statistics, own, stage.chunks.length) : own;
+  await stage.io.keepSums(index, losses?.join(statistics, sums) ?? sums);
 }
 
 async function keepAll(stage: Stage): Promise<void> {

@@ -211,7 +211,9 @@ class ReleaseProducer {
     await recommend(
       made,
       this.quantize.sizes,
-      new Map(outputs.map(({ file, score }) => [file, score])),
+      new Map(
+        outputs.map(({ file, score, overflows }) => [file, score && { ...score, overflows }]),
+      ),
     );
     await endRun(made, made);
   }

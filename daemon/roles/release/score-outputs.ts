@@ -1,11 +1,13 @@
 /** Scores the outputs of a release, on whichever machines they are. */
 
+import type { CheckedScore } from '../../../proto/events/score.ts';
 import { exitCodes, FaultError, isOneOf } from '../../../proto/fault.ts';
 import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
 import { calibrationFaults } from '../../core/calibration/faults.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
+import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts';
 import { modelFaults } from '../../core/models/faults.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
@@ -28,28 +30,48 @@ interface Made extends FinishedRun {
   readonly existing: Lock | undefined;
 }
 
-/** The outputs with their scores; without any, and with a notice, if the model cannot be scored. */
+/** The outputs with their scores, and with the overflows that those or the imatrix show. */
 export async function scoreOutputs(
   lock: Lock,
   made: Made,
   ports: RunPorts,
-  { report, drain }: Omit<RunContext, 'progress'>,
+  context: Omit<RunContext, 'progress'>,
 ): Promise<LockedOutput[]> {
+  const scores = await findScores(lock, made, ports, context);
+  return lock.outputs.map((output) => {
+    const name = made.outputs.find(({ file }) => file === output.file)?.name;
+    const parts = made.outputs.filter((part) => part.name === name);
+    if (parts[0]?.file !== output.file) return output;
+    const score = scores.get(output.file);
+    const types = parts.flatMap((part) => [...part.types]);
+    return {
+      ...output,
+      score: score && { all: score.all, kinds: score.kinds },
+      overflows: mergeOverflows(findOverflows(types, made.importance), score?.overflows),
+    };
+  });
+}
+
+/** By the first file of each output; none, and a notice, if the model cannot be scored. */
+async function findScores(
+  lock: Lock,
+  made: Made,
+  ports: RunPorts,
+  { report, drain }: Omit<RunContext, 'progress'>,
+): Promise<ReadonlyMap<string, CheckedScore | undefined>> {
   const { outputs } = lock;
   const { keepSource, existing } = made;
   const chunks = lock.wishes.scoreChunks;
-  if (chunks === undefined) return outputs;
-  const byFile = new Map<string, LockedOutput['score']>();
-  const scored = (): LockedOutput[] =>
-    outputs.map((output) => ({ ...output, score: byFile.get(output.file) }));
+  if (chunks === undefined) return new Map();
+  const byFile = new Map<string, CheckedScore | undefined>();
   const files: Scored[] = [];
   const models = made.outputs.filter(({ file }) => !isCompanion(file, lock.model.name));
   for (const type of new Set(models.map(({ name }) => name))) {
     const own = made.outputs.filter(({ name }) => name === type).map(({ file }) => file);
     const [name = ''] = own;
     const parts = outputs.filter(({ file }) => own.includes(file));
-    const score = existing?.outputs.find(({ file }) => file === name)?.score;
-    if (score && inputsOf(existing, own) === inputsOf(lock, own)) {
+    const score = existing && reusableScore(existing, lock, own);
+    if (score) {
       byFile.set(name, score);
       report({
         type: 'score',
@@ -62,7 +84,7 @@ export async function scoreOutputs(
       files.push({ name, use, outputIds: idsOf(own, made) });
     }
   }
-  if (files.length === 0) return scored();
+  if (files.length === 0) return byFile;
   const progress = new Progress(ports.clock, report);
   const context = { report, drain, homes: made.homes, progress, stream: made.streaming?.stream };
   const model: Scored = { name: made.described.name, use: (work) => work(made.source) };
@@ -73,11 +95,12 @@ export async function scoreOutputs(
       files,
       text: { chunks, isHuman: hasMethod2(lock.wishes) },
       stage: 'score',
+      needsCheck: true,
       corrections: made.described.corrections,
     } as const;
     const scores = await scoreFiles(options, { ...ports, network: ports.network() }, context);
     for (const [at, { name }] of files.entries()) byFile.set(name, scores[at]);
-    return scored();
+    return byFile;
   } catch (error) {
     if (!(error instanceof FaultError) || drain.aborted) throw error;
     const { what, why, hint, exit } = error.toMessage();
@@ -92,7 +115,7 @@ export async function scoreOutputs(
       type: 'notice',
       text: `the release has no scores: ${[what, why].filter(Boolean).join(': ')}`,
     });
-    return outputs;
+    return new Map();
   }
 }
 
@@ -100,6 +123,13 @@ export async function scoreOutputs(
 function idsOf(files: readonly string[], { plan, left }: FinishedRun): Scored['outputIds'] {
   if (left.outputs.some(({ file }) => files.includes(file))) return undefined;
   return shortIds(plan, files);
+}
+
+function reusableScore(existing: Lock, lock: Lock, files: readonly string[]): LockedOutput['score'] {
+  const output = existing.outputs.find(({ file }) => file === files[0]);
+  // Its overflows may come from an imatrix that the release no longer has.
+  if (output?.overflows !== undefined) return undefined;
+  return inputsOf(existing, files) === inputsOf(lock, files) ? output?.score : undefined;
 }
 
 /** Everything that determines the score of the output with these files. */

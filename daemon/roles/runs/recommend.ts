@@ -1,10 +1,10 @@
 /** Ends a run of `--best` with the file to use, its score, and the command that runs it. */
 
-import type { FileScore, Recommendation } from '../../../proto/events/score.ts';
+import type { CheckedScore, Recommendation } from '../../../proto/events/score.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { MixSize } from '../../../proto/requests/requests.ts';
 import { adviceOn } from '../../core/advice/best-file.ts';
-import { findOverflows } from '../../core/importance/overflow.ts';
+import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion, mmprojFile } from '../../core/plan/mmproj.ts';
 import { knownOf, type Scored, scoreFiles, sealedSource } from '../score/score-files.ts';
@@ -15,7 +15,7 @@ import type { PlannedRun } from './run-ports.ts';
 
 type FinishedRun = PlannedRun & Made & Weighed;
 
-type Scores = ReadonlyMap<string, FileScore | undefined>;
+type Scores = ReadonlyMap<string, CheckedScore | undefined>;
 
 /**
  * @param asked the sizes of the command, which the request no longer has
@@ -38,11 +38,12 @@ export async function recommend(
     types: parts.flatMap(({ types }) => [...types]),
     score: scores.get(file),
   }));
-  const working = files.filter(({ types }) =>
-    findOverflows(types, made.importance).every(({ device }) => device !== 'cpu'),
-  );
+  const checked = files.map((file) => ({
+    ...file,
+    overflows: mergeOverflows(findOverflows(file.types, made.importance), file.score?.overflows),
+  }));
   const advice = adviceOn(
-    working,
+    checked,
     described.model,
     asked.find((size) => 'fitsBytes' in size),
     firstMmproj(made),

@@ -1,17 +1,20 @@
 /**
  * Runs one pass through files that have the same layers, and compares each with the reference.
  *
- *   files ──▶ a variant each ──▶ one pass, in which all chunks run through every file ──▶ numbers of each chunk
+ *   files ──▶ a variant each ──▶ one pass, in which all chunks run through every file ──▶ numbers, peaks
  */
 
-import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
+import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
+import type { Peaks } from '../../core/importance/overflow.ts';
 import { type LayerPiece, sourceBytesOf } from '../../core/plan/layer-source.ts';
 import { OF_SOURCE } from '../../core/score/passes.ts';
+import { decodePeaks } from '../../core/score/peaks.ts';
 import type { Source, WeightPiece } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import { openSums, type PassedModel, type Prepared } from '../measure/prepare-measure.ts';
+import type { SumsStore } from '../measure/sums-store.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import type { SourceStream, StreamJob } from '../stream/source-stream.ts';
 import { type Known, listsOf, runScoring, type Scored, type Scoring, scoringJob } from './pass.ts';
@@ -50,7 +53,7 @@ export async function compare<File extends ComparedFile>(
   files: readonly File[],
   reference: Reference,
   scoring: Scoring,
-  take: (file: File, numbers: readonly Float32Array[]) => Promise<void>,
+  take: (file: File, numbers: readonly Float32Array[], peaks: Peaks) => Promise<void>,
 ): Promise<void> {
   const { calibration, ports, context } = scoring;
   const [first] = files.map(({ prepared }) => prepared);
@@ -84,9 +87,29 @@ export async function compare<File extends ComparedFile>(
   for (const [at, file] of files.entries()) {
     const numbers: Float32Array[] = [];
     for (const chunk of calibration.chunks.keys()) numbers.push(await listOf(at * stride + chunk));
-    await take(file, numbers);
+    const groups = groupSizes(numbers.length).map(
+      (_, group) => (at * stride) / GROUP_CHUNKS + group,
+    );
+    await take(file, numbers, await readPeaks(file.prepared, store, groups));
   }
   await sums.files.drop();
+}
+
+/** The largest of all groups; none in the pass of a search. */
+async function readPeaks(
+  { forward }: Prepared,
+  store: SumsStore,
+  groups: readonly number[],
+): Promise<Peaks> {
+  const tensors = new Map<string, { peak: number }>();
+  for (const [layer, { statistics }] of forward.layers.entries()) {
+    for (const group of groups.filter((each) => store.has(layer, each))) {
+      for (const [name, peak] of decodePeaks(statistics, await store.ofGroup(layer, group))) {
+        if (peak > (tensors.get(name)?.peak ?? 0)) tensors.set(name, { peak });
+      }
+    }
+  }
+  return { tensors };
 }
 
 /** For files that this machine has no space for: finalists of a streamed source, or outputs on other machines. */

@@ -1,18 +1,20 @@
 /**
  * Runs one pass through the source, then passes through the files that have no score yet.
  *
- *   texts ──▶ chunks;  headers of all files, checked ──▶ reference.ts ──▶ compare.ts ──▶ FileScore of each
+ *   texts ──▶ chunks;  headers of all files, checked ──▶ reference.ts ──▶ compare.ts ──▶ score of each
  */
 
 import type { Corrections } from '../../../proto/corrections.ts';
-import { type FileScore, fileScore } from '../../../proto/events/score.ts';
+import { type CheckedScore, checkedScore } from '../../../proto/events/score.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import { calibrationRequest } from '../../../proto/requests/requests.ts';
 import type { GgufPart } from '../../core/gguf/reader.ts';
 import { runId } from '../../core/ids/unit-id.ts';
+import { findOverflows, overflowWarnings } from '../../core/importance/overflow.ts';
 import type { Model } from '../../core/models/family.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
+import { sourceType } from '../../core/models/row-groups.ts';
 import { checkSameModel, companionKind, whyNotScored } from '../../core/score/comparable.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { scoreOf } from '../../core/score/figures.ts';
@@ -41,6 +43,8 @@ export interface ScoreOptions {
   readonly stage: Scoring['stage'];
   /** Those of the run, so that an earlier version's release is scored on the same tokens. */
   readonly corrections: Corrections;
+  /** Set if a stored score that was not checked for overflow must be computed again. */
+  readonly needsCheck?: true;
   readonly roundsActivations?: true | undefined;
   /** Without files, a text that comes with quantd: model-written or human-written. */
   readonly text:
@@ -53,7 +57,8 @@ export interface ScoreOptions {
 interface CheckedFile extends ComparedFile {
   /** The name of its finished score. */
   readonly id: string;
-  readonly earlier: FileScore | undefined;
+  /** Without `overflows` if a version before 0.5.0 stored it. */
+  readonly earlier: CheckedScore | undefined;
 }
 
 // Bump it when the same numbers give different figures.
@@ -64,10 +69,10 @@ const FORMAT = 1;
  * @throws FaultError if a file cannot be scored, or the run cannot finish; the same options resume it
  */
 export async function scoreFiles(
-  { source, files, text, stage, corrections, roundsActivations }: ScoreOptions,
+  { source, files, text, stage, corrections, needsCheck, roundsActivations }: ScoreOptions,
   ports: MeasurePorts,
   context: Context,
-): Promise<FileScore[]> {
+): Promise<CheckedScore[]> {
   const { report, drain } = context;
   const { calibration, kinds, notices } = await openText(
     { text, corrections },
@@ -107,8 +112,7 @@ export async function scoreFiles(
       const known = await readFile(scored.name, parts, open, source.described.model, context);
       const prepared = await prepareScored({ ...known, source: open }, scoring, pass, first);
       const id = runId(ports.sha256, ['score', FORMAT, first.id, prepared.id, ...kinds]);
-      const found = await findChecked(id, ports);
-      const earlier = found && fileScore.parse(JSON.parse(new TextDecoder().decode(found.bytes)));
+      const earlier = await findStored(id, scored.name, scoring, needsCheck);
       // A vocabulary for each file would take much memory.
       const described = { ...known.described, model: { ...known.described.model, general: [] } };
       checked.push({ scored, described, prepared, id, earlier });
@@ -122,8 +126,11 @@ export async function scoreFiles(
   if (open.length > 0) {
     const reference = await openReference(source, first, scoring);
     for (const together of inPasses(open)) {
-      await compare(together, reference, scoring, async (file, all) => {
-        const score = scoreOf(all.map((numbers, chunk) => ({ kind: kinds[chunk] ?? '', numbers })));
+      await compare(together, reference, scoring, async (file, all, peaks) => {
+        const chunks = all.map((numbers, chunk) => ({ kind: kinds[chunk] ?? '', numbers }));
+        const { tensors } = file.described.model;
+        const types = tensors.map((tensor) => [tensor.name, sourceType(tensor)] as const);
+        const score = { ...scoreOf(chunks), overflows: findOverflows(types, peaks) };
         await keepChecked(file.id, new TextEncoder().encode(JSON.stringify(score)), ports);
         scores.add(file, score);
       });
@@ -134,11 +141,26 @@ export async function scoreFiles(
   return scores.inOrder;
 }
 
+async function findStored(
+  id: string,
+  file: string,
+  { stage, ports, context }: Scoring,
+  needsCheck = false,
+): Promise<CheckedScore | undefined> {
+  const found = await findChecked(id, ports);
+  const score = found && checkedScore.parse(JSON.parse(new TextDecoder().decode(found.bytes)));
+  if (score === undefined || score.overflows !== undefined || stage === 'search') return score;
+  if (needsCheck) return undefined;
+  const text = `${file} was scored by an earlier version, which did not check it for overflow: run quantd clean --all to score it again`;
+  context.report({ type: 'notice', text });
+  return score;
+}
+
 /** Reports the scores in the order of the files, each as soon as those before it are known. */
 class Scores {
   readonly #files: readonly CheckedFile[];
   readonly #report: Context['report'];
-  readonly inOrder: FileScore[] = [];
+  readonly inOrder: CheckedScore[] = [];
 
   constructor(files: readonly CheckedFile[], report: Context['report']) {
     this.#files = files;
@@ -146,9 +168,13 @@ class Scores {
     this.#addEarlier();
   }
 
-  add({ scored, described }: CheckedFile, score: FileScore): void {
+  add({ scored, described }: CheckedFile, score: CheckedScore): void {
     const bytes = described.files.reduce((sum, each) => sum + each.bytes, 0);
-    this.#report({ type: 'score', file: scored.name, bytes, ...score });
+    const { overflows, ...figures } = score;
+    const found = overflows?.length ? { overflows } : {};
+    this.#report({ type: 'score', file: scored.name, bytes, ...figures, ...found });
+    for (const text of overflowWarnings(scored.name, overflows ?? []))
+      this.#report({ type: 'notice', text });
     this.inOrder.push(score);
     this.#addEarlier();
   }

@@ -32,8 +32,10 @@ export interface MeasuredModel {
   readonly positions: number;
   /** The layer that leaves losses, and in which register. */
   readonly loss?: { readonly layer: number; readonly register: Register };
-  /** Set in a pass of a score: nothing is summed, and the head lists this register for each token that counts. */
+  /** Set in a pass of a score: no sums are kept, and the head lists this register for each token that counts. */
   readonly listed?: ActivationRegister;
+  /** Set if the other layers of such a pass list the peaks of their activations (core/score/peaks.ts). */
+  readonly listsPeaks?: true;
   /** Set in a pass of probes: the tensors that are rounded for the chunks of each group. */
   readonly probes?: readonly (readonly TensorName[])[];
 }

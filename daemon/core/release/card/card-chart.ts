@@ -4,6 +4,7 @@
  *   rows with scores ──▶ pictureOf ──▶ SVG, in whole pixels
  */
 
+import { usable } from '../../advice/best-file.ts';
 import { blockTypes } from '../../gguf/block-types.ts';
 import { parseFtype } from '../../recipe/ftypes.ts';
 import type { CardRow } from './card-rows.ts';
@@ -25,7 +26,7 @@ interface Dot {
 
 /** Undefined with fewer than two files to compare. Unquantized ones would only squeeze the others. */
 export function pictureOf(rows: readonly CardRow[]): string | undefined {
-  const points = rows.flatMap(({ name, ftype, bytes, score }) => {
+  const points = usable(rows).flatMap(({ name, ftype, bytes, score }) => {
     const kld = score?.all.kld.value ?? 0;
     const isShown = kld > DECADES[0] && blockTypes[parseFtype(ftype).type].quantized;
     return isShown ? [{ name, bytes, kld }] : [];

@@ -6,7 +6,7 @@
 
 import { markdownText } from '../../../../proto/encoding/escape.ts';
 import type { Figure, FileScore } from '../../../../proto/events/score.ts';
-import { byMemory } from '../../advice/best-file.ts';
+import { byMemory, usable } from '../../advice/best-file.ts';
 import { IQ_OR_K, verdictOf } from '../../advice/choice.ts';
 import {
   contextOf,
@@ -18,6 +18,7 @@ import {
 } from '../../advice/memory.ts';
 import { typeAdvice } from '../../advice/type-advice.ts';
 import { sizeText } from '../../estimate/size-text.ts';
+import { overflowsOnCpu } from '../../importance/overflow.ts';
 import { parseFtype } from '../../recipe/ftypes.ts';
 import { PICTURE_FILE, pictureOf } from './card-chart.ts';
 import type { CardRow } from './card-rows.ts';
@@ -29,7 +30,7 @@ export function choiceSection(rows: readonly CardRow[], model: Sized): string {
   const hasIq = rows.some(({ ftype }) => ftype.startsWith('IQ'));
   return [
     '## Which file',
-    machineTable(rows, model),
+    usable(rows).length === 0 ? '' : machineTable(rows, model),
     `Memory is the VRAM of your GPU, or RAM if you run on the CPU. Count only what other programs leave free. The table assumes a context of ${tokensText(context)} tokens.`,
     fileTable(rows, model),
     legendOf(rows),
@@ -120,7 +121,7 @@ const SAME_SIZE = 1.01;
 
 /** Names the best file that is no larger, if it is clearly better. */
 function betterText({ bytes, score }: CardRow, rows: readonly CardRow[]): string {
-  const [better] = rows
+  const [better] = usable(rows)
     .flatMap(({ name, bytes: own, score: its }) =>
       its && own <= SAME_SIZE * bytes ? [{ name, kld: its.all.kld }] : [],
     )
@@ -130,14 +131,21 @@ function betterText({ bytes, score }: CardRow, rows: readonly CardRow[]): string
     : '';
 }
 
-function verdict({ note, score, ftype }: CardRow): string {
+function verdict(row: CardRow): string {
+  if (overflowsOnCpu(row.overflows)) return '**avoid**: may compute NaN in llama.cpp';
+  return qualityText(row) + (row.overflows ? '; may compute NaN on a GPU' : '');
+}
+
+function qualityText({ note, score, ftype }: CardRow): string {
   if (note !== undefined) return markdownText(note);
   return score === undefined ? typeAdvice[parseFtype(ftype).name] : verdictOf(score.all.kld.value);
 }
 
 /** @param isHuman whether the scores are on the human-written text */
 export function qualitySection(rows: readonly CardRow[], isHuman: boolean): string {
-  const scored = rows.flatMap(({ name, bytes, score }) => (score ? [{ name, bytes, score }] : []));
+  const scored = usable(rows).flatMap(({ name, bytes, score }) =>
+    score ? [{ name, bytes, score }] : [],
+  );
   const first = scored[0]?.score;
   if (first === undefined) return '';
   const lines = scored.map(({ name, score }) => [

@@ -36,9 +36,10 @@ export function rowsOf(lock: Pick<PureLock, 'model' | 'outputs' | 'wishes'>): Ca
     const elements = parts.reduce((sum, part) => sum + part.bytes / part.bitsPerWeight, 0);
     const files = [first.file, ...parts.slice(1).map(({ file }) => file)] as const;
     const note = stated.find((output) => (output.name ?? output.ftype) === name)?.note;
-    const { ftype, score } = first;
+    const { ftype, score, overflows } = first;
     const types = parts.flatMap(({ tensors }) => tensors);
-    return [{ name, ftype, score, types, files, bytes, bitsPerWeight: bytes / elements, note }];
+    const bitsPerWeight = bytes / elements;
+    return [{ name, ftype, score, overflows, types, files, bytes, bitsPerWeight, note }];
   });
   return rows.sort((a, b) => b.bytes - a.bytes);
 }

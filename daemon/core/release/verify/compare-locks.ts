@@ -101,7 +101,7 @@ function madeOf(whole: PureLock, other: PureLock): Made {
     wishes: { ...lock.wishes, compatVersion: undefined },
     source: { ...lock.source, files: sources },
     // Another version may score in another way.
-    outputs: lock.outputs.map(({ score, ...output }) => output),
+    outputs: lock.outputs.map(({ score, overflows, ...output }) => output),
     files: lock.files.filter(({ file }) => !WRITTEN_FILES.has(file)),
   };
 }

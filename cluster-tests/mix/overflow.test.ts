@@ -1,0 +1,112 @@
+/**
+ * Goal: no file whose logits are NaN in llama.cpp is chosen, recommended or scored without a warning.
+ * Method: fixtures with one very large FFN, and the logits of libllama.
+ *
+ * @module-tag long
+ */
+
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { uncorrectedNotice } from '../../proto/corrections.ts';
+import type { RunEvent } from '../../proto/events/events.ts';
+import { lockFile } from '../../proto/formats/lockfile.ts';
+import { OUTPUT_RECORDS_FILE } from '../../proto/formats/output-records.ts';
+import { openOracle, whyNoOracle } from '../oracle/llama.ts';
+import { openPublished } from '../published/edited.ts';
+import { scoresOf } from '../score/llama-score.ts';
+import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+
+const SHORT = ['--chunks=2', '--ctx=64'];
+const TOKENS = Array.from({ length: 16 }, (_, at) => 40 + 7 * at);
+const BF16_MANTISSA_BITS = 7;
+
+describe.skipIf(whyNoOracle() !== undefined)('activations beyond F16', () => {
+  const oracle = openOracle({ threads: 1 });
+  let scratch: Awaited<ReturnType<typeof makeScratch>>;
+  const at = (...parts: string[]): string => join(scratch.path, ...parts);
+  beforeAll(async () => {
+    scratch = await makeScratch('overflow');
+  });
+  afterAll(async () => {
+    await oracle.close();
+    await scratch.remove();
+  });
+
+  /** Multiplies the input of the first layer's ffn_down by 2^exponent. */
+  async function enlarged(name: string, exponent: number): Promise<string> {
+    const model = await openPublished(name);
+    for (const [key, tensor] of model.tensors) {
+      if (!/layers\.0\.mlp\..*up_proj/.test(key)) continue;
+      const words = new Uint16Array(new Uint8Array(tensor.bytes).buffer);
+      const { buffer } = words.map((word) => word + (exponent << BF16_MANTISSA_BITS));
+      model.tensors.set(key, { ...tensor, bytes: new Uint8Array(buffer) });
+    }
+    return await model.write(at('sources'));
+  }
+
+  async function run(...args: string[]): Promise<RunEvent[]> {
+    return parseEvents(await mustRunQuantd([...args, '--json'])) as unknown as RunEvent[];
+  }
+
+  const noticesOf = (events: readonly RunEvent[]): string =>
+    events.flatMap((event) => (event.type === 'notice' ? [event.text] : [])).join('\n');
+
+  async function hasFiniteLogits(file: string): Promise<boolean> {
+    const [logits = []] = await oracle.allLogits(file, [TOKENS]);
+    return logits.every((row) => row.every(Number.isFinite));
+  }
+
+  test.each([
+    ['gemma3', 14, 'blk.0.ffn_down.weight'],
+    ['qwen3-moe', 18, 'blk.0.ffn_down_exps.weight'],
+  ])('%s: --best runs, and a score names the files that do not', async (name, exponent, tensor) => {
+    const source = await enlarged(name, exponent);
+    const quantize = ['quantize', source, '--name=m', '--out', at(name)];
+    const best = await run(...quantize, '--type=Q4_K_M', '--best', '--score-chunks=1', ...SHORT);
+    expect(best.map(({ type }) => type)).toContain('recommendation');
+    await run(...quantize, '--type=F16,Q4_1,Q8_0');
+    const files = ['F16', 'Q4_1', 'Q8_0', 'Q4_K_M_MIXR'].map((type) => at(name, `m-${type}.gguf`));
+    expect(await Promise.all(files.map(hasFiniteLogits))).toEqual([false, false, true, true]);
+    // The second time, the scores are stored.
+    for (const _ of [1, 2]) {
+      const events = await run('score', source, ...files, ...SHORT);
+      const found = [{ tensor, device: 'cpu', peak: expect.any(Number) }];
+      const overflows = scoresOf(events).map((score) => score.overflows);
+      expect(overflows).toEqual([found, found, undefined, undefined]);
+      expect(noticesOf(events)).toMatch(/m-Q4_1.gguf may compute NaN in llama.cpp: .*ffn_down/);
+    }
+  });
+
+  test.each([
+    ['a score', ['--score-chunks=1']],
+    ['an imatrix', ['--no-score', '--calibration=default', ...SHORT]],
+  ])('a release with only %s warns in its card, and is reproduced', async (out, options) => {
+    const source = await enlarged('gemma3', 14);
+    const release = ['release', source, '--name=m', '--type=Q4_1,Q4_0', '--out', at(out)];
+    expect(noticesOf(await run(...release, ...options))).toContain('m-Q4_1.gguf may compute NaN');
+    const read = (file: string): string => readFileSync(at(out, 'm-GGUF', file), 'utf8');
+    const { outputs } = lockFile.parse(JSON.parse(read('quantd.lock.json'))).lock;
+    expect(outputs.filter(({ overflows }) => overflows).map(({ ftype }) => ftype)).toEqual([
+      'Q4_1',
+    ]);
+    expect(read('README.md')).toMatch(/\[Q4_1\].*\*\*avoid\*\*/);
+    expect(read('README.md')).toContain('These commands use Q4_0');
+    await run('reproduce', at(out, 'm-GGUF'), '--source', source);
+  });
+
+  test('a mix that 0.4.0 has begun still overflows, with a warning and no recommendation', async () => {
+    const quantize = ['quantize', await enlarged('gemma3', 14), '--name=m', '--out', at('old')];
+    const options = ['--type=Q4_K_M', '--best', '--no-score', '--chunks=4', '--ctx=64'];
+    const file = 'm-Q4_K_M_MIXR.gguf';
+    mkdirSync(at('old', '.quantd'), { recursive: true });
+    writeFileSync(at('old', `${file}.part`), '');
+    const records = { v: 1, files: [{ file, version: '0.4.0' }] };
+    writeFileSync(at('old', OUTPUT_RECORDS_FILE), JSON.stringify(records));
+    const events = await run(...quantize, ...options);
+    expect(await hasFiniteLogits(at('old', file))).toBe(false);
+    expect(noticesOf(events)).toContain(uncorrectedNotice('f16-overflow'));
+    expect(noticesOf(events)).toContain('may compute NaN');
+    expect(events.map(({ type }) => type)).not.toContain('recommendation');
+  });
+});
