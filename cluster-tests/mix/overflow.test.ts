@@ -33,11 +33,11 @@ describe.skipIf(whyNoOracle() !== undefined)('activations beyond F16', () => {
     await scratch.remove();
   });
 
-  /** Multiplies the input of the first layer's ffn_down by 2^exponent. */
+  /** Multiplies the first layer's up projections, and the gates of its experts, by 2^exponent. */
   async function enlarged(name: string, exponent: number): Promise<string> {
     const model = await openPublished(name);
     for (const [key, tensor] of model.tensors) {
-      if (!/layers\.0\.mlp\..*up_proj/.test(key)) continue;
+      if (!/layers\.0\.mlp\.(.*up_proj|experts.*gate_proj)/.test(key)) continue;
       const words = new Uint16Array(new Uint8Array(tensor.bytes).buffer);
       const { buffer } = words.map((word) => word + (exponent << BF16_MANTISSA_BITS));
       model.tensors.set(key, { ...tensor, bytes: new Uint8Array(buffer) });
@@ -52,14 +52,15 @@ describe.skipIf(whyNoOracle() !== undefined)('activations beyond F16', () => {
   const noticesOf = (events: readonly RunEvent[]): string =>
     events.flatMap((event) => (event.type === 'notice' ? [event.text] : [])).join('\n');
 
-  async function hasFiniteLogits(file: string): Promise<boolean> {
+  /** Some output matrices turn NaN into logits that are all 0. */
+  async function hasValidLogits(file: string): Promise<boolean> {
     const [logits = []] = await oracle.allLogits(file, [TOKENS]);
-    return logits.every((row) => row.every(Number.isFinite));
+    return logits.every((row) => row.every(Number.isFinite) && row.some((logit) => logit !== 0));
   }
 
   test.each([
     ['gemma3', 14, 'blk.0.ffn_down.weight'],
-    ['qwen3-moe', 18, 'blk.0.ffn_down_exps.weight'],
+    ['qwen3-moe', 11, 'blk.0.ffn_down_exps.weight'],
   ])('%s: --best runs, and a score names the files that do not', async (name, exponent, tensor) => {
     const source = await enlarged(name, exponent);
     const quantize = ['quantize', source, '--name=m', '--out', at(name)];
@@ -67,7 +68,7 @@ describe.skipIf(whyNoOracle() !== undefined)('activations beyond F16', () => {
     expect(best.map(({ type }) => type)).toContain('recommendation');
     await run(...quantize, '--type=F16,Q4_1,Q8_0');
     const files = ['F16', 'Q4_1', 'Q8_0', 'Q4_K_M_MIXR'].map((type) => at(name, `m-${type}.gguf`));
-    expect(await Promise.all(files.map(hasFiniteLogits))).toEqual([false, false, true, true]);
+    expect(await Promise.all(files.map(hasValidLogits))).toEqual([false, false, true, true]);
     // The second time, the scores are stored.
     for (const _ of [1, 2]) {
       const events = await run('score', source, ...files, ...SHORT);
@@ -104,7 +105,7 @@ describe.skipIf(whyNoOracle() !== undefined)('activations beyond F16', () => {
     const records = { v: 1, files: [{ file, version: '0.4.0' }] };
     writeFileSync(at('old', OUTPUT_RECORDS_FILE), JSON.stringify(records));
     const events = await run(...quantize, ...options);
-    expect(await hasFiniteLogits(at('old', file))).toBe(false);
+    expect(await hasValidLogits(at('old', file))).toBe(false);
     expect(noticesOf(events)).toContain(uncorrectedNotice('f16-overflow'));
     expect(noticesOf(events)).toContain('may compute NaN');
     expect(events.map(({ type }) => type)).not.toContain('recommendation');

@@ -6,7 +6,6 @@
  * core/schedule/measurement.ts decides which machine runs what.
  */
 
-import { hasLayerResults } from '../../core/score/passes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type {
@@ -23,6 +22,7 @@ import type {
   MeasurementEffect,
   MeasurementEvent,
 } from '../../core/schedule/measurement-events.ts';
+import { hasLayerResults } from '../../core/score/passes.ts';
 import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { TaskGroup } from '../../util/task-group.ts';

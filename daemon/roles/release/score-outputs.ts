@@ -125,7 +125,11 @@ function idsOf(files: readonly string[], { plan, left }: FinishedRun): Scored['o
   return shortIds(plan, files);
 }
 
-function reusableScore(existing: Lock, lock: Lock, files: readonly string[]): LockedOutput['score'] {
+function reusableScore(
+  existing: Lock,
+  lock: Lock,
+  files: readonly string[],
+): LockedOutput['score'] {
   const output = existing.outputs.find(({ file }) => file === files[0]);
   // Its overflows may come from an imatrix that the release no longer has.
   if (output?.overflows !== undefined) return undefined;
