@@ -28,7 +28,7 @@ const USUAL_FILES = [
   ...['tokenizer.json', 'tokenizer_config.json', 'special_tokens_map.json', 'added_tokens.json'],
   ...['tokenizer.model', 'vocab.json', 'merges.txt', 'chat_template.jinja', 'chat_template.json'],
   ...['additional_chat_templates/tool_use.jinja', 'additional_chat_templates/rag.jinja'],
-  ...['preprocessor_config.json', 'processor_config.json', 'tiktoken.model'],
+  ...['preprocessor_config.json', 'processor_config.json', 'tiktoken.model', 'tekken.json'],
   ...['modules.json', '1_Pooling/config.json', '1_LogitScore/config.json'],
   ...['README.md', 'LICENSE', 'LICENSE.txt', 'LICENSE.md', 'COPYING'],
 ];
