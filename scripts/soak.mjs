@@ -94,6 +94,12 @@ const parts = [
     'cluster-tests/published/real-shapes.test.ts',
     'cluster-tests/published/real-widths.test.ts',
   ],
+  [
+    'a hub that is down for eight minutes',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/download/outage.test.ts',
+  ],
 ];
 
 const page = `${root}/docs/internals/soak.md`;

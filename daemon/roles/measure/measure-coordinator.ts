@@ -295,6 +295,8 @@ export class MeasureCoordinator {
         break;
       }
       case 'stuck': {
+        // Workers also decline layers while the hub is down.
+        if (this.#of.chains?.isRelaying) break;
         const why = `layers ${effect.from} to ${effect.to - 1} have ${effect.sourceBytes} bytes of weights`;
         // A machine with more space may come later; until then the measurement waits.
         if (!this.#isStuck) this.#notice(`${measureFaults.noStage.what}: ${why}`);

@@ -6,6 +6,7 @@
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { finish, goOn } from '../../../cluster-tests/support/hub/chain-hash.ts';
+import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import {
   type FilePiece,
@@ -28,7 +29,7 @@ const OWN: FilePiece = { file: 'a', fileDigest, offset: 10, bytes: 100 };
 const LAYER: FilePiece = { file: 'a', fileDigest, offset: 150, bytes: 100 };
 
 /** Chains of one file with a piece that this machine keeps for all, and one that others use. */
-async function chainsOf(): Promise<{
+async function chainsOf(beforeRead?: (offset: number) => Promise<void>): Promise<{
   chains: FileChains;
   kept: Map<string, Uint8Array>;
   fetched: number[];
@@ -39,6 +40,7 @@ async function chainsOf(): Promise<{
   const dropped: string[] = [];
   const reader: OriginReader = {
     read: async (_, offset, into) => {
+      await beforeRead?.(offset);
       fetched.push(offset);
       into.set(FILE.subarray(offset, offset + into.length));
     },
@@ -139,4 +141,23 @@ test('a piece that two tasks want at once is fetched once', async () => {
   await Promise.all(buffers.map((into) => chains.provide(LAYER, into)));
   expect(buffers.map((bytes) => [sha256(bytes)])).toEqual([fragmentsOf(LAYER), fragmentsOf(LAYER)]);
   expect(fetched).toHaveLength(1);
+});
+
+test('the run fails if a download for a worker fails too', async () => {
+  const fault = new FaultError({
+    code: 'QD-2507',
+    exit: exitCodes.failed,
+    what: 'down',
+    hint: 'wait',
+  });
+  const { chains } = await chainsOf(async (offset) => {
+    if (offset === LAYER.offset) throw fault;
+  });
+  const failures: unknown[] = [];
+  chains.start((error) => void failures.push(error));
+  const relayed = chains.relay('a', LAYER.offset, new Uint8Array(30));
+  expect(chains.isRelaying).toBe(true);
+  await expect(relayed).rejects.toBe(fault);
+  expect([chains.isRelaying, failures]).toEqual([false, [fault]]);
+  await chains.end(false);
 });

@@ -83,6 +83,8 @@ export class FileChains {
   #isClosed = false;
   #isEnded = false;
   #temporary = 0;
+  #relays = 0;
+  #fail: ((error: unknown) => void) | undefined;
 
   constructor(parts: FileChainsParts) {
     this.#parts = parts;
@@ -113,12 +115,18 @@ export class FileChains {
     return this.#wrong.size > 0 && this.#parts.dropMade !== undefined;
   }
 
+  /** Whether a worker is waiting for bytes that this machine has asked the hub for. */
+  get isRelaying(): boolean {
+    return this.#relays > 0;
+  }
+
   get records(): PieceRecords {
     return this.#parts.records;
   }
 
-  /** Starts to compute the digests; calls `fail` if a file cannot match. */
+  /** Starts to compute the digests; calls `fail` if a file cannot match or cannot be downloaded. */
   start(fail: (error: unknown) => void): void {
+    this.#fail = fail;
     this.#walks ??= [...this.#parts.segments].map(([file, segments]) => {
       const walk = this.#walk(file, segments);
       walk.catch((error: unknown) => {
@@ -210,7 +218,7 @@ export class FileChains {
   }
 
   /** Downloads bytes of the source for a machine that cannot, without storing them. */
-  async relay(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void> {
+  async relay(file: string, offset: number, into: Uint8Array): Promise<void> {
     const { fileDigests, store, run, pieces, reader } = this.#parts;
     const end = offset + into.length;
     const around = this.#byFile
@@ -220,7 +228,17 @@ export class FileChains {
       const key = pieces.key(around);
       if (await store.readPart(run, key, offset - around.offset, into)) return;
     }
-    await reader.read({ file, fileDigest: digestOf(fileDigests, file) }, offset, into, signal);
+    const { signal } = this.#stop;
+    this.#relays++;
+    try {
+      await reader.read({ file, fileDigest: digestOf(fileDigests, file) }, offset, into, signal);
+    } catch (error) {
+      // Neither machine gets the bytes. The worker would otherwise ask again forever.
+      if (error instanceof FaultError && !signal.aborted) this.#fail?.(error);
+      throw error;
+    } finally {
+      this.#relays--;
+    }
   }
 
   /** The fault of a file that does not match the repository. */

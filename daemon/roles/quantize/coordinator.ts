@@ -205,7 +205,8 @@ export class Coordinator {
 
   #noticeWaiting(): void {
     const now = this.#parts.clock.now();
-    if (this.#schedule.waiting === 0) {
+    // More workers would not help while the hub is down.
+    if (this.#schedule.waiting === 0 || this.#parts.proof?.chains.isRelaying) {
       this.#waitingSinceMs = undefined;
       return;
     }
