@@ -1,10 +1,12 @@
 /**
  * Reads the rows of a CSV or Parquet file, a block or a row group at a time.
  *
- *   file ──▶ readTable ──▶ one object for each row, as in JSON lines (core/calibration/samples.ts)
+ *   file ──▶ readTable ──▶ batches of objects, one for each row, as in JSON lines (core/calibration/samples.ts)
+ *
+ * Rows come in batches because awaiting a row costs more than parsing a short one.
  */
 
-import { pipeline } from 'node:stream';
+import { pipeline, type Readable } from 'node:stream';
 import { brotliDecompressSync, gunzipSync } from 'node:zlib';
 import { CsvError, parse } from 'csv-parse';
 import { decompress as unzstd } from 'fzstd';
@@ -22,7 +24,7 @@ import type { Table, TableRow } from '../../ports/index.ts';
 
 type Json = TableRow[string];
 
-const BLOCK_BYTES = 1024 * 1024;
+const BLOCK_BYTES = 64 * 1024;
 const CSV_ROW_BYTES_MAX = 64 * 1024 * 1024;
 // Excel has 16,384.
 const CSV_COLUMNS_MAX = 65_536;
@@ -47,7 +49,7 @@ class UnusableTable extends Error {
 }
 
 /** @throws FaultError QD-8404 if CSV is not UTF-8, QD-8416 if the table is malformed */
-export async function* readTable(table: Table): AsyncGenerator<TableRow> {
+export async function* readTable(table: Table): AsyncGenerator<readonly TableRow[]> {
   const { format, file, faults } = table;
   try {
     yield* format.name === 'CSV' ? csvRows(table, format.delimiter) : parquetRows(table);
@@ -72,31 +74,40 @@ function describe(error: unknown): string {
   return reasonOf(error);
 }
 
-async function* csvRows(table: Table, delimiter: string): AsyncGenerator<TableRow> {
+async function* csvRows(table: Table, delimiter: string): AsyncGenerator<TableRow[]> {
+  const records = csvRecords(table, delimiter);
   let header: string[] | undefined;
   let wanted: (readonly [name: string, index: number])[] = [];
   let row = 0;
-  for await (const fields of csvRecords(table, delimiter)) {
-    if (fields.length > CSV_COLUMNS_MAX) {
-      throw new UnusableTable(`it has more columns than the limit of ${CSV_COLUMNS_MAX}`);
+  for await (const first of records) {
+    const batch: TableRow[] = [];
+    for (let fields: string[] | null = first; fields !== null; fields = records.read()) {
+      if (fields.length > CSV_COLUMNS_MAX) {
+        throw new UnusableTable(`it has more columns than the limit of ${CSV_COLUMNS_MAX}`);
+      }
+      if (header === undefined) {
+        header = fields.map((name) => name.trim().toLowerCase());
+        wanted = header.flatMap((name, index) => (table.isWanted(name) ? [[name, index]] : []));
+        continue;
+      }
+      checkFields(fields, header.length, ++row);
+      const values: Record<string, Json> = {};
+      for (const [name, index] of wanted) values[name] = fields[index] ?? '';
+      batch.push(values);
     }
-    if (header === undefined) {
-      header = fields.map((name) => name.trim().toLowerCase());
-      wanted = header.flatMap((name, index) => (table.isWanted(name) ? [[name, index]] : []));
-      continue;
-    }
-    row++;
-    // A blank line and trailing delimiters lose no text; any other mismatch may be a split field.
-    const unmatched = fields.length < header.length ? fields : fields.slice(header.length);
-    if (unmatched.some((field) => field.trim() !== '')) {
-      const why = `row ${row} has ${fields.length} fields, but the header has ${header.length}`;
-      throw new UnusableTable(why, QUOTE_HINT);
-    }
-    yield Object.fromEntries(wanted.map(([name, index]) => [name, fields[index] ?? '']));
+    yield batch;
   }
 }
 
-function csvRecords(table: Table, delimiter: string): AsyncIterable<string[]> {
+/** A blank line and trailing delimiters lose no text; any other mismatch may be a split field. */
+function checkFields(fields: readonly string[], columns: number, row: number): void {
+  const unmatched = fields.length < columns ? fields : fields.slice(columns);
+  if (unmatched.every((field) => field.trim() === '')) return;
+  const why = `row ${row} has ${fields.length} fields, but the header has ${columns}`;
+  throw new UnusableTable(why, QUOTE_HINT);
+}
+
+function csvRecords(table: Table, delimiter: string): Readable {
   const parser = parse({
     delimiter,
     // Whatever follows this many fields stays in one piece.
@@ -107,6 +118,9 @@ function csvRecords(table: Table, delimiter: string): AsyncIterable<string[]> {
     skip_empty_lines: true,
     max_record_size: CSV_ROW_BYTES_MAX,
   });
+  // csv-parse builds an error, 100 µs each, for every record whose length differs from that of record 0, although
+  // it is told to allow them. So every record counts as the first.
+  Object.defineProperty(parser.info, 'records', { get: () => 0, set: () => undefined });
   // An error reaches whoever iterates over the parser.
   return pipeline(textBlocks(table), parser, () => undefined);
 }
@@ -126,7 +140,7 @@ async function* textBlocks({ file, bytes, read, faults }: Table): AsyncGenerator
   }
 }
 
-async function* parquetRows({ bytes, read, isWanted }: Table): AsyncGenerator<TableRow> {
+async function* parquetRows({ bytes, read, isWanted }: Table): AsyncGenerator<TableRow[]> {
   const slice = async (start: number, end = bytes): Promise<ArrayBuffer> =>
     (await read(start, end - start)).buffer as ArrayBuffer;
   const file = { byteLength: bytes, slice };
@@ -142,11 +156,11 @@ async function* parquetRows({ bytes, read, isWanted }: Table): AsyncGenerator<Ta
     while (rowStart < groupEnd) {
       const rowEnd = Math.min(groupEnd, rowStart + BATCH_ROWS);
       const range = { file, metadata, columns, rowStart, rowEnd };
-      for (const row of await parquetReadObjects({ ...range, compressors })) {
-        yield Object.fromEntries(
-          columns.map((name) => [name.toLowerCase(), toJson(row[name] ?? null)]),
-        );
-      }
+      yield (await parquetReadObjects({ ...range, compressors })).map((row) => {
+        const values: Record<string, Json> = {};
+        for (const name of columns) values[name.toLowerCase()] = toJson(row[name] ?? null);
+        return values;
+      });
       rowStart = rowEnd;
     }
   }

@@ -59,9 +59,11 @@ const texts = [
   'code',
 ];
 
+const sampleColumns = new Set([...texts, ...lists, ...questions, ...answers, 'system', 'input']);
+
 /** Whether samples are read from a column with this name. */
 export function isSampleColumn(name: string): boolean {
-  return [...texts, ...lists, ...questions, ...answers, 'system', 'input'].includes(name);
+  return sampleColumns.has(name);
 }
 
 /** The samples in a value: a list may have several, and a conversation of an export none. */
@@ -93,12 +95,19 @@ export function conversationsOf(value: Json, fail: Fail): Content[] {
 /** Whether a row has a known format, but lacks a value that the format needs. */
 export function isIncomplete(row: Json): boolean {
   if (Array.isArray(row)) return row.length === 0 || row.some(lacksContent);
-  if (!isJsonObject(row) || exportedChat(row) !== undefined) return false;
+  if (!isJsonObject(row)) return false;
+  // A shortcut for spreadsheets, which may end with a million blank rows.
+  if (Object.values(row).every(isBlank)) return Object.keys(row).some(isSampleColumn);
+  if (exportedChat(row) !== undefined) return false;
   const list = firstOf(row, lists);
   if (list !== undefined) return list === '' || (Array.isArray(list) && isIncomplete(list));
   const has = (keys: readonly string[]): boolean => firstOf(row, keys) !== undefined;
   if (has(texts) || (has(questions) && has(answers))) return false;
   return Object.keys(row).some(isSampleColumn);
+}
+
+function isBlank(value: Json): boolean {
+  return value === null || (typeof value === 'string' && value.trim() === '');
 }
 
 function lacksContent(message: Json): boolean {

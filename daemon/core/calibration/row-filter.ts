@@ -7,7 +7,7 @@ import { type Content, conversationsOf, isIncomplete } from './conversation.ts';
 import { calibrationFaults as faults } from './faults.ts';
 import type { Fail } from './json-parts.ts';
 
-// The rows of a spreadsheet, all of which Excel may export. Skipping them takes about a second.
+// The rows of a spreadsheet, all of which Excel may export. Skipping them takes a few seconds.
 const SKIPPED_ROWS_MAX = 2 ** 20;
 
 export class RowFilter {

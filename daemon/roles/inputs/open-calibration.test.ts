@@ -434,6 +434,18 @@ describe('data sets', () => {
     expect(calibration.chunks).toEqual(wanted.calibration.chunks);
   });
 
+  test('integers in the tool calls of a Parquet file reach the template as numbers', async () => {
+    const template = '{{ messages[0].tool_calls[0].function.arguments | tojson }}';
+    const files = [{ path: at(fixture('tool-calls.parquet')), given: 'tool-calls.parquet' }];
+    const opened = await openCalibration(calibrationRequest.parse({ files, ctx: 16 }), model, {
+      ...ports,
+      openTemplate: (_, options) => openChatTemplate(template, options),
+    });
+    const text = JSON.stringify({ text: '{"count": 4, "terms": [1, -2]}' });
+    const wanted = await recognized(write('arguments.jsonl', `${text}\n${text}`));
+    expect(opened.calibration.chunks).toEqual(wanted.calibration.chunks);
+  });
+
   test('CSV without a text column is read as plain text, with a notice', async () => {
     const { notices } = await recognized(write('other.csv', csv('id,remark', ',', '\n')));
     expect(notices).toEqual([expect.stringContaining('no column such as text')]);

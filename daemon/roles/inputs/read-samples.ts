@@ -15,7 +15,7 @@ import { CALIBRATION_BYTES_MAX } from '../../core/calibration/text.ts';
 import type { Table, TableRow } from '../../ports/index.ts';
 import { type FileReader, readBytes } from './read-file.ts';
 
-export type ReadTable = (table: Table) => AsyncIterable<TableRow>;
+export type ReadTable = (table: Table) => AsyncIterable<readonly TableRow[]>;
 
 interface DataSet {
   /** The path as the user typed it. */
@@ -51,9 +51,12 @@ export async function* samplesIn(dataSet: DataSet, filter: RowFilter): AsyncGene
   const read = (offset: number, bytes: number) => readBytes(reader, offset, bytes);
   const table = { format, file, faults, bytes: reader.bytes, read, isWanted: isSampleColumn };
   let rows = 0;
-  for await (const row of readTable(table)) {
-    signal?.throwIfAborted();
-    yield* samplesOfRow(file, row, ++rows, filter);
+  for await (const batch of readTable(table)) {
+    for (const row of batch) {
+      signal?.throwIfAborted();
+      // `yield*` would await even a row without samples.
+      for (const sample of samplesOfRow(file, row, ++rows, filter)) yield sample;
+    }
   }
   filter.end();
   if (rows === 0) throw new FaultError(faults.noSamples, { file });
