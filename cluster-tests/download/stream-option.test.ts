@@ -97,6 +97,11 @@ test('plain types take one download', async () => {
   expect(downloads).toBe(1);
 });
 
+test('so does a calibrated model without its MTP layer', async () => {
+  const { downloads } = await compare(serve('published/glm4-moe'), [...REFINED, '--no-mtp']);
+  expect(downloads).toBeLessThanOrEqual(1);
+});
+
 test('so does a split GGUF with a given matrix', async () => {
   const checkpoint = serve('tiny-gemma4', 1);
   await quantize('ordinary', checkpoint, [

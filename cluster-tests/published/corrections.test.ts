@@ -45,6 +45,23 @@ test('Phi-4-mini gets back the pre-tokenizer that GPT2Tokenizer replaced', async
   await expectCorrected(model, 'tokenizer.ggml.pre', 'gpt-2', 'gpt-4o');
 });
 
+test.each([
+  ['phi4', '<|im_sep|>', 'gpt-2'],
+  ['granite', '<|start_of_role|>', 'refact'],
+])('%s with the token %s gets back the pre-tokenizer dbrx', async (name, token, before) => {
+  const [model, donor] = [await openPublished(name), await openPublished('phi4')];
+  // Only this fixture has a vocabulary of OpenAI's kind, as Phi-4 and Granite 4 do.
+  const tokenizer = { ...donor.json('tokenizer.json'), pre_tokenizer: { type: 'ByteLevel' } };
+  model.text('tokenizer.json', JSON.stringify(tokenizer).replace('<|tool|>', token));
+  model.text('tokenizer_config.json', JSON.stringify({ eos_token: '<|endoftext|>' }));
+  await expectCorrected(model, 'tokenizer.ggml.pre', before, 'dbrx');
+});
+
+test('Granite 3 keeps its pre-tokenizer, although it has the same chat tokens', async () => {
+  const { notices } = await (await openPublished('granite')).describe();
+  expect(notices.join()).not.toContain('pre-tokenizer');
+});
+
 test('DeepSeek V3 with a single query matrix is referred to the converter', async () => {
   const model = await openPublished('deepseek3');
   model.edit('config.json', (values) => ({ ...values, q_lora_rank: null }));
@@ -54,13 +71,14 @@ test('DeepSeek V3 with a single query matrix is referred to the converter', asyn
   });
 });
 
+const shapesOf = async (model: Edited): Promise<string[]> =>
+  (await model.describe()).model.tensors.map(({ name, shape }) => `${name} ${shape}`).sort();
+
 test.each(['mixtral', 'minimax-m2'])(
   '%s is read with the names of transformers 5',
   async (name) => {
     const model = await openPublished(name);
-    const listing = async () =>
-      (await model.describe()).model.tensors.map((each) => `${each.name} ${each.shape}`).sort();
-    const expected = await listing();
+    const expected = await shapesOf(model);
     const {
       num_local_experts: experts,
       intermediate_size: width,
@@ -78,9 +96,43 @@ test.each(['mixtral', 'minimax-m2'])(
       model.tensors.set(`${layer}.mlp.experts.gate_up_proj`, stacked(2 * width, hidden));
       model.tensors.set(`${layer}.mlp.experts.down_proj`, stacked(hidden, width));
     }
-    expect(await listing()).toEqual(expected);
+    expect(await shapesOf(model)).toEqual(expected);
   },
 );
+
+test('granite-moe is read with the names of transformers 5', async () => {
+  const model = await openPublished('granite-moe');
+  const expected = await shapesOf(model);
+  for (const [name, tensor] of [...model.tensors]) {
+    model.tensors.delete(name);
+    const inMemory = name
+      .replace('router.layer.', 'router.')
+      .replace('input_linear.weight', 'experts.gate_up_proj')
+      .replace('output_linear.weight', 'experts.down_proj');
+    model.tensors.set(inMemory, tensor);
+  }
+  expect(await shapesOf(model)).toEqual(expected);
+});
+
+test('an n-gram table is read in one piece too', async () => {
+  const model = await openPublished('qwen4-exp');
+  const expected = await shapesOf(model);
+  const shards = [...model.tensors].filter(([name]) => name.includes('.shard_'));
+  const [
+    name,
+    {
+      dtype,
+      shape: [rows = 0, width = 0],
+    },
+  ] = shards[0] ?? expect.unreachable();
+  for (const [shard] of shards) model.tensors.delete(shard);
+  model.tensors.set(name.replace(/shard_\d+\./, ''), {
+    dtype,
+    shape: [shards.length * rows, width],
+    bytes: Buffer.concat(shards.map(([, { bytes }]) => bytes)),
+  });
+  expect(await shapesOf(model)).toEqual(expected);
+});
 
 test('an adapter beside pytorch_model.bin gets a note', () => {
   const { notices } = chooseTensorFiles(['adapter_model.safetensors', 'pytorch_model.bin']);

@@ -42,6 +42,24 @@ export const sparseMoeBlock: Normalizer = (tensors, config) => {
   );
 };
 
+const graniteNames: Readonly<Record<string, string>> = {
+  'router.weight': 'router.layer.weight',
+  'experts.gate_up_proj': 'input_linear.weight',
+  'experts.down_proj': 'output_linear.weight',
+};
+
+/** transformers 5 has other names in memory for Granite's router and experts, and the same shapes. */
+export const graniteExperts: Normalizer = (tensors, config) => {
+  if (!classOf(config).startsWith('GraniteMoe')) return tensors;
+  return tensors.map((tensor) => {
+    const name = tensor.name.replace(
+      /(?<=\.block_sparse_moe\.)\w+\.\w+$/,
+      (part) => graniteNames[part] ?? part,
+    );
+    return name === tensor.name ? tensor : renamed(tensor, name);
+  });
+};
+
 // The bias of each expert is a piece of one task, and a lease names at most this many (peer.proto).
 const LINEARS_MAX = 256;
 const FIRST_LINEAR = /^(.*\.experts\.(?:gate_up|down)_proj)s\.0\.(weight|bias)$/;

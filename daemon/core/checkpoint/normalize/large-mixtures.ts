@@ -105,6 +105,16 @@ function withScales(tensor: Tensor, weight: Tensor, scales: Tensor): Tensor {
     : { ...tensor, dtype: 'F4', shape: [rows, 2 * bytes] };
 }
 
+const NGRAM_TABLE = /(?<=\.ngram_embedding\.)weight$/;
+
+/** Qwen publishes its n-gram table in shards, which transformers 5 joins in memory. */
+export const joinedNgramTable: Normalizer = (tensors) =>
+  tensors.map((tensor) =>
+    NGRAM_TABLE.test(tensor.name)
+      ? renamed(tensor, tensor.name.replace(NGRAM_TABLE, 'shard_0.weight'))
+      : tensor,
+  );
+
 /** Their values are in the config by now. */
 export const withoutHashes: Normalizer = (tensors) =>
   tensors.filter(({ name }) => !HASH_TENSOR.test(name));

@@ -13,8 +13,20 @@ import { checkpointFaults as faults } from '../faults.ts';
 import type { JsonObject } from '../json.ts';
 import { isUsable } from '../safetensors.ts';
 import { compressedTensors } from './compressed-tensors.ts';
-import { gptOssExperts, mixtralExperts, sparseMoeBlock, weightSuffix } from './experts.ts';
-import { deepseek4, kimiExperts, lastLayerAsMtp, withoutHashes } from './large-mixtures.ts';
+import {
+  gptOssExperts,
+  graniteExperts,
+  mixtralExperts,
+  sparseMoeBlock,
+  weightSuffix,
+} from './experts.ts';
+import {
+  deepseek4,
+  joinedNgramTable,
+  kimiExperts,
+  lastLayerAsMtp,
+  withoutHashes,
+} from './large-mixtures.ts';
 import { mlxExperts, mlxLinearAttention } from './mlx.ts';
 import type { Normalizer, Tensor } from './rewrite.ts';
 
@@ -26,6 +38,8 @@ const normalizers: readonly Normalizer[] = [
   mixtralExperts,
   gptOssExperts,
   weightSuffix,
+  graniteExperts,
+  joinedNgramTable,
   kimiExperts,
   deepseek4,
   lastLayerAsMtp,
