@@ -22,6 +22,7 @@ class Life {
   /** What runs now, by its source, and the way to end it. */
   readonly running = new Map<string, { report: Report; end(): void; fail(error: Error): void }>();
   readonly notified: number[] = [];
+  readonly started: RunRequest[] = [];
   readonly #disk: Map<number, RunRecord>;
 
   constructor(disk: Map<number, RunRecord>) {
@@ -48,6 +49,7 @@ class Life {
       },
       carryOut: (_, asked, report, drain) =>
         new Promise((resolve, reject) => {
+          this.started.push(asked);
           const source = ('source' in asked ? asked.source : undefined) ?? '';
           const end = (): void => {
             report({ type: 'done' } as RunEvent);
@@ -133,6 +135,27 @@ test('a release of 0.2.0 ends with its default text, and without scores', async 
   const calibration = { default: true, mixed: true, recognize: true };
   expect((await queue.submit(typed({ calibration, scoreChunks: 16 }), {})).run).toBe(before.run);
 });
+
+test.each([
+  [1, '0.3.0'],
+  [2, '0.4.0'],
+  [3, undefined],
+] as const)(
+  'a run with a record of format %i, and its plan, keep the results of %s',
+  async (v, version) => {
+    const times = { asked: '2026-01-01', began: '2026-01-01', secondsBefore: 0 };
+    const record = { v, run: 1, request: request('/a'), isBeside: false, crashes: 0, ...times };
+    const life = new Life(new Map([[1, { ...record, state: 'stopped' }]]));
+    await life.queue.submit(request('/a', { dryRun: true, isStrict: true }), {});
+    await life.queue.submit(request('/a'), {});
+    await life.queue.submit(request('/b'), { isBeside: true });
+    await settled();
+    const versions = life.started.map((each) =>
+      'compatVersion' in each ? each.compatVersion : undefined,
+    );
+    expect(versions).toEqual([version, version, undefined]);
+  },
+);
 
 test('a run that was begun before conversations were recognized continues without', async () => {
   const life = new Life(new Map());

@@ -152,13 +152,23 @@ export class RunQueue implements LocalRuns {
       run: begun?.run ?? (isTrial(request) ? ++this.#lastDryRun : ++this.#last),
       secondsBefore: 0,
       asked: this.#ports.date().toISOString(),
-      ...begun,
+      ...(begun ?? this.#compatOfDryRun(request)),
       state: 'waits',
       request,
       isBeside,
       crashes: 0,
       notify: notify ?? begun?.notify,
     };
+  }
+
+  /** The plan before a repeated command must be that of the run that it will continue. */
+  #compatOfDryRun(request: RunRequest): Pick<RunRecord, 'compatVersion'> {
+    if (!isTrial(request)) return {};
+    const asRun = (of: RunRequest) =>
+      ({ ...of, dryRun: undefined, isStrict: undefined }) as RunRequest;
+    const records = [...this.#resting.values(), ...this.records];
+    const earlier = records.find((record) => isSame(asRun(record.request), asRun(request)));
+    return { compatVersion: earlier && continued(earlier).compatVersion };
   }
 
   find(run: number): Submitted {
