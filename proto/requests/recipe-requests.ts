@@ -34,7 +34,7 @@ export const chooseRequest = z.strictObject({
   fitsBytes: z.number().int().min(1),
   context: z.number().int().min(1).optional(),
   /** For the times of the commands: their output directory, and the chunks that `--best` scores. */
-  out: text,
+  out: text.optional(),
   scoreChunks: z.number().int().min(1).optional(),
 });
 

@@ -31,7 +31,7 @@ const DEFAULT_TEXT = { default: true, mixed: true, recognize: true } as const;
 
 /** @throws FaultError if the source cannot be read or quantized */
 export async function choose(
-  { source, hub, out, scoreChunks, ...memory }: ChooseRequest,
+  { source, hub, out = source, scoreChunks, ...memory }: ChooseRequest,
   ports: RunPorts,
   drain: AbortSignal,
 ): Promise<ChoiceReport> {

@@ -161,7 +161,7 @@ describe('a lockfile as a request', () => {
           expect(again).toMatchObject({ source: '/s', out: '/o', overwrite: false });
           expect(
             requestedOptionsOf({ ...again, kind: 'quantize', dryRun: false }, { name: 'Small' }),
-          ).toEqual(options);
+          ).toEqual({ ...options, compatVersion: '0.3.0' });
         },
       ),
     );
